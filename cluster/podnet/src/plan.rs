@@ -40,9 +40,10 @@ pub(crate) fn tunnel_mtu(ip: IpAddr, mtu: u32) -> u32 {
     mtu.saturating_sub(if ip.is_ipv4() { OVERHEAD_IPV4 } else { OVERHEAD_IPV6 })
 }
 
-/// Returns the interface with the address `ip`.
+/// Returns the interface with the address `ip`. The loopback interface has every address of 127.0.0.0/8, though it lists one.
 pub(crate) fn interface_of(links: &Links, ip: IpAddr) -> Option<&Interface> {
-    others(links).find(|interface| interface.addresses.iter().any(|(own, _)| *own == ip))
+    let covers = |(own, range): &(IpAddr, Range)| *own == ip || (own.is_loopback() && range.contains(ip));
+    others(links).find(|interface| interface.addresses.iter().any(covers))
 }
 
 /// Returns all interfaces except our own.
@@ -65,9 +66,9 @@ pub(crate) fn plan(config: &PodNetworkConfig, members: &[Member], links: &Links)
         );
         return Err(Trouble { text, is_fault: true });
     };
-    let own: BTreeSet<IpAddr> = others(links).flat_map(|it| it.addresses.iter().map(|(ip, _)| *ip)).collect();
+    let is_own = |ip: &IpAddr| interface_of(links, *ip).is_some();
     // Several nodes can run on one machine. They all plan the same.
-    let is_here = |member: &Member| member.name == config.node || member.addresses.iter().any(|ip| own.contains(ip));
+    let is_here = |member: &Member| member.name == config.node || member.addresses.iter().any(is_own);
     let mut far: Vec<(&Member, Range)> = Vec::new();
     let mut sources: Vec<IpAddr> = Vec::new();
     let (claims, troubles) = claims(config, members, links, &is_here);
@@ -423,6 +424,19 @@ mod tests {
             false: the range 10.42.5.0/24 of the pods of node d overlaps the network 10.42.5.1/24 of this machine's interface docker0: start the servers with another range for pods, such as --pod-cidr 10.244.0.0/16
             false: the range 10.42.6.0/24 of the pods of node e overlaps this machine's route to 10.42.6.0/24 through flannel.1: if another pod network left it behind, remove it with `ip route delete 10.42.6.0/24`, or else start the servers with another range for pods, such as --pod-cidr 10.244.0.0/16
             false: the range 192.0.2.0/24 of the pods of node f overlaps the address 192.0.2.2 of a node: start the servers with another range for pods, such as --pod-cidr 10.244.0.0/16
+        "#]],
+        );
+    }
+
+    #[test]
+    fn nodes_on_any_loopback_address_are_on_this_machine() {
+        check(
+            &config("127.128.0.1"),
+            ETH0,
+            "a 127.128.0.1 10.42.1.0/24\nb 127.128.0.2 10.42.2.0/24",
+            expect![[r#"
+            route replace unreachable 10.42.1.0/24 proto 119
+            route replace unreachable 10.42.2.0/24 proto 119
         "#]],
         );
     }
