@@ -350,4 +350,9 @@ mod tests {
             assert!(config.contains(&format!("\"{flag}\"")), "{flag} is not in the alias");
         }
     }
+
+    #[test]
+    fn steps_do_not_inherit_the_description_of_this_package() {
+        assert!(cargo(Path::new(".")).get_envs().any(|(name, value)| name == "CARGO_PKG_NAME" && value.is_none()));
+    }
 }

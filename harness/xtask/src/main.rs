@@ -77,6 +77,10 @@ Examples:
 /// Environment variables that would replace the compiler flags of a build, including its `--cfg`.
 const FLAGS: [&str; 3] = ["RUSTFLAGS", "CARGO_ENCODED_RUSTFLAGS", "CARGO_BUILD_RUSTFLAGS"];
 
+/// Prefixes of the variables with which `cargo run` describes this package. The build script of ring watches them, so a
+/// build that inherits them compiles the whole product again.
+const PACKAGE: [&str; 2] = ["CARGO_PKG_", "CARGO_MANIFEST_"];
+
 fn main() -> ExitCode {
     let done = match Arguments::parse().task {
         Task::Ci { only, list } => ci::check(&only, list),
@@ -104,7 +108,8 @@ fn root() -> anyhow::Result<PathBuf> {
 fn cargo(root: &Path) -> Command {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     command.current_dir(root);
-    for name in FLAGS {
+    let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
+    for name in names.filter(|name| FLAGS.contains(&&**name) || PACKAGE.iter().any(|it| name.starts_with(it))) {
         command.env_remove(name);
     }
     command

@@ -168,8 +168,7 @@ fn summary(reports: &[Report], beyond: usize) -> bool {
 fn fresh(runtime: Runtime) -> anyhow::Result<FreshCluster> {
     runtime.check()?;
     let own = std::env::current_exe().context("cannot find this program")?;
-    let path = own.with_file_name("seaworthy");
-    build()?;
+    let path = plant::cargo::build_seaworthy(&plant::cargo::root()?)?;
     let folder = own.with_file_name(format!("conformance-{}", std::process::id()));
     let program = Program { path, before: vec![own.clone().into(), TETHER.into()] };
     let archives;
@@ -199,21 +198,4 @@ fn images(own: &Path) -> anyhow::Result<PathBuf> {
         std::fs::rename(&unfinished, &folder).context("cannot keep the images of the tests")?;
     }
     Ok(folder)
-}
-
-fn build() -> anyhow::Result<()> {
-    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let mut command = Command::new(cargo);
-    command.args(["build", "--quiet", "--package", "seaworthy", "--bin", "seaworthy"]);
-    // `cargo run` describes this package to us. Crates that look at this would be compiled again, and all that need them.
-    for (name, _) in std::env::vars_os() {
-        if ["CARGO_PKG_", "CARGO_MANIFEST_"].iter().any(|own| name.to_string_lossy().starts_with(own)) {
-            command.env_remove(name);
-        }
-    }
-    let status = command.current_dir(Path::new(env!("CARGO_MANIFEST_DIR"))).status().context("cannot run cargo")?;
-    if !status.success() {
-        bail!("seaworthy does not build; cargo's output above says why");
-    }
-    Ok(())
 }

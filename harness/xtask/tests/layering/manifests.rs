@@ -86,7 +86,10 @@ pub const LAYERS: &[Layer] = &[
             "conformance",
         ],
     },
-    Layer { folder: "harness/real", may_use: &["rt", "api", "client", "faults", "record", "workloads", "conformance"] },
+    Layer {
+        folder: "harness/real",
+        may_use: &["rt", "api", "client", "faults", "plant", "record", "workloads", "conformance"],
+    },
     Layer { folder: "reports", may_use: &["faults", "record"] },
     Layer { folder: "harness/plant", may_use: &["record"] },
     Layer {
