@@ -137,7 +137,7 @@ impl Barrier {
                 return self.existing(write, owner, unknown, error).await;
             }
             unknown |= error.is_unknown();
-            if !unknown || is_refusal(&error) {
+            if !unknown || error.is_refusal() {
                 return Err(failure(error));
             }
             sometimes!("create repeated after an unknown outcome");
@@ -202,7 +202,7 @@ impl Barrier {
                 }
                 Err(error) => {
                     unknown |= error.is_unknown();
-                    if !unknown || is_refusal(&error) {
+                    if !unknown || error.is_refusal() {
                         return Err(failure(error));
                     }
                 }
@@ -218,7 +218,7 @@ impl Barrier {
             match self.client.get_metadata(&write.resource, &write.namespace, &write.name).await {
                 Ok(metadata) => return Ok(Some(metadata)),
                 Err(error) if error.is_not_found() => return Ok(None),
-                Err(error) if is_refusal(&error) => return Err(failure(error)),
+                Err(error) if error.is_refusal() => return Err(failure(error)),
                 Err(_) => self.pause().await,
             }
         }
@@ -232,12 +232,6 @@ impl Barrier {
     async fn pause(&mut self) {
         rt::time::sleep(self.backoff.next(&mut self.random)).await;
     }
-}
-
-/// Returns whether the API server definitely refuses the request. Earlier attempts then have no effect either.
-fn is_refusal(error: &Error) -> bool {
-    let code = error.code();
-    (400..500).contains(&code) && code != 429
 }
 
 fn failure(error: Error) -> Failure {

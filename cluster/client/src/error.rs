@@ -60,6 +60,12 @@ impl Error {
         causes.iter().any(|cause| cause.reason.as_deref() == Some(STALE_FENCE))
     }
 
+    /// Returns whether the request itself was refused, so that an earlier attempt of unknown outcome cannot succeed either.
+    /// Expired credentials and a busy server say nothing about such an attempt.
+    pub fn is_refusal(&self) -> bool {
+        matches!(self.code(), 400..500) && !matches!(self.code(), 401 | 429)
+    }
+
     /// Returns whether a write may have taken effect, or may still do so.
     pub fn is_unknown(&self) -> bool {
         match self {

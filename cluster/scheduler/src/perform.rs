@@ -242,9 +242,7 @@ fn after_answer(answer: &Result<(), Error>, under_way: &mut bool) -> BindStep {
         *under_way = true;
         return BindStep::Read { refused: false };
     }
-    // If the request itself is invalid, so are all earlier copies of it.
-    let refused = (400..500).contains(&error.code()) && error.code() != 429;
-    if refused || !*under_way { BindStep::Failed } else { BindStep::Again }
+    if error.is_refusal() || !*under_way { BindStep::Failed } else { BindStep::Again }
 }
 
 /// Decides the next step after reading the pod. `refused` is set if the API server refused the binding; otherwise its
@@ -345,5 +343,12 @@ mod tests {
             expect!["Again, Again, Bound"],
         );
         check(&[("lost", Read::Unbound), ("invalid", Read::Unknown)], expect!["Again, Failed"]);
+    }
+
+    #[test]
+    fn expired_credentials_do_not_settle_a_binding_of_unknown_outcome() {
+        let expired = Err(Error::Status(Box::new(api::Status::new(401, "Unauthorized", "expired"))));
+        assert_eq!(after_answer(&expired, &mut true), BindStep::Again);
+        assert_eq!(after_answer(&expired, &mut false), BindStep::Failed);
     }
 }
