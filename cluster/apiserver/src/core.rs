@@ -16,6 +16,7 @@ use crate::answer::openapi;
 use crate::answer::usage::Usage;
 use crate::config::Config;
 use crate::identity::auth::{Attributes, Authenticator, Authorizer, Grant, User, forbidden};
+use crate::identity::freshness::Freshness;
 use crate::identity::oidc::Provider;
 use crate::request::extension::Extension;
 use crate::request::fairness::Fairness;
@@ -62,6 +63,7 @@ pub struct Core {
     pub facts: FactsCache,
     pub authenticator: Arc<dyn Authenticator>,
     pub authorizer: Arc<dyn Authorizer>,
+    pub(crate) freshness: Freshness,
     /// The outside provider of identities, if there is one.
     pub(crate) oidc: Option<Provider>,
     /// Handler for paths that the API does not know, once it is set.
@@ -106,7 +108,7 @@ impl Refusal {
 pub enum Decision<T> {
     /// Make this change.
     Write(PendingTxn, T),
-    /// PendingTxn nothing: the state is already as it should be, or this is a dry run.
+    /// Change nothing: the state is already as it should be, or this is a dry run.
     Keep(T),
 }
 
@@ -148,6 +150,7 @@ impl Core {
             event_lease: EventLease::default(),
             openapi: openapi::Index::default(),
             turns: Turns::default(),
+            freshness: Freshness::default(),
             random: Mutex::new(rt::random::stream("apiserver")),
         }
     }
@@ -166,21 +169,22 @@ impl Core {
     /// Decides whether a user may perform a request, and returns the reason.
     ///
     /// The local tree may lag: a right may just have been given through another server, so a refusal counts only over a
-    /// current tree. A right may have been taken away, so a server that hears from no leader has to confirm it; otherwise the
-    /// tree lags by moments. Administrators and paths such as `/livez` need no confirmation.
+    /// current tree. A right may have been taken away, so it counts only over a tree that was current moments ago.
+    /// Administrators and paths such as `/livez` need no confirmation.
     ///
     /// # Errors
     /// See [`Refusal`].
     pub async fn authorize(&self, user: &User, asked: &Attributes<'_>) -> Result<Grant, Refusal> {
+        let is_fresh = self.freshness.holds(&*self.store);
         let seen = self.store.latest().revision();
         let decided = self.authorizer.authorize(user, asked);
         match &decided {
             Ok(Grant::Always) => return decided.map_err(Refusal::Denied),
-            Ok(_) if !asked.is_resource() || self.store.is_connected() => return decided.map_err(Refusal::Denied),
-            Ok(_) => mark::sometimes!("right confirmed by a server without a leader"),
+            Ok(_) if !asked.is_resource() || is_fresh => return decided.map_err(Refusal::Denied),
+            Ok(_) => mark::sometimes!("right confirmed by a server that may lag"),
             Err(_) => {}
         }
-        let tree = self.store.tree().await.map_err(|error| Refusal::Unconfirmed(status(error)))?;
+        let tree = self.freshness.confirm(&*self.store).await.map_err(Refusal::Unconfirmed)?;
         if tree.revision() == seen {
             return decided.map_err(Refusal::Denied);
         }

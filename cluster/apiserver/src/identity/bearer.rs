@@ -37,15 +37,15 @@ impl Core {
         }
     }
 
-    /// Catches up with the other servers if this one has heard nothing from them for a while, because a token may have ended
+    /// Catches up with the other servers unless this one did so moments ago, because a token may have ended
     /// meanwhile. What is no object, such as metrics, is served to known users all the same.
     ///
     /// # Errors
     /// 503 if there is still no connection.
     pub(crate) async fn catch_up(&self) -> Result<(), Status> {
-        if !self.store.is_connected() {
-            mark::sometimes!("server without a leader catches up before it accepts a token");
-            self.store.tree().await.map_err(status)?;
+        if !self.freshness.holds(&*self.store) {
+            mark::sometimes!("server that may lag catches up before it accepts a token");
+            self.freshness.confirm(&*self.store).await?;
         }
         Ok(())
     }

@@ -5,6 +5,7 @@ pub mod authorizer;
 pub mod bearer;
 pub mod bootstrap_token;
 pub mod credentials;
+pub mod freshness;
 pub mod impersonation;
 pub mod oidc;
 pub mod openid;

@@ -1,0 +1,56 @@
+//! Whether the local tree is new enough to accept a token or to allow a request, either of which may have been revoked.
+//!
+//! Knowing a leader is not enough: a member that restarts, or comes back from a partition, hears from the leader before it has
+//! applied what it missed.
+
+use crate::storage::store::{Store, status};
+use api::Status;
+use rt::lock;
+use rt::time::Instant;
+use std::sync::Mutex;
+use std::time::Duration;
+use store::mvcc::Tree;
+
+/// Time for which a confirmation counts: well below the 10 s within which a revoked right must be gone.
+const CONFIRMED_FOR: Duration = Duration::from_secs(2);
+
+/// The last time at which the local tree was known to be current.
+#[derive(Debug, Default)]
+pub(crate) struct Freshness(Mutex<Option<Instant>>);
+
+impl Freshness {
+    /// Returns whether the local tree lags by moments at most.
+    pub(crate) fn holds(&self, store: &dyn Store) -> bool {
+        store.is_connected() && lock(&self.0).is_some_and(|at| at.elapsed() < CONFIRMED_FOR)
+    }
+
+    /// Waits until the local tree is current, and returns it.
+    ///
+    /// # Errors
+    /// 503 if no leader confirms it.
+    pub(crate) async fn confirm(&self, store: &dyn Store) -> Result<Tree, Status> {
+        let asked = Instant::now();
+        let tree = store.tree().await.map_err(status)?;
+        let mut last = lock(&self.0);
+        *last = (*last).max(Some(asked));
+        Ok(tree)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::storage::memory::MemoryStore;
+
+    #[test]
+    fn a_connected_store_is_fresh_only_for_a_while_after_a_confirmation() {
+        rt::task::block_on(async {
+            let (store, freshness) = (MemoryStore::new(), Freshness::default());
+            assert!(store.is_connected() && !freshness.holds(&store));
+            freshness.confirm(&store).await.unwrap();
+            assert!(freshness.holds(&store));
+            rt::time::sleep(CONFIRMED_FOR).await;
+            assert!(!freshness.holds(&store));
+        });
+    }
+}
