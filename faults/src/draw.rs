@@ -37,7 +37,8 @@ impl Default for Swarm {
     /// Enables half of the kinds, each up to four times. With the 26 kinds, faults are then active for about half of
     /// the time, and a cluster that recovers in seconds still serves most requests. A quiet trial enables one or two
     /// kinds. Most trials that have nodes lose one, because the consequences take most of a trial. Most also kill node
-    /// agents, because the effect of a kill is hard to judge where another fault strikes the same node.
+    /// agents, because the effect of a kill is hard to judge where another fault strikes the same node. Half
+    /// of them fail writes, also the quiet ones, in which no new leader makes up for what the old one forgot.
     fn default() -> Self {
         Self {
             kinds: Kind::of_store().collect(),
@@ -45,12 +46,26 @@ impl Default for Swarm {
             on_permille: 520,
             quiet_on_permille: 70,
             most: 4,
-            own_permille: BTreeMap::from([(Kind::NodeLost, 850), (Kind::NodeKill, 700)]),
+            own_permille: BTreeMap::from([(Kind::NodeLost, 850), (Kind::NodeKill, 700), (Kind::ApiWrites, 500)]),
         }
     }
 }
 
 impl Swarm {
+    /// Leaves out whole families of kinds, others for each seed: all that strike the store, and of the rest those of some
+    /// scopes. With every family in a short trial, pods hardly ever run, and faults strike nodes that have nothing to lose.
+    #[must_use]
+    pub fn narrowed(mut self, seed: u64) -> Self {
+        self.kinds.retain(|kind| {
+            let (family, permille) = match kind.row().needs {
+                Needs::Members => ("family of the store".to_owned(), STORE_FAMILY_PERMILLE),
+                Needs::Nodes => (format!("family {:?}", kind.row().scope), FAMILY_PERMILLE),
+            };
+            stream_seed(seed, &family) % 1000 < permille
+        });
+        self
+    }
+
     /// Returns the probability that a trial with this number of members enables `kind`. With an even number, quiet
     /// trials are for partitions in which each half still hears the other through one member.
     fn on_permille(&self, kind: Kind, quiet: bool, members: u32) -> u32 {
@@ -106,6 +121,11 @@ pub(crate) const SECOND: Ns = 1_000_000_000;
 const EVEN_QUIET_PERMILLE: u32 = 600;
 /// Share of those quiet trials that enable bridge partitions, in thousandths.
 const EVEN_BRIDGE_PERMILLE: u32 = 800;
+
+/// Probability that a narrowed swarm keeps a family of kinds, in thousandths. That of the store is rarer, because its faults
+/// stop everything else, and it has scenarios of its own.
+const FAMILY_PERMILLE: u64 = 600;
+const STORE_FAMILY_PERMILLE: u64 = 400;
 
 /// Ids of a kind's faults start at `kind * IDS_PER_KIND`, so that they do not depend on the draws of other kinds.
 const IDS_PER_KIND: u32 = 1000;
@@ -473,7 +493,7 @@ impl Draw {
         }
     }
 
-    fn all_members(&self) -> Target {
+    pub(crate) fn all_members(&self) -> Target {
         Target::Members((0..self.hosts.members).collect())
     }
 

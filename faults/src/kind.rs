@@ -8,7 +8,7 @@
 //! the order of draws depend on them (`no_two_kinds_share_a_stream_and_none_depends_on_build_or_machine`).
 
 use crate::draw::Draw;
-use crate::{Component, ContainerFault, Cut, DiskFault, Ns, Target};
+use crate::{Component, ContainerFault, Cut, DiskFault, FailingWrites, Ns, Target};
 use serde::{Deserialize, Serialize};
 
 /// The facts about a kind of fault.
@@ -275,6 +275,9 @@ kinds! {
     /// A kill of a node's processes before or after its proxy replaces rules.
     ProxyCrashPoint = 66: "proxy-crash-point", Process, Nodes, OnlyA, Never, false,
         Draw::proxy_crash_point, FaultAction::Kill { .. },
+    /// Writes of one resource that fail, while all others succeed.
+    ApiWrites = 67: "api-writes", Api, Nodes, OnlyA, Never, false,
+        Draw::api_writes, FaultAction::FailWrites { .. },
     Restart = 35: "restart", Process, Members, Neither, Signals, false,
         Draw::restart, FaultAction::Restart { .. },
     NodeRestart = 36: "node-restart", Process, Nodes, Neither, Signals, false,
@@ -429,6 +432,8 @@ pub enum FaultAction {
     /// The target's API server answers, but its view of the store stands still until the fault or the process ends:
     /// watches tell nothing new, and neither do lists and reads that accept any version. Everything else goes on.
     StandStill { target: Target },
+    /// Some writes of the target's API server to the store fail.
+    FailWrites { target: Target, writes: FailingWrites },
     /// The process is killed, and started again with another configuration when the fault ends. It keeps that
     /// configuration, which has other limits, intervals and sizes; no guarantee depends on any of them.
     Reconfigure {
@@ -473,6 +478,7 @@ impl FaultAction {
             | FaultAction::Slow { target, .. }
             | FaultAction::Crash { target, .. }
             | FaultAction::StandStill { target }
+            | FaultAction::FailWrites { target, .. }
             | FaultAction::Reconfigure { target, .. }
             | FaultAction::Flood { target, .. } => target,
         }

@@ -21,11 +21,13 @@ mod members;
 mod nodes;
 mod parts;
 pub mod storm;
+mod writes;
 pub use component::{Component, Informer};
 pub use draw::{Hosts, MOMENTS, Swarm, draw};
 pub use kind::{FaultAction, Kind, Needs, Real, Row, Scope, Simulators};
 pub use members::freeze;
 pub use storm::{Storm, Strike};
+pub use writes::{FailingWrites, WriteFailure, WrittenResource};
 
 /// True time since the trial began, in nanoseconds.
 pub type Ns = u64;

@@ -19,14 +19,12 @@ use std::time::Duration;
 /// Port of the Service `kubernetes`, through which pods reach the API servers.
 const API_PORT: u16 = 443;
 
-/// Kubernetes' default.
-const STATUS_INTERVAL: Duration = Duration::from_secs(10);
-
 /// Port on which agents listen, the same as in Kubernetes.
 pub(crate) const KUBELET_PORT: u16 = 10_250;
 
-/// Interval for clusters in which a request costs little: people see a change at once. The status rarely changes.
-pub(crate) const STATUS_SOON: Duration = Duration::from_millis(100);
+/// Minimum time between two reports of a node's status. Kubernetes waits 10 s, but the status rarely changes, and people
+/// should see a change at once.
+const STATUS_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Configuration of an agent.
 #[derive(Clone)]
@@ -55,8 +53,6 @@ pub struct AgentConfig {
     pub faults: HollowFaults,
     /// Certificate for the processes that run beside this one; without it, the node has no gateway.
     pub(crate) keys: Option<NetworkKeys>,
-    /// Minimum time between two reports of the node's status.
-    pub status_interval: Duration,
     /// True if a node with hollow containers runs a service proxy and enforces NetworkPolicies, whose tables its simulated
     /// network has to accept. Nodes with real containers always do.
     pub serves_services: bool,
@@ -82,7 +78,6 @@ impl AgentConfig {
             programs: Arc::new(StandardPrograms),
             faults: HollowFaults::new(),
             keys: None,
-            status_interval: STATUS_INTERVAL,
             serves_services: true,
             proxy: Arc::default(),
         }
@@ -132,7 +127,7 @@ impl Agent {
         let client = |component: &str| client_with(&config.network_tls, component);
         let real = config.runtime.open(&config.data_dir, config.ip).await?;
         let mut kubelet_config = kubelet::AgentConfig::new(&config.node, config.ip, &config.data_dir);
-        kubelet_config.status_interval = config.status_interval;
+        kubelet_config.status_interval = STATUS_INTERVAL;
         kubelet_config.labels.insert(ZONE.to_owned(), config.zone.clone());
         kubelet_config.labels.extend(config.labels.clone());
         if let Some(tls) = config.server_tls.clone() {

@@ -10,7 +10,7 @@
 //! joined or created the authority needs no token any more, and neither does an agent that has joined.
 
 use crate::addresses::PodRange;
-use crate::agent::{Agent, AgentConfig, STATUS_SOON};
+use crate::agent::{Agent, AgentConfig};
 use crate::agent_keys::AgentKeys;
 use crate::control_settings::{ControlSettings, apart, free_address};
 use crate::data_dir::{DataDir, Purpose};
@@ -275,7 +275,6 @@ impl AgentProcess {
         agent.network_tls = keys.network().clone();
         agent.server_tls = keys.server().cloned();
         agent.keys = Some(keys.shared().clone());
-        agent.status_interval = STATUS_SOON;
         // Hollow containers have no network of their own, and this machine's is left alone.
         agent.serves_services = false;
         let agent = Agent::start(agent).await?;

@@ -13,7 +13,7 @@
 //! token or a certificate (`nothing_is_open_wider_than_it_must_be` in tests/up.rs).
 
 use crate::addresses::PodRange;
-use crate::agent::{Agent, AgentConfig, STATUS_SOON};
+use crate::agent::{Agent, AgentConfig};
 use crate::control_settings::{ControlSettings, MASTERS, apart, free_address, reached_at};
 use crate::data_dir::{DataDir, Purpose};
 use crate::identity::{Authority, Expiring};
@@ -278,7 +278,6 @@ async fn agent(
     let (network, networks) = network_user(node);
     agent.network_tls = authority.client(&network, Some(networks), now)?;
     agent.server_tls = Some(authority.node_server(node, agent.ip, now)?);
-    agent.status_interval = STATUS_SOON;
     agent.keys = Some(authority.network_keys(node, now)?);
     // Hollow containers have no network of their own, and this machine's is left alone.
     agent.serves_services = false;

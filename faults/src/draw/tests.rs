@@ -349,3 +349,16 @@ fn schedulers_agents_and_proxies_die_before_and_after_what_they_do() {
         assert!(phases.iter().all(|times| *times >= 50), "{}: {phases:?}", kind.name());
     }
 }
+
+#[test]
+fn a_narrowed_swarm_has_all_kinds_of_the_store_or_none_and_every_kind_for_some_seeds() {
+    let all = Swarm { kinds: Kind::all().collect(), ..Swarm::default() };
+    let narrowed: Vec<Vec<Kind>> = (0..200).map(|seed| all.clone().narrowed(seed).kinds).collect();
+    for kinds in &narrowed {
+        assert!(Kind::of_store().all(|kind| kinds.contains(&kind) == kinds.contains(&Kind::Kill)), "{kinds:?}");
+    }
+    for kind in Kind::all() {
+        let times = narrowed.iter().filter(|kinds| kinds.contains(&kind)).count();
+        assert!((60..150).contains(&times), "{}: {times}", kind.name());
+    }
+}

@@ -241,6 +241,9 @@ pub const TOKEN_SECONDS: u32 = 8;
 /// Maximum difference between servers' clocks that tokens allow in trials.
 pub const TOKEN_LEEWAY_SECONDS: u32 = 4;
 
+/// The verb of a [`UserWrite`] that deletes a pod without a grace period.
+pub const FORCE_DELETE: &str = "force";
+
 /// Port on which the pods of a trial serve.
 pub const POD_PORT: u16 = 8080;
 

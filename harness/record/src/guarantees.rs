@@ -334,6 +334,13 @@ pub const GUARANTEES: &[GuaranteeRow] = &[
         bound_ns: None,
         scope: Scope::Cluster,
     },
+    GuaranteeRow {
+        id: Guarantee::C53,
+        text: "A pod succeeds or goes only after its containers did.",
+        side: Side::Safety,
+        scope: Scope::Cluster,
+        bound_ns: None,
+    },
 ];
 
 /// Longest election timeout of the store's members.
@@ -448,6 +455,8 @@ pub enum Guarantee {
     C51,
     /// Tokens of service accounts.
     C52,
+    /// The end of pods.
+    C53,
 }
 
 impl Guarantee {
@@ -511,7 +520,7 @@ mod tests {
         let all = [
             C1, C2, C3, C4, C5, C6, C7, C8, C9, C10, C11, C11B, C12, C14, C15, C16, C17, C18, C19, C20, C21, C25, C28,
             C29, C30, C31, C32, C33, C34, C35, C36, C38, C39, C40, C41, C42, C43, C44, C45, C46, C47, C48, C49, C50,
-            C51, C52,
+            C51, C52, C53,
         ];
         assert_eq!(ids, all);
         for g in GUARANTEES {
@@ -519,7 +528,7 @@ mod tests {
             match g.id {
                 C1 | C2 | C3 | C4 | C5 | C6 | C7 | C8 | C9 | C10 | C11 | C11B | C12 | C14 | C15 | C16 | C17 | C18
                 | C19 | C20 | C21 | C25 | C28 | C29 | C30 | C31 | C32 | C33 | C34 | C35 | C36 | C38 | C39 | C40
-                | C41 | C42 | C43 | C44 | C45 | C46 | C47 | C48 | C49 | C50 | C51 | C52 => {
+                | C41 | C42 | C43 | C44 | C45 | C46 | C47 | C48 | C49 | C50 | C51 | C52 | C53 => {
                     assert_eq!(g.id.guaranteed(), g)
                 }
             }

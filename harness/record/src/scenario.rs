@@ -493,10 +493,12 @@ fn check(what: &FaultAction, config: &Config) -> Result<(), String> {
         FaultAction::Flood { target, .. }
         | FaultAction::Reconfigure { target, .. }
         | FaultAction::StandStill { target }
+        | FaultAction::FailWrites { target, .. }
             if !is_of_members(target) =>
         {
             return Err("this is done to members alone; allowed are Member, Members, Leader, Follower".to_owned());
         }
+        FaultAction::FailWrites { writes, .. } => Some(&writes.permille),
         FaultAction::Crash { component, .. } if !component.crashes_alone() => {
             return Err(format!("{component:?} does not crash without its process; allowed is the kind kill"));
         }

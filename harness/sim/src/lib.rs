@@ -37,6 +37,7 @@ mod stage;
 mod storm;
 mod suite;
 mod view;
+mod writes;
 
 use faults::{Fault, Hosts, Kind, Ns, Schedule, Swarm};
 use record::{Backend, Cluster, Config, EffectiveWrite, FaultRules, Record};
@@ -162,7 +163,7 @@ fn schedule(config: &Config, seed: u64) -> Schedule {
     let own;
     let (swarm, strikes): (&Swarm, &[Fault]) = match &config.rules {
         None => {
-            own = swarm(config);
+            own = if is_short(config) { swarm(config).narrowed(seed) } else { swarm(config) };
             (&own, &[])
         }
         Some(FaultRules { swarm, strikes }) => (swarm, strikes),
@@ -205,11 +206,19 @@ pub fn swarm(config: &Config) -> Swarm {
     if config.cluster.is_none() {
         return Swarm::default();
     }
-    // Tests have not been tried under the faults of single components, which have the highest numbers.
-    let is_known = |kind: Kind| suite::allows(kind) && kind <= Kind::Frozen;
-    let kinds = Kind::all().filter(|kind| config.tests.is_none() || is_known(*kind)).collect();
+    let kinds = Kind::all().filter(|kind| config.tests.is_none() || suite::allows(*kind)).collect();
     let (on_permille, quiet_on_permille) = (CLUSTER_ON_PERMILLE, CLUSTER_QUIET_ON_PERMILLE);
-    Swarm { kinds, on_permille, quiet_on_permille, ..Swarm::default() }
+    let mut swarm = Swarm { kinds, on_permille, quiet_on_permille, ..Swarm::default() };
+    if is_short(config) {
+        // There is no time for a failover, so a lost node would only be missing.
+        swarm.own_permille.remove(&Kind::NodeLost);
+    }
+    swarm
+}
+
+/// Returns whether a trial of an orchestrator is too short for the cluster to recover between faults of all kinds.
+fn is_short(config: &Config) -> bool {
+    config.cluster.is_some() && config.faults_ns <= 120 * SECOND
 }
 
 /// Probability that a trial of an orchestrator enables a kind of faults, in thousandths. There are more than twice as
@@ -268,7 +277,7 @@ pub fn scenario(name: &str) -> Option<Config> {
 
 /// Returns a trial of an orchestrator that takes seconds of CPU time, for every change of the source.
 fn squall(store: Config) -> Config {
-    let cluster = Cluster { nodes: 4, zones: 2, apps: 4, pods: 16, writes_per_ks: 1_000, calls_per_s: 6 };
+    let cluster = Cluster { nodes: 4, zones: 2, apps: 4, pods: 16, writes_per_ks: 500, calls_per_s: 6 };
     Config {
         one_more_permille: 0,
         freeze_minority_permille: FREEZE_PERMILLE,

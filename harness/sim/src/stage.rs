@@ -331,6 +331,9 @@ impl Stage {
             | FaultAction::Crash { component, .. } => {
                 Some(self.world.task_faults_felt(self.id(host), component::task_of(*component)))
             }
+            FaultAction::FailWrites { .. } => {
+                Some(host.member().map_or(0, |member| self.views[member as usize].writes.failed()))
+            }
             FaultAction::StandStill { .. } => {
                 Some(host.member().map_or(0, |member| self.views[member as usize].felt()))
             }
@@ -387,6 +390,9 @@ impl Stage {
             Action::Jump(host, ns) => world.jump(id(host), ns),
             Action::Component(host, part, trouble) => {
                 world.set_task_fault(id(host), component::task_of(part), trouble.map(component::fault_of));
+            }
+            Action::FailWrites(host, writes, fail) => {
+                host.member().into_iter().for_each(|member| self.views[member as usize].writes.set(writes, fail));
             }
             Action::StandStill(host, still) => {
                 host.member().into_iter().for_each(|member| self.views[member as usize].set(still));

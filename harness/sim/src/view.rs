@@ -1,12 +1,16 @@
-//! The store as a member's API server sees it. A fault can make this view stand still while everything else goes on.
+//! The store as a member's API server sees it. Faults can make this view stand still, or fail some writes, while
+//! everything else goes on.
 
+use crate::writes::WriteFaults;
 use apiserver::{BoxFuture, Store};
+use faults::WriteFailure;
 use rt::lock;
+use rt::random::Random;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use store::mvcc::Tree;
 use store::server::Local;
-use store::{ClientError, TxnRequest, TxnResponse};
+use store::{ClientError, RefusedKind, TxnRequest, TxnResponse};
 use tokio::sync::watch;
 
 /// The fault of a member's view. Shared by all its processes.
@@ -15,11 +19,12 @@ pub(crate) struct ViewFault {
     /// True while the view stands still.
     still: Arc<watch::Sender<bool>>,
     felt: Arc<AtomicU64>,
+    pub(crate) writes: WriteFaults,
 }
 
 impl ViewFault {
     pub(crate) fn new() -> Self {
-        Self { still: Arc::new(watch::Sender::new(false)), felt: Arc::default() }
+        Self { still: Arc::new(watch::Sender::new(false)), felt: Arc::default(), writes: WriteFaults::default() }
     }
 
     pub(crate) fn set(&self, still: bool) {
@@ -33,7 +38,8 @@ impl ViewFault {
 
     /// Returns the view of a new process.
     pub(crate) fn over(&self, local: Local) -> Arc<dyn Store> {
-        Arc::new(View { local, fault: self.clone(), kept: Mutex::default() })
+        let random = Mutex::new(rt::random::stream("failing writes"));
+        Arc::new(View { local, fault: self.clone(), kept: Mutex::default(), random })
     }
 
     fn is_still(&self) -> bool {
@@ -46,11 +52,21 @@ struct View {
     fault: ViewFault,
     /// The tree that is shown while the view stands still.
     kept: Mutex<Option<Tree>>,
+    random: Mutex<Random>,
 }
 
 impl Store for View {
     fn txn(&self, txn: TxnRequest) -> BoxFuture<'_, Result<TxnResponse, ClientError>> {
-        Store::txn(&self.local, txn)
+        let failure = self.fault.writes.draw(&txn, &mut lock(&self.random));
+        let Some(failure) = failure else { return Store::txn(&self.local, txn) };
+        Box::pin(async move {
+            match failure {
+                WriteFailure::Refused => return Err(ClientError::Refused(RefusedKind::NoSpace)),
+                WriteFailure::Lost => {}
+                WriteFailure::Unanswered => drop(Store::txn(&self.local, txn).await?),
+            }
+            Err(ClientError::Unknown("the store did not answer".to_owned()))
+        })
     }
 
     fn tree(&self) -> BoxFuture<'_, Result<Tree, ClientError>> {

@@ -4,7 +4,7 @@ use super::plan::{app_name, is_left_alone, namespace_of};
 use api::ObjectExt;
 use api::core::v1::Pod;
 use http::Method;
-use record::POD_PORT;
+use record::{FORCE_DELETE, POD_PORT};
 use serde_json::{Value, json};
 
 /// Content type of `kubectl patch --type merge`.
@@ -236,7 +236,8 @@ impl ApiWrite {
         options["kind"] = json!("DeleteOptions");
         options["apiVersion"] = json!("v1");
         let path = format!("{}/{name}", collection(resource, namespace));
-        ask("delete", object(resource, namespace, name), Method::DELETE, path, Some(options))
+        let what = if options["gracePeriodSeconds"] == 0 { FORCE_DELETE } else { "delete" };
+        ask(what, object(resource, namespace, name), Method::DELETE, path, Some(options))
     }
 
     /// Returns a request that changes lists within an object, like `kubectl patch`.

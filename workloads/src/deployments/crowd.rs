@@ -1,4 +1,5 @@
-//! Users who want more pods than the nodes have room for, so that some wait until others end.
+//! Users who want more pods than the nodes have room for, so that some wait until others end, and some take the
+//! place of others.
 
 use super::Setting;
 use super::ask::ApiWrite;
@@ -12,39 +13,50 @@ use serde_json::json;
 const ACTION_MS: std::ops::Range<u64> = 1_000..5_000;
 
 /// Pods per node. Each needs a third of a node, and the apps need the rest.
-const PER_NODE: u64 = 3;
+const PER_NODE: u64 = 4;
+
+/// The priority class of every other pod. It is below the default, so only these pods are preempted.
+const SPARE: &str = "spare";
 
 /// Creates and deletes large pods until the faults end. Then deletes them all, so that whatever waits gets its room.
 pub(super) async fn crowd(setting: Setting, api: Client) {
     let mut random = stream(setting.seed, "crowd", 0);
     let all = PER_NODE * setting.nodes.len() as u64;
-    let name = |number: u64| format!("large-{number}");
+    let class = json!({"metadata": {"name": SPARE}, "value": -10});
+    insist(&setting, &api, &ApiWrite::create_object("priorityclasses", "", SPARE, class)).await;
     for number in 0..all {
-        perform(&setting, &api, &create(&name(number))).await;
+        perform(&setting, &api, &create(number)).await;
     }
     while pauses(&setting, random.range(ACTION_MS)).await {
         let number = random.below(all.max(1));
-        perform(&setting, &api, &if random.chance(500) { delete(&name(number)) } else { create(&name(number)) }).await;
+        perform(&setting, &api, &if random.chance(500) { delete(number) } else { create(number) }).await;
     }
     sometimes!("large pods make room at once");
     for number in 0..all {
-        insist(&setting, &api, &delete(&name(number))).await;
+        insist(&setting, &api, &delete(number)).await;
     }
 }
 
-fn delete(name: &str) -> ApiWrite {
+fn pod_name(number: u64) -> String {
+    format!("large-{number}")
+}
+
+fn delete(number: u64) -> ApiWrite {
+    let name = &pod_name(number);
     ApiWrite::delete_object("pods", "default", name, json!({}))
 }
 
-fn create(name: &str) -> ApiWrite {
+fn create(number: u64) -> ApiWrite {
+    let name = &pod_name(number);
     let container = json!({
         "name": "main",
         "image": "hollow/sleep:1",
         "resources": {"requests": {"cpu": "1100m", "memory": "64Mi"}},
     });
+    let class = number.is_multiple_of(2).then_some(SPARE);
     let body = json!({
         "metadata": {"name": name, "namespace": "default", "labels": {"app": "large"}},
-        "spec": {"terminationGracePeriodSeconds": 1, "containers": [container]},
+        "spec": {"terminationGracePeriodSeconds": 1, "priorityClassName": class, "containers": [container]},
     });
     ApiWrite::create_object("pods", "default", name, body)
 }

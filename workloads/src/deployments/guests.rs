@@ -5,6 +5,7 @@ use super::Setting;
 use super::ask::ApiWrite;
 use super::user::{pauses, perform};
 use crate::random::stream;
+use crate::recorder::Recorder;
 use client::{Client, ClientConfig, JSON, Method};
 use record::{Answer, Call, Callee};
 use rt::random::Random;
@@ -143,47 +144,67 @@ fn access(
     ApiWrite { what, object, method, path, content_type: JSON, body: body.unwrap_or_default() }
 }
 
-/// Gives and takes rights until the faults end.
+/// Gives and takes rights until the faults end. A guest tries a new right at once, on every server.
 pub(super) async fn administrator(setting: Setting, api: Client) {
     let random = stream(setting.seed, "guests", 0);
     let mut planner = Planner { bound: Default::default(), written: Default::default(), random };
     let mut pace = stream(setting.seed, "guests", 1);
+    let servers = Server::all(&setting, 0);
     while pauses(&setting, pace.range(CHANGE_MS)).await {
         let change = planner.next();
         let answer = perform(&setting, &api, &planner.ask(change)).await;
         planner.learn(change, &answer);
+        if let (Change::Bind { guest, namespace, .. }, Answer::Ok { .. }) = (change, answer) {
+            futures::future::join_all(servers.iter().map(|server| server.ask(guest, NAMESPACES[namespace]))).await;
+        }
     }
 }
 
 /// Asks the servers in the names of the guests until the faults end.
 pub(super) async fn guests(setting: Setting, host: u32) {
     let mut random = stream(setting.seed, "guest", host);
-    let servers = setting.api.endpoints.clone();
-    let client = |server: &String, guest: &str| {
-        let config = ClientConfig { impersonate: Some(guest.to_owned()), ..setting.api.clone() };
-        Client::new(ClientConfig { endpoints: vec![server.clone()], ..config }).with_limits(PATIENCE, 1)
-    };
-    let clients: Vec<[Client; 2]> = servers.iter().map(|server| GUESTS.map(|guest| client(server, guest))).collect();
+    let servers = Server::all(&setting, host);
     while pauses(&setting, random.range(ASK_MS)).await {
-        let member = random.below(clients.len().max(1) as u64) as usize;
-        let (guest, namespace) = (random.below(2) as usize, NAMESPACES[random.below(2) as usize]);
-        let Some(api) = clients.get(member).map(|clients| &clients[guest]) else { return };
+        let Some(server) = servers.get(random.below(servers.len().max(1) as u64) as usize) else { return };
+        server.ask(random.below(2) as usize, NAMESPACES[random.below(2) as usize]).await;
+    }
+}
+
+/// One API server, as the guests of a client host reach it.
+struct Server {
+    member: u32,
+    host: u32,
+    clients: [Client; GUESTS.len()],
+    recorder: Recorder,
+}
+
+impl Server {
+    fn all(setting: &Setting, host: u32) -> Vec<Self> {
+        let client = |address: &String, guest: &str| {
+            let config = ClientConfig { impersonate: Some(guest.to_owned()), ..setting.api.clone() };
+            Client::new(ClientConfig { endpoints: vec![address.clone()], ..config }).with_limits(PATIENCE, 1)
+        };
+        let server = |(member, address)| {
+            let clients = GUESTS.map(|guest| client(address, guest));
+            Self { member, host, clients, recorder: setting.recorder.clone() }
+        };
+        (0..).zip(&setting.api.endpoints).map(server).collect()
+    }
+
+    /// Tries to read a namespace as a guest, and records whether the server allowed it.
+    async fn ask(&self, guest: usize, namespace: &str) {
         // Any version will do, so that a server answers that hears nothing from the others.
         let path = format!("/api/v1/namespaces/{namespace}/configmaps?limit=1&resourceVersion=0");
-        let invoked_ns = setting.recorder.now_ns();
-        let answer = match api.request(Method::GET, &path, JSON, Vec::new().into()).await {
+        let invoked_ns = self.recorder.now_ns();
+        let answer = match self.clients[guest].request(Method::GET, &path, JSON, Vec::new().into()).await {
             Ok(answer) if answer.code == 200 => Ok(String::new()),
             Ok(answer) if answer.code == 403 => Err("forbidden".to_owned()),
             // Says nothing about rights.
-            Ok(_) | Err(_) => continue,
+            Ok(_) | Err(_) => return,
         };
-        let to = Callee::Api {
-            guest: GUESTS[guest].to_owned(),
-            namespace: namespace.to_owned(),
-            member: u32::try_from(member).unwrap_or_default(),
-        };
-        let completed_ns = setting.recorder.now_ns();
-        setting.recorder.called(Call { invoked_ns, completed_ns, client: host, to, answer });
+        let to = Callee::Api { guest: GUESTS[guest].to_owned(), namespace: namespace.to_owned(), member: self.member };
+        let completed_ns = self.recorder.now_ns();
+        self.recorder.called(Call { invoked_ns, completed_ns, client: self.host, to, answer });
     }
 }
 

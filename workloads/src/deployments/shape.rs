@@ -58,6 +58,9 @@ pub(super) fn draw(random: &mut Random) -> Value {
     if random.chance(150) {
         // Such a pod stays where others are evicted.
         spec["tolerations"] = json!([{"operator": "Exists"}]);
+    } else if random.chance(400) {
+        let seconds = random.range(1..20);
+        spec["tolerations"] = json!([{"operator": "Exists", "effect": "NoExecute", "tolerationSeconds": seconds}]);
     }
     spec
 }

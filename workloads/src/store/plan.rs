@@ -24,6 +24,8 @@ pub struct Planner {
     keys: u32,
     /// Operations per second of all clients together, which is about the highest number of revisions per second.
     rate: u64,
+    /// Longest TTL of a lease: the time for which faults strike.
+    longest_ttl_s: u64,
     random: Random,
     /// The keys that the client saw last, without duplicates, the latest at the end.
     seen: Vec<KnownKey>,
@@ -79,6 +81,8 @@ const COMPACTION_LAG_S: u64 = 10;
 const RUDE_COMPACTION_PERMILLE: u32 = 200;
 /// TTL of leases, from 2 to 7 seconds: about as long as an election, and short enough for several leases in a trial.
 const TTL_S: std::ops::Range<u64> = 2..8;
+/// Share of leases with a longer TTL, which outlive several leaders, in thousandths.
+const LONG_LEASE_PERMILLE: u32 = 150;
 /// Maximum number of keep-alives of a lease before it expires: for the longest TTL, half a minute.
 const MOST_RENEWALS: u64 = 10;
 /// One in this many values is long enough that its log record spans sectors of the disk.
@@ -99,6 +103,7 @@ impl Planner {
             client,
             keys,
             rate,
+            longest_ttl_s: (config.faults_ns / SECOND).max(TTL_S.end),
             random,
             seen,
             revision: 1,
@@ -272,7 +277,8 @@ impl Planner {
     fn lease_grant(&mut self) -> Request {
         self.leases_asked += 1;
         let lease = (i64::from(self.client) + 1) * LEASES_PER_CLIENT + self.leases_asked;
-        Request::LeaseGrant { lease, ttl_s: self.random.range(TTL_S) as i64 }
+        let ttl_s = if self.random.chance(LONG_LEASE_PERMILLE) { TTL_S.start..self.longest_ttl_s } else { TTL_S };
+        Request::LeaseGrant { lease, ttl_s: self.random.range(ttl_s) as i64 }
     }
 
     fn lease_revoke_or_late_renewal(&mut self) -> Request {

@@ -4,7 +4,7 @@ use super::facts::{SECOND_NS, Timeline};
 use super::{Object, World};
 use crate::findings::Findings;
 use faults::{Ns, Scope};
-use record::{Callee, Guarantee, Verdict};
+use record::{Answer, Callee, Guarantee, Verdict};
 use std::collections::BTreeSet;
 
 /// Registry prefix of roles and bindings.
@@ -32,6 +32,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         let since_ns = strikes.map(|strike| strike.from_ns).fold(call.invoked_ns, Ns::min);
         let from_ns = if call.answer.is_ok() { since_ns.saturating_sub(LAG_NS) } else { call.invoked_ns };
         let (first, last) = world.revisions(from_ns, call.completed_ns);
+        let first = first.max(acknowledged(world, from_ns));
         let rights = Rights { timeline: &timeline, guest, namespace };
         let wrong = match call.answer {
             Ok(_) => !rights.over(first, last).any(|may| may),
@@ -49,6 +50,16 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         }
     }
     findings.verdict()
+}
+
+/// Returns the newest revision that any user was told of by this time. The store is only sampled, and may show it later.
+fn acknowledged(world: &World<'_>, at_ns: Ns) -> i64 {
+    let answered = world.record.cluster.writes.iter().filter(|write| write.completed_ns <= at_ns);
+    let revisions = answered.filter_map(|write| match write.outcome {
+        Answer::Ok { resource_version } => Some(resource_version),
+        Answer::Refused { .. } | Answer::Unknown { .. } => None,
+    });
+    revisions.max().unwrap_or(0)
 }
 
 struct Rights<'a> {

@@ -4,12 +4,13 @@ use super::facts::{
     NODES, PodLife, SECOND_NS, Timeline, Version, deletion_grace_ns, grace_ns, is_active, is_terminating, node_name,
     pod_lives, pod_node,
 };
+use super::runs::{Run, Runs, instances, runs};
 use super::troubles::Troubles;
 use super::workloads::{BACKOFF_NS, has_foreign_finalizer, images_exist};
 use super::{Pod, World};
 use crate::findings::Findings;
 use faults::Ns;
-use record::{CONVERGE_NS, ClusterEvent, Container, Guarantee, Verdict};
+use record::{CONVERGE_NS, Container, Guarantee, Verdict};
 use std::collections::BTreeMap;
 
 /// Time that the pod garbage collector takes to notice that a pod's node is gone: it checks every 20 s, and waits for
@@ -47,54 +48,6 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         terminating(world, life, &timeline, &troubles, &mut findings);
     }
     findings.verdict()
-}
-
-/// One instance of a container, from its start to its end.
-struct Run<'a> {
-    container: &'a Container,
-    from_ns: Ns,
-    /// End of the container, or of the trial.
-    until_ns: Ns,
-    /// Exit code, if it exited by itself or was ended.
-    code: Option<i32>,
-}
-
-/// All instances of each container, by the pod's UID and the container's name, in order of their start.
-type Runs<'a> = BTreeMap<(&'a str, &'a str), Vec<Run<'a>>>;
-
-fn runs<'a>(world: &World<'a>) -> Runs<'a> {
-    let mut running: BTreeMap<(u32, &str), Run<'a>> = BTreeMap::new();
-    let mut over: Vec<Run<'a>> = Vec::new();
-    for sight in &world.record.cluster.sights {
-        match sight {
-            ClusterEvent::Started(container) => {
-                let run = Run { container, from_ns: container.at_ns, until_ns: world.record.ended_ns, code: None };
-                running.entry((container.node, &container.id)).or_insert(run);
-            }
-            ClusterEvent::Exited { container, code } => {
-                let ended = running.remove(&(container.node, container.id.as_str()));
-                over.extend(ended.map(|run| Run { until_ns: container.at_ns, code: Some(*code), ..run }));
-            }
-            ClusterEvent::NodeDown { at_ns, node, .. } => {
-                let (here, elsewhere) = std::mem::take(&mut running).into_iter().partition(|((of, _), _)| of == node);
-                running = elsewhere;
-                let here: BTreeMap<(u32, &str), Run<'a>> = here;
-                over.extend(here.into_values().map(|run| Run { until_ns: *at_ns, ..run }));
-            }
-            ClusterEvent::Signalled { .. }
-            | ClusterEvent::Agent { .. }
-            | ClusterEvent::Elected { .. }
-            | ClusterEvent::Effect { .. }
-            | ClusterEvent::Compacts { .. } => {}
-        }
-    }
-    over.extend(running.into_values());
-    over.sort_by_key(|run| (run.from_ns, run.until_ns));
-    let mut runs = Runs::new();
-    for run in over {
-        runs.entry((&run.container.pod_uid, &run.container.name)).or_default().push(run);
-    }
-    runs
 }
 
 /// Judges an instance of a container by whether its pod still had to run.
@@ -204,10 +157,6 @@ fn missing(world: &World<'_>, life: &PodLife<'_>, runs: &Runs<'_>, troubles: &Tr
             }
         }
     }
-}
-
-fn instances<'b, 'a>(runs: &'b Runs<'a>, uid: &'b str, name: &'b str) -> &'b [Run<'a>] {
-    runs.get(&(uid, name)).map(Vec::as_slice).unwrap_or_default()
 }
 
 /// Returns the times within `(from_ns, until_ns)` at which a container should run and does not: it waits neither for its

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! Record -> World { commits: typed objects changed by each revision; sights, calls, writes, faults, quiet_ns }
-//!        -> c8 .. c52 -> Verdict
+//!        -> c8 .. c53 -> Verdict
 //! ```
 //!
 //! Objects are taken from the store, revision by revision, and containers from the harness's own observations. The
@@ -47,6 +47,7 @@ mod c49_deletions_end;
 mod c50_conformance;
 mod c51_node_readiness;
 mod c52_tokens;
+mod c53_ends_of_pods;
 mod c8_caches_converge;
 mod facts;
 #[cfg(test)]
@@ -55,6 +56,7 @@ mod knowledge;
 mod mirrors;
 mod objects;
 mod places;
+mod runs;
 mod troubles;
 mod twin;
 mod workloads;
@@ -111,7 +113,8 @@ impl World<'_> {
 }
 
 /// Guarantees that excuse what users asked for. They are not judged in trials of conformance tests, which do not record that.
-const EXCUSED_BY_USERS: [Guarantee; 4] = [Guarantee::C25, Guarantee::C29, Guarantee::C31, Guarantee::C42];
+const EXCUSED_BY_USERS: [Guarantee; 5] =
+    [Guarantee::C25, Guarantee::C29, Guarantee::C31, Guarantee::C42, Guarantee::C53];
 
 /// Judges a trial by all guarantees of an orchestrator. Returns nothing for a trial without one.
 pub(crate) fn judge(record: &Record, log: &Log<'_>) -> Vec<Verdict> {
@@ -152,6 +155,7 @@ pub(crate) fn judge(record: &Record, log: &Log<'_>) -> Vec<Verdict> {
         c49_deletions_end::check,
         c51_node_readiness::check,
         c52_tokens::check,
+        c53_ends_of_pods::check,
     ];
     let verdicts = checks.iter().map(|check| check(&world));
     if record.config.tests.is_none() {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use faults::{Component, Ns};
+use faults::{Component, FailingWrites, Ns};
 
 use super::Host;
 use super::wanted::{ComponentTrouble, ContainerTrouble, DiskTrouble, HostTrouble, LinkTrouble, Power, Wanted};
@@ -51,6 +51,8 @@ pub(crate) enum Action {
     Component(Host, Component, Option<ComponentTrouble>),
     /// Makes the view of a host's API server stand still (true) or follow the store again.
     StandStill(Host, bool),
+    /// Makes these writes of a host's API server fail (true) or succeed again.
+    FailWrites(Host, FailingWrites, bool),
     /// Floods a host's API server: the host, the fault's id and the number of clients.
     Flood(Host, u32, u32),
     /// Ends the flood of a fault.
@@ -81,6 +83,8 @@ pub(crate) fn actions(before: &Wanted, after: &Wanted) -> Vec<Action> {
     fuse_actions(before, after, &mut actions);
     withheld_actions(before, after, &mut actions);
     flood_actions(before, after, &mut actions);
+    let changed = before.failing.symmetric_difference(&after.failing);
+    actions.extend(changed.map(|at| Action::FailWrites(at.0, at.1, after.failing.contains(at))));
     let healed = before.components.keys().filter(|at| !after.components.contains_key(at));
     actions.extend(healed.map(|(host, component)| Action::Component(*host, *component, None)));
     actions.extend(before.still.difference(&after.still).map(|host| Action::StandStill(*host, false)));

@@ -77,6 +77,7 @@ impl Wanted {
                 self.trouble_component(hosts, *component, ComponentTrouble::Crashed);
             }
             FaultAction::StandStill { .. } => self.still.extend(hosts),
+            FaultAction::FailWrites { writes, .. } => self.failing.extend(hosts.map(|host| (host, *writes))),
             FaultAction::Reconfigure { setting, .. } => hosts.for_each(|host| {
                 self.power(host, Power::Killed);
                 self.host(host).setting = Some(*setting);
@@ -210,6 +211,7 @@ pub(crate) fn consequences(what: &FaultAction, hosts: &[Host], topology: Topolog
         | FaultAction::Slow { .. }
         | FaultAction::Crash { .. }
         | FaultAction::StandStill { .. }
+        | FaultAction::FailWrites { .. }
         | FaultAction::Flood { .. }
         | FaultAction::ClockDrift { .. } => Impact::default(),
     }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use faults::{Component, ContainerFault, DiskFault, Ns};
+use faults::{Component, ContainerFault, DiskFault, FailingWrites, Ns};
 
 use super::{Active, Host, Topology};
 
@@ -23,6 +23,8 @@ pub(crate) struct Wanted {
     pub(super) components: BTreeMap<(Host, Component), ComponentTrouble>,
     /// Hosts whose API servers see an old state of the store.
     pub(super) still: BTreeSet<Host>,
+    /// Writes that fail in the API server of a host.
+    pub(super) failing: BTreeSet<(Host, FailingWrites)>,
 }
 
 /// The fault of a single component, from the lightest to the gravest.

@@ -1,0 +1,67 @@
+//! Writes of one resource that fail in all API servers, while reads, watches and Leases go on.
+//!
+//! Faults that make every write fail also end the terms of leaders, whose successors start afresh. These do not, so they show
+//! who never repeats a write that failed.
+
+use crate::draw::{Draw, MS, SECOND};
+use crate::{FaultAction, Trigger};
+use serde::{Deserialize, Serialize};
+
+/// Which writes fail, and how.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct FailingWrites {
+    pub resource: WrittenResource,
+    pub failure: WriteFailure,
+    /// Probability that a write fails, in thousandths.
+    pub permille: u32,
+}
+
+/// A resource that controllers, the scheduler or agents write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum WrittenResource {
+    Pods,
+    ReplicaSets,
+    Deployments,
+    EndpointSlices,
+    Nodes,
+}
+
+/// What happens to a write, and what its client is told.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum WriteFailure {
+    /// It has no effect, and the client gets an internal error.
+    Refused,
+    /// It has no effect, and the client gets a timeout.
+    Lost,
+    /// It has its effect, and the client gets a timeout.
+    Unanswered,
+}
+
+impl Draw {
+    /// Makes writes fail. Half of these faults end with all faults, when no later change makes up for a write that was
+    /// not repeated.
+    pub(crate) fn api_writes(&mut self) {
+        let resource = match self.between(0, 9) {
+            0..=5 => WrittenResource::Pods,
+            6 => WrittenResource::ReplicaSets,
+            7 => WrittenResource::Deployments,
+            8 => WrittenResource::EndpointSlices,
+            _ => WrittenResource::Nodes,
+        };
+        let failure = match self.between(0, 4) {
+            0..=1 => WriteFailure::Refused,
+            2..=3 => WriteFailure::Lost,
+            _ => WriteFailure::Unanswered,
+        };
+        let permille = if self.chance(300) { 1000 } else { self.between(300, 800) as u32 };
+        let writes = FailingWrites { resource, failure, permille };
+        let what = FaultAction::FailWrites { target: self.all_members(), writes };
+        let for_ns = self.between(2 * SECOND, 15 * SECOND).min(self.faults_ns / 2);
+        if self.chance(500) {
+            self.push(Trigger::At((self.faults_ns - for_ns).saturating_sub(MS)), for_ns, what);
+        } else {
+            self.at_any_time(for_ns, what);
+        }
+    }
+}

@@ -1,0 +1,124 @@
+//! C53: what the API says about the end of a pod has really happened. Whoever replaces a pod, or counts its success, relies
+//! on that.
+
+use super::World;
+use super::facts::{NODES, PodLife, Timeline, grace_ns, pod_lives, pod_node, pod_phase};
+use super::runs::{Runs, instances, runs};
+use super::workloads::users_name;
+use crate::findings::Findings;
+use record::{FORCE_DELETE, Guarantee, Verdict};
+
+/// Compares the end of each pod with the ends of its containers:
+/// - A pod is Succeeded only if the last instance of each of its containers has exited with 0.
+/// - A pod leaves the store only when none of its containers runs, unless a user has forced that, or its node was removed.
+pub(crate) fn check(world: &World<'_>) -> Verdict {
+    let mut findings = Findings::of(Guarantee::C53);
+    let (timeline, runs) = (Timeline::new(world), runs(world));
+    for life in pod_lives(&timeline) {
+        success(world, &life, &runs, &mut findings);
+        if !is_forced(world, &life, &timeline) {
+            removal(world, &life, &runs, &mut findings);
+        }
+    }
+    findings.verdict()
+}
+
+fn success(world: &World<'_>, life: &PodLife<'_>, runs: &Runs<'_>, findings: &mut Findings) {
+    let Some(succeeded) = life.first(|pod| pod_phase(pod) == "Succeeded") else { return };
+    findings.tested(1);
+    let by_ns = succeeded.at_ns + world.record.slack_ns;
+    for container in succeeded.pod.spec.iter().flat_map(|spec| &spec.containers) {
+        let what = match instances(runs, life.uid, &container.name).iter().rfind(|run| run.from_ns <= by_ns) {
+            None => "had never run".to_owned(),
+            Some(run) if run.until_ns > by_ns => "still ran".to_owned(),
+            Some(run) => match run.code {
+                Some(0) => continue,
+                Some(code) => format!("had exited with {code}"),
+                None => "had gone down with its node".to_owned(),
+            },
+        };
+        let text = format!("{} ({}) succeeded although its container {} {what}", life.key, life.uid, container.name);
+        findings.violated(succeeded.at_ns, text);
+    }
+}
+
+/// Returns whether somebody may have removed the pod without waiting for its node's agent.
+fn is_forced(world: &World<'_>, life: &PodLife<'_>, timeline: &Timeline<'_>) -> bool {
+    let (pod, until_ns) = (life.last().pod, life.until_ns(world));
+    let born_ns = life.born().at_ns.saturating_sub(world.sample_ns());
+    let node = timeline.history(&format!("{NODES}{}", pod_node(pod)));
+    grace_ns(pod) == 0
+        || world.asked_by_users(&[FORCE_DELETE], &users_name(life.key), born_ns, until_ns) > 0
+        || node.iter().any(|commit| commit.new.is_none() && commit.at_ns <= until_ns)
+}
+
+fn removal(world: &World<'_>, life: &PodLife<'_>, runs: &Runs<'_>, findings: &mut Findings) {
+    let (Some((gone_ns, revision)), Some(spec)) = (life.gone, &life.last().pod.spec) else { return };
+    let containers = spec.containers.iter().chain(spec.init_containers.iter().flatten());
+    let all = containers.flat_map(|container| instances(runs, life.uid, &container.name));
+    for run in all.filter(|run| run.from_ns <= gone_ns) {
+        findings.tested(1);
+        if run.until_ns > gone_ns + world.record.slack_ns {
+            let (key, uid, name) = (life.key, life.uid, &run.container.name);
+            let text = format!("{key} ({uid}) was removed at revision {revision} while its container {name} still ran");
+            findings.violated(gone_ns, text);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::history_builder::{ClusterHistoryBuilder, pod};
+    use crate::history_builder::seconds;
+    use record::{Answer, UserWrite};
+
+    const POD: &str = "core/pods/default/a";
+
+    fn in_phase(phase: &str) -> String {
+        pod("a", "uid-a", r#""nodeName":"n1""#, &format!(r#""phase":"{phase}""#)).replace("[]", r#"[{"name":"main"}]"#)
+    }
+
+    /// A pod whose container has been running for a while at 10 s.
+    fn running() -> ClusterHistoryBuilder {
+        let mut history = ClusterHistoryBuilder::new();
+        history.put(POD, &in_phase("Running")).starts(0, "uid-a", "main", "c1").at(10);
+        history
+    }
+
+    #[test]
+    fn a_pod_that_ends_after_its_container_passes() {
+        let mut history = running();
+        history.exits(0, "uid-a", "main", "c1", 0).put(POD, &in_phase("Succeeded")).delete(POD);
+        history.passes(check, Guarantee::C53, 2);
+    }
+
+    #[test]
+    fn a_success_that_did_not_happen_is_flagged() {
+        let succeeded = in_phase("Succeeded");
+        ClusterHistoryBuilder::new().put(POD, &succeeded).flags(check, "main had never run");
+        running().put(POD, &succeeded).flags(check, "main still ran");
+        running().exits(0, "uid-a", "main", "c1", 3).put(POD, &succeeded).flags(check, "main had exited with 3");
+    }
+
+    #[test]
+    fn a_pod_goes_before_its_container_only_by_force() {
+        let mut history = running();
+        history.delete(POD).flags(check, "was removed at revision 3 while its container main still ran");
+        history.record.cluster.writes.push(UserWrite {
+            invoked_ns: seconds(10),
+            completed_ns: seconds(10),
+            what: FORCE_DELETE.to_owned(),
+            object: "pods default/a".to_owned(),
+            outcome: Answer::Ok { resource_version: 3 },
+        });
+        history.passes(check, Guarantee::C53, 0);
+    }
+
+    #[test]
+    fn the_pods_of_a_removed_node_go_at_once() {
+        let mut history = running();
+        history.put("core/nodes/n1", r#"{"metadata":{"name":"n1"}}"#).delete("core/nodes/n1").delete(POD);
+        history.passes(check, Guarantee::C53, 0);
+    }
+}
