@@ -165,7 +165,7 @@ struct Known {
     log_path: String,
     /// Opened at the start, because the agent may remove the log as soon as the container has ended.
     log: Option<File>,
-    started: bool,
+    started_ns: Option<u64>,
     /// The instant at which the end was reported, its time, and the exit code.
     ended: Option<(Instant, u64, i32)>,
 }
@@ -175,8 +175,8 @@ impl Known {
     fn is_behind(&self, state: i32) -> bool {
         match state {
             proto::CREATED => false,
-            proto::RUNNING => !self.started,
-            _ => self.ended.is_none(),
+            proto::RUNNING => self.started_ns.is_none(),
+            _ => self.started_ns.is_none() || self.ended.is_none(),
         }
     }
 }
@@ -190,24 +190,33 @@ impl Story {
             name: label("io.kubernetes.container.name"),
             log_path,
             log: None,
-            started: false,
+            started_ns: None,
             ended: None,
         });
     }
 
     fn started(&mut self, id: &str, at_ns: u64) {
-        let Some(known) = self.containers.get_mut(id).filter(|known| !known.started) else { return };
-        known.started = true;
+        let Some(known) = self.containers.get_mut(id).filter(|known| known.started_ns.is_none()) else { return };
+        known.started_ns = Some(at_ns);
         known.log = File::open(&known.log_path).ok();
         self.say(id, at_ns, Event::Started);
+        self.say_exit(id);
     }
 
     fn ended(&mut self, id: &str, at_ns: u64, code: i32) {
-        let Some(known) = self.containers.get_mut(id).filter(|known| known.started && known.ended.is_none()) else {
-            return;
-        };
+        let Some(known) = self.containers.get_mut(id).filter(|known| known.ended.is_none()) else { return };
         known.ended = Some((Instant::now(), at_ns, code));
-        self.say(id, at_ns, Event::Exited(code));
+        self.say_exit(id);
+    }
+
+    /// Reports an exit once the start is known too, and not before it. A short program exits before containerd has
+    /// announced its start.
+    fn say_exit(&mut self, id: &str) {
+        if let Some(&Known { started_ns: Some(started_ns), ended: Some((_, at_ns, code)), .. }) =
+            self.containers.get(id)
+        {
+            self.say(id, at_ns.max(started_ns), Event::Exited(code));
+        }
     }
 
     /// Reads which signals containers received, from the logs of those that ended a while ago.
@@ -371,12 +380,24 @@ mod tests {
         story.ended("a", 4, 0);
         story.ended("a", 5, UNKNOWN);
         assert!(!story.containers["a"].is_behind(proto::RUNNING));
+        assert_eq!(said(&story), [(2, Event::Started), (4, Event::Exited(0))]);
+    }
+
+    #[test]
+    fn a_container_does_not_exit_before_it_starts() {
+        let mut story = Story::default();
+        story.learn(proto::ContainerStatus { id: "a".to_owned(), ..proto::ContainerStatus::default() });
+        story.ended("a", 4, 0);
+        story.started("a", 5);
+        assert_eq!(said(&story), [(5, Event::Started), (5, Event::Exited(0))]);
+    }
+
+    fn said(story: &Story) -> Vec<(u64, Event)> {
         let event = |said: &LogEntry| match &said.what {
             LogEvent::Container { event, .. } => (said.wall_ns, *event),
             other => panic!("{other:?}"),
         };
-        let said: Vec<_> = story.said.iter().map(event).collect();
-        assert_eq!(said, [(2, Event::Started), (4, Event::Exited(0))]);
+        story.said.iter().map(event).collect()
     }
 
     /// Checks the signals of a container that began to handle SIGTERM at 1 s, in seconds; `-9` for SIGKILL.
