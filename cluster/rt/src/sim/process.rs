@@ -45,7 +45,7 @@ impl NodeContext {
     {
         let meter = self.world.meter(name);
         let task = InContext::new(self.clone(), future);
-        let task = Task { task, node: self.clone(), name, supervision, is_known: false, delay: None, meter };
+        let task = Task { task, node: self.clone(), name, supervision, registration: None, delay: None, meter };
         match &self.executor {
             Executor::Madsim(node) => JoinHandle::sim(node.spawn(task)),
             Executor::Turmoil(process) => process.spawn(task),
@@ -58,8 +58,8 @@ struct Task<F> {
     node: Arc<NodeContext>,
     name: &'static str,
     supervision: Option<Supervision>,
-    /// True once the process's faults know that it is supervised.
-    is_known: bool,
+    /// Set once the process's faults know that it is supervised.
+    registration: Option<Arc<()>>,
     /// The rest of the time by which a fault delays the next step.
     delay: Option<InContext<Sleep>>,
     /// Entry of the profile that counts this task's cost; `None` without profiling.
@@ -70,9 +70,8 @@ impl<F> Task<F> {
     /// Applies the faults that match this task. Returns the result of the poll if there is no step now.
     fn held_up<T>(&mut self, cx: &mut Context<'_>) -> Option<Poll<Option<T>>> {
         let subject = self.supervision.as_ref().and_then(|supervision| supervision.subject.as_deref());
-        if self.supervision.is_some() && !self.is_known {
-            self.is_known = true;
-            self.node.task_faults.supervise(self.name, subject, cx);
+        if self.supervision.is_some() && self.registration.is_none() {
+            self.registration = Some(self.node.task_faults.supervise(self.name, subject, cx));
         }
         let delayed = self.delay.is_some();
         if let Some(delay) = &mut self.delay {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 use std::task::{Context, Waker};
 use std::time::Duration;
 
@@ -44,6 +44,8 @@ struct Supervised {
     /// The selectors that match it.
     selectors: [String; 2],
     waker: Waker,
+    /// Gone when the task has ended.
+    alive: Weak<()>,
 }
 
 struct Fault {
@@ -74,10 +76,14 @@ impl TaskFaults {
         Some(what)
     }
 
-    /// Remembers a supervised task.
-    pub(super) fn supervise(&self, name: &str, subject: Option<&str>, cx: &Context<'_>) {
-        let supervised = Supervised { selectors: selectors(name, subject), waker: cx.waker().clone() };
-        lock(&self.state).supervised.push(supervised);
+    /// Remembers a supervised task for as long as it keeps the result.
+    pub(super) fn supervise(&self, name: &str, subject: Option<&str>, cx: &Context<'_>) -> Arc<()> {
+        let token = Arc::new(());
+        let (waker, alive) = (cx.waker().clone(), Arc::downgrade(&token));
+        let supervised = &mut lock(&self.state).supervised;
+        supervised.retain(|task| task.alive.strong_count() > 0);
+        supervised.push(Supervised { selectors: selectors(name, subject), waker, alive });
+        token
     }
 
     fn set(&self, selector: &str, what: Option<TaskFault>) {
@@ -121,5 +127,19 @@ impl World {
         let felt = self.host(host).felt.clone();
         let felt = lock(&felt);
         felt.get(task).copied().unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tasks_that_have_ended_are_forgotten() {
+        let faults = TaskFaults::default();
+        let supervise = || faults.supervise("probe", None, &Context::from_waker(Waker::noop()));
+        (0..10).for_each(|_| drop(supervise()));
+        let _running = [supervise(), supervise()];
+        assert_eq!(lock(&faults.state).supervised.len(), 2);
     }
 }
