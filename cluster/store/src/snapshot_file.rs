@@ -183,7 +183,7 @@ impl SnapshotDir {
                 synced = offset;
             }
         }
-        debug_assert!(pieces.is_at_end(), "there is no more than was said");
+        assert!(pieces.is_at_end(), "there is no more than was said");
         file.write_at(offset, encode_foot(salt, data_bytes)).await?;
         file.sync_data().await?;
         self.dir.rename(unfinished, name).await?;

@@ -223,7 +223,7 @@ impl<W: AsyncWrite + Unpin> Writer<W> {
     /// Fills in the frame's length, and sends the frame.
     async fn end(&mut self) -> io::Result<()> {
         let length = self.buffer.len() - 8;
-        debug_assert!(length < 1 << 24, "a frame's length has 24 bits");
+        assert!(length < 1 << 24, "a frame's length has 24 bits");
         self.buffer[5..8].copy_from_slice(&(length as u32).to_be_bytes()[1..]);
         self.io.write_all(&self.buffer).await?;
         self.io.flush().await

@@ -284,7 +284,7 @@ fn keep(job: &Job) -> anyhow::Result<TrialResult> {
 /// # Errors
 /// Fails if the folder or a file cannot be written.
 pub fn write(out: &Path, stem: &str, record: &Record, log: Option<&str>) -> anyhow::Result<()> {
-    debug_assert_eq!(record.build, BUILD, "a record names its build");
+    assert_eq!(record.build, BUILD, "a record names its build");
     std::fs::create_dir_all(out).with_context(|| format!("cannot create {}", out.display()))?;
     let path = out.join(format!("{stem}.json"));
     record::write(&path, record).with_context(|| format!("cannot write {}", path.display()))?;

@@ -58,7 +58,7 @@ pub fn rank(pod: &PodInfo, nodes: &[NodeId], cache: &Cache, caches: &Caches) -> 
     let mut sums = vec![0; context.candidates.len()];
     for rule in &RULES {
         let Some(scores) = (rule.score)(&context) else { continue };
-        debug_assert!(scores.iter().all(|score| (0..=MAX).contains(score)), "{} says {scores:?}", rule.name);
+        assert!(scores.iter().all(|score| (0..=MAX).contains(score)), "{} says {scores:?}", rule.name);
         for (sum, score) in sums.iter_mut().zip(scores) {
             *sum += rule.weight * score;
         }
