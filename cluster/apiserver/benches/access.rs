@@ -1,6 +1,6 @@
 //! The cost of roles and quotas: the same requests, over HTTP and with a store on disk, to a server that allows everything and
-//! to one with 10,000 bindings and a quota in the namespace. Prints the ratios of their CPU times and of their times, and the
-//! time of a decision. The CPU time includes the client's.
+//! to one that asks its roles and has a quota in the namespace. Both store the same 10,000 bindings. Prints the ratios of their
+//! CPU times and of their times, and the time of a decision. The CPU time includes the client's.
 //!
 //! `cargo bench -p apiserver --bench access`
 #![expect(clippy::expect_used, reason = "a benchmark ends at the first failure")]
@@ -19,7 +19,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 const BINDINGS: usize = 10_000;
 /// Rounds, in which both servers take turns.
-const ROUNDS: usize = 31;
+const ROUNDS: usize = 101;
 /// Requests of each kind in a round.
 const REQUESTS: usize = 100;
 
@@ -79,18 +79,18 @@ async fn server(name: &str, guarded: bool) -> Target {
     let mut target = Target { server, stream, _member: member };
     let namespace = json!({"metadata": {"name": "shop"}});
     assert_eq!(target.send(true, "POST", "/api/v1/namespaces", &namespace).await, 201);
+    let group = "rbac.authorization.k8s.io";
+    for number in 0..BINDINGS {
+        let user = if number == 0 { "ann".to_owned() } else { format!("user-{number}") };
+        let binding = json!({
+            "metadata": {"name": format!("b{number}")},
+            "roleRef": {"apiGroup": group, "kind": "ClusterRole", "name": "edit"},
+            "subjects": [{"apiGroup": group, "kind": "User", "name": user}],
+        });
+        let path = format!("/apis/{group}/v1/namespaces/shop/rolebindings");
+        assert_eq!(target.send(true, "POST", &path, &binding).await, 201);
+    }
     if guarded {
-        let group = "rbac.authorization.k8s.io";
-        for number in 0..BINDINGS {
-            let user = if number == 0 { "ann".to_owned() } else { format!("user-{number}") };
-            let binding = json!({
-                "metadata": {"name": format!("b{number}")},
-                "roleRef": {"apiGroup": group, "kind": "ClusterRole", "name": "edit"},
-                "subjects": [{"apiGroup": group, "kind": "User", "name": user}],
-            });
-            let path = format!("/apis/{group}/v1/namespaces/shop/rolebindings");
-            assert_eq!(target.send(true, "POST", &path, &binding).await, 201);
-        }
         let path = "/api/v1/namespaces/shop/resourcequotas";
         let hard = json!({"count/configmaps": "1000000"});
         let status = json!({"hard": hard, "used": {"count/configmaps": "0"}});
