@@ -38,7 +38,7 @@ impl Default for Swarm {
     /// the time, and a cluster that recovers in seconds still serves most requests. A quiet trial enables one or two
     /// kinds. Most trials that have nodes lose one, because the consequences take most of a trial. Most also kill node
     /// agents, because the effect of a kill is hard to judge where another fault strikes the same node. Half
-    /// of them fail writes, also the quiet ones, in which no new leader makes up for what the old one forgot.
+    /// of them fail writes, and half delay pods, also the quiet ones, in which no new leader makes up for the old one.
     fn default() -> Self {
         Self {
             kinds: Kind::of_store().collect(),
@@ -46,7 +46,12 @@ impl Default for Swarm {
             on_permille: 520,
             quiet_on_permille: 70,
             most: 4,
-            own_permille: BTreeMap::from([(Kind::NodeLost, 850), (Kind::NodeKill, 700), (Kind::ApiWrites, 500)]),
+            own_permille: BTreeMap::from([
+                (Kind::NodeLost, 850),
+                (Kind::NodeKill, 700),
+                (Kind::ApiWrites, 500),
+                (Kind::PodsLag, 500),
+            ]),
         }
     }
 }
@@ -351,7 +356,8 @@ impl Draw {
         let target = self.one_member();
         let size = self.between(MS, 3600 * SECOND) as i64;
         let offset_ns = if self.chance(500) { size } else { -size };
-        let for_ns = self.duration();
+        // A wrong clock disturbs nothing that is correct, so it can stay wrong for long.
+        let for_ns = if self.chance(500) { self.between(15 * SECOND, 40 * SECOND) } else { self.duration() };
         self.at_any_time(for_ns, FaultAction::ClockOffset { target, offset_ns });
     }
 

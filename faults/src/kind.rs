@@ -278,6 +278,9 @@ kinds! {
     /// Writes of one resource that fail, while all others succeed.
     ApiWrites = 67: "api-writes", Api, Nodes, OnlyA, Never, false,
         Draw::api_writes, FaultAction::FailWrites { .. },
+    /// News of pods that come late to all controllers, schedulers or agents, or from all agents.
+    PodsLag = 68: "pods-lag", Api, Nodes, OnlyA, Never, false,
+        Draw::pods_lag, FaultAction::Slow { component: Component::Informer(_) | Component::Statuses, .. },
     Restart = 35: "restart", Process, Members, Neither, Signals, false,
         Draw::restart, FaultAction::Restart { .. },
     NodeRestart = 36: "node-restart", Process, Nodes, Neither, Signals, false,

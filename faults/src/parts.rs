@@ -4,6 +4,9 @@
 use crate::draw::{Draw, MS, SECOND};
 use crate::{Actor, Component, FaultAction, Informer, Kind, Ns, Target, Trigger};
 
+/// Duration of a lag of pods: long enough for several evictions, deletions and rollouts.
+const PODS_LAG_NS: Ns = 30 * SECOND;
+
 impl Draw {
     /// Stops or slows a member's store. Its crash would be that of the process.
     pub(crate) fn store_trouble(&mut self) {
@@ -72,6 +75,20 @@ impl Draw {
             _ => (Informer::ProxyEndpointSlices, self.nodes()),
         };
         self.trouble(target, Component::Informer(informer));
+    }
+
+    /// Makes what carries the state of pods slow for a long time. Most decisions compare pods with another kind, and
+    /// those that are wrong over old pods are too rare to meet a lag of a few seconds.
+    pub(crate) fn pods_lag(&mut self) {
+        let nodes = Target::Nodes((0..self.hosts.nodes).collect());
+        let (target, component) = match self.between(0, 5) {
+            0..=2 => (self.all_members(), Component::Informer(Informer::ControllersPods)),
+            3 => (self.all_members(), Component::Informer(Informer::SchedulerPods)),
+            4 => (nodes, Component::Informer(Informer::AgentPods)),
+            _ => (nodes, Component::Statuses),
+        };
+        let delay_ns = self.between(50 * MS, SECOND);
+        self.at_any_time(PODS_LAG_NS, FaultAction::Slow { target, component, delay_ns });
     }
 
     pub(crate) fn node_pods(&mut self) {

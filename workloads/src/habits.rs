@@ -83,8 +83,7 @@ impl Habit {
         match self {
             Habit::ReusedNames | Habit::SharedLeases | Habit::RepeatedWrites | Habit::SharedConnections => 500,
             Habit::Rescaling | Habit::ChangingNodes | Habit::EditedBudgets | Habit::OwnedObjects => 400,
-            Habit::FullNamespaces | Habit::LateNodes => 300,
-            Habit::CrowdedNodes => 200,
+            Habit::FullNamespaces | Habit::LateNodes | Habit::CrowdedNodes => 300,
             Habit::IdleCluster => 120,
         }
     }

@@ -51,12 +51,14 @@ fn create(number: u64) -> ApiWrite {
     let container = json!({
         "name": "main",
         "image": "hollow/sleep:1",
+        // So that a pod takes its room for a while after its deletion.
+        "lifecycle": {"preStop": {"exec": {"command": ["sleep", "8"]}}},
         "resources": {"requests": {"cpu": "1100m", "memory": "64Mi"}},
     });
     let class = number.is_multiple_of(2).then_some(SPARE);
     let body = json!({
         "metadata": {"name": name, "namespace": "default", "labels": {"app": "large"}},
-        "spec": {"terminationGracePeriodSeconds": 1, "priorityClassName": class, "containers": [container]},
+        "spec": {"terminationGracePeriodSeconds": 10, "priorityClassName": class, "containers": [container]},
     });
     ApiWrite::create_object("pods", "default", name, body)
 }

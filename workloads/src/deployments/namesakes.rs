@@ -16,6 +16,9 @@ const ACTION_MS: std::ops::Range<u64> = 500..6_000;
 /// Time between two attempts to create a pod while the old one is in the way.
 const ATTEMPT_MS: std::ops::Range<u64> = 20..400;
 
+/// Probability that a user forces the deletion instead of waiting any longer, in thousandths.
+const IMPATIENT_PERMILLE: u32 = 250;
+
 /// Number of names.
 const NAMES: u64 = 4;
 
@@ -45,6 +48,11 @@ pub(super) async fn namesakes(setting: Setting, api: Client) {
         let mut attempts = 0;
         while let Answer::Refused { code: 409 | 429.., .. } = perform(&setting, &api, &create).await {
             attempts += 1;
+            if random.chance(IMPATIENT_PERMILLE) {
+                let force = ApiWrite::delete_object("pods", namespace, &name, json!({"gracePeriodSeconds": 0}));
+                perform(&setting, &api, &force).await;
+                continue;
+            }
             if !pauses(&setting, random.range(ATTEMPT_MS)).await {
                 break;
             }

@@ -1,9 +1,9 @@
-//! Clients that create objects together with their owners, as operators do, and lift finalizers late.
+//! Clients that create objects together with their owners, as operators do, and add and lift finalizers late.
 
 use super::Setting;
 use super::ask::ApiWrite;
 use super::shape;
-use super::user::{insist, pauses, perform};
+use super::user::{attempt, insist, pauses, perform};
 use crate::random::stream;
 use api::ObjectExt;
 use api::core::v1::ConfigMap;
@@ -30,14 +30,26 @@ const FINALIZER: &str = "example.com/tidy-up";
 /// Creates and deletes owners until the faults end, and then lifts all finalizers.
 pub(super) async fn operator(setting: Setting, api: Client) {
     let mut random = stream(setting.seed, "owners", 0);
+    let rival = setting.client(1);
     while pauses(&setting, random.range(ACTION_MS)).await {
         let owner = format!("owner-{}", random.below(OWNERS));
         match random.below(10) {
-            0..=4 => create(&setting, &api, &mut random, &owner).await,
-            5..=7 => {
-                let policy = ["Background", "Foreground", "Orphan"][random.below(3) as usize];
-                let options = json!({"propagationPolicy": policy});
-                perform(&setting, &api, &ApiWrite::delete_object("configmaps", NAMESPACE, &owner, options)).await;
+            0..=3 => {
+                create(&setting, &api, &mut random, &owner).await;
+                // Before the garbage collector has seen all dependents.
+                if random.chance(300) {
+                    perform(&setting, &api, &delete(&owner, &mut random)).await;
+                }
+            }
+            4..=5 => drop(perform(&setting, &api, &delete(&owner, &mut random)).await),
+            6..=7 => {
+                // Another client deletes the dependents while this one asks to keep them.
+                for (resource, name) in (0..DEPENDENTS).map(|number| dependent(&owner, number)) {
+                    let patch = json!({"metadata": {"finalizers": [FINALIZER]}});
+                    let hold = ApiWrite::patch_strategically("hold", resource, NAMESPACE, &name, patch);
+                    let delete = ApiWrite::delete_object(resource, NAMESPACE, &name, json!({}));
+                    futures::future::join(attempt(&setting, &api, &hold), perform(&setting, &rival, &delete)).await;
+                }
             }
             _ => {
                 for ask in lift(&owner) {
@@ -60,7 +72,7 @@ async fn create(setting: &Setting, api: &Client, random: &mut Random, owner: &st
     perform(setting, api, &ApiWrite::create_object("configmaps", NAMESPACE, owner, body)).await;
     let Ok(found) = api.get::<ConfigMap>(NAMESPACE, owner).await else { return };
     for number in 0..=random.below(DEPENDENTS) {
-        let name = dependent(owner, number);
+        let (resource, name) = dependent(owner, number);
         let reference = json!({
             "apiVersion": "v1", "kind": "ConfigMap", "name": owner, "uid": found.uid(),
             "controller": true, "blockOwnerDeletion": random.chance(500),
@@ -68,12 +80,10 @@ async fn create(setting: &Setting, api: &Client, random: &mut Random, owner: &st
         let mut body = json!({
             "metadata": {"name": name, "namespace": NAMESPACE, "ownerReferences": [reference]},
         });
-        let resource = if number == 0 { "pods" } else { "configmaps" };
+        body["metadata"]["finalizers"] = self::finalizers(random);
         if number == 0 {
             body["metadata"]["labels"] = json!({"app": "owned"});
             body["spec"] = shape::draw(random);
-        } else {
-            body["metadata"]["finalizers"] = self::finalizers(random);
         }
         if let Answer::Ok { .. } =
             perform(setting, api, &ApiWrite::create_object(resource, NAMESPACE, &name, body)).await
@@ -87,17 +97,24 @@ fn finalizers(random: &mut Random) -> Value {
     if random.chance(300) { json!([FINALIZER]) } else { json!([]) }
 }
 
-fn dependent(owner: &str, number: u64) -> String {
-    format!("{owner}-{number}")
+fn delete(owner: &str, random: &mut Random) -> ApiWrite {
+    let policy = ["Background", "Foreground", "Orphan"][random.below(3) as usize];
+    ApiWrite::delete_object("configmaps", NAMESPACE, owner, json!({"propagationPolicy": policy}))
+}
+
+/// Returns the resource and the name of a dependent.
+fn dependent(owner: &str, number: u64) -> (&'static str, String) {
+    (if number == 0 { "pods" } else { "configmaps" }, format!("{owner}-{number}"))
 }
 
 /// Returns the requests that lift the finalizers of an owner and its dependents.
 fn lift(owner: &str) -> Vec<ApiWrite> {
-    let names = std::iter::once(owner.to_owned()).chain((1..=DEPENDENTS).map(|number| dependent(owner, number)));
+    let names =
+        std::iter::once(("configmaps", owner.to_owned())).chain((0..DEPENDENTS).map(|number| dependent(owner, number)));
     // Other finalizers belong to the garbage collector. A patch that lists what it removes leaves them alone.
-    let lift = |name: String| {
+    let lift = |(resource, name): (&str, String)| {
         let patch = json!({"metadata": {"$deleteFromPrimitiveList/finalizers": [FINALIZER]}});
-        ApiWrite::patch_strategically("lift", "configmaps", NAMESPACE, &name, patch)
+        ApiWrite::patch_strategically("lift", resource, NAMESPACE, &name, patch)
     };
     names.map(lift).collect()
 }

@@ -120,6 +120,14 @@ pub(super) async fn insist(setting: &Setting, api: &Client, ask: &ApiWrite) {
 
 /// Sends a request and records it. Panics if the API server takes it for invalid, which no fault can explain.
 pub(super) async fn perform(setting: &Setting, api: &Client, ask: &ApiWrite) -> Answer {
+    let outcome = attempt(setting, api, ask).await;
+    let is_invalid = matches!(outcome, Answer::Refused { code: 400 | 422, .. });
+    assert!(!is_invalid, "a valid request was refused: {} {}: {outcome:?}", ask.what, ask.object);
+    outcome
+}
+
+/// Sends a request that may have become invalid meanwhile, and records it.
+pub(super) async fn attempt(setting: &Setting, api: &Client, ask: &ApiWrite) -> Answer {
     let invoked_ns = setting.recorder.now_ns();
     let outcome = send(api, ask.method.clone(), &ask.path, ask.content_type, &ask.body).await;
     setting.recorder.wrote(UserWrite {
@@ -129,8 +137,6 @@ pub(super) async fn perform(setting: &Setting, api: &Client, ask: &ApiWrite) -> 
         object: ask.object.clone(),
         outcome: outcome.clone(),
     });
-    let is_invalid = matches!(outcome, Answer::Refused { code: 400 | 422, .. });
-    assert!(!is_invalid, "a valid request was refused: {} {}: {outcome:?}", ask.what, ask.object);
     outcome
 }
 

@@ -1,7 +1,9 @@
 //! C31: finalizers hold; a namespace is empty when it is removed; nothing is created in a terminating namespace.
 
 use super::facts::Timeline;
-use super::workloads::{FOREGROUND, NAMESPACES, ORPHAN, is_foreign, is_going, namespace_of, owners_of, users_name};
+use super::workloads::{
+    FOREGROUND, NAMESPACES, ORPHAN, has_foreign_finalizer, is_foreign, is_going, namespace_of, owners_of, users_name,
+};
 use super::{Commit, Object, World};
 use crate::findings::Findings;
 use record::{Guarantee, Verdict};
@@ -17,6 +19,7 @@ const LASTING: [&str; 4] = ["default", "kube-node-lease", "kube-public", "kube-s
 /// finalizer. A removal is certainly wrong
 /// - if nobody had asked for the deletion, or if several parties held the object, because no write may remove the
 ///   finalizers of both;
+/// - if a user held the object, and no user was lifting a finalizer at the time;
 /// - if the garbage collector held the object for a dependent that still blocks or is not orphaned yet, and that did so
 ///   already before the object's last version. A user who deletes the object a second time may change the policy for
 ///   its dependents, and is assumed to have done so.
@@ -89,7 +92,11 @@ fn removal(
         return;
     }
     findings.tested(1);
-    if holders.iter().any(|holder| is_foreign(holder)) && (!is_going(old.metadata()) || holders.len() > 1) {
+    // The finalizer in the spec of a namespace is lifted by its controller.
+    let is_lifted = !has_foreign_finalizer(old.metadata())
+        || world.asked_by_users(&["lift"], &users_name(key), commit.since_ns, commit.at_ns) > 0;
+    let is_released = is_going(old.metadata()) && holders.len() == 1 && is_lifted;
+    if holders.iter().any(|holder| is_foreign(holder)) && !is_released {
         let asked = if is_going(old.metadata()) { "" } else { " and its deletion had not been requested" };
         let text = format!("{key} was removed at revision {revision} while it had the finalizers {holders:?}{asked}");
         findings.violated(commit.at_ns, text);
@@ -191,6 +198,14 @@ mod tests {
         let mut builder = ClusterHistoryBuilder::new();
         builder.put("core/namespaces/team", &namespace("", r#""kubernetes""#));
         builder.put("core/configmaps/team/x", &held(r#""mine""#)).delete("core/configmaps/team/x");
+        builder.flags(check, r#"while it had the finalizers ["mine"]"#);
+        builder.record.cluster.writes.push(UserWrite {
+            invoked_ns: seconds(1),
+            completed_ns: seconds(1),
+            what: "lift".into(),
+            object: "configmaps team/x".into(),
+            outcome: Answer::Ok { resource_version: 4 },
+        });
         builder.put("core/namespaces/team", &namespace(GOING, r#""kubernetes""#)).delete("core/namespaces/team");
         // A creation in the default namespace tests nothing, but the removal of an object with a finalizer does.
         builder.put("core/configmaps/default/x", &held(r#""foregroundDeletion""#));
