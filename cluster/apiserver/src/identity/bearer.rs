@@ -12,7 +12,6 @@ use crate::identity::auth::{ConnectionInfo, User};
 use crate::identity::credentials::bearer;
 use crate::identity::token::{TokenError, UNKNOWN, claimed_issuer};
 use crate::identity::{bootstrap_token, secret_token};
-use crate::storage::store::status;
 use api::Status;
 
 impl Core {
