@@ -100,7 +100,7 @@ pub fn rules(config: &Config) -> FaultRules {
 
 /// Returns rules by which every kind of fault strikes once in each trial. That gives up to twice as many faults as a swarm, in
 /// which a third to a half of the kinds strike up to four times. So policies differ in how faults are spread more than in how
-/// many there are. Returns `None` without faults.
+/// many there are, except in short trials, whose swarms are narrowed to about half. Returns `None` without faults.
 fn evenly(config: &Config) -> Option<FaultRules> {
     let FaultRules { swarm, strikes } = rules(config);
     let own_permille = swarm.kinds.iter().map(|kind| (*kind, 1000)).collect();
@@ -262,7 +262,7 @@ mod tests {
     fn a_uniform_trial_has_every_kind_as_often_and_is_repeated_as_one() {
         let uniform =
             |scenario: &str| Setting { scenario: scenario.into(), policy: Policy::Uniform, ..Setting::default() };
-        for (name, kinds) in [("store", Kind::of_store().count()), ("squall", Kind::all().count())] {
+        for (name, kinds) in [("store", Kind::of_store().count()), ("deployments", Kind::all().count())] {
             let uniform = config(&uniform(name)).expect("there is one");
             assert!(repeat(&uniform, 3).ends_with(" --policy uniform"), "{}", repeat(&uniform, 3));
             let swarm = config(&Setting { scenario: name.into(), ..Setting::default() }).expect("there is one");
