@@ -20,6 +20,8 @@ const FEW: usize = 5;
 /// Number of changes, and of connections, of which the median is printed.
 const CHANGES: usize = 40;
 const CONNECTIONS: usize = 3_000;
+/// Rounds of a comparison. Two single runs differ by more than a Service costs.
+const ROUNDS: usize = 31;
 
 fn main() {
     common::play();
@@ -61,19 +63,26 @@ fn main() {
                 "{count} Services: first packet and its answer in {first:.1} and {second:.1} µs (medians of two runs)"
             );
         }
-        println!("the pod's own address: {:.1} µs", time("10.42.0.2:8080"));
 
         let (key, service, slice) = one(0, "a");
         let mut tables = tables(MANY);
         tables.update(&key, Some(&service), [&slice].into_iter());
         Nftables::new(Linux::real().network, TABLE).apply(&tables, Changed::ALL).await.unwrap();
-        for (what, to) in
-            [("the Service's address", format!("{}:80", ip(0))), ("the pod's own", "10.42.0.2:8080".into())]
-        {
-            println!("throughput by {what}: {:.4} Gbit/s", tell("b", &format!("send 3 {to}")));
-        }
+        compare("throughput", |to| tell("b", &format!("send 1 {to}")).parse().unwrap());
+        // Each connection keeps its port in the kernel's table for half a minute, so the rounds share the usual number.
+        let latency = |to: &str| tell("b", &format!("time {} udp {to}", CONNECTIONS / ROUNDS)).parse::<f64>().unwrap();
+        compare("first packets answered per second", |to| 1.0 / latency(to));
         sh(&format!("nft delete table inet {TABLE}"));
     });
+}
+
+/// Measures a rate by a Service's address and by the pod's own in turns, and prints their ratio.
+fn compare(what: &str, rate: impl Fn(&str) -> f64) {
+    let service = format!("{}:80", ip(0));
+    let mut ratios: Vec<f64> = (0..ROUNDS).map(|_| rate(&service) / rate("10.42.0.2:8080")).collect();
+    ratios.sort_by(f64::total_cmp);
+    let [low, median, high] = [1, 2, 3].map(|quarter| ratios[ROUNDS * quarter / 4]);
+    println!("{what} by a Service: {median:.3} of the pod's own (median of {ROUNDS}; quartiles {low:.3}, {high:.3})");
 }
 
 fn ip(number: usize) -> String {
