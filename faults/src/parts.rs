@@ -77,7 +77,7 @@ impl Draw {
         self.trouble(target, Component::Informer(informer));
     }
 
-    /// Makes what carries the state of pods slow for a long time. Most decisions compare pods with another kind, and
+    /// Slows pod informers or status updates for a long time. Most decisions compare pods with another kind, and
     /// those that are wrong over old pods are too rare to meet a lag of a few seconds.
     pub(crate) fn pods_lag(&mut self) {
         let nodes = Target::Nodes((0..self.hosts.nodes).collect());

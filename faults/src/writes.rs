@@ -7,7 +7,7 @@ use crate::draw::{Draw, MS, SECOND};
 use crate::{FaultAction, Trigger};
 use serde::{Deserialize, Serialize};
 
-/// Which writes fail, and how.
+/// A failure of some writes of one resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct FailingWrites {
@@ -27,7 +27,7 @@ pub enum WrittenResource {
     Nodes,
 }
 
-/// What happens to a write, and what its client is told.
+/// The effect of a failed write, and the response to its client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum WriteFailure {
     /// It has no effect, and the client gets an internal error.

@@ -1,4 +1,4 @@
-//! Whether the local tree is new enough to accept a token or to allow a request, either of which may have been revoked.
+//! Tracks the age of the local tree, so that a server does not accept revoked tokens or rights.
 //!
 //! Knowing a leader is not enough: a member that restarts, or comes back from a partition, hears from the leader before it has
 //! applied what it missed.
