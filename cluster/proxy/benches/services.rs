@@ -6,12 +6,17 @@
 #[expect(dead_code, reason = "the tests use more of it")]
 mod common;
 
+use apiserver::{AllowAll, ApiServer, MemoryStore};
+use client::{Client, ClientConfig};
 use common::{Lan, isolated, services, sh, tell};
 use linux::Linux;
-use proxy::{Changed, HostNetwork, Nftables, Tables};
-use rt::task::block_on;
+use proxy::{Changed, HostNetwork, Nftables, ProxyConfig, Tables};
+use rt::task::{BoxFuture, block_on};
 use rt::time::Instant;
-use std::time::Duration;
+use std::convert::Infallible;
+use std::io;
+use std::sync::Arc;
+use tokio::sync::mpsc;
 
 const TABLE: &str = "seaworthy-services-bench";
 /// Number of Services of a large cluster.
@@ -35,25 +40,10 @@ fn main() {
         let mut latencies = Vec::new();
         for count in [FEW, MANY] {
             let network = Nftables::new(Linux::real().network, TABLE);
-            let mut tables = tables(count);
+            let tables = tables(count);
             let started = Instant::now();
             network.apply(&tables, Changed::ALL).await.unwrap();
             println!("{count} Services: all rules are in the kernel after {:?}", started.elapsed());
-
-            let mut times: Vec<Duration> = Vec::new();
-            for change in 0..CHANGES {
-                let (key, service, slice) = one(count / 2, if change % 2 == 0 { "a,b" } else { "a,b,far" });
-                let started = Instant::now();
-                let changed = tables.update(&key, Some(&service), [&slice].into_iter());
-                network.apply(&tables, changed).await.unwrap();
-                times.push(started.elapsed());
-            }
-            times.sort();
-            println!(
-                "{count} Services: a changed EndpointSlice is in the kernel after {:?} (median), {:?} (slowest of {CHANGES})",
-                times[CHANGES / 2],
-                times[CHANGES - 1]
-            );
             // The last Service, so that a search would take longest.
             let last = ip(count - 1);
             latencies.push([time(&format!("{last}:80")), time(&format!("{last}:80"))]);
@@ -72,8 +62,64 @@ fn main() {
         // Each connection keeps its port in the kernel's table for half a minute, so the rounds share the usual number.
         let latency = |to: &str| tell("b", &format!("time {} udp {to}", CONNECTIONS / ROUNDS)).parse::<f64>().unwrap();
         compare("first packets answered per second", |to| 1.0 / latency(to));
+        change_endpoints().await;
         sh(&format!("nft delete table inet {TABLE}"));
     });
+}
+
+/// The kernel's network, which reports when it has taken a change.
+#[derive(Debug)]
+struct Observed {
+    kernel: Nftables,
+    applied: mpsc::Sender<()>,
+}
+
+impl HostNetwork for Observed {
+    fn apply<'a>(&'a self, tables: &'a Tables, changed: Changed) -> BoxFuture<'a, io::Result<()>> {
+        Box::pin(async move {
+            self.kernel.apply(tables, changed).await.unwrap();
+            self.applied.send(()).await.unwrap();
+            Ok(())
+        })
+    }
+
+    fn keep(&self) -> BoxFuture<'_, Infallible> {
+        self.kernel.keep()
+    }
+}
+
+/// Prints the time from the API's answer to a change of endpoints until a proxy has put it into the kernel. Each change
+/// follows the last at once, so it also waits for the proxy's pause between updates.
+async fn change_endpoints() {
+    let (config, store) = (apiserver::Config::new("127.0.0.1:0"), Arc::new(MemoryStore::new()));
+    let server = ApiServer::start(config, store, Arc::new(AllowAll), Arc::new(AllowAll)).await.unwrap();
+    server.bootstrapped().await;
+    let client = Client::new(ClientConfig::new(vec![server.address().to_string()], "bench"));
+    for number in 0..MANY {
+        let (_, mut service, slice) = one(number, "a,b,far");
+        service.spec.as_mut().unwrap().cluster_ip = None;
+        client.create(&service).await.unwrap();
+        client.create(&slice).await.unwrap();
+    }
+    let (applied, mut in_kernel) = mpsc::channel(1);
+    let network = Arc::new(Observed { kernel: Nftables::new(Linux::real().network, TABLE), applied });
+    let config = ProxyConfig { network, ..ProxyConfig::new("node", "cluster.local") };
+    let _proxy = rt::task::spawn("proxy", proxy::run(config, client.clone())).abort_on_drop();
+    in_kernel.recv().await.unwrap();
+
+    let mut times = Vec::new();
+    for change in 0..CHANGES {
+        let (.., slice) = one(MANY / 2, if change % 2 == 0 { "a,b" } else { "a,b,far" });
+        client.update(&slice).await.unwrap();
+        let answered = Instant::now();
+        in_kernel.recv().await.unwrap();
+        times.push(answered.elapsed());
+    }
+    times.sort();
+    let (median, slowest) = (times[CHANGES / 2], times[CHANGES - 1]);
+    println!(
+        "{MANY} Services: from the API's answer into the kernel: {median:?} (median of {CHANGES}; at most {slowest:?})"
+    );
 }
 
 /// Measures a rate by a Service's address and by the pod's own in turns, and prints their ratio.
