@@ -7,8 +7,10 @@
 //!
 //! Everything here is pure: no clock, no randomness, no I/O. Callers pass the time as a [`Timestamp`].
 
+pub mod cron;
 pub mod document;
 pub mod kinds;
+pub mod matching;
 pub mod names;
 pub mod object;
 pub mod patch;
@@ -16,18 +18,20 @@ pub mod protobuf;
 pub mod quantity;
 pub mod quota;
 pub mod resource;
+pub mod revision;
 pub mod schema;
 pub mod selector;
 pub mod service;
 pub mod status;
 pub mod table;
+pub mod volume;
 pub mod yaml;
 
 pub use k8s_openapi;
 pub use k8s_openapi::ByteString;
 pub use k8s_openapi::api::{
-    apps, authentication, authorization, autoscaling, certificates, coordination, core, discovery, networking, node,
-    policy, rbac, scheduling,
+    apps, authentication, authorization, autoscaling, batch, certificates, coordination, core, discovery, networking,
+    node, policy, rbac, scheduling, storage,
 };
 pub use k8s_openapi::apimachinery::pkg::api::resource::Quantity as QuantityText;
 pub use k8s_openapi::apimachinery::pkg::apis::meta;

@@ -291,14 +291,21 @@ macro_rules! with_every_kind {
                 $crate::core::v1::Namespace,
                 $crate::core::v1::Node,
                 $crate::core::v1::PersistentVolumeClaim,
+                $crate::core::v1::PersistentVolume,
                 $crate::core::v1::Pod,
                 $crate::core::v1::ReplicationController,
                 $crate::core::v1::ResourceQuota,
                 $crate::core::v1::Secret,
                 $crate::core::v1::ServiceAccount,
                 $crate::core::v1::Service,
+                $crate::apps::v1::ControllerRevision,
+                $crate::apps::v1::DaemonSet,
                 $crate::apps::v1::Deployment,
                 $crate::apps::v1::ReplicaSet,
+                $crate::apps::v1::StatefulSet,
+                $crate::autoscaling::v2::HorizontalPodAutoscaler,
+                $crate::batch::v1::CronJob,
+                $crate::batch::v1::Job,
                 $crate::certificates::v1::CertificateSigningRequest,
                 $crate::coordination::v1::Lease,
                 $crate::discovery::v1::EndpointSlice,
@@ -310,7 +317,8 @@ macro_rules! with_every_kind {
                 $crate::policy::v1::PodDisruptionBudget,
                 $crate::rbac::v1::ClusterRole,
                 $crate::k8s_openapi::api::resource::v1::ResourceClaim,
-                $crate::scheduling::v1::PriorityClass
+                $crate::scheduling::v1::PriorityClass,
+                $crate::storage::v1::StorageClass
             ]
             $(, $args)*
         }

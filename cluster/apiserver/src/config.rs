@@ -68,7 +68,7 @@ pub struct AdmissionPlugins {
 pub struct AdmissionPluginError(String);
 
 /// Plugins that cannot be disabled. Enabling them is allowed, because configurations for Kubernetes often do.
-const ALWAYS_ENABLED: [&str; 17] = [
+const ALWAYS_ENABLED: [&str; 18] = [
     "CertificateApproval",
     "CertificateSigning",
     "CertificateSubjectRestriction",
@@ -85,6 +85,7 @@ const ALWAYS_ENABLED: [&str; 17] = [
     "ResourceQuota",
     "RuntimeClass",
     "ServiceAccount",
+    "StorageObjectInUseProtection",
     "TaintNodesByCondition",
 ];
 

@@ -67,7 +67,7 @@ pub(crate) enum Failure {
 
 /// Executor of writes.
 pub(crate) struct Barrier {
-    client: Client,
+    pub(crate) client: Client,
     following: Following,
     random: Random,
     backoff: Backoff,

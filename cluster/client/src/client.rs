@@ -375,7 +375,7 @@ impl Client {
     }
 
     /// Sends a GET request and returns the body of the answer.
-    fn read(&self, path: String) -> BoxFuture<'_, Result<Bytes, Error>> {
+    pub(crate) fn read(&self, path: String) -> BoxFuture<'_, Result<Bytes, Error>> {
         self.change(ApiRequest::new(Method::GET, path, JSON, Bytes::new()))
     }
 

@@ -4,7 +4,7 @@ use crate::cache::Caches;
 use crate::clock::Now;
 use crate::held::{Held, typed};
 use crate::informer::Informers;
-use crate::plan::Plan;
+use crate::plan::{Answers, Plan};
 use crate::write::Write;
 use api::meta::v1::OwnerReference;
 use api::resource::{Kinds, Resource};
@@ -58,6 +58,9 @@ pub trait Controller: Send + 'static {
     /// Handles the permanent refusal of a write of the last plan for `key`, other than a conflict. The key is
     /// reconciled again after its backoff.
     fn refused(&mut self, _key: &Key, _write: &Write, _status: &Status) {}
+
+    /// Takes the results of the reads of the last plan for `key`.
+    fn answered(&mut self, _key: &Key, _answers: Answers) {}
 
     /// Resets the controller at the beginning of a term of leadership, because state from the last term may be long
     /// outdated.

@@ -22,7 +22,7 @@ use crate::events::Recorder;
 use crate::fence::Fence;
 use crate::informer::{Following, FollowingView};
 use crate::leader::{LeaderHandle, LeaseConfig, Term};
-use crate::plan::{Plan, Waiting};
+use crate::plan::{Answers, Plan, Waiting};
 use crate::queue::{Outcome, Queue};
 use crate::write::Write;
 use api::Status;
@@ -217,6 +217,7 @@ struct Settled {
     key: Key,
     outcome: Outcome,
     refused: Option<(Write, Box<Status>)>,
+    answers: Answers,
     stale: bool,
 }
 
@@ -287,7 +288,7 @@ impl Worker {
             } else {
                 work.waiting.insert(key.clone(), plan.waiting.clone());
             }
-            if plan.is_empty() && plan.needs.is_empty() {
+            if plan.is_empty() && plan.needs.is_empty() && plan.reads.is_empty() {
                 plan.notes.iter().for_each(|note| self.recorder.record(note));
                 work.queue.done(&key, after(&plan), now.monotonic);
                 continue;
@@ -308,6 +309,9 @@ impl Worker {
             tracing::debug!(controller = self.name, key = %settled.key, ?write, %status, "a write was refused");
             lock(&self.controller).refused(&settled.key, write, status);
         }
+        if !settled.answers.is_empty() {
+            lock(&self.controller).answered(&settled.key, settled.answers);
+        }
         let now = self.clock.now().monotonic;
         lock(&self.work).queue.done(&settled.key, settled.outcome, now);
     }
@@ -324,7 +328,7 @@ async fn perform(
     sender: mpsc::Sender<Settled>,
 ) {
     let name = key.to_string();
-    let mut settled = Settled { key, outcome: after(&plan), refused: None, stale: false };
+    let mut settled = Settled { key, outcome: after(&plan), refused: None, answers: Answers::new(), stale: false };
     let mut seen: Vec<Seen> = Vec::new();
     for (index, write) in (0..).zip(&plan.writes) {
         mark::effect(controller, &name, index, true);
@@ -366,6 +370,13 @@ async fn perform(
     // After a refused write, the key is reconciled again later anyway.
     if whole && !plan.needs.is_empty() && timeout(CATCH_UP, following.catch_up(&plan.needs)).await.is_ok() {
         settled.outcome = Outcome::Again;
+    }
+    if whole {
+        for path in plan.reads {
+            let answer = barrier.client.read(path.clone()).await;
+            settled.answers.insert(path, answer.map_err(|error| error.to_string()));
+            settled.outcome = Outcome::Again;
+        }
     }
     // The worker may already be gone.
     let _ = sender.send(settled).await;

@@ -97,20 +97,21 @@ impl WatchOptions {
 }
 
 /// Returns a query with the parameters that are not empty.
-fn query(parameters: &[(&str, &str)]) -> String {
+pub fn query(parameters: &[(&str, &str)]) -> String {
     let mut text = String::new();
     for (name, value) in parameters.iter().filter(|(_, value)| !value.is_empty()) {
         text.push(if text.is_empty() { '?' } else { '&' });
         text.push_str(name);
         text.push('=');
-        escape(value, &mut text);
+        text.push_str(&escaped(value));
     }
     text
 }
 
-/// Appends `value`, escaped for a query (RFC 3986).
-fn escape(value: &str, text: &mut String) {
+/// Escapes a value for a query or a segment of a path (RFC 3986).
+pub fn escaped(value: &str) -> String {
     const HEX: &[u8; 16] = b"0123456789ABCDEF";
+    let mut text = String::with_capacity(value.len());
     for byte in value.bytes() {
         if byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_' | b'~') {
             text.push(char::from(byte));
@@ -120,6 +121,7 @@ fn escape(value: &str, text: &mut String) {
             text.push(char::from(HEX[usize::from(byte & 15)]));
         }
     }
+    text
 }
 
 #[cfg(test)]

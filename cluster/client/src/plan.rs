@@ -3,6 +3,8 @@
 use crate::write::Write;
 use api::core::v1::ObjectReference;
 use api::{Object, ObjectMeta, Resource};
+use bytes::Bytes;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,6 +19,9 @@ pub struct Plan {
     /// Kinds whose caches must reach a revision before the next decision. The driver requests that revision instead of
     /// waiting for the next bookmark, and reconciles the key again as soon as they have it.
     pub needs: Vec<(Arc<Resource>, i64)>,
+    /// Paths to get after the writes, for data that cannot be watched, such as metrics. The results go to
+    /// [`Controller::answered`](crate::Controller::answered), and the key is reconciled again at once.
+    pub reads: Vec<String>,
     /// Reasons why nothing more happens now, for reports and debugging.
     pub waiting: Vec<Waiting>,
     /// Events about the writes of this plan. They are sent after the writes, as best effort, and not if a write fails:
@@ -25,6 +30,9 @@ pub struct Plan {
     /// Events about observations that later decisions will not repeat. They are sent even if a write fails.
     pub seen: Vec<Note>,
 }
+
+/// The results of a plan's reads, by path: the body, or the reason why there is none.
+pub type Answers = BTreeMap<String, Result<Bytes, String>>;
 
 /// Reason why a plan does nothing further, in a few words: `2 pods are not ready`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,6 +60,11 @@ impl Plan {
     /// Returns a plan with a single write.
     pub fn write(write: Write) -> Self {
         Self { writes: vec![write], ..Self::default() }
+    }
+
+    /// Returns a plan with these writes.
+    pub fn writes(writes: Vec<Write>) -> Self {
+        Self { writes, ..Self::default() }
     }
 
     /// Returns whether the plan has no writes.

@@ -1,6 +1,7 @@
 //! Writes as values: the changes that a decision requests, each with its precondition.
 
 use crate::codec;
+use api::autoscaling::v1::Scale;
 use api::certificates::v1::CertificateSigningRequest;
 use api::resource::{Resource, Subresource};
 use api::{Object, ObjectExt, ObjectMeta};
@@ -107,6 +108,12 @@ impl Write {
     pub fn update_status<T: Object>(object: &T) -> Self {
         let body = text(codec::status_json(object));
         Self::on(object, Verb::Update { body, subresource: Some(Subresource::Status) })
+    }
+
+    /// Replaces the scale of an object of any kind if the object still has the version of `scale`.
+    pub fn scale(resource: &Arc<Resource>, scale: &Scale) -> Self {
+        let verb = Verb::Update { body: json(scale), subresource: Some(Subresource::Scale) };
+        Self::on_metadata(resource, &scale.metadata, verb)
     }
 
     /// Replaces the conditions by which a request for a certificate is approved or denied, if it still has the version of

@@ -1,11 +1,14 @@
 //! A minimal API server over [`Caches`], for tests. It performs plans as the real one would, so that a test can apply
 //! them until they are empty.
 
+use api::core::v1::Pod;
 use api::resource::{Resource, Subresource};
 use api::{Object, ObjectExt, Time, Timestamp};
-use client::{Caches, Plan, Verb, Write};
-use serde_json::Value;
+use api::{kinds, schema};
+use client::{Caches, Controller, Key, Now, Plan, Verb, Write};
+use serde_json::{Value, json};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The fake server: all stored objects, and the revision of the last change.
 pub(crate) struct Fake {
@@ -47,6 +50,65 @@ impl Fake {
         self.caches.store_mut::<T>().put(object.clone());
         self.advance();
         object
+    }
+
+    /// Creates an object as a user would, with defaults and validation, in the namespace `d` if it has one.
+    pub(crate) fn create<T: Object>(&mut self, name: &str, mut fields: Value) {
+        let metadata = json!({"name": name, "namespace": key::<T>(name).namespace, "uid": name, "creationTimestamp": Time(self.now)});
+        merge(&mut fields, &json!({"metadata": metadata}));
+        let decoded = schema::decode(schema::find_or_custom(&T::resource().type_name), fields).unwrap().value;
+        self.put(decode::<T>(&kinds::prepare_create(T::resource(), decoded).unwrap().to_string()).unwrap());
+    }
+
+    /// Returns an object that [`Fake::create`] or a controller has created, or null.
+    pub(crate) fn read<T: Object>(&self, name: &str) -> Value {
+        self.caches.get::<T>(&key::<T>(name).namespace, name).map_or(Value::Null, |object| json!(**object))
+    }
+
+    /// Merges a patch into such an object.
+    pub(crate) fn patch<T: Object>(&mut self, name: &str, patch: &Value) {
+        let mut object = self.read::<T>(name);
+        merge(&mut object, patch);
+        self.put(decode::<T>(&object.to_string()).unwrap());
+    }
+
+    /// Returns the names of all objects of a kind.
+    pub(crate) fn names<T: Object>(&self) -> Vec<String> {
+        self.caches.all::<T>().map(|object| object.name().to_owned()).collect()
+    }
+
+    /// Lets time pass.
+    pub(crate) fn wait(&mut self, seconds: u64) {
+        self.now += Duration::from_secs(seconds);
+    }
+
+    /// Returns the plan of a controller for an object.
+    pub(crate) fn plan<T: Object>(&self, controller: &mut dyn Controller, name: &str) -> Plan {
+        controller.reconcile(&self.caches, &key::<T>(name), both_clocks(self.now))
+    }
+
+    /// Applies the plans of a controller for an object until one is empty. Returns the creates and deletes of pods, as `+a -b`.
+    pub(crate) fn run<T: Object>(&mut self, controller: &mut dyn Controller, name: &str) -> String {
+        let log = self.settle(|caches, now| controller.reconcile(caches, &key::<T>(name), both_clocks(now)));
+        let log = log.replace("create pods d/", "+").replace("delete pods d/", "-");
+        log.lines().filter(|line| line.starts_with(['+', '-']) && *line != "--").collect::<Vec<_>>().join(" ")
+    }
+
+    /// Does what nodes do: removes deleted pods, and makes others ready unless their image is `broken`.
+    pub(crate) fn run_pods(&mut self) {
+        for pod in self.caches.all::<Pod>().cloned().collect::<Vec<_>>() {
+            let ready = json!({"type": "Ready", "status": "True", "lastTransitionTime": Time(self.now)});
+            if pod.is_terminating() {
+                self.remove::<Pod>(pod.namespace(), pod.name());
+            } else if pod.spec.as_ref().unwrap().containers[0].image.as_deref() == Some("broken") {
+                self.patch::<Pod>(pod.name(), &json!({"status": {"phase": "Pending"}}));
+            } else if pod.status.as_ref().is_none_or(|status| status.conditions.is_none()) {
+                self.patch::<Pod>(
+                    pod.name(),
+                    &json!({"status": {"phase": "Running", "startTime": Time(self.now), "conditions": [ready]}}),
+                );
+            }
+        }
     }
 
     /// Changes an existing object.
@@ -180,6 +242,28 @@ impl Fake {
     }
 }
 
+fn key<T: Object>(name: &str) -> Key {
+    Key::new(if T::resource().namespaced { "d" } else { "" }, name)
+}
+
+fn both_clocks(wall: Timestamp) -> Now {
+    Now { wall, monotonic: wall.as_duration().unsigned_abs() }
+}
+
+/// Returns a workload whose pods have this image, with further `fields` in its spec.
+pub(crate) fn workload(image: &str, fields: &Value) -> Value {
+    let template =
+        json!({"metadata": {"labels": {"app": "a"}}, "spec": {"containers": [{"name": "c", "image": image}]}});
+    let mut spec = json!({"selector": {"matchLabels": {"app": "a"}}, "template": template});
+    merge(&mut spec, fields);
+    json!({"spec": spec})
+}
+
+/// Returns a patch that changes the image of a [`workload`].
+pub(crate) fn with_image(image: &str) -> Value {
+    workload(image, &json!({}))
+}
+
 fn decode<T: Object>(body: &str) -> Result<T, String> {
     serde_json::from_str(body).map_err(|error| error.to_string())
 }
@@ -195,7 +279,7 @@ fn precondition<T: Object>(stored: &T, sent: &Value) -> Result<(), String> {
 }
 
 /// Applies a JSON merge patch (RFC 7386).
-fn merge(target: &mut Value, patch: &Value) {
+pub(crate) fn merge(target: &mut Value, patch: &Value) {
     let Value::Object(patch) = patch else {
         *target = patch.clone();
         return;

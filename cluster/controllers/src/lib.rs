@@ -12,16 +12,23 @@
 //! To add a controller, write a module with these two functions and add a row to [`all`].
 
 pub mod aggregation;
+pub mod autoscaler;
 pub mod bootstrap;
 pub mod certificates;
+pub mod cronjob;
+pub mod daemonset;
 pub mod deployment;
 pub mod disruption;
 mod disruption_target;
 pub mod endpointslice;
 #[cfg(test)]
 mod fake;
+mod fields;
 pub mod garbage;
+mod history;
 pub mod issuer;
+pub mod job;
+mod lag;
 #[cfg(test)]
 mod model;
 pub mod name;
@@ -33,16 +40,24 @@ pub mod owner;
 pub mod percent;
 pub mod pod;
 pub mod podgc;
+pub mod refusal;
 pub mod replicaset;
 pub mod resourcequota;
 pub mod rootca;
 pub mod serviceaccount;
+pub mod statefulset;
+pub mod storage;
 pub mod tainteviction;
 mod taints;
 pub mod tokens;
+mod wall;
 
+use api::apps::v1::{DaemonSet, StatefulSet};
+use api::batch::v1::{CronJob, Job};
+use api::core::v1::Pod;
 use client::Controller;
 use issuer::Issuer;
+use refusal::reported;
 use std::time::Duration;
 
 /// Options of the controllers. The defaults are upstream's.
@@ -122,6 +137,16 @@ pub fn all(config: &Config) -> Vec<Box<dyn Controller>> {
         Box::new(rootca::RootCa::new(config)),
         Box::new(serviceaccount::row()),
         Box::new(tainteviction::TaintEviction::default()),
+        reported::<StatefulSet>(statefulset::ROW),
+        reported::<DaemonSet>(daemonset::DaemonSets::default()),
+        reported::<Job>(job::ROW),
+        Box::new(job::cleanup::ORPHANS),
+        Box::new(job::cleanup::TTL),
+        reported::<CronJob>(cronjob::ROW),
+        Box::new(autoscaler::Autoscalers::default()),
+        Box::new(storage::claims::ROW),
+        Box::new(storage::volumes::ROW),
+        reported::<Pod>(storage::ephemeral::ROW),
     ]
 }
 

@@ -29,7 +29,7 @@ const ALPHABET: &[u8; 27] = b"bcdfghjklmnpqrstvwxz2456789";
 const SUFFIX_LENGTH: usize = 5;
 
 /// Length limit of a name without its suffix: a name is at most a DNS label, which has 63 characters.
-const BASE_LENGTH: usize = 63 - SUFFIX_LENGTH;
+pub(crate) const BASE_LENGTH: usize = 63 - SUFFIX_LENGTH;
 
 /// Returns a hash that is the same on every machine and in every version: FNV-1a over each text and its length, mixed
 /// so that every bit of the input affects all bits.

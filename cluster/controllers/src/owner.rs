@@ -1,10 +1,10 @@
 //! Ownership: an owner adopts objects that match its selector and have no controller, and releases its own objects that
 //! no longer match. Upstream's `ControllerRefManager`.
 
+use crate::fields::patch_metadata;
 use api::meta::v1::OwnerReference;
-use api::{Object, ObjectExt};
+use api::{Object, ObjectExt, ObjectMeta};
 use client::{Caches, Key, Write};
-use serde::Serialize;
 use std::sync::Arc;
 
 /// The result of [`claim`].
@@ -83,22 +83,18 @@ pub fn of<'a, O: Object, T: Object>(caches: &'a Caches, object: &T) -> Option<&'
     (owner.uid() == reference.uid).then_some(owner)
 }
 
-/// A patch that fails unless the object has the version that was read.
-#[derive(Serialize)]
-struct Change<'a> {
-    metadata: Metadata<'a>,
-}
-
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct Metadata<'a> {
-    uid: &'a str,
-    resource_version: &'a str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    owner_references: Option<Vec<OwnerReference>>,
+/// Returns the metadata of a new object that `owner` controls, with the labels and annotations of a template.
+pub(crate) fn dependent<O: Object>(owner: &O, name: String, template: Option<&ObjectMeta>) -> ObjectMeta {
+    ObjectMeta {
+        name: Some(name),
+        namespace: Some(owner.namespace().to_owned()),
+        labels: template.and_then(|template| template.labels.clone()),
+        annotations: template.and_then(|template| template.annotations.clone()),
+        owner_references: Some(vec![owner.controller_ref()]),
+        ..ObjectMeta::default()
+    }
 }
 
 fn change<T: Object>(object: &T, owner_references: Option<Vec<OwnerReference>>) -> Write {
-    let metadata = Metadata { uid: object.uid(), resource_version: object.resource_version(), owner_references };
-    Write::patch(object, &Change { metadata })
+    patch_metadata(object, ObjectMeta { owner_references, ..ObjectMeta::default() })
 }

@@ -1,8 +1,14 @@
 //! Properties of pods that several controllers need. Upstream's `podutil` and `controller_utils`.
 
-use api::core::v1::{Pod, PodCondition, PodTemplateSpec};
+use api::core::v1::{ContainerStatus, Pod, PodCondition, PodTemplateSpec};
 use api::{ObjectExt, ObjectMeta, SignedDuration, Timestamp};
+use client::Plan;
+use std::sync::Arc;
 use std::time::Duration;
+
+/// Limit on creates or deletes per plan, upstream's `burstReplicas`: a wrong number must not flood the cluster before
+/// somebody can correct it.
+pub(crate) const BURST: usize = 500;
 
 /// Returns a pod's phase, or an empty text if it has none yet.
 pub fn phase(pod: &Pod) -> &str {
@@ -56,6 +62,18 @@ pub fn available_in(pod: &Pod, min_ready_seconds: i32, now: Timestamp) -> Option
     let elapsed = now.duration_since(since);
     let left = SignedDuration::from_secs(i64::from(min_ready_seconds)) - elapsed.max(SignedDuration::ZERO);
     Some(Duration::try_from(left).unwrap_or(Duration::ZERO).min(Duration::from_secs(min_ready)))
+}
+
+/// Makes `plan` come back when the next of these pods becomes available.
+pub(crate) fn requeue_when_available(pods: &[Arc<Pod>], min_ready_seconds: i32, now: Timestamp, plan: &mut Plan) {
+    let waits = pods.iter().filter_map(|pod| available_in(pod, min_ready_seconds, now));
+    waits.filter(|wait| !wait.is_zero()).for_each(|wait| plan.requeue(wait));
+}
+
+/// Returns the statuses of a pod's containers and init containers.
+pub(crate) fn container_statuses(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
+    let lists = pod.status.iter().flat_map(|status| [&status.container_statuses, &status.init_container_statuses]);
+    lists.flatten().flatten()
 }
 
 /// Returns the highest restart counts of a regular container and of a sidecar. Compared as a pair, sidecars only matter

@@ -1,6 +1,6 @@
-//! Taints and tolerations: matches them, and replaces the taints of a node.
+//! Reads and replaces the taints of a node.
 
-use api::core::v1::{Node, NodeSpec, Taint, Toleration};
+use api::core::v1::{Node, NodeSpec, Taint};
 use api::{ObjectExt, ObjectMeta};
 use client::Write;
 
@@ -26,20 +26,6 @@ pub(crate) fn of(node: &Node) -> &[Taint] {
 /// Returns whether the node has a taint with this key and effect.
 pub(crate) fn has(node: &Node, key: &str, effect: &str) -> bool {
     of(node).iter().any(|taint| taint.key == key && taint.effect == effect)
-}
-
-/// Returns whether the toleration matches the taint.
-pub(crate) fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
-    let unset_or =
-        |wanted: &Option<String>, is: &str| wanted.as_deref().is_none_or(|wanted| wanted.is_empty() || wanted == is);
-    if !unset_or(&toleration.effect, &taint.effect) || !unset_or(&toleration.key, &taint.key) {
-        return false;
-    }
-    match toleration.operator.as_deref().unwrap_or_default() {
-        "" | "Equal" => toleration.value.as_deref().unwrap_or_default() == taint.value.as_deref().unwrap_or_default(),
-        "Exists" => true,
-        _ => false,
-    }
 }
 
 /// Creates the write that replaces the taints of a node, if the node still has this version.

@@ -5,7 +5,8 @@
 use crate::pod::Resize;
 use crate::resources::{self, Amounts};
 use crate::translate::forbidden_sysctl;
-use api::core::v1::{NodeSelectorRequirement, NodeSelectorTerm, Pod, Taint, Toleration};
+use api::core::v1::{Pod, Taint};
+use api::matching::{NodeRequirement, tolerates};
 use std::collections::BTreeMap;
 
 /// The facts about the node that admission depends on.
@@ -51,7 +52,7 @@ pub fn admit(pod: &Pod, others: &[&Pod], node: &NodeFacts) -> Result<(), Refusal
         let message = format!("Node didn't have enough resource: {resource}, {missing}");
         return Err(Refusal { reason: format!("OutOf{resource}"), message });
     }
-    if !selects(pod, node) {
+    if pod.spec.as_ref().is_some_and(|spec| !NodeRequirement::of_pod(spec).matches(&node.name, &node.labels)) {
         return Err(Refusal::predicate("NodeAffinity", "node(s) didn't match Pod's node affinity/selector"));
     }
     let wanted = resources::host_ports(pod);
@@ -111,65 +112,11 @@ fn with_itself(mut amounts: Amounts) -> Amounts {
     amounts
 }
 
-/// Returns whether a toleration covers a taint.
-pub fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
-    let some = |text: &Option<String>| text.clone().filter(|text| !text.is_empty());
-    if some(&toleration.effect).is_some_and(|effect| effect != taint.effect) {
-        return false;
-    }
-    let key = some(&toleration.key);
-    if key.as_ref().is_some_and(|key| *key != taint.key) {
-        return false;
-    }
-    match toleration.operator.as_deref() {
-        Some("Exists") => true,
-        None | Some("" | "Equal") => {
-            key.is_some() && toleration.value.clone().unwrap_or_default() == taint.value.clone().unwrap_or_default()
-        }
-        Some(_) => false,
-    }
-}
-
-/// Returns whether the pod's node selector and required node affinity select this node.
-fn selects(pod: &Pod, node: &NodeFacts) -> bool {
-    let Some(spec) = &pod.spec else { return true };
-    let mut selector = spec.node_selector.iter().flatten();
-    if !selector.all(|(key, value)| node.labels.get(key) == Some(value)) {
-        return false;
-    }
-    let affinity = spec.affinity.as_ref().and_then(|affinity| affinity.node_affinity.as_ref());
-    let required = affinity.and_then(|it| it.required_during_scheduling_ignored_during_execution.as_ref());
-    required.is_none_or(|required| required.node_selector_terms.iter().any(|term| term_selects(term, node)))
-}
-
-fn term_selects(term: &NodeSelectorTerm, node: &NodeFacts) -> bool {
-    let expressions = term.match_expressions.as_deref().unwrap_or_default();
-    let fields = term.match_fields.as_deref().unwrap_or_default();
-    // An empty term selects nothing.
-    let says = !expressions.is_empty() || !fields.is_empty();
-    let field = |requirement: &NodeSelectorRequirement| (requirement.key == "metadata.name").then_some(&node.name);
-    says && expressions.iter().all(|it| requirement_holds(it, node.labels.get(&it.key)))
-        && fields.iter().all(|it| requirement_holds(it, field(it)))
-}
-
-fn requirement_holds(requirement: &NodeSelectorRequirement, value: Option<&String>) -> bool {
-    let values = requirement.values.as_deref().unwrap_or_default();
-    let bound = || Some((value?.parse::<i64>().ok()?, values.first()?.parse::<i64>().ok()?));
-    match requirement.operator.as_str() {
-        "In" => value.is_some_and(|value| values.contains(value)),
-        "NotIn" => value.is_none_or(|value| !values.contains(value)),
-        "Exists" => value.is_some(),
-        "DoesNotExist" => value.is_none(),
-        "Gt" => bound().is_some_and(|(value, bound)| value > bound),
-        "Lt" => bound().is_some_and(|(value, bound)| value < bound),
-        _ => false,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use api::QuantityText;
+    use api::core::v1::Toleration;
     use api::core::v1::{Container, ContainerPort, PodSpec, ResourceRequirements};
     use expect_test::{Expect, expect};
 

@@ -13,11 +13,11 @@
 //! (`a_node_that_is_gone_is_not_offered_while_its_pods_are_left`).
 //! **Invariant:** removing everything leaves the cache empty (`what_is_put_and_removed_leaves_nothing`).
 
-use crate::matching::{Labels, Selector};
 use crate::node::{NodeFacts, NodeInfo};
 use crate::pod::{PodInfo, PodTerms, Uid};
 use api::ObjectExt;
 use api::core::v1::Node;
+use api::matching::{Labels, Selector};
 use mark::sometimes;
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -33,6 +33,8 @@ pub enum ClusterEvent {
     },
     /// The labels of a namespace changed.
     NamespaceChanged,
+    /// A claim, a PersistentVolume or a StorageClass changed.
+    StorageChanged,
     /// Events were lost, so anything may have changed.
     Anything,
 }
@@ -41,6 +43,7 @@ pub enum ClusterEvent {
 pub fn helps(event: &ClusterEvent, pod: &PodInfo, rejectors: Plugins, caches: &Caches) -> bool {
     match event {
         ClusterEvent::Anything => true,
+        ClusterEvent::StorageChanged => rejectors.contains(Plugin::VolumeBinding),
         ClusterEvent::Changed { uid } => *uid == pod.uid,
         // A reservation for the pod itself never blocked it.
         ClusterEvent::PodRemoved(other) if other.uid == pod.uid => false,
@@ -70,6 +73,8 @@ fn helps_rule(plugin: Plugin, event: &ClusterEvent, pod: &PodInfo, caches: &Cach
         Plugin::NodeAffinity => opens(event, |node| pod.node_requirement.matches(node.name(), node.labels())),
         Plugin::NodePorts => frees_port(event, pod),
         Plugin::NodeResourcesFit => frees_resources(event, pod),
+        Plugin::VolumeRestrictions => matches!(event, ClusterEvent::PodRemoved(_)),
+        Plugin::VolumeBinding => matches!(event, ClusterEvent::NodeAdded(_) | ClusterEvent::NodeUpdated { .. }),
         Plugin::PodTopologySpread => changes_spread(event, pod),
         Plugin::InterPodAffinity => changes_affinity(event, pod, caches),
         Plugin::NoNodes => matches!(event, ClusterEvent::NodeAdded(_)),
@@ -87,6 +92,7 @@ fn opens(event: &ClusterEvent, accepts: impl Fn(&NodeFacts) -> bool) -> bool {
         | ClusterEvent::PodRemoved(_)
         | ClusterEvent::Changed { .. }
         | ClusterEvent::NamespaceChanged
+        | ClusterEvent::StorageChanged
         | ClusterEvent::Anything => false,
     }
 }
@@ -102,6 +108,7 @@ fn frees_port(event: &ClusterEvent, pod: &PodInfo) -> bool {
         | ClusterEvent::PodUpdated { .. }
         | ClusterEvent::Changed { .. }
         | ClusterEvent::NamespaceChanged
+        | ClusterEvent::StorageChanged
         | ClusterEvent::Anything => false,
     }
 }
@@ -125,6 +132,7 @@ fn frees_resources(event: &ClusterEvent, pod: &PodInfo) -> bool {
         | ClusterEvent::PodAdded(_)
         | ClusterEvent::Changed { .. }
         | ClusterEvent::NamespaceChanged
+        | ClusterEvent::StorageChanged
         | ClusterEvent::Anything => false,
     }
 }
@@ -162,7 +170,10 @@ fn changes_spread(event: &ClusterEvent, pod: &PodInfo) -> bool {
             };
             moved || (has_keys(new) && policy(old) != policy(new))
         }
-        ClusterEvent::Changed { .. } | ClusterEvent::NamespaceChanged | ClusterEvent::Anything => false,
+        ClusterEvent::Changed { .. }
+        | ClusterEvent::NamespaceChanged
+        | ClusterEvent::StorageChanged
+        | ClusterEvent::Anything => false,
     }
 }
 
@@ -182,7 +193,10 @@ fn changes_affinity(event: &ClusterEvent, pod: &PodInfo, caches: &Caches) -> boo
         }
         ClusterEvent::NodeAdded(_) | ClusterEvent::NamespaceChanged => true,
         ClusterEvent::NodeUpdated { old, new } => old.labels() != new.labels(),
-        ClusterEvent::NodeRemoved(_) | ClusterEvent::Changed { .. } | ClusterEvent::Anything => false,
+        ClusterEvent::NodeRemoved(_)
+        | ClusterEvent::Changed { .. }
+        | ClusterEvent::StorageChanged
+        | ClusterEvent::Anything => false,
     }
 }
 

@@ -21,14 +21,15 @@
 //! Behaviour follows kube-scheduler 1.35 with its default plugins and weights. Deliberate differences:
 //! - A pod stays in flight until the decision about it is written, so that nothing is decided twice.
 //! - A binding of unknown outcome is repeated until the outcome is certain, instead of choosing another node.
+//! - For a claim that waits for its first pod, the scheduler chooses only the node. The controller chooses the volume.
 //! - Pods in backoff are not popped early when the active queue is empty.
 //! - If there are no nodes, pods are parked until one is added, instead of being tried again after a backoff.
 
 pub mod amounts;
 pub mod cache;
+mod claims;
 pub mod events;
 pub mod filter;
-pub mod matching;
 pub mod message;
 pub mod node;
 pub mod nominated;

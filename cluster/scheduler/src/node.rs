@@ -1,10 +1,10 @@
 //! The scheduler's data about a node: its capacity, and the pods on it.
 
 use crate::amounts::{Amounts, Nonzero};
-use crate::matching::Labels;
 use crate::pod::{HostPort, PodInfo, Uid};
 use api::ObjectExt;
 use api::core::v1::{Node, Taint};
+use api::matching::Labels;
 use api::quantity::Quantity;
 use std::collections::BTreeMap;
 use std::sync::Arc;

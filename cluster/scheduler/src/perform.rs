@@ -3,7 +3,7 @@
 use crate::pod::PodInfo;
 use crate::schedule::{Failure, Nomination, Preemption};
 use crate::scheduler::{Job, Outcome, Task};
-use crate::writes;
+use crate::{claims, writes};
 use api::ObjectExt;
 use api::core::v1::Pod;
 use client::clock::wall;
@@ -47,7 +47,11 @@ impl Performer {
     /// Executes a job completely.
     pub(crate) async fn perform(&self, job: &Job, random: Random) -> Result<Outcome, Deposed> {
         match &job.task {
-            Task::Bind(node) => self.bind(&job.pod, node, random).await,
+            Task::Bind(node) => match claims::bind(&self.client, &job.pod.pod, node).await {
+                Ok(true) => self.bind(&job.pod, node, random).await,
+                Err(error) if error.is_stale_fence() => Err(Deposed),
+                Ok(false) | Err(_) => Ok(Outcome::Failed),
+            },
             Task::Fail(failure) => self.fail(&job.pod, failure).await,
             Task::ReportGated => {
                 let wrote = self.on_newest(&job.pod, 0, |pod| writes::gated(pod, wall())).await?;

@@ -15,6 +15,10 @@ pub enum Plugin {
     NodePorts,
     /// The node does not have enough free resources.
     NodeResourcesFit,
+    /// Another pod uses a claim that is for a single pod.
+    VolumeRestrictions,
+    /// A claim of the pod can have no volume on the node.
+    VolumeBinding,
     /// The pods of a set would be spread too unevenly.
     PodTopologySpread,
     /// The node violates an affinity or anti-affinity between pods.
@@ -24,12 +28,14 @@ pub enum Plugin {
 }
 
 /// All rules, in upstream's order of filters.
-pub const ALL: [Plugin; 8] = [
+pub const ALL: [Plugin; 10] = [
     Plugin::NodeUnschedulable,
     Plugin::TaintToleration,
     Plugin::NodeAffinity,
     Plugin::NodePorts,
     Plugin::NodeResourcesFit,
+    Plugin::VolumeRestrictions,
+    Plugin::VolumeBinding,
     Plugin::PodTopologySpread,
     Plugin::InterPodAffinity,
     Plugin::NoNodes,

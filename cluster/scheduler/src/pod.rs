@@ -1,9 +1,9 @@
 //! The scheduler's data about a pod: its requests and requirements, derived once when the pod is observed.
 
 use crate::amounts::{self, Amounts, Nonzero};
-use crate::matching::{Labels, NodeRequirement, NodeTerm, Requirement, Selector};
 use api::core::v1::{Container, Pod, PodAffinityTerm, PodSpec, Taint, Toleration, TopologySpreadConstraint};
 use api::core::v1::{Namespace, WeightedPodAffinityTerm};
+use api::matching::{Labels, NodeRequirement, NodeTerm, Requirement, Selector, tolerates};
 use api::scheduling::v1::PriorityClass;
 use api::{ObjectExt, Timestamp};
 use client::Caches;
@@ -111,7 +111,6 @@ impl PodInfo {
         let class = PriorityOf::new(spec, caches);
         let affinity = spec.affinity.as_ref();
         let node = affinity.and_then(|it| it.node_affinity.as_ref());
-        let required = node.and_then(|it| it.required_during_scheduling_ignored_during_execution.as_ref());
         let preferred = node.and_then(|it| it.preferred_during_scheduling_ignored_during_execution.as_ref());
         let terms = pod_terms(&pod, spec);
         Self {
@@ -121,7 +120,7 @@ impl PodInfo {
             priority: class.priority,
             may_preempt: class.may_preempt,
             ports: host_ports(spec),
-            node_requirement: NodeRequirement::new(spec.node_selector.as_ref(), required),
+            node_requirement: NodeRequirement::of_pod(spec),
             node_preferences: preferred
                 .into_iter()
                 .flatten()
@@ -211,19 +210,6 @@ impl PodInfo {
     /// Returns `namespace/name`, as used in messages.
     pub fn key(&self) -> String {
         format!("{}/{}", self.namespace(), self.name())
-    }
-}
-
-/// Returns whether a toleration matches a taint.
-pub fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
-    let unset_or = |field: &Option<String>, value: &str| field.as_deref().is_none_or(|it| it.is_empty() || it == value);
-    if !unset_or(&toleration.effect, &taint.effect) || !unset_or(&toleration.key, &taint.key) {
-        return false;
-    }
-    match toleration.operator.as_deref().unwrap_or_default() {
-        "" | "Equal" => toleration.value.as_deref().unwrap_or_default() == taint.value.as_deref().unwrap_or_default(),
-        "Exists" => true,
-        _ => false,
     }
 }
 

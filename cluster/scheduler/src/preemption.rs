@@ -6,12 +6,12 @@
 
 use crate::cache::NodeId;
 use crate::filter::{Rejection, State};
-use crate::matching::Selector;
 use crate::message;
 use crate::node::{NodeFacts, NodeInfo};
 use crate::pod::PodInfo;
 use crate::schedule::{Nomination, Preemption, View, below, check};
 use api::core::v1::Pod;
+use api::matching::Selector;
 use api::policy::v1::PodDisruptionBudget;
 use api::{ObjectExt, Timestamp};
 use mark::sometimes;

@@ -10,10 +10,11 @@ use crate::perform::{Deposed, Performer};
 use crate::pod::DEFAULT_SCHEDULER;
 use crate::scheduler::{Job, Outcome, Scheduler, Summary};
 use api::ObjectExt;
-use api::apps::v1::ReplicaSet;
-use api::core::v1::{Namespace, Node, Pod, ReplicationController, Service};
+use api::apps::v1::{ReplicaSet, StatefulSet};
+use api::core::v1::{Namespace, Node, PersistentVolume, PersistentVolumeClaim, Pod, ReplicationController, Service};
 use api::policy::v1::PodDisruptionBudget;
 use api::scheduling::v1::PriorityClass;
+use api::storage::v1::StorageClass;
 use client::leader::LeaderHandle;
 use client::{Change, Client, Clock, Fence, Following, LeaseConfig, Recorder, Term};
 use mark::sometimes;
@@ -90,6 +91,10 @@ async fn lead(term: Term, config: &SchedulerConfig) {
     informers.follow::<ReplicaSet>();
     informers.follow::<ReplicationController>();
     informers.follow::<Namespace>();
+    informers.follow::<StatefulSet>();
+    informers.follow::<PersistentVolumeClaim>();
+    informers.follow::<PersistentVolume>();
+    informers.follow::<StorageClass>();
     let following = informers.start();
     let core = Arc::new(Mutex::new(Scheduler::new(&config.scheduler)));
     let clock = Clock::new();
@@ -207,6 +212,11 @@ fn apply(core: &mut Scheduler, changes: &[Change], following: &Following, now: D
     core.set_caches(following.caches());
     if changes.iter().any(|change| *change.resource == **PriorityClass::resource()) {
         core.priority_classes_changed(now);
+    }
+    let is_storage =
+        |it: &api::Resource| it.is::<PersistentVolumeClaim>() || it.is::<PersistentVolume>() || it.is::<StorageClass>();
+    if changes.iter().any(|change| is_storage(&change.resource)) {
+        core.storage_changed(now);
     }
     if changes.iter().any(labels_of_namespace_changed) {
         core.namespace_changed(now);

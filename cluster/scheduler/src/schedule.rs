@@ -89,6 +89,11 @@ pub fn schedule_one(view: View<'_>, pod: &PodInfo, chance: CycleInput) -> (Decis
         return (Decision::Fail(Failure { message, rejectors, nomination: Nomination::Clear }), 0);
     }
     let state = State::new(pod, view.cache, view.caches);
+    if let Some(why) = &state.volumes.obstacle {
+        let rejectors = Plugins::only(Plugin::VolumeBinding);
+        let message = format!("0/{} nodes are available: {why}.", view.cache.order().len());
+        return (Decision::Fail(Failure { message, rejectors, nomination: Nomination::Keep }), 0);
+    }
     if let Some(node) = nominated_node(view, pod, &state) {
         sometimes!("pod was bound to the node that was held for it");
         return (Decision::Bind(node), 0);

@@ -140,6 +140,11 @@ impl Scheduler {
         self.observe(ClusterEvent::NamespaceChanged, now);
     }
 
+    /// Handles a change of a claim, a PersistentVolume or a StorageClass.
+    pub fn storage_changed(&mut self, now: Duration) {
+        self.observe(ClusterEvent::StorageChanged, now);
+    }
+
     /// Handles a change of priority classes: updates the pods without a priority in their spec.
     pub fn priority_classes_changed(&mut self, now: Duration) {
         let looked_up = self.queue.pods().chain(self.cache.pods()).filter(|pod| pod.priority_is_looked_up());

@@ -93,7 +93,7 @@ impl ComponentView {
 
 /// A running control plane.
 pub(crate) struct Control {
-    api: ApiServer,
+    pub(crate) api: ApiServer,
     components: Components,
     _tasks: Vec<AbortOnDrop<()>>,
 }

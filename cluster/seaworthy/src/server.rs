@@ -56,6 +56,13 @@ impl Server {
         &self.store
     }
 
+    /// Lets its API server answer further paths, unless it already serves the debug endpoints.
+    pub fn extend_api(&self, extension: std::sync::Arc<dyn apiserver::Extension>) {
+        if let Some(control) = &self.control {
+            control.api.extend(extension);
+        }
+    }
+
     /// Returns the caches and queues of the control plane's components, by name. Components that do not lead are left
     /// out.
     pub fn components(&self) -> BTreeMap<&'static str, ComponentView> {

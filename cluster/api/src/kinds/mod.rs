@@ -114,7 +114,11 @@ pub(crate) trait Kind: Object {
 struct Row {
     group: &'static str,
     kind: &'static str,
-    in_table: bool,
+    /// `None` if the kind's rules are in the table. No functions are compiled for it then.
+    typed: Option<TypedRules>,
+}
+
+struct TypedRules {
     create: fn(&Resource, Value) -> Result<Value, Status>,
     update: fn(&Resource, Value, &Value, Option<Subresource>) -> Result<Value, Status>,
     create_stored: fn(&Resource, &Value, &mut Vec<u8>) -> Result<(), Status>,
@@ -125,10 +129,7 @@ struct Row {
 }
 
 const fn entry<T: Kind>() -> Row {
-    Row {
-        group: T::GROUP,
-        kind: T::KIND,
-        in_table: T::IN_TABLE,
+    let rules = TypedRules {
         create: create::<T>,
         update: update::<T>,
         create_stored: create_stored::<T>,
@@ -136,7 +137,8 @@ const fn entry<T: Kind>() -> Row {
         columns: T::COLUMNS,
         cells: cells::<T>,
         fields: T::FIELDS,
-    }
+    };
+    Row { group: T::GROUP, kind: T::KIND, typed: if T::IN_TABLE { None } else { Some(rules) } }
 }
 
 macro_rules! in_table {
@@ -148,7 +150,14 @@ macro_rules! in_table {
 }
 
 in_table! {
+    crate::apps::v1::ControllerRevision,
+    crate::apps::v1::DaemonSet,
+    crate::apps::v1::StatefulSet,
+    crate::autoscaling::v2::HorizontalPodAutoscaler,
+    crate::batch::v1::CronJob,
+    crate::batch::v1::Job,
     crate::certificates::v1::CertificateSigningRequest,
+    crate::core::v1::PersistentVolume,
     crate::core::v1::PersistentVolumeClaim,
     crate::core::v1::ResourceQuota,
     crate::k8s_openapi::api::resource::v1::ResourceClaim,
@@ -156,6 +165,7 @@ in_table! {
     crate::networking::v1::IngressClass,
     crate::networking::v1::NetworkPolicy,
     crate::rbac::v1::ClusterRole,
+    crate::storage::v1::StorageClass,
 }
 
 macro_rules! rows {
@@ -165,8 +175,8 @@ macro_rules! rows {
 static ROWS: &[Row] = with_every_kind!(rows);
 
 /// Returns the typed rules of a kind, or `None` if its rules are in the table.
-fn find(resource: &Resource) -> Option<&'static Row> {
-    ROWS.iter().find(|row| row.kind == resource.kind && row.group == resource.group).filter(|row| !row.in_table)
+fn find(resource: &Resource) -> Option<&'static TypedRules> {
+    ROWS.iter().find(|row| row.kind == resource.kind && row.group == resource.group)?.typed.as_ref()
 }
 
 /// Prepares a new object for the store: sets defaults, resets the status and validates. The caller has chosen its name,

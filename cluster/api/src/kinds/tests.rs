@@ -65,7 +65,7 @@ pub(super) fn minimal() -> Vec<Value> {
 
 /// Returns a minimal object of every kind that has a type.
 fn typed() -> Vec<Value> {
-    ROWS.iter().filter(|row| !row.in_table).map(|row| least(row.kind)).collect()
+    ROWS.iter().filter(|row| row.typed.is_some()).map(|row| least(row.kind)).collect()
 }
 
 /// Returns the fields besides `metadata` that an object of a kind cannot do without, or that its tests need.

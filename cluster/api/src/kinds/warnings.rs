@@ -43,7 +43,7 @@ pub fn on_any_request(resource: &Resource) -> Option<&'static str> {
 pub fn stored_only(resource: &Resource) -> Option<String> {
     let has_effect = match resource.names() {
         // Quotas measure them, and nobody provides what they claim.
-        ("", "PersistentVolumeClaim") | ("resource.k8s.io", "ResourceClaim") => false,
+        ("resource.k8s.io", "ResourceClaim") => false,
         // The API server reads them without a type.
         ("", "LimitRange") | ("rbac.authorization.k8s.io", _) => true,
         // All other kinds that our code reads have a type.

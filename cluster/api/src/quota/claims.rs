@@ -1,10 +1,10 @@
 //! What claims use: storage of PersistentVolumeClaims, and devices of ResourceClaims.
 
 use super::Amounts;
-use crate::ObjectExt;
 use crate::core::v1::PersistentVolumeClaim;
 use crate::k8s_openapi::api::resource::v1::ResourceClaim;
 use crate::quantity::Quantity;
+use crate::volume::storage_class;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Between the name of a StorageClass and the resource that is limited for it.
@@ -12,9 +12,6 @@ const OF_STORAGE_CLASS: &str = ".storageclass.storage.k8s.io/";
 
 /// After the name of a DeviceClass: the number of its devices.
 const OF_DEVICE_CLASS: &str = ".deviceclass.resource.k8s.io/devices";
-
-/// The older way to name a claim's StorageClass, which has priority.
-const STORAGE_CLASS: &str = "volume.beta.kubernetes.io/storage-class";
 
 /// Number of devices that a request for all devices counts for: the most that a claim can get.
 const ALL_DEVICES: i64 = 32;
@@ -28,12 +25,6 @@ pub(super) fn tracks_volumes(name: &str) -> bool {
 /// Returns whether ResourceClaims use a resource.
 pub(super) fn tracks_devices(name: &str) -> bool {
     name.ends_with(OF_DEVICE_CLASS)
-}
-
-/// Returns the StorageClass that a claim names, if any.
-pub fn storage_class(claim: &PersistentVolumeClaim) -> Option<&str> {
-    let by_spec = claim.spec.as_ref().and_then(|spec| spec.storage_class_name.as_ref());
-    claim.annotations().get(STORAGE_CLASS).or(by_spec).map(String::as_str).filter(|class| !class.is_empty())
 }
 
 /// Returns the usage of a PersistentVolumeClaim.

@@ -14,8 +14,6 @@ pub mod pods;
 #[cfg(test)]
 mod tests;
 
-pub use claims::storage_class;
-
 use crate::core::v1::{PersistentVolumeClaim, Pod, ResourceQuota, ResourceQuotaSpec, Service};
 use crate::core::v1::{ScopedResourceSelectorRequirement, ServiceSpec};
 use crate::k8s_openapi::api::resource::v1::ResourceClaim;

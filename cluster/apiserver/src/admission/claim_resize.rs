@@ -6,7 +6,7 @@ use crate::storage::keys;
 use crate::storage::stored::Stored;
 use crate::write::pending_txn::PendingTxn;
 use api::core::v1::PersistentVolumeClaim;
-use api::quota::storage_class;
+use api::volume::storage_class;
 use api::{Quantity, Status, resource};
 
 /// Checks an update of a claim.

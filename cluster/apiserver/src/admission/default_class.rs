@@ -3,17 +3,13 @@
 
 use crate::answer::list;
 use crate::storage::stored::{Stored, map_at, meta};
-use api::{ObjectMeta, Resource, Time, resource};
+use api::volume::{CLASS_ANNOTATION, DEFAULT_CLASS, newest_default};
+use api::{ObjectMeta, Resource, resource};
 use memchr::memmem;
 use serde::Deserialize;
 use serde_json::Value;
-use std::cmp::Reverse;
 use std::sync::Arc;
 use store::mvcc::Tree;
-
-/// Annotations that make a StorageClass the default.
-const STORAGE: [&str; 2] =
-    ["storageclass.kubernetes.io/is-default-class", "storageclass.beta.kubernetes.io/is-default-class"];
 
 /// Annotation that makes an IngressClass the default.
 const INGRESS: [&str; 1] = ["ingressclass.kubernetes.io/is-default-class"];
@@ -21,7 +17,7 @@ const INGRESS: [&str; 1] = ["ingressclass.kubernetes.io/is-default-class"];
 /// Sets the class of a new claim. An empty class is a choice, too.
 pub fn for_claim(tree: &Tree, claim: &mut Value) {
     let classes = resource::find("storage.k8s.io", "StorageClass").expect("storage classes are in the table");
-    set(tree, claim, "storageClassName", "volume.beta.kubernetes.io/storage-class", (classes, &STORAGE));
+    set(tree, claim, "storageClassName", CLASS_ANNOTATION, (classes, &DEFAULT_CLASS));
 }
 
 /// Sets the class of a new Ingress.
@@ -56,16 +52,7 @@ fn find(tree: &Tree, classes: &Arc<Resource>, marks: &[&str]) -> Option<String> 
         .into_iter()
         .filter(may_be)
         .filter_map(|class| Some(class.read::<Class>().ok()?.metadata));
-    newest_default(read, marks)
-}
-
-fn newest_default(classes: impl Iterator<Item = ObjectMeta>, marks: &[&str]) -> Option<String> {
-    let is_default = |class: &ObjectMeta| {
-        let annotations = class.annotations.as_ref();
-        marks.iter().any(|mark| annotations.and_then(|all| all.get(*mark)).is_some_and(|value| value == "true"))
-    };
-    let age = |class: &ObjectMeta| (Reverse(class.creation_timestamp.as_ref().map(|Time(at)| *at)), class.name.clone());
-    classes.filter(is_default).min_by_key(age)?.name
+    newest_default(read.collect::<Vec<_>>().iter(), marks)
 }
 
 #[cfg(test)]
@@ -77,12 +64,12 @@ mod tests {
     fn default_of(classes: &str) -> String {
         let classes = classes.split_whitespace().map(|class| {
             let (name, year) = class.split_once(':').unwrap();
-            let annotations = json!({STORAGE[1]: if name.starts_with('-') { "false" } else { "true" }});
+            let annotations = json!({DEFAULT_CLASS[1]: if name.starts_with('-') { "false" } else { "true" }});
             let created = format!("{year}-01-01T00:00:00Z");
             serde_json::from_value(json!({"name": name, "creationTimestamp": created, "annotations": annotations}))
                 .unwrap()
         });
-        newest_default(classes, &STORAGE).unwrap_or_default()
+        newest_default(classes.collect::<Vec<ObjectMeta>>().iter(), &DEFAULT_CLASS).unwrap_or_default()
     }
 
     #[test]

@@ -157,7 +157,10 @@ pub fn may_delete(resource: &Resource, name: &str) -> Result<(), Status> {
 
 /// Returns whether [`on_create`] handles new objects of this kind.
 pub fn concerns(resource: &Resource) -> bool {
-    matches!(resource.names(), ("", "Node" | "PersistentVolumeClaim" | "Pod") | ("networking.k8s.io", "Ingress"))
+    matches!(
+        resource.names(),
+        ("", "Node" | "PersistentVolume" | "PersistentVolumeClaim" | "Pod") | ("networking.k8s.io", "Ingress")
+    )
 }
 
 /// Adds defaults to a new object, or refuses it, if [`concerns`] returns true for its kind.
@@ -180,6 +183,11 @@ pub fn on_create(tree: &Tree, resource: &Arc<Resource>, object: &mut Value) -> R
         }
         ("", "PersistentVolumeClaim") => {
             default_class::for_claim(tree, object);
+            protect(object, api::volume::CLAIM_PROTECTION);
+            Ok(())
+        }
+        ("", "PersistentVolume") => {
+            protect(object, api::volume::VOLUME_PROTECTION);
             Ok(())
         }
         ("networking.k8s.io", "Ingress") => {
@@ -187,6 +195,15 @@ pub fn on_create(tree: &Tree, resource: &Arc<Resource>, object: &mut Value) -> R
             Ok(())
         }
         _ => Ok(()),
+    }
+}
+
+/// Adds the finalizer that keeps storage while it is in use: upstream's plugin `StorageObjectInUseProtection`.
+fn protect(object: &mut Value, finalizer: &str) {
+    let Some(metadata) = map_at(object, "metadata") else { return };
+    let finalizers = metadata.entry("finalizers").or_insert_with(|| json!([]));
+    if let Some(finalizers) = finalizers.as_array_mut().filter(|all| !all.contains(&finalizer.into())) {
+        finalizers.push(finalizer.into());
     }
 }
 

@@ -103,6 +103,12 @@ fn objects(core: &Core, port: u16) -> Vec<(Target, Value)> {
         },
     });
     objects.push((target("", "Service", "default", "kubernetes"), service));
+    let class = json!({
+        "metadata": {"name": "local-path", "annotations": {api::volume::DEFAULT_CLASS[0]: "true"}},
+        "provisioner": api::volume::local_path::DRIVER,
+        "volumeBindingMode": "WaitForFirstConsumer",
+    });
+    objects.push((target("storage.k8s.io", "StorageClass", "", "local-path"), class));
     if core.config.node_gateways {
         // Charts find cluster DNS by the first label. It has no endpoints, because each node serves it itself.
         let labels =

@@ -248,7 +248,9 @@ fn finalizers(resource: &Resource, before: &[String], options: &DeleteOptions) -
         (None, None) if has(ORPHAN) => Propagation::Orphan,
         (None, None) if has(FOREGROUND) => Propagation::Foreground,
         // This is for clients that are older than the garbage collector.
-        (None, None) if resource.kind == "ReplicationController" => Propagation::Orphan,
+        (None, None) if matches!(resource.names(), ("", "ReplicationController") | ("batch", "Job")) => {
+            Propagation::Orphan
+        }
         (None, None) => Propagation::Background,
     };
     let mut finalizers: Vec<String> =

@@ -106,7 +106,6 @@ fn controllers_are_warned_of_and_never_refused() {
             &api.call("POST", "/apis/batch/v1/namespaces/a/cronjobs", &cron.to_string()).await,
             expect![[r#"
             201
-            299 - "CronJob is stored only: nothing in Seaworthy acts on its objects yet"
             299 - "would violate PodSecurity \"baseline:latest\": host namespaces (hostPID=true)""#]],
         );
     });

@@ -50,7 +50,6 @@ fn an_autoscaler_of_version_1_keeps_what_only_version_2_has() {
             "spec": {"maxReplicas": 5, "targetCPUUtilizationPercentage": 70, "scaleTargetRef": target}});
         let created = api.call("POST", SCALERS, &scaler.to_string()).await;
         assert_eq!((created.code, &created.body["spec"]["minReplicas"]), (201, &json!(1)), "{}", created.text);
-        assert!(created.headers["warning"].to_str().is_ok_and(|text| text.contains("stored only")));
         let newer = "/apis/autoscaling/v2/namespaces/a/horizontalpodautoscalers/s";
         let memory = json!({"type": "Resource",
             "resource": {"name": "memory", "target": {"type": "AverageValue", "averageValue": "1Gi"}}});

@@ -4,7 +4,7 @@ use super::BudgetView;
 use crate::owner;
 use crate::percent::scaled;
 use crate::replicaset::Replicated;
-use api::apps::v1::{Deployment, ReplicaSet};
+use api::apps::v1::{Deployment, ReplicaSet, StatefulSet};
 use api::core::v1::{Pod, ReplicationController};
 use api::policy::v1::PodDisruptionBudgetSpec;
 use api::{IntOrString, ObjectExt};
@@ -54,8 +54,12 @@ fn expected(view: &BudgetView<'_>) -> Result<i32, String> {
     Ok(sizes.values().fold(0, |sum: i32, size| sum.saturating_add(*size)))
 }
 
-/// Returns UID and size of a pod's controller: a ReplicationController, a ReplicaSet, or the Deployment above that.
+/// Returns UID and size of a pod's controller: a StatefulSet, a ReplicationController, a ReplicaSet, or the
+/// Deployment above that.
 pub fn scale_of(caches: &Caches, pod: &Pod) -> Option<(String, i32)> {
+    if let Some(set) = owner::of::<StatefulSet, Pod>(caches, pod) {
+        return Some((set.uid().to_owned(), set.spec.as_ref().and_then(|spec| spec.replicas).unwrap_or(1)));
+    }
     if let Some(set) = owner::of::<ReplicationController, Pod>(caches, pod) {
         return Some((set.uid().to_owned(), set.replicas()));
     }

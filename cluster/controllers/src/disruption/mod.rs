@@ -16,7 +16,7 @@ mod expected;
 mod tests;
 
 use crate::pod;
-use api::apps::v1::{Deployment, ReplicaSet};
+use api::apps::v1::{Deployment, ReplicaSet, StatefulSet};
 use api::core::v1::{Pod, PodTemplateSpec, ReplicationController};
 use api::meta::v1::Condition;
 use api::object::seconds;
@@ -48,6 +48,9 @@ fn watches() -> Vec<Watch> {
         Watch::map::<Pod>(|caches, pod| budgets(caches, pod.namespace(), pod.labels())),
         Watch::map::<Deployment>(|caches, deployment| {
             of_template(caches, deployment.namespace(), deployment.spec.as_ref().map(|spec| &spec.template))
+        }),
+        Watch::map::<StatefulSet>(|caches, set| {
+            of_template(caches, set.namespace(), set.spec.as_ref().map(|spec| &spec.template))
         }),
         Watch::map::<ReplicaSet>(|caches, set| {
             of_template(caches, set.namespace(), set.spec.as_ref().and_then(|spec| spec.template.as_ref()))

@@ -120,9 +120,9 @@ impl PodGc {
 /// Plans what to do about a pod whose node has been `missing` for this time. `known` is the revision of the node cache.
 fn plan(pod: &Pod, node: Option<&Node>, missing: Option<Duration>, known: i64, now: Now) -> Plan {
     let mut plan = Plan::nothing();
-    // The pod is already being deleted without grace, so only finalizers can hold it.
+    // The pod is already being deleted without grace, so only finalizers hold it. That of a Job waits for its end.
     let forced = pod.is_terminating() && pod.metadata.deletion_grace_period_seconds == Some(0);
-    if forced {
+    if forced && pod::is_terminal(pod) {
         return plan;
     }
     if pod.is_terminating() && pod::node(pod).is_empty() {

@@ -21,22 +21,18 @@ mod tests;
 
 pub use kind::{Counts, Replicated};
 pub use rank::OnNode;
-pub use status::Failure;
 
 use crate::name::Names;
+use crate::pod::BURST;
+use crate::refusal::Failure;
 use crate::{owner, pod};
 use api::apps::v1::ReplicaSet;
 use api::core::v1::{Pod, ReplicationController};
 use api::{ObjectExt, Status, Timestamp};
-use client::write::Verb;
 use client::{Caches, Controller, Key, Now, Plan, Watch, Write};
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
 use std::sync::Arc;
-
-/// Limit on creates or deletes per plan, upstream's `burstReplicas`: a wrong number must not flood the cluster before
-/// somebody can correct it.
-const BURST: usize = 500;
 
 /// Creates the controller of ReplicaSets.
 pub fn replicasets() -> impl Controller {
@@ -82,16 +78,7 @@ impl<S: Replicated> Controller for Sets<S> {
     }
 
     fn refused(&mut self, key: &Key, write: &Write, status: &Status) {
-        let causes = status.details.causes.as_deref().unwrap_or_default();
-        let namespace_ends = causes.iter().any(|cause| cause.reason.as_deref() == Some("NamespaceTerminating"));
-        if write.resource != *Pod::resource() || namespace_ends {
-            return;
-        }
-        let failure = match write.verb {
-            Verb::Create { .. } => Failure { reason: "FailedCreate", message: format!("Error creating: {status}") },
-            Verb::Delete { .. } => Failure { reason: "FailedDelete", message: format!("Error deleting: {status}") },
-            Verb::Update { .. } | Verb::Patch { .. } | Verb::CreateSubresource { .. } => return,
-        };
+        let Some(failure) = Failure::of(write, status) else { return };
         mark::sometimes!("a pod of a set was refused");
         self.failures.insert(key.clone(), failure);
     }
@@ -151,10 +138,7 @@ pub fn plan<S: Replicated>(set: &S, view: &ReplicaSetView<'_>, now: Timestamp) -
     if counts != set.counts() {
         plan.writes.push(Write::update_status(&set.with_counts(counts)));
     }
-    let waits = view.active.iter().filter_map(|pod| pod::available_in(pod, set.min_ready_seconds(), now));
-    if let Some(wait) = waits.filter(|wait| !wait.is_zero()).min() {
-        plan.requeue(wait);
-    }
+    pod::requeue_when_available(&view.active, set.min_ready_seconds(), now, &mut plan);
     // A set that is being deleted leaves its pods to the garbage collector.
     if !set.is_terminating() {
         scale(set, view, now, &mut plan);

@@ -1,7 +1,9 @@
 //! The status of a ReplicaSet or ReplicationController. Upstream's `replica_set_utils`.
 
 use super::kind::{Counts, Replicated};
+use crate::fields::count;
 use crate::pod;
+use crate::refusal::Failure;
 use api::apps::v1::ReplicaSetCondition;
 use api::core::v1::Pod;
 use api::object::seconds;
@@ -11,14 +13,6 @@ use std::sync::Arc;
 
 /// Type of the condition that reports refused creates and deletes of pods.
 const REPLICA_FAILURE: &str = "ReplicaFailure";
-
-/// A refused create or delete of a pod.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Failure {
-    /// `FailedCreate` or `FailedDelete`.
-    pub reason: &'static str,
-    pub message: String,
-}
 
 /// Computes the status of `set` from its active and terminating pods.
 pub fn counts<S: Replicated>(
@@ -63,8 +57,4 @@ fn conditions(
         None => old.retain(|condition| condition.type_ != REPLICA_FAILURE),
     }
     old
-}
-
-fn count(number: usize) -> i32 {
-    i32::try_from(number).unwrap_or(i32::MAX)
 }

@@ -4,6 +4,7 @@ use api::apps::v1::{ReplicaSetSpec, ReplicaSetStatus};
 use api::core::v1::{PodCondition, PodSpec, PodStatus, PodTemplateSpec};
 use api::meta::v1::LabelSelector;
 use api::{ObjectMeta, Time};
+use client::Verb;
 use expect_test::{Expect, expect};
 
 fn labels(of: &str) -> BTreeMap<String, String> {
@@ -170,9 +171,9 @@ fn adopts_orphans_after_making_sure_of_itself_and_releases_strangers() {
     terminating_orphan.metadata.owner_references = None;
     let plan = run(&caches(set(1), [orphan, stranger, terminating_orphan]));
     expect![[r#"
-        patch replicasets default/web Patch { body: "{\"metadata\":{\"uid\":\"set\",\"resourceVersion\":\"1\"}}", subresource: None }
-        patch pods default/r2 Patch { body: "{\"metadata\":{\"uid\":\"r2\",\"resourceVersion\":\"2\",\"ownerReferences\":[]}}", subresource: None }
-        patch pods default/r1 Patch { body: "{\"metadata\":{\"uid\":\"r1\",\"resourceVersion\":\"2\",\"ownerReferences\":[{\"apiVersion\":\"apps/v1\",\"blockOwnerDeletion\":true,\"controller\":true,\"kind\":\"ReplicaSet\",\"name\":\"web\",\"uid\":\"set\"}]}}", subresource: None }
+        patch replicasets default/web Patch { body: "{\"metadata\":{\"resourceVersion\":\"1\",\"uid\":\"set\"}}", subresource: None }
+        patch pods default/r2 Patch { body: "{\"metadata\":{\"ownerReferences\":[],\"resourceVersion\":\"2\",\"uid\":\"r2\"}}", subresource: None }
+        patch pods default/r1 Patch { body: "{\"metadata\":{\"ownerReferences\":[{\"apiVersion\":\"apps/v1\",\"blockOwnerDeletion\":true,\"controller\":true,\"kind\":\"ReplicaSet\",\"name\":\"web\",\"uid\":\"set\"}],\"resourceVersion\":\"2\",\"uid\":\"r1\"}}", subresource: None }
     "#]]
     .assert_eq(&plan.writes[..3].iter().map(|write| format!("{write:?}\n")).collect::<String>());
     assert_eq!(

@@ -12,9 +12,10 @@
 //! **Invariant:** a pod is deleted only if the taint exists in the caches used for the decision, and only with the UID
 //! seen (`the_delete_names_the_pod_that_was_seen`).
 
-use crate::taints::{self, NO_EXECUTE, tolerates};
+use crate::taints::{self, NO_EXECUTE};
 use crate::{disruption_target, pod};
 use api::core::v1::{Node, Pod, Taint};
+use api::matching::tolerates;
 use api::{ObjectExt, SignedDuration, Timestamp};
 use client::{Caches, Controller, Key, Now, Plan, Watch};
 use std::collections::BTreeMap;

@@ -42,7 +42,7 @@ use crate::runtime::ContainerRuntime;
 use crate::server::{self, Server};
 use crate::translate::ContainerSettings;
 use crate::upkeep::Upkeep;
-use crate::volumes::Volumes;
+use crate::volumes::{Volumes, claims};
 use api::core::v1::Taint;
 use client::{Client, Recorder};
 use effects::Outcome;
@@ -299,7 +299,10 @@ impl Agent {
         let writing = move || statuses.clone().run(asked.clone(), saved.clone(), told.clone(), clock);
         let volumes =
             linux.as_ref().map(|linux| Volumes::new(&config, client.clone(), recorder.clone(), linux.mounts.clone()));
+        let reclaim =
+            claims::reclaim(linux.as_ref().map(|_| config.folders.clone()), client.clone(), following.clone());
         let mut tasks = vec![
+            rt::task::spawn("kubelet-reclaim", reclaim).abort_on_drop(),
             rt::task::supervise("kubelet-status", writing),
             rt::task::supervise("kubelet-node", beat),
             rt::task::supervise("kubelet-lease", move || leases.clone().run()),

@@ -5,10 +5,11 @@
 
 use super::measure::{ContainerUsage, PodUsage, to_signed};
 use super::threshold::{Condition, Observed, Signal, Threshold};
-use crate::admission::{Refusal, tolerates};
+use crate::admission::Refusal;
 use crate::resources::{amount, limits, qos_class, requests};
 use api::ObjectExt;
 use api::core::v1::{Pod, Taint};
+use api::matching::tolerates;
 use api::quantity::Quantity;
 use rt::fs::Usage;
 use std::cmp::Reverse;

@@ -14,13 +14,13 @@ use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 
 /// Mode of a volume's folder: any user of any container may write, unless the mount is read-only.
-const VOLUME_MODE: u32 = 0o777;
+pub(super) const VOLUME_MODE: u32 = 0o777;
 /// Mode of a volume's folder in a pod with an fsGroup, which owns everything that is created in the folder.
 const GROUP_VOLUME_MODE: u32 = 0o2777;
 /// Additional mode bit of a tmpfs: as in /tmp, nobody can remove the files of others.
 const STICKY: u32 = 0o1000;
 /// Mode of the folders above volumes, which only the agent and the runtime enter.
-const PARENT_MODE: u32 = 0o750;
+pub(super) const PARENT_MODE: u32 = 0o750;
 /// Mode of folders that hostPath volumes create.
 const HOST_DIR_MODE: u32 = 0o755;
 /// Mode of files that hostPath volumes create.
@@ -55,7 +55,9 @@ pub(crate) async fn set_up(
             };
             written.map_err(|error| error.to_string())
         }
-        (Plan::EmptyDir { .. } | Plan::Files { .. }, None) => Err("the volume has no directory".to_owned()),
+        (Plan::EmptyDir { .. } | Plan::Files { .. }, None) | (Plan::Claim, _) => {
+            Err("the volume has no directory".to_owned())
+        }
     }
 }
 
@@ -182,7 +184,7 @@ async fn carry_out(folder: &str, change: VolumeChange) -> io::Result<()> {
 }
 
 /// Checks the type of a hostPath's target, and creates the target if it is missing and may be created.
-async fn check(host_path: &HostPath) -> Result<(), String> {
+pub(super) async fn check(host_path: &HostPath) -> Result<(), String> {
     if host_path.expected.is_none() {
         return Ok(());
     }

@@ -14,6 +14,8 @@ pub(crate) enum Kind {
     Secret,
     DownwardApi,
     Projected,
+    /// The volume of a claim, named or ephemeral.
+    Claim,
 }
 
 impl Kind {
@@ -29,6 +31,7 @@ impl Kind {
             (Kind::Secret, volume.secret.is_some()),
             (Kind::DownwardApi, volume.downward_api.is_some()),
             (Kind::Projected, volume.projected.is_some()),
+            (Kind::Claim, volume.persistent_volume_claim.is_some() || volume.ephemeral.is_some()),
         ];
         if let Some((kind, _)) = supported.into_iter().find(|(_, is_it)| *is_it) {
             return Ok(kind);
@@ -49,6 +52,7 @@ impl Kind {
             Kind::Secret => Some("kubernetes.io~secret"),
             Kind::DownwardApi => Some("kubernetes.io~downward-api"),
             Kind::Projected => Some("kubernetes.io~projected"),
+            Kind::Claim => Some("kubernetes.io~local-volume"),
         }
     }
 
@@ -56,7 +60,7 @@ impl Kind {
     /// sources.
     pub(crate) fn is_written(self) -> bool {
         match self {
-            Kind::EmptyDir | Kind::HostPath => false,
+            Kind::EmptyDir | Kind::HostPath | Kind::Claim => false,
             Kind::ConfigMap | Kind::Secret | Kind::DownwardApi | Kind::Projected => true,
         }
     }
@@ -65,9 +69,7 @@ impl Kind {
 /// Returns the name of a volume's source, if this node does not support it.
 fn unsupported(volume: &Volume) -> Option<&'static str> {
     let kinds = [
-        ("persistentVolumeClaim", volume.persistent_volume_claim.is_some()),
         ("csi", volume.csi.is_some()),
-        ("ephemeral", volume.ephemeral.is_some()),
         ("image", volume.image.is_some()),
         ("nfs", volume.nfs.is_some()),
         ("iscsi", volume.iscsi.is_some()),

@@ -6,9 +6,9 @@
 //! node ──────────────────────┘                                  ──mounts─▶ ContainerConfig.mounts
 //! ```
 //!
-//! - `kind` defines the supported volumes and their folders. It refuses storage from elsewhere (claims, CSI, NFS).
+//! - `kind` defines the supported volumes and their folders. It refuses storage from elsewhere (CSI, NFS).
 //! - `plan`, `payload`, `host_path`, `update` and `mounts` decide; they are pure.
-//! - `apply`, `sources` and `tokens` do the I/O.
+//! - `apply`, `claims`, `sources` and `tokens` do the I/O.
 //!
 //! One task updates the files that come from objects of the API. It sleeps while no pod has such volumes.
 //!
@@ -18,6 +18,7 @@
 //! at a time for each pod (`secrets_reach_no_disk`).
 
 mod apply;
+pub(crate) mod claims;
 mod host_path;
 mod kind;
 mod mounts;
@@ -60,6 +61,7 @@ const CLEAN_AGAIN: Duration = Duration::from_secs(30);
 pub(crate) struct Volumes {
     client: Client,
     recorder: Recorder,
+    node_name: String,
     node: plan::Node,
     folders: Folders,
     mounts: Arc<dyn Mounts>,
@@ -124,6 +126,7 @@ impl Volumes {
             tokens: Tokens::new(client.clone()),
             client,
             recorder,
+            node_name: config.node.clone(),
             node: plan::Node { limits: config.limits(), addresses },
             folders: config.folders.clone(),
             mounts,
@@ -168,12 +171,11 @@ impl Volumes {
         let layout = Layout::new(&self.folders, pod.uid());
         let mut failures = Vec::new();
         for volume in volumes {
-            let written = match plan::plan(pod, volume, found, self.node) {
-                Ok(plan) => {
-                    let folder = Kind::of(volume).ok().and_then(|kind| layout.volume(kind, &volume.name));
-                    apply::set_up(&*self.mounts, &plan, folder.as_deref(), client::clock::wall()).await
-                }
-                Err(why) => Err(why),
+            let folder = Kind::of(volume).ok().and_then(|kind| layout.volume(kind, &volume.name));
+            let written = match (plan::plan(pod, volume, found, self.node), folder.as_deref()) {
+                (Ok(plan::Plan::Claim), Some(link)) => self.link_claim(pod, volume, link).await,
+                (Ok(plan), folder) => apply::set_up(&*self.mounts, &plan, folder, client::clock::wall()).await,
+                (Err(why), _) => Err(why),
             };
             if let Err(why) = written {
                 sometimes!("volume of a pod cannot be set up");
@@ -204,6 +206,11 @@ impl Volumes {
         let mut mounts = Vec::new();
         for planned in mounts::plan(pod, container, env, &layout, recursive)? {
             let mut mount = planned.mount;
+            if planned.kind == Kind::Claim {
+                mount.host_path = fs::read_link(&mount.host_path)
+                    .await
+                    .map_err(|error| format!("volume {:?}: {error}", planned.volume))?;
+            }
             if let Some((path, target)) = planned.sub_path {
                 if let Err(error) = apply::bind(&*self.mounts, &mount.host_path, &path, &target).await {
                     sometimes!("subPath of a container refused");

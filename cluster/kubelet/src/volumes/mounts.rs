@@ -1,5 +1,6 @@
 //! Plans a container's mounts of its pod's volumes. Pure; the caller opens subPaths.
 
+use super::claims::is_read_only;
 use super::kind::{Kind, Layout};
 use super::payload::has_backsteps;
 use crate::runtime::{Mount, Propagation};
@@ -12,6 +13,7 @@ use std::collections::BTreeSet;
 pub(crate) struct Planned {
     /// The volume's name.
     pub(crate) volume: String,
+    pub(crate) kind: Kind,
     /// The mount, with the path of the whole volume on the node.
     pub(crate) mount: Mount,
     /// The path in the volume, if only a part is mounted, and the path on the node where that part has to be mounted.
@@ -46,12 +48,13 @@ pub(crate) fn plan(
         let slash = if mount.mount_path.starts_with('/') { "" } else { "/" };
         Ok(Planned {
             volume: volume.name.clone(),
+            kind,
             mount: Mount {
                 container_path: format!("{slash}{}", mount.mount_path),
                 host_path,
-                read_only: mount.read_only == Some(true) || kind.is_written(),
+                read_only: mount.read_only == Some(true) || kind.is_written() || is_read_only(volume),
                 recursive_read_only,
-                relabel: kind != Kind::HostPath,
+                relabel: !matches!(kind, Kind::HostPath | Kind::Claim),
                 propagation,
             },
             sub_path: sub_path.map(|path| (path, layout.sub_path(&volume.name, &container.name, index))),

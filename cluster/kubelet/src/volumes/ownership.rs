@@ -17,7 +17,6 @@ const FOLDER_BITS: u32 = 0o2110;
 ///
 /// # Errors
 /// Any error of the file system. Some files may be changed then.
-#[expect(dead_code, reason = "no volume of this node comes with files yet")]
 pub(crate) async fn give(folder: &str, group: u32, policy: Option<&str>, read_only: bool) -> io::Result<()> {
     let top = fs::metadata(folder).await?;
     if policy == Some("OnRootMismatch") && belongs(&top, group, read_only) {

@@ -34,6 +34,8 @@ pub(crate) enum Plan {
     EmptyDir { medium: Medium, group: Option<u32> },
     /// A file or folder of the node.
     HostPath(HostPath),
+    /// The storage that a claim is bound to.
+    Claim,
     /// Files that containers read.
     Files { medium: Medium, payload: Payload },
 }
@@ -125,6 +127,7 @@ pub(crate) fn plan(pod: &Pod, volume: &Volume, found: &Found, node: Node) -> Res
             let source = volume.host_path.clone().unwrap_or_default();
             return host_path::plan(source).map(Plan::HostPath);
         }
+        Kind::Claim => return Ok(Plan::Claim),
         Kind::ConfigMap => {
             let source = volume.config_map.clone().unwrap_or_default();
             writing.mode = source.default_mode.unwrap_or(DEFAULT_MODE);
@@ -297,7 +300,7 @@ fn aggregate(errors: Vec<String>) -> Result<(), String> {
 }
 
 /// Returns the pod's fsGroup.
-fn group(pod: &Pod) -> Option<u32> {
+pub(super) fn group(pod: &Pod) -> Option<u32> {
     let group = pod.spec.as_ref()?.security_context.as_ref()?.fs_group?;
     u32::try_from(group).ok()
 }

@@ -7,6 +7,7 @@
 pub mod affinity;
 pub mod basic;
 pub mod spread;
+pub mod volumes;
 
 #[cfg(test)]
 use basic::tests as basic_tests;
@@ -46,24 +47,31 @@ impl Rejection {
 pub struct State {
     spread: spread::State,
     affinity: affinity::State,
+    pub volumes: volumes::State,
 }
 
 impl State {
     /// Counts the pods in the cache.
     pub fn new(pod: &PodInfo, cache: &Cache, caches: &Caches) -> Self {
-        Self { spread: spread::State::new(pod, cache), affinity: affinity::State::new(pod, cache, caches) }
+        Self {
+            spread: spread::State::new(pod, cache),
+            affinity: affinity::State::new(pod, cache, caches),
+            volumes: volumes::State::new(pod, cache, caches),
+        }
     }
 
     /// Changes the counts as if `other` were also on a node.
     pub fn add(&mut self, pod: &PodInfo, other: &PodInfo, node: &NodeFacts, caches: &Caches) {
         self.spread.change(pod, other, node, 1);
         self.affinity.change(pod, other, node, 1, caches);
+        self.volumes.change(pod, other, 1);
     }
 
     /// Changes the counts as if `other` were not on a node.
     pub fn remove(&mut self, pod: &PodInfo, other: &PodInfo, node: &NodeFacts, caches: &Caches) {
         self.spread.change(pod, other, node, -1);
         self.affinity.change(pod, other, node, -1, caches);
+        self.volumes.change(pod, other, -1);
     }
 }
 
@@ -77,6 +85,7 @@ pub fn check(pod: &PodInfo, node: &NodeInfo, facts: &NodeFacts, state: &State) -
     basic::node_affinity(pod, facts)?;
     basic::ports(pod, node)?;
     basic::resources(pod, node, facts)?;
+    state.volumes.check(facts)?;
     state.spread.check(pod, facts)?;
     state.affinity.check(facts)
 }

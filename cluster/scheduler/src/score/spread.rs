@@ -3,12 +3,12 @@
 use super::{Candidate, Context, MAX, Scores};
 use crate::cache::PerNode;
 use crate::filter::spread::{has_keys, is_counted};
-use crate::matching::{Labels, Requirement, Selector};
 use crate::node::{HOSTNAME, ZONE};
 use crate::pod::{Constraint, PodInfo};
 use api::ObjectExt;
-use api::apps::v1::ReplicaSet;
+use api::apps::v1::{ReplicaSet, StatefulSet};
 use api::core::v1::{ReplicationController, Service};
+use api::matching::{Labels, Requirement, Selector};
 use client::Caches;
 use std::collections::BTreeMap;
 
@@ -136,13 +136,18 @@ fn default_selector(pod: &PodInfo, caches: &Caches) -> Selector {
     if owner.kind == "ReplicationController" {
         let owner = caches.get::<ReplicationController>(pod.namespace(), &owner.name);
         owner.and_then(|it| it.spec.as_ref()).and_then(|spec| spec.selector.as_ref()).into_iter().for_each(equal);
-    } else if owner.kind == "ReplicaSet" {
-        let owner = caches.get::<ReplicaSet>(pod.namespace(), &owner.name);
-        if let Some(Selector::All(all)) =
-            owner.and_then(|it| it.spec.as_ref()).map(|spec| Selector::new(Some(&spec.selector)))
-        {
-            all.into_iter().for_each(|requirement| selector.and(requirement));
+    }
+    let of_owner = match owner.kind.as_str() {
+        "ReplicaSet" => {
+            caches.get::<ReplicaSet>(pod.namespace(), &owner.name).and_then(|it| Some(&it.spec.as_ref()?.selector))
         }
+        "StatefulSet" => {
+            caches.get::<StatefulSet>(pod.namespace(), &owner.name).and_then(|it| Some(&it.spec.as_ref()?.selector))
+        }
+        _ => None,
+    };
+    if let Selector::All(all) = Selector::new(of_owner) {
+        all.into_iter().for_each(|requirement| selector.and(requirement));
     }
     selector
 }

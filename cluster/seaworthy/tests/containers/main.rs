@@ -40,6 +40,7 @@ sessions!(
     a_container_has_the_rights_that_its_spec_gives,
     a_pod_has_its_names_and_resolver,
     volumes_of_every_kind_are_there,
+    a_claim_keeps_its_data_until_it_is_deleted,
     a_running_program_sees_new_configuration,
     a_program_in_a_pod_talks_to_the_api,
     mistakes_are_told_and_mended,

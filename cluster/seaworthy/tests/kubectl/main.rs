@@ -56,6 +56,7 @@ sessions!(
     identities,
     certificates,
     stored_only,
+    workloads,
     jobs_of_hollow_nodes,
     quotas,
     inside

@@ -2,6 +2,7 @@
 
 use super::super::errors::{Errors, Path};
 use super::walk::{Condition, Place, Reference, is_empty, items, plain};
+use crate::cron;
 use crate::names;
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -166,7 +167,7 @@ pub(super) fn format(name: &str) -> Option<Format> {
         "dns-name" => dns_name,
         "cidr" => cidr,
         "cron-job" => cron_job,
-        "schedule" => |value| super::cron::check(value).err().into_iter().collect(),
+        "schedule" => |value| cron::Schedule::parse(value).err().into_iter().collect(),
         "time-zone" => time_zone,
         _ => return None,
     })
@@ -213,20 +214,9 @@ fn cron_job(value: &str) -> Vec<String> {
     wrong
 }
 
-/// Checks the form of a time zone's name. Whether the zone exists is not known here.
 fn time_zone(value: &str) -> Vec<String> {
-    let in_alphabet = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'-' | b'_' | b'+');
-    let good = |part: &str| {
-        (1..=14).contains(&part.len())
-            && part.bytes().all(in_alphabet)
-            && !matches!(part, "." | "..")
-            && !part.starts_with('-')
-    };
-    if !value.split('/').all(good) {
-        vec![format!("unknown time zone {value}")]
-    } else if value.eq_ignore_ascii_case("Local") {
-        vec!["timeZone must be an explicit time zone as defined in https://www.iana.org/time-zones".to_owned()]
-    } else {
-        Vec::new()
+    if value.eq_ignore_ascii_case("Local") {
+        return vec!["timeZone must be an explicit time zone as defined in https://www.iana.org/time-zones".to_owned()];
     }
+    cron::time_zone(value).err().into_iter().collect()
 }

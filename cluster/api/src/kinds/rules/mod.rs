@@ -14,7 +14,6 @@
 
 mod cells;
 mod checks;
-mod cron;
 mod functions;
 mod shows;
 mod table;

@@ -459,7 +459,7 @@ fn every_stored_kind_has_rules_in_one_place() {
         .filter(|cells| cells[9] == "-" && cells[8].contains("watch"))
         .map(|cells| (if cells[0] == "-" { "" } else { cells[0] }, cells[2]))
         .collect();
-    let typed: BTreeSet<_> = ROWS.iter().filter(|row| !row.in_table).map(|row| (row.group, row.kind)).collect();
+    let typed: BTreeSet<_> = ROWS.iter().filter(|row| row.typed.is_some()).map(|row| (row.group, row.kind)).collect();
     let plain: BTreeSet<_> = kinds().into_iter().collect();
     assert_eq!(typed.intersection(&plain).collect::<Vec<_>>(), Vec::<&(&str, &str)>::new());
     let without: Vec<_> = stored.difference(&(&typed | &plain)).copied().collect();

@@ -1,8 +1,8 @@
-//! Label selectors and node selectors, compiled once per pod, so that a cycle over a thousand nodes only has to
-//! compare.
+//! Matches pods with nodes and with each other: label selectors, node selectors and tolerations. Selectors are compiled
+//! once, so that a pass over a thousand nodes only has to compare.
 
-use api::core::v1::{NodeSelector, NodeSelectorRequirement, NodeSelectorTerm};
-use api::meta::v1::LabelSelector;
+use crate::core::v1::{NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, PodSpec, Taint, Toleration};
+use crate::meta::v1::LabelSelector;
 use std::collections::BTreeMap;
 
 /// Labels of an object.
@@ -153,6 +153,13 @@ pub struct NodeRequirement {
 }
 
 impl NodeRequirement {
+    /// Compiles the requirements of a pod.
+    pub fn of_pod(spec: &PodSpec) -> Self {
+        let affinity = spec.affinity.as_ref().and_then(|affinity| affinity.node_affinity.as_ref());
+        let required = affinity.and_then(|it| it.required_during_scheduling_ignored_during_execution.as_ref());
+        Self::new(spec.node_selector.as_ref(), required)
+    }
+
     /// Compiles a `nodeSelector` and a required node affinity.
     pub fn new(labels: Option<&Labels>, required: Option<&NodeSelector>) -> Self {
         let terms = required.map(|it| it.node_selector_terms.iter().map(NodeTerm::new).collect());
@@ -166,10 +173,32 @@ impl NodeRequirement {
     }
 }
 
+/// Returns a selector of the node with this name.
+pub fn only_node(name: &str) -> NodeSelector {
+    let values = Some(vec![name.to_owned()]);
+    let field = NodeSelectorRequirement { key: "metadata.name".to_owned(), operator: "In".to_owned(), values };
+    NodeSelector {
+        node_selector_terms: vec![NodeSelectorTerm { match_fields: Some(vec![field]), match_expressions: None }],
+    }
+}
+
+/// Returns whether a toleration matches a taint.
+pub fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
+    let unset_or = |field: &Option<String>, value: &str| field.as_deref().is_none_or(|it| it.is_empty() || it == value);
+    if !unset_or(&toleration.effect, &taint.effect) || !unset_or(&toleration.key, &taint.key) {
+        return false;
+    }
+    match toleration.operator.as_deref().unwrap_or_default() {
+        "" | "Equal" => toleration.value.as_deref().unwrap_or_default() == taint.value.as_deref().unwrap_or_default(),
+        "Exists" => true,
+        _ => false,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use api::meta::v1::LabelSelectorRequirement;
+    use crate::meta::v1::LabelSelectorRequirement;
 
     fn labels(text: &str) -> Labels {
         text.split_whitespace().filter_map(|it| it.split_once('=')).map(|(k, v)| (k.into(), v.into())).collect()

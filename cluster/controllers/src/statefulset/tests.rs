@@ -1,0 +1,98 @@
+use super::*;
+use crate::fake::{Fake, with_image, workload};
+use serde_json::{Value, json};
+
+/// Lets controller and nodes take turns. Returns the controller's creates and deletes, with `|` between its turns.
+fn rounds(fake: &mut Fake) -> String {
+    let round = || {
+        fake.run_pods();
+        Some(fake.run::<StatefulSet>(&mut { ROW }, "db").replace("db-", "")).filter(|writes| !writes.is_empty())
+    };
+    std::iter::from_fn(round).take(50).collect::<Vec<_>>().join(" | ")
+}
+
+fn started(image: &str, fields: &Value) -> (Fake, String) {
+    let mut fake = Fake::new();
+    fake.create::<StatefulSet>("db", workload(image, fields));
+    let writes = rounds(&mut fake);
+    (fake, writes)
+}
+
+fn after(fake: &mut Fake, patch: &Value) -> String {
+    fake.patch::<StatefulSet>("db", patch);
+    rounds(fake)
+}
+
+#[test]
+fn ordered_pods_start_upwards_and_are_updated_and_removed_downwards() {
+    let (mut fake, writes) = started("v1", &json!({"replicas": 3, "ordinals": {"start": 9}}));
+    assert_eq!(writes, "+9 | +10 | +11");
+    assert_eq!(after(&mut fake, &with_image("v2")), "-11 | +11 | -10 | +10 | -9 | +9");
+    assert_eq!(after(&mut fake, &json!({"spec": {"replicas": 1}})), "-11 | -10");
+}
+
+#[test]
+fn parallel_pods_are_updated_within_max_unavailable_and_the_partition() {
+    let strategy = json!({"rollingUpdate": {"maxUnavailable": "50%", "partition": 1}});
+    let (mut fake, writes) =
+        started("v1", &json!({"replicas": 4, "podManagementPolicy": "Parallel", "updateStrategy": strategy}));
+    assert_eq!(writes, "+0 +1 +2 +3");
+    assert_eq!(after(&mut fake, &with_image("v2")), "-3 -2 | +2 +3 | -1 | +1");
+    fake.remove::<Pod>("d", "db-0");
+    assert_eq!(rounds(&mut fake), "+0");
+    assert_eq!(fake.read::<Pod>("db-0")["spec"]["containers"][0]["image"], "v1");
+}
+
+#[test]
+fn a_broken_template_stops_at_one_pod_and_a_rollback_replaces_that() {
+    let (mut fake, writes) = started("broken", &json!({"replicas": 2, "revisionHistoryLimit": 0}));
+    assert_eq!(writes, "+0");
+    assert_eq!(after(&mut fake, &with_image("v1")), "-0 | +0 | +1");
+    assert_eq!(after(&mut fake, &with_image("broken")), "-1 | +1");
+    assert_eq!(after(&mut fake, &with_image("v1")), "-1 | +1");
+    assert_eq!(fake.caches.all::<ControllerRevision>().map(|it| it.revision).collect::<Vec<_>>(), [4]);
+}
+
+#[test]
+fn min_ready_seconds_and_on_delete_make_it_wait() {
+    let (mut fake, writes) =
+        started("v1", &json!({"replicas": 2, "minReadySeconds": 7, "updateStrategy": {"type": "OnDelete"}}));
+    assert_eq!(writes, "+0");
+    assert_eq!(fake.plan::<StatefulSet>(&mut { ROW }, "db").requeue_after.unwrap().as_secs(), 7);
+    fake.wait(7);
+    assert_eq!(rounds(&mut fake), "+1");
+    fake.wait(7);
+    assert_eq!(after(&mut fake, &with_image("v2")), "");
+}
+
+#[test]
+fn the_retention_policy_decides_who_owns_a_claim() {
+    let policy = |scaled, deleted| json!({"persistentVolumeClaimRetentionPolicy": {"whenScaled": scaled, "whenDeleted": deleted}});
+    let owners = |fake: &Fake| {
+        let claims = fake.caches.all::<PersistentVolumeClaim>();
+        claims.map(|claim| claim.controller().map_or("-", |owner| &owner.name)).collect::<Vec<_>>().join(" ")
+    };
+    let (mut fake, _) =
+        started("v1", &json!({"replicas": 3, "volumeClaimTemplates": [{"metadata": {"name": "data"}}]}));
+    assert_eq!(fake.read::<Pod>("db-1")["spec"]["volumes"][0]["persistentVolumeClaim"]["claimName"], "data-db-1");
+    assert_eq!(owners(&fake), "- - -");
+    after(&mut fake, &json!({"spec": policy("Retain", "Delete")}));
+    after(&mut fake, &json!({"spec": {"replicas": 2}}));
+    assert_eq!(owners(&fake), "db db db");
+    after(&mut fake, &json!({"spec": policy("Delete", "Retain")}));
+    after(&mut fake, &json!({"spec": {"replicas": 1}}));
+    assert_eq!(owners(&fake), "- db-1 -");
+    assert_eq!(after(&mut fake, &json!({"spec": {"replicas": 2}})), "", "its claim is about to be collected");
+    let former = json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "name": "db", "uid": "former"});
+    fake.patch::<PersistentVolumeClaim>("data-db-1", &json!({"metadata": {"ownerReferences": [former]}}));
+    assert_eq!(rounds(&mut fake), "", "so is that of a deleted set");
+    fake.remove::<PersistentVolumeClaim>("d", "data-db-1");
+    assert_eq!(rounds(&mut fake), "+1");
+}
+
+#[test]
+fn a_huge_set_is_planned_in_bursts() {
+    let mut fake = Fake::new();
+    fake.create::<StatefulSet>("db", workload("v1", &json!({"replicas": i32::MAX, "podManagementPolicy": "Parallel"})));
+    assert_eq!(fake.plan::<StatefulSet>(&mut { ROW }, "db").writes.len(), pod::BURST);
+}

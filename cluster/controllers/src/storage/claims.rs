@@ -1,0 +1,221 @@
+//! Binds claims to volumes, and keeps a deleted claim while pods use it.
+
+use super::{BOUND_BY_CONTROLLER, local_path};
+use crate::fields::{annotate, has_finalizer, set_finalizer};
+use crate::{lag, pod};
+use api::ObjectExt;
+use api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim as Claim, Pod};
+use api::storage::v1::StorageClass;
+use api::volume::{self, BIND_COMPLETED, CLAIM_PROTECTION, NO_PROVISIONER, SELECTED_NODE, bound_volume, claim_ref};
+use client::plan::reference;
+use client::{Caches, Key, Now, Plan, Row, Watch, Write};
+
+/// The controller.
+pub const ROW: Row = Row { name: "persistentvolume-controller", watches, reconcile };
+
+/// Annotations by which an external provisioner recognises its claims.
+const PROVISIONER: [&str; 2] =
+    ["volume.kubernetes.io/storage-provisioner", "volume.beta.kubernetes.io/storage-provisioner"];
+
+fn watches() -> Vec<Watch> {
+    fn keys(caches: &Caches, is_affected: impl Fn(&Claim) -> bool) -> Vec<Key> {
+        caches.all::<Claim>().filter(|claim| is_affected(claim)).map(|claim| Key::of(&**claim)).collect()
+    }
+    vec![
+        Watch::own::<Claim>(),
+        Watch::map::<PersistentVolume>(|caches, it| {
+            keys(caches, |claim| bound_volume(claim).is_none_or(|name| name == it.name()))
+        }),
+        Watch::map::<StorageClass>(|caches, _| keys(caches, |claim| bound_volume(claim).is_none())),
+        Watch::map::<Pod>(|_, pod| volume::claims_of(pod).map(|(_, name)| Key::new(pod.namespace(), &name)).collect()),
+        Watch::lookup::<Node>(),
+    ]
+}
+
+fn reconcile(caches: &Caches, key: &Key, _: Now) -> Plan {
+    let Some(claim) = caches.get::<Claim>(&key.namespace, &key.name).map(|claim| &**claim) else {
+        return Plan::nothing();
+    };
+    match (claim.is_terminating(), has_finalizer(claim, CLAIM_PROTECTION), volume::named_volume(claim)) {
+        (true, true, _) => release(caches, claim),
+        (true, false, _) => Plan::nothing(),
+        (false, false, _) => Plan::write(set_finalizer(claim, CLAIM_PROTECTION, true)),
+        (false, true, Some(name)) => follow_name(caches, claim, name),
+        (false, true, None) => find_volume(caches, claim),
+    }
+}
+
+fn release(caches: &Caches, claim: &Claim) -> Plan {
+    let uses = |pod: &Pod| {
+        // A pod that is deleted in the foreground waits for the claims that it owns.
+        let has_left = pod.is_terminating() && pod::is_terminal(pod);
+        !pod::node(pod).is_empty() && !has_left && volume::claims_of(pod).any(|(_, name)| name == claim.name())
+    };
+    if let Some(pod) = caches.list::<Pod>(claim.namespace()).find(|pod| uses(pod)) {
+        mark::sometimes!("a deleted claim is kept for its pod");
+        let mut plan = Plan::nothing();
+        plan.wait(format!("pod {} uses it", pod.name()));
+        return plan;
+    }
+    lag::catch_up::<Pod>(caches, &claim.metadata)
+        .unwrap_or_else(|| Plan::write(set_finalizer(claim, CLAIM_PROTECTION, false)))
+}
+
+fn warning(claim: &Claim, reason: &'static str, message: impl Into<String>) -> Plan {
+    let mut plan = Plan::nothing();
+    plan.warn(claim, reason, message);
+    plan
+}
+
+/// Plans for a claim that names its volume.
+fn follow_name(caches: &Caches, claim: &Claim, name: &str) -> Plan {
+    let was_bound = bound_volume(claim).is_some();
+    match caches.get::<PersistentVolume>("", name) {
+        Some(found) if volume::is_reserved_for(found, claim) => bind(claim, found),
+        Some(free) if claim_ref(free).is_none() => match volume::mismatch(free, claim).filter(|_| !was_bound) {
+            Some(why) => warning(claim, "VolumeMismatch", format!("Cannot bind to requested volume {name:?}: {why}")),
+            None => bind(claim, free),
+        },
+        Some(_) if was_bound => lose(
+            caches,
+            claim,
+            "ClaimMisbound",
+            "Two claims are bound to the same volume, this one is bound incorrectly",
+        ),
+        None if was_bound => {
+            lose(caches, claim, "ClaimLost", "Bound claim has lost its PersistentVolume. Data on the volume is lost!")
+        }
+        Some(_) => warning(claim, "FailedBinding", format!("volume {name:?} already bound to a different claim.")),
+        None => warning(claim, "FailedBinding", format!("volume {name:?} not found")),
+    }
+}
+
+fn lose(caches: &Caches, claim: &Claim, reason: &'static str, message: &str) -> Plan {
+    let mut lost = claim.clone();
+    lost.status.get_or_insert_default().phase = Some("Lost".to_owned());
+    if lost == *claim {
+        return Plan::nothing();
+    }
+    let report = || Plan { writes: vec![Write::update_status(&lost)], ..warning(claim, reason, message) };
+    lag::catch_up::<PersistentVolume>(caches, &claim.metadata).unwrap_or_else(report)
+}
+
+/// Takes the next step of a binding: the references, and then the status.
+fn bind(claim: &Claim, volume: &PersistentVolume) -> Plan {
+    let mut plan = Plan::nothing();
+    if claim_ref(volume).is_none_or(|reserved| reserved.uid.is_none()) {
+        let mut taken = volume.clone();
+        if taken.spec.get_or_insert_default().claim_ref.replace(reference(claim)).is_none() {
+            annotate(&mut taken.metadata, BOUND_BY_CONTROLLER, "yes");
+        }
+        plan.writes.push(Write::update(&taken));
+    }
+    let mut bound = claim.clone();
+    if bound_volume(claim).is_none() {
+        if bound.spec.get_or_insert_default().volume_name.replace(volume.name().to_owned()).is_none() {
+            annotate(&mut bound.metadata, BOUND_BY_CONTROLLER, "yes");
+        }
+        annotate(&mut bound.metadata, BIND_COMPLETED, "yes");
+        plan.writes.push(Write::update(&bound));
+    } else if let (status, Some(spec)) = (bound.status.get_or_insert_default(), &volume.spec)
+        && status.phase.as_deref() != Some("Bound")
+    {
+        status.phase = Some("Bound".to_owned());
+        status.access_modes.clone_from(&spec.access_modes);
+        status.capacity.clone_from(&spec.capacity);
+        plan.writes.push(Write::update_status(&bound));
+    }
+    plan
+}
+
+fn find_volume(caches: &Caches, claim: &Claim) -> Plan {
+    let volumes = || caches.all::<PersistentVolume>().map(|volume| &**volume);
+    if let Some(reserved) =
+        volumes().find(|it| volume::is_reserved_for(it, claim) && volume::mismatch(it, claim).is_none())
+    {
+        return bind(claim, reserved);
+    }
+    let class = volume::storage_class(claim).map(|name| caches.get::<StorageClass>("", name).ok_or(name));
+    // The class may be one that delays the binding.
+    if matches!(class, Some(Err(_)))
+        && let Some(plan) = lag::catch_up::<StorageClass>(caches, &claim.metadata)
+    {
+        return plan;
+    }
+    let node = match claim.annotations().get(SELECTED_NODE).map(|name| caches.get::<Node>("", name)) {
+        Some(Some(node)) => Some(&**node),
+        Some(None) => return lag::catch_up::<Node>(caches, &claim.metadata).unwrap_or_else(|| reschedule(claim)),
+        None if matches!(class, Some(Ok(class)) if volume::waits_for_consumer(class)) => {
+            let mut plan = Plan::nothing();
+            plan.note(claim, "WaitForFirstConsumer", "waiting for first consumer to be created before binding");
+            return plan;
+        }
+        None => None,
+    };
+    let is_reachable =
+        |it: &&PersistentVolume| node.is_none_or(|node| volume::nodes_of(it).matches(node.name(), node.labels()));
+    match (volume::candidates(volumes(), claim).into_iter().find(is_reachable), class) {
+        (Some(free), _) => bind(claim, free),
+        (None, Some(Ok(class))) => provision(claim, class, node),
+        (None, Some(Err(name))) => {
+            warning(claim, "ProvisioningFailed", format!("storageclass.storage.k8s.io {name:?} not found"))
+        }
+        (None, None) => assign_default_class(caches, claim),
+    }
+}
+
+/// Makes the scheduler choose another node.
+fn reschedule(claim: &Claim) -> Plan {
+    let mut claim = claim.clone();
+    claim.metadata.annotations.get_or_insert_default().remove(SELECTED_NODE);
+    Plan::write(Write::update(&claim))
+}
+
+fn provision(claim: &Claim, class: &StorageClass, node: Option<&Node>) -> Plan {
+    let mut plan = Plan::nothing();
+    match class.provisioner.as_str() {
+        NO_PROVISIONER if node.is_some() => return reschedule(claim),
+        NO_PROVISIONER => {
+            plan.warn(claim, "ProvisioningFailed", format!("no volume plugin matched name: {NO_PROVISIONER}"))
+        }
+        volume::local_path::DRIVER => match local_path::new_volume(claim, class, node) {
+            Ok(new) => {
+                plan.writes.push(Write::create(&new));
+                plan.note(claim, "ProvisioningSucceeded", format!("Successfully provisioned volume {}", new.name()));
+            }
+            Err(why) => {
+                plan.warn(
+                    claim,
+                    "ProvisioningFailed",
+                    format!("failed to provision volume with StorageClass {:?}: {why}", class.name()),
+                );
+            }
+        },
+        external => {
+            let mut handed = claim.clone();
+            PROVISIONER.iter().for_each(|key| annotate(&mut handed.metadata, key, external));
+            plan.writes.extend((handed != *claim).then(|| Write::update(&handed)));
+            let message = format!(
+                "Waiting for a volume to be created either by the external provisioner '{external}' or manually by the \
+                 system administrator."
+            );
+            plan.note(claim, "ExternalProvisioning", message);
+        }
+    }
+    plan
+}
+
+/// Gives the default class to a claim that was created while there was none.
+fn assign_default_class(caches: &Caches, claim: &Claim) -> Plan {
+    let (mut plan, mut assigned) = (Plan::nothing(), claim.clone());
+    let class = &mut assigned.spec.get_or_insert_default().storage_class_name;
+    if class.is_none() && !claim.annotations().contains_key(volume::CLASS_ANNOTATION) {
+        *class = volume::newest_default(caches.metadata(StorageClass::resource()), &volume::DEFAULT_CLASS);
+    }
+    if assigned == *claim {
+        plan.note(claim, "FailedBinding", "no persistent volumes available for this claim and no storage class is set");
+    } else {
+        plan.writes.push(Write::update(&assigned));
+    }
+    plan
+}

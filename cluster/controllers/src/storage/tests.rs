@@ -1,0 +1,113 @@
+use super::{claims, volumes};
+use crate::fake::{Fake, merge};
+use api::Time;
+use api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim as Claim, Pod};
+use api::storage::v1::StorageClass;
+use api::volume::{DEFAULT_CLASS, SELECTED_NODE, local_path};
+use client::Caches;
+use serde_json::{Value, json};
+
+fn add_volume(fake: &mut Fake, name: &str, size: &str) {
+    let spec = json!({"accessModes": ["ReadWriteOnce"], "capacity": {"storage": size}, "hostPath": {"path": "/mnt"}});
+    fake.create::<PersistentVolume>(name, json!({"spec": spec}));
+}
+
+fn add_claim(fake: &mut Fake, name: &str, fields: &Value) {
+    let mut spec = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "2Gi"}}});
+    merge(&mut spec, fields);
+    fake.create::<Claim>(name, json!({"spec": spec}));
+}
+
+/// Runs both controllers. Returns each volume with its phase.
+fn settle(fake: &mut Fake) -> String {
+    for name in fake.names::<Claim>() {
+        fake.run::<Claim>(&mut { claims::ROW }, &name);
+    }
+    let states = fake.names::<PersistentVolume>().into_iter().filter_map(|name| {
+        fake.run::<PersistentVolume>(&mut { volumes::ROW }, &name);
+        Some(format!("{name}:{}", fake.read::<PersistentVolume>(&name)["status"]["phase"].as_str()?))
+    });
+    states.collect::<Vec<_>>().join(" ")
+}
+
+fn deletion(fake: &Fake) -> Value {
+    json!({"metadata": {"deletionTimestamp": Time(fake.now)}})
+}
+
+/// Returns a cluster in which the claim `a` has got the default class, which was created after it, and then a node.
+fn provisioned(fields: &Value) -> Fake {
+    let mut fake = Fake::new();
+    fake.create::<Node>("n1", json!({}));
+    add_claim(&mut fake, "a", fields);
+    let metadata = json!({"annotations": {DEFAULT_CLASS[0]: "true"}});
+    let class =
+        json!({"metadata": metadata, "provisioner": local_path::DRIVER, "volumeBindingMode": "WaitForFirstConsumer"});
+    fake.create::<StorageClass>("local-path", class);
+    assert_eq!(settle(&mut fake), "");
+    fake.patch::<Claim>("a", &json!({"metadata": {"annotations": {SELECTED_NODE: "n1"}}}));
+    settle(&mut fake);
+    fake
+}
+
+#[test]
+fn two_claims_never_share_a_volume() {
+    let mut fake = Fake::new();
+    ["a", "b"].iter().for_each(|name| add_claim(&mut fake, name, &json!({})));
+    settle(&mut fake);
+    for (name, size) in [("large", "9Gi"), ("medium", "3Gi"), ("small", "1Gi")] {
+        add_volume(&mut fake, name, size);
+    }
+    let plans = ["a", "b"].map(|name| fake.plan::<Claim>(&mut { claims::ROW }, name));
+    assert_eq!(plans.map(|plan| fake.perform(&plan).is_ok()), [true, false]);
+    assert_eq!(settle(&mut fake), "large:Bound medium:Bound small:Available");
+    assert_eq!(["a", "b"].map(|name| fake.read::<Claim>(name)["status"]["capacity"]["storage"].take()), ["3Gi", "9Gi"]);
+}
+
+#[test]
+fn deleted_storage_stays_while_it_is_used() {
+    let mut fake = Fake::new();
+    add_volume(&mut fake, "v", "2Gi");
+    add_claim(&mut fake, "a", &json!({}));
+    let volumes = json!([{"name": "data", "persistentVolumeClaim": {"claimName": "a"}}]);
+    fake.create::<Pod>(
+        "p",
+        json!({"spec": {"nodeName": "n1", "volumes": volumes, "containers": [{"name": "c", "image": "v1"}]}}),
+    );
+    settle(&mut fake);
+    fake.patch::<Claim>("a", &deletion(&fake));
+    fake.patch::<PersistentVolume>("v", &deletion(&fake));
+    assert_eq!(settle(&mut fake), "v:Bound");
+    fake.remove::<Pod>("d", "p");
+    assert_eq!(settle(&mut fake), "");
+}
+
+#[test]
+fn a_provisioned_volume_goes_after_its_node_has_deleted_the_data() {
+    let (mut fake, request) = (provisioned(&json!({})), local_path::annotation("pvc-a"));
+    fake.patch::<Claim>("a", &deletion(&fake));
+    assert_eq!(settle(&mut fake), "pvc-a:Released");
+    assert_eq!(fake.read::<Node>("n1")["metadata"]["annotations"][&request], local_path::DELETE);
+    fake.patch::<Node>("n1", &json!({"metadata": {"annotations": {&request: local_path::DELETED}}}));
+    assert_eq!(settle(&mut fake), "");
+    assert!(fake.read::<Node>("n1")["metadata"]["annotations"][&request].is_null());
+}
+
+#[test]
+fn no_data_is_deleted_that_is_retained_or_whose_claim_may_exist() {
+    let mut fake = provisioned(&json!({}));
+    let volume = PersistentVolume::clone(fake.caches.get("", "pvc-a").unwrap());
+    let lagging = Fake { caches: Caches::new().with(volume), ..Fake::new() };
+    assert!(lagging.plan::<PersistentVolume>(&mut { volumes::ROW }, "pvc-a").is_empty());
+    fake.patch::<PersistentVolume>("pvc-a", &json!({"spec": {"persistentVolumeReclaimPolicy": "Retain"}}));
+    fake.remove::<Claim>("d", "a");
+    assert_eq!(settle(&mut fake), "pvc-a:Released");
+    assert!(fake.read::<Node>("n1")["metadata"]["annotations"].is_null());
+}
+
+#[test]
+fn a_claim_that_nothing_can_serve_is_told_why() {
+    let why = |fields: Value| provisioned(&fields).plan::<Claim>(&mut { claims::ROW }, "a").notes.remove(0).message;
+    assert!(why(json!({"accessModes": ["ReadWriteMany"]})).contains("use the access mode ReadWriteOnce"));
+    assert_eq!(why(json!({"storageClassName": "fast"})), r#"storageclass.storage.k8s.io "fast" not found"#);
+    assert!(why(json!({"storageClassName": ""})).starts_with("no persistent volumes available"));
+}

@@ -1,0 +1,129 @@
+//! The volumes of claims: `local` and `hostPath` PersistentVolumes, and those of the built-in provisioner.
+//!
+//! A pod's folder has only a symbolic link to the data, so removing the pod's files cannot touch it.
+
+use super::apply::{self, PARENT_MODE, VOLUME_MODE};
+use super::{Volumes, host_path, ownership, plan};
+use crate::agent::Folders;
+use api::core::v1::{HostPathVolumeSource, Node, PersistentVolume, PersistentVolumeClaim, Pod, Volume};
+use api::volume::{self, local_path};
+use api::{ObjectExt, ObjectMeta};
+use client::{Client, Following, Write};
+use rt::fs;
+use std::io;
+use std::time::Duration;
+
+/// Pause before the deletion of a volume is tried again.
+const RETRY: Duration = Duration::from_secs(5);
+
+pub(super) fn is_read_only(volume: &Volume) -> bool {
+    volume.persistent_volume_claim.as_ref().is_some_and(|source| source.read_only == Some(true))
+}
+
+/// Returns the directory of a volume of the built-in provisioner.
+fn directory(folders: &Folders, volume: &str) -> String {
+    format!("{}/local-path/{volume}", folders.root)
+}
+
+async fn create_parent(path: &str) -> io::Result<()> {
+    fs::create_dir_all(path.rsplit_once('/').map_or(path, |(parent, _)| parent), PARENT_MODE).await
+}
+
+impl Volumes {
+    /// Prepares the storage of a claim and makes `link` point to it, unless an earlier call has done so.
+    pub(super) async fn link_claim(&self, pod: &Pod, source: &Volume, link: &str) -> Result<(), String> {
+        if fs::read_link(link).await.is_ok() {
+            return Ok(());
+        }
+        let bound = self.bound_volume(pod, source).await?;
+        let path = self.provide(&bound).await?;
+        let failed = |error: io::Error| format!("{path}: {error}");
+        // As upstream, the files of a hostPath keep their owners.
+        let is_owned = !is_read_only(source) && bound.spec.as_ref().is_some_and(|spec| spec.host_path.is_none());
+        if let Some(group) = plan::group(pod).filter(|_| is_owned) {
+            let policy =
+                pod.spec.as_ref().and_then(|spec| spec.security_context.as_ref()?.fs_group_change_policy.as_deref());
+            ownership::give(&path, group, policy, false).await.map_err(failed)?;
+        }
+        create_parent(link).await.map_err(failed)?;
+        fs::symlink(&path, link).await.map_err(failed)
+    }
+
+    async fn bound_volume(&self, pod: &Pod, source: &Volume) -> Result<PersistentVolume, String> {
+        let failed = |error: client::Error| error.to_string();
+        let name = volume::claim_name(pod, source).unwrap_or_default();
+        let claim: PersistentVolumeClaim = self.client.get(pod.namespace(), &name).await.map_err(failed)?;
+        volume::check_usable(pod, source, &claim)?;
+        let bound =
+            volume::bound_volume(&claim).ok_or_else(|| format!("persistentvolumeclaim {name:?} is not bound"))?;
+        let found: PersistentVolume = self.client.get("", bound).await.map_err(failed)?;
+        // A user can write any name into a claim.
+        if !volume::is_reserved_for(&found, &claim) {
+            return Err(format!("persistentvolume {bound:?} is not bound to persistentvolumeclaim {name:?}"));
+        }
+        let node: Node = self.client.get("", &self.node_name).await.map_err(failed)?;
+        if !volume::nodes_of(&found).matches(node.name(), node.labels()) {
+            return Err(format!("the node affinity of persistentvolume {bound:?} excludes this node"));
+        }
+        Ok(found)
+    }
+
+    /// Returns the path of a volume's data, which it creates if the volume is new.
+    async fn provide(&self, volume: &PersistentVolume) -> Result<String, String> {
+        let spec = volume.spec.clone().unwrap_or_default();
+        if spec.csi.is_some_and(|csi| csi.driver == local_path::DRIVER) {
+            let path = directory(&self.folders, volume.name());
+            let failed = |error: io::Error| format!("{path}: {error}");
+            create_parent(&path).await.map_err(failed)?;
+            fs::create_dir_all(&path, VOLUME_MODE).await.map_err(failed)?;
+            return Ok(path);
+        }
+        let local =
+            spec.local.map(|local| HostPathVolumeSource { path: local.path, type_: Some("Directory".to_owned()) });
+        let unsupported = || {
+            format!(
+                "persistentvolume {:?} has a source that is not supported by this node yet; use local or hostPath",
+                volume.name()
+            )
+        };
+        let planned = host_path::plan(local.or(spec.host_path).ok_or_else(unsupported)?)?;
+        apply::check(&planned).await?;
+        Ok(planned.path)
+    }
+}
+
+/// Deletes volumes of the built-in provisioner when the Node's annotations ask for it, forever. A node without
+/// `folders` has no files, and only answers.
+pub(crate) async fn reclaim(folders: Option<Folders>, client: Client, following: Following) {
+    let mut changes = following.subscribe_to(&[Node::resource()]);
+    loop {
+        changes.next().await;
+        while let Err(error) = delete_requested(folders.as_ref(), &client, &following).await {
+            tracing::warn!(error, "cannot delete a released volume yet");
+            rt::time::sleep(RETRY).await;
+        }
+    }
+}
+
+async fn delete_requested(folders: Option<&Folders>, client: &Client, following: &Following) -> Result<(), String> {
+    let Some(node) = following.caches().all::<Node>().next().cloned() else { return Ok(()) };
+    let mut result = Ok(());
+    for (key, state) in node.annotations() {
+        let Some(volume) = local_path::volume_of(key).filter(|_| state == local_path::DELETE) else { continue };
+        if let Some(folders) = folders
+            && let Err(error) = apply::remove_dir(&directory(folders, volume)).await
+        {
+            result = Err(format!("{volume}: {error}"));
+            continue;
+        }
+        let answer = ObjectMeta {
+            annotations: Some([(key.clone(), local_path::DELETED.to_owned())].into()),
+            ..ObjectMeta::default()
+        };
+        client
+            .perform(&Write::patch_metadata(Node::resource(), &node.metadata, &answer))
+            .await
+            .map_err(|error| error.to_string())?;
+    }
+    result
+}
