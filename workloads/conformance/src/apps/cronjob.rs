@@ -6,11 +6,21 @@ use crate::context::{Context, timestamp};
 use crate::failure::{Outcome, ensure, equal};
 use crate::manifests::BUSYBOX;
 use crate::objects::Patch;
+use crate::values::list;
 use serde_json::{Value, json};
+use std::time::Duration;
 
 table! {
     "CronJob should support CronJob API operations" => the_api_has_all_operations,
+    "CronJob should schedule multiple jobs concurrently" => jobs_overlap,
+    "CronJob should not schedule jobs when suspended [Slow]" => a_suspended_one_starts_nothing,
+    "CronJob should not schedule new jobs when ForbidConcurrent [Slow]" => a_running_job_holds_up_the_next,
+    "CronJob should replace jobs when ReplaceConcurrent" => a_running_job_is_replaced,
 }
+
+const MINUTELY: &str = "minutely";
+/// Time in which a Job has to start, or must not.
+const TICKS: Duration = Duration::from_secs(300);
 
 fn cron_job(name: &str, labels: &Value) -> Value {
     let pod = json!({
@@ -73,4 +83,42 @@ async fn the_api_has_all_operations(context: &Context) -> Outcome {
     let left = jobs.list(&query).await?;
     ensure(left.len() <= 2, "there are more jobs than were created")?;
     left.into_iter().try_for_each(|job| is_gone_or_held(Ok(job)))
+}
+
+/// Creates a CronJob that starts a long Job every minute, and returns its Jobs when `active` of them run.
+async fn launch(context: &Context, policy: &str, active: usize) -> Outcome<Vec<Value>> {
+    let (crons, mut cron) = (context.objects("batch/v1", "cronjobs"), cron_job(MINUTELY, &json!({})));
+    cron["spec"]["concurrencyPolicy"] = policy.into();
+    cron["spec"]["suspend"] = (active == 0).into();
+    cron["spec"]["jobTemplate"]["spec"]["template"]["spec"]["containers"][0]["command"] = json!(["sleep", "3600"]);
+    crons.create(&cron).await?;
+    crons
+        .wait_for(MINUTELY, "has its active Jobs", TICKS, |cron| list(&cron["status"]["active"]).len() >= active)
+        .await?;
+    Ok(context.objects("batch/v1", "jobs").list("").await?)
+}
+
+async fn stays_at(context: &Context, policy: &str, jobs: usize) -> Outcome {
+    count("Jobs exist", &launch(context, policy, jobs).await?, jobs)?;
+    rt::time::sleep(TICKS).await;
+    count("Jobs exist after several ticks", &context.objects("batch/v1", "jobs").list("").await?, jobs)
+}
+
+async fn jobs_overlap(context: &Context) -> Outcome {
+    ensure(launch(context, "Allow", 2).await?.len() >= 2, "the active Jobs do not exist")
+}
+
+async fn a_suspended_one_starts_nothing(context: &Context) -> Outcome {
+    stays_at(context, "Allow", 0).await
+}
+
+async fn a_running_job_holds_up_the_next(context: &Context) -> Outcome {
+    stays_at(context, "Forbid", 1).await
+}
+
+async fn a_running_job_is_replaced(context: &Context) -> Outcome {
+    let first = launch(context, "Replace", 1).await?;
+    let is_new = |job: &Value| first.iter().all(|old| old["metadata"]["uid"] != job["metadata"]["uid"]);
+    let jobs = context.objects("batch/v1", "jobs");
+    count("Jobs exist", &jobs.wait_for_list("", "the next Job starts", TICKS, |all| all.iter().any(is_new)).await?, 1)
 }

@@ -2,16 +2,29 @@
 
 use crate::behaviour::Test;
 
+mod controller_revision;
 mod cronjob;
+mod daemon_set;
 mod deployment;
 mod disruption;
+mod job;
 mod rc;
 mod replica_set;
 mod replicas;
 mod serving;
+mod statefulset;
 
 pub(crate) use replicas::{deployment, is_rolled_out};
 
 /// The tables of the modules.
-pub(crate) const TESTS: &[&[(&str, Test)]] =
-    &[cronjob::TESTS, deployment::TESTS, disruption::TESTS, rc::TESTS, replica_set::TESTS];
+pub(crate) const TESTS: &[&[(&str, Test)]] = &[
+    controller_revision::TESTS,
+    cronjob::TESTS,
+    daemon_set::TESTS,
+    deployment::TESTS,
+    disruption::TESTS,
+    job::TESTS,
+    rc::TESTS,
+    replica_set::TESTS,
+    statefulset::TESTS,
+];

@@ -1,11 +1,11 @@
 //! ReplicaSets and the pods that they keep.
 
 use crate::apps::replicas::{
-    CONTAINER, adopts, has_scale, has_status, orphan, pods_run, releases, replica_set, status,
+    CONTAINER, adopts, has_scale, has_status, is_deleted_as_collection, orphan, pods_run, releases, replica_set, status,
 };
 use crate::apps::serving::serves;
 use crate::behaviour::table;
-use crate::checks::{count, has_version, is_newer, version};
+use crate::checks::{has_version, is_newer, version};
 use crate::context::{Context, POD_START};
 use crate::failure::Outcome;
 use crate::manifests::{PAUSE, is_ready};
@@ -76,16 +76,14 @@ async fn a_set_is_replaced_and_patched(context: &Context) -> Outcome {
 }
 
 async fn sets_are_listed_and_deleted_together(context: &Context) -> Outcome {
-    let (sets, everywhere) = (context.objects("apps/v1", "replicasets"), context.cluster("apps/v1", "replicasets"));
+    let sets = context.objects("apps/v1", "replicasets");
     let value = context.name("collection");
     let query = format!("?labelSelector=e2e={value}");
     let labels = json!({"name": "sample-pod", "pod": CONTAINER, "e2e": value});
     sets.create(&replica_set(SET, 3, &labels)).await?;
     pods_run(context, "name=sample-pod", 3).await?;
     sets.get(SET).await?;
-    count("ReplicaSets are listed", &everywhere.list(&query).await?, 1)?;
-    sets.delete_all_with(&query, &json!({"gracePeriodSeconds": 1})).await?;
-    count("ReplicaSets are left", &everywhere.list(&query).await?, 0)
+    is_deleted_as_collection(context, "replicasets", &query).await
 }
 
 async fn the_status_can_be_changed(context: &Context) -> Outcome {

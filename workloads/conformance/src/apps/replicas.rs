@@ -1,6 +1,6 @@
 //! What the tests of everything that keeps a number of pods have in common.
 
-use crate::checks::{add_condition, has, version};
+use crate::checks::{add_condition, count, has, version};
 use crate::context::{Context, NOW, POD_START, SOON};
 use crate::failure::{Failure, Outcome, equal};
 use crate::manifests::AGNHOST;
@@ -61,7 +61,7 @@ pub fn orphan(name: &str, labels: &Value) -> Value {
 }
 
 /// Returns whether an object is not being deleted.
-fn stays(object: &Value) -> bool {
+pub fn stays(object: &Value) -> bool {
     object["metadata"]["deletionTimestamp"].is_null()
 }
 
@@ -240,4 +240,33 @@ pub fn is_complete(deployment: &Value, begun: &Value) -> bool {
 pub async fn is_rolled_out(deployments: &Objects<'_>, begun: &Value) -> Outcome<Value> {
     let name = begun["metadata"]["name"].as_str().unwrap_or_default();
     deployments.wait_for(name, "is rolled out", ROLLOUT, |deployment| is_complete(deployment, begun)).await
+}
+
+/// Label that names the revision of a pod of a StatefulSet or DaemonSet.
+pub const REVISION: &str = "controller-revision-hash";
+
+/// Returns the image of a pod's first container.
+pub fn image(pod: &Value) -> &Value {
+    &pod["spec"]["containers"][0]["image"]
+}
+
+/// Changes the image in an object's template, and returns the object when its controller has seen that.
+///
+/// # Errors
+/// It takes too long.
+pub async fn set_image(objects: &Objects<'_>, name: &str, image: &str) -> Outcome<Value> {
+    let patch = json!({"spec": {"template": {"spec": {"containers": [{"name": CONTAINER, "image": image}]}}}});
+    let changed = objects.patch(name, Patch::Strategic, &patch).await?;
+    objects.wait_for(name, "is observed", ROLLOUT, |object| is_observed(object, &changed)).await
+}
+
+/// Fails unless the only object of a resource of `apps/v1` that `query` selects is listed, and then deleted as a collection.
+///
+/// # Errors
+/// The lists have other objects.
+pub async fn is_deleted_as_collection(context: &Context, plural: &str, query: &str) -> Outcome {
+    let everywhere = context.cluster("apps/v1", plural);
+    count("objects are listed", &everywhere.list(query).await?, 1)?;
+    context.objects("apps/v1", plural).delete_all_with(query, &json!({"gracePeriodSeconds": 1})).await?;
+    count("objects are left", &everywhere.list(query).await?, 0)
 }
