@@ -22,6 +22,14 @@ pub enum Habit {
     OwnedObjects,
     /// Pods ask for more than the nodes have, and wait for each other.
     CrowdedNodes,
+    /// StatefulSets with claims are scaled, updated, broken and deleted, and claims compete for volumes.
+    StatefulSets,
+    /// A DaemonSet is updated and moved between nodes.
+    DaemonSets,
+    /// Jobs are run, suspended and deleted, and a CronJob starts more.
+    BatchJobs,
+    /// The target of an autoscaler swings.
+    Autoscaling,
     /// Hardly anybody does anything, so that nothing else wakes who forgot something.
     IdleCluster,
     /// Clients of the store use the leases of others.
@@ -34,7 +42,7 @@ pub enum Habit {
 
 impl Habit {
     /// All habits.
-    pub const ALL: [Habit; 12] = [
+    pub const ALL: [Habit; 16] = [
         Habit::ReusedNames,
         Habit::Rescaling,
         Habit::ChangingNodes,
@@ -43,6 +51,10 @@ impl Habit {
         Habit::EditedBudgets,
         Habit::OwnedObjects,
         Habit::CrowdedNodes,
+        Habit::StatefulSets,
+        Habit::DaemonSets,
+        Habit::BatchJobs,
+        Habit::Autoscaling,
         Habit::IdleCluster,
         Habit::SharedLeases,
         Habit::RepeatedWrites,
@@ -71,6 +83,10 @@ impl Habit {
             Habit::EditedBudgets => "habit edited budgets",
             Habit::OwnedObjects => "habit owned objects",
             Habit::CrowdedNodes => "habit crowded nodes",
+            Habit::StatefulSets => "habit stateful sets",
+            Habit::DaemonSets => "habit daemon sets",
+            Habit::BatchJobs => "habit batch jobs",
+            Habit::Autoscaling => "habit autoscaling",
             Habit::IdleCluster => "habit idle cluster",
             Habit::SharedLeases => "habit shared leases",
             Habit::RepeatedWrites => "habit repeated writes",
@@ -84,6 +100,7 @@ impl Habit {
             Habit::ReusedNames | Habit::SharedLeases | Habit::RepeatedWrites | Habit::SharedConnections => 500,
             Habit::Rescaling | Habit::ChangingNodes | Habit::EditedBudgets | Habit::OwnedObjects => 400,
             Habit::FullNamespaces | Habit::LateNodes | Habit::CrowdedNodes => 300,
+            Habit::StatefulSets | Habit::DaemonSets | Habit::BatchJobs | Habit::Autoscaling => 300,
             Habit::IdleCluster => 120,
         }
     }

@@ -104,6 +104,13 @@ pub const GUARANTEES: &[GuaranteeRow] = &[
         scope: Scope::Store,
     },
     GuaranteeRow {
+        id: Guarantee::C13,
+        text: "At most one pod of a StatefulSet's identity runs.",
+        side: Side::Safety,
+        scope: Scope::Cluster,
+        bound_ns: None,
+    },
+    GuaranteeRow {
         id: Guarantee::C14,
         text: "A container that is not restarted starts at most once.",
         side: Side::Safety,
@@ -160,11 +167,39 @@ pub const GUARANTEES: &[GuaranteeRow] = &[
         scope: Scope::Cluster,
     },
     GuaranteeRow {
+        id: Guarantee::C22,
+        text: "A Job counts each of its successes once.",
+        side: Side::Safety,
+        scope: Scope::Cluster,
+        bound_ns: None,
+    },
+    GuaranteeRow {
+        id: Guarantee::C23,
+        text: "A tick starts at most one Job, and a finished Job no pod.",
+        side: Side::Safety,
+        scope: Scope::Cluster,
+        bound_ns: None,
+    },
+    GuaranteeRow {
+        id: Guarantee::C24,
+        text: "A node has at most one pod of a DaemonSet, surge aside.",
+        side: Side::Safety,
+        scope: Scope::Cluster,
+        bound_ns: None,
+    },
+    GuaranteeRow {
         id: Guarantee::C25,
         text: "Evictions never exceed what their budget allows.",
         side: Side::Safety,
         bound_ns: None,
         scope: Scope::Cluster,
+    },
+    GuaranteeRow {
+        id: Guarantee::C27,
+        text: "A bound claim keeps its volume, and shares it with none.",
+        side: Side::Safety,
+        scope: Scope::Cluster,
+        bound_ns: None,
     },
     GuaranteeRow {
         id: Guarantee::C28,
@@ -228,6 +263,13 @@ pub const GUARANTEES: &[GuaranteeRow] = &[
         side: Side::Liveness,
         bound_ns: Some(CONVERGE_NS),
         scope: Scope::Cluster,
+    },
+    GuaranteeRow {
+        id: Guarantee::C37,
+        text: "An ordered StatefulSet waits for its lower ordinals.",
+        side: Side::Safety,
+        scope: Scope::Cluster,
+        bound_ns: None,
     },
     GuaranteeRow {
         id: Guarantee::C38,
@@ -341,6 +383,20 @@ pub const GUARANTEES: &[GuaranteeRow] = &[
         scope: Scope::Cluster,
         bound_ns: None,
     },
+    GuaranteeRow {
+        id: Guarantee::C54,
+        text: "An autoscaler keeps its bounds and does not flap.",
+        side: Side::Safety,
+        scope: Scope::Cluster,
+        bound_ns: None,
+    },
+    GuaranteeRow {
+        id: Guarantee::C55,
+        text: "StatefulSets, DaemonSets and Jobs never stand still.",
+        side: Side::Liveness,
+        scope: Scope::Cluster,
+        bound_ns: Some(CONVERGE_NS),
+    },
 ];
 
 /// Longest election timeout of the store's members.
@@ -389,6 +445,8 @@ pub enum Guarantee {
     C11B,
     /// Failed preconditions.
     C12,
+    /// One pod per identity.
+    C13,
     /// At most one start.
     C14,
     /// Final phases.
@@ -405,8 +463,16 @@ pub enum Guarantee {
     C20,
     /// Rollouts end.
     C21,
+    /// Counts of Jobs.
+    C22,
+    /// Starts of Jobs and their pods.
+    C23,
+    /// One daemon per node.
+    C24,
     /// Disruption budgets.
     C25,
+    /// Bindings of volumes.
+    C27,
     /// Unique addresses.
     C28,
     /// Living owners.
@@ -425,6 +491,8 @@ pub enum Guarantee {
     C35,
     /// Deletion of pods.
     C36,
+    /// Order of StatefulSets.
+    C37,
     /// Failover of pods.
     C38,
     /// Graceful termination.
@@ -457,6 +525,10 @@ pub enum Guarantee {
     C52,
     /// The end of pods.
     C53,
+    /// Autoscalers.
+    C54,
+    /// Progress of workloads.
+    C55,
 }
 
 impl Guarantee {
@@ -518,17 +590,18 @@ mod tests {
         use Guarantee::*;
         let ids: Vec<_> = GUARANTEES.iter().map(|g| g.id).collect();
         let all = [
-            C1, C2, C3, C4, C5, C6, C7, C8, C9, C10, C11, C11B, C12, C14, C15, C16, C17, C18, C19, C20, C21, C25, C28,
-            C29, C30, C31, C32, C33, C34, C35, C36, C38, C39, C40, C41, C42, C43, C44, C45, C46, C47, C48, C49, C50,
-            C51, C52, C53,
+            C1, C2, C3, C4, C5, C6, C7, C8, C9, C10, C11, C11B, C12, C13, C14, C15, C16, C17, C18, C19, C20, C21, C22,
+            C23, C24, C25, C27, C28, C29, C30, C31, C32, C33, C34, C35, C36, C37, C38, C39, C40, C41, C42, C43, C44,
+            C45, C46, C47, C48, C49, C50, C51, C52, C53, C54, C55,
         ];
         assert_eq!(ids, all);
         for g in GUARANTEES {
             // A new variant breaks the compilation of this match, and so reminds its author to add it to `all`.
             match g.id {
-                C1 | C2 | C3 | C4 | C5 | C6 | C7 | C8 | C9 | C10 | C11 | C11B | C12 | C14 | C15 | C16 | C17 | C18
-                | C19 | C20 | C21 | C25 | C28 | C29 | C30 | C31 | C32 | C33 | C34 | C35 | C36 | C38 | C39 | C40
-                | C41 | C42 | C43 | C44 | C45 | C46 | C47 | C48 | C49 | C50 | C51 | C52 | C53 => {
+                C1 | C2 | C3 | C4 | C5 | C6 | C7 | C8 | C9 | C10 | C11 | C11B | C12 | C13 | C14 | C15 | C16 | C17
+                | C18 | C19 | C20 | C21 | C22 | C23 | C24 | C25 | C27 | C28 | C29 | C30 | C31 | C32 | C33 | C34
+                | C35 | C36 | C37 | C38 | C39 | C40 | C41 | C42 | C43 | C44 | C45 | C46 | C47 | C48 | C49 | C50
+                | C51 | C52 | C53 | C54 | C55 => {
                     assert_eq!(g.id.guaranteed(), g)
                 }
             }

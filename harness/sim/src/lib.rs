@@ -29,6 +29,7 @@ mod crowd;
 mod effects;
 mod listener;
 mod log;
+mod metrics;
 mod nodes;
 mod observer;
 mod sampler;
@@ -308,7 +309,7 @@ fn suite(store: Config, tests: u32) -> Config {
 }
 
 /// Time in which all conformance tests end if nothing happens. Those that run alone take most of it.
-const SUITE_NS: Ns = 600 * SECOND;
+const SUITE_NS: Ns = 900 * SECOND;
 
 /// Conformance tests in a trial with faults: enough to disturb each other, few enough for all to end.
 const TESTS_PER_STORM: u32 = 16;

@@ -168,6 +168,7 @@ impl Stage {
         let config = ServerConfig { store, control };
         let why = match Server::start(config).await {
             Ok(running) => {
+                running.extend_api(Arc::new(crate::metrics::ExternalMetrics));
                 let running = Arc::new(running);
                 *lock(&self.running[member as usize]) = Some(running.clone());
                 let why = running.stopped().await;

@@ -53,7 +53,9 @@ fn ask(what: &'static str, object: String, method: Method, path: String, body: O
 /// write.
 fn collection(resource: &str, namespace: &str) -> String {
     let group = match resource {
-        "deployments" => "/apis/apps/v1",
+        "deployments" | "daemonsets" | "statefulsets" => "/apis/apps/v1",
+        "cronjobs" | "jobs" => "/apis/batch/v1",
+        "horizontalpodautoscalers" => "/apis/autoscaling/v2",
         "poddisruptionbudgets" => "/apis/policy/v1",
         "networkpolicies" => "/apis/networking.k8s.io/v1",
         "priorityclasses" => "/apis/scheduling.k8s.io/v1",

@@ -21,6 +21,7 @@ mod ask;
 mod budgets;
 mod call;
 mod crowd;
+mod fleet;
 mod guests;
 mod keeper;
 mod namesakes;
@@ -37,6 +38,7 @@ mod visit;
 
 pub use access::{ADMINISTRATOR, TENANTS};
 pub use ask::MISSING_IMAGE;
+pub use fleet::QUEUE_LENGTH;
 pub use keeper::RestartAgent;
 pub use plan::{app_name, namespace_of};
 
@@ -154,6 +156,7 @@ fn people_with_habits(setting: &Setting) -> Vec<JoinHandle<()>> {
         let (setting, api) = with();
         tasks.push(rt::task::spawn("crowd", crowd::crowd(setting, api)));
     }
+    tasks.extend(fleet::owners(setting));
     tasks
 }
 

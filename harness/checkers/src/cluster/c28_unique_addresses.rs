@@ -89,6 +89,7 @@ fn held(object: &Object) -> BTreeSet<String> {
         | Object::Role(_)
         | Object::RoleBinding(_)
         | Object::Quota(_)
+        | Object::Excerpt(_)
         | Object::Other(_) => BTreeSet::new(),
     }
 }

@@ -1,6 +1,7 @@
 //! C36: a deleted pod without finalizers is gone in time, once its node is back or removed.
 
 use super::facts::{NODES, PodLife, SECOND_NS, Timeline, deletion_grace_ns, is_terminating, pod_lives, pod_node};
+use super::workloads::JOB_TRACKING;
 use super::{Pod, World};
 use crate::findings::Findings;
 use faults::Ns;
@@ -50,7 +51,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
 
 /// Returns the time from which only its containers hold a pod that is being deleted, until its end.
 fn free_since(life: &PodLife<'_>) -> Option<Ns> {
-    let held = |pod: &Pod| pod.metadata.finalizers.as_ref().is_some_and(|them| !them.is_empty());
+    let held = |pod: &Pod| pod.metadata.finalizers.iter().flatten().any(|finalizer| finalizer != JOB_TRACKING);
     let free = life.versions.iter().rev().take_while(|version| is_terminating(version.pod) && !held(version.pod));
     free.last().map(|version| version.at_ns)
 }

@@ -43,7 +43,7 @@ fn success(world: &World<'_>, life: &PodLife<'_>, runs: &Runs<'_>, findings: &mu
 }
 
 /// Returns whether somebody may have removed the pod without waiting for its node's agent.
-fn is_forced(world: &World<'_>, life: &PodLife<'_>, timeline: &Timeline<'_>) -> bool {
+pub(super) fn is_forced(world: &World<'_>, life: &PodLife<'_>, timeline: &Timeline<'_>) -> bool {
     let (pod, until_ns) = (life.last().pod, life.until_ns(world));
     let born_ns = life.born().at_ns.saturating_sub(world.sample_ns());
     let node = timeline.history(&format!("{NODES}{}", pod_node(pod)));

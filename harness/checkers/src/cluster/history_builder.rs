@@ -7,6 +7,7 @@ use crate::log::Log;
 use record::{
     Cluster, ClusterEvent, Container, Guarantee, KeyValue, Kind, Observation, Record, Strike, Verdict, WatchEvent,
 };
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 /// A history so far. New events happen at the current time.
@@ -39,6 +40,21 @@ impl ClusterHistoryBuilder {
     /// Stores an object, given as JSON, below `/registry/`: `put("core/pods/default/a", r#"{...}"#)`.
     pub(crate) fn put(&mut self, key: &str, json: &str) -> &mut Self {
         self.put_together(&[(key, json)])
+    }
+
+    /// Stores an object of the namespace `default`: `object("core/pods", "a", Some("batch/Job/j"), ..)`. Its UID is its name,
+    /// unless `fields` has another.
+    pub(crate) fn object(&mut self, resource: &str, name: &str, owner: Option<&str>, mut fields: Value) -> &mut Self {
+        let metadata = &mut fields["metadata"];
+        (metadata["name"], metadata["namespace"]) = (name.into(), "default".into());
+        if metadata["uid"].is_null() {
+            metadata["uid"] = name.into();
+        }
+        if let [group, kind, name] = owner.unwrap_or_default().split('/').collect::<Vec<_>>()[..] {
+            let owner = json!({"apiVersion": format!("{group}/v1"), "kind": kind, "name": name, "uid": name, "controller": true});
+            metadata["ownerReferences"] = json!([owner]);
+        }
+        self.put(&format!("{resource}/default/{name}"), &fields.to_string())
     }
 
     /// Stores several objects in one revision.

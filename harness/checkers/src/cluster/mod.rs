@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! Record -> World { commits: typed objects changed by each revision; sights, calls, writes, faults, quiet_ns }
-//!        -> c8 .. c53 -> Verdict
+//!        -> c8 .. c55 -> Verdict
 //! ```
 //!
 //! Objects are taken from the store, revision by revision, and containers from the harness's own observations. The
@@ -14,6 +14,7 @@
 mod budget_specs;
 mod c11_deposed_leaders_are_refused;
 mod c11b_one_believed_leader;
+mod c13_one_pod_per_identity;
 mod c14_at_most_one_start;
 mod c15_final_phases;
 mod c16_one_binding;
@@ -22,7 +23,11 @@ mod c18_pods_are_scheduled;
 mod c19_replicas_settle;
 mod c20_rolling_updates;
 mod c21_rollouts_end;
+mod c22_jobs_count_once;
+mod c23_starts_of_jobs;
+mod c24_one_daemon_per_node;
 mod c25_disruption_budgets;
+mod c27_bindings_of_volumes;
 mod c28_unique_addresses;
 mod c29_living_owners;
 mod c30_orphans_are_collected;
@@ -32,6 +37,7 @@ mod c33_taint_rate;
 mod c34_tolerations;
 mod c35_restarts_change_nothing;
 mod c36_deleted_pods_go;
+mod c37_ordered_starts;
 mod c38_failover;
 mod c39_graceful_termination;
 mod c40_requests_settle;
@@ -48,7 +54,10 @@ mod c50_conformance;
 mod c51_node_readiness;
 mod c52_tokens;
 mod c53_ends_of_pods;
+mod c54_autoscalers;
+mod c55_workloads_progress;
 mod c8_caches_converge;
+mod excerpts;
 mod facts;
 #[cfg(test)]
 mod history_builder;
@@ -113,8 +122,8 @@ impl World<'_> {
 }
 
 /// Guarantees that excuse what users asked for. They are not judged in trials of conformance tests, which do not record that.
-const EXCUSED_BY_USERS: [Guarantee; 5] =
-    [Guarantee::C25, Guarantee::C29, Guarantee::C31, Guarantee::C42, Guarantee::C53];
+const EXCUSED_BY_USERS: [Guarantee; 7] =
+    [Guarantee::C13, Guarantee::C25, Guarantee::C29, Guarantee::C31, Guarantee::C42, Guarantee::C53, Guarantee::C55];
 
 /// Judges a trial by all guarantees of an orchestrator. Returns nothing for a trial without one.
 pub(crate) fn judge(record: &Record, log: &Log<'_>) -> Vec<Verdict> {
@@ -123,6 +132,7 @@ pub(crate) fn judge(record: &Record, log: &Log<'_>) -> Vec<Verdict> {
         c8_caches_converge::check,
         c11_deposed_leaders_are_refused::check,
         c11b_one_believed_leader::check,
+        c13_one_pod_per_identity::check,
         c14_at_most_one_start::check,
         c15_final_phases::check,
         c16_one_binding::check,
@@ -131,7 +141,11 @@ pub(crate) fn judge(record: &Record, log: &Log<'_>) -> Vec<Verdict> {
         c19_replicas_settle::check,
         c20_rolling_updates::check,
         c21_rollouts_end::check,
+        c22_jobs_count_once::check,
+        c23_starts_of_jobs::check,
+        c24_one_daemon_per_node::check,
         c25_disruption_budgets::check,
+        c27_bindings_of_volumes::check,
         c28_unique_addresses::check,
         c29_living_owners::check,
         c30_orphans_are_collected::check,
@@ -141,6 +155,7 @@ pub(crate) fn judge(record: &Record, log: &Log<'_>) -> Vec<Verdict> {
         c34_tolerations::check,
         c35_restarts_change_nothing::check,
         c36_deleted_pods_go::check,
+        c37_ordered_starts::check,
         c38_failover::check,
         c39_graceful_termination::check,
         c40_requests_settle::check,
@@ -156,6 +171,8 @@ pub(crate) fn judge(record: &Record, log: &Log<'_>) -> Vec<Verdict> {
         c51_node_readiness::check,
         c52_tokens::check,
         c53_ends_of_pods::check,
+        c54_autoscalers::check,
+        c55_workloads_progress::check,
     ];
     let verdicts = checks.iter().map(|check| check(&world));
     if record.config.tests.is_none() {

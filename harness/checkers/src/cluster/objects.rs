@@ -1,5 +1,6 @@
 //! The history of objects: the changes of each revision, parsed once.
 
+use super::excerpts::{self, Excerpt};
 use super::facts::{controller_uid, pod_node};
 use crate::log::Log;
 use api::ObjectMeta;
@@ -57,6 +58,8 @@ pub(crate) enum Object {
     Role(Role),
     RoleBinding(RoleBinding),
     Quota(Quota),
+    /// A workload other than a Deployment, an autoscaler, a claim or a volume.
+    Excerpt(Parts<Excerpt>),
     Other(Rc<ObjectMeta>),
 }
 
@@ -110,6 +113,7 @@ macro_rules! parted {
 }
 
 parted! {
+    Excerpt: excerpts::Spec, excerpts::Status;
     core::Node: core::NodeSpec, core::NodeStatus;
     core::Namespace: core::NamespaceSpec, core::NamespaceStatus;
     core::Service: core::ServiceSpec, core::ServiceStatus;
@@ -375,6 +379,7 @@ impl Object {
             Object::Role(object) => &object.metadata,
             Object::RoleBinding(object) => &object.metadata,
             Object::Quota(object) => &object.metadata,
+            Object::Excerpt(object) => &object.metadata,
             Object::Other(metadata) => metadata,
         }
     }
@@ -415,6 +420,7 @@ impl Object {
             "clusterroles" => Role::of_cluster(json).map(Object::Role),
             "rolebindings" => RoleBinding::parse(json).map(Object::RoleBinding),
             "resourcequotas" => Quota::parse(json).map(Object::Quota),
+            other if excerpts::RESOURCES.contains(&other) => read!(Parts, Excerpt),
             _ => None,
         };
         known.unwrap_or_else(|| {

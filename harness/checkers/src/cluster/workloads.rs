@@ -318,12 +318,18 @@ pub(crate) fn living_owner(timeline: &Timeline<'_>, key: &str, metadata: &Object
     })
 }
 
-/// Returns whether somebody other than the garbage collector has to lift this finalizer.
+/// Finalizer of pods that their Job has not counted yet.
+pub(crate) const JOB_TRACKING: &str = "batch.kubernetes.io/job-tracking";
+
+/// Returns whether a user has to lift this finalizer, and no controller.
 pub(crate) fn is_foreign(finalizer: &str) -> bool {
-    !matches!(finalizer, FOREGROUND | ORPHAN)
+    !matches!(
+        finalizer,
+        FOREGROUND | ORPHAN | JOB_TRACKING | "kubernetes.io/pvc-protection" | "kubernetes.io/pv-protection"
+    )
 }
 
-/// Returns whether somebody other than the garbage collector has to lift a finalizer of the object.
+/// Returns whether a user has to lift a finalizer of the object.
 pub(crate) fn has_foreign_finalizer(metadata: &ObjectMeta) -> bool {
     metadata.finalizers.iter().flatten().any(|finalizer| is_foreign(finalizer))
 }

@@ -1,0 +1,80 @@
+//! C23: a tick of a CronJob starts at most one Job, and a finished Job starts no pod.
+
+use super::World;
+use super::excerpts::JOBS;
+use super::facts::Timeline;
+use super::workloads::controller_of;
+use crate::findings::Findings;
+use record::{Guarantee, Verdict};
+use std::collections::BTreeSet;
+
+/// Checks each creation of a Job's pod and of a CronJob's Job. With the policy `Forbid`, the other Jobs must have finished.
+pub(crate) fn check(world: &World<'_>) -> Verdict {
+    let mut findings = Findings::of(Guarantee::C23);
+    let timeline = Timeline::new(world);
+    let mut ticks = BTreeSet::new();
+    for commit in &world.commits {
+        if let Some(job) = timeline.creator(commit, "Job") {
+            findings.tested(1);
+            if job.is_finished() {
+                findings.violated(commit.at_ns, format!("{} was created after its Job had finished", commit.key));
+            }
+        }
+        let (Some(cron), Some(job)) = (timeline.creator(commit, "CronJob"), commit.excerpt(JOBS)) else { continue };
+        let annotations = job.metadata.annotations.as_ref();
+        let Some(tick) = annotations.and_then(|all| all.get("batch.kubernetes.io/cronjob-scheduled-timestamp")) else {
+            continue;
+        };
+        findings.tested(1);
+        if !ticks.insert((cron.uid(), tick)) {
+            findings.violated(commit.at_ns, format!("{} is the second Job of the tick {tick}", commit.key));
+        }
+        let mut others =
+            timeline.below(JOBS).filter_map(|(key, _)| timeline.at_revision(key, commit.revision - 1)?.excerpt());
+        if cron.spec.as_ref().is_some_and(|spec| spec.concurrency_policy == "Forbid")
+            && let Some(other) = others.find(|it| controller_of(&it.metadata) == Some(cron.uid()) && !it.is_finished())
+        {
+            findings.violated(
+                commit.at_ns,
+                format!("{} started beside {}, which its policy forbids", commit.key, other.name()),
+            );
+        }
+    }
+    findings.verdict()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::history_builder::ClusterHistoryBuilder;
+    use super::*;
+    use serde_json::json;
+
+    fn started(policy: &str, ticks: [&str; 2]) -> ClusterHistoryBuilder {
+        let mut history = ClusterHistoryBuilder::new();
+        history.object("batch/cronjobs", "c", None, json!({"spec": {"concurrencyPolicy": policy}}));
+        for (name, tick) in ["a", "b"].into_iter().zip(ticks) {
+            let job = json!({"metadata": {"annotations": {"batch.kubernetes.io/cronjob-scheduled-timestamp": tick}}});
+            history.object("batch/jobs", name, Some("batch/CronJob/c"), job);
+        }
+        history
+    }
+
+    #[test]
+    fn jobs_of_a_cron_job_have_different_ticks_and_keep_its_policy() {
+        started("Allow", ["1", "2"]).passes(check, Guarantee::C23, 2);
+        started("Allow", ["1", "1"]).flags(check, "second Job of the tick");
+        started("Forbid", ["1", "2"]).flags(check, "which its policy forbids");
+    }
+
+    #[test]
+    fn a_finished_job_gets_no_pod() {
+        let mut history = ClusterHistoryBuilder::new();
+        history.object(
+            "batch/jobs",
+            "j",
+            None,
+            json!({"status": {"conditions": [{"type": "Failed", "status": "True"}]}}),
+        );
+        history.object("core/pods", "a", Some("batch/Job/j"), json!({})).flags(check, "after its Job had finished");
+    }
+}

@@ -1,0 +1,107 @@
+//! The few fields that checkers read of StatefulSets, DaemonSets, Jobs, CronJobs, autoscalers, claims and volumes. One type
+//! serves all of these kinds, because the parser of each whole kind takes long to compile.
+
+use super::facts::{Timeline, pod_node};
+use super::objects::Parts;
+use super::workloads::{owner_key, owners_of};
+use super::{Commit, Object, Pod};
+use api::ObjectMeta;
+use api::apps::v1::DaemonSetUpdateStrategy;
+use api::autoscaling::v2::{CrossVersionObjectReference, HorizontalPodAutoscalerBehavior};
+use api::batch::v1::JobCondition;
+use api::core::v1::{ObjectReference, PodTemplateSpec};
+use serde::Deserialize;
+
+pub(crate) const RESOURCES: [&str; 7] = [
+    "statefulsets",
+    "daemonsets",
+    "jobs",
+    "cronjobs",
+    "horizontalpodautoscalers",
+    "persistentvolumeclaims",
+    "persistentvolumes",
+];
+
+/// Registry prefixes.
+pub(crate) const STATEFUL_SETS: &str = "/registry/apps/statefulsets/";
+pub(crate) const DAEMON_SETS: &str = "/registry/apps/daemonsets/";
+pub(crate) const JOBS: &str = "/registry/batch/jobs/";
+pub(crate) const CLAIMS: &str = "/registry/core/persistentvolumeclaims/";
+pub(crate) const VOLUMES: &str = "/registry/core/persistentvolumes/";
+
+#[derive(Clone, Debug, Deserialize)]
+pub(crate) struct Excerpt {
+    pub(crate) metadata: ObjectMeta,
+    pub(crate) spec: Option<Spec>,
+    pub(crate) status: Option<Status>,
+}
+
+#[derive(Clone, Debug, Default, Deserialize, PartialEq)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct Spec {
+    pub(crate) replicas: i64,
+    pub(crate) template: PodTemplateSpec,
+    pub(crate) pod_management_policy: String,
+    pub(crate) update_strategy: DaemonSetUpdateStrategy,
+    pub(crate) suspend: bool,
+    pub(crate) concurrency_policy: String,
+    pub(crate) scale_target_ref: CrossVersionObjectReference,
+    pub(crate) min_replicas: i64,
+    pub(crate) max_replicas: i64,
+    pub(crate) behavior: HorizontalPodAutoscalerBehavior,
+    pub(crate) volume_name: String,
+    pub(crate) claim_ref: ObjectReference,
+}
+
+#[derive(Clone, Debug, Default, Deserialize, PartialEq)]
+#[serde(default)]
+pub(crate) struct Status {
+    pub(crate) phase: String,
+    pub(crate) succeeded: usize,
+    conditions: Vec<JobCondition>,
+}
+
+impl Parts<Excerpt> {
+    pub(crate) fn has_condition(&self, type_: &str) -> bool {
+        self.status.iter().flat_map(|status| &status.conditions).any(|it| it.type_ == type_ && it.status == "True")
+    }
+
+    /// Returns whether it is a Job that has finished.
+    pub(crate) fn is_finished(&self) -> bool {
+        self.has_condition("Complete") || self.has_condition("Failed")
+    }
+}
+
+impl Object {
+    pub(crate) fn excerpt(&self) -> Option<&Parts<Excerpt>> {
+        let Object::Excerpt(excerpt) = self else { return None };
+        Some(excerpt)
+    }
+}
+
+impl Commit {
+    /// Returns the object after the change, if its key has this prefix.
+    pub(crate) fn excerpt(&self, prefix: &str) -> Option<&Parts<Excerpt>> {
+        self.new.as_deref()?.excerpt().filter(|_| self.key.starts_with(prefix))
+    }
+}
+
+impl<'a> Timeline<'a> {
+    /// Returns the owner of this kind of the object that a commit creates, as it was then.
+    pub(crate) fn creator(&self, commit: &Commit, kind: &str) -> Option<&'a Parts<Excerpt>> {
+        let new = commit.new.as_deref().filter(|_| commit.creates())?;
+        let owner = owners_of(new.metadata()).iter().find(|owner| owner.kind == kind)?;
+        let found = self.at_revision(&owner_key(&commit.key, owner)?, commit.revision)?;
+        found.excerpt().filter(|found| found.uid() == owner.uid)
+    }
+}
+
+/// Returns the node that a daemon's pod is bound to, or that its affinity names.
+pub(crate) fn daemon_node(pod: &Pod) -> &str {
+    let named = || {
+        let affinity = pod.spec.as_ref()?.affinity.as_ref()?.node_affinity.as_ref()?;
+        let terms = &affinity.required_during_scheduling_ignored_during_execution.as_ref()?.node_selector_terms;
+        terms.first()?.match_fields.as_ref()?.first()?.values.as_ref()?.first()
+    };
+    named().map_or(pod_node(pod), String::as_str)
+}

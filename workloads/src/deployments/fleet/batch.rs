@@ -1,0 +1,51 @@
+//! Jobs and a CronJob.
+
+use super::super::ask::ApiWrite;
+use super::{Routine, change, create, delete, one_of};
+use rt::random::Random;
+use serde_json::{Value, json};
+
+const JOBS: [&str; 3] = ["import", "export", "report"];
+
+pub(super) fn routine(random: &mut Random) -> Routine {
+    let cron = json!({
+        "schedule": "* * * * *",
+        "concurrencyPolicy": one_of(random, &["Allow", "Forbid", "Replace"]),
+        "successfulJobsHistoryLimit": random.below(2),
+        // Two long pods, one after the other, outlast the next tick.
+        "jobTemplate": {"spec": {"completions": 2, "template": template(one_of(random, &[200, 200, 35_000]), 0)}},
+    });
+    let resumed = JOBS.iter().map(|name| change("jobs", name, &json!({"suspend": false})));
+    let last = resumed.chain([delete("cronjobs", "tick", "Background")]).collect();
+    Routine { first: vec![create("cronjobs", "tick", &cron)], action, pause_ms: 1_000..8_000, last }
+}
+
+fn action(random: &mut Random) -> Vec<ApiWrite> {
+    let name = one_of(random, &JOBS);
+    vec![match random.below(10) {
+        0..=5 => create("jobs", name, &job(random)),
+        6..=8 => change("jobs", name, &json!({"suspend": random.chance(400), "parallelism": random.range(1..4)})),
+        _ => delete("jobs", name, one_of(random, &["Background", "Foreground"])),
+    }]
+}
+
+fn job(random: &mut Random) -> Value {
+    let is_indexed = random.chance(400);
+    json!({
+        "completions": random.range(1..5),
+        "parallelism": random.range(1..4),
+        "completionMode": if is_indexed { "Indexed" } else { "NonIndexed" },
+        "backoffLimit": random.below(3),
+        "backoffLimitPerIndex": (is_indexed && random.chance(500)).then_some(1),
+        "podReplacementPolicy": one_of(random, &["Failed", "TerminatingOrFailed"]),
+        "activeDeadlineSeconds": random.chance(150).then_some(8),
+        "ttlSecondsAfterFinished": random.chance(600).then_some(2),
+        "template": template(random.range(100..6_000), u8::from(random.chance(200))),
+    })
+}
+
+fn template(run_ms: u64, code: u8) -> Value {
+    let env = json!([{"name": "HOLLOW_RUN_MS", "value": run_ms.to_string()}, {"name": "HOLLOW_EXIT_CODE", "value": code.to_string()}]);
+    let container = json!({"name": "main", "image": "hollow/job:1", "env": env});
+    json!({"spec": {"restartPolicy": "Never", "terminationGracePeriodSeconds": 2, "containers": [container]}})
+}

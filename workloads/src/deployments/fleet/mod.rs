@@ -1,0 +1,76 @@
+//! The owners of workloads other than Deployments. Each is a [`Routine`], and one loop follows them all.
+
+mod batch;
+mod sets;
+mod volumes;
+
+use super::Setting;
+use super::ask::ApiWrite;
+use super::user::{insist, pauses, perform};
+use crate::habits::Habit;
+use crate::random::stream;
+use rt::random::Random;
+use rt::task::JoinHandle;
+use serde_json::{Value, json};
+use std::ops::Range;
+
+const NAMESPACE: &str = "fleet";
+
+/// Value of the external metric that the autoscaler follows. Its owner changes the target instead.
+pub const QUEUE_LENGTH: u32 = 12;
+
+/// The requests of an owner.
+struct Routine {
+    first: Vec<ApiWrite>,
+    /// Draws the requests of an action. They are sent once, whatever the answer.
+    action: fn(&mut Random) -> Vec<ApiWrite>,
+    /// Time between two actions.
+    pause_ms: Range<u64>,
+    /// Requests that let the workload come to rest when the faults end.
+    last: Vec<ApiWrite>,
+}
+
+/// Starts the owners whose habits this trial has.
+pub(super) fn owners(setting: &Setting) -> Vec<JoinHandle<()>> {
+    let random = &mut stream(setting.seed, "fleet", 0);
+    let routines = [
+        (Habit::StatefulSets, sets::stateful(random)),
+        (Habit::StatefulSets, volumes::routine()),
+        (Habit::DaemonSets, sets::daemons(random)),
+        (Habit::Autoscaling, sets::autoscaled(random)),
+        (Habit::BatchJobs, batch::routine(random)),
+    ];
+    let chosen = (1..).zip(routines).filter(|(_, (habit, _))| habit.is_on(setting.seed));
+    chosen.map(|(number, (_, routine))| rt::task::spawn("fleet", follow(setting.clone(), number, routine))).collect()
+}
+
+async fn follow(setting: Setting, number: u32, routine: Routine) {
+    let (api, mut random) = (setting.client(number), stream(setting.seed, "fleet", number));
+    for write in [ApiWrite::namespace(NAMESPACE)].iter().chain(&routine.first) {
+        insist(&setting, &api, write).await;
+    }
+    while pauses(&setting, random.range(routine.pause_ms.clone())).await {
+        for write in (routine.action)(&mut random) {
+            perform(&setting, &api, &write).await;
+        }
+    }
+    for write in &routine.last {
+        insist(&setting, &api, write).await;
+    }
+}
+
+fn create(resource: &str, name: &str, spec: &Value) -> ApiWrite {
+    ApiWrite::create_object(resource, NAMESPACE, name, json!({"metadata": {"name": name}, "spec": spec}))
+}
+
+fn change(resource: &str, name: &str, spec: &Value) -> ApiWrite {
+    ApiWrite::patch_object("change", resource, name, NAMESPACE, json!({"spec": spec}))
+}
+
+fn delete(resource: &str, name: &str, policy: &str) -> ApiWrite {
+    ApiWrite::delete_object(resource, NAMESPACE, name, json!({"propagationPolicy": policy}))
+}
+
+fn one_of<T: Copy>(random: &mut Random, all: &[T]) -> T {
+    all[random.below(all.len() as u64) as usize]
+}

@@ -1,0 +1,76 @@
+//! StatefulSets, a DaemonSet and an autoscaler.
+
+use super::super::ask::{ApiWrite, MISSING_IMAGE};
+use super::{NAMESPACE, QUEUE_LENGTH, Routine, change, create, delete, one_of, volumes};
+use rt::random::Random;
+use serde_json::{Value, json};
+
+const IMAGES: [&str; 3] = ["hollow/web:1", "hollow/web:2", "hollow/web:3"];
+
+/// Returns the part of a spec that sets the image. Its pods take a while to end, so that a hasty replacement overlaps them.
+fn with_image(name: &str, image: &str) -> Value {
+    let container = json!({"name": "main", "image": image, "env": [{"name": "HOLLOW_DRAIN_MS", "value": "1500"}]});
+    let pod = json!({"terminationGracePeriodSeconds": 3, "containers": [container]});
+    json!({"selector": {"matchLabels": {"set": name}}, "template": {"metadata": {"labels": {"set": name}}, "spec": pod}})
+}
+
+fn draw_image(random: &mut Random) -> &'static str {
+    if random.chance(300) { MISSING_IMAGE } else { one_of(random, &IMAGES) }
+}
+
+pub(super) fn stateful(random: &mut Random) -> Routine {
+    let action = |random: &mut Random| match random.below(10) {
+        0..=2 => vec![change("statefulsets", "db", &json!({"replicas": random.below(5)}))],
+        3..=6 => vec![change("statefulsets", "db", &with_image("db", draw_image(random)))],
+        7..=8 => vec![ApiWrite::delete_pod(NAMESPACE, &format!("db-{}", random.below(3)))],
+        _ => vec![delete("statefulsets", "db", "Background"), database(random)],
+    };
+    let last = vec![change("statefulsets", "db", &with_image("db", IMAGES[0]))];
+    Routine { first: vec![database(random)], action, pause_ms: 1_000..12_000, last }
+}
+
+fn database(random: &mut Random) -> ApiWrite {
+    let mut spec = with_image("db", IMAGES[0]);
+    spec["replicas"] = 3.into();
+    spec["podManagementPolicy"] = one_of(random, &["OrderedReady", "OrderedReady", "Parallel"]).into();
+    if random.chance(700) {
+        spec["volumeClaimTemplates"] = json!([{"metadata": {"name": "data"}, "spec": volumes::claim("local-path")}]);
+        for when in ["whenScaled", "whenDeleted"] {
+            spec["persistentVolumeClaimRetentionPolicy"][when] = one_of(random, &["Retain", "Delete"]).into();
+        }
+    }
+    create("statefulsets", "db", &spec)
+}
+
+pub(super) fn daemons(random: &mut Random) -> Routine {
+    let (mut spec, surge) = (with_image("logs", IMAGES[0]), random.below(2));
+    spec["updateStrategy"] = json!({"rollingUpdate": {"maxSurge": surge, "maxUnavailable": 1 - surge}});
+    let action = |random: &mut Random| {
+        let mut spec = with_image("logs", draw_image(random));
+        spec["template"]["spec"]["nodeSelector"] = json!(random.chance(250).then(|| json!({"example.com/rack": "a"})));
+        vec![change("daemonsets", "logs", &spec)]
+    };
+    let last = vec![change("daemonsets", "logs", &with_image("logs", IMAGES[0]))];
+    Routine { first: vec![create("daemonsets", "logs", &spec)], action, pause_ms: 3_000..25_000, last }
+}
+
+pub(super) fn autoscaled(random: &mut Random) -> Routine {
+    const AUTOSCALERS: &str = "horizontalpodautoscalers";
+    fn asking_for(replicas: u32) -> Value {
+        let target = json!({"type": "AverageValue", "averageValue": (QUEUE_LENGTH / replicas).to_string()});
+        json!({"metrics": [{"type": "External", "external": {"metric": {"name": "queue"}, "target": target}}]})
+    }
+    let mut spec = asking_for(2);
+    spec["scaleTargetRef"] = json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "name": "elastic"});
+    spec["maxReplicas"] = 3.into();
+    spec["behavior"] = json!({"scaleDown": {"stabilizationWindowSeconds": one_of(random, &[0, 30, 90])}});
+    Routine {
+        first: vec![
+            create("statefulsets", "elastic", &with_image("elastic", IMAGES[0])),
+            create(AUTOSCALERS, "elastic", &spec),
+        ],
+        action: |random| vec![change(AUTOSCALERS, "elastic", &asking_for(one_of(random, &[1, 1, 4])))],
+        pause_ms: 8_000..20_000,
+        last: vec![delete(AUTOSCALERS, "elastic", "Background")],
+    }
+}
