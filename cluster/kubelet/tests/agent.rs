@@ -15,7 +15,7 @@ use api::core::v1::{
 };
 use common::{Scene, first, is_ready, ms, phase_of, s, web, web_probed, with_node};
 use kubelet::hollow::Fault;
-use rt::sim::DiskFaults;
+use rt::sim::{DiskFaults, TaskFault};
 use rt::time::sleep;
 use serde_json::json;
 use std::future::Future;
@@ -357,6 +357,38 @@ fn nothing_of_a_pod_starts_before_its_guard_agrees() {
             .until("restart", s(20), |scene| scene.api.pod("a").filter(|pod| is_ready(pod) && first(pod).1 == 1))
             .await;
         assert_eq!(asked(), before);
+    });
+}
+
+#[test]
+fn a_pod_that_runs_once_survives_a_crash_while_its_start_is_prepared() {
+    check(|scene| async move {
+        *rt::lock(&scene.guard.delay) = s(5);
+        scene.api.create_pod(&web("a", "hollow/job", "Never", &[]));
+        scene.until("question", s(10), |scene| rt::lock(&scene.guard.asked).pop()).await;
+        // The records are saved for this pod meanwhile.
+        scene.api.create_pod(&web("b", "hollow/web:1", "Always", &[]));
+        sleep(s(2)).await;
+        scene.world.kill(scene.node);
+        scene.world.restart(scene.node);
+        scene.phase("a", "Succeeded", s(30)).await;
+    });
+}
+
+#[test]
+fn a_pod_is_refused_only_by_the_present_labels_of_its_node() {
+    check(|scene| async move {
+        sleep(s(15)).await;
+        scene.world.set_task_fault(scene.node, "informer kubelet/nodes", Some(TaskFault::Hang));
+        let mut node: serde_json::Value = scene.api.get("nodes", "n1").unwrap();
+        node["metadata"]["labels"]["rack"] = "a".into();
+        scene.api.put("nodes", "", node);
+        for (rack, phase) in [("a", "Running"), ("b", "Failed")] {
+            let mut pod = web(rack, "hollow/web:1", "Always", &[]);
+            pod.spec.as_mut().unwrap().node_selector = Some([("rack".to_owned(), rack.to_owned())].into());
+            scene.api.create_pod(&pod);
+            scene.phase(rack, phase, s(10)).await;
+        }
     });
 }
 

@@ -55,6 +55,9 @@ impl Core {
         if let Some(step) = decision.step
             && entry.step.is_none()
         {
+            if let Step::Start { container, .. } = &step {
+                self.tools.records.withhold_start(&decision.record, container);
+            }
             self.begin_step(entry, step, decision.record);
         } else if changed {
             self.save();

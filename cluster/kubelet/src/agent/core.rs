@@ -4,20 +4,17 @@ use super::effects::Tools;
 use super::entry::Entry;
 use super::hooks;
 use super::listing::{self, Listed};
-use super::resize::held;
 use super::view::AgentState;
 use super::writer::{Writer, revision};
 use super::{AgentConfig, Message};
-use crate::admission::{self, NodeFacts};
-use crate::pod::{Hook, Record, Verdict, Volumes};
+use crate::admission::NodeFacts;
+use crate::pod::{Hook, Record, Volumes};
 use crate::runtime::{Listing, PodId};
 use api::core::v1::{Node, Pod, PodSpec, PodStatus};
 use api::{ObjectExt, ObjectMeta};
-use client::plan::reference;
-use client::{Caches, Change, Clock, Following, Note, Now};
+use client::{Caches, Change, Clock, Following, Now};
 use mark::sometimes;
 use rt::task::AbortOnDrop;
-use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::{Future, pending};
 use std::sync::Arc;
@@ -38,6 +35,10 @@ pub(super) struct Core {
     pub(super) sender: mpsc::Sender<Message>,
     pub(super) clock: Clock,
     pub(super) node: NodeFacts,
+    /// Version of the Node that `node` shows.
+    node_revision: i64,
+    /// Pods whose admission waits for a read of the Node, by UID.
+    pub(super) deferred: BTreeMap<String, Arc<Pod>>,
     /// The range of pod addresses, once known.
     cidr: Option<String>,
     pub(super) runtime_name: String,
@@ -82,6 +83,8 @@ impl Core {
             sender,
             clock,
             node,
+            node_revision: 0,
+            deferred: BTreeMap::new(),
             cidr: None,
             runtime_name,
             dirty: BTreeSet::new(),
@@ -224,7 +227,11 @@ impl Core {
         }
     }
 
-    fn take_node(&mut self, node: &Node) {
+    pub(super) fn take_node(&mut self, node: &Node) {
+        if revision(node) < self.node_revision {
+            return;
+        }
+        self.node_revision = revision(node);
         self.node.labels.clone_from(node.labels());
         let spec = node.spec.clone().unwrap_or_default();
         self.node.taints = spec.taints.unwrap_or_default();
@@ -269,9 +276,13 @@ impl Core {
                 None => false,
             }
         };
-        if known {
-            return;
+        if !known && (listed.is_some() || !self.defer_admission(&pod)) {
+            self.add_pod(pod, listed, first);
         }
+    }
+
+    pub(super) fn add_pod(&mut self, pod: Arc<Pod>, listed: Option<Listed>, first: bool) {
+        let uid = pod.uid().to_owned();
         // Everything that ran before this agent was listed at its start, so a pod that is bound later has nothing yet.
         let listed = listed.unwrap_or_default();
         let now = self.now();
@@ -294,31 +305,9 @@ impl Core {
         if self.tools.runtime.has_filesystem() { Volumes::Unknown } else { Volumes::NotNeeded }
     }
 
-    fn admit(&self, pod: &Arc<Pod>, record: &mut Record) {
-        let inner = self.shared.lock();
-        let others = inner.pods.iter().filter_map(|(uid, entry)| {
-            let record = self.tools.records.get(uid);
-            let holds = entry.holds_resources(record.as_ref().and_then(|record| record.verdict.as_ref()));
-            holds.then(|| match &record {
-                Some(record) => held(&entry.pod, record),
-                None => Cow::Borrowed(&*entry.pod),
-            })
-        });
-        let others: Vec<Cow<'_, Pod>> = others.collect();
-        let others: Vec<&Pod> = others.iter().map(|pod| &**pod).collect();
-        let refused = inner.health.admit(pod).and_then(|()| admission::admit(pod, &others, &self.node));
-        if let Err(refusal) = refused {
-            sometimes!("pod refused by its node");
-            let message = refusal.message.clone();
-            let reason = event_reason(&refusal.reason);
-            self.tools.recorder.record(&Note { regarding: reference(&**pod), warning: true, reason, message });
-            let message = format!("Pod was rejected: {}", refusal.message);
-            record.verdict = Some(Verdict::Rejected { reason: refusal.reason, message });
-        }
-    }
-
     /// Ends a pod that was removed from the API.
     fn pod_removed(&mut self, uid: &str) {
+        self.deferred.remove(uid);
         if let Some(entry) = self.shared.lock().pods.get_mut(uid) {
             entry.gone = true;
             self.dirty.insert(uid.to_owned());
@@ -403,6 +392,7 @@ impl Core {
                 self.shared.node_changed().notify_one();
                 return;
             }
+            Message::NodeRead { uid, node } => return self.node_read(uid, node.as_deref()),
             Message::Upkeep(_) => return,
         };
         let mut inner = self.shared.lock();
@@ -413,6 +403,7 @@ impl Core {
                 if let Some(hooked) = self.tools.stepped(entry, &uid, outcome, now) {
                     hook = Some((entry.pod.clone(), hooked));
                 }
+                self.tools.records.release_start(&uid);
             }
             Message::Stopped { failed, .. } => {
                 if let Some(id) = failed {
@@ -434,7 +425,11 @@ impl Core {
                 }
                 entry.facts.acknowledged = true;
             }
-            Message::Saved | Message::Listed { .. } | Message::NetworkReady | Message::Upkeep(_) => {}
+            Message::Saved
+            | Message::Listed { .. }
+            | Message::NetworkReady
+            | Message::NodeRead { .. }
+            | Message::Upkeep(_) => {}
         }
         drop(inner);
         let trouble = self.tools.runtime.trouble();
@@ -496,23 +491,5 @@ pub(super) fn names(uid: &str, namespace: &str, name: &str) -> ObjectMeta {
         namespace: Some(namespace.to_owned()),
         name: Some(name.to_owned()),
         ..ObjectMeta::default()
-    }
-}
-
-/// Returns a refusal's reason as the static string that events need.
-fn event_reason(reason: &str) -> &'static str {
-    match reason {
-        "OutOfcpu" => "OutOfcpu",
-        "OutOfmemory" => "OutOfmemory",
-        "OutOfpods" => "OutOfpods",
-        "OutOfephemeral-storage" => "OutOfephemeral-storage",
-        "NodeAffinity" => "NodeAffinity",
-        "NodePorts" => "NodePorts",
-        "TaintToleration" => "TaintToleration",
-        "Evicted" => "Evicted",
-        "NodeShutdown" => "NodeShutdown",
-        "SysctlForbidden" => "SysctlForbidden",
-        "PodOSNotSupported" => "PodOSNotSupported",
-        _ => "UnexpectedAdmissionError",
     }
 }

@@ -96,7 +96,7 @@ pub(super) const FAILURE_PAUSE: Duration = Duration::from_secs(1);
 /// The input of a step.
 pub(super) struct Work {
     pub(super) pod: Arc<Pod>,
-    /// Saved to disk before the step begins.
+    /// Saved to disk before the step has any effect.
     pub(super) record: Record,
     /// The sandbox that new containers can run in.
     pub(super) sandbox: Option<Sandbox>,
@@ -137,7 +137,9 @@ fn place_of(step: &Step) -> u64 {
 
 async fn perform(tools: &Tools, work: &Work, step: &Step, cancel: &Notify) -> Outcome {
     let mut started = None;
-    let mut left = match tools.records.save().await {
+    // A start saves them when it is prepared.
+    let saved = if matches!(step, Step::Start { .. }) { Ok(()) } else { tools.records.save().await };
+    let mut left = match saved {
         Err(error) => StepResult::nothing(failure_of(step), &error),
         Ok(()) => match step {
             Step::SetUpVolumes => {
@@ -244,6 +246,10 @@ async fn start(tools: &Tools, work: &Work, name: &str, attempt: u32) -> (StepRes
             return nothing(FailureKind::Config, &message);
         }
     };
+    tools.records.release_start(&record.uid);
+    if let Err(error) = tools.records.save().await {
+        return nothing(FailureKind::Run, &error);
+    }
     let id = match tools.runtime.create_container(&config, &around).await {
         Ok(id) => id,
         Err(error) => {

@@ -12,6 +12,7 @@
 //!
 //! **Invariant:** the agent kills nothing before it has once listed the pods bound here (`Core::run` awaits the list).
 
+mod admit;
 mod attend;
 mod cgroups;
 mod core;
@@ -219,6 +220,8 @@ pub(crate) enum Message {
     Listed { uid: String, listed: Listed },
     /// The runtime has the range of pod addresses.
     NetworkReady,
+    /// The Node was read for the admission of a pod; `None` if it does not exist.
+    NodeRead { uid: String, node: Option<Box<api::core::v1::Node>> },
     /// The node's upkeep asks for something.
     Upkeep(health::UpkeepRequest),
 }

@@ -1,8 +1,9 @@
 //! The agent's state on disk: one [`Record`] per pod.
 
-use crate::pod::Record;
+use crate::pod::{ContainerRecord, Record};
 use crate::state_file::{Found, Saver, StateFile};
 use mark::sometimes;
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Mutex, MutexGuard};
@@ -21,9 +22,23 @@ pub(super) struct Records {
 
 struct Inner {
     records: BTreeMap<String, Record>,
+    /// For each pod that prepares a start: the container, and the record that stands for it on disk meanwhile.
+    withheld: BTreeMap<String, (String, ContainerRecord)>,
     /// Number that rises with each change.
     version: u64,
     trouble: Option<String>,
+}
+
+impl Inner {
+    fn for_disk(&self) -> BTreeMap<&str, Cow<'_, Record>> {
+        let mut all: BTreeMap<_, _> = self.records.iter().map(|(uid, it)| (uid.as_str(), Cow::Borrowed(it))).collect();
+        for (uid, (container, before)) in &self.withheld {
+            if let Some(record) = all.get_mut(uid.as_str()) {
+                record.to_mut().containers.insert(container.clone(), before.clone());
+            }
+        }
+        all
+    }
 }
 
 impl Records {
@@ -37,7 +52,7 @@ impl Records {
             Found::Content(content) => serde_json::from_slice(&content).unwrap_or_default(),
             Found::Nothing | Found::Damaged => BTreeMap::new(),
         };
-        let inner = Inner { records, version: 0, trouble: None };
+        let inner = Inner { records, withheld: BTreeMap::new(), version: 0, trouble: None };
         Ok(Records { saver: Saver::new(file), inner: Mutex::new(inner), node_changed: Notify::new() })
     }
 
@@ -67,8 +82,25 @@ impl Records {
         }
     }
 
+    /// Keeps the latest start of a container off the disk until [`Records::release_start`]. Its preparation can wait for the
+    /// API server for long, and an agent that found the start after a crash would have to assume that the container ran.
+    pub(super) fn withhold_start(&self, record: &Record, container: &str) {
+        let mut before = record.container(container).clone();
+        before.undo_start();
+        self.lock().withheld.insert(record.uid.clone(), (container.to_owned(), before));
+    }
+
+    /// Lets the next save write a pod's record as it is.
+    pub(super) fn release_start(&self, uid: &str) {
+        let mut inner = self.lock();
+        if inner.withheld.remove(uid).is_some() {
+            inner.version += 1;
+        }
+    }
+
     pub(super) fn remove(&self, uid: &str) {
         let mut inner = self.lock();
+        inner.withheld.remove(uid);
         if inner.records.remove(uid).is_some() {
             inner.version += 1;
         }
@@ -87,7 +119,8 @@ impl Records {
         let wanted = self.lock().version;
         let encode = || {
             let inner = self.lock();
-            let content = serde_json::to_vec(&inner.records).expect("text keys and plain values have a form in JSON");
+            let content =
+                serde_json::to_vec(&inner.for_disk()).expect("text keys and plain values have a form in JSON");
             (inner.version, content)
         };
         let saved = self.saver.save(wanted, encode).await;

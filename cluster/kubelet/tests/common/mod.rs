@@ -304,6 +304,8 @@ fn selected(path: &str, object: &Value) -> bool {
 #[derive(Debug, Default)]
 pub struct Guard {
     pub reason: Mutex<Option<String>>,
+    /// Time that it takes to answer.
+    pub delay: Mutex<Duration>,
     pub asked: Mutex<Vec<(String, Vec<IpAddr>)>>,
 }
 
@@ -311,7 +313,11 @@ impl PodGuard for Guard {
     fn protect<'a>(&'a self, pod: &'a Pod, addresses: &'a [IpAddr]) -> BoxFuture<'a, Result<(), String>> {
         rt::lock(&self.asked).push((pod.metadata.name.clone().unwrap_or_default(), addresses.to_vec()));
         let reason = rt::lock(&self.reason).clone();
-        Box::pin(async { reason.map_or(Ok(()), Err) })
+        let delay = *rt::lock(&self.delay);
+        Box::pin(async move {
+            sleep(delay).await;
+            reason.map_or(Ok(()), Err)
+        })
     }
 }
 

@@ -1,0 +1,97 @@
+//! Admits or refuses the pods that are bound to this node, by the rules of [`admission`].
+
+use super::Message;
+use super::core::Core;
+use super::resize::held;
+use crate::admission;
+use crate::pod::{Record, Verdict};
+use api::ObjectExt;
+use api::core::v1::{Node, Pod};
+use client::Note;
+use client::plan::reference;
+use mark::sometimes;
+use std::borrow::Cow;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Pause before the Node is read again after a failure.
+const READ_RETRY: Duration = Duration::from_secs(2);
+
+impl Core {
+    /// Reads the Node if its labels or taints speak against a new pod, and returns whether the pod has to wait for that.
+    /// A refusal is final, and the scheduler may have seen a newer Node than this agent.
+    pub(super) fn defer_admission(&mut self, pod: &Arc<Pod>) -> bool {
+        if let Some(deferred) = self.deferred.get_mut(pod.uid()) {
+            deferred.clone_from(pod);
+            return true;
+        }
+        let refusal = admission::admit(pod, &[], &self.node).err();
+        let is_doubtful = refusal.is_some_and(|it| matches!(it.reason.as_str(), "NodeAffinity" | "TaintToleration"));
+        if !is_doubtful || self.tools.records.get(pod.uid()).is_some() {
+            return false;
+        }
+        let (uid, tools, sender) = (pod.uid().to_owned(), self.tools.clone(), self.sender.clone());
+        self.deferred.insert(uid.clone(), pod.clone());
+        self.spawn("kubelet-admission", async move {
+            let node = loop {
+                match tools.client.get::<Node>("", &tools.config.node).await {
+                    Ok(node) => break Some(Box::new(node)),
+                    Err(error) if error.is_not_found() => break None,
+                    Err(_) => rt::time::sleep(READ_RETRY).await,
+                }
+            };
+            drop(sender.send(Message::NodeRead { uid, node }).await);
+        });
+        true
+    }
+
+    pub(super) fn node_read(&mut self, uid: &str, node: Option<&Node>) {
+        if let Some(node) = node {
+            self.take_node(node);
+        }
+        if let Some(pod) = self.deferred.remove(uid) {
+            self.add_pod(pod, None, false);
+        }
+    }
+
+    pub(super) fn admit(&self, pod: &Arc<Pod>, record: &mut Record) {
+        let inner = self.shared.lock();
+        let others = inner.pods.iter().filter_map(|(uid, entry)| {
+            let record = self.tools.records.get(uid);
+            let holds = entry.holds_resources(record.as_ref().and_then(|record| record.verdict.as_ref()));
+            holds.then(|| match &record {
+                Some(record) => held(&entry.pod, record),
+                None => Cow::Borrowed(&*entry.pod),
+            })
+        });
+        let others: Vec<Cow<'_, Pod>> = others.collect();
+        let others: Vec<&Pod> = others.iter().map(|pod| &**pod).collect();
+        let refused = inner.health.admit(pod).and_then(|()| admission::admit(pod, &others, &self.node));
+        if let Err(refusal) = refused {
+            sometimes!("pod refused by its node");
+            let message = refusal.message.clone();
+            let reason = event_reason(&refusal.reason);
+            self.tools.recorder.record(&Note { regarding: reference(&**pod), warning: true, reason, message });
+            let message = format!("Pod was rejected: {}", refusal.message);
+            record.verdict = Some(Verdict::Rejected { reason: refusal.reason, message });
+        }
+    }
+}
+
+/// Returns a refusal's reason as the static string that events need.
+fn event_reason(reason: &str) -> &'static str {
+    match reason {
+        "OutOfcpu" => "OutOfcpu",
+        "OutOfmemory" => "OutOfmemory",
+        "OutOfpods" => "OutOfpods",
+        "OutOfephemeral-storage" => "OutOfephemeral-storage",
+        "NodeAffinity" => "NodeAffinity",
+        "NodePorts" => "NodePorts",
+        "TaintToleration" => "TaintToleration",
+        "Evicted" => "Evicted",
+        "NodeShutdown" => "NodeShutdown",
+        "SysctlForbidden" => "SysctlForbidden",
+        "PodOSNotSupported" => "PodOSNotSupported",
+        _ => "UnexpectedAdmissionError",
+    }
+}
