@@ -18,6 +18,7 @@ use crate::changes::Change;
 use crate::client::Client;
 use crate::clock::Clock;
 use crate::controller::{Controller, Key, Watch};
+use crate::error::is_refusal;
 use crate::events::Recorder;
 use crate::fence::Fence;
 use crate::informer::{Following, FollowingView};
@@ -348,12 +349,12 @@ async fn perform(
                 settled.outcome = Outcome::Conflict;
             }
             Err(Failure::Refused(status)) => {
-                settled.outcome = Outcome::Failed;
+                settled.outcome = if is_refusal(status.code) { Outcome::Failed } else { Outcome::Outage };
                 settled.refused = Some((write.clone(), status));
             }
             Err(Failure::Unreachable(why)) => {
                 tracing::debug!(controller, key = name, ?write, why, "a write failed");
-                settled.outcome = Outcome::Failed;
+                settled.outcome = Outcome::Outage;
             }
             Err(Failure::Stale) => settled.stale = true,
         }

@@ -20,6 +20,11 @@ pub enum Error {
     Malformed(String),
 }
 
+/// Returns whether a status code objects to the request itself; see [`Error::is_refusal`].
+pub(crate) fn is_refusal(code: u16) -> bool {
+    matches!(code, 400..500) && !matches!(code, 401 | 429)
+}
+
 impl Error {
     /// Returns the Status with which the API server answered, if it did.
     pub fn status(&self) -> Option<&Status> {
@@ -63,7 +68,7 @@ impl Error {
     /// Returns whether the request itself was refused, so that an earlier attempt of unknown outcome cannot succeed either.
     /// Expired credentials and a busy server say nothing about such an attempt.
     pub fn is_refusal(&self) -> bool {
-        matches!(self.code(), 400..500) && !matches!(self.code(), 401 | 429)
+        is_refusal(self.code())
     }
 
     /// Returns whether a write may have taken effect, or may still do so.

@@ -13,6 +13,9 @@ const FAILURE_BASE: Duration = Duration::from_millis(5);
 /// Longest wait after a failure. Kubernetes has 1000 s, which is too long for objects that must converge within
 /// minutes.
 const FAILURE_LIMIT: Duration = Duration::from_secs(300);
+/// Longest wait while the API is out of order. Each change of an object causes another attempt, so an outage of seconds
+/// would otherwise reach the longest wait, although nothing is wrong with the object.
+const OUTAGE_LIMIT: Duration = Duration::from_secs(15);
 /// Longest wait after a conflict: another client changed the object, and the cache will have that change soon.
 const CONFLICT_LIMIT: Duration = Duration::from_secs(1);
 
@@ -25,6 +28,9 @@ pub(crate) enum Outcome {
     Again,
     /// Another client changed the object before the plan's write.
     Conflict,
+    /// The API could not take the write, for a reason that has nothing to do with the object.
+    Outage,
+    /// The write itself was refused.
     Failed,
 }
 
@@ -45,6 +51,15 @@ struct Item {
     /// Time since which it has been due. Requested delays do not count.
     waiting: Option<Duration>,
     failures: u32,
+}
+
+impl Item {
+    /// Counts a failure, and returns the wait after it.
+    fn back_off(&mut self, limit: Duration) -> Duration {
+        let wait = exponential(FAILURE_BASE, limit, self.failures);
+        self.failures = self.failures.saturating_add(1);
+        wait
+    }
 }
 
 impl Queue {
@@ -99,16 +114,9 @@ impl Queue {
                 item.failures = 0;
                 Some(now)
             }
-            Outcome::Conflict => {
-                let wait = exponential(FAILURE_BASE, CONFLICT_LIMIT, item.failures);
-                item.failures = item.failures.saturating_add(1);
-                Some(now + wait)
-            }
-            Outcome::Failed => {
-                let wait = exponential(FAILURE_BASE, FAILURE_LIMIT, item.failures);
-                item.failures = item.failures.saturating_add(1);
-                Some(now + wait)
-            }
+            Outcome::Conflict => Some(now + item.back_off(CONFLICT_LIMIT)),
+            Outcome::Outage => Some(now + item.back_off(OUTAGE_LIMIT)),
+            Outcome::Failed => Some(now + item.back_off(FAILURE_LIMIT)),
         };
         // Queues the key if it was added in the meantime.
         let added = item.due.take();
@@ -253,6 +261,17 @@ mod tests {
             assert!(due - now <= CONFLICT_LIMIT);
             now = due;
         }
+    }
+
+    #[test]
+    fn many_attempts_during_a_short_outage_cause_no_long_wait() {
+        let (mut queue, key) = (Queue::default(), Key::new("", "a"));
+        for _ in 0..30 {
+            queue.add(key.clone(), Duration::ZERO);
+            queue.pop(Duration::ZERO);
+            queue.done(&key, Outcome::Outage, Duration::ZERO);
+        }
+        assert_eq!(queue.next_due(), Some(OUTAGE_LIMIT));
     }
 
     #[test]
