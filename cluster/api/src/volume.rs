@@ -16,6 +16,9 @@ pub const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
 pub const BIND_COMPLETED: &str = "pv.kubernetes.io/bind-completed";
 /// The older way to name a StorageClass, which has priority.
 pub const CLASS_ANNOTATION: &str = "volume.beta.kubernetes.io/storage-class";
+/// Annotations that make a StorageClass the default.
+pub const DEFAULT_CLASS: [&str; 2] =
+    ["storageclass.kubernetes.io/is-default-class", "storageclass.beta.kubernetes.io/is-default-class"];
 /// Provisioner of a class whose volumes an administrator creates.
 pub const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
 
@@ -96,10 +99,7 @@ pub fn newest_default<'a>(classes: impl Iterator<Item = &'a ObjectMeta>, marks: 
         .clone()
 }
 
-/// Annotations that make a StorageClass the default.
-pub const DEFAULT_CLASS: [&str; 2] =
-    ["storageclass.kubernetes.io/is-default-class", "storageclass.beta.kubernetes.io/is-default-class"];
-
+/// Returns whether the claims of a class are bound only when a pod needs them.
 pub fn waits_for_consumer(class: &StorageClass) -> bool {
     class.volume_binding_mode.as_deref() == Some("WaitForFirstConsumer")
 }
@@ -114,6 +114,7 @@ pub fn bound_volume(claim: &PersistentVolumeClaim) -> Option<&str> {
     named_volume(claim).filter(|_| claim.annotations().contains_key(BIND_COMPLETED))
 }
 
+/// Returns the claim that a volume is bound to. A reference without a UID only reserves the volume.
 pub fn claim_ref(volume: &PersistentVolume) -> Option<&ObjectReference> {
     volume.spec.as_ref()?.claim_ref.as_ref()
 }
@@ -140,8 +141,9 @@ pub fn mismatch(volume: &PersistentVolume, claim: &PersistentVolumeClaim) -> Opt
     let requests = wants.resources.as_ref().and_then(|resources| resources.requests.as_ref());
     let has_mode = |mode: &String| has.access_modes.as_ref().is_some_and(|modes| modes.contains(mode));
     let has_class = class_of(&volume.metadata, has.storage_class_name.as_ref()) == storage_class(claim);
+    let is_taken = claim_ref(volume).is_some_and(|it| it.uid.is_some() && it.uid == claim.metadata.uid);
     let checks = [
-        (!volume.is_terminating(), "the volume is marked for deletion"),
+        (!volume.is_terminating() || is_taken, "the volume is marked for deletion"),
         (storage(has.capacity.as_ref()) >= storage(requests), "requested PV is too small"),
         (has_class || is_reserved_for(volume, claim), "storageClassName does not match"),
         (

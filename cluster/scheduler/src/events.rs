@@ -244,16 +244,16 @@ mod tests {
                 ("shrunk", updated("n cpu=9", "n cpu=8")),
             ],
             expect![[r#"
-                small: {NodeUnschedulable, TaintToleration, NodePorts, PodTopologySpread, InterPodAffinity, NoNodes}
-                large: {NodeUnschedulable, TaintToleration, NodeAffinity, NodePorts, NodeResourcesFit, PodTopologySpread, InterPodAffinity, NoNodes}
-                cordoned: {TaintToleration, NodePorts, NodeResourcesFit, PodTopologySpread, InterPodAffinity, NoNodes}
-                tainted: {NodeUnschedulable, NodePorts, NodeResourcesFit, PodTopologySpread, InterPodAffinity, NoNodes}
-                uncordoned: {NodeUnschedulable}
-                untainted: {TaintToleration, PodTopologySpread}
-                grown: {NodeResourcesFit}
-                grown too little: {}
-                labelled: {NodeAffinity, PodTopologySpread, InterPodAffinity}
-                shrunk: {}
+                small: {NodeUnschedulable, TaintToleration, NodePorts, VolumeBinding, PodTopologySpread, InterPodAffinity, NoNodes}
+                large: {NodeUnschedulable, TaintToleration, NodeAffinity, NodePorts, NodeResourcesFit, VolumeBinding, PodTopologySpread, InterPodAffinity, NoNodes}
+                cordoned: {TaintToleration, NodePorts, NodeResourcesFit, VolumeBinding, PodTopologySpread, InterPodAffinity, NoNodes}
+                tainted: {NodeUnschedulable, NodePorts, NodeResourcesFit, VolumeBinding, PodTopologySpread, InterPodAffinity, NoNodes}
+                uncordoned: {NodeUnschedulable, VolumeBinding}
+                untainted: {TaintToleration, VolumeBinding, PodTopologySpread}
+                grown: {NodeResourcesFit, VolumeBinding}
+                grown too little: {VolumeBinding}
+                labelled: {NodeAffinity, VolumeBinding, PodTopologySpread, InterPodAffinity}
+                shrunk: {VolumeBinding}
             "#]],
         );
     }
@@ -279,10 +279,10 @@ mod tests {
             expect![[r#"
                 db comes: {InterPodAffinity}
                 web comes: {PodTopologySpread}
-                web goes: {NodeResourcesFit, PodTopologySpread, InterPodAffinity}
-                who repels it goes: {NodeResourcesFit, InterPodAffinity}
-                port goes: {NodePorts, NodeResourcesFit}
-                other goes: {NodeResourcesFit}
+                web goes: {NodeResourcesFit, VolumeRestrictions, PodTopologySpread, InterPodAffinity}
+                who repels it goes: {NodeResourcesFit, VolumeRestrictions, InterPodAffinity}
+                port goes: {NodePorts, NodeResourcesFit, VolumeRestrictions}
+                other goes: {NodeResourcesFit, VolumeRestrictions}
                 web is renamed: {PodTopologySpread, InterPodAffinity}
                 pod shrinks: {NodeResourcesFit}
                 namespace: {InterPodAffinity}

@@ -82,6 +82,19 @@ fn deleted_storage_stays_while_it_is_used() {
 }
 
 #[test]
+fn a_volume_that_is_deleted_halfway_through_its_binding_stays() {
+    let mut fake = Fake::new();
+    add_claim(&mut fake, "a", &json!({}));
+    settle(&mut fake);
+    add_volume(&mut fake, "v", "2Gi");
+    fake.run::<PersistentVolume>(&mut { volumes::ROW }, "v");
+    fake.write(&fake.plan::<Claim>(&mut { claims::ROW }, "a").writes[0]).unwrap();
+    fake.patch::<PersistentVolume>("v", &deletion(&fake));
+    fake.run::<PersistentVolume>(&mut { volumes::ROW }, "v");
+    assert_eq!(settle(&mut fake), "v:Bound");
+}
+
+#[test]
 fn a_provisioned_volume_goes_after_its_node_has_deleted_the_data() {
     let (mut fake, request) = (provisioned(&json!({})), local_path::annotation("pvc-a"));
     fake.patch::<Claim>("a", &deletion(&fake));

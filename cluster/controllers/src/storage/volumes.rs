@@ -42,7 +42,8 @@ fn reconcile(caches: &Caches, key: &Key, now: Now) -> Plan {
     let claim = caches.get::<Claim>(namespace, name).filter(|claim| claim.metadata.uid == reserved.uid);
     match claim.map(|claim| volume::named_volume(claim)) {
         None => lag::catch_up::<Claim>(caches, &volume.metadata).unwrap_or_else(|| reclaim(caches, volume, now.wall)),
-        Some(None) => unprotect(volume),
+        // The binding is under way, or the cache does not show its end yet.
+        Some(None) => Plan::nothing(),
         Some(Some(name)) if name == volume.name() => enter(volume, "Bound", now.wall).unwrap_or_default(),
         Some(Some(_)) if volume.annotations().contains_key(PROVISIONED_BY) => reclaim(caches, volume, now.wall),
         Some(Some(_)) => unbind(volume),

@@ -34,6 +34,7 @@ enum Need {
 }
 
 impl State {
+    /// Looks up the claims of a pod.
     pub fn new(pod: &PodInfo, cache: &Cache, caches: &Caches) -> Self {
         let mut state = Self::default();
         state.obstacle = state.add_claims(pod, caches).err();
@@ -65,6 +66,8 @@ impl State {
         }
     }
 
+    /// Checks a node.
+    ///
     /// # Errors
     /// The reason why the pod cannot have its claims on this node.
     pub fn check(&self, node: &NodeFacts) -> Result<(), Rejection> {
