@@ -165,6 +165,8 @@ mod tests {
     #[test]
     fn an_owner_that_waited_for_it_may_go_on_to_terminate() {
         let waits = owner("uid-r", &format!(r#"{GOING},"finalizers":["foregroundDeletion"]"#));
+        let mut held = history(Some(waits.clone()));
+        held.put(OWNER, &owner("uid-r", GOING)).delete("core/pods/default/a").passes(check, Guarantee::C29, 1);
         let mut history = history(Some(waits));
         history.delete("core/pods/default/a").put(OWNER, &owner("uid-r", GOING));
         history.passes(check, Guarantee::C29, 1);

@@ -71,15 +71,16 @@ struct End {
 impl End {
     fn of(timeline: &Timeline<'_>, token: &IssuedToken) -> Self {
         let mut end = Self::default();
-        let mut is_there = false;
+        let (mut is_there, mut deleted_ns) = (false, None);
         for commit in timeline.history(&format!("/registry/core/{}", token.object)) {
             let metadata = commit.new.as_deref().map(Object::metadata);
             let same = metadata.filter(|it| token.uid.is_empty() || it.uid.as_deref() == Some(&*token.uid));
             if let Some(metadata) = same {
                 is_there = true;
-                if metadata.deletion_timestamp.is_some() && end.grace_ns.is_none() {
+                if metadata.deletion_timestamp.is_some() {
+                    // A later deletion can shorten the grace period, which still counts from the first.
                     let seconds = u64::try_from(metadata.deletion_grace_period_seconds.unwrap_or(0)).unwrap_or(0);
-                    end.grace_ns = Some(commit.since_ns + seconds * SECOND_NS);
+                    end.grace_ns = Some(*deleted_ns.get_or_insert(commit.since_ns) + seconds * SECOND_NS);
                 }
             } else if is_there {
                 end.gone_ns = Some((commit.since_ns, commit.at_ns));
@@ -143,6 +144,18 @@ mod tests {
             show(&mut history, 50, lasts_s, at_s, accepted);
             history.flags(check, if accepted { "had ended" } else { "was valid" });
         }
+    }
+
+    #[test]
+    fn a_shortened_grace_period_ends_a_token_earlier() {
+        let mut history = ClusterHistoryBuilder::new();
+        for (at_s, grace_s) in [(100, 30), (101, 0)] {
+            let deletion =
+                format!(r#""deletionTimestamp":"1970-01-01T00:02:10Z","deletionGracePeriodSeconds":{grace_s}"#);
+            history.at(at_s).put(POD, &format!(r#"{{"metadata":{{"name":"p","uid":"u",{deletion}}}}}"#));
+        }
+        show(&mut history, 50, 90, 110, false);
+        history.passes(check, Guarantee::C52, 1);
     }
 
     #[test]

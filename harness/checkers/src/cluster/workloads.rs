@@ -308,13 +308,15 @@ pub(crate) fn users_name(key: &str) -> String {
 }
 
 /// Returns the registry key of an owner of the object at `key` that is alive at `revision`: it still has the UID in the
-/// reference, and is not waiting for its dependents to be deleted.
+/// reference, and was not deleted in the foreground. Another finalizer can keep it after that one is lifted.
 pub(crate) fn living_owner(timeline: &Timeline<'_>, key: &str, metadata: &ObjectMeta, revision: i64) -> Option<String> {
     owners_of(metadata).iter().find_map(|owner| {
         let at = owner_key(key, owner)?;
         let found = timeline.at_revision(&at, revision)?;
-        let waits = is_going(found.metadata()) && has_finalizer(found.metadata(), FOREGROUND);
-        (found.uid() == owner.uid && !waits).then_some(at)
+        let earlier = timeline.history(&at).iter().take_while(|commit| commit.revision <= revision);
+        let mut versions = earlier.filter_map(|commit| commit.new.as_deref()).filter(|it| it.uid() == owner.uid);
+        let has_waited = versions.any(|it| is_going(it.metadata()) && has_finalizer(it.metadata(), FOREGROUND));
+        (found.uid() == owner.uid && !has_waited).then_some(at)
     })
 }
 
