@@ -59,6 +59,8 @@ impl Stage {
         if count > 0 {
             // These wait longer than a trial with faults lasts.
             tests.retain(|behaviour| !behaviour.name.contains("[Slow]"));
+            // These wait for ticks of clocks that faults set ahead by hours.
+            tests.retain(|it| !it.name.starts_with("CronJob") || it.name.ends_with("API operations"));
             let mut random = Random::from_seed(seed ^ TESTS);
             while tests.len() > count as usize {
                 tests.swap_remove(random.below(tests.len() as u64) as usize);

@@ -168,9 +168,8 @@ async fn parallel_scaling_does_not_wait(context: &Context) -> Outcome {
 }
 
 async fn a_refused_pod_is_created_again(context: &Context) -> Outcome {
-    nodes::wait_calm(context).await?;
     let (pods, mut rival, mut set) = (context.objects("v1", "pods"), orphan("test-pod", &json!({})), stateful_set(1));
-    rival["spec"]["nodeName"] = nodes::schedulable(context).await?[0]["metadata"]["name"].clone();
+    rival["spec"]["nodeName"] = nodes::node_for_any_pod(context).await?.into();
     rival["spec"]["containers"][0]["ports"] = json!([{"name": "conflict", "containerPort": 21017, "hostPort": 21017}]);
     set["spec"]["template"]["spec"] = rival["spec"].clone();
     context.run_pod(&rival).await?;

@@ -33,7 +33,9 @@ fn tolerant_pod(name: &str, seconds: u32) -> Value {
 }
 
 async fn taint(context: &Context, node: &str) -> Outcome {
-    let taint = json!({"key": KEY, "value": "evict", "effect": "NoExecute", "timeAdded": timestamp()});
+    // In a storm the clock of the controller can be ahead of this one by more than a pod tolerates.
+    let added = (!context.is_stormy()).then(timestamp);
+    let taint = json!({"key": KEY, "value": "evict", "effect": "NoExecute", "timeAdded": added});
     let add = |node: &mut Value| {
         let mut taints = list(&node["spec"]["taints"]).to_vec();
         taints.push(taint.clone());
