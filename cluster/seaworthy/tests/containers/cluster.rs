@@ -4,11 +4,12 @@
 //! kills processes has a cluster of its own.
 
 use crate::machine::{FULL_MACHINE, archives, copy_kubeconfig, until};
+use std::collections::BTreeSet;
 use std::fs::{self, File, OpenOptions};
 use std::net::{TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Condvar, Mutex, Weak};
 use std::thread;
 
 /// Images of the examples, as `images.sh` names its files, with the names that registries have for them.
@@ -26,6 +27,31 @@ pub struct Shared {
     arguments: String,
     server: Mutex<Option<Child>>,
     docker_registry: Child,
+    /// The last field, so that it is released after everything else has stopped.
+    _range: AddressRange,
+}
+
+/// The exclusive use of a cluster's addresses and directory. The shared cluster can still be stopping when the next test
+/// starts a new one.
+struct AddressRange(u8);
+
+static RANGES_IN_USE: Mutex<BTreeSet<u8>> = Mutex::new(BTreeSet::new());
+static RANGE_RELEASED: Condvar = Condvar::new();
+
+impl AddressRange {
+    /// Waits until no other cluster uses the range.
+    fn claim(number: u8) -> Self {
+        let in_use = RANGE_RELEASED.wait_while(rt::lock(&RANGES_IN_USE), |in_use| in_use.contains(&number));
+        in_use.unwrap().insert(number);
+        Self(number)
+    }
+}
+
+impl Drop for AddressRange {
+    fn drop(&mut self) {
+        rt::lock(&RANGES_IN_USE).remove(&self.0);
+        RANGE_RELEASED.notify_all();
+    }
 }
 
 /// A namespace for one test.
@@ -96,6 +122,7 @@ impl Drop for Cluster {
 impl Shared {
     /// Starts a cluster whose pods and Services have addresses that begin with 10, and then `number` or ten less.
     fn start(name: &str, number: u8) -> Self {
+        let _range = AddressRange::claim(number);
         let dir = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("containers-{name}-{}", std::process::id()));
         fs::create_dir_all(&dir).unwrap();
         let [registry, api] = free_ports();
@@ -107,7 +134,7 @@ impl Shared {
              --registry-mirror docker.io=http://127.0.0.1:{registry} {FULL_MACHINE}",
             number - 10
         );
-        let shared = Self { dir, registry, arguments, server: Mutex::default(), docker_registry };
+        let shared = Self { dir, registry, arguments, server: Mutex::default(), docker_registry, _range };
         shared.restart();
         shared
     }
