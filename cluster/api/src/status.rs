@@ -117,7 +117,10 @@ impl Status {
         } else {
             format!("{}.{}", resource.kind, resource.group)
         };
-        let texts: Vec<String> = errors.iter().map(ToString::to_string).collect();
+        // Upstream repeats an error in the causes, but not in the message.
+        let mut seen = std::collections::BTreeSet::new();
+        let texts: Vec<String> =
+            errors.iter().map(ToString::to_string).filter(|text| seen.insert(text.clone())).collect();
         let text = if texts.len() == 1 { texts[0].clone() } else { format!("[{}]", texts.join(", ")) };
         let mut status = Self::new(422, "Invalid", format!("{group_kind} {name:?} is invalid: {text}"));
         let cause = |error: &FieldError| StatusCause {

@@ -49,6 +49,13 @@ pub(super) fn before_update(new: &mut ObjectMeta, old: &ObjectMeta) {
 
 /// Validates the metadata of an object.
 pub(super) fn validate(meta: &ObjectMeta, resource: &Resource, check: NameCheck, errors: &mut Errors) {
+    validate_identity(meta, resource.namespaced, check, errors);
+    validate_common(meta, errors);
+    validate_finalizers(list(&meta.finalizers), true, errors);
+}
+
+/// Validates the name, namespace and generation of an object.
+pub(super) fn validate_identity(meta: &ObjectMeta, namespaced: bool, check: NameCheck, errors: &mut Errors) {
     let prefix = text(&meta.generate_name);
     if !prefix.is_empty() {
         errors.texts(&METADATA.child("generateName"), prefix, names::as_prefix(check, prefix, true));
@@ -60,18 +67,24 @@ pub(super) fn validate(meta: &ObjectMeta, resource: &Resource, check: NameCheck,
         errors.texts(&METADATA.child("name"), name, check(name));
     }
     let namespace = text(&meta.namespace);
-    match (resource.namespaced, namespace.is_empty()) {
+    match (namespaced, namespace.is_empty()) {
         (true, true) => errors.required(&METADATA.child("namespace"), ""),
         (true, false) => errors.texts(&METADATA.child("namespace"), namespace, names::dns1123_label(namespace)),
         (false, true) => {}
         (false, false) => errors.forbidden(&METADATA.child("namespace"), "not allowed on this type"),
     }
     errors.non_negative(&METADATA.child("generation"), meta.generation.unwrap_or_default());
-    validate_common(meta, errors);
 }
 
 /// Validates an update of an object's metadata.
 pub(super) fn validate_update(new: &ObjectMeta, old: &ObjectMeta, errors: &mut Errors) {
+    validate_changes(new, old, errors);
+    validate_common(new, errors);
+    validate_finalizers(list(&new.finalizers), true, errors);
+}
+
+/// Checks that an update changes no immutable field, and adds no finalizer during a deletion.
+pub(super) fn validate_changes(new: &ObjectMeta, old: &ObjectMeta, errors: &mut Errors) {
     if old.deletion_timestamp.is_some() {
         let kept = list(&old.finalizers);
         let added: Vec<&String> = list(&new.finalizers).iter().filter(|name| !kept.contains(name)).collect();
@@ -101,10 +114,10 @@ pub(super) fn validate_update(new: &ObjectMeta, old: &ObjectMeta, errors: &mut E
         let value = shown(&new.deletion_grace_period_seconds);
         errors.invalid(&METADATA.child("deletionGracePeriodSeconds"), value, IMMUTABLE);
     }
-    validate_common(new, errors);
 }
 
-fn validate_common(meta: &ObjectMeta, errors: &mut Errors) {
+/// Validates labels, annotations and owners.
+pub(super) fn validate_common(meta: &ObjectMeta, errors: &mut Errors) {
     if let Some(labels) = &meta.labels {
         validate_labels(labels, &METADATA.child("labels"), errors);
     }
@@ -112,7 +125,6 @@ fn validate_common(meta: &ObjectMeta, errors: &mut Errors) {
         validate_annotations(annotations, &METADATA.child("annotations"), errors);
     }
     validate_owners(list(&meta.owner_references), errors);
-    validate_finalizers(list(&meta.finalizers), errors);
 }
 
 /// Validates labels.
@@ -171,11 +183,14 @@ fn validate_owners(owners: &[OwnerReference], errors: &mut Errors) {
     }
 }
 
-fn validate_finalizers(finalizers: &[String], errors: &mut Errors) {
+/// Validates finalizers. Only built-in kinds require a prefix.
+pub(super) fn validate_finalizers(finalizers: &[String], built_in: bool, errors: &mut Errors) {
     let path = METADATA.child("finalizers");
     for (i, name) in finalizers.iter().enumerate() {
         errors.texts(&path, name, names::qualified_name(name));
-        validate_finalizer(name, &path.index(i), errors);
+        if built_in {
+            validate_finalizer(name, &path.index(i), errors);
+        }
     }
     let has = |name: &str| finalizers.iter().any(|finalizer| finalizer == name);
     if has("orphan") && has("foregroundDeletion") {

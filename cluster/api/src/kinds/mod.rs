@@ -32,6 +32,7 @@ pub mod scale;
 mod service;
 #[cfg(test)]
 mod tests;
+pub mod untyped;
 pub mod versions;
 mod warnings;
 
