@@ -1,0 +1,47 @@
+//! Errors of compilation, printed with their place in the source.
+
+/// The most errors that are printed, as upstream.
+const ISSUES_MAX: usize = 100;
+/// Longer lines are not quoted, as upstream.
+const SNIPPET_MAX_BYTES: usize = 16_384;
+
+#[derive(Debug)]
+pub(crate) struct Issue {
+    /// A byte offset in the source, or `None` for an error of the whole expression.
+    pub at: Option<usize>,
+    pub message: String,
+}
+
+impl Issue {
+    pub(crate) fn new(at: usize, message: impl Into<String>) -> Self {
+        Self { at: Some(at), message: message.into() }
+    }
+
+    fn render(&self, source: &str) -> String {
+        let Some((before, after)) = self.at.and_then(|at| source.split_at_checked(at)) else {
+            return format!("ERROR: <input>:-1:0: {}", self.message);
+        };
+        let line = before.matches('\n').count() + 1;
+        let before = before.rsplit('\n').next().unwrap_or_default();
+        let after = after.split('\n').next().unwrap_or_default();
+        let heading = format!("ERROR: <input>:{line}:{}: {}", before.chars().count() + 1, self.message);
+        if source.is_empty() || before.len() + after.len() > SNIPPET_MAX_BYTES {
+            return heading;
+        }
+        let dots: String = before.chars().map(|c| if c.is_ascii() { '.' } else { '．' }).collect();
+        let caret = if after.starts_with(|c: char| !c.is_ascii()) { '＾' } else { '^' };
+        format!("{heading}\n | {}\n | {dots}{caret}", [before, after].concat().replace('\t', " "))
+    }
+}
+
+/// Prints `issues` in the order of the source.
+pub(crate) fn render(mut issues: Vec<Issue>, source: &str) -> String {
+    let hidden = issues.len().saturating_sub(ISSUES_MAX);
+    issues.truncate(ISSUES_MAX);
+    issues.sort_by_key(|issue| issue.at);
+    let mut lines: Vec<String> = issues.iter().map(|issue| issue.render(source)).collect();
+    if hidden > 0 {
+        lines.push(format!("{hidden} more errors were truncated"));
+    }
+    lines.join("\n")
+}
