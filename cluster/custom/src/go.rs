@@ -1,0 +1,139 @@
+//! Go's ways to print values, which appear in upstream's messages.
+
+use serde_json::Value;
+use std::fmt::{self, Display, Write};
+
+/// A string in quotes, as `%q` prints it.
+pub(crate) struct Quoted<'a>(pub &'a str);
+
+impl Display for Quoted<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_char('"')?;
+        for c in self.0.chars() {
+            match c {
+                '"' | '\\' => write!(f, "\\{c}")?,
+                '\x07'..='\r' => write!(f, "\\{}", char::from(b"abtnvfr"[c as usize - 7]))?,
+                c if is_printable(c) => f.write_char(c)?,
+                '\0'..='\x7f' => write!(f, "\\x{:02x}", u32::from(c))?,
+                '\u{80}'..='\u{ffff}' => write!(f, "\\u{:04x}", u32::from(c))?,
+                _ => write!(f, "\\U{:08x}", u32::from(c))?,
+            }
+        }
+        f.write_char('"')
+    }
+}
+
+/// Returns whether Go prints a character as it is. Unlike in Go, unassigned code points count as printable.
+pub(crate) fn is_printable(c: char) -> bool {
+    let invisible = matches!(c, '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{206f}');
+    let private = matches!(c, '\u{e000}'..='\u{f8ff}' | '\u{feff}' | '\u{e0000}'..='\u{e007f}' | '\u{f0000}'..);
+    c == ' ' || !(c.is_control() || c.is_whitespace() || invisible || private)
+}
+
+/// A number as `%v` prints it: with an exponent from a million up.
+pub(crate) struct Float(pub f64);
+
+impl Display for Float {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let scientific = format!("{:e}", self.0);
+        let parts = scientific.split_once('e').and_then(|(digits, exponent)| Some((digits, exponent.parse().ok()?)));
+        match parts {
+            Some((digits, exponent)) if !(-4..6_i32).contains(&exponent) => write!(f, "{digits}e{exponent:+03}"),
+            _ => write!(f, "{}", self.0),
+        }
+    }
+}
+
+/// A value as `json.Marshal` writes it, which escapes HTML.
+pub(crate) struct Json<'a>(pub &'a Value);
+
+impl Display for Json<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for c in self.0.to_string().chars() {
+            match c {
+                '<' | '>' | '&' | '\u{2028}' | '\u{2029}' => write!(f, "\\u{:04x}", u32::from(c))?,
+                _ => f.write_char(c)?,
+            }
+        }
+        Ok(())
+    }
+}
+
+/// A value as an error of a field shows it.
+pub(crate) struct Shown<'a>(pub &'a Value);
+
+impl Display for Shown<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.0 {
+            Value::String(text) => Quoted(text).fmt(f),
+            Value::Number(_) => Plain(self.0).fmt(f),
+            _ => Json(self.0).fmt(f),
+        }
+    }
+}
+
+/// A value as `%v` prints it.
+pub(crate) struct Plain<'a>(pub &'a Value);
+
+impl Display for Plain<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let gap = |index: usize| if index == 0 { "" } else { " " };
+        match self.0 {
+            Value::Null => f.write_str("<nil>"),
+            Value::Bool(value) => value.fmt(f),
+            Value::Number(number) => match number.as_i64() {
+                Some(integer) => integer.fmt(f),
+                None => Float(number.as_f64().unwrap_or_default()).fmt(f),
+            },
+            Value::String(text) => f.write_str(text),
+            Value::Array(items) => {
+                f.write_char('[')?;
+                items.iter().enumerate().try_for_each(|(i, item)| write!(f, "{}{}", gap(i), Plain(item)))?;
+                f.write_char(']')
+            }
+            Value::Object(map) => {
+                f.write_str("map[")?;
+                map.iter().enumerate().try_for_each(|(i, (key, item))| write!(f, "{}{key}:{}", gap(i), Plain(item)))?;
+                f.write_char(']')
+            }
+        }
+    }
+}
+
+/// Returns the type of a value as `%T` prints it.
+pub(crate) fn type_name(value: &Value) -> &'static str {
+    match value {
+        Value::Null => "<nil>",
+        Value::Bool(_) => "bool",
+        Value::Number(number) if number.is_i64() => "int64",
+        Value::Number(_) => "float64",
+        Value::String(_) => "string",
+        Value::Array(_) => "[]interface {}",
+        Value::Object(_) => "map[string]interface {}",
+    }
+}
+
+/// Joins messages as upstream's aggregate of errors does: without duplicates, and in brackets if there are several.
+pub(crate) fn aggregate(messages: impl IntoIterator<Item = impl Display>) -> String {
+    let mut seen = std::collections::BTreeSet::new();
+    let messages: Vec<String> =
+        messages.into_iter().map(|message| message.to_string()).filter(|text| seen.insert(text.clone())).collect();
+    match &messages[..] {
+        [only] => only.clone(),
+        _ => format!("[{}]", messages.join(", ")),
+    }
+}
+
+/// Resolves the escapes of single characters in the text between two `quote`s. The error is an unknown escape.
+pub(crate) fn unescape(text: &str, quote: char) -> Result<String, char> {
+    let mut unescaped = String::new();
+    let mut chars = text.chars();
+    while let Some(c) = chars.next() {
+        unescaped.push(match if c == '\\' { chars.next() } else { None } {
+            None => c,
+            Some(next) if next == '\\' || next == quote => next,
+            Some(next) => char::from(7 + "abtnvfr".find(next).ok_or(next)? as u8),
+        });
+    }
+    Ok(unescaped)
+}
