@@ -14,14 +14,19 @@ pub const MAX_OPERATIONS: usize = 10_000;
 const MAX_MEASUREMENTS: usize = 100;
 
 pub(super) fn apply(mut object: Value, patch: Value, max_bytes: usize) -> Result<Value, Status> {
-    let length = patch.as_array().map_or(0, Vec::len);
+    let operations = match patch {
+        Value::Array(operations) if operations.iter().all(Value::is_object) => operations,
+        Value::Array(_) => return Err(undecodable("a value other than an object", "")),
+        other => return Err(undecodable(if other.is_object() { "object" } else { "a value other than a list" }, "[]")),
+    };
+    let length = operations.len();
     if length > MAX_OPERATIONS {
         sometimes!("a JSON patch has too many operations");
         let why = format!("The allowed maximum operations in a JSON patch is {MAX_OPERATIONS}, got {length}");
         return Err(too_large(why));
     }
-    let wrong = |error: serde_json::Error| Status::bad_request(format!("error decoding patch: {error}"));
-    let Patch(operations) = serde_json::from_value(patch).map_err(wrong)?;
+    let operations = serde_json::from_value(operations.into_iter().map(lenient).collect());
+    let Patch(operations) = operations.map_err(|error| unprocessable(&error.to_string()))?;
     let mut bounds = Bounds { depth: depth(&object), measurements: 0, copied: 0 };
     for operation in operations {
         if is_absent_as_tested(&object, &operation) {
@@ -34,6 +39,25 @@ pub(super) fn apply(mut object: Value, patch: Value, max_bytes: usize) -> Result
         bounds.after(&object)?;
     }
     Ok(object)
+}
+
+fn undecodable(found: &str, list: &str) -> Status {
+    let why = format!("json: cannot unmarshal {found} into Go value of type {list}handlers.jsonPatchOp");
+    Status::bad_request(format!("error decoding patch: {why}"))
+}
+
+/// Allows what upstream allows beyond RFC 6902, because clients and webhooks rely on it: `replace` creates a field that is
+/// absent, and a missing `value` is null.
+fn lenient(mut operation: Value) -> Value {
+    let last = operation["path"].as_str().and_then(|path| path.rsplit_once('/')).map(|(_, last)| last);
+    let names_field = last.is_some_and(|last| last != "-" && last.parse::<usize>().is_err());
+    if let Some(fields) = operation.as_object_mut() {
+        fields.entry("value").or_insert(Value::Null);
+        if let Some(op) = fields.get_mut("op").filter(|op| names_field && *op == "replace") {
+            *op = Value::from("add");
+        }
+    }
+    operation
 }
 
 /// Returns whether an operation tests an absent field for null, which succeeds if the field's parent exists, as

@@ -280,7 +280,8 @@ fn json_patches_change_what_they_point_at() {
     assert_eq!(json(r#"{"a":1}"#, r#"[{"op":"move","from":"/a","path":"/b"}]"#), r#"{"b":1}"#);
     assert!(json(r#"{"a":1}"#, r#"[{"op":"test","path":"/a","value":2}]"#).starts_with("422 "));
     assert!(json("{}", r#"[{"op":"remove","path":"/a"}]"#).starts_with("422 "));
-    assert!(json("{}", r#"[{"op":"dance"}]"#).starts_with("400 error decoding patch: "));
+    assert!(json("{}", r#"[{"op":"dance"}]"#).starts_with("422 "));
+    assert_eq!(json("{}", r#"[{"op":"replace","path":"/a","value":1}]"#), r#"{"a":1}"#);
     assert!(json("{}", "{}").starts_with("400 error decoding patch: "));
 }
 

@@ -1,0 +1,40 @@
+//! Admission webhooks and ValidatingAdmissionPolicies as pure functions: what they match, are asked, and decide.
+//!
+//! ```text
+//! stored objects ──rebuilt──▶ Configuration ──could_match──▶ no: nothing else to do
+//!                                  │
+//!   1. mutation ──next──▶ Step::Webhook ─┐
+//!   3. validating_webhooks ──────────────┴▶ MatchedWebhook ──call──▶ Call ──(HTTPS)──▶ Outcome ──judge──▶ patched object
+//!   2. policies ──────────────────────────▶ MatchedPolicy ──evaluate──▶ allowed or denied
+//! ```
+//!
+//! The API server does all I/O: it reads the store, converts objects, sends the calls and applies their time limits.
+//! Matching has two steps because conversion can be a call too: a match first tells the version that it needs, and is
+//! then given the objects in that version. Every `Err(Status)` is the answer to the client.
+//!
+//! [`validate`] checks the expressions of a configuration that is being written, and [`policy_status`] computes the
+//! status of a policy. Behaviour and messages follow `k8s.io/apiserver/pkg/admission/plugin` 0.35. There is no audit
+//! log, so audit annotations and the action `Audit` leave no trace.
+//!
+//! **Invariant:** nothing can block a change of a policy, and only a policy can block a change of a webhook, so a
+//! broken one can always be removed (`configurations_are_exempt`).
+
+mod cel;
+mod configuration;
+mod matching;
+mod policy;
+mod request;
+mod spec;
+mod validation;
+mod warnings;
+mod webhook;
+
+pub use configuration::{Configuration, GROUP, KINDS};
+pub use policy::{MatchedPolicy, ParamKind, Params, policy_status};
+pub use request::{Authorize, Decision, Objects, Operation, Request};
+pub use validation::validate;
+pub use warnings::Warnings;
+pub use webhook::{Call, Client, Endpoint, MAX_RESPONSE_BYTES, MatchedWebhook, Mutation, Outcome, Step};
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,220 @@
+//! ValidatingAdmissionPolicies and their bindings: which of them apply to a request, and what their failures lead to.
+//!
+//! A policy runs once for each binding that matches and each object of parameters that the binding selects.
+
+mod checks;
+mod params;
+mod status;
+
+pub use crate::spec::ParamKind;
+pub use params::Params;
+pub use status::policy_status;
+
+use crate::cel::Inputs;
+use crate::matching::Criteria;
+use crate::request::{Authorize, Objects, Request, with_cause};
+use crate::spec::{self, ParamRef};
+use crate::warnings::Warnings;
+use api::Status;
+use checks::{Checks, Failure};
+use serde_json::Value;
+use std::sync::Arc;
+
+#[derive(Debug)]
+pub(crate) struct Policy {
+    name: String,
+    pub criteria: Criteria,
+    param_kind: Option<ParamKind>,
+    checks: Checks,
+    ignores_failures: bool,
+}
+
+#[derive(Debug)]
+pub(crate) struct Binding {
+    name: String,
+    pub policy_name: String,
+    criteria: Criteria,
+    param_ref: Option<ParamRef>,
+    denies: bool,
+    warns: bool,
+}
+
+/// A policy whose constraints match a request.
+#[derive(Debug)]
+pub struct MatchedPolicy<'a> {
+    /// The `apiVersion` in which it needs the objects, if that is not the one of the request.
+    pub convert_to: Option<&'a str>,
+    policy: &'a Policy,
+    equivalent: Option<&'a str>,
+    /// The error of matching the policy, if there was one.
+    error: Option<Status>,
+    /// The bindings that match, or could not be matched, with that error.
+    bindings: Vec<(&'a Binding, Option<Status>)>,
+}
+
+impl Policy {
+    pub fn new(name: &str, spec: spec::Policy) -> Self {
+        Self {
+            name: name.to_owned(),
+            checks: Checks::compile(&spec),
+            criteria: Criteria::new(spec.match_constraints),
+            param_kind: spec.param_kind,
+            ignores_failures: spec.failure_policy == "Ignore",
+        }
+    }
+
+    pub fn matches<'a>(
+        &'a self,
+        bindings: &'a [Arc<Binding>],
+        request: &Request<'a>,
+        objects: Objects<'_>,
+    ) -> Option<MatchedPolicy<'a>> {
+        let mut matched =
+            MatchedPolicy { convert_to: None, policy: self, equivalent: None, error: None, bindings: Vec::new() };
+        match self.criteria.matches(request, objects).transpose()? {
+            Ok(found) => matched.equivalent = found.equivalent,
+            Err(status) => return Some(MatchedPolicy { error: Some(status), ..matched }),
+        }
+        for binding in bindings {
+            if let Some(found) = binding.criteria.matches(request, objects).transpose() {
+                matched.bindings.push((binding, found.err()));
+                matched.convert_to = request.conversion(matched.equivalent);
+            }
+        }
+        // An unknown `paramKind` is an error of the policy even if no binding matches.
+        (!matched.bindings.is_empty() || self.param_kind.is_some()).then_some(matched)
+    }
+
+    /// Applies the failure policy to an error.
+    fn failed(&self, why: String) -> Result<(), Failure> {
+        if self.ignores_failures { Ok(()) } else { Err(Failure::error(why)) }
+    }
+}
+
+impl Binding {
+    pub fn new(name: &str, spec: spec::Binding) -> Self {
+        let has = |action: &str| spec.validation_actions.iter().any(|it| it == action);
+        Self {
+            name: name.to_owned(),
+            denies: has("Deny"),
+            warns: has("Warn"),
+            policy_name: spec.policy_name,
+            criteria: Criteria::of_binding(spec.match_resources),
+            param_ref: spec.param_ref,
+        }
+    }
+}
+
+impl<'a> MatchedPolicy<'a> {
+    /// Returns the name of the policy.
+    pub fn name(&self) -> &'a str {
+        &self.policy.name
+    }
+
+    /// Evaluates the policy for all of its bindings. `objects` are in the version that `convert_to` names.
+    ///
+    /// # Errors
+    /// The policy denies the request.
+    pub fn evaluate(
+        &self,
+        request: &Request<'_>,
+        objects: Objects<'_>,
+        params: &dyn Params,
+        authorize: Authorize<'_>,
+        warnings: &mut Warnings,
+    ) -> Result<(), Status> {
+        let policy = self.policy;
+        let source = match &self.error {
+            Some(status) => Err(status.message.clone()),
+            None => params::Source::find(policy.param_kind.as_ref(), params),
+        };
+        let source = match source {
+            Ok(source) => source,
+            Err(why) => return self.misconfigured(request, objects, &why),
+        };
+        let description = request.describe(self.equivalent);
+        let mut inputs = Inputs::new(request, &description, objects, authorize);
+        inputs.namespace = request.namespace_object.filter(|_| !request.namespace.is_empty());
+        let mut verdict = Ok(());
+        for (binding, error) in &self.bindings {
+            // Only the first denial is reported, but every warning is.
+            if verdict.is_err() && !binding.warns {
+                continue;
+            }
+            let selected = match error {
+                Some(status) => Err(status.message.clone()),
+                None => source.select(binding.param_ref.as_ref(), request.reported_namespace()),
+            };
+            let outcome = match selected {
+                Ok(_) if !request.namespace.is_empty() && request.namespace_object.is_none() => {
+                    return Err(request.namespace_not_found());
+                }
+                Ok(selected) => self.run_all(binding, inputs, &selected, warnings),
+                Err(why) => policy.failed(format!("failed to configure binding: {why}")),
+            };
+            verdict = verdict.and(outcome.map_err(|failure| self.denial(request, objects, Some(binding), &failure)));
+        }
+        verdict
+    }
+
+    /// Applies the failure policy, in place of [`Self::evaluate`], if the objects cannot be converted.
+    ///
+    /// # Errors
+    /// The policy denies the request.
+    pub fn conversion_failed(&self, request: &Request<'_>, objects: Objects<'_>, why: &str) -> Result<(), Status> {
+        let binding = self.bindings.first().map(|(binding, _)| *binding);
+        let why = format!("failed to configure binding: failed to convert object version: {why}");
+        self.policy.failed(why).map_err(|failure| self.denial(request, objects, binding, &failure))
+    }
+
+    fn misconfigured(&self, request: &Request<'_>, objects: Objects<'_>, why: &str) -> Result<(), Status> {
+        let outcome = self.policy.failed(format!("failed to configure policy: {why}"));
+        outcome.map_err(|failure| self.denial(request, objects, None, &failure))
+    }
+
+    fn run_all<'i>(
+        &self,
+        binding: &Binding,
+        mut inputs: Inputs<'i>,
+        selected: &'i [Option<Value>],
+        warnings: &mut Warnings,
+    ) -> Result<(), Failure> {
+        let mut outcome = Ok(());
+        for params in selected {
+            inputs.params = params.as_ref();
+            outcome = outcome.and(self.run(binding, inputs, warnings));
+            if outcome.is_err() && !binding.warns {
+                break;
+            }
+        }
+        outcome
+    }
+
+    /// Runs the policy with one object of parameters, and takes the binding's actions.
+    fn run(&self, binding: &Binding, inputs: Inputs<'_>, warnings: &mut Warnings) -> Result<(), Failure> {
+        let policy = self.policy;
+        let report = policy.checks.run(inputs);
+        let mut failures = report.failures;
+        failures.retain(|failure| !(failure.is_error && policy.ignores_failures));
+        for Failure { message, .. } in failures.iter().filter(|_| binding.warns) {
+            let names = format!("'{}' with binding '{}'", policy.name, binding.name);
+            warnings.add(&format!("Validation failed for ValidatingAdmissionPolicy {names}: {message}"));
+        }
+        match failures.into_iter().find(|_| binding.denies) {
+            Some(failure) => Err(failure),
+            // As upstream, a failing audit annotation denies the request whatever the binding's actions are.
+            None => report.annotation_error.map_or(Ok(()), |why| policy.failed(why)),
+        }
+    }
+
+    fn denial(&self, request: &Request<'_>, objects: Objects<'_>, by: Option<&Binding>, failure: &Failure) -> Status {
+        let binding = by.map(|binding| format!(" with binding '{}'", binding.name)).unwrap_or_default();
+        let message =
+            format!("ValidatingAdmissionPolicy '{}'{binding} denied request: {}", self.name(), failure.message);
+        let metadata = |field: &str| objects.object.and_then(|object| object["metadata"][field].as_str());
+        let names = [Some(request.name), metadata("name"), metadata("generateName")];
+        let name = names.into_iter().flatten().find(|name| !name.is_empty()).unwrap_or("Unknown");
+        let (code, reason) = failure.reason;
+        with_cause(Status { code, reason, ..Status::forbidden(request.resource, name, &message) }, &message)
+    }
+}

@@ -1,0 +1,47 @@
+//! The JSON Patch of a mutating webhook.
+
+use api::Status;
+use api::patch::{self, PatchKind};
+use api::schema;
+use serde_json::Value;
+
+/// Limit on a patched object, and on what a patch may copy. It is upstream's limit on the body of a request.
+pub const MAX_OBJECT_BYTES: usize = 3 << 20;
+
+/// Returns the operations of a patch. Webhooks in Go send `null` for none.
+pub fn operations(patch: Value) -> Result<Vec<Value>, String> {
+    match patch {
+        Value::Null => Ok(Vec::new()),
+        Value::Array(operations) if operations.iter().all(Value::is_object) => Ok(operations),
+        _ => Err("a JSON patch must be a list of objects".to_owned()),
+    }
+}
+
+/// Returns the patched object, which has the same version and kind.
+pub fn apply(object: &Value, operations: &[Value]) -> Result<Value, String> {
+    let patched =
+        patch::apply(PatchKind::Json, schema::find_or_custom(""), object.clone(), operations.into(), MAX_OBJECT_BYTES)
+            .map_err(|status| explain(status, operations))?;
+    if let Some(field) = ["apiVersion", "kind"].into_iter().find(|field| patched[field] != object[field]) {
+        return Err(format!("the patch changes the {field} of the object"));
+    }
+    // Without this limit, each webhook could add to what the one before it returned.
+    if patched.to_string().len() > MAX_OBJECT_BYTES {
+        return Err(format!("the patched object is larger than {MAX_OBJECT_BYTES} bytes"));
+    }
+    Ok(patched)
+}
+
+/// Returns the reason why a patch does not apply; for a path that does not exist, in upstream's words.
+fn explain(status: Status, operations: &[Value]) -> String {
+    let why = status.details.causes.into_iter().flatten().find_map(|cause| cause.message).unwrap_or(status.message);
+    let path = why.split_once("at path '").and_then(|(_, rest)| rest.strip_suffix("': path is invalid"));
+    let op = path.and_then(|path| operations.iter().find(|it| it["path"] == path)?["op"].as_str());
+    match (op, path) {
+        (Some(op @ ("add" | "remove")), Some(path)) => {
+            format!("{op} operation does not apply: doc is missing path: \"{path}\": missing value")
+        }
+        (Some(op), Some(path)) => format!("{op} operation does not apply: doc is missing path: {path}: missing value"),
+        _ => why,
+    }
+}
