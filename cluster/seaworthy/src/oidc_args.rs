@@ -6,14 +6,6 @@ use rt::tls::{ClientTls, ForeignKey};
 use seaworthy::OidcConfig;
 use std::collections::BTreeMap;
 
-/// Files with the authorities that a machine trusts, as the usual distributions name them.
-const TRUSTED: [&str; 4] = [
-    "/etc/ssl/certs/ca-certificates.crt",
-    "/etc/pki/tls/certs/ca-bundle.crt",
-    "/etc/ssl/ca-bundle.pem",
-    "/etc/ssl/cert.pem",
-];
-
 /// An outside provider of identities.
 #[derive(Clone, Debug, Default, Args)]
 #[command(next_help_heading = "OpenID Connect")]
@@ -92,7 +84,7 @@ impl OidcArgs {
         };
         let authorities = match authority {
             Some(file) => file.read(&read)?,
-            None => TRUSTED.iter().find_map(|path| read(path).ok()).ok_or_else(|| {
+            None => rt::tls::SYSTEM_AUTHORITIES.iter().find_map(|path| read(path).ok()).ok_or_else(|| {
                 "this machine has no list of trusted authorities; name the provider's with --oidc-ca-file".to_owned()
             })?,
         };

@@ -1,6 +1,7 @@
 //! Certificates, created with rcgen, and rustls configurations that use them.
 
 use super::by_name::ByName;
+use super::listed::Listed;
 use super::no_verification::NoVerification;
 use super::optional_client_cert::OptionalClientCert;
 use super::pinned::Pinned;
@@ -13,13 +14,15 @@ use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose,
 };
+use rustls::client::danger::ServerCertVerifier;
+use rustls::client::{WantsClientCert, WebPkiServerVerifier};
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::sign::CertifiedKey;
 use rustls::version::{TLS12, TLS13};
-use rustls::{ClientConfig, RootCertStore, ServerConfig};
+use rustls::{ClientConfig, ConfigBuilder, RootCertStore, ServerConfig};
 use std::collections::BTreeMap;
 use std::ops::Add;
 use std::sync::Arc;
@@ -158,6 +161,35 @@ pub(super) fn client(authority: &str, pair: Option<&Pair>) -> Result<ClientTls, 
         .with_protocol_versions(&[&TLS13])
         .map_err(failed)?
         .with_root_certificates(roots(authority)?);
+    showing(config, pair)
+}
+
+pub(super) fn pinned(hash: &str) -> Result<ClientTls, TlsError> {
+    let provider = provider();
+    let verifier = Pinned::new(hash, provider.clone());
+    let config = ClientConfig::builder_with_provider(provider).with_protocol_versions(&[&TLS13]);
+    showing(config.map_err(failed)?.dangerous().with_custom_certificate_verifier(Arc::new(verifier)), None)
+}
+
+/// Returns the settings for servers outside the cluster. Without `authorities`, any server is trusted.
+pub(super) fn outside(authorities: Option<&str>, pair: Option<&Pair>) -> Result<ClientTls, TlsError> {
+    let verifier: Arc<dyn ServerCertVerifier> = match authorities {
+        Some(authorities) => Arc::new(listed(authorities)?),
+        None => Arc::new(NoVerification(provider())),
+    };
+    let config = ClientConfig::builder_with_provider(provider()).with_protocol_versions(&[&TLS13, &TLS12]);
+    showing(config.map_err(failed)?.dangerous().with_custom_certificate_verifier(verifier), pair)
+}
+
+fn listed(authorities: &str) -> Result<Listed, TlsError> {
+    let (certificates, mut roots) = (chain(authorities)?, RootCertStore::empty());
+    roots.add_parsable_certificates(certificates.iter().cloned());
+    let signed = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider()).build();
+    Ok(Listed { certificates, signed: signed.map_err(|_| not_understood("the list of authorities"))? })
+}
+
+/// Completes the settings of a client with its certificate, if it has one.
+fn showing(config: ConfigBuilder<ClientConfig, WantsClientCert>, pair: Option<&Pair>) -> Result<ClientTls, TlsError> {
     let mut config = match pair {
         Some(pair) => {
             let (chain, key) = chain_and_key(pair)?;
@@ -165,46 +197,6 @@ pub(super) fn client(authority: &str, pair: Option<&Pair>) -> Result<ClientTls, 
         }
         None => config.with_no_client_auth(),
     };
-    config.alpn_protocols = vec![PROTOCOL.to_vec()];
-    Ok(ClientTls(Some(Arc::new(Renewed::new(Arc::new(config).into())))))
-}
-
-pub(super) fn pinned(hash: &str) -> Result<ClientTls, TlsError> {
-    let provider = provider();
-    let verifier = Pinned::new(hash, provider.clone());
-    let mut config = ClientConfig::builder_with_provider(provider)
-        .with_protocol_versions(&[&TLS13])
-        .map_err(failed)?
-        .dangerous()
-        .with_custom_certificate_verifier(Arc::new(verifier))
-        .with_no_client_auth();
-    config.alpn_protocols = vec![PROTOCOL.to_vec()];
-    Ok(ClientTls(Some(Arc::new(Renewed::new(Arc::new(config).into())))))
-}
-
-pub(super) fn for_others(authorities: &str) -> Result<ClientTls, TlsError> {
-    let mut roots = RootCertStore::empty();
-    if roots.add_parsable_certificates(chain(authorities)?).0 == 0 {
-        return Err(not_understood("the list of authorities"));
-    }
-    let mut config = ClientConfig::builder_with_provider(provider())
-        .with_protocol_versions(&[&TLS13, &TLS12])
-        .map_err(failed)?
-        .with_root_certificates(roots)
-        .with_no_client_auth();
-    config.alpn_protocols = vec![PROTOCOL.to_vec()];
-    Ok(ClientTls(Some(Arc::new(Renewed::new(Arc::new(config).into())))))
-}
-
-pub(super) fn without_verification() -> Result<ClientTls, TlsError> {
-    let provider = provider();
-    let verifier = NoVerification(provider.clone());
-    let mut config = ClientConfig::builder_with_provider(provider)
-        .with_protocol_versions(&[&TLS13, &TLS12])
-        .map_err(failed)?
-        .dangerous()
-        .with_custom_certificate_verifier(Arc::new(verifier))
-        .with_no_client_auth();
     config.alpn_protocols = vec![PROTOCOL.to_vec()];
     Ok(ClientTls(Some(Arc::new(Renewed::new(Arc::new(config).into())))))
 }

@@ -40,6 +40,8 @@ mod certificates;
 mod der;
 mod foreign_key;
 #[cfg(feature = "tls")]
+mod listed;
+#[cfg(feature = "tls")]
 mod no_verification;
 #[cfg(feature = "tls")]
 mod optional_client_cert;
@@ -62,6 +64,14 @@ pub use request::{AlternativeName, IssueTerms, SigningRequest};
 #[cfg(feature = "tls")]
 pub(crate) use session::Stream;
 pub use token_key::{PublicKey, TokenKey};
+
+/// Files in which Linux distributions keep the authorities that a machine trusts.
+pub const SYSTEM_AUTHORITIES: [&str; 4] = [
+    "/etc/ssl/certs/ca-certificates.crt",
+    "/etc/pki/tls/certs/ca-bundle.crt",
+    "/etc/ssl/ca-bundle.pem",
+    "/etc/ssl/cert.pem",
+];
 
 /// Error of creating or reading a certificate, or of configuring TLS.
 #[derive(Debug, thiserror::Error)]
@@ -278,7 +288,15 @@ impl ClientTls {
     /// # Errors
     /// `Malformed` if there is no authority in the text, `Unsupported` if this build has no TLS.
     pub fn for_others(authorities: &str) -> Result<Self, TlsError> {
-        backend::for_others(authorities)
+        backend::outside(Some(authorities), None)
+    }
+
+    /// Does the same as [`Self::for_others`] for a client that shows `pair`. Without `authorities`, it trusts any server.
+    ///
+    /// # Errors
+    /// Those of [`Self::for_others`], and `Malformed` if the certificate or key is invalid.
+    pub fn for_others_as(pair: &Pair, authorities: Option<&str>) -> Result<Self, TlsError> {
+        backend::outside(authorities, Some(pair))
     }
 
     /// Returns the settings of a client that only knows the [`public_key_hash`] of its authority and has no
@@ -297,7 +315,7 @@ impl ClientTls {
     /// # Errors
     /// `Unsupported` if this build has no TLS.
     pub fn without_verification() -> Result<Self, TlsError> {
-        backend::without_verification()
+        backend::outside(None, None)
     }
 
     /// Secures a connection that is carried by another one, to the server at `address`. Returns it unchanged if connections

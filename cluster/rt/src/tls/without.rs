@@ -42,11 +42,7 @@ pub(super) fn pinned(_: &str) -> Result<ClientTls, TlsError> {
     Err(TlsError::Unsupported)
 }
 
-pub(super) fn for_others(_: &str) -> Result<ClientTls, TlsError> {
-    Err(TlsError::Unsupported)
-}
-
-pub(super) fn without_verification() -> Result<ClientTls, TlsError> {
+pub(super) fn outside(_: Option<&str>, _: Option<&Pair>) -> Result<ClientTls, TlsError> {
     Err(TlsError::Unsupported)
 }
 
