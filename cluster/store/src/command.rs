@@ -223,7 +223,7 @@ mod tests {
         let mut data = put().encode(Format::LATEST).to_vec();
         data[0] = Format::LATEST.number() + 1;
         let error = Command::decode(&data.into()).unwrap_err().to_string();
-        assert_eq!(error, "it has format 3, but this version reads only up to format 2");
+        assert_eq!(error, "it has format 4, but this version reads only up to format 3");
     }
 
     #[test]

@@ -32,8 +32,11 @@ impl Format {
     pub const FIRST: Format = Format(1);
     /// Commands carry a checksum, from the member that proposes them to those that apply them.
     pub const CHECKED: Format = Format(2);
+    /// Objects of the API can be stored with their managed fields. Entries and snapshots are as before, but each member's
+    /// API server must be able to read such values.
+    pub const MANAGED: Format = Format(3);
     /// The newest format that this build reads.
-    pub const LATEST: Format = Format::CHECKED;
+    pub const LATEST: Format = Format::MANAGED;
 
     /// Returns the format with this number.
     ///
@@ -169,10 +172,10 @@ mod tests {
     fn a_format_that_is_not_known_is_told_by_number() {
         let error = |number| Format::new(number).unwrap_err().to_string();
         assert_eq!(Format::new(Format::LATEST.number()), Ok(Format::LATEST));
-        assert_eq!(error(0), "it has format 0, but this version reads only up to format 2");
-        assert_eq!(error(Format::LATEST.number() + 1), "it has format 3, but this version reads only up to format 2");
+        assert_eq!(error(0), "it has format 0, but this version reads only up to format 3");
+        assert_eq!(error(Format::LATEST.number() + 1), "it has format 4, but this version reads only up to format 3");
         assert_eq!("2".parse(), Ok(Format::CHECKED));
-        assert_eq!("7".parse::<Format>(), Err("unknown store format 7; use 1 to 2".to_owned()));
+        assert_eq!("7".parse::<Format>(), Err("unknown store format 7; use 1 to 3".to_owned()));
         assert!(Format::CHECKED.within(Format::FIRST).is_err() && Format::FIRST.within(Format::CHECKED).is_ok());
     }
 }

@@ -14,6 +14,7 @@ use super::flow::unavailable;
 use super::input::{Input, ReplyTo};
 use super::shared::MemberState;
 use super::{Member, MemberView};
+use crate::format::Format;
 use crate::mvcc::Tree;
 use crate::types::{ClientError, Event, RangeRequest, Request, Response};
 use crate::watch;
@@ -87,6 +88,11 @@ impl Local {
     /// directly.
     pub fn changes(&self, from: i64, max: usize) -> Vec<(i64, Vec<Event>)> {
         watch::changes(&self.latest(), from, max)
+    }
+
+    /// Returns the format that all members read. It never falls.
+    pub fn format(&self) -> Format {
+        self.shared.state().formats().agreed()
     }
 
     /// Returns the last revision that this member has applied.
