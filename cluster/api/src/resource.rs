@@ -1,7 +1,7 @@
 //! The resources that an API server serves, as values.
 //!
 //! ```text
-//! with_every_kind! + facts/resources.tsv ─▶ Kinds::built_in ─with, without─▶ Kinds ─▶ replaces that of a server
+//! with_every_kind! + facts/resources.tsv ─▶ Kinds::built_in ─▶ Kinds::with_custom ◀─ CustomResourceDefinitions
 //! ```
 //!
 //! To add a kind that our code reads, add its type to [`with_every_kind`](crate::with_every_kind); its rules go into
@@ -10,6 +10,7 @@
 use crate::kinds::{rules, versions};
 use k8s_openapi::{Metadata, Resource as _};
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
 
 /// A name. Only kinds that are added at run time own theirs.
@@ -215,24 +216,22 @@ impl Kinds {
         &BUILT_IN
     }
 
-    /// Returns these kinds and another stored one.
-    ///
-    /// # Errors
-    /// Its kind or its name in paths is taken.
-    pub fn with(&self, resource: Resource) -> Result<Self, String> {
-        let taken = self.find(&resource.group, &resource.kind).or(self.find_plural(&resource.group, &resource.plural));
-        if let Some(taken) = taken {
-            return Err(format!("{} is already served as {}", resource.qualified(), taken.qualified()));
+    /// Returns the built-in kinds and custom ones, each of which is given as its versions. Skips a custom kind whose names
+    /// are taken.
+    pub fn with_custom<V: IntoIterator<Item = Arc<Resource>>>(custom: impl IntoIterator<Item = V>) -> Self {
+        let mut all = Self::built_in().all.clone();
+        let names = |it: &Resource| [it.key(), (it.group.clone(), it.plural.clone())];
+        let mut taken: BTreeSet<(Name, Name)> = all.iter().flat_map(|it| names(it)).collect();
+        for versions in custom {
+            let mut versions = versions.into_iter().peekable();
+            let Some(wanted) = versions.peek().map(|first| names(first)) else { continue };
+            if !wanted.iter().any(|name| taken.contains(name)) {
+                taken.extend(wanted);
+                all.extend(versions);
+            }
         }
-        let mut all = self.all.clone();
-        let stored = all.iter().take_while(|known| known.source == Source::Store).count();
-        all.insert(stored, Arc::new(resource));
-        Ok(Self { all })
-    }
-
-    /// Returns these kinds without one.
-    pub fn without(&self, resource: &Resource) -> Self {
-        Self { all: self.all.iter().filter(|known| known.key() != resource.key()).cloned().collect() }
+        all.sort_by_key(|resource| (resource.source != Source::Store, resource.source == Source::Measurement));
+        Self { all }
     }
 
     /// Returns a stored resource by its kind.
@@ -278,7 +277,7 @@ const NOT_STORED: [(Source, &str, &str, &str); 8] = [
     (Source::Measurement, "metrics.k8s.io", "v1beta1", "PodMetrics"),
 ];
 
-/// Calls `$call! { [TYPES], ARGS }` with the type of each kind that is stored, sorted by group and name. To add a kind, add
+/// Calls `$call! { [TYPES], ARGS }` with the type of each kind that is stored, in the order of discovery. To add a kind, add
 /// its type here: what else depends on the kind is derived from this list.
 #[macro_export]
 macro_rules! with_every_kind {
@@ -318,7 +317,8 @@ macro_rules! with_every_kind {
                 $crate::rbac::v1::ClusterRole,
                 $crate::k8s_openapi::api::resource::v1::ResourceClaim,
                 $crate::scheduling::v1::PriorityClass,
-                $crate::storage::v1::StorageClass
+                $crate::storage::v1::StorageClass,
+                $crate::definition::CustomResourceDefinition
             ]
             $(, $args)*
         }

@@ -182,7 +182,7 @@ impl Status {
             details: (self.code == 404 || *self.details != StatusDetails::default()).then(|| (*self.details).clone()),
             message: Some(self.message.clone()),
             metadata: v1::ListMeta::default(),
-            reason: Some(self.reason.to_owned()),
+            reason: (!self.reason.is_empty()).then(|| self.reason.to_owned()),
             status: Some("Failure".to_owned()),
         }
     }

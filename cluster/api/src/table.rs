@@ -3,16 +3,16 @@
 use crate::{SignedDuration, Timestamp};
 use serde_json::{Map, Value};
 
-/// A column of a table.
+/// A column of a table. Those of built-in kinds are constants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Column {
-    pub name: &'static str,
+pub struct Column<Text = &'static str> {
+    pub name: Text,
     /// `string`, `integer`, `number`, `boolean` or `date`.
-    pub kind: &'static str,
+    pub kind: Text,
     /// Detail of the type: `name` for the column that identifies the object, else empty.
-    pub format: &'static str,
+    pub format: Text,
     /// Description for users.
-    pub description: &'static str,
+    pub description: Text,
     /// 0 if it is always shown. Higher values are only shown with `-o wide`.
     pub priority: i32,
 }
@@ -30,7 +30,9 @@ impl Column {
     pub const fn names() -> Self {
         Self { name: "Name", kind: "string", format: "name", description: "Name of the object.", priority: 0 }
     }
+}
 
+impl Column<&str> {
     fn definition(&self) -> Value {
         let mut map = Map::new();
         map.insert("name".to_owned(), self.name.into());
@@ -76,12 +78,18 @@ pub struct Row<'a> {
 
 /// Creates the Table. `metadata` is that of the list, or `{}` with the object's version for a single object. Without
 /// `headers`, it has no column definitions, as in every event of a watch except for the first.
-pub fn render(columns: &[Column], headers: bool, rows: &[Row<'_>], metadata: Value, include: IncludeObject) -> Value {
+pub fn render(
+    columns: &[Column<&str>],
+    headers: bool,
+    rows: &[Row<'_>],
+    metadata: Value,
+    include: IncludeObject,
+) -> Value {
     let mut table = Map::new();
     table.insert("kind".to_owned(), "Table".into());
     table.insert("apiVersion".to_owned(), "meta.k8s.io/v1".into());
     table.insert("metadata".to_owned(), metadata);
-    let definitions = if headers { columns.iter().map(Column::definition).collect() } else { Value::Null };
+    let definitions = if headers { columns.iter().map(|it| it.definition()).collect() } else { Value::Null };
     table.insert("columnDefinitions".to_owned(), definitions);
     table.insert("rows".to_owned(), rows.iter().map(|row| render_row(row, include)).collect());
     Value::Object(table)

@@ -17,7 +17,7 @@ use crate::storage::store::status;
 use crate::write::caller::Caller;
 use crate::write::pending_txn::PendingTxn;
 use crate::write::update::Edit;
-use api::{Status, resource};
+use api::Status;
 use bytes::Bytes;
 use rt::time::{sleep, timeout};
 use serde_json::{Value, json};
@@ -111,14 +111,7 @@ fn servers(tree: &Tree) -> Result<BTreeSet<Ipv4Addr>, Status> {
 /// Builds the Endpoints and the EndpointSlice that lead to these servers.
 fn endpoints(servers: &BTreeSet<Ipv4Addr>, port: u16) -> [(Target, Value); 2] {
     let (namespace, name) = SERVICE;
-    let target = |group, kind| Target {
-        resource: resource::find(group, kind).expect("both kinds of endpoints are in the table of resources").clone(),
-        namespace: namespace.to_owned(),
-        name: name.to_owned(),
-        subresource: None,
-        version: None,
-        legacy_watch: false,
-    };
+    let target = |group, kind| Target::built_in(group, kind, namespace, name);
     let meta = |label: &str, value: &str| json!({"name": name, "namespace": namespace, "labels": {label: value}});
     let addresses: Vec<Value> = servers.iter().map(|ip| json!({"ip": ip})).collect();
     let ports = json!([{"name": "https", "port": port, "protocol": "TCP"}]);
@@ -167,14 +160,7 @@ mod tests {
     async fn server(store: &Arc<MemoryStore>) -> Core {
         let store: Arc<dyn Store> = store.clone();
         let core = Core::new(Config::new(""), store, Arc::new(AllowAll), Arc::new(AllowAll));
-        let namespace = Target {
-            resource: resource::find("", "Namespace").unwrap().clone(),
-            namespace: String::new(),
-            name: "default".to_owned(),
-            subresource: None,
-            version: None,
-            legacy_watch: false,
-        };
+        let namespace = Target::built_in("", "Namespace", "", "default");
         let _ = core.create(&namespace, json!({"metadata": {"name": "default"}}), false, &Caller::server()).await;
         core
     }

@@ -18,6 +18,8 @@ pub struct Config {
     pub tls: ServerTls,
     /// TLS for connections to the agents of nodes, with the certificate that identifies this server to them.
     pub agents: ClientTls,
+    /// Certificate of the authority that signs those of clients, in PEM. Aggregated API servers read it from a ConfigMap.
+    pub client_authority: String,
     /// Allows pods to have addresses of 127.0.0.0/8. Otherwise nothing is forwarded there, because these are addresses
     /// of this server's own machine.
     pub loopback_pods: bool,
@@ -68,7 +70,7 @@ pub struct AdmissionPlugins {
 pub struct AdmissionPluginError(String);
 
 /// Plugins that cannot be disabled. Enabling them is allowed, because configurations for Kubernetes often do.
-const ALWAYS_ENABLED: [&str; 18] = [
+const ALWAYS_ENABLED: [&str; 21] = [
     "CertificateApproval",
     "CertificateSigning",
     "CertificateSubjectRestriction",
@@ -76,6 +78,7 @@ const ALWAYS_ENABLED: [&str; 18] = [
     "DefaultStorageClass",
     "DefaultTolerationSeconds",
     "LimitRanger",
+    "MutatingAdmissionWebhook",
     "NamespaceLifecycle",
     "NodeRestriction",
     "PersistentVolumeClaimResize",
@@ -87,6 +90,8 @@ const ALWAYS_ENABLED: [&str; 18] = [
     "ServiceAccount",
     "StorageObjectInUseProtection",
     "TaintNodesByCondition",
+    "ValidatingAdmissionPolicy",
+    "ValidatingAdmissionWebhook",
 ];
 
 impl FromStr for AdmissionPlugins {
@@ -123,6 +128,7 @@ impl Config {
             listen_too: None,
             tls: ServerTls::default(),
             agents: ClientTls::default(),
+            client_authority: String::new(),
             loopback_pods: false,
             tokens: TokenConfig::default(),
             oidc: None,

@@ -12,22 +12,21 @@
 
 use crate::answer::facts::FactsCache;
 use crate::answer::hub::Hub;
-use crate::answer::openapi;
 use crate::answer::usage::Usage;
+use crate::catalog::{Catalog, Catalogs};
 use crate::config::Config;
+use crate::connect::webhook::Connections;
 use crate::identity::auth::{Attributes, Authenticator, Authorizer, Grant, User, forbidden};
 use crate::identity::freshness::Freshness;
 use crate::identity::oidc::Provider;
 use crate::request::extension::Extension;
 use crate::request::fairness::Fairness;
-use crate::served::ServedKinds;
 use crate::storage::store::{Store, status};
 use crate::view::{ApiServerView, Counters};
 use crate::write::expiry::EventLease;
 use crate::write::fence::Fence;
 use crate::write::pending_txn::PendingTxn;
 use crate::write::turns::Turns;
-use api::resource::Kinds;
 use api::{Resource, Status, Timestamp};
 use rt::lock;
 use rt::random::Random;
@@ -56,7 +55,9 @@ pub struct Core {
     pub config: Config,
     /// The store of all objects.
     pub store: Arc<dyn Store>,
-    served: Arc<ServedKinds>,
+    pub(crate) catalogs: Arc<Catalogs>,
+    /// Open connections to webhooks.
+    pub(crate) connections: Connections,
     /// Distribution of changes to watches.
     pub hub: Arc<Hub>,
     /// Cache of the fields that selectors match.
@@ -78,7 +79,6 @@ pub struct Core {
     pub(crate) closing: watch::Sender<bool>,
     /// The lease that Events are bound to.
     pub(crate) event_lease: EventLease,
-    pub(crate) openapi: openapi::Index,
     /// Queues of writes that would conflict with each other.
     turns: Turns,
     random: Mutex<Random>,
@@ -131,14 +131,15 @@ impl Core {
         authenticator: Arc<dyn Authenticator>,
         authorizer: Arc<dyn Authorizer>,
     ) -> Self {
-        let served = Arc::<ServedKinds>::default();
-        let hub = Arc::new(Hub::new(&store.latest(), Arc::clone(&served)));
+        let catalogs = Arc::<Catalogs>::default();
+        let hub = Arc::new(Hub::new(&store.latest(), Arc::clone(&catalogs)));
         Self {
             fairness: Fairness::new(config.max_requests_in_flight),
             oidc: config.oidc.clone().map(Provider::new),
             config,
             store,
-            served,
+            catalogs,
+            connections: Connections::default(),
             hub,
             facts: FactsCache::default(),
             authenticator,
@@ -148,22 +149,15 @@ impl Core {
             usage: Usage::default(),
             closing: watch::Sender::new(false),
             event_lease: EventLease::default(),
-            openapi: openapi::Index::default(),
             turns: Turns::default(),
             freshness: Freshness::default(),
             random: Mutex::new(rt::random::stream("apiserver")),
         }
     }
 
-    /// Returns the kinds that this server serves at present.
-    pub fn kinds(&self) -> Arc<Kinds> {
-        self.served.current()
-    }
-
-    /// Serves other kinds from now on. Watches of those that are gone end; their objects stay in the store.
-    pub fn serve(&self, kinds: Kinds) {
-        self.served.replace(kinds);
-        self.hub.end_unserved();
+    /// Returns the catalog of the local tree.
+    pub(crate) fn catalog(&self) -> Arc<Catalog> {
+        self.catalogs.at(&self.store.latest())
     }
 
     /// Decides whether a user may perform a request, and returns the reason.
@@ -204,15 +198,15 @@ impl Core {
     }
 
     /// Decides a request and carries the decision out. Returns the decision's result, and the revision that it belongs
-    /// to.
+    /// to. `decide` waits only for webhooks and the authorizer, and is called again for each newer tree.
     ///
     /// # Errors
     /// The refusal by `decide` over a current tree; 409 if others are always faster; errors of the store.
-    pub async fn transact<T>(
+    pub async fn transact<T, F: Future<Output = Result<Decision<T>, Status>>>(
         &self,
         fence: Option<&Fence>,
         about: (&Resource, &str),
-        decide: impl FnMut(&Tree) -> Result<Decision<T>, Status>,
+        decide: impl FnMut(Tree) -> F,
     ) -> Result<(T, i64), Status> {
         let done = self.try_transact(fence, about, decide).await?;
         done.ok_or_else(|| Status::conflict(about.0, about.1, MODIFIED))
@@ -223,11 +217,11 @@ impl Core {
     ///
     /// # Errors
     /// Those of [`transact`](Self::transact).
-    pub async fn insist<T>(
+    pub async fn insist<T, F: Future<Output = Result<Decision<T>, Status>>>(
         &self,
         fence: Option<&Fence>,
         about: (&Resource, &str),
-        mut decide: impl FnMut(&Tree) -> Result<Decision<T>, Status>,
+        mut decide: impl FnMut(Tree) -> F,
     ) -> Result<(T, i64), Status> {
         for _ in 0..ROUNDS {
             if let Some(done) = self.try_transact(fence, about, &mut decide).await? {
@@ -241,18 +235,18 @@ impl Core {
     ///
     /// # Errors
     /// The refusal by `decide` over a current tree; errors of the store.
-    pub async fn try_transact<T>(
+    pub async fn try_transact<T, F: Future<Output = Result<Decision<T>, Status>>>(
         &self,
         fence: Option<&Fence>,
         about: (&Resource, &str),
-        mut decide: impl FnMut(&Tree) -> Result<Decision<T>, Status>,
+        mut decide: impl FnMut(Tree) -> F,
     ) -> Result<Option<(T, i64)>, Status> {
         let mut tree = self.store.latest();
         let mut current = false;
         let mut attempts = 0;
         let mut turn = None;
         while attempts < ATTEMPTS {
-            let guarded = decide(&tree).and_then(|decision| guard(decision, fence, &tree, about));
+            let guarded = decide(tree.clone()).await.and_then(|decision| guard(decision, fence, &tree, about));
             match guarded {
                 Ok(Decision::Write(change, given)) => {
                     check_size(&change)?;

@@ -5,6 +5,8 @@
 //!                                          ├─ write ─▶ write: admission, a decision ─▶ one transaction
 //!                                          ├─ watch ─▶ answer: watch ◀── hub ◀── changes in the store
 //!                                          └─ logs, commands, ports, proxies ─▶ connect ══▶ agents, pods
+//!
+//! definitions, webhooks, policies, APIServices in the store ─▶ catalog ─▶ routes, admission, discovery
 //! ```
 //!
 //! Servers have no state of their own. Any number of them run at once, each over a member of the store, and a client
@@ -16,15 +18,17 @@
 
 mod admission;
 mod advertise;
+mod aggregation;
 mod answer;
 mod bootstrap;
+mod catalog;
 mod config;
 mod connect;
 mod core;
+mod custom_resources;
 mod identity;
 mod model;
 mod request;
-mod served;
 mod storage;
 mod view;
 mod write;

@@ -5,7 +5,8 @@
 
 use crate::codec::{self, Codec};
 use crate::held::{Erased, Held, typed};
-use api::resource::{KindKey, Resource};
+use api::definition::CustomResourceDefinition;
+use api::resource::{KindKey, Kinds, Resource};
 use api::{Object, ObjectExt, ObjectMeta};
 use imbl::{OrdMap, OrdSet};
 use std::any::Any;
@@ -272,6 +273,22 @@ impl Caches {
     /// Returns the followed kinds, in order of group and kind.
     pub fn resources(&self) -> impl Iterator<Item = &Arc<Resource>> {
         self.kinds.values().map(|kind| kind.resource())
+    }
+
+    /// Returns the built-in kinds and those that the cached CustomResourceDefinitions establish.
+    pub(crate) fn served_kinds(&self) -> Kinds {
+        let definitions = self.all::<CustomResourceDefinition>();
+        Kinds::with_custom(definitions.map(|definition| definition.resources().into_iter().map(Arc::new)))
+    }
+
+    /// Returns the kinds that keep the caches from showing every object that existed at `revision`, of those for which
+    /// `matches` returns true. An old cache of definitions counts too, because it can hide a whole kind.
+    pub fn behind(&self, revision: i64, matches: impl Fn(&Resource) -> bool) -> Vec<Arc<Resource>> {
+        let followed = self.resources().filter(|it| matches(it) || it.is::<CustomResourceDefinition>());
+        let old = followed.filter(|it| self.revision(it) < revision).cloned();
+        let defined = self.all::<CustomResourceDefinition>().next().map(|_| self.served_kinds());
+        let custom = defined.iter().flat_map(Kinds::stored).skip(Kinds::built_in().stored().count());
+        old.chain(custom.filter(|it| matches(it) && self.objects(&it.key()).is_none()).cloned()).collect()
     }
 
     /// Returns a followed kind.

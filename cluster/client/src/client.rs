@@ -53,6 +53,9 @@ const RETRY_LIMIT: Duration = Duration::from_secs(2);
 /// Longest `Retry-After` that the client waits for. If it is longer, the caller gets the answer instead.
 const RETRY_AFTER_LIMIT: Duration = Duration::from_secs(10);
 
+/// Managed fields are half of an object, and no component reads them. An update without them keeps the stored ones.
+const WITHOUT_MANAGED_FIELDS: &str = "application/json;drop=metadata.managedFields";
+
 /// Addresses and settings for reaching the API servers.
 #[derive(Clone, Debug)]
 pub struct ClientConfig {
@@ -106,6 +109,7 @@ pub struct Client {
     request_timeout: Duration,
     max_attempts: u32,
     fence: Option<Fenced>,
+    accept: &'static str,
 }
 
 struct Connections {
@@ -148,7 +152,18 @@ impl Client {
             pools: endpoints.into_iter().map(|address| Pool::new(address, tls.clone())).collect(),
             random: Mutex::new(rt::random::stream("client")),
         };
-        Self { shared: Arc::new(shared), request_timeout, max_attempts: max_attempts.max(1), fence: None }
+        Self {
+            shared: Arc::new(shared),
+            request_timeout,
+            max_attempts: max_attempts.max(1),
+            fence: None,
+            accept: WITHOUT_MANAGED_FIELDS,
+        }
+    }
+
+    /// Returns a clone whose answers contain `metadata.managedFields`.
+    pub fn with_managed_fields(&self) -> Self {
+        Self { accept: JSON, ..self.clone() }
     }
 
     /// Returns the name of this client in the API server's logs.
@@ -506,7 +521,7 @@ impl Client {
             .uri(&call.path)
             .header(HOST, address)
             .header(USER_AGENT, &self.shared.user_agent)
-            .header(ACCEPT, JSON);
+            .header(ACCEPT, self.accept);
         if let Some(authorization) = &self.shared.authorization {
             request = request.header(AUTHORIZATION, authorization);
         }

@@ -7,7 +7,7 @@ use crate::informer::Informers;
 use crate::plan::{Answers, Plan};
 use crate::write::Write;
 use api::meta::v1::OwnerReference;
-use api::resource::{Kinds, Resource};
+use api::resource::Resource;
 use api::{Object, ObjectExt, ObjectMeta, Status};
 use std::fmt;
 use std::sync::Arc;
@@ -158,18 +158,11 @@ impl Watch {
         }
     }
 
-    /// Returns whether it watches all kinds, or some that are chosen by their properties.
-    pub(crate) fn is_of_every_kind(&self) -> bool {
-        matches!(self.watched, Watched::Every(_))
-    }
-
-    /// Makes `informers` follow what it watches, of `kinds` if that is not a single kind.
-    pub fn follow(&self, informers: &mut Informers, kinds: &Kinds) {
+    /// Makes `informers` follow what it watches.
+    pub fn follow(&self, informers: &mut Informers) {
         match &self.watched {
             Watched::Kind(_, follow) => follow(informers),
-            Watched::Every(matches) => {
-                kinds.stored().filter(|kind| matches(kind)).for_each(|kind| informers.follow_kind(kind));
-            }
+            Watched::Every(matches) => informers.follow_every(*matches),
         }
     }
 

@@ -26,8 +26,8 @@ use crate::leader::{LeaderHandle, LeaseConfig, Term};
 use crate::plan::{Answers, Plan, Waiting};
 use crate::queue::{Outcome, Queue};
 use crate::write::Write;
-use api::Status;
-use api::resource::{Kinds, Resource};
+use api::definition::CustomResourceDefinition;
+use api::{ObjectExt, Resource, Status};
 use mark::sometimes;
 use rt::lock;
 use rt::task::{AbortOnDrop, BoxFuture};
@@ -37,7 +37,7 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::task::Poll;
 use std::time::Duration;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::mpsc;
 
 /// Limit of keys of one controller that are worked on at once. Kubernetes' controllers have 5 or more workers each.
 const IN_FLIGHT: usize = 8;
@@ -57,15 +57,12 @@ pub struct DriverConfig {
     pub host: String,
     /// Handle for observing and stopping the driver.
     pub view: Arc<DriverHandle>,
-    /// The kinds that the cluster has. Controllers that watch every kind follow a new value at once.
-    pub kinds: Arc<watch::Sender<Kinds>>,
 }
 
 impl DriverConfig {
-    /// Creates a configuration with a new handle, for a cluster that has the built-in kinds.
+    /// Creates a configuration with a new handle.
     pub fn new(lease: LeaseConfig, host: &str) -> Self {
-        let kinds = Arc::new(watch::Sender::new(Kinds::built_in().clone()));
-        Self { lease, host: host.to_owned(), view: Arc::default(), kinds }
+        Self { lease, host: host.to_owned(), view: Arc::default() }
     }
 }
 
@@ -139,13 +136,12 @@ async fn run(config: DriverConfig, client: Client, controllers: Vec<Box<dyn Cont
 /// Runs the controllers for one term. Returns when a newer epoch has written, or when a controller panics.
 async fn lead(term: Term, config: &DriverConfig, controllers: &[Shared], clock: Clock) {
     let mut informers = term.informers();
-    let mut kinds = config.kinds.subscribe();
     let mut parts = Vec::new();
     for controller in controllers {
         let mut this = lock(controller);
         this.restart();
         let watches = Arc::new(this.watches());
-        watches.iter().for_each(|watch| watch.follow(&mut informers, &kinds.borrow_and_update()));
+        watches.iter().for_each(|watch| watch.follow(&mut informers));
         parts.push((this.name(), watches, controller.clone(), Arc::new(Mutex::new(Work::default()))));
     }
     let following = informers.start();
@@ -158,7 +154,7 @@ async fn lead(term: Term, config: &DriverConfig, controllers: &[Shared], clock: 
     });
     following.synced().await;
     let recorder = Recorder::new(term.client.clone(), "", &config.host);
-    let every: Vec<Arc<Vec<Watch>>> = parts.iter().map(|(_, watches, ..)| Arc::clone(watches)).collect();
+    let mut definitions = following.subscribe_to(&[CustomResourceDefinition::resource()]);
     let start = |(name, watches, controller, work)| {
         let recorder = recorder.named(name);
         let (client, following) = (term.client.clone(), following.clone());
@@ -170,18 +166,8 @@ async fn lead(term: Term, config: &DriverConfig, controllers: &[Shared], clock: 
         tokio::select! {
             biased;
             () = any_ended(&mut tasks) => return,
-            // The configuration has the sender, so this never fails.
-            _ = kinds.changed() => follow(&following, &every, &kinds.borrow_and_update()),
+            _ = definitions.next() => following.follow_custom_kinds(),
         }
-    }
-}
-
-/// Makes the informers follow the kinds that the cluster has now, as far as controllers watch every kind.
-fn follow(following: &Following, controllers: &[Arc<Vec<Watch>>], kinds: &Kinds) {
-    let every: Vec<&Watch> =
-        controllers.iter().flat_map(|watches| watches.iter()).filter(|watch| watch.is_of_every_kind()).collect();
-    if !every.is_empty() {
-        following.follow_kinds(kinds, |resource| every.iter().any(|watch| watch.covers(resource)));
     }
 }
 

@@ -21,6 +21,7 @@ use crate::options::{ListOptions, WatchOptions};
 use crate::watch::Events;
 use crate::wire::{List, WatchEvent};
 use api::Object;
+use api::definition::CustomResourceDefinition;
 use api::resource::{KindKey, Kinds, Resource};
 use mark::sometimes;
 use rt::lock;
@@ -54,8 +55,12 @@ const ASK_AGAIN: Duration = Duration::from_millis(500);
 pub struct Informers {
     client: Client,
     kinds: BTreeMap<KindKey, Followed>,
+    filters: Vec<KindFilter>,
     not_before: i64,
 }
+
+/// Selects kinds to follow, including custom ones.
+type KindFilter = fn(&Resource) -> bool;
 
 /// A kind to follow.
 #[derive(Clone)]
@@ -67,7 +72,7 @@ struct Followed {
 impl Informers {
     /// Creates an empty set of informers.
     pub fn new(client: Client) -> Self {
-        Self { client, kinds: BTreeMap::new(), not_before: 0 }
+        Self { client, kinds: BTreeMap::new(), filters: Vec::new(), not_before: 0 }
     }
 
     /// Follows the kind `T`. Calling it again has no effect.
@@ -86,6 +91,13 @@ impl Informers {
         self.follow_codec(codec::of_resource(resource), "");
     }
 
+    /// Follows every kind for which `matches` returns true. Custom kinds are added by [`Following::follow_custom_kinds`].
+    pub fn follow_every(&mut self, matches: KindFilter) {
+        Kinds::built_in().stored().filter(|kind| matches(kind)).for_each(|kind| self.follow_kind(kind));
+        self.follow::<CustomResourceDefinition>();
+        self.filters.push(matches);
+    }
+
     fn follow_codec(&mut self, codec: Arc<Codec>, field_selector: &str) {
         let key = codec.resource.key();
         let same = self.kinds.get(&key).is_none_or(|followed| followed.field_selector == field_selector);
@@ -101,14 +113,16 @@ impl Informers {
     /// Starts the informers. They run until the last clone of the returned handle, and of its subscriptions, is
     /// dropped.
     pub fn start(self) -> Following {
-        let Self { client, kinds, not_before } = self;
-        let shared = Arc::new(InformerState { known: Mutex::new(Known::new(not_before)), changed: Notify::new() });
+        let Self { client, kinds, filters, not_before } = self;
+        let shared =
+            Arc::new(InformerState { known: Mutex::new(Known::new(not_before)), changed: Notify::new(), filters });
         let following = Following { client, shared, informers: Arc::default() };
         for followed in kinds.values() {
             // All of them first, so that none counts as synced before the others are known.
             following.shared.known().add(&followed.codec);
         }
-        kinds.into_values().for_each(|followed| following.start(followed));
+        let running = kinds.into_iter().map(|(key, followed)| (key, following.start(followed))).collect();
+        *following.informers() = running;
         following
     }
 }
@@ -118,6 +132,7 @@ struct InformerState {
     known: Mutex<Known>,
     /// Notified when a kind is listed.
     changed: Notify,
+    filters: Vec<KindFilter>,
 }
 
 /// Requests to the informer of a kind.
@@ -176,31 +191,41 @@ pub struct KindView {
 }
 
 impl Following {
-    /// Follows all stored kinds of `kinds` for which `matches` returns true, besides those that it follows already, and
-    /// stops following kinds that are not in `kinds`.
-    pub fn follow_kinds(&self, kinds: &Kinds, matches: impl Fn(&Resource) -> bool) {
-        let known: Vec<KindKey> = self.informers().keys().cloned().collect();
-        for gone in known.iter().filter(|(group, kind)| kinds.find(group, kind).is_none()) {
-            let stopped = self.informers().remove(gone);
-            drop(stopped);
-            self.shared.known().remove(gone);
+    /// Follows the custom kinds that the cached definitions establish, and stops following those that are gone or changed.
+    pub fn follow_custom_kinds(&self) {
+        // Held throughout, so that two callers cannot undo each other's work.
+        let mut informers = self.informers();
+        let caches = self.caches();
+        let kinds = caches.served_kinds();
+        for gone in caches.resources().filter(|it| kinds.find(&it.group, &it.kind) != Some(it)) {
+            informers.remove(&gone.key());
+            self.shared.known().remove(&gone.key());
         }
-        for resource in kinds.stored().filter(|resource| matches(resource) && !known.contains(&resource.key())) {
-            let codec = codec::of_resource(resource);
-            self.shared.known().add(&codec);
-            self.start(Followed { codec, field_selector: String::new() });
+        for resource in kinds.stored().filter(|it| self.shared.filters.iter().any(|matches| matches(it))) {
+            informers.entry(resource.key()).or_insert_with(|| self.add(resource));
         }
     }
 
+    /// Follows another kind, unless it is followed already.
+    pub fn follow_kind(&self, resource: &Arc<Resource>) {
+        self.informers().entry(resource.key()).or_insert_with(|| self.add(resource));
+    }
+
+    fn add(&self, resource: &Arc<Resource>) -> Running {
+        let codec = codec::of_resource(resource);
+        self.shared.known().add(&codec);
+        self.start(Followed { codec, field_selector: String::new() })
+    }
+
     /// Starts the informer of a kind that is known.
-    fn start(&self, followed: Followed) {
-        let (key, requests) = (followed.codec.resource.key(), Arc::<Requests>::default());
+    fn start(&self, followed: Followed) -> Running {
+        let requests = Arc::<Requests>::default();
         let (client, shared, asked) = (self.client.clone(), self.shared.clone(), requests.clone());
         let subject = format!("{}/{}", client.user_agent(), followed.codec.resource.plural);
         let _task = rt::task::supervise_one("informer", &subject, move || {
             Informer::new(client.clone(), shared.clone(), asked.clone(), followed.clone()).run()
         });
-        self.informers().insert(key, Running { requests, _task });
+        Running { requests, _task }
     }
 
     fn informers(&self) -> MutexGuard<'_, BTreeMap<KindKey, Running>> {
@@ -267,6 +292,9 @@ impl Following {
     /// bookmark.
     pub async fn catch_up(&self, needs: &[(Arc<Resource>, i64)]) {
         for (resource, revision) in needs {
+            if self.requests(resource).is_none() {
+                self.follow_custom_kinds();
+            }
             loop {
                 let wait = self.shared.known().wait_revision(resource, *revision);
                 let Some(wait) = wait else { break };

@@ -1,6 +1,5 @@
-//! Kinds that are added and removed while API server and controllers run.
+//! Custom kinds that are added and removed while API server and controllers run.
 
-use api::resource::{Kinds, Name, Resource, Source, Subresource};
 use apiserver::{AllowAll, ApiServer, MemoryStore};
 use client::{Client, ClientConfig, DriverConfig, JSON, LeaseConfig, Method, Response, run_controllers};
 use rt::task::block_on;
@@ -11,21 +10,20 @@ use std::time::Duration;
 
 const GADGETS: &str = "/apis/example.org/v1/namespaces/default/gadgets";
 
-fn gadgets() -> Resource {
-    Resource {
-        group: Name::Owned("example.org".to_owned()),
-        version: "v1".into(),
-        kind: "Gadget".into(),
-        plural: "gadgets".into(),
-        singular: "gadget".into(),
-        short_names: vec!["gad".into()],
-        categories: Vec::new(),
-        namespaced: true,
-        subresources: vec![Subresource::Status],
-        // A type that the table lacks: any fields are kept.
-        type_name: "org.example.v1.Gadget".into(),
-        source: Source::Store,
-    }
+const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
+
+fn gadgets() -> Value {
+    let schema = json!({"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}});
+    json!({"metadata": {"name": "gadgets.example.org"}, "spec": {
+        "group": "example.org",
+        "scope": "Namespaced",
+        "names": {"plural": "gadgets", "kind": "Gadget", "shortNames": ["gad"]},
+        "versions": [{"name": "v1", "served": true, "storage": true, "schema": schema}],
+    }})
+}
+
+fn gadget(name: &str) -> Value {
+    json!({"apiVersion": "example.org/v1", "kind": "Gadget", "metadata": {"name": name}, "spec": {"size": 3}})
 }
 
 async fn send(client: &Client, method: Method, path: &str, body: &Value) -> Response {
@@ -38,19 +36,21 @@ async fn get(client: &Client, path: &str) -> (u16, Value) {
     (answer.code, serde_json::from_slice(&answer.body).unwrap_or_default())
 }
 
-async fn until_gone(client: &Client, path: &str) {
-    let gone = async {
-        while get(client, path).await.0 != 404 {
+async fn until(client: &Client, path: &str, code: u16) {
+    let answered = async {
+        while get(client, path).await.0 != code {
             sleep(Duration::from_millis(20)).await;
         }
     };
-    timeout(Duration::from_secs(60), gone).await.unwrap_or_else(|_| panic!("{path} is still there"));
+    timeout(Duration::from_secs(60), answered).await.unwrap_or_else(|_| panic!("{path} does not answer {code}"));
 }
 
 fn owned_by(name: &str, owner: &Value) -> Value {
     let reference = json!({"apiVersion": owner["apiVersion"], "kind": owner["kind"],
         "name": owner["metadata"]["name"], "uid": owner["metadata"]["uid"]});
-    json!({"metadata": {"name": name, "ownerReferences": [reference]}, "spec": {"size": 3}})
+    let mut owned = gadget(name);
+    owned["metadata"]["ownerReferences"] = json!([reference]);
+    owned
 }
 
 #[test]
@@ -61,15 +61,12 @@ fn a_kind_is_served_watched_collected_and_removed_while_everything_runs() {
         server.bootstrapped().await;
         let client = Client::new(ClientConfig::new(vec![server.address().to_string()], "test"));
         let driver = DriverConfig::new(LeaseConfig::new("kube-system", "controllers", "host"), "host");
-        let cluster = Arc::clone(&driver.kinds);
         let controllers = controllers::all(&controllers::Config::default());
         let _driver = rt::task::spawn("driver", run_controllers(driver, client.clone(), controllers)).abort_on_drop();
         assert_eq!(get(&client, GADGETS).await.0, 404);
 
-        let kinds = Kinds::built_in().with(gadgets()).expect("its names are free");
-        assert!(kinds.with(gadgets()).is_err(), "the names are taken now");
-        server.core().serve(kinds.clone());
-        cluster.send_replace(kinds.clone());
+        assert_eq!(send(&client, Method::POST, DEFINITIONS, &gadgets()).await.code, 201);
+        until(&client, GADGETS, 200).await;
 
         // Served: found by clients, stored whole, listed as a table, and garbage that names it goes with it.
         let (_, found) = get(&client, "/apis/example.org/v1").await;
@@ -86,24 +83,26 @@ fn a_kind_is_served_watched_collected_and_removed_while_everything_runs() {
 
         // Collected: by a chain of owners of which only the first has a type, and with their namespace.
         send(&client, Method::DELETE, "/api/v1/namespaces/default/configmaps/owner", &Value::Null).await;
-        until_gone(&client, &format!("{GADGETS}/a")).await;
-        until_gone(&client, &format!("{GADGETS}/b")).await;
+        until(&client, &format!("{GADGETS}/a"), 404).await;
+        until(&client, &format!("{GADGETS}/b"), 404).await;
         send(&client, Method::POST, "/api/v1/namespaces", &json!({"metadata": {"name": "short"}})).await;
         let short = GADGETS.replace("default", "short");
-        assert_eq!(send(&client, Method::POST, &short, &json!({"metadata": {"name": "c"}})).await.code, 201);
+        assert_eq!(send(&client, Method::POST, &short, &gadget("c")).await.code, 201);
         send(&client, Method::DELETE, "/api/v1/namespaces/short", &Value::Null).await;
-        until_gone(&client, "/api/v1/namespaces/short").await;
+        until(&client, "/api/v1/namespaces/short", 404).await;
+        assert_eq!(get(&client, &format!("{short}/c")).await.0, 404);
 
-        // Removed: its watches end, and what is stored stays for the day on which the kind is added again.
-        assert_eq!(send(&client, Method::POST, GADGETS, &json!({"metadata": {"name": "d"}})).await.code, 201);
+        // Removed: its objects go first, its watches end, and a new definition begins with nothing.
+        assert_eq!(send(&client, Method::POST, GADGETS, &gadget("d")).await.code, 201);
         let watch = "/apis/example.org/v1/gadgets?watch=true&timeoutSeconds=600";
-        let (ended, ()) = tokio::join!(get(&client, watch), async {
+        let definition = format!("{DEFINITIONS}/gadgets.example.org");
+        let (ended, _) = tokio::join!(get(&client, watch), async {
             sleep(Duration::from_millis(200)).await;
-            server.core().serve(kinds.without(&gadgets()));
-            cluster.send_replace(kinds.without(&gadgets()));
+            send(&client, Method::DELETE, &definition, &Value::Null).await
         });
         assert_eq!((ended.0, get(&client, GADGETS).await.0), (200, 404));
-        server.core().serve(kinds.clone());
-        assert_eq!(get(&client, &format!("{GADGETS}/d")).await.0, 200);
+        assert_eq!(send(&client, Method::POST, DEFINITIONS, &gadgets()).await.code, 201);
+        until(&client, GADGETS, 200).await;
+        assert_eq!(get(&client, GADGETS).await.1["items"], json!([]));
     });
 }

@@ -2,10 +2,9 @@
 
 use crate::compile::{Compiler, version};
 use crate::host::HostFilter;
+use api::ObjectExt;
 use api::core::v1::{Namespace, Pod};
 use api::networking::v1::NetworkPolicy;
-use api::resource::Kinds;
-use api::{ObjectExt, Resource};
 use client::{Change, Client, Following, Informers, Subscription};
 use rt::net::Filter;
 use rt::task::AbortOnDrop;
@@ -137,8 +136,8 @@ impl Follower {
             // A pod that waits has seen policies that may be among these changes.
             self.take(&pending(&mut subscription).await);
             if self.compiler.has_policies() && !self.follows_pods {
-                let is_needed = |resource: &Resource| resource.is::<Pod>() || resource.is::<Namespace>();
-                self.following.follow_kinds(Kinds::built_in(), is_needed);
+                self.following.follow_kind(Namespace::resource());
+                self.following.follow_kind(Pod::resource());
                 self.following.synced().await;
                 self.follows_pods = true;
                 self.take(&pending(&mut subscription).await);

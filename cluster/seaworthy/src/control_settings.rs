@@ -79,6 +79,7 @@ impl ControlSettings<'_> {
         names.extend(gateway.map(|ip| ip.to_string()));
         control.api.tls = shared.authority.server(&names, now)?;
         control.api.agents = shared.authority.client(AGENTS_CLIENT, None, now)?;
+        control.api.client_authority = shared.authority.certificate().to_owned();
         control.api.loopback_pods = self.pods.is_hollow();
         control.api.node_gateways = !self.pods.is_hollow();
         control.api.tokens.key = TokenKey::from_pem(&shared.token_key)?;

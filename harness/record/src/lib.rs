@@ -35,7 +35,7 @@ pub use history::*;
 pub use operator::{OperatorOrders, StrikeKind};
 pub use scenario::{Base, ScenarioError, read_scenario};
 pub use twin::*;
-pub use value::{Unpacker, Value, pack};
+pub use value::{Unpacker, Value, object_json, pack};
 
 /// Version of the record format. A reader refuses every other one.
 pub const FORMAT: u32 = 5;

@@ -37,6 +37,12 @@ impl Pack {
     }
 }
 
+/// Returns the JSON in the stored value of an API object: what follows its first byte, up to its managed fields.
+pub fn object_json(value: &str) -> &str {
+    let json = value.trim_start_matches(|first: char| first != '{');
+    json.split_once('\n').map_or(json, |(json, _)| json)
+}
+
 impl Value {
     /// Returns the text. If the value is packed, the uncompressed text of its whole pack stays in memory from then on,
     /// so use an [`Unpacker`] to read most values of a record.

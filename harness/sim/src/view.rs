@@ -105,6 +105,10 @@ impl Store for View {
         self.local.has_leader()
     }
 
+    fn format(&self) -> store::Format {
+        self.local.format()
+    }
+
     fn lease(&self, ttl_seconds: i64) -> BoxFuture<'_, Result<i64, ClientError>> {
         Store::lease(&self.local, ttl_seconds)
     }

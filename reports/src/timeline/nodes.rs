@@ -136,7 +136,7 @@ pub(super) fn pods(record: &Record) -> Pods {
             // The first version already has a name and a UID.
             if put.version == 1
                 && put.key.starts_with("/registry/core/pods/")
-                && let Ok(Stored { metadata }) = serde_json::from_str(values.text(&put.value))
+                && let Ok(Stored { metadata }) = serde_json::from_str(record::object_json(values.text(&put.value)))
             {
                 names.insert(metadata.uid, format!("{}/{}", metadata.namespace, metadata.name));
             }

@@ -58,13 +58,8 @@ pub(crate) struct Errors(Vec<FieldError>);
 impl Errors {
     /// Returns all errors in the order in which they were found, without duplicates.
     pub(crate) fn into_vec(self) -> Vec<FieldError> {
-        let mut unique: Vec<FieldError> = Vec::with_capacity(self.0.len());
-        for error in self.0 {
-            if !unique.contains(&error) {
-                unique.push(error);
-            }
-        }
-        unique
+        let mut seen = std::collections::BTreeSet::new();
+        self.0.into_iter().filter(|error| seen.insert((error.field.clone(), error.message.clone()))).collect()
     }
     /// Returns the number of errors so far.
     pub(crate) fn len(&self) -> usize {

@@ -120,6 +120,7 @@ struct Row {
 }
 
 struct TypedRules {
+    defaults: fn(&Resource, &Value) -> Result<Value, Status>,
     create: fn(&Resource, Value) -> Result<Value, Status>,
     update: fn(&Resource, Value, &Value, Option<Subresource>) -> Result<Value, Status>,
     create_stored: fn(&Resource, &Value, &mut Vec<u8>) -> Result<(), Status>,
@@ -131,6 +132,7 @@ struct TypedRules {
 
 const fn entry<T: Kind>() -> Row {
     let rules = TypedRules {
+        defaults: defaults::<T>,
         create: create::<T>,
         update: update::<T>,
         create_stored: create_stored::<T>,
@@ -161,6 +163,7 @@ in_table! {
     crate::core::v1::PersistentVolume,
     crate::core::v1::PersistentVolumeClaim,
     crate::core::v1::ResourceQuota,
+    crate::definition::CustomResourceDefinition,
     crate::k8s_openapi::api::resource::v1::ResourceClaim,
     crate::networking::v1::Ingress,
     crate::networking::v1::IngressClass,
@@ -178,6 +181,17 @@ static ROWS: &[Row] = with_every_kind!(rows);
 /// Returns the typed rules of a kind, or `None` if its rules are in the table.
 fn find(resource: &Resource) -> Option<&'static TypedRules> {
     ROWS.iter().find(|row| row.kind == resource.kind && row.group == resource.group)?.typed.as_ref()
+}
+
+/// Returns an object with its defaults, as admission webhooks see it. Validates nothing.
+///
+/// # Errors
+/// 400 if the body is not an object of the kind.
+pub fn with_defaults(resource: &Resource, object: Value) -> Result<Value, Status> {
+    match find(resource) {
+        Some(row) => (row.defaults)(resource, &object),
+        None => rules::of(resource).read(resource, object),
+    }
 }
 
 /// Prepares a new object for the store: sets defaults, resets the status and validates. The caller has chosen its name,
@@ -279,11 +293,15 @@ pub fn allows_create_on_update(resource: &Resource) -> bool {
 pub fn allows_unconditional_update(resource: &Resource) -> bool {
     !matches!(
         resource.names(),
-        ("admissionregistration.k8s.io", _)
+        ("admissionregistration.k8s.io" | "apiextensions.k8s.io" | "apiregistration.k8s.io", _)
             | ("coordination.k8s.io", "Lease")
             | ("policy", "PodDisruptionBudget")
             | ("storage.k8s.io", "CSIDriver" | "CSINode" | "CSIStorageCapacity" | "VolumeAttachment")
     )
+}
+
+fn defaults<T: Kind>(resource: &Resource, object: &Value) -> Result<Value, Status> {
+    serde_json::to_value(read::<T>(resource, object)?).map_err(Status::internal)
 }
 
 fn create<T: Kind>(resource: &Resource, object: Value) -> Result<Value, Status> {

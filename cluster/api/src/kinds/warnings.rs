@@ -45,7 +45,8 @@ pub fn stored_only(resource: &Resource) -> Option<String> {
         // Quotas measure them, and nobody provides what they claim.
         ("resource.k8s.io", "ResourceClaim") => false,
         // The API server reads them without a type.
-        ("", "LimitRange") | ("rbac.authorization.k8s.io", _) => true,
+        ("", "LimitRange") => true,
+        ("admissionregistration.k8s.io" | "apiregistration.k8s.io" | "rbac.authorization.k8s.io", _) => true,
         // All other kinds that our code reads have a type.
         names => ROWS.iter().any(|row| names == (row.group, row.kind)),
     };

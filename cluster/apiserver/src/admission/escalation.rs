@@ -107,7 +107,7 @@ fn is_only_collected(old: Option<&Stored>, new: &Stored) -> Result<bool, Status>
     let Some(old) = old else { return Ok(false) };
     let rest = |stored: &Stored| -> Result<Value, Status> {
         let mut object: Value = stored.read()?;
-        ["ownerReferences", "finalizers"].into_iter().for_each(|field| remove_meta(&mut object, field));
+        ["ownerReferences", "finalizers"].into_iter().for_each(|field| drop(remove_meta(&mut object, field)));
         Ok(object)
     };
     Ok(rest(old)? == rest(new)?)

@@ -7,12 +7,14 @@
 pub mod certificates;
 mod claim_resize;
 mod default_class;
+pub mod dynamic;
 mod escalation;
 mod limit_ranger;
 mod mountable_secrets;
 mod node_restriction;
 mod owner_references;
 mod pod_security;
+pub mod policy_status;
 mod priority;
 mod quota;
 mod runtime_class;

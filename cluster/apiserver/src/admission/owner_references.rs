@@ -44,7 +44,8 @@ pub fn check(request: &AdmissionRequest<'_>, Change { old, new }: Change<'_>) ->
     if blocking.is_empty() || may(request, &everything).is_ok() {
         return Ok(());
     }
-    let kinds = request.core.kinds();
+    let catalog = request.core.catalogs.at(request.tree);
+    let kinds = &catalog.kinds;
     for OwnerReference { api_version, kind, name, .. } in blocking {
         let group = api_version.split_once('/').map_or("", |(group, _)| group);
         let owner = kinds.find(group, kind).filter(|owner| owner.api_version() == *api_version).ok_or_else(|| {

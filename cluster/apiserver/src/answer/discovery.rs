@@ -1,11 +1,13 @@
 //! Discovery of the API groups and resources that this server serves, in the legacy and in the aggregated form.
 
+use crate::answer::foreign_discovery as foreign;
 use crate::answer::reply::{Body, Reply};
+use crate::catalog::Catalog;
 use crate::config::Build;
 use crate::request::accept::media_types;
+use crate::request::route::Target;
 use crate::storage::stored::write;
 use api::Status;
-use api::kinds::versions;
 use api::resource::{Connect, Kinds, Resource, Source, Subresource};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -42,14 +44,14 @@ fn form(accept: &str) -> Form {
 }
 
 /// Returns the list of paths at `/`.
-pub fn paths(kinds: &Kinds) -> Reply {
+pub fn paths(catalog: &Catalog) -> Reply {
     let mut paths = vec![
         "/.well-known/openid-configuration".to_owned(),
         "/api".to_owned(),
         "/api/v1".to_owned(),
         "/apis".to_owned(),
     ];
-    for (group, versions) in groups_of(kinds).into_iter().filter(|(group, _)| !group.is_empty()) {
+    for (group, versions) in groups_with_aggregated(catalog).into_iter().filter(|(group, _)| !group.is_empty()) {
         paths.push(format!("/apis/{group}"));
         paths.extend(versions.into_iter().map(|version| format!("/apis/{group}/{version}")));
     }
@@ -88,9 +90,9 @@ pub fn version(build: &Build) -> Reply {
 ///
 /// # Errors
 /// None at present.
-pub fn core_versions(kinds: &Kinds, accept: &str, none_match: &str) -> Result<Reply, Status> {
+pub fn core_versions(catalog: &Catalog, accept: &str, none_match: &str) -> Result<Reply, Status> {
     match form(accept) {
-        Form::Aggregated(version) => Ok(aggregated(kinds, version, |group| group.is_empty(), none_match)),
+        Form::Aggregated(version) => Ok(aggregated(catalog, version, |group| group.is_empty(), none_match)),
         Form::Legacy => Ok(tagged(
             &json!({
                 "kind": "APIVersions",
@@ -107,11 +109,11 @@ pub fn core_versions(kinds: &Kinds, accept: &str, none_match: &str) -> Result<Re
 ///
 /// # Errors
 /// None at present.
-pub fn groups(kinds: &Kinds, accept: &str, none_match: &str) -> Result<Reply, Status> {
+pub fn groups(catalog: &Catalog, accept: &str, none_match: &str) -> Result<Reply, Status> {
     match form(accept) {
-        Form::Aggregated(version) => Ok(aggregated(kinds, version, |group| !group.is_empty(), none_match)),
+        Form::Aggregated(version) => Ok(aggregated(catalog, version, |group| !group.is_empty(), none_match)),
         Form::Legacy => {
-            let others = groups_of(kinds).into_iter().filter(|(group, _)| !group.is_empty());
+            let others = groups_with_aggregated(catalog).into_iter().filter(|(group, _)| !group.is_empty());
             let groups: Vec<Value> = others.map(|(group, versions)| legacy_group(group, &versions)).collect();
             let body = json!({"kind": "APIGroupList", "apiVersion": "v1", "groups": groups});
             Ok(tagged(&body, "application/json", none_match))
@@ -123,8 +125,9 @@ pub fn groups(kinds: &Kinds, accept: &str, none_match: &str) -> Result<Reply, St
 ///
 /// # Errors
 /// 404 if there is no such group.
-pub fn group(kinds: &Kinds, name: &str) -> Result<Reply, Status> {
-    let (group, versions) = groups_of(kinds).into_iter().find(|(group, _)| *group == name).ok_or_else(nowhere)?;
+pub fn group(catalog: &Catalog, name: &str) -> Result<Reply, Status> {
+    let (group, versions) =
+        groups_with_aggregated(catalog).into_iter().find(|(group, _)| *group == name).ok_or_else(nowhere)?;
     let mut body = legacy_group(group, &versions);
     body["kind"] = "APIGroup".into();
     body["apiVersion"] = "v1".into();
@@ -135,8 +138,8 @@ pub fn group(kinds: &Kinds, name: &str) -> Result<Reply, Status> {
 ///
 /// # Errors
 /// 404 if there is no such group or version.
-pub fn resources(kinds: &Kinds, group: &str, version: &str) -> Result<Reply, Status> {
-    let of: Vec<&Arc<Resource>> = of(kinds, group, version).collect();
+pub fn resources(catalog: &Catalog, group: &str, version: &str) -> Result<Reply, Status> {
+    let of: Vec<&Arc<Resource>> = of(&catalog.kinds, group, version).collect();
     if of.is_empty() {
         return Err(nowhere());
     }
@@ -149,12 +152,8 @@ pub fn resources(kinds: &Kinds, group: &str, version: &str) -> Result<Reply, Sta
             "kind": resource.kind,
             "verbs": verbs(resource),
         });
-        let stored = versions::of(resource).map_or(Some(resource), |other| {
-            let (group, kind) = other.stored();
-            kinds.find(group, kind)
-        });
-        if let Some(stored) = stored.filter(|stored| stored.source == Source::Store) {
-            row["storageVersionHash"] = storage_version_hash(stored).into();
+        if matches!(resource.source, Source::Store | Source::OtherVersion) {
+            row["storageVersionHash"] = storage_version_hash(&Target::of(catalog, resource, "")).into();
         }
         if !resource.short_names.is_empty() {
             row["shortNames"] = json!(resource.short_names);
@@ -188,12 +187,18 @@ pub fn resources(kinds: &Kinds, group: &str, version: &str) -> Result<Reply, Sta
     Ok(Reply::value(200, &body))
 }
 
-fn aggregated(kinds: &Kinds, version: &'static str, wanted: impl Fn(&str) -> bool, none_match: &str) -> Reply {
+fn aggregated(catalog: &Catalog, version: &'static str, wanted: impl Fn(&str) -> bool, none_match: &str) -> Reply {
     let describe = |group: &str, served: &str| {
-        let resources: Vec<Value> = of(kinds, group, served).map(|resource| aggregated_resource(resource)).collect();
-        json!({"version": served, "freshness": "Current", "resources": resources})
+        let resources: Option<Vec<Value>> = match catalog.aggregated(group, served) {
+            Some(service) => service.resources().map(|listed| foreign::aggregated(group, served, &listed)),
+            None => Some(of(&catalog.kinds, group, served).map(|resource| aggregated_resource(resource)).collect()),
+        };
+        match resources {
+            Some(resources) => json!({"version": served, "freshness": "Current", "resources": resources}),
+            None => json!({"version": served, "freshness": "Stale"}),
+        }
     };
-    let items: Vec<Value> = groups_of(kinds)
+    let items: Vec<Value> = groups_with_aggregated(catalog)
         .into_iter()
         .filter(|(group, _)| wanted(group))
         .map(|(group, versions)| {
@@ -269,23 +274,37 @@ pub fn hash(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3))
 }
 
-/// Returns every group with its versions, the preferred one first, in the order in which they are served.
-pub fn groups_of(kinds: &Kinds) -> Vec<(&str, Vec<&str>)> {
+/// Returns the groups of this server and those of aggregated ones, each with its versions.
+fn groups_with_aggregated(catalog: &Catalog) -> Vec<(&str, Vec<&str>)> {
+    let mut remote: Vec<_> = catalog.services.values().filter(|service| service.is_remote()).collect();
+    remote.sort_by_key(|service| std::cmp::Reverse(service.group_priority));
+    grouped(versions_of(&catalog.kinds).chain(remote.into_iter().map(|it| (&*it.group, &*it.version))))
+}
+
+fn versions_of(kinds: &Kinds) -> impl Iterator<Item = (&str, &str)> {
+    // Built-in groups come first: clients resolve a short name to the first group that has it.
+    Kinds::built_in().served().chain(kinds.served()).map(|resource| (&*resource.group, &*resource.version))
+}
+
+/// Returns every group once, in the given order, with its versions from the preferred one on.
+fn grouped<'a>(versions: impl Iterator<Item = (&'a str, &'a str)>) -> Vec<(&'a str, Vec<&'a str>)> {
     let mut groups: Vec<(&str, Vec<&str>)> = Vec::new();
-    for resource in kinds.served() {
-        let (group, version) = (&*resource.group, &*resource.version);
+    for (group, version) in versions {
         match groups.iter_mut().find(|(known, _)| *known == group) {
             Some((_, versions)) if versions.contains(&version) => {}
             Some((_, versions)) => versions.push(version),
             None => groups.push((group, vec![version])),
         }
     }
+    groups.iter_mut().for_each(|(_, versions)| versions.sort_by(|a, b| custom::conversion::by_priority(a, b)));
     groups
 }
 
 /// Returns every version of every group.
 pub fn groups_and_versions(kinds: &Kinds) -> impl Iterator<Item = (&str, &str)> {
-    groups_of(kinds).into_iter().flat_map(|(group, versions)| versions.into_iter().map(move |version| (group, version)))
+    grouped(versions_of(kinds))
+        .into_iter()
+        .flat_map(|(group, versions)| versions.into_iter().map(move |version| (group, version)))
 }
 
 /// Returns the resources of a group.
@@ -310,7 +329,7 @@ pub fn kind_of(resource: &Resource, below: Subresource) -> (&str, &str, &str) {
 }
 
 /// Returns the kind of the options for a connection. A log has none of its own.
-fn options_of(resource: &Resource, connect: Connect) -> &'static str {
+pub fn options_of(resource: &Resource, connect: Connect) -> &'static str {
     match (connect, &*resource.kind) {
         (Connect::Attach, _) => "PodAttachOptions",
         (Connect::Exec, _) => "PodExecOptions",
@@ -324,12 +343,13 @@ fn options_of(resource: &Resource, connect: Connect) -> &'static str {
 
 /// Returns whether a whole collection can be deleted at once: all but that of namespaces.
 pub fn has_deletecollection(resource: &Resource) -> bool {
-    resource.kind != "Namespace"
+    resource.names() != ("", "Namespace")
 }
 
 /// Returns the hash that tells clients when the stored version of objects changes, computed as upstream does.
-fn storage_version_hash(resource: &Resource) -> String {
-    let Resource { group, version, kind, .. } = resource;
+fn storage_version_hash(target: &Target) -> String {
+    let Resource { group, version, kind, .. } = &*target.resource;
+    let version = target.custom.as_ref().map_or(&**version, |custom| &custom.kind.definition.storage_version);
     let hash = hmac_sha256::Hash::hash(format!("{group}/{version}/{kind}").as_bytes());
     STANDARD.encode(&hash[..8])
 }
@@ -382,20 +402,20 @@ mod tests {
     #[test]
     fn kubectl_finds_the_aggregated_form_and_older_clients_the_legacy_one() {
         let kubectl = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList,application/json;g=apidiscovery.k8s.io;v=v2beta1;as=APIGroupDiscoveryList,application/json";
-        let reply = groups(Kinds::built_in(), kubectl, "").unwrap();
+        let reply = groups(&Catalog::default(), kubectl, "").unwrap();
         assert_eq!(
             reply.headers[header::CONTENT_TYPE],
             "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"
         );
         let tag = reply.headers[header::ETAG].to_str().unwrap().to_owned();
         assert_eq!(body(reply)["items"][0]["metadata"]["name"], "apps");
-        assert_eq!(groups(Kinds::built_in(), kubectl, &tag).unwrap().code, 304);
-        assert_eq!(body(groups(Kinds::built_in(), "application/json", "").unwrap())["kind"], "APIGroupList");
+        assert_eq!(groups(&Catalog::default(), kubectl, &tag).unwrap().code, 304);
+        assert_eq!(body(groups(&Catalog::default(), "application/json", "").unwrap())["kind"], "APIGroupList");
     }
 
     #[test]
     fn each_path_is_listed_once() {
-        let list = body(paths(Kinds::built_in()));
+        let list = body(paths(&Catalog::default()));
         let count = |path: &str| list["paths"].as_array().unwrap().iter().filter(|listed| *listed == path).count();
         for path in ["/apis/autoscaling", "/apis/autoscaling/v1", "/apis/autoscaling/v2", "/apis/apps"] {
             assert_eq!(count(path), 1, "{path}");
@@ -404,12 +424,12 @@ mod tests {
 
     #[test]
     fn drain_finds_eviction_with_its_own_group() {
-        let list = body(resources(Kinds::built_in(), "", "v1").unwrap());
+        let list = body(resources(&Catalog::default(), "", "v1").unwrap());
         let rows = list["resources"].as_array().unwrap();
         let pods = rows.iter().find(|row| row["name"] == "pods").unwrap();
         assert_eq!(pods["storageVersionHash"], "xPOwRZ+Yhw8=", "upstream's");
         let eviction = rows.iter().find(|row| row["name"] == "pods/eviction").unwrap();
         assert_eq!((&eviction["group"], &eviction["version"]), (&json!("policy"), &json!("v1")));
-        assert!(resources(Kinds::built_in(), "", "v2").is_err());
+        assert!(resources(&Catalog::default(), "", "v2").is_err());
     }
 }

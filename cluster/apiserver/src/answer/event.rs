@@ -1,7 +1,7 @@
 //! A change of one object, and the watch events for it. They are decoded and encoded once for all watches.
 
 use crate::answer::facts::{Facts, FactsCache};
-use crate::storage::stored::Stored;
+use crate::storage::stored::{ManagedFields, Stored};
 use api::{Resource, Status};
 use bytes::Bytes;
 use rt::lock;
@@ -19,8 +19,8 @@ pub struct ObjectChange {
     /// The state before the change; `None` if the object did not exist.
     pub before: Option<Stored>,
     facts: OnceLock<[Option<Arc<Facts>>; 2]>,
-    /// Encoded events, indexed by type, as far as they were requested and not released.
-    lines: Mutex<[Option<Bytes>; 3]>,
+    /// Encoded events, indexed by type and by [`ManagedFields`], as far as they were requested and not released.
+    lines: Mutex<[[Option<Bytes>; 2]; 3]>,
 }
 
 /// Type of an event as a watch sees it.
@@ -99,13 +99,13 @@ impl ObjectChange {
     ///
     /// # Errors
     /// 500 if the object cannot be read.
-    pub fn line(&self, event: EventType) -> Result<Bytes, Status> {
+    pub fn line(&self, event: EventType, managed: ManagedFields) -> Result<Bytes, Status> {
         let mut lines = lock(&self.lines);
-        if let Some(line) = &lines[event as usize] {
+        if let Some(line) = &lines[event as usize][managed as usize] {
             return Ok(line.clone());
         }
-        let line = self.shown(event).map_or(Ok(Bytes::new()), |stored| line(event.name(), &stored))?;
-        lines[event as usize] = Some(line.clone());
+        let line = self.shown(event).map_or(Ok(Bytes::new()), |stored| line(event.name(), &stored, managed))?;
+        lines[event as usize][managed as usize] = Some(line.clone());
         Ok(line)
     }
 
@@ -119,10 +119,10 @@ impl ObjectChange {
 ///
 /// # Errors
 /// 500 if the object cannot be read.
-pub fn line(event: &str, stored: &Stored) -> Result<Bytes, Status> {
-    let mut out = Vec::with_capacity(stored.value().len() + 128);
+pub fn line(event: &str, stored: &Stored, managed: ManagedFields) -> Result<Bytes, Status> {
+    let mut out = Vec::with_capacity(stored.written_bytes(managed));
     out.extend_from_slice(format!("{{\"type\":\"{event}\",\"object\":").as_bytes());
-    stored.write(&mut out)?;
+    stored.write(managed, &mut out)?;
     out.extend_from_slice(b"}\n");
     Ok(out.into())
 }
@@ -138,7 +138,7 @@ mod tests {
         let after = Some(Stored::new(resource, value, 7));
         let (facts, lines) = Default::default();
         let change = ObjectChange { revision: 7, key: "k".into(), after, before: None, facts, lines };
-        let made = || change.line(EventType::Added).unwrap();
+        let made = || change.line(EventType::Added, ManagedFields::Shown).unwrap();
         let line = made();
         assert_eq!(made().as_ptr(), line.as_ptr());
         change.let_lines_go();

@@ -17,11 +17,11 @@
 
 use crate::answer::event::ObjectChange;
 use crate::answer::facts::{FactsCache, Selector};
-use crate::served::ServedKinds;
+use crate::catalog::Catalogs;
 use crate::storage::keys;
 use crate::storage::store::Store;
 use api::Resource;
-use api::resource::KindKey;
+use api::resource::{KindKey, Kinds};
 use rt::lock;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -64,7 +64,7 @@ pub enum Pull {
 /// The feeds of all resources.
 #[derive(Debug)]
 pub struct Hub {
-    served: Arc<ServedKinds>,
+    catalogs: Arc<Catalogs>,
     /// Locked while changes are sorted, so that a new subscriber misses none.
     feeds: Mutex<Feeds>,
     /// Revision up to which all changes are in the feeds.
@@ -75,10 +75,12 @@ pub struct Hub {
 }
 
 /// The feeds that watches have asked for.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Feeds {
-    /// Feeds of whole resources.
-    whole: BTreeMap<KindKey, Arc<Feed>>,
+    /// The kinds that were served at the last change.
+    kinds: Arc<Kinds>,
+    /// Feeds of whole resources, each with the resource for which it was first requested.
+    whole: BTreeMap<KindKey, (Arc<Resource>, Arc<Feed>)>,
     /// Feeds of single field values.
     values: BTreeMap<ValueKey, Arc<Feed>>,
 }
@@ -91,7 +93,7 @@ type ValueKey = (KindKey, String, String);
 pub struct Feed {
     kept: Mutex<Kept>,
     news: Notify,
-    /// Set once the kind is no longer served.
+    /// Set once the kind is not served any more, or in another way.
     ended: AtomicBool,
 }
 
@@ -119,10 +121,11 @@ pub struct Subscription {
 
 impl Hub {
     /// Creates a hub whose feeds begin at the revision of `tree` or later.
-    pub fn new(tree: &Tree, served: Arc<ServedKinds>) -> Self {
+    pub fn new(tree: &Tree, catalogs: Arc<Catalogs>) -> Self {
+        let kinds = Arc::clone(&catalogs.at(tree).kinds);
         Self {
-            served,
-            feeds: Mutex::default(),
+            catalogs,
+            feeds: Mutex::new(Feeds { kinds, whole: BTreeMap::new(), values: BTreeMap::new() }),
             sorted: AtomicI64::new(tree.revision()),
             compacted: AtomicI64::new(tree.compacted()),
             ended: AtomicBool::new(false),
@@ -143,23 +146,17 @@ impl Hub {
         self.feeds().all().for_each(|feed| feed.news.notify_waiters());
     }
 
-    /// Ends the watches of kinds that are no longer served.
-    pub fn end_unserved(&self) {
-        let kinds = self.served.current();
-        let is_served = |key: &KindKey| kinds.find(&key.0, &key.1).is_some();
+    /// Sorts the new changes of `tree` into the feeds, and ends the watches of kinds whose definition has changed.
+    pub fn advance(&self, tree: &Tree, facts: &FactsCache) {
         let mut feeds = self.feeds();
-        let Feeds { whole, values } = &mut *feeds;
-        let of_values = values.extract_if(.., |key, _| !is_served(&key.0)).map(|(_, feed)| feed);
-        for feed in whole.extract_if(.., |key, _| !is_served(key)).map(|(_, feed)| feed).chain(of_values) {
-            feed.ended.store(true, Ordering::Release);
-            feed.news.notify_waiters();
+        let kinds = Arc::clone(&self.catalogs.at(tree).kinds);
+        self.sort(&feeds, &kinds, tree, facts);
+        if !Arc::ptr_eq(&feeds.kinds, &kinds) {
+            feeds.serve(kinds);
         }
     }
 
-    /// Sorts the new changes of `tree` into the feeds.
-    pub fn advance(&self, tree: &Tree, facts: &FactsCache) {
-        let kinds = self.served.current();
-        let feeds = self.feeds();
+    fn sort(&self, feeds: &Feeds, kinds: &Kinds, tree: &Tree, facts: &FactsCache) {
         let next = self.sorted() + 1;
         // Changes of the compacted revision itself cannot be used either, since the states before them are gone.
         if next <= tree.compacted() {
@@ -175,13 +172,15 @@ impl Hub {
         let mut woken: Vec<&Arc<Feed>> = Vec::new();
         for (revision, changes) in tree.changes(next) {
             for change in changes {
-                let Some(key) = keys::parse(&kinds, &change.version.kv.key) else { continue };
+                // The last objects of a kind can be deleted just before the kind itself.
+                let key = &change.version.kv.key;
+                let Some(key) = keys::parse(kinds, key).or_else(|| keys::parse(&feeds.kinds, key)) else { continue };
                 let kind = key.resource.key();
                 let change = Arc::new(ObjectChange::of(key.resource, revision, change));
                 if change.after.is_none() {
                     facts.forget(&change.key);
                 }
-                if let Some(feed) = feeds.whole.get(&kind) {
+                if let Some((_, feed)) = feeds.whole.get(&kind) {
                     feed.push(&change, MAX_KEPT);
                     woken.push(feed);
                 }
@@ -216,9 +215,10 @@ impl Hub {
         let mut feeds = self.feeds();
         let new = || Arc::new(Feed::since(self.sorted()));
         // The kind may have gone since the request began. The feeds are locked, so this is no older than what ends watches.
-        let whole = match self.served.current().find(&resource.group, &resource.kind) {
-            Some(_) => Arc::clone(feeds.whole.entry(resource.key()).or_insert_with(new)),
-            None => Arc::new(Feed { ended: AtomicBool::new(true), ..Feed::since(self.sorted()) }),
+        let whole = if is_served(&self.catalogs.newest().kinds, resource) {
+            Arc::clone(&feeds.whole.entry(resource.key()).or_insert_with(|| (Arc::clone(resource), new())).1)
+        } else {
+            Arc::new(Feed { ended: AtomicBool::new(true), ..Feed::since(self.sorted()) })
         };
         let feed = match &key {
             Some(key) => Arc::clone(feeds.values.entry(key.clone()).or_insert_with(new)),
@@ -234,8 +234,26 @@ impl Hub {
 
 impl Feeds {
     fn all(&self) -> impl Iterator<Item = &Arc<Feed>> {
-        self.whole.values().chain(self.values.values())
+        self.whole.values().map(|(_, feed)| feed).chain(self.values.values())
     }
+
+    /// Ends the feeds of resources that are not among `kinds`. Clients of those that have only changed watch again.
+    fn serve(&mut self, kinds: Arc<Kinds>) {
+        for (kind, (_, whole)) in self.whole.extract_if(.., |_, (resource, _)| !is_served(&kinds, resource)) {
+            mark::sometimes!("watches ended by a change of their kind");
+            let of_values = self.values.extract_if(.., |key, _| key.0 == kind).map(|(_, feed)| feed);
+            for feed in [whole].into_iter().chain(of_values) {
+                feed.ended.store(true, Ordering::Release);
+                feed.news.notify_waiters();
+            }
+        }
+        self.kinds = kinds;
+    }
+}
+
+/// Compares addresses, because a new schema makes a new resource that is equal to the old one.
+fn is_served(kinds: &Kinds, resource: &Arc<Resource>) -> bool {
+    kinds.served().any(|served| Arc::ptr_eq(served, resource))
 }
 
 /// Returns the feeds for the field values that an object had before a change or has after it.
@@ -349,8 +367,8 @@ impl Drop for Subscription {
         let Some(key) = &self.key else { return };
         let values = &mut self.hub.feeds().values;
         // These two references are the map's and this subscription's. While the map is locked, nobody can begin to
-        // share the feed.
-        if Arc::strong_count(&self.feed) <= 2 {
+        // share the feed. If the feed has ended, the map may have a newer one.
+        if Arc::strong_count(&self.feed) <= 2 && values.get(key).is_some_and(|feed| Arc::ptr_eq(feed, &self.feed)) {
             values.remove(key);
         }
     }
@@ -447,7 +465,11 @@ mod tests {
             put(&store, &["/registry/core/pods/a/first".to_owned()], "n").await;
             hub.advance(&store.latest(), &facts);
             let Pull::Changes(changes, _) = follower.pull(2, &store) else { panic!("there is one") };
-            let line = || changes[0].line(crate::answer::event::EventType::Added).unwrap();
+            let line = || {
+                changes[0]
+                    .line(crate::answer::event::EventType::Added, crate::storage::stored::ManagedFields::Shown)
+                    .unwrap()
+            };
             let (first, mut made_anew_after) = (line(), None);
             for n in 1..=MAX_KEPT_LINES + 1 {
                 put(&store, &[format!("/registry/core/pods/a/p{n}")], "n").await;

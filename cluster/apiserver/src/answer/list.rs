@@ -86,7 +86,7 @@ impl Core {
     pub async fn get(&self, target: &Target, version: AskedVersion, form: Form) -> Result<Reply, Status> {
         let tree = self.tree_for(version).await?;
         let stored = find(&tree, target).ok_or_else(|| Status::not_found(&target.resource, &target.name))?;
-        self.reply(200, &stored, form)
+        self.reply(200, target, stored, form).await
     }
 
     /// Answers a list.
@@ -103,7 +103,7 @@ impl Core {
                 return Ok(Reply::value(410, &body));
             }
         };
-        let reply = table::reply_list(&target.resource, &page, form, self.now())?;
+        let reply = table::reply_list(target, &page, form, self.now())?;
         // An empty list says nothing, so that `kubectl get all` stays as short as the cluster is.
         let warning = kinds::stored_only(&target.resource).filter(|_| !page.items.is_empty());
         Ok(reply.with_warnings(warning.as_slice()))
@@ -123,7 +123,7 @@ impl Core {
 
     /// Returns a page of a list.
     async fn page(&self, target: &Target, options: &ListOptions) -> Result<Page, Failed> {
-        model::check_fields(&target.resource, &options.fields)?;
+        model::check_fields(target, &options.fields)?;
         let token = if options.page.is_empty() { None } else { Some(read_token(&options.page)?) };
         if token.is_some() && matches!(options.version, AskedVersion::At(_)) {
             let why = "specifying resource version is not allowed when using continue";
@@ -169,6 +169,8 @@ impl Core {
             page.token = next_token(target, last, listed);
             page.remaining = usize::try_from(range.count).ok().map(|count| count - page.items.len());
         }
+        page.items = self.present(target, page.items).await?;
+        page.items.retain(|stored| options.selects_custom(target, stored));
         Ok(page)
     }
 
@@ -185,8 +187,9 @@ impl Core {
     ///
     /// # Errors
     /// 500 if the object cannot be read.
-    pub fn reply(&self, code: u16, stored: &Stored, form: Form) -> Result<Reply, Status> {
-        table::reply_object(code, stored, form, self.now())
+    pub async fn reply(&self, code: u16, target: &Target, stored: Stored, form: Form) -> Result<Reply, Status> {
+        let stored = self.present_one(target, stored).await?;
+        table::reply_object(code, target, &stored, form, self.now())
     }
 }
 

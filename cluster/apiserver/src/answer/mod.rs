@@ -3,6 +3,7 @@
 pub mod discovery;
 pub mod event;
 pub mod facts;
+mod foreign_discovery;
 pub mod health;
 pub mod hub;
 pub mod list;

@@ -26,7 +26,7 @@ use crate::request::query::{AskedVersion, ListOptions};
 use crate::request::route::Target;
 use crate::storage::stored::{Stored, write};
 use crate::view::Held;
-use api::{Resource, Status};
+use api::Status;
 use bytes::Bytes;
 use rt::time::{Instant, sleep_until};
 use serde_json::{Value, json};
@@ -43,10 +43,14 @@ const MIN_TIMEOUT: Duration = Duration::from_secs(1_800);
 /// Size up to which events are collected before they are sent.
 const MAX_CHUNK: usize = 64 << 10;
 
+/// Number of existing objects that are converted together.
+const STATE_BATCH: usize = 256;
+
 /// A watch that has begun.
 struct Watch {
     core: Arc<Core>,
-    resource: Arc<Resource>,
+    target: Target,
+    options: Arc<ListOptions>,
     news: Subscription,
     keys: Span,
     selector: Selector,
@@ -80,21 +84,21 @@ impl Core {
     /// # Errors
     /// The status for the client.
     pub async fn watch(self: &Arc<Self>, target: &Target, options: &ListOptions, form: Form) -> Result<Reply, Status> {
-        model::check_fields(&target.resource, &options.fields)?;
+        model::check_fields(target, &options.fields)?;
         let begin = self.begin(options).await?;
         let core = Arc::clone(self);
         let (first, end) = span(target, options);
-        let (resource, options) = (Arc::clone(&target.resource), options.clone());
+        let (target, options) = (target.clone(), Arc::new(options.clone()));
         let held = Held::new(Arc::clone(self), |counters| &counters.open_watches);
         let ends_by = Instant::now() + options.timeout.unwrap_or(2 * MIN_TIMEOUT);
         let reply = Reply::stream(move |chunks| async move {
             let _held = held;
             let selector = Selector::of(&options);
             let keys = Span::new(first, end);
-            let news = core.hub.subscribe(&resource, &selector);
-            let watch = Watch { core, resource, news, keys, selector, form, next: 0, begun: false, chunks };
+            let news = core.hub.subscribe(&target.resource, &selector);
+            let watch = Watch { core, target, options, news, keys, selector, form, next: 0, begun: false, chunks };
             // The reason why the watch ends matters only to the client.
-            let _ = watch.run(begin, &options).await;
+            let _ = watch.run(begin).await;
         });
         Ok(reply.ending(ends_by))
     }
@@ -117,8 +121,8 @@ impl Core {
 }
 
 impl Watch {
-    async fn run(mut self, begin: Begin, options: &ListOptions) -> Result<(), End> {
-        let core = Arc::clone(&self.core);
+    async fn run(mut self, begin: Begin) -> Result<(), End> {
+        let (core, options) = (Arc::clone(&self.core), Arc::clone(&self.options));
         let (timeout, mut bookmark_in) = {
             let mut random = core.random();
             let timeout = options.timeout.unwrap_or_else(|| MIN_TIMEOUT + random.jitter(MIN_TIMEOUT));
@@ -149,8 +153,10 @@ impl Watch {
         loop {
             // Register before checking for changes, so that none in between is missed.
             let news = feed.news();
+            // Read first: the last changes of a kind are in the feed before it ends.
+            let has_ended = self.news.has_ended();
             self.send_changes().await?;
-            if self.news.has_ended() {
+            if has_ended {
                 return Ok(());
             }
             if resumed_at.take().is_some_and(|revision| self.next > revision + 1) && core.store.is_connected() {
@@ -184,18 +190,24 @@ impl Watch {
     /// Sends all existing objects as if they had just been added.
     async fn send_state(&mut self, tree: &Tree) -> Result<(), End> {
         let versions: Vec<_> = tree.latest(&self.keys).cloned().collect();
-        let mut chunk = Vec::new();
-        for version in versions {
-            let stored = Stored::of(&self.resource, &version.kv);
-            if self.core.facts.matches(&self.selector, &version.kv.key, &stored) {
-                let event = self.event(EventType::Added, &stored);
-                chunk.extend_from_slice(&self.or_end(event).await?);
+        for batch in versions.chunks(STATE_BATCH) {
+            let all = batch.iter().map(|version| (&version.kv.key, Stored::of(&self.target.resource, &version.kv)));
+            let selected = all.filter(|(key, stored)| self.core.facts.matches(&self.selector, key, stored));
+            let selected = selected.map(|(_, stored)| stored).collect();
+            let presented = self.core.present(&self.target, selected).await;
+            let mut chunk = Vec::new();
+            for stored in self.or_end(presented).await? {
+                if self.options.selects_custom(&self.target, &stored) {
+                    let event = self.event(EventType::Added, &stored);
+                    chunk.extend_from_slice(&self.or_end(event).await?);
+                }
+                if chunk.len() >= MAX_CHUNK {
+                    self.send(std::mem::take(&mut chunk).into()).await?;
+                }
             }
-            if chunk.len() >= MAX_CHUNK {
-                self.send(std::mem::take(&mut chunk).into()).await?;
-            }
+            self.send(chunk.into()).await?;
         }
-        self.send(chunk.into()).await
+        Ok(())
     }
 
     /// Sends all changes since the last call.
@@ -218,7 +230,6 @@ impl Watch {
     }
 
     async fn send_some(&mut self, changes: &[Arc<ObjectChange>]) -> Result<(), End> {
-        let mut chunk = Vec::new();
         let mut lines = Vec::new();
         for change in changes {
             if !self.keys.contains(&change.key) {
@@ -226,7 +237,8 @@ impl Watch {
             }
             let Some(event) = self.event_of(change) else { continue };
             let line = match self.form {
-                Form::Object => change.line(event),
+                _ if self.target.custom.is_some() => Box::pin(self.custom_line(change, event)).await,
+                Form::Object(managed) => change.line(event, managed),
                 Form::Table(..) | Form::Metadata(_) => match change.shown(event) {
                     Some(stored) => self.event(event, &stored),
                     None => continue,
@@ -239,6 +251,7 @@ impl Watch {
         if let [only] = &lines[..] {
             return self.send(only.clone()).await;
         }
+        let mut chunk = Vec::new();
         for line in lines {
             chunk.extend_from_slice(&line);
             if chunk.len() >= MAX_CHUNK {
@@ -246,6 +259,28 @@ impl Watch {
             }
         }
         self.send(chunk.into()).await
+    }
+
+    /// Encodes a change of a custom object, or nothing if its selectable fields rule it out. `event` is the type that follows
+    /// from the other selectors.
+    async fn custom_line(&mut self, change: &ObjectChange, event: EventType) -> Result<Bytes, Status> {
+        let after = self.selected(change.after.as_ref().filter(|_| event != EventType::Deleted)).await?;
+        if let Some(after) = after.as_ref().filter(|_| self.options.custom_fields.is_empty()) {
+            return self.event(event, after);
+        }
+        let before = self.selected(change.before.as_ref().filter(|_| event != EventType::Added)).await?;
+        let event = event_type(before.is_some(), after.is_some());
+        match event.zip(after.or_else(|| before.map(|stored| stored.at(change.revision)))) {
+            Some((event, stored)) => self.event(event, &stored),
+            None => Ok(Bytes::new()),
+        }
+    }
+
+    /// Returns a state of a custom object in the version of the watch, if its selectable fields match.
+    async fn selected(&self, state: Option<&Stored>) -> Result<Option<Stored>, Status> {
+        let Some(state) = state else { return Ok(None) };
+        let stored = self.core.present_one(&self.target, state.clone()).await?;
+        Ok(self.options.selects_custom(&self.target, &stored).then_some(stored))
     }
 
     /// Returns the type of event that this watch gets for a change.
@@ -262,21 +297,21 @@ impl Watch {
 
     fn event(&mut self, event: EventType, stored: &Stored) -> Result<Bytes, Status> {
         match self.form {
-            Form::Object => line(event.name(), stored),
-            Form::Table(..) | Form::Metadata(_) => Ok(self.converted(event.name(), stored.decode()?)),
+            Form::Object(managed) => line(event.name(), stored, managed),
+            Form::Table(..) | Form::Metadata(_) => Ok(self.converted(event.name(), table::whole(stored)?)),
         }
     }
 
     /// Encodes an event whose object has the requested form.
     fn converted(&mut self, event: &str, object: Value) -> Bytes {
         let headers = !std::mem::replace(&mut self.begun, true);
-        let object = table::converted(&self.resource, object, self.form, headers, self.core.now());
+        let object = table::converted(&self.target, object, self.form, headers, self.core.now());
         as_line(&json!({"type": event, "object": object}))
     }
 
     /// Returns the encoded event. If encoding failed, ends the watch, so that the client does not miss an event without
     /// notice.
-    async fn or_end(&self, event: Result<Bytes, Status>) -> Result<Bytes, End> {
+    async fn or_end<T>(&self, event: Result<T, Status>) -> Result<T, End> {
         match event {
             Ok(line) => Ok(line),
             Err(status) => Err(self.end_with(&status).await),
@@ -294,8 +329,8 @@ impl Watch {
         if initial_events_end {
             metadata["annotations"] = json!({"k8s.io/initial-events-end": "true"});
         }
-        let object =
-            json!({"kind": self.resource.kind, "apiVersion": self.resource.api_version(), "metadata": metadata});
+        let resource = &self.target.resource;
+        let object = json!({"kind": resource.kind, "apiVersion": resource.api_version(), "metadata": metadata});
         let line = self.converted("BOOKMARK", object);
         self.send(line).await
     }

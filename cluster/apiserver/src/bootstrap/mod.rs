@@ -4,12 +4,12 @@
 pub mod policy;
 
 use crate::admission::NAMESPACES;
+use crate::aggregation::front_proxy;
 use crate::answer::list::find;
 use crate::core::Core;
 use crate::request::route::Target;
 use crate::write::caller::Caller;
 use api::Status;
-use api::resource;
 use rt::time::sleep;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -28,6 +28,7 @@ pub async fn run(core: &Core, port: u16) {
         keep_trying(core, &target.name, || make(core, &target, &object)).await;
     }
     keep_trying(core, "the default roles of namespaces", || policy::reconcile(core)).await;
+    keep_trying(core, "the settings for aggregated API servers", || front_proxy::publish(core)).await;
     tracing::info!("all built-in objects exist");
 }
 
@@ -58,6 +59,9 @@ pub async fn keep(core: &Core, port: u16) {
                 tracing::debug!(%status, name = target.name, "cannot restore a built-in object");
             }
         }
+        if let Err(status) = front_proxy::publish(core).await {
+            tracing::debug!(%status, "cannot restore the settings for aggregated API servers");
+        }
     }
 }
 
@@ -74,7 +78,7 @@ async fn make(core: &Core, target: &Target, object: &Value) -> Result<(), Status
 fn objects(core: &Core, port: u16) -> Vec<(Target, Value)> {
     let mut objects = Vec::new();
     for name in NAMESPACES {
-        objects.push((target("", "Namespace", "", name), json!({"metadata": {"name": name}})));
+        objects.push((Target::built_in("", "Namespace", "", name), json!({"metadata": {"name": name}})));
     }
     for (name, value) in [("system-cluster-critical", 2_000_000_000), ("system-node-critical", 2_000_001_000)] {
         let what = if name == "system-node-critical" {
@@ -88,10 +92,10 @@ fn objects(core: &Core, port: u16) -> Vec<(Target, Value)> {
             "description": what,
             "preemptionPolicy": "PreemptLowerPriority",
         });
-        objects.push((target("scheduling.k8s.io", "PriorityClass", "", name), object));
+        objects.push((Target::built_in("scheduling.k8s.io", "PriorityClass", "", name), object));
     }
     let range = json!({"metadata": {"name": "kubernetes"}, "spec": {"cidrs": [core.config.service_cidr.to_string()]}});
-    objects.push((target("networking.k8s.io", "ServiceCIDR", "", "kubernetes"), range));
+    objects.push((Target::built_in("networking.k8s.io", "ServiceCIDR", "", "kubernetes"), range));
     let labels = json!({"component": "apiserver", "provider": "kubernetes"});
     let service = json!({
         "metadata": {"name": "kubernetes", "namespace": "default", "labels": labels},
@@ -102,13 +106,13 @@ fn objects(core: &Core, port: u16) -> Vec<(Target, Value)> {
             "sessionAffinity": "None",
         },
     });
-    objects.push((target("", "Service", "default", "kubernetes"), service));
+    objects.push((Target::built_in("", "Service", "default", "kubernetes"), service));
     let class = json!({
         "metadata": {"name": "local-path", "annotations": {api::volume::DEFAULT_CLASS[0]: "true"}},
         "provisioner": api::volume::local_path::DRIVER,
         "volumeBindingMode": "WaitForFirstConsumer",
     });
-    objects.push((target("storage.k8s.io", "StorageClass", "", "local-path"), class));
+    objects.push((Target::built_in("storage.k8s.io", "StorageClass", "", "local-path"), class));
     if core.config.node_gateways {
         // Charts find cluster DNS by the first label. It has no endpoints, because each node serves it itself.
         let labels =
@@ -123,28 +127,15 @@ fn objects(core: &Core, port: u16) -> Vec<(Target, Value)> {
                 "ports": [port("dns", "UDP"), port("dns-tcp", "TCP")],
             },
         });
-        objects.push((target("", "Service", "kube-system", "kube-dns"), service));
+        objects.push((Target::built_in("", "Service", "kube-system", "kube-dns"), service));
         // A user who brings another controller makes its class the default: of several, the newest counts.
         let class = json!({
             "metadata": {"name": "seaworthy", "annotations": {"ingressclass.kubernetes.io/is-default-class": "true"}},
             "spec": {"controller": "seaworthy.dev/ingress"},
         });
-        objects.push((target("networking.k8s.io", "IngressClass", "", "seaworthy"), class));
+        objects.push((Target::built_in("networking.k8s.io", "IngressClass", "", "seaworthy"), class));
     }
     objects
-}
-
-fn target(group: &str, kind: &str, namespace: &str, name: &str) -> Target {
-    Target {
-        resource: resource::find(group, kind)
-            .expect("what every cluster has is of kinds in the table of resources")
-            .clone(),
-        namespace: namespace.to_owned(),
-        name: name.to_owned(),
-        subresource: None,
-        version: None,
-        legacy_watch: false,
-    }
 }
 
 /// Compacts old history, for ever. Every server does so; a later one finds it done.

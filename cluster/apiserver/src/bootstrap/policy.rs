@@ -14,7 +14,7 @@ use crate::identity::auth::User;
 use crate::model;
 use crate::storage::keys;
 use crate::storage::store::status;
-use crate::storage::stored::{PLAIN, encode, map_at};
+use crate::storage::stored::{PLAIN, map_at};
 use crate::write::create::{new_uid, seconds};
 use crate::write::pending_txn::PendingTxn;
 use api::{Resource, Status, resource};
@@ -153,7 +153,7 @@ impl Plan<'_> {
         if let Some(completed) = completed(&existing, &expected) {
             tracing::info!(kind, name, "completed a default role or binding");
             self.change.expect(key.clone(), stored.revision);
-            self.change.put(key, encode(resource, &completed));
+            self.change.put(key, stored.replaced(&completed));
             self.writes = true;
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! A request that this server forwards to a backend: a node's agent, a pod or a service.
+//! A request that this server forwards to a backend: a node's agent, a pod, a service or a webhook.
 
 use crate::connect::Upload;
 use crate::core::Core;
@@ -8,6 +8,8 @@ use http::header::{self, HeaderMap, HeaderName, HeaderValue};
 use http::{Method, Request, Response, StatusCode};
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use hyper::client::conn::http1;
+use hyper::upgrade::Upgraded;
+use rt::http::Io;
 use rt::net::TcpStream;
 use rt::task::AbortOnDrop;
 use rt::task::BoxFuture;
@@ -20,7 +22,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 
-/// Time limit for making a connection, including TLS. A node that is up answers within a round trip.
+/// Time limit for making a connection. A node that is up answers within a round trip.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Headers that belong to one connection and are not forwarded.
@@ -40,13 +42,26 @@ const HOP_BY_HOP_TOO: [&str; 2] = ["keep-alive", "proxy-connection"];
 /// The server that a request is forwarded to.
 #[derive(Debug)]
 pub struct Backend {
-    pub address: SocketAddr,
-    /// Set for the agent of a node, to which this server authenticates.
-    pub is_agent: bool,
-    /// Set if it expects TLS. Its certificate proves nothing, because nobody knows who signs those of pods.
-    pub is_secured: bool,
+    /// `host:port`.
+    pub address: String,
+    pub security: Security,
     /// The agent that can connect to a pod. This server may have no route to it.
     pub through: Option<Through>,
+}
+
+/// The way in which a connection to a backend is secured.
+#[derive(Clone, Debug)]
+pub enum Security {
+    Plain,
+    /// The backend is the agent of a node, to which this server authenticates.
+    Agent,
+    /// TLS whose certificate proves nothing, because nobody knows who signs those of pods.
+    Unverified,
+    /// TLS with these settings, for the server that is called `host`, with its port.
+    Named {
+        tls: ClientTls,
+        host: String,
+    },
 }
 
 /// An agent that connects to one of its pods for this server.
@@ -55,6 +70,7 @@ pub struct Through {
     pub agent: SocketAddr,
     /// Namespace and name of the pod.
     pub pod: (String, String),
+    pub port: u16,
 }
 
 /// The body of a backend's response, which is still arriving.
@@ -67,13 +83,21 @@ pub struct ForwardedBody {
 
 impl Backend {
     /// Returns the program that listens at `address`.
-    pub fn new(address: SocketAddr) -> Self {
-        Self { address, is_agent: false, is_secured: false, through: None }
+    pub fn new(address: impl ToString) -> Self {
+        Self { address: address.to_string(), security: Security::Plain, through: None }
     }
 
     /// Returns the agent that listens at `address`.
     pub fn agent(address: SocketAddr) -> Self {
-        Self { is_agent: true, ..Self::new(address) }
+        Self { security: Security::Agent, ..Self::new(address) }
+    }
+
+    /// Returns the name by which the backend knows itself, with its port.
+    pub fn host(&self) -> &str {
+        match &self.security {
+            Security::Named { host, .. } => host,
+            Security::Plain | Security::Agent | Security::Unverified => &self.address,
+        }
     }
 
     /// Sends a request, and returns the response as soon as its headers have arrived.
@@ -81,21 +105,7 @@ impl Backend {
     /// # Errors
     /// The reason why the backend cannot be reached or does not answer.
     pub async fn send(&self, core: &Core, request: Request<Upload>) -> Result<Response<ForwardedBody>, String> {
-        let mut led = None;
-        if let Some(through) = &self.through {
-            match self.lead(core, through).await {
-                Ok(connection) => led = Some(connection),
-                // This server may have a route of its own.
-                Err(error) => tracing::debug!(error, "the agent of a node does not connect to its pod"),
-            }
-        }
-        let (mut sender, connection) = match led {
-            Some(connection) => connection,
-            None => {
-                let tls = if self.is_agent { core.config.agents.clone() } else { self.tls()? };
-                speak(dial(self.address, &tls).await?).await?
-            }
-        };
+        let (mut sender, connection) = self.open(core).await?;
         let response = sender.send_request(request).await.map_err(|error| error.to_string())?;
         let mut closing = core.closing.subscribe();
         let ending = Box::pin(async move {
@@ -105,33 +115,33 @@ impl Backend {
         Ok(response.map(|body| ForwardedBody { body, ending, connection: Some(connection) }))
     }
 
-    /// Returns the settings for connections to a program in a pod.
-    fn tls(&self) -> Result<ClientTls, String> {
-        if !self.is_secured {
-            return Ok(ClientTls::default());
+    /// Opens a connection.
+    ///
+    /// # Errors
+    /// The reason why the backend cannot be reached.
+    pub async fn open(&self, core: &Core) -> Result<Conversation, String> {
+        if let Some(through) = &self.through {
+            match lead(core, through).await {
+                Ok(stream) => return self.secure(core, stream).await,
+                // This server may have a route of its own.
+                Err(error) => tracing::debug!(error, "the agent of a node does not connect to its pod"),
+            }
         }
-        ClientTls::without_verification().map_err(|error| error.to_string())
+        self.secure(core, dial(&self.address).await?).await
     }
 
-    /// Has the agent of a pod's node connect to it.
-    async fn lead(&self, core: &Core, through: &Through) -> Result<Conversation, String> {
-        let (mut agent, connection) = speak(dial(through.agent, &core.config.agents).await?).await?;
-        let (namespace, pod) = &through.pod;
-        let request = Request::post(format!("/connect/{namespace}/{pod}/{}", self.address.port()))
-            .header(header::HOST, through.agent.to_string())
-            .header(header::CONNECTION, "upgrade")
-            .header(header::UPGRADE, "tcp")
-            .body(super::no_body());
-        let request = request.map_err(|error| error.to_string())?;
-        let mut answer = agent.send_request(request).await.map_err(|error| error.to_string())?;
-        if answer.status() != StatusCode::SWITCHING_PROTOCOLS {
-            return Err(answer.status().to_string());
-        }
-        let upgraded = hyper::upgrade::on(&mut answer).await.map_err(|error| error.to_string())?;
-        // The upgraded connection no longer needs this task.
-        drop(connection);
-        let stream = self.tls()?.secure(&self.address.to_string(), rt::http::Io::new(upgraded)).await;
-        speak(stream.map_err(|error| error.to_string())?).await
+    async fn secure(
+        &self,
+        core: &Core,
+        stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    ) -> Result<Conversation, String> {
+        let tls = match &self.security {
+            Security::Plain => ClientTls::default(),
+            Security::Agent => core.config.agents.clone(),
+            Security::Unverified => ClientTls::without_verification().map_err(|error| error.to_string())?,
+            Security::Named { tls, .. } => tls.clone(),
+        };
+        speak(tls.secure(self.host(), stream).await.map_err(|error| format!("tls: {error}"))?).await
     }
 
     /// Builds a request for `target` from the client's method, headers and body. Removes the client's credentials,
@@ -149,7 +159,7 @@ impl Backend {
         headers.remove(header::AUTHORIZATION);
         impersonation::remove(&mut headers);
         headers.remove(header::EXPECT);
-        headers.insert(header::HOST, HeaderValue::from_str(&self.address.to_string())?);
+        headers.insert(header::HOST, HeaderValue::from_str(self.host())?);
         if let Some(upgrade) = upgrade {
             headers.insert(header::CONNECTION, HeaderValue::from_static("Upgrade"));
             headers.insert(header::UPGRADE, upgrade);
@@ -160,10 +170,28 @@ impl Backend {
 }
 
 /// The sender of requests, and the task that drives the connection.
-type Conversation = (http1::SendRequest<Upload>, AbortOnDrop<()>);
+pub type Conversation = (http1::SendRequest<Upload>, AbortOnDrop<()>);
 
-async fn dial(address: SocketAddr, tls: &ClientTls) -> Result<TcpStream, String> {
-    let stream = match timeout(DIAL_TIMEOUT, TcpStream::connect_secured(&address.to_string(), tls)).await {
+/// Has the agent of a pod's node connect to it.
+async fn lead(core: &Core, through: &Through) -> Result<Io<Upgraded>, String> {
+    let backend = Backend::agent(through.agent);
+    let (mut agent, _connection) = backend.secure(core, dial(&backend.address).await?).await?;
+    let (namespace, pod) = &through.pod;
+    let request = Request::post(format!("/connect/{namespace}/{pod}/{}", through.port))
+        .header(header::HOST, backend.address)
+        .header(header::CONNECTION, "upgrade")
+        .header(header::UPGRADE, "tcp")
+        .body(super::no_body());
+    let request = request.map_err(|error| error.to_string())?;
+    let mut answer = agent.send_request(request).await.map_err(|error| error.to_string())?;
+    if answer.status() != StatusCode::SWITCHING_PROTOCOLS {
+        return Err(answer.status().to_string());
+    }
+    hyper::upgrade::on(&mut answer).await.map(Io::new).map_err(|error| error.to_string())
+}
+
+async fn dial(address: &str) -> Result<TcpStream, String> {
+    let stream = match timeout(DIAL_TIMEOUT, TcpStream::connect(address)).await {
         Ok(Ok(stream)) => stream,
         Ok(Err(error)) => return Err(format!("dial tcp {address}: {}", said(&error))),
         Err(_) => return Err(format!("dial tcp {address}: i/o timeout")),
@@ -174,7 +202,7 @@ async fn dial(address: SocketAddr, tls: &ClientTls) -> Result<TcpStream, String>
 
 /// Begins to speak HTTP over a connection.
 async fn speak(stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static) -> Result<Conversation, String> {
-    let spoken = http1::handshake(rt::http::Io::new(stream)).await;
+    let spoken = http1::handshake(Io::new(stream)).await;
     let (sender, connection) = spoken.map_err(|error| error.to_string())?;
     let connection = async move {
         if let Err(error) = connection.with_upgrades().await {
@@ -256,7 +284,7 @@ mod tests {
         ] {
             headers.insert(name, HeaderValue::from_static(value));
         }
-        let backend = Backend::new(([10, 0, 0, 1], 80).into());
+        let backend = Backend::new("10.0.0.1:80");
         let body = http_body_util::Empty::new().map_err(|never| match never {}).boxed_unsync();
         let request = backend.request(Method::GET, "/x?y", &headers, body).unwrap();
         let mut names: Vec<String> =

@@ -11,12 +11,14 @@
 
 mod backend;
 mod links;
+mod options;
 mod place;
-mod service;
+pub mod service;
+pub mod webhook;
 
-pub use backend::ForwardedBody;
+pub use backend::{Backend, ForwardedBody, Security};
 
-use self::backend::{Backend, Through, end_to_end, upgrade_of};
+use self::backend::{Through, end_to_end, upgrade_of};
 use self::place::Named;
 use crate::answer::list::object;
 use crate::answer::reply::{Body, Reply};
@@ -24,6 +26,9 @@ use crate::core::Core;
 use crate::request::query::Query;
 use crate::request::route::{Target, split_proxy};
 use crate::storage::store::BoxFuture;
+use crate::write::attempt::Attempt;
+use crate::write::caller::Caller;
+use admission::Operation;
 use api::core::v1::{Node, Pod};
 use api::resource::{self, Connect, Resource};
 use api::{ObjectExt, Status};
@@ -93,9 +98,14 @@ pub async fn answer(
     core: &Arc<Core>,
     target: &Target,
     connect: Connect,
+    caller: &Caller<'_>,
     asked: ForwardedRequest<'_>,
 ) -> Result<Connected, Status> {
     let tree = core.store.tree().await.map_err(crate::storage::store::status)?;
+    if let Some((kind, options)) = options::of(target, connect, &asked) {
+        let attempt = Attempt { core, tree: &tree, target, caller, dry_run: false };
+        attempt.begin_below(Operation::Connect, &kind, &options).await?;
+    }
     match connect {
         Connect::Log => log(core, &tree, target, asked).await,
         Connect::Attach => session(core, &tree, target, "attach", asked).await,
@@ -116,7 +126,11 @@ fn row(kind: &str) -> Result<&'static Arc<Resource>, Status> {
 }
 
 fn agent(tree: &Tree, node: &str) -> Result<Backend, Status> {
-    Ok(Backend::agent(place::agent(&read::<Node>(tree, "Node", "", node)?)?))
+    agent_address(tree, node).map(Backend::agent)
+}
+
+fn agent_address(tree: &Tree, node: &str) -> Result<SocketAddr, Status> {
+    place::agent(&read::<Node>(tree, "Node", "", node)?)
 }
 
 /// Returns what listens in a pod, which its node's agent reaches even if this server does not.
@@ -124,8 +138,8 @@ fn in_pod(core: &Core, tree: &Tree, pod: &Pod, address: SocketAddr) -> Backend {
     let name = (pod.namespace().to_owned(), pod.name().to_owned());
     // Pods on loopback are on this machine.
     let node = Some(place::node_of(pod)).filter(|node| !node.is_empty() && !core.config.loopback_pods);
-    let agent = node.and_then(|node| agent(tree, node).ok());
-    Backend { through: agent.map(|agent| Through { agent: agent.address, pod: name }), ..Backend::new(address) }
+    let agent = node.and_then(|node| agent_address(tree, node).ok());
+    Backend { through: agent.map(|agent| Through { agent, pod: name, port: address.port() }), ..Backend::new(address) }
 }
 
 /// Requests a text from the agent of a node.
@@ -150,7 +164,8 @@ fn unreached(error: String) -> Status {
     Status::new(500, "InternalError", format!("error dialing backend: {error}"))
 }
 
-fn no_body() -> Upload {
+/// Returns the body of a request that has none.
+pub fn no_body() -> Upload {
     Empty::new().map_err(|never| match never {}).boxed_unsync()
 }
 
@@ -251,7 +266,14 @@ async fn session(
 async fn pass(core: &Arc<Core>, backend: &Backend, at: &str, asked: ForwardedRequest<'_>) -> Result<Connected, Status> {
     let ForwardedRequest { head, body, client, .. } = asked;
     let request = backend.request(head.method.clone(), at, &head.headers, body).map_err(Status::internal)?;
-    let mut answer = backend.send(core, request).await.map_err(unreached)?;
+    relay(core, backend.send(core, request).await.map_err(unreached)?, client)
+}
+
+/// Returns a backend's response to the client, and after an upgrade carries all bytes that follow.
+///
+/// # Errors
+/// 500 if the backend upgrades a connection whose client cannot.
+pub fn relay(core: &Core, mut answer: Response<ForwardedBody>, client: Option<OnUpgrade>) -> Result<Connected, Status> {
     if answer.status() != StatusCode::SWITCHING_PROTOCOLS {
         return Ok(passed(answer).into());
     }
@@ -320,10 +342,10 @@ async fn proxy(
     let loopback = core.config.loopback_pods;
     let backend = match &**kind {
         "Node" => {
-            let agent = agent(tree, named.name)?;
+            let mut address = agent_address(tree, named.name)?;
+            let agent = Backend::agent(address);
             match named.port.parse() {
-                Ok(port) if port != agent.address.port() => {
-                    let mut address = agent.address;
+                Ok(port) if port != address.port() => {
                     address.set_port(port);
                     if !place::is_allowed(address.ip(), loopback) {
                         return Err(Status::bad_request("address not allowed"));
@@ -335,16 +357,14 @@ async fn proxy(
                 Err(_) => return Err(Status::bad_request("the port of a node must be a number")),
             }
         }
-        "Service" => {
-            let (pod, address) = service::choose(core, tree, &target.namespace, named)?;
-            in_pod(core, tree, &pod, address)
-        }
+        "Service" => service::pod_behind(core, tree, &target.namespace, named)?,
         _ => {
             let pod: Pod = read(tree, kind, &target.namespace, named.name)?;
             in_pod(core, tree, &pod, place::pod_address(&pod, named.port, loopback)?)
         }
     };
-    let backend = Backend { is_secured: named.secured, ..backend };
+    let is_secured = named.secured && matches!(backend.security, Security::Plain);
+    let backend = if is_secured { Backend { security: Security::Unverified, ..backend } } else { backend };
     let head = asked.head;
     let (own, rest) = split_proxy(head.uri.path()).unwrap_or((head.uri.path(), ""));
     let question = head.uri.query().map(|query| format!("?{query}")).unwrap_or_default();
@@ -366,7 +386,7 @@ async fn proxy(
     let request = backend.request(head.method.clone(), &at, &headers, asked.body).map_err(Status::internal)?;
     let answer = backend.send(core, request).await;
     let answer = answer.map_err(|error| Status::unavailable(format!("error trying to reach service: {error}")))?;
-    let hosts = [backend.address.to_string(), text(&head.headers, &header::HOST).to_owned()];
+    let hosts = [backend.address.clone(), text(&head.headers, &header::HOST).to_owned()];
     let is_page = text(answer.headers(), &header::CONTENT_TYPE).starts_with(HTML)
         && !answer.headers().contains_key(header::CONTENT_ENCODING)
         && head.method != Method::HEAD;

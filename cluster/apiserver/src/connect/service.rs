@@ -1,7 +1,7 @@
-//! Choice of a pod behind a service.
+//! Choice of an endpoint behind a service.
 
 use super::place::{self, Named};
-use super::read;
+use super::{Backend, in_pod, read};
 use crate::answer::list;
 use crate::core::Core;
 use api::core::v1::{Pod, Service};
@@ -14,36 +14,61 @@ use store::mvcc::Tree;
 
 const SERVICE_NAME: &str = "kubernetes.io/service-name";
 
-/// Returns a ready pod behind a service, chosen at random, and the address at which it serves.
+/// Returns a ready pod behind a service, chosen at random. Anybody who may use a proxy can ask for this, so endpoints that
+/// are written by hand do not count: they must not lead this server elsewhere.
 ///
 /// # Errors
 /// 404 without the service, 503 without such a pod.
-pub fn choose(core: &Core, tree: &Tree, namespace: &str, named: Named<'_>) -> Result<(Pod, SocketAddr), Status> {
-    let service: Service = read(tree, "Service", namespace, named.name)?;
-    let mut port = named.port.to_owned();
+pub(super) fn pod_behind(core: &Core, tree: &Tree, namespace: &str, named: Named<'_>) -> Result<Backend, Status> {
+    let service = read(tree, "Service", namespace, named.name)?;
+    choose(core, tree, &service, named.port, false)
+}
+
+/// Returns any ready endpoint or the external name of a service that an administrator has named, in a webhook or APIService.
+///
+/// # Errors
+/// 404 without the service, 503 without an endpoint.
+pub fn endpoint_of(core: &Core, namespace: &str, name: &str, port: u16) -> Result<Backend, Status> {
+    let tree = core.store.latest();
+    let missing = |_| Status::new(404, "NotFound", format!("service {name:?} not found"));
+    let service: Service = read(&tree, "Service", namespace, name).map_err(missing)?;
+    let external = service.spec.as_ref().filter(|spec| spec.type_.as_deref() == Some("ExternalName"));
+    match external.and_then(|spec| spec.external_name.as_ref()) {
+        Some(host) => Ok(Backend::new(format!("{host}:{port}"))),
+        None => choose(core, &tree, &service, &port.to_string(), true),
+    }
+}
+
+fn choose(core: &Core, tree: &Tree, service: &Service, port: &str, without_pod: bool) -> Result<Backend, Status> {
+    let (namespace, name) = (service.namespace(), service.name());
+    let mut port = port.to_owned();
     if let Ok(number) = port.parse::<i32>() {
         let ports = service.spec.as_ref().and_then(|spec| spec.ports.as_deref()).unwrap_or_default();
-        let found = ports.iter().find(|port| port.port == number).ok_or_else(|| {
-            Status::unavailable(format!("no service port {number} found for service {:?}", named.name))
-        })?;
+        let found = ports.iter().find(|port| port.port == number);
+        let found =
+            found.ok_or_else(|| Status::unavailable(format!("no service port {number} found for service {name:?}")))?;
         port = found.name.clone().unwrap_or_default();
     }
     let mut addresses = Vec::new();
-    for slice in slices(tree, namespace, named.name)? {
+    for slice in slices(tree, namespace, name)? {
         let ports = slice.ports.iter().flatten();
         let number = ports.filter(|its| its.name.as_deref().unwrap_or_default() == port).find_map(|its| its.port);
         let Some(number) = number.and_then(|number| u16::try_from(number).ok()) else { continue };
         let ready = slice.endpoints.iter().filter(|endpoint| is_ready(endpoint));
         addresses.extend(ready.filter_map(|endpoint| {
-            let (pod, ip) = pod(tree, namespace, endpoint)?;
+            let (pod, ip) = match pod(tree, namespace, endpoint) {
+                Some((pod, ip)) => (Some(pod), ip),
+                None => (None, endpoint.addresses.first().filter(|_| without_pod)?.parse().ok()?),
+            };
             Some((pod, SocketAddr::new(ip, number))).filter(|_| place::is_allowed(ip, core.config.loopback_pods))
         }));
     }
     if addresses.is_empty() {
-        return Err(Status::unavailable(format!("no endpoints available for service {:?}", named.name)));
+        return Err(Status::unavailable(format!("no endpoints available for service {name:?}")));
     }
     let place = core.random().below(addresses.len() as u64);
-    Ok(addresses.swap_remove(usize::try_from(place).unwrap_or_default()))
+    let (pod, address) = addresses.swap_remove(usize::try_from(place).unwrap_or_default());
+    Ok(pod.map_or_else(|| Backend::new(address), |pod| in_pod(core, tree, &pod, address)))
 }
 
 fn slices(tree: &Tree, namespace: &str, service: &str) -> Result<Vec<EndpointSlice>, Status> {
@@ -57,8 +82,7 @@ fn slices(tree: &Tree, namespace: &str, service: &str) -> Result<Vec<EndpointSli
     Ok(slices)
 }
 
-/// Returns an endpoint's pod and address if it has a pod. Endpoints that somebody writes by hand must not lead this
-/// server elsewhere.
+/// Returns an endpoint's pod and address if it has a pod with that address.
 fn pod(tree: &Tree, namespace: &str, endpoint: &Endpoint) -> Option<(Pod, IpAddr)> {
     let of = endpoint.target_ref.as_ref().filter(|of| of.kind.as_deref() == Some("Pod"))?;
     let pod: Pod = read(tree, "Pod", namespace, of.name.as_deref()?).ok()?;

@@ -5,9 +5,8 @@ use crate::answer::list;
 use crate::core::Core;
 use crate::identity::auth::User;
 use crate::identity::token::{Binding, Claims, Reference};
-use crate::model::Expected;
+use crate::request::body::Expected;
 use crate::request::route::Target;
-use crate::storage::store::status;
 use crate::write::create::new_uid;
 use api::authentication::v1::{BoundObjectReference, TokenRequest, TokenRequestStatus};
 use api::status::FieldError;
@@ -64,7 +63,7 @@ impl Core {
     /// # Errors
     /// 422 for an invalid lifetime, 404 if the account or the bound object does not exist, 409 if the bound object has
     /// another UID.
-    pub async fn create_token(&self, target: &Target, mut request: Value, user: &User) -> Result<Value, Status> {
+    pub fn create_token(&self, tree: &Tree, target: &Target, mut request: Value, user: &User) -> Result<Value, Status> {
         if let Some(request) = request.as_object_mut() {
             // Clients send an empty status, whose time is null.
             request.remove("status");
@@ -85,11 +84,10 @@ impl Core {
                 return Err(Status::invalid(&TOKEN_REQUESTS, name, &[error]));
             }
         }
-        let tree = self.store.tree().await.map_err(status)?;
-        let account = read(&tree, accounts, namespace, name)?;
+        let account = read(tree, accounts, namespace, name)?;
         let tokens = &self.config.tokens;
         let spec = &mut request.spec;
-        let asked = AdmissionRequest { core: self, tree: &tree, target, user };
+        let asked = AdmissionRequest { core: self, tree, target, user };
         admission::check_token(&asked, &spec.audiences, spec.bound_object_ref.as_ref())?;
         if spec.audiences.is_empty() {
             spec.audiences.clone_from(&tokens.audiences);
@@ -97,7 +95,7 @@ impl Core {
         let seconds = *spec.expiration_seconds.get_or_insert(DEFAULT_SECONDS);
         check_seconds(seconds, tokens.min_seconds)?;
         let mut kubernetes = match &spec.bound_object_ref {
-            Some(bound) => bind(&tree, target, bound)?,
+            Some(bound) => bind(tree, target, bound)?,
             None => Binding::default(),
         };
         kubernetes.namespace.clone_from(namespace);

@@ -1,5 +1,6 @@
 //! Negotiation of media types: the form of the response that a client accepts, and the form of the body that it sends.
 
+use crate::storage::stored::ManagedFields;
 use api::Status;
 use api::table::IncludeObject;
 
@@ -10,7 +11,7 @@ pub const YAML: &str = "application/yaml";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Form {
     /// The object itself.
-    Object,
+    Object(ManagedFields),
     /// A Table of this version of `meta.k8s.io`, whose rows carry this part of the object.
     Table(&'static str, IncludeObject),
     /// Only the metadata, in this version of `meta.k8s.io`.
@@ -132,7 +133,7 @@ impl Form {
                     known.ok_or_else(|| Status::bad_request(format!("unrecognized includeObject value: {include}")))?;
                 Ok(Form::Table(version, known))
             }
-            Form::Object | Form::Metadata(_) => Ok(self),
+            Form::Object(_) | Form::Metadata(_) => Ok(self),
         }
     }
 }
@@ -140,7 +141,8 @@ impl Form {
 fn form_of(media: &MediaType<'_>, has_table: bool) -> Option<Form> {
     let kind = media.parameter("as");
     if kind.is_empty() {
-        return Some(Form::Object);
+        let drops = media.parameter("drop") == "metadata.managedFields";
+        return Some(Form::Object(if drops { ManagedFields::Dropped } else { ManagedFields::Shown }));
     }
     let version = ["v1", "v1beta1"].into_iter().find(|version| *version == media.parameter("v"))?;
     match kind {
@@ -189,22 +191,35 @@ pub enum PatchForm {
     Strategic,
 }
 
-/// Returns the form of a patch from its Content-Type.
+/// The media type of server-side apply.
+pub const APPLY: &str = "application/apply-patch+yaml";
+
+/// Returns the media types of patches. Custom kinds have no strategic merge.
+pub fn patch_types(is_custom: bool) -> Vec<&'static str> {
+    let strategic = (!is_custom).then_some("application/strategic-merge-patch+json");
+    ["application/json-patch+json", "application/merge-patch+json"]
+        .into_iter()
+        .chain(strategic)
+        .chain([APPLY])
+        .collect()
+}
+
+/// Returns the form of a patch from its Content-Type, or `None` for server-side apply.
 ///
 /// # Errors
 /// 415 if the type is not supported.
-pub fn patch_form(content_type: &str) -> Result<PatchForm, Status> {
+pub fn patch_form(content_type: &str, is_custom: bool) -> Result<Option<PatchForm>, Status> {
     match media_type(content_type).name {
-        "application/json-patch+json" => Ok(PatchForm::Json),
-        "application/merge-patch+json" => Ok(PatchForm::Merge),
-        "application/strategic-merge-patch+json" => Ok(PatchForm::Strategic),
-        _ => Err(unsupported(
-            "application/json-patch+json, application/merge-patch+json, application/strategic-merge-patch+json",
-        )),
+        "application/json-patch+json" => Ok(Some(PatchForm::Json)),
+        "application/merge-patch+json" => Ok(Some(PatchForm::Merge)),
+        "application/strategic-merge-patch+json" if !is_custom => Ok(Some(PatchForm::Strategic)),
+        APPLY => Ok(None),
+        _ => Err(unsupported(&patch_types(is_custom).join(", "))),
     }
 }
 
-fn unsupported(accepted: &str) -> Status {
+/// Returns status 415, which names the accepted media types.
+pub fn unsupported(accepted: &str) -> Status {
     let message =
         format!("the body of the request was in an unknown format - accepted media types include: {accepted}");
     Status::new(415, "UnsupportedMediaType", message)
@@ -218,9 +233,9 @@ mod tests {
     fn the_clients_order_and_quality_decide() {
         let kubectl = "application/json;as=Table;v=v1;g=meta.k8s.io,application/json;as=Table;v=v1beta1;g=meta.k8s.io,application/json";
         assert_eq!(form(kubectl, true), Ok(Form::Table("v1", IncludeObject::Metadata)));
-        assert_eq!(form(kubectl, false), Ok(Form::Object));
-        assert_eq!(form("", true), Ok(Form::Object));
-        assert_eq!(form("application/vnd.kubernetes.protobuf, */*", true), Ok(Form::Object));
+        assert_eq!(form(kubectl, false), Ok(Form::Object(ManagedFields::Shown)));
+        assert_eq!(form("", true), Ok(Form::Object(ManagedFields::Shown)));
+        assert_eq!(form("application/vnd.kubernetes.protobuf, */*", true), Ok(Form::Object(ManagedFields::Shown)));
         let worse = "application/json;q=0.5, application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1;q=0.9";
         assert_eq!(form(worse, true), Ok(Form::Metadata("v1")));
     }
@@ -233,16 +248,20 @@ mod tests {
         assert_eq!(body_form("text/yaml").unwrap_err().code, 415);
         assert_eq!(body_form("application/yaml"), Ok(BodyForm::Yaml));
         assert_eq!(body_form("application/json; charset=utf-8"), Ok(BodyForm::Json));
-        assert_eq!(patch_form("application/apply-patch+yaml").unwrap_err().code, 415);
+        assert_eq!(patch_form(APPLY, false), Ok(None));
+        assert_eq!(patch_form("application/strategic-merge-patch+json", true).unwrap_err().code, 415);
     }
 
     #[test]
     fn yaml_is_written_for_whoever_takes_it_first_and_streams_never_are() {
         let yaml_first = "application/yaml, */*;q=0.5";
-        assert_eq!((encoding(yaml_first), form(yaml_first, true)), (Encoding::Yaml, Ok(Form::Object)));
+        assert_eq!(
+            (encoding(yaml_first), form(yaml_first, true)),
+            (Encoding::Yaml, Ok(Form::Object(ManagedFields::Shown)))
+        );
         assert_eq!(encoding("application/json, application/yaml"), Encoding::Json);
         assert_eq!(encoding(""), Encoding::Json);
-        assert_eq!(stream_form(yaml_first), Ok(Form::Object));
+        assert_eq!(stream_form(yaml_first), Ok(Form::Object(ManagedFields::Shown)));
         assert_eq!(stream_form("application/yaml").unwrap_err().code, 406);
     }
 }

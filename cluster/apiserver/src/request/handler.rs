@@ -7,28 +7,26 @@
 //!
 //! No part of a body is read before its sender is authorized.
 
-use crate::answer::list::{Page, find};
+use crate::admission::dynamic::Reviews;
+use crate::answer::list::find;
 use crate::answer::reply::{Body, Reply};
 use crate::answer::{discovery, health, openapi, table, usage};
-use crate::connect::{self, Connected, Upgraded, Upload};
+use crate::catalog::Catalog;
+use crate::connect::{self, Connected, ForwardedRequest, Upgraded, Upload};
 use crate::core::Core;
 use crate::identity::auth::{Attributes, ConnectionInfo, Peer, User};
-use crate::identity::{impersonation, openid, review, token_request};
+use crate::identity::{impersonation, openid, review};
 use crate::model;
-use crate::model::{MAX_BODY_BYTES, too_large};
 use crate::request::accept::{self, Form};
+use crate::request::body::{Expected, MAX_BODY_BYTES, too_large};
 use crate::request::extension::{ExtensionRequest, ExtensionResponse};
 use crate::request::fairness::{self, Flow, Level, Seat};
 use crate::request::query::{ListOptions, Query};
 use crate::request::request_metrics::RequestKind;
 use crate::request::route::{self, Route, Target};
 use crate::request::unknown;
-use crate::write::caller::Caller;
 use crate::write::create::new_uid;
-use crate::write::delete::{self, DeleteOptions, Deleted, Propagation};
-use crate::write::fence::Fence;
-use crate::write::update::Edit;
-use api::resource::{Connect, Kinds, Source, Subresource};
+use api::resource::{Connect, Source, Subresource};
 use api::selector::Fields;
 use api::{Resource, Status, kinds};
 use bytes::Bytes;
@@ -36,7 +34,6 @@ use http::{HeaderMap, HeaderName, Method, Request, Response, header};
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::upgrade::OnUpgrade;
 use rt::time::{Instant, timeout};
-use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -49,17 +46,18 @@ const AUDIT_ID: HeaderName = HeaderName::from_static("audit-id");
 const AUDIT_ID_BYTES: usize = 64;
 
 /// A request, partly parsed.
-struct Call<'a> {
-    /// The kinds that were served when it began.
-    kinds: Arc<Kinds>,
+pub(super) struct Call<'a> {
+    /// The API as it was when the request was routed.
+    catalog: Arc<Catalog>,
     method: &'a Method,
     path: &'a str,
-    query: Query,
-    headers: &'a HeaderMap,
+    pub(super) query: Query,
+    pub(super) headers: &'a HeaderMap,
     /// Empty until the request is authorized.
-    body: Bytes,
+    pub(super) body: Bytes,
     /// Set if a person may read warnings, which nodes and the control plane do not.
-    is_read: bool,
+    pub(super) is_read: bool,
+    pub(super) reviews: &'a Reviews,
 }
 
 /// Answers a request whose body has arrived.
@@ -73,8 +71,8 @@ pub async fn serve(core: &Arc<Core>, peer: &Peer, request: Request<Upload>) -> (
     let (mut parts, body) = request.into_parts();
     let client = parts.extensions.remove::<OnUpgrade>();
     let path = parts.uri.path();
-    let kinds = core.kinds();
-    let route = route::parse(&kinds, path);
+    let catalog = core.catalog();
+    let route = route::parse(&catalog, path);
     let query = Query::parse(parts.uri.query().unwrap_or_default());
     let (query, unreadable) = match query {
         Ok(query) => (query, None),
@@ -82,8 +80,8 @@ pub async fn serve(core: &Arc<Core>, peer: &Peer, request: Request<Upload>) -> (
         Err(_) if is_proxied(&route) => (Query::default(), None),
         Err(status) => (Query::default(), Some(status)),
     };
-    let call =
-        Call { kinds, method: &parts.method, path, query, headers: &parts.headers, body: Bytes::new(), is_read: false };
+    let (method, headers, reviews) = (&parts.method, &parts.headers, &Reviews::default());
+    let call = Call { catalog, method, path, query, headers, body: Bytes::new(), is_read: false, reviews };
     let verb = verb(&call, &route);
     let (kind, began) = (RequestKind::of(&route, verb, &call.query), Instant::now());
     let encoding = accept::encoding(&call.header(header::ACCEPT));
@@ -95,33 +93,102 @@ pub async fn serve(core: &Arc<Core>, peer: &Peer, request: Request<Upload>) -> (
         if let Some(status) = unreadable {
             return Err(status);
         }
-        if let Route::Target(target @ Target { subresource: Some(Subresource::Connect(connect)), .. }) = &route {
-            if verb.is_empty() {
-                return Err(not_allowed());
-            }
-            let seat = turn.begins(core).await?;
-            let asked = connect::ForwardedRequest { head: &parts, query: &call.query, body, client };
-            let connected = connect::answer(core, target, *connect, asked).await;
-            // A connection may last long, and must not hold up others once it has begun.
-            drop(seat);
-            return connected;
+        if matches!(
+            route,
+            Route::Aggregated(_) | Route::Target(Target { subresource: Some(Subresource::Connect(_)), .. })
+        ) {
+            // A connection may last long, so it holds its seat only until it has begun.
+            let _seat = turn.begins(core).await?;
+            let asked = ForwardedRequest { head: &parts, query: &call.query, body, client };
+            return Box::pin(forward(core, &turn.user, &call, &route, verb, asked)).await;
         }
         let is_read = !["system:kube-", "system:node:"].iter().any(|prefix| turn.user.name.starts_with(prefix));
         let call = Call { body: read(body, call.headers).await?, is_read, ..call };
         // Held until the response is made. For a watch, that is only its beginning.
         let _seat = turn.begins(core).await?;
-        let reply = answer(core, &turn.user, &call, &route, verb).await?;
+        let reply = match answer(core, &turn.user, &call, &route, verb).await {
+            Err(status) if may_be_outdated(&route, &status) => {
+                Box::pin(again(core, peer, call, &route, status)).await?
+            }
+            answered => answered?,
+        };
         Ok(Connected::from(reply.encoded(encoding)))
     };
     let Connected { reply, upgraded } =
         answered.await.unwrap_or_else(|status| Reply::from(status).encoded(encoding).into());
     core.counters.answered(kind, reply.code, began.elapsed());
+    let deprecation = match &route {
+        Route::Target(Target { custom: Some(custom), .. }) => custom.rules().deprecation_warning.as_slice(),
+        _ => &[],
+    };
+    let reply = reply.with_warnings(deprecation).with_warnings(&reviews.warnings());
     let reply = if compresses { reply.compressed() } else { reply };
     (turn.describe(reply).with_header(AUDIT_ID, &audit_id).into_response(), upgraded)
 }
 
 fn is_proxied(route: &Route) -> bool {
-    matches!(route, Route::Target(Target { subresource: Some(Subresource::Connect(Connect::Proxy)), .. }))
+    matches!(
+        route,
+        Route::Aggregated(_) | Route::Target(Target { subresource: Some(Subresource::Connect(Connect::Proxy)), .. })
+    )
+}
+
+/// Lets a node, a pod, a service or an aggregated API server answer a request.
+async fn forward(
+    core: &Arc<Core>,
+    user: &User,
+    call: &Call<'_>,
+    route: &Route,
+    verb: &str,
+    asked: ForwardedRequest<'_>,
+) -> Result<Connected, Status> {
+    match route {
+        Route::Aggregated(service) if !verb.is_empty() => service.forward(core, user, asked).await,
+        Route::Target(target @ Target { subresource: Some(Subresource::Connect(connect)), .. }) if !verb.is_empty() => {
+            connect::answer(core, target, *connect, &call.caller(user, None), asked).await
+        }
+        _ => Err(not_allowed()),
+    }
+}
+
+/// Returns whether a refusal had no effect, and can be due to a definition that this server has not seen yet.
+fn may_be_outdated(route: &Route, refusal: &Status) -> bool {
+    let is_defined = matches!(
+        route,
+        Route::Nowhere
+            | Route::Disabled(_)
+            | Route::Group(_)
+            | Route::Resources { .. }
+            | Route::Target(Target { custom: Some(_), .. })
+    );
+    is_defined && (refusal.code < 500 || refusal.code == 503)
+}
+
+/// Answers a refused request again if a current catalog gives its path another meaning. So a kind that one server has
+/// reported as established is served by all.
+async fn again(
+    core: &Arc<Core>,
+    peer: &Peer,
+    call: Call<'_>,
+    before: &Route,
+    refusal: Status,
+) -> Result<Reply, Status> {
+    if !call.path.starts_with("/apis/") {
+        return Err(refusal);
+    }
+    let catalog = core.catalogs.at(&core.store.tree().await.map_err(crate::storage::store::status)?);
+    if Arc::ptr_eq(&catalog, &call.catalog) {
+        return Err(refusal);
+    }
+    let route = route::parse(&catalog, call.path);
+    if matches!(route, Route::Aggregated(_)) || (route == *before && matches!(route, Route::Target(_))) {
+        return Err(refusal);
+    }
+    mark::sometimes!("request routed again by a current catalog");
+    let call = Call { catalog, ..call };
+    let verb = verb(&call, &route);
+    let turn = admit(core, peer, &call, &route, verb).await?;
+    answer(core, &turn.user, &call, &route, verb).await
 }
 
 /// Reads a body to its end.
@@ -196,22 +263,6 @@ fn connect_verb(method: &str, connect: Connect) -> &'static str {
     }
 }
 
-/// Returns whether people change such objects. Pods are mostly changed by programs, which upstream does not warn
-/// either.
-fn warns_on_update(target: &Target) -> bool {
-    target.subresource.is_none() && target.resource.names() != ("", "Pod")
-}
-
-/// Writes into a request for a certificate who made it, whatever the request says itself.
-fn note_requestor(user: &User, request: &mut Value) {
-    if let Some(Value::Object(spec)) = request.get_mut("spec") {
-        spec.insert("username".to_owned(), user.name.clone().into());
-        spec.insert("groups".to_owned(), user.groups.clone().into());
-        spec.remove("uid");
-        spec.remove("extra");
-    }
-}
-
 fn not_allowed() -> Status {
     Status::new(405, "MethodNotAllowed", "the server does not allow this method on the requested resource")
 }
@@ -277,7 +328,7 @@ async fn admit(core: &Core, peer: &Peer, call: &Call<'_>, route: &Route, verb: &
     if let Route::Review { review, namespace } = route {
         (attributes.group, attributes.resource, attributes.namespace) = (&review.group, &review.plural, namespace);
     }
-    if matches!(route, Route::Nowhere) {
+    if matches!(route, Route::Nowhere | Route::Aggregated(_) | Route::Disabled(_)) {
         let unknown = unknown::attributes(call.method.as_str(), call.path, call.query.flag("watch"));
         attributes = unknown.unwrap_or(attributes);
     }
@@ -316,6 +367,9 @@ async fn answer(
         }
         return Err(Status::new(404, "NotFound", "the server could not find the requested resource"));
     }
+    if let Route::Disabled(target) = route {
+        return Err(Status::not_found(&target.resource, &target.name));
+    }
     let is_object = matches!(route, Route::Target(_) | Route::Review { .. });
     // Load balancers check health by HEAD.
     let reads = *call.method == Method::GET || (*call.method == Method::HEAD && matches!(route, Route::Health { .. }));
@@ -325,16 +379,16 @@ async fn answer(
     let accept = call.header(header::ACCEPT);
     let none_match = call.header(header::IF_NONE_MATCH);
     match route {
-        Route::Root => Ok(discovery::paths(&call.kinds)),
-        Route::CoreVersions => discovery::core_versions(&call.kinds, &accept, &none_match),
-        Route::Groups => discovery::groups(&call.kinds, &accept, &none_match),
-        Route::Group(group) => discovery::group(&call.kinds, group),
-        Route::Resources { group, version } => discovery::resources(&call.kinds, group, version),
+        Route::Root => Ok(discovery::paths(&call.catalog)),
+        Route::CoreVersions => discovery::core_versions(&call.catalog, &accept, &none_match),
+        Route::Groups => discovery::groups(&call.catalog, &accept, &none_match),
+        Route::Group(group) => discovery::group(&call.catalog, group),
+        Route::Resources { group, version } => discovery::resources(&call.catalog, group, version),
         Route::Version => Ok(discovery::version(&core.config.build)),
         Route::Health { endpoint, check } => Ok(health::answer(core, endpoint, check, &call.query)),
-        Route::OpenApiV2 => Ok(openapi::v2::reply(&call.kinds, &accept, &none_match)),
-        Route::OpenApiIndex => Ok(core.openapi.reply(&call.kinds)),
-        Route::OpenApiGroup { group, version } => openapi::group(&call.kinds, group, version, &none_match),
+        Route::OpenApiV2 => Ok(openapi::v2::reply(&call.catalog, &accept, &none_match)),
+        Route::OpenApiIndex => Ok(openapi::index(&call.catalog)),
+        Route::OpenApiGroup { group, version } => openapi::group(&call.catalog, group, version, &none_match),
         Route::OpenIdConfiguration => openid::configuration(&core.config),
         Route::OpenIdKeys => openid::keys(&core.config),
         Route::Target(target) => {
@@ -346,12 +400,12 @@ async fn answer(
             })
         }
         Route::Review { review, namespace } => call.review(core, user, review, namespace).await,
-        Route::Nowhere => Err(Status::internal("no resource at this path")),
+        Route::Nowhere | Route::Aggregated(_) | Route::Disabled(_) => Err(Status::internal("no resource at this path")),
     }
 }
 
 impl Call<'_> {
-    fn header(&self, name: header::HeaderName) -> String {
+    pub(super) fn header(&self, name: header::HeaderName) -> String {
         let texts: Vec<&str> = self.headers.get_all(name).iter().filter_map(|value| value.to_str().ok()).collect();
         texts.join(",")
     }
@@ -363,12 +417,8 @@ impl Call<'_> {
         if id.is_empty() { new_uid(&mut core.random()) } else { id }
     }
 
-    fn form(&self) -> Result<Form, Status> {
+    pub(super) fn form(&self) -> Result<Form, Status> {
         accept::form(&self.header(header::ACCEPT), true)?.including(self.query.text("includeObject"))
-    }
-
-    fn fence(&self) -> Result<Option<Fence>, Status> {
-        Fence::of(self.headers)
     }
 
     async fn on(&self, core: &Arc<Core>, user: &User, target: &Target, verb: &str) -> Result<Reply, Status> {
@@ -388,22 +438,16 @@ impl Call<'_> {
                 core.list(target, &options, self.form()?).await
             }
             ("watch", _) => self.watch(core, target).await,
-            ("create", None) => self.create(core, user, target).await,
-            ("create", Some(below)) => self.create_below(core, user, target, below).await,
-            ("update", _) => self.update(core, user, target).await,
-            ("patch", _) => self.patch(core, user, target).await,
-            ("delete", _) => self.delete(core, user, target).await,
-            ("deletecollection", _) => self.delete_collection(core, user, target).await,
-            _ => Err(Status::internal(format!("the verb {verb} is not supported"))),
+            _ => Box::pin(self.write(core, user, target, verb)).await,
         }
     }
 
     async fn review(&self, core: &Core, user: &User, review: &Arc<Resource>, namespace: &str) -> Result<Reply, Status> {
         self.query.dry_run("CreateOptions")?;
         let form = accept::form(&self.header(header::ACCEPT), false)?;
-        let (question, warnings) = self.decode(&model::Expected::object(review), "CreateOptions")?;
+        let (question, warnings) = self.decode(&Expected::object(review), "CreateOptions")?;
         let answer = review::answer(core, user, review, namespace, question).await?;
-        let answer = table::converted(review, answer, form, false, core.now());
+        let answer = table::converted(&Target::collection(review, ""), answer, form, false, core.now());
         Ok(Reply::value(201, &answer).with_warnings(&warnings))
     }
 
@@ -420,174 +464,20 @@ impl Call<'_> {
         let version = crate::request::query::AskedVersion::parse(self.query.text("resourceVersion"))?;
         let tree = core.tree_for(version).await?;
         let stored = find(&tree, target).ok_or_else(|| Status::not_found(&target.resource, &target.name))?;
-        Ok(Reply::value(200, &model::scale(&target.resource, &stored.decode()?)?))
+        Ok(Reply::value(200, &model::scale(target, &core.present_one(target, stored).await?.decode()?)?))
     }
 
     /// Parses the options of a list or watch. Fields in selectors get the names that they have in stored objects.
-    fn list_options(&self, target: &Target) -> Result<ListOptions, Status> {
+    pub(super) fn list_options(&self, target: &Target) -> Result<ListOptions, Status> {
         let mut options = ListOptions::parse(&self.query, target.legacy_watch)?;
         if let Some(version) = target.other_version() {
             for requirement in &mut options.fields.requirements {
                 requirement.field = version.stored_label(&requirement.field);
             }
         }
+        if let Some(custom) = &target.custom {
+            options.custom_fields = custom.take_own_fields(&mut options.fields);
+        }
         Ok(options)
-    }
-
-    /// Decodes an object of the addressed version, and returns it as it is stored, with warnings.
-    fn decode_object(&self, target: &Target, options: &str) -> Result<(Value, Vec<String>), Status> {
-        let (object, warnings) = self.decode(&model::Expected::object(target.addressed()), options)?;
-        let Some(version) = target.other_version() else { return Ok((object, warnings)) };
-        // Objects may have been created through the stored version, which asks for less.
-        if options == "CreateOptions" {
-            version.check_new(target.addressed(), &object)?;
-        }
-        Ok((version.to_stored(object), warnings))
-    }
-
-    async fn create(&self, core: &Arc<Core>, user: &User, target: &Target) -> Result<Reply, Status> {
-        let form = self.form()?;
-        let dry_run = self.query.dry_run("CreateOptions")?;
-        let (mut object, mut warnings) = self.decode_object(target, "CreateOptions")?;
-        if target.resource.names() == ("certificates.k8s.io", "CertificateSigningRequest") {
-            note_requestor(user, &mut object);
-        }
-        if self.is_read {
-            warnings.extend(model::warnings(&target.resource, &object));
-            warnings.extend(kinds::stored_only(&target.resource));
-        }
-        let fence = self.fence()?;
-        let caller = Caller { user, fence: fence.as_ref() };
-        let (stored, admitted) = core.create(target, object, dry_run, &caller).await?;
-        warnings.extend(admitted);
-        Ok(core.reply(201, &stored, form)?.with_warnings(&warnings))
-    }
-
-    async fn create_below(
-        &self,
-        core: &Arc<Core>,
-        user: &User,
-        target: &Target,
-        below: Subresource,
-    ) -> Result<Reply, Status> {
-        let dry_run = self.query.dry_run("CreateOptions")?;
-        let fence = self.fence()?;
-        let caller = Caller { user, fence: fence.as_ref() };
-        match below {
-            Subresource::Binding => {
-                let (binding, _) = self.decode(&model::Expected::BINDING, "CreateOptions")?;
-                core.bind(target, &binding, dry_run, &caller).await?;
-            }
-            Subresource::Eviction => {
-                let (eviction, _) = self.decode(&model::Expected::EVICTION, "CreateOptions")?;
-                core.evict(target, &eviction, dry_run, &caller).await?;
-            }
-            Subresource::Token => {
-                let (request, warnings) = self.decode(&token_request::expected(), "CreateOptions")?;
-                let issued = core.create_token(target, request, user).await?;
-                return Ok(Reply::value(201, &issued).with_warnings(&warnings));
-            }
-            Subresource::Status
-            | Subresource::Scale
-            | Subresource::EphemeralContainers
-            | Subresource::Resize
-            | Subresource::Approval
-            | Subresource::Finalize
-            | Subresource::Connect(_) => {
-                return Err(Status::internal("cannot create an object at this path"));
-            }
-        }
-        let body = json!({"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "code": 201});
-        Ok(Reply::value(201, &body))
-    }
-
-    async fn update(&self, core: &Arc<Core>, user: &User, target: &Target) -> Result<Reply, Status> {
-        let form = self.form()?;
-        let dry_run = self.query.dry_run("UpdateOptions")?;
-        let scale = target.subresource == Some(Subresource::Scale);
-        let (object, mut warnings) = if scale {
-            self.decode(&model::Expected::SCALE, "UpdateOptions")?
-        } else {
-            self.decode_object(target, "UpdateOptions")?
-        };
-        if self.is_read && warns_on_update(target) {
-            warnings.extend(model::warnings(&target.resource, &object));
-        }
-        let fence = self.fence()?;
-        let caller = Caller { user, fence: fence.as_ref() };
-        let edited = core.edit(target, Edit::Replace(object), dry_run, &caller).await?;
-        warnings.extend(edited.warnings);
-        let code = if edited.created { 201 } else { 200 };
-        let reply = if scale {
-            Reply::value(code, &model::scale(&target.resource, &edited.stored.decode()?)?)
-        } else {
-            core.reply(code, &edited.stored, form)?
-        };
-        Ok(reply.with_warnings(&warnings))
-    }
-
-    async fn patch(&self, core: &Arc<Core>, user: &User, target: &Target) -> Result<Reply, Status> {
-        let form = self.form()?;
-        let dry_run = self.query.dry_run("PatchOptions")?;
-        let validation = self.query.field_validation("PatchOptions")?;
-        let patch_form = accept::patch_form(&self.header(header::CONTENT_TYPE))?;
-        let (patch, mut warnings) = model::decode_patch(&self.body, validation)?;
-        let edit = Edit::Patch { form: patch_form, patch, validation };
-        let fence = self.fence()?;
-        let caller = Caller { user, fence: fence.as_ref() };
-        let edited = core.edit(target, edit, dry_run, &caller).await?;
-        warnings.extend(edited.warnings);
-        if self.is_read && warns_on_update(target) {
-            warnings.extend(model::warnings(&target.resource, &edited.stored.decode()?));
-        }
-        let reply = if target.subresource == Some(Subresource::Scale) {
-            Reply::value(200, &model::scale(&target.resource, &edited.stored.decode()?)?)
-        } else {
-            core.reply(200, &edited.stored, form)?
-        };
-        Ok(reply.with_warnings(&warnings))
-    }
-
-    async fn delete(&self, core: &Arc<Core>, user: &User, target: &Target) -> Result<Reply, Status> {
-        let form = self.form()?;
-        let options = self.delete_options()?;
-        let fence = self.fence()?;
-        let caller = Caller { user, fence: fence.as_ref() };
-        match core.delete(target, &options, &caller).await? {
-            Deleted::Gone(stored) if delete::returns_object(&target.resource) => core.reply(200, &stored, form),
-            Deleted::Gone(stored) => Ok(Reply::value(200, &delete::gone(&stored)?)),
-            Deleted::Later(stored) => {
-                let accepted =
-                    options.orphan_dependents == Some(false) || options.propagation == Some(Propagation::Foreground);
-                core.reply(if accepted { 202 } else { 200 }, &stored, form)
-            }
-        }
-    }
-
-    async fn delete_collection(&self, core: &Arc<Core>, user: &User, target: &Target) -> Result<Reply, Status> {
-        let form = self.form()?;
-        let options = self.delete_options()?;
-        let list = self.list_options(target)?;
-        let fence = self.fence()?;
-        let caller = Caller { user, fence: fence.as_ref() };
-        let items = core.delete_collection(target, &list, &options, &caller).await?;
-        let revision = core.store.latest().revision();
-        let page = Page { items, revision, token: String::new(), remaining: None };
-        table::reply_list(&target.resource, &page, form, core.now())
-    }
-
-    fn delete_options(&self) -> Result<DeleteOptions, Status> {
-        if self.body.is_empty() {
-            return DeleteOptions::read(None, &self.query);
-        }
-        let form = accept::body_form(&self.header(header::CONTENT_TYPE))?;
-        let options = model::decode_delete_options(form, &self.body)?;
-        DeleteOptions::read(Some(&options), &self.query)
-    }
-
-    fn decode(&self, expected: &model::Expected<'_>, options: &str) -> Result<(Value, Vec<String>), Status> {
-        let validation = self.query.field_validation(options)?;
-        let form = accept::body_form(&self.header(header::CONTENT_TYPE))?;
-        model::decode(form, &self.body, expected, validation)
     }
 }

@@ -1,6 +1,8 @@
 //! Query parameters. They are parsed as leniently as upstream does, and refused with upstream's messages.
 
 use crate::request::route;
+use crate::request::route::Target;
+use crate::storage::stored::Stored;
 use api::Status;
 use api::meta::v1::{StatusCause, StatusDetails};
 use api::selector::{Fields, Labels};
@@ -185,6 +187,8 @@ pub struct ListOptions {
     pub labels: Labels,
     /// Selector for fields.
     pub fields: Fields,
+    /// Selector for the selectable fields of a custom kind, which `fields` leaves out.
+    pub custom_fields: Fields,
     /// Requests a watch instead of a list.
     pub watch: bool,
     /// Requests bookmarks in a watch.
@@ -216,6 +220,7 @@ impl ListOptions {
         Ok(Self {
             labels: labels.map_err(|error| Status::bad_request(format!("unable to parse requirement: {error}")))?,
             fields: fields.map_err(|error| Status::bad_request(error.to_string()))?,
+            custom_fields: Fields::default(),
             watch,
             bookmarks: query.flag("allowWatchBookmarks"),
             version: AskedVersion::parse(query.text("resourceVersion"))?,
@@ -236,7 +241,13 @@ impl ListOptions {
 
     /// Returns whether the selectors match every object.
     pub fn selects_all(&self) -> bool {
-        self.labels.is_empty() && self.fields.is_empty()
+        self.labels.is_empty() && self.fields.is_empty() && self.custom_fields.is_empty()
+    }
+
+    /// Returns whether an object in the version of the target matches [`Self::custom_fields`].
+    pub fn selects_custom(&self, target: &Target, stored: &Stored) -> bool {
+        let custom = target.custom.as_ref().filter(|_| !self.custom_fields.is_empty());
+        custom.is_none_or(|custom| stored.decode().is_ok_and(|object| custom.selects(&self.custom_fields, &object)))
     }
 }
 

@@ -107,7 +107,7 @@ mod tests {
     fn a_request_is_known_by_upstreams_labels() {
         let of = |path, verb| {
             let kind = RequestKind::of(
-                &route::parse(api::resource::Kinds::built_in(), path),
+                &route::parse(&crate::catalog::Catalog::default(), path),
                 verb,
                 &Query::parse("dryRun=All").unwrap(),
             );

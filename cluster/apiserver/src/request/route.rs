@@ -5,8 +5,11 @@
 //! └group, version └namespace └resource └subresource
 //! ```
 
+use crate::aggregation::ApiService;
+use crate::catalog::Catalog;
+use crate::custom_resources::CustomVersion;
 use api::kinds::versions::{self, Version};
-use api::resource::{Kinds, Resource, Source, Subresource};
+use api::resource::{Resource, Source, Subresource};
 use std::sync::Arc;
 
 /// The target of a path.
@@ -57,6 +60,10 @@ pub enum Route {
     OpenIdConfiguration,
     /// `/openid/v1/jwks`: the keys that verify these tokens.
     OpenIdKeys,
+    /// A path that an aggregated API server answers.
+    Aggregated(Arc<ApiService>),
+    /// A subresource that the version of a custom object does not have.
+    Disabled(Target),
     /// An unknown path.
     Nowhere,
 }
@@ -70,8 +77,10 @@ pub struct Target {
     /// Empty for a collection.
     pub name: String,
     pub subresource: Option<Subresource>,
-    /// The resource as the client addresses it, if that is a version that is not stored.
+    /// The resource as the client addresses it, if that is a version of a built-in kind that is not stored.
     pub version: Option<Arc<Resource>>,
+    /// The rules of a custom kind. Then `resource` is in the version that the client addresses.
+    pub custom: Option<CustomVersion>,
     /// Set for the old form of a watch: `/api/v1/watch/...`.
     pub legacy_watch: bool,
 }
@@ -102,17 +111,45 @@ impl Target {
     /// Returns a collection. An empty `namespace` stands for all namespaces.
     pub fn collection(resource: &Arc<Resource>, namespace: &str) -> Self {
         let (resource, namespace) = (Arc::clone(resource), namespace.to_owned());
-        Self { resource, namespace, name: String::new(), subresource: None, version: None, legacy_watch: false }
+        Self {
+            resource,
+            namespace,
+            name: String::new(),
+            subresource: None,
+            version: None,
+            custom: None,
+            legacy_watch: false,
+        }
+    }
+
+    /// Returns the collection of any resource of a catalog, in the version of that resource.
+    pub fn of(catalog: &Catalog, addressed: &Arc<Resource>, namespace: &str) -> Self {
+        let stored = versions::of(addressed).map(|other| other.stored());
+        match stored.and_then(|(group, kind)| catalog.kinds.find(group, kind)) {
+            Some(stored) => Self { version: Some(Arc::clone(addressed)), ..Self::collection(stored, namespace) },
+            None => Self { custom: catalog.custom(addressed), ..Self::collection(addressed, namespace) },
+        }
+    }
+
+    /// Returns an object of a built-in kind. Panics for any other kind, which is a mistake in the caller's code.
+    pub fn built_in(group: &str, kind: &str, namespace: &str, name: &str) -> Self {
+        let resource = api::resource::find(group, kind).unwrap_or_else(|| panic!("{group}/{kind} is not built in"));
+        Self { name: name.to_owned(), ..Self::collection(resource, namespace) }
     }
 }
 
 /// Parses a path in the percent-encoded form that a request has.
-pub fn parse(kinds: &Kinds, path: &str) -> Route {
+pub fn parse(catalog: &Catalog, path: &str) -> Route {
     let path = split_proxy(path).map_or(path, |(own, _)| own);
     let Some(parts) = path.trim_matches('/').split('/').map(decode).collect::<Option<Vec<String>>>() else {
         return Route::Nowhere;
     };
     let parts: Vec<&str> = parts.iter().map(String::as_str).collect();
+    if let ["apis", group, version, ..] | ["openapi", "v3", "apis", group, version] = parts[..]
+        && let Some(service) = catalog.aggregated(group, version)
+    {
+        return Route::Aggregated(Arc::clone(service));
+    }
     match parts[..] {
         [""] => Route::Root,
         ["api"] => Route::CoreVersions,
@@ -133,24 +170,23 @@ pub fn parse(kinds: &Kinds, path: &str) -> Route {
         ["apis", group] => Route::Group(group.to_owned()),
         ["api", version] => Route::Resources { group: String::new(), version: version.to_owned() },
         ["apis", group, version] => Route::Resources { group: group.to_owned(), version: version.to_owned() },
-        ["api", version, ref rest @ ..] => target(kinds, "", version, rest),
-        ["apis", group, version, ref rest @ ..] => target(kinds, group, version, rest),
+        ["api", version, ref rest @ ..] => target(catalog, "", version, rest),
+        ["apis", group, version, ref rest @ ..] => target(catalog, group, version, rest),
         _ => Route::Nowhere,
     }
 }
 
-fn target(kinds: &Kinds, group: &str, version: &str, rest: &[&str]) -> Route {
-    let not_stored = |source: Source, plural: &str| {
-        let named = |resource: &&Arc<Resource>| resource.plural == plural && resource.group == group;
-        kinds.served().find(|resource| resource.source == source && named(resource))
-    };
+fn target(catalog: &Catalog, group: &str, version: &str, rest: &[&str]) -> Route {
+    let kinds = &catalog.kinds;
+    let served =
+        |plural: &str| kinds.served().find(|it| it.plural == plural && it.group == group && it.version == version);
     let asked = match rest {
         [plural] => Some(("", plural)),
         ["namespaces", namespace, plural] => Some((*namespace, plural)),
         _ => None,
     };
     if let Some((namespace, plural)) = asked
-        && let Some(review) = not_stored(Source::Review, plural).filter(|review| review.version == version)
+        && let Some(review) = served(plural).filter(|review| review.source == Source::Review)
         && review.namespaced != namespace.is_empty()
     {
         return Route::Review { review: Arc::clone(review), namespace: namespace.to_owned() };
@@ -171,32 +207,22 @@ fn target(kinds: &Kinds, group: &str, version: &str, rest: &[&str]) -> Route {
         [plural, name, below] => ("", plural, name, below),
         _ => return Route::Nowhere,
     };
-    let stored = kinds.find_plural(group, plural).filter(|resource| resource.version == version);
-    let other = || not_stored(Source::OtherVersion, plural).or_else(|| not_stored(Source::Measurement, plural));
-    let Some(addressed) = stored.or_else(other).filter(|resource| resource.version == version) else {
+    let Some(addressed) = served(plural).filter(|resource| resource.source != Source::Review) else {
         return Route::Nowhere;
     };
-    let stored = versions::of(addressed).map(|other| other.stored());
-    let stored = stored.and_then(|(group, kind)| kinds.find(group, kind));
-    let (resource, version) = match stored {
-        Some(stored) => (stored, Some(Arc::clone(addressed))),
-        None => (addressed, None),
-    };
+    let collection = Target::of(catalog, addressed, namespace);
+    let resource = &collection.resource;
     let below = resource.subresources.iter().copied().find(|known| known.name() == subresource);
     let known = subresource.is_empty() || below.is_some();
     // An object in a namespace needs the namespace in its path, and a cluster-scoped one must not have any.
     let placed = if resource.namespaced { name.is_empty() || !namespace.is_empty() } else { namespace.is_empty() };
+    if !known && placed && collection.custom.is_some() {
+        return Route::Disabled(Target { name: name.to_owned(), ..collection });
+    }
     if !known || !placed || (legacy_watch && below.is_some()) {
         return Route::Nowhere;
     }
-    Route::Target(Target {
-        resource: Arc::clone(resource),
-        namespace: namespace.to_owned(),
-        name: name.to_owned(),
-        subresource: below,
-        version,
-        legacy_watch,
-    })
+    Route::Target(Target { name: name.to_owned(), subresource: below, legacy_watch, ..collection })
 }
 
 /// Decodes percent-encoding. Returns `None` if the result is not UTF-8.
@@ -229,7 +255,7 @@ mod tests {
     fn check(paths: &str, expected: Expect) {
         let mut out = String::new();
         for path in paths.lines().map(str::trim) {
-            let shown = match parse(Kinds::built_in(), path) {
+            let shown = match parse(&Catalog::default(), path) {
                 Route::Target(target) => format!(
                     "{} ns={} name={}{}{}",
                     target.resource.qualified(),

@@ -7,10 +7,10 @@ use crate::request::connection;
 use crate::request::extension::Extension;
 use crate::storage::store::Store;
 use crate::view::ApiServerView;
-use crate::{advertise, bootstrap};
+use crate::{admission, advertise, aggregation, bootstrap, custom_resources};
 use rt::lock;
 use rt::net::TcpListener;
-use rt::task::AbortOnDrop;
+use rt::task::{AbortOnDrop, BoxFuture};
 use rt::time::{sleep, timeout};
 use std::fmt;
 use std::io;
@@ -173,20 +173,23 @@ impl fmt::Debug for ApiServer {
     }
 }
 
-/// Starts the tasks that every server has, whether it listens or not: distribution of changes to watches, and
-/// compaction.
+/// Starts the tasks that every server has, whether it listens or not: distribution of changes to watches, compaction, and
+/// the statuses of the objects that extend the API.
 pub fn background(core: &Arc<Core>) -> Vec<AbortOnDrop<()>> {
-    let hub = Arc::clone(core);
-    let follow = move || {
-        let core = Arc::clone(&hub);
-        async move { core.hub.run(&*core.store, &core.facts).await }
-    };
-    let compact = {
+    let supervise = |name, run: for<'a> fn(&'a Arc<Core>) -> BoxFuture<'a, ()>| {
         let core = Arc::clone(core);
-        async move { bootstrap::compact(&core).await }
+        rt::task::supervise(name, move || {
+            let core = Arc::clone(&core);
+            async move { run(&core).await }
+        })
     };
-    let mut tasks =
-        vec![rt::task::supervise("api-hub", follow), rt::task::spawn("api-compactor", compact).abort_on_drop()];
+    let mut tasks = vec![
+        supervise("api-hub", |core| Box::pin(core.hub.run(&*core.store, &core.facts))),
+        supervise("api-compactor", |core| Box::pin(bootstrap::compact(core))),
+        supervise("api-definitions", |core| Box::pin(custom_resources::lifecycle::run(core))),
+        supervise("api-policies", |core| Box::pin(admission::policy_status::run(core))),
+        supervise("api-services", |core| Box::pin(aggregation::availability::run(core))),
+    ];
     if core.oidc.is_some() {
         let core = Arc::clone(core);
         let fetch = async move {

@@ -5,6 +5,7 @@
 //! /nodeports/<TCP|UDP|SCTP>/<port>                           the Service that has this node port, namespace/name
 //! /fence/<namespace>/<lease>                                 the highest number with which a leader has written
 //! /apiservers/<address>                                      a running API server
+//! /front-proxy                                               the authority that aggregated API servers trust
 //! /roles-introduced                                          how the cluster came to have roles
 //! ```
 
@@ -18,6 +19,15 @@ pub const REGISTRY: &str = "/registry/";
 
 /// Key of what a cluster remembers of its first start with roles.
 pub const INTRODUCTION: &str = "/roles-introduced";
+
+/// Key of the authority that signs the certificates with which servers forward requests to aggregated API servers.
+pub const FRONT_PROXY: &str = "/front-proxy";
+
+/// The first key and the end of all webhook configurations, admission policies and their bindings.
+pub const ADMISSION: (Bytes, Bytes) = (
+    Bytes::from_static(b"/registry/admissionregistration.k8s.io/"),
+    Bytes::from_static(b"/registry/admissionregistration.k8s.io0"),
+);
 
 /// Name of the core group in keys.
 const CORE: &str = "core";

@@ -6,7 +6,7 @@ use std::sync::{Mutex, MutexGuard};
 use store::command::{Action, Command};
 use store::mvcc::Tree;
 use store::state::{Outcome, StateMachine};
-use store::{ClientError, CompactRequest, LeaseGrantRequest, RefusedKind, Response, TxnRequest, TxnResponse};
+use store::{ClientError, CompactRequest, Format, LeaseGrantRequest, RefusedKind, Response, TxnRequest, TxnResponse};
 use tokio::sync::Notify;
 
 /// The state machine of the real store, without replication.
@@ -80,6 +80,10 @@ impl Store for MemoryStore {
     }
 
     /// Grants a lease. Leases never expire here, since nothing measures their time.
+    fn format(&self) -> Format {
+        Format::LATEST
+    }
+
     fn lease(&self, ttl_seconds: i64) -> BoxFuture<'_, Result<i64, ClientError>> {
         Box::pin(async move {
             let id = i64::try_from(self.state().index()).unwrap_or_default() + 1;

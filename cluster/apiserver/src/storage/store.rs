@@ -6,7 +6,9 @@ use api::Status;
 use std::fmt;
 use store::mvcc::Tree;
 use store::server::Local;
-use store::{ClientError, CompactRequest, LeaseGrantRequest, RefusedKind, Request, Response, TxnRequest, TxnResponse};
+use store::{
+    ClientError, CompactRequest, Format, LeaseGrantRequest, RefusedKind, Request, Response, TxnRequest, TxnResponse,
+};
 
 pub use rt::task::BoxFuture;
 
@@ -35,6 +37,9 @@ pub trait Store: Send + Sync + 'static {
 
     /// Returns whether this store receives others' writes. Without them, bookmarks would promise too much.
     fn is_connected(&self) -> bool;
+
+    /// Returns the format that all members read. It never falls.
+    fn format(&self) -> Format;
 
     /// Grants a lease. Keys that are bound to it are removed when it expires.
     ///
@@ -73,6 +78,10 @@ impl Store for Local {
 
     fn is_connected(&self) -> bool {
         self.has_leader()
+    }
+
+    fn format(&self) -> Format {
+        Local::format(self)
     }
 
     fn lease(&self, ttl_seconds: i64) -> BoxFuture<'_, Result<i64, ClientError>> {

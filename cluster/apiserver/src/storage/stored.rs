@@ -7,10 +7,14 @@
 //! ```
 //!
 //! The head is always the same, so the version can be inserted, and the type left out, at a known place.
+//!
+//! An object with managed fields begins with 0x02. Its JSON is followed by a line feed and the fields in the compact form
+//! of the crate `ownership`. They are expanded only for clients that want them, and nothing else has to skip over them.
 
 use api::document::{self, head};
 use api::{Resource, Status};
 use bytes::Bytes;
+use memchr::memchr;
 use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_json::{Map, Value};
 use std::borrow::Cow;
@@ -21,8 +25,21 @@ use store::KeyValue;
 /// The first byte of a value that is plain JSON.
 pub const PLAIN: u8 = 1;
 
+/// The first byte of a value that is JSON and managed fields. Servers read it from [`store::Format::MANAGED`] on.
+const MANAGED: u8 = 2;
+
+/// The byte between JSON and managed fields, which compact JSON never contains.
+const SEPARATOR: u8 = b'\n';
+
 /// Beginning of a list item.
 const ITEM_HEAD: &[u8] = b"{\"metadata\":{";
+
+/// The choice of whether a response contains `metadata.managedFields`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ManagedFields {
+    Shown,
+    Dropped,
+}
 
 /// An object in the store.
 #[derive(Clone, Debug)]
@@ -53,52 +70,66 @@ impl Stored {
     ///
     /// # Errors
     /// 500 if this version of the program does not know the format.
-    pub fn write(&self, out: &mut Vec<u8>) -> Result<(), Status> {
+    pub fn write(&self, managed: ManagedFields, out: &mut Vec<u8>) -> Result<(), Status> {
         let head = head(&self.resource);
-        match self.json()?.strip_prefix(head.as_bytes()) {
-            Some(rest) => {
-                out.extend_from_slice(head.as_bytes());
-                self.write_rest(rest, out);
-            }
-            None => write(&self.decode()?, out),
-        }
-        Ok(())
+        self.write_with_head(&head, head.as_bytes(), managed, out)
     }
 
     /// Appends the object as an item of a list, which has no type of its own.
     ///
     /// # Errors
-    /// 500 if this version of the program does not know the format.
-    pub fn write_item(&self, out: &mut Vec<u8>) -> Result<(), Status> {
-        match self.json()?.strip_prefix(head(&self.resource).as_bytes()) {
-            Some(rest) => {
-                out.extend_from_slice(ITEM_HEAD);
-                self.write_rest(rest, out);
-            }
-            None => write(&self.decode()?, out),
-        }
-        Ok(())
+    /// Those of [`Self::write`].
+    pub fn write_item(&self, managed: ManagedFields, out: &mut Vec<u8>) -> Result<(), Status> {
+        self.write_with_head(&head(&self.resource), ITEM_HEAD, managed, out)
     }
 
-    fn write_rest(&self, rest: &[u8], out: &mut Vec<u8>) {
+    fn write_with_head(
+        &self,
+        stored: &str,
+        sent: &[u8],
+        managed: ManagedFields,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Status> {
+        let Some(rest) = self.json()?.strip_prefix(stored.as_bytes()) else {
+            write(&self.decode_for_client(managed)?, out);
+            return Ok(());
+        };
+        out.extend_from_slice(sent);
         // The revision is zero only in dry runs of creates, which have no version.
         if self.revision > 0 {
             out.extend_from_slice(format!("\"resourceVersion\":\"{}\",", self.revision).as_bytes());
         }
+        if managed == ManagedFields::Shown && !self.ownership().is_empty() {
+            out.extend_from_slice(b"\"managedFields\":");
+            ownership::write_json(self.ownership(), out);
+            out.push(b',');
+        }
         out.extend_from_slice(rest);
+        Ok(())
     }
 
-    /// Returns the object as a complete document.
+    /// Returns about the number of bytes that [`Self::write`] appends.
+    pub fn written_bytes(&self, managed: ManagedFields) -> usize {
+        // Managed fields are about five times as long in JSON.
+        let expanded = if managed == ManagedFields::Shown { 4 * self.ownership().len() } else { 0 };
+        self.value.len() + expanded + 128
+    }
+
+    /// Parses the object as a client gets it.
     ///
     /// # Errors
     /// Those of [`Self::write`].
-    pub fn to_json(&self) -> Result<Vec<u8>, Status> {
-        let mut out = Vec::with_capacity(self.value.len() + 64);
-        self.write(&mut out)?;
-        Ok(out)
+    pub fn decode_for_client(&self, managed: ManagedFields) -> Result<Value, Status> {
+        let mut object = self.decode()?;
+        if managed == ManagedFields::Shown
+            && let Some(fields) = ownership::to_value(self.ownership())
+        {
+            set_meta(&mut object, "managedFields", fields);
+        }
+        Ok(object)
     }
 
-    /// Parses the object, and adds its version.
+    /// Parses the object, and adds its version but not its managed fields.
     ///
     /// # Errors
     /// Those of [`Self::write`].
@@ -140,8 +171,21 @@ impl Stored {
     pub fn json(&self) -> Result<&[u8], Status> {
         match self.value.split_first() {
             Some((&PLAIN, json)) => Ok(json),
+            Some((&MANAGED, rest)) => Ok(&rest[..memchr(SEPARATOR, rest).unwrap_or(rest.len())]),
             Some(_) | None => Err(self.unknown("it was written by another version of seaworthy")),
         }
+    }
+
+    /// Returns the managed fields in their compact form, which is empty if there are none.
+    pub fn ownership(&self) -> &[u8] {
+        let managed = self.value.strip_prefix(&[MANAGED]).unwrap_or_default();
+        memchr(SEPARATOR, managed).map_or(&[], |end| &managed[end + 1..])
+    }
+
+    /// Encodes another state of the object for the store, with the same managed fields. It is for changes that the server
+    /// makes itself.
+    pub fn replaced(&self, object: &Value) -> Bytes {
+        with_ownership(document_of(&self.resource, object), self.ownership())
     }
 
     fn unknown(&self, why: impl fmt::Display) -> Status {
@@ -150,11 +194,27 @@ impl Stored {
     }
 }
 
-/// Encodes an object for the store: without its version, and with the head first.
+/// Encodes an object that has no managed fields for the store.
 pub fn encode(resource: &Resource, object: &Value) -> Bytes {
+    document_of(resource, object).into()
+}
+
+/// Returns [`PLAIN`] and an object as JSON: without its version, and with the head first.
+pub fn document_of(resource: &Resource, object: &Value) -> Vec<u8> {
     let mut out = vec![PLAIN];
     document::write_value(resource, object, &mut out);
-    out.into()
+    out
+}
+
+/// Returns the value for the store, given a document that begins with [`PLAIN`] and its managed fields.
+pub fn with_ownership(mut document: Vec<u8>, ownership: &[u8]) -> Bytes {
+    if !ownership.is_empty() {
+        document[0] = MANAGED;
+        document.reserve_exact(1 + ownership.len());
+        document.push(SEPARATOR);
+        document.extend_from_slice(ownership);
+    }
+    document.into()
 }
 
 /// A deserializer that reads the fields at some paths and skips everything else.
@@ -245,11 +305,9 @@ pub fn set_meta(object: &mut Value, field: &str, value: Value) {
     }
 }
 
-/// Removes a field of the metadata.
-pub fn remove_meta(object: &mut Value, field: &str) {
-    if let Some(metadata) = object.get_mut("metadata").and_then(Value::as_object_mut) {
-        metadata.remove(field);
-    }
+/// Removes a field of the metadata, and returns it.
+pub fn remove_meta(object: &mut Value, field: &str) -> Option<Value> {
+    object.get_mut("metadata")?.as_object_mut()?.remove(field)
 }
 
 /// Returns a map within an object, and creates it if it is absent or null. Returns `None` for any other value.
@@ -289,15 +347,36 @@ mod tests {
                \"spec\":{\"nodeName\":\"n\"}}"[..]
         );
         let stored = Stored::new(resource, value, 7);
-        let served: Value = serde_json::from_slice(&stored.to_json().unwrap()).unwrap();
+        let served: Value = as_served(&stored, ManagedFields::Shown).unwrap();
         assert_eq!(served, stored.decode().unwrap());
         assert_eq!(served["metadata"]["resourceVersion"], "7");
         let mut item = Vec::new();
-        stored.write_item(&mut item).unwrap();
+        stored.write_item(ManagedFields::Shown, &mut item).unwrap();
         let item: Value = serde_json::from_slice(&item).unwrap();
         assert_eq!(
             item,
             json!({"metadata": {"name": "a", "resourceVersion": "7", "uid": "u"}, "spec": {"nodeName": "n"}})
+        );
+    }
+
+    fn as_served(stored: &Stored, managed: ManagedFields) -> Result<Value, Status> {
+        let mut out = Vec::new();
+        stored.write(managed, &mut out).map(|()| serde_json::from_slice(&out).unwrap())
+    }
+
+    #[test]
+    fn managed_fields_are_served_on_request_and_outlast_changes_by_the_server() {
+        let (resource, object) = pod();
+        let fields = json!([{"manager": "ten bytes!", "operation": "Apply", "apiVersion": "v1", "fieldsType": "FieldsV1",
+            "fieldsV1": {"f:spec": {"f:nodeName": {}}}}]);
+        let ownership = ownership::from_value(&fields).unwrap();
+        let stored = Stored::new(resource, with_ownership(document_of(resource, &object), &ownership), 7);
+        assert_eq!(as_served(&stored, ManagedFields::Shown).unwrap()["metadata"]["managedFields"], fields);
+        assert_eq!(as_served(&stored, ManagedFields::Dropped).unwrap(), stored.decode().unwrap());
+        let replaced = Stored::new(resource, stored.replaced(&json!({"metadata": {"name": "b"}})), 8);
+        assert_eq!(
+            (replaced.ownership(), &replaced.decode().unwrap()["metadata"]["name"]),
+            (&ownership[..], &json!("b"))
         );
     }
 
@@ -320,9 +399,9 @@ mod tests {
         let (resource, _) = pod();
         let odd = b"\x01{\"metadata\":{\"name\":\"a\"},\"kind\":\"Pod\",\"apiVersion\":\"v1\"}";
         let stored = Stored::new(resource, Bytes::from_static(odd), 7);
-        let served: Value = serde_json::from_slice(&stored.to_json().unwrap()).unwrap();
+        let served: Value = as_served(&stored, ManagedFields::Shown).unwrap();
         assert_eq!(served["metadata"], json!({"name": "a", "resourceVersion": "7"}));
-        let foreign = Stored::new(resource, Bytes::from_static(b"\x02{}"), 7);
-        assert_eq!(foreign.to_json().unwrap_err().code, 500);
+        let foreign = Stored::new(resource, Bytes::from_static(b"\x03{}"), 7);
+        assert_eq!(as_served(&foreign, ManagedFields::Shown).unwrap_err().code, 500);
     }
 }

@@ -4,14 +4,14 @@ use crate::admission;
 use crate::answer::list::find;
 use crate::core::{Core, Decision};
 use crate::model;
+use crate::request::body::BINDING;
 use crate::request::route::Target;
-use crate::storage::keys;
-use crate::storage::stored::{encode, meta_text};
+use crate::storage::stored::meta_text;
+use crate::write::attempt::Attempt;
 use crate::write::caller::Caller;
-use crate::write::pending_txn::PendingTxn;
+use ::admission::Operation;
 use api::Status;
 use serde_json::Value;
-use store::mvcc::Tree;
 
 impl Core {
     /// Binds a pod to a node.
@@ -29,17 +29,21 @@ impl Core {
         if !name.is_empty() && name != target.name {
             return Err(Status::bad_request("name in URL does not match name in Binding object"));
         }
-        let pods = &target.resource;
-        let decide = |tree: &Tree| {
-            let stored = find(tree, target).ok_or_else(|| Status::not_found(pods, &target.name))?;
-            let mut bound = model::bind(pods, &stored.decode()?, binding, self.now())?;
-            admission::label_place(tree, &mut bound);
-            let mut change = PendingTxn::new();
-            let key = keys::object(pods, &target.namespace, &target.name);
-            change.expect(key.clone(), stored.revision);
-            change.put(key, encode(pods, &bound));
-            Ok(if dry_run { Decision::Keep(()) } else { Decision::Write(change, ()) })
-        };
-        self.transact(caller.fence, (pods, &target.name), decide).await.map(|_| ())
+        let decide =
+            |tree| async move { Attempt { core: self, tree: &tree, target, caller, dry_run }.bind(binding).await };
+        self.transact(caller.fence, (&target.resource, &target.name), decide).await.map(|_| ())
+    }
+}
+
+impl Attempt<'_> {
+    async fn bind(self, binding: &Value) -> Result<Decision<()>, Status> {
+        let pods = &self.target.resource;
+        let stored = find(self.tree, self.target).ok_or_else(|| Status::not_found(pods, &self.target.name))?;
+        let (mut txn, binding) = self.begin_below(Operation::Create, &BINDING, binding).await?;
+        let mut bound = model::bind(pods, &stored.decode()?, &binding, self.core.now())?;
+        admission::label_place(self.tree, &mut bound);
+        txn.expect(self.key(), stored.revision);
+        txn.put(self.key(), stored.replaced(&bound));
+        Ok(if self.dry_run { Decision::Keep(()) } else { Decision::Write(txn, ()) })
     }
 }

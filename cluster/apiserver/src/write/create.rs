@@ -1,15 +1,16 @@
 //! Creation of objects.
 
-use crate::admission::{self, AdmissionRequest, Change, certificates};
+use crate::admission::dynamic::Review;
+use crate::admission::{self, certificates};
 use crate::core::{Core, Decision};
-use crate::identity::auth::User;
 use crate::model;
 use crate::request::route::Target;
-use crate::storage::keys;
-use crate::storage::stored::{PLAIN, Stored, encode, meta_text, remove_meta, set_meta};
+use crate::storage::stored::{PLAIN, Stored, document_of, meta_text, remove_meta, set_meta};
+use crate::write::attempt::Attempt;
 use crate::write::caller::Caller;
-use crate::write::pending_txn::PendingTxn;
+use crate::write::managed::Owners;
 use crate::write::services::Allocator;
+use ::admission::Operation;
 use api::{Resource, Status};
 use bytes::Bytes;
 use rt::random::Random;
@@ -29,6 +30,28 @@ const NAME_MAX: usize = 63;
 /// Number of names to try if generated names are taken, the same as upstream's.
 const NAME_ATTEMPTS: usize = 8;
 
+/// An object to create.
+#[derive(Clone, Copy, Debug)]
+pub struct Creation<'a> {
+    /// The object with the name of the target, its UID and its time of creation.
+    pub object: &'a Value,
+    pub name: Naming,
+    pub owners: Owners<'a>,
+    /// Lease to bind the object to if its kind expires; otherwise 0.
+    pub lease: i64,
+}
+
+/// The origin of a new object's name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Naming {
+    /// The body has it, and a webhook may change it.
+    Body,
+    /// The server has generated it. Webhooks do not see it, and may set another.
+    Generated,
+    /// The path has it.
+    Path,
+}
+
 impl Core {
     /// Creates an object. Returns it as it was stored, or would have been in a dry run, and warnings for the client.
     ///
@@ -47,11 +70,11 @@ impl Core {
         }
         let prefix = meta_text(&object, "generateName").to_owned();
         if !meta_text(&object, "name").is_empty() || prefix.is_empty() {
-            return self.create_named(target, object, dry_run, caller).await;
+            return self.create_named(target, object, Naming::Body, dry_run, caller).await;
         }
         for _ in 1..NAME_ATTEMPTS {
             set_meta(&mut object, "name", generate_name(&prefix, &mut self.random()).into());
-            match self.create_named(target, object.clone(), dry_run, caller).await {
+            match self.create_named(target, object.clone(), Naming::Generated, dry_run, caller).await {
                 Err(status) if status.reason == "AlreadyExists" => {
                     mark::sometimes!("generated name was taken");
                 }
@@ -60,7 +83,7 @@ impl Core {
         }
         set_meta(&mut object, "name", generate_name(&prefix, &mut self.random()).into());
         let name = meta_text(&object, "name").to_owned();
-        self.create_named(target, object, dry_run, caller).await.map_err(|mut status| {
+        self.create_named(target, object, Naming::Generated, dry_run, caller).await.map_err(|mut status| {
             if status.reason == "AlreadyExists" {
                 let qualified = target.resource.qualified();
                 status.message = format!(
@@ -76,69 +99,27 @@ impl Core {
         &self,
         target: &Target,
         mut object: Value,
+        name: Naming,
         dry_run: bool,
         caller: &Caller<'_>,
     ) -> Result<(Stored, Vec<String>), Status> {
         let resource = &target.resource;
-        let uid = new_uid(&mut self.random());
-        set_meta(&mut object, "uid", uid.into());
-        set_meta(&mut object, "creationTimestamp", seconds(self.now()));
-        remove_meta(&mut object, "managedFields");
-        certificates::name_requestor(resource, &mut object, caller.user);
-        let name = meta_text(&object, "name").to_owned();
+        let sent = remove_meta(&mut object, "managedFields");
+        self.stamp_new(resource, &mut object, caller);
         let lease = self.lease_of(resource).await?;
-        let target = &Target { name: name.clone(), ..target.clone() };
-        let decide = |tree: &Tree| self.decide_create(tree, target, &object, lease, dry_run, caller.user);
-        let ((value, warnings), revision) = self.insist(caller.fence, (resource, &name), decide).await?;
+        let target = &Target { name: meta_text(&object, "name").to_owned(), ..target.clone() };
+        let creation = Creation { object: &object, name, owners: Owners::Changed { sent: sent.as_ref() }, lease };
+        let decide =
+            |tree| async move { Attempt { core: self, tree: &tree, target, caller, dry_run }.create(creation).await };
+        let ((value, warnings), revision) = self.insist(caller.fence, (resource, &target.name), decide).await?;
         Ok((Stored::new(resource, value, if dry_run { 0 } else { revision }), warnings))
     }
 
-    /// Decides a create, or an update that creates the object because it does not exist. `target` has the object's name.
-    /// Returns the object as it is stored, and warnings for the client.
-    pub(crate) fn decide_create(
-        &self,
-        tree: &Tree,
-        target: &Target,
-        object: &Value,
-        lease: i64,
-        dry_run: bool,
-        user: &User,
-    ) -> Result<Decision<(Bytes, Vec<String>)>, Status> {
-        let resource = &target.resource;
-        let mut change = PendingTxn::new();
-        let name = &*target.name;
-        admission::enter_namespace(tree, resource, &target.namespace, name, &mut change)?;
-        let admitted = if admission::concerns(resource) {
-            let mut object = object.clone();
-            admission::on_create(tree, resource, &mut object)?;
-            Cow::Owned(object)
-        } else {
-            Cow::Borrowed(object)
-        };
-        let key = keys::object(resource, &target.namespace, name);
-        let taken = || tree.get(&key).map_or(Ok(()), |_| Err(Status::already_exists(resource, name)));
-        let value = if is_service(resource) {
-            let mut object = model::prepare_create(resource, admitted.into_owned())?;
-            taken()?;
-            self.allocator(tree, &mut self.random()).create(&mut object, &mut change)?;
-            encode(resource, &object)
-        } else {
-            let mut document = vec![PLAIN];
-            model::create_document(resource, &admitted, &mut document)?;
-            taken()?;
-            document.into()
-        };
-        let new = Stored::new(resource, value.clone(), 0);
-        let request = AdmissionRequest { core: self, tree, target, user };
-        let warnings = admission::validate(&request, Change { old: None, new: Some(&new) }, &mut change)?;
-        change.expect(key.clone(), 0);
-        change.put_until(key, value.clone(), lease);
-        if resource.is::<api::core::v1::Namespace>() {
-            let uid = new_uid(&mut self.random());
-            admission::with_namespace(tree, name, &uid, self.now(), &mut change)?;
-        }
-        let given = (value, warnings);
-        Ok(if dry_run { Decision::Keep(given) } else { Decision::Write(change, given) })
+    /// Sets the fields of a new object that only the server knows.
+    pub(crate) fn stamp_new(&self, resource: &Resource, object: &mut Value, caller: &Caller<'_>) {
+        set_meta(object, "uid", new_uid(&mut self.random()).into());
+        set_meta(object, "creationTimestamp", seconds(self.now()));
+        certificates::name_requestor(resource, object, caller.user);
     }
 
     /// Returns the allocator of addresses and ports for Services.
@@ -147,13 +128,110 @@ impl Core {
     }
 }
 
+impl Attempt<'_> {
+    /// Decides a create, or an update that creates the object because it does not exist. Returns the object as it is
+    /// stored, and warnings for the client.
+    pub async fn create(self, creation: Creation<'_>) -> Result<Decision<(Bytes, Vec<String>)>, Status> {
+        let (core, tree, resource) = (self.core, self.tree, &self.target.resource);
+        let (mut txn, review) = self.begin(Operation::Create)?;
+        admission::enter_namespace(tree, resource, &self.target.namespace, &self.target.name, &mut txn)?;
+        let mut sent = Cow::Borrowed(creation.object);
+        if review.is_some() {
+            sent = Cow::Owned(model::with_defaults(self.target, sent.into_owned())?);
+        }
+        let mut admitted = Cow::Borrowed(&*sent);
+        if admission::concerns(resource) {
+            admission::on_create(tree, resource, admitted.to_mut())?;
+        }
+        if let Some(review) = &review {
+            admitted = Cow::Owned(Box::pin(self.mutate_new(review, admitted.into_owned(), creation.name)).await?);
+        }
+        let target = &Target { name: meta_text(&admitted, "name").to_owned(), ..self.target.clone() };
+        let this = Attempt { target, ..self };
+        let (key, mut warnings) = (this.key(), Vec::new());
+        let taken = || tree.get(&key).map_or(Ok(()), |_| Err(Status::already_exists(resource, &target.name)));
+        let unowned = matches!(admitted, Cow::Owned(_)).then_some((&*sent, &*admitted));
+        let new = if is_service(resource) {
+            let prepared = model::prepare(target, Value::clone(&admitted), None, &mut warnings)?;
+            taken()?;
+            let mut object = prepared.clone();
+            core.allocator(tree, &mut core.random()).create(&mut object, &mut txn)?;
+            let before = unowned.map_or(&prepared, |(sent, _)| sent);
+            this.with_owners(document_of(resource, &object), None, creation.owners, Some((before, &object)))?
+        } else {
+            let mut document = vec![PLAIN];
+            if model::has_only_built_in_rules(target) {
+                model::create_document(resource, &admitted, &mut document)?;
+            } else {
+                document =
+                    document_of(resource, &model::prepare(target, Value::clone(&admitted), None, &mut warnings)?);
+            }
+            taken()?;
+            this.with_owners(document, None, creation.owners, unowned)?
+        };
+        warnings.extend(this.admit(None, Some(&new), &mut txn)?);
+        if let Some(review) = &review {
+            Box::pin(review.validate(&target.name, Some(new.decode()?), None)).await?;
+        }
+        let value = this.stored_value(&new).await?;
+        txn.expect(key.clone(), 0);
+        txn.put_until(key, value.clone(), creation.lease);
+        if resource.is::<api::core::v1::Namespace>() {
+            let uid = new_uid(&mut core.random());
+            admission::with_namespace(tree, &target.name, &uid, core.now(), &mut txn)?;
+        }
+        let given = (value, warnings);
+        Ok(if self.dry_run { Decision::Keep(given) } else { Decision::Write(txn, given) })
+    }
+
+    /// Lets webhooks change a new object. They neither see nor set the fields that the server sets.
+    async fn mutate_new(self, review: &Review<'_>, mut object: Value, naming: Naming) -> Result<Value, Status> {
+        let (target, resource) = (self.target, &self.target.resource);
+        let hidden = ["uid", "creationTimestamp"].map(|field| (field, remove_meta(&mut object, field)));
+        if naming == Naming::Generated {
+            remove_meta(&mut object, "name");
+        }
+        let name = meta_text(&object, "name").to_owned();
+        let built_in = |object: &mut Value| admission::on_create(self.tree, resource, object);
+        let mut object = review.mutate(&name, Some(object), None, &built_in).await?.unwrap_or_default();
+        for (field, value) in hidden {
+            set_meta(&mut object, field, value.unwrap_or_default());
+        }
+        remove_meta(&mut object, "resourceVersion");
+        certificates::name_requestor(resource, &mut object, self.caller.user);
+        if naming == Naming::Path || meta_text(&object, "name").is_empty() {
+            check_name(target, &mut object)?;
+        }
+        place(target, &mut object)?;
+        Ok(object)
+    }
+}
+
+/// Checks that the object has the name in the path, and fills it in if it is left out.
+///
+/// # Errors
+/// 400 if the object has another name.
+pub fn check_name(target: &Target, object: &mut Value) -> Result<(), Status> {
+    let name = meta_text(object, "name");
+    if name.is_empty() {
+        set_meta(object, "name", target.name.clone().into());
+    } else if name != target.name {
+        return Err(Status::bad_request(format!(
+            "the name of the object ({name}) does not match the name on the URL ({})",
+            target.name
+        )));
+    }
+    Ok(())
+}
+
 /// Sets an object's namespace to the one in the path.
 ///
 /// # Errors
 /// 400 if the object names another namespace.
 pub fn place(target: &Target, object: &mut Value) -> Result<(), Status> {
     if !target.resource.namespaced {
-        // Validation refuses an object that names one.
+        // Tools such as Helm set a namespace in every object, and upstream ignores it.
+        remove_meta(object, "namespace");
         return Ok(());
     }
     let namespace = meta_text(object, "namespace");

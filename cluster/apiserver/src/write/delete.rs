@@ -4,22 +4,25 @@
 //! pod that is bound and runs ─▶ marked with a grace period ─▶ its node deletes it with grace 0 ─▶ removed
 //! anything with finalizers ───▶ marked ─▶ the update that takes the last finalizer removes it
 //! namespace ──────────────────▶ Terminating ─▶ emptied ─▶ finalized ─▶ removed
+//! definition ─────────────────▶ marked ─▶ its objects are deleted ─▶ removed
 //! anything else ──────────────▶ removed
 //! ```
 
-use crate::admission::{self, AdmissionRequest, Change};
+use crate::admission;
 use crate::answer::facts::Selector;
 use crate::answer::list::find;
 use crate::core::{Core, Decision};
-use crate::identity::auth::User;
 use crate::model;
 use crate::request::query::{ListOptions, Query, check_dry_run, invalid_options};
 use crate::request::route::Target;
 use crate::storage::keys;
-use crate::storage::stored::{Stored, encode, map_at, meta, meta_text, set_meta, texts};
+use crate::storage::stored::{Stored, map_at, meta, meta_text, set_meta, texts, with_ownership};
+use crate::write::attempt::Attempt;
 use crate::write::caller::Caller;
 use crate::write::create::{is_service, seconds};
 use crate::write::pending_txn::PendingTxn;
+use ::admission::Operation;
+use api::definition::CustomResourceDefinition;
 use api::status::FieldError;
 use api::{Resource, SignedDuration, Status, Timestamp};
 use bytes::Bytes;
@@ -88,6 +91,20 @@ impl DeleteOptions {
         Ok(options)
     }
 
+    /// Adds the options to the `DeleteOptions` that webhooks and policies see.
+    fn describe(&self, options: &mut Value) {
+        let preconditions = [("uid", &self.uid), ("resourceVersion", &self.resource_version)];
+        for (field, value) in preconditions.into_iter().filter(|(_, value)| value.is_some()) {
+            options["preconditions"][field] = json!(value);
+        }
+        let others = [
+            ("gracePeriodSeconds", json!(self.grace_seconds)),
+            ("orphanDependents", json!(self.orphan_dependents)),
+            ("propagationPolicy", json!(self.propagation.map(|policy| format!("{policy:?}")))),
+        ];
+        others.into_iter().filter(|(_, value)| !value.is_null()).for_each(|(field, value)| options[field] = value);
+    }
+
     fn from_body(body: &Value) -> Result<Self, Status> {
         let text = |value: Option<&Value>| value.and_then(Value::as_str).map(str::to_owned);
         let preconditions = body.get("preconditions");
@@ -148,6 +165,9 @@ pub fn decide(
     }
     let is_pod = resource.names() == ("", "Pod");
     let mut object = object.clone();
+    if resource.is::<CustomResourceDefinition>() && custom::lifecycle::mark_deleted(&mut object, now) {
+        return Ok(Deletion::Mark(object));
+    }
     let mut graceful = false;
     let marked = meta(&object, "deletionTimestamp").is_some_and(|time| !time.is_null());
     if is_pod && marked {
@@ -357,7 +377,9 @@ impl Core {
         caller: &Caller<'_>,
     ) -> Result<Deleted, Status> {
         admission::may_delete(&target.resource, &target.name)?;
-        let decide = |tree: &Tree| self.decide_delete(tree, target, options, caller.user);
+        let dry_run = options.dry_run;
+        let decide =
+            |tree| async move { Attempt { core: self, tree: &tree, target, caller, dry_run }.delete(options).await };
         let about = (&*target.resource, target.name.as_str());
         // A delete without a precondition applies to any version.
         let ((deletion, value), revision) = self.insist(caller.fence, about, decide).await?;
@@ -366,39 +388,6 @@ impl Core {
             Kept::Removed => Deleted::Gone(stored(revision)),
             Kept::At(at) => Deleted::Later(stored(if at > 0 { at } else { revision })),
         })
-    }
-
-    fn decide_delete(
-        &self,
-        tree: &Tree,
-        target: &Target,
-        options: &DeleteOptions,
-        user: &User,
-    ) -> Result<Decision<(Kept, Bytes)>, Status> {
-        let resource = &target.resource;
-        let stored = find(tree, target).ok_or_else(|| Status::not_found(resource, &target.name))?;
-        let object = stored.decode()?;
-        let key = keys::object(resource, &target.namespace, &target.name);
-        let mut change = PendingTxn::new();
-        let request = AdmissionRequest { core: self, tree, target, user };
-        admission::validate(&request, Change { old: Some(&stored), new: None }, &mut change)?;
-        change.expect(key.clone(), stored.revision);
-        let given = match decide(resource, &object, options, self.now())? {
-            Deletion::Pending => return Ok(Decision::Keep((Kept::At(stored.revision), stored.value().clone()))),
-            Deletion::Mark(object) => {
-                let value = encode(resource, &object);
-                if value == stored.value() {
-                    return Ok(Decision::Keep((Kept::At(stored.revision), value)));
-                }
-                change.put(key, value.clone());
-                (Kept::At(if options.dry_run { stored.revision } else { 0 }), value)
-            }
-            Deletion::Remove => {
-                self.remove(tree, resource, &object, key, &mut change);
-                (Kept::Removed, stored.value().clone())
-            }
-        };
-        Ok(if options.dry_run { Decision::Keep(given) } else { Decision::Write(change, given) })
     }
 
     /// Removes an object and the resources that it held.
@@ -427,30 +416,69 @@ impl Core {
         options: &DeleteOptions,
         caller: &Caller<'_>,
     ) -> Result<Vec<Stored>, Status> {
-        model::check_fields(&target.resource, &list.fields)?;
+        model::check_fields(target, &list.fields)?;
         let tree = self.tree_for(list.version).await?;
         let (first, end) = crate::answer::list::span(target, list);
         let span = Span::new(first, end);
         let selector = Selector::of(list);
-        let meant: Vec<Target> = tree
+        let selected: Vec<(Target, Stored)> = tree
             .latest(&span)
-            .filter(|version| {
-                self.facts.matches(&selector, &version.kv.key, &Stored::of(&target.resource, &version.kv))
-            })
             .filter_map(|version| {
-                let (namespace, name) = keys::place_of(&target.resource, &version.kv.key)?;
-                Some(Target { namespace: namespace.to_owned(), name: name.to_owned(), ..target.clone() })
+                let (key, stored) = (&version.kv.key, Stored::of(&target.resource, &version.kv));
+                let (namespace, name) = keys::place_of(&target.resource, key)?;
+                let one = || Target { namespace: namespace.to_owned(), name: name.to_owned(), ..target.clone() };
+                self.facts.matches(&selector, key, &stored).then(|| (one(), stored))
             })
             .collect();
-        let mut deleted = Vec::with_capacity(meant.len());
-        for one in meant {
+        let mut deleted = Vec::with_capacity(selected.len());
+        for (one, stored) in selected {
+            if !list.custom_fields.is_empty() && !list.selects_custom(target, &self.present_one(target, stored).await?)
+            {
+                continue;
+            }
             match self.delete(&one, options, caller).await {
                 Ok(Deleted::Gone(stored) | Deleted::Later(stored)) => deleted.push(stored),
                 Err(status) if status.code == 404 => {}
                 Err(status) => return Err(status),
             }
         }
-        Ok(deleted)
+        self.present(target, deleted).await
+    }
+}
+
+impl Attempt<'_> {
+    async fn delete(self, options: &DeleteOptions) -> Result<Decision<(Kept, Bytes)>, Status> {
+        let Self { core, tree, target, .. } = self;
+        let (resource, key) = (&target.resource, self.key());
+        let stored = find(tree, target).ok_or_else(|| Status::not_found(resource, &target.name))?;
+        let object = stored.decode()?;
+        let (mut change, review) = self.begin(Operation::Delete)?;
+        self.admit(Some(&stored), None, &mut change)?;
+        let deletion = decide(resource, &object, options, core.now())?;
+        if let Some(mut review) = review {
+            options.describe(&mut review.options);
+            let old = core.present_one(target, stored.clone()).await?.decode()?;
+            Box::pin(review.complete(None, Some(old))).await?;
+        }
+        change.expect(key.clone(), stored.revision);
+        let given = match deletion {
+            Deletion::Mark(marked) if marked != object => {
+                let value = match &target.custom {
+                    Some(custom) => with_ownership(custom.kind.document(marked), stored.ownership()),
+                    None => stored.replaced(&marked),
+                };
+                change.put(key, value.clone());
+                (Kept::At(if options.dry_run { stored.revision } else { 0 }), value)
+            }
+            Deletion::Pending | Deletion::Mark(_) => {
+                return Ok(Decision::Keep((Kept::At(stored.revision), stored.value().clone())));
+            }
+            Deletion::Remove => {
+                core.remove(tree, resource, &object, key, &mut change);
+                (Kept::Removed, stored.value().clone())
+            }
+        };
+        Ok(if options.dry_run { Decision::Keep(given) } else { Decision::Write(change, given) })
     }
 }
 

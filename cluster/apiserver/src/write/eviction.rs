@@ -14,16 +14,17 @@
 //! Upstream first updates the budget and then deletes the pod, so a crash in between costs the budget one disruption
 //! until its controller notices. Here both happen or neither.
 
-use crate::admission::{self, AdmissionRequest, Change};
 use crate::answer::list::{self, find};
 use crate::core::{Core, Decision};
-use crate::identity::auth::User;
+use crate::request::body::EVICTION;
+use crate::request::query::Query;
 use crate::request::route::Target;
 use crate::storage::keys;
-use crate::storage::stored::{encode, meta_text};
+use crate::storage::stored::meta_text;
+use crate::write::attempt::Attempt;
 use crate::write::caller::Caller;
 use crate::write::delete::{self, DeleteOptions, Deletion};
-use crate::write::pending_txn::PendingTxn;
+use admission::Operation;
 use api::core::v1::{Pod, PodCondition};
 use api::meta::v1::{Condition, Time};
 use api::policy::v1::PodDisruptionBudget;
@@ -181,55 +182,52 @@ impl Core {
         if meta_text(eviction, "name") != target.name {
             return Err(Status::bad_request("name in URL does not match name in Eviction object"));
         }
-        let empty = Value::Object(serde_json::Map::new());
-        let mut options = DeleteOptions::read(
-            Some(eviction.get("deleteOptions").filter(|options| options.is_object()).unwrap_or(&empty)),
-            &crate::request::query::Query::default(),
-        )?;
-        options.dry_run |= dry_run;
-        let decide = |tree: &Tree| self.decide_eviction(tree, target, &options, caller.user);
+        let dry_run = dry_run | delete_options(eviction)?.dry_run;
+        let decide =
+            |tree| async move { Attempt { core: self, tree: &tree, target, caller, dry_run }.evict(eviction).await };
         let evicted = self.try_transact(caller.fence, (&target.resource, &target.name), decide).await?;
         // This is not a conflict, as in upstream: `kubectl drain` retries after 429, but fails at 409.
         let why = "Cannot evict pod now: its disruption budgets keep changing.";
         evicted.map(|_| ()).ok_or_else(|| Status::too_many_requests(why, 10))
     }
+}
 
-    fn decide_eviction(
-        &self,
-        tree: &Tree,
-        target: &Target,
-        options: &DeleteOptions,
-        user: &User,
-    ) -> Result<Decision<()>, Status> {
-        let pods = &target.resource;
-        let now = self.now();
+impl Attempt<'_> {
+    async fn evict(self, eviction: &Value) -> Result<Decision<()>, Status> {
+        let Self { core, tree, target, .. } = self;
+        let (pods, now) = (&target.resource, core.now());
         let stored = find(tree, target).ok_or_else(|| Status::not_found(pods, &target.name))?;
+        let (mut change, eviction) = self.begin_below(Operation::Create, &EVICTION, eviction).await?;
+        let options = &delete_options(&eviction)?;
         let object = stored.decode()?;
         let mut pod: Pod = read(&object)?;
-        let mut change = PendingTxn::new();
-        let request = AdmissionRequest { core: self, tree, target, user };
-        admission::validate(&request, Change { old: Some(&stored), new: None }, &mut change)?;
+        self.admit(Some(&stored), None, &mut change)?;
         change.expect_nothing_newer(keys::collection(budgets(), &target.namespace), tree.revision());
         match decide(&pod, &budgets_of(tree, &target.namespace)?, now)? {
             Verdict::Free => {}
             Verdict::Counted(budget) => {
-                let revision = budget.resource_version().parse().map_err(Status::internal)?;
+                let before = list::object(tree, budgets(), budget.namespace(), budget.name());
+                let before = before.ok_or_else(|| Status::not_found(budgets(), budget.name()))?;
                 let key = keys::object(budgets(), budget.namespace(), budget.name());
-                change.expect(key.clone(), revision);
-                change.put(key, encode(budgets(), &value(&*budget)?));
+                change.expect(key.clone(), before.revision);
+                change.put(key, before.replaced(&value(&*budget)?));
             }
         }
-        let key = keys::object(pods, &target.namespace, &target.name);
+        let key = self.key();
         change.expect(key.clone(), stored.revision);
         disrupted(&mut pod, now);
         match delete::decide(pods, &value(&pod)?, options, now)? {
             // The pod is being deleted already. Writing the budget would count it twice.
             Deletion::Pending => return Ok(Decision::Keep(())),
-            Deletion::Mark(object) => change.put(key, encode(pods, &object)),
-            Deletion::Remove => self.remove(tree, pods, &object, key, &mut change),
+            Deletion::Mark(object) => change.put(key, stored.replaced(&object)),
+            Deletion::Remove => core.remove(tree, pods, &object, key, &mut change),
         }
-        Ok(if options.dry_run { Decision::Keep(()) } else { Decision::Write(change, ()) })
+        Ok(if self.dry_run { Decision::Keep(()) } else { Decision::Write(change, ()) })
     }
+}
+
+fn delete_options(eviction: &Value) -> Result<DeleteOptions, Status> {
+    DeleteOptions::read(Some(&eviction["deleteOptions"]), &Query::default())
 }
 
 fn budgets_of(tree: &Tree, namespace: &str) -> Result<Vec<PodDisruptionBudget>, Status> {

@@ -1,5 +1,6 @@
 //! Requests that change objects. Each is a decision over a tree, and one transaction.
 
+pub mod attempt;
 pub mod binding;
 pub mod caller;
 pub mod create;
@@ -7,6 +8,7 @@ pub mod delete;
 pub mod eviction;
 pub mod expiry;
 pub mod fence;
+mod managed;
 pub mod pending_txn;
 pub mod services;
 pub mod turns;

@@ -69,6 +69,11 @@ impl Api {
         Self::start(Core::new(config, Arc::clone(&self.store), Arc::new(credentials), Arc::new(authorizer)))
     }
 
+    /// Stops the background tasks, unless a clone has them too.
+    pub fn without_tasks(self) -> Self {
+        Self { _tasks: Arc::default(), ..self }
+    }
+
     fn start(core: Core) -> Self {
         let core = Arc::new(core);
         let tasks = Arc::new(apiserver::background(&core));
@@ -102,6 +107,32 @@ impl Api {
         }
         let request = request.body(Bytes::copy_from_slice(body)).expect("a request");
         handle(&self.core, &SocketAddr::from(([10, 0, 0, 1], 1_000)).into(), request).await
+    }
+
+    /// Creates an object, which must succeed, and returns it.
+    pub async fn create(&self, path: &str, object: &Value) -> Value {
+        let answer = self.call("POST", path, &object.to_string()).await;
+        assert_eq!(answer.code, 201, "{}", answer.text);
+        answer.body
+    }
+
+    /// Applies a configuration on the server's side.
+    pub async fn apply(&self, path: &str, configuration: &Value) -> Answer {
+        let body = configuration.to_string();
+        self.send("PATCH", path, &[("content-type", "application/apply-patch+yaml")], body.as_bytes()).await
+    }
+
+    /// Reads a path until the response is as wanted, and returns that.
+    pub async fn until(&self, path: &str, is_wanted: impl Fn(&Answer) -> bool) -> Answer {
+        let began = rt::time::Instant::now();
+        loop {
+            let answer = self.call("GET", path, "").await;
+            if is_wanted(&answer) {
+                return answer;
+            }
+            assert!(began.elapsed() < Duration::from_secs(60), "{path}: {}", answer.text);
+            rt::time::sleep(Duration::from_millis(10)).await;
+        }
     }
 
     /// Creates a pod in namespace `a` that is bound, running and ready.
@@ -186,7 +217,7 @@ pub fn show(event: &Value) -> String {
 
 /// Formats the status code and, for failures, the reason and the message.
 pub fn brief(answer: &Answer) -> String {
-    match answer.body["reason"].as_str() {
+    match answer.body["reason"].as_str().or((answer.code >= 400).then_some("")) {
         Some(reason) => format!("{} {reason}: {}", answer.code, answer.body["message"].as_str().unwrap_or_default()),
         None => answer.code.to_string(),
     }

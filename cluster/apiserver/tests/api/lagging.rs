@@ -1,12 +1,14 @@
 //! Tests of a server whose member lags behind the others.
 
 use crate::common::{Api, pod};
+use crate::custom::{BOATS, DEFINITION, boat, definition, establish};
+use crate::webhooks::{MAPS, denying, register};
 use apiserver::{BoxFuture, MemoryStore, Store};
 use serde_json::json;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use store::mvcc::Tree;
-use store::{ClientError, TxnRequest, TxnResponse};
+use store::{ClientError, Format, TxnRequest, TxnResponse};
 
 /// A store whose local tree lags on command.
 struct Lagging {
@@ -16,12 +18,19 @@ struct Lagging {
     answer: Mutex<Option<Result<TxnResponse, ClientError>>>,
     /// Whether nothing is heard from the other members.
     is_cut_off: AtomicBool,
+    format: Format,
 }
 
 impl Lagging {
     fn over(current: &Api) -> Self {
         let local = Mutex::new(current.store.latest());
-        Self { store: Arc::clone(&current.store), local, answer: Mutex::default(), is_cut_off: AtomicBool::default() }
+        Self {
+            store: Arc::clone(&current.store),
+            local,
+            answer: Mutex::default(),
+            is_cut_off: AtomicBool::default(),
+            format: Format::LATEST,
+        }
     }
 
     /// Stops updating the local tree from now on.
@@ -55,6 +64,9 @@ impl Store for Lagging {
     }
     fn is_connected(&self) -> bool {
         !self.is_cut_off.load(Ordering::Relaxed)
+    }
+    fn format(&self) -> Format {
+        self.format
     }
     fn lease(&self, ttl_seconds: i64) -> BoxFuture<'_, Result<i64, ClientError>> {
         self.store.lease(ttl_seconds)
@@ -251,5 +263,49 @@ fn a_lagging_server_ignores_no_quota() {
         assert_eq!(current.call("PATCH", &format!("{quotas}/q/status"), &status).await.code, 200);
         assert_eq!(create("x").await, 201);
         assert_eq!(create("y").await, 403);
+    });
+}
+
+#[test]
+fn a_lagging_server_writes_by_the_present_definition() {
+    rt::task::block_on(async {
+        let current = Api::new().await;
+        let lagging = Arc::new(Lagging::over(&current));
+        let behind = Api::over(lagging.clone());
+        establish(&current, &definition()).await;
+        behind.create(BOATS, &boat("a", json!({"sails": 9}))).await;
+
+        lagging.freeze();
+        let mut stricter = definition();
+        let sails = "/spec/versions/0/schema/openAPIV3Schema/properties/spec/properties/sails";
+        stricter.pointer_mut(sails).unwrap()["maximum"] = 3.into();
+        assert_eq!(current.call("PATCH", DEFINITION, &stricter.to_string()).await.code, 200);
+        assert_eq!(behind.call("POST", BOATS, &boat("b", json!({"sails": 9})).to_string()).await.code, 422);
+
+        lagging.freeze();
+        current.call("DELETE", DEFINITION, "").await;
+        let late = behind.call("POST", BOATS, &boat("c", json!({})).to_string()).await;
+        assert!([403, 404].contains(&late.code), "{}", late.text);
+    });
+}
+
+#[test]
+fn a_lagging_server_does_not_skip_a_new_webhook() {
+    rt::task::block_on(async {
+        let (current, webhook) = (Api::new().await, denying().await);
+        let behind = Api::over(Arc::new(Lagging::over(&current)));
+        register(&current, "validating", &webhook, "configmaps", json!({})).await;
+        assert_eq!(behind.call("POST", MAPS, r#"{"metadata":{"name":"m"}}"#).await.code, 400);
+    });
+}
+
+#[test]
+fn no_managed_fields_are_stored_until_every_member_reads_them() {
+    rt::task::block_on(async {
+        let upgrading = Api::over(Arc::new(Lagging { format: Format::CHECKED, ..Lagging::over(&Api::new().await) }));
+        let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "m"}, "data": {"a": "1"}});
+        assert_eq!(upgrading.create(MAPS, &map).await["metadata"].get("managedFields"), None);
+        let refused = upgrading.apply(&format!("{MAPS}/m?fieldManager=one"), &map).await;
+        assert!(refused.code == 503 && refused.text.contains("needs store format 3"), "{}", refused.text);
     });
 }

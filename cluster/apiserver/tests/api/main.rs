@@ -2,14 +2,18 @@
 
 mod admission;
 mod agent;
+mod aggregation;
+mod apply;
 mod certificates;
 mod common;
 mod connect;
+mod custom;
 mod http;
 mod identities;
 mod lagging;
 mod member;
 mod objects;
+mod outside;
 mod policy;
 mod quotas;
 mod requests;
@@ -19,4 +23,5 @@ mod tokens;
 mod usage;
 mod versions;
 mod watches;
+mod webhooks;
 mod yaml;

@@ -132,6 +132,9 @@ impl Store for Patient {
     fn is_connected(&self) -> bool {
         true
     }
+    fn format(&self) -> store::Format {
+        store::Format::LATEST
+    }
     fn lease(&self, ttl_seconds: i64) -> BoxFuture<'_, Result<i64, ClientError>> {
         self.0.lease(ttl_seconds)
     }

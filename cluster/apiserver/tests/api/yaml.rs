@@ -64,10 +64,8 @@ fn what_is_no_yaml_is_refused_and_patches_are_not_yaml() {
             brief(&wrong).starts_with("400 BadRequest: ConfigMap in version \"v1\" cannot be handled"),
             "{wrong:?}"
         );
-        for kind in ["application/apply-patch+yaml", "application/yaml"] {
-            let patch = api.send("PATCH", &format!("{MAPS}/m"), &[("content-type", kind)], b"data: {}").await;
-            assert_eq!(patch.code, 415);
-        }
+        let patch = api.send("PATCH", &format!("{MAPS}/m"), &[("content-type", "application/yaml")], b"data: {}").await;
+        assert_eq!(patch.code, 415);
     });
 }
 

@@ -123,7 +123,8 @@ pub(super) fn blocks(dependent: Item<'_>, owner: Item<'_>) -> bool {
 }
 
 /// Returns the kinds that may have dependents of `item` and whose caches are older than `item`.
-pub(super) fn behind<'a>(caches: &'a Caches, item: Item<'a>) -> impl Iterator<Item = &'a Arc<Resource>> {
-    let can = move |resource: &&Arc<Resource>| resource.namespaced || !item.resource.namespaced;
-    caches.resources().filter(can).filter(move |resource| caches.revision(resource) < item.revision())
+pub(super) fn behind(caches: &Caches, item: Item<'_>) -> Vec<Arc<Resource>> {
+    caches.behind(item.revision(), |resource| {
+        super::may_own(resource) && (resource.namespaced || !item.resource.namespaced)
+    })
 }

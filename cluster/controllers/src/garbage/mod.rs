@@ -34,9 +34,12 @@ const CATCH_UP: Duration = Duration::from_secs(2);
 const ORPHANS_PER_PLAN: usize = 100;
 
 fn watches() -> Vec<Watch> {
-    // Events have no owners, and there are many. Upstream skips them, too.
-    let may_own = |resource: &Resource| resource.kind != "Event";
     vec![Watch::every(may_own, |caches, resource, metadata| concerned(caches, Item { resource, metadata }))]
+}
+
+/// Skips Events, as upstream does: they have no owners, and there are many.
+fn may_own(resource: &Resource) -> bool {
+    resource.names() != ("", "Event")
 }
 
 /// Returns the keys to reconcile after a change of `item`, which is given in its state before or after the change.
@@ -130,11 +133,12 @@ fn wait_for_dependents(caches: &Caches, item: Item<'_>) -> Plan {
 
 /// Drops a finalizer if the caches of all dependents are at least as new as the object.
 fn release(caches: &Caches, item: Item<'_>, finalizer: &str) -> Plan {
-    if graph::behind(caches, item).next().is_some() {
+    let behind = graph::behind(caches, item);
+    if !behind.is_empty() {
         mark::sometimes!("a finalizer waits for caches to catch up");
         let mut plan = Plan::nothing();
         plan.wait("waiting for the caches of dependents");
-        plan.needs = graph::behind(caches, item).map(|resource| (Arc::clone(resource), item.revision())).collect();
+        plan.needs = behind.into_iter().map(|resource| (resource, item.revision())).collect();
         plan.requeue(CATCH_UP);
         return plan;
     }

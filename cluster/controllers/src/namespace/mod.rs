@@ -127,12 +127,12 @@ fn grace_left(caches: &Caches, namespace: &str, now: Timestamp) -> Duration {
 /// Finalizes the namespace if it is known to be empty.
 fn finish(caches: &Caches, namespace: &Namespace) -> Plan {
     let version = namespace.resource_version().parse().unwrap_or(i64::MAX);
-    let behind: Vec<_> = contents(caches).filter(|resource| caches.revision(resource) < version).collect();
+    let behind = caches.behind(version, |resource| resource.namespaced);
     if let Some(first) = behind.first() {
         mark::sometimes!("an empty namespace waits for caches to catch up");
         let mut plan = Plan::nothing();
         plan.wait(format!("waiting for the cache of {}", first.plural));
-        plan.needs = behind.into_iter().map(|resource| (Arc::clone(resource), version)).collect();
+        plan.needs = behind.into_iter().map(|resource| (resource, version)).collect();
         plan.requeue(CATCH_UP);
         return plan;
     }

@@ -392,7 +392,7 @@ impl Object {
     /// Parses the value at `key`, which held `before`. An object that does not fit its kind counts as one of an unknown
     /// kind, because the API server is not trusted to store only valid objects.
     fn parse(key: &str, value: &str, before: Option<&Self>) -> Self {
-        let json = value.trim_start_matches(|first: char| first != '{');
+        let json = record::object_json(value);
         let resource = key.strip_prefix(REGISTRY).and_then(|rest| rest.split('/').nth(1)).unwrap_or_default();
         macro_rules! before {
             ($kind:ident) => {

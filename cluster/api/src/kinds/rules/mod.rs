@@ -355,7 +355,7 @@ impl Rules {
     }
 
     /// Reads a body as upstream does, and sets defaults.
-    fn read(&self, resource: &Resource, object: Value) -> Result<Value, Status> {
+    pub(super) fn read(&self, resource: &Resource, object: Value) -> Result<Value, Status> {
         if !object.is_object() {
             return Err(schema::cannot_be_handled(resource, "json: the body is no object"));
         }

@@ -406,9 +406,6 @@ fn other_kinds_get_upstreams_defaults() {
             metadata.generation: 1
             CustomResourceDefinition:
             metadata.generation: 1
-            spec.conversion.strategy: "None"
-            spec.names.listKind: "GadgetList"
-            spec.names.singular: "gadget"
             status.acceptedNames.kind: ""
             status.acceptedNames.plural: ""
             APIService:

@@ -19,7 +19,7 @@ mod charge;
 use crate::admission::{AdmissionRequest, Change};
 use crate::answer::list;
 use crate::storage::keys;
-use crate::storage::stored::{Stored, encode, map_at, write};
+use crate::storage::stored::{Stored, map_at, write};
 use crate::write::pending_txn::PendingTxn;
 use api::Status;
 use api::core::v1::{PersistentVolumeClaim, Pod, ResourceQuota, Service};
@@ -121,7 +121,7 @@ fn with_usage(quota: &Stored, used: &Amounts) -> Result<Bytes, Status> {
     const USED: &[u8] = br#""used":{"#;
     let used = quota::texts(used);
     let stored = quota.value();
-    let found = memmem::find(stored, USED).map(|at| at + USED.len() - 1);
+    let found = memmem::find(&stored[..=quota.json()?.len()], USED).map(|at| at + USED.len() - 1);
     // Neither resources nor quantities contain braces.
     if let Some((from, length)) = found.and_then(|from| Some((from, memchr(b'}', &stored[from..])?))) {
         let mut out = Vec::with_capacity(stored.len() + 16);
@@ -130,11 +130,11 @@ fn with_usage(quota: &Stored, used: &Amounts) -> Result<Bytes, Status> {
         out.extend_from_slice(&stored[from + length + 1..]);
         return Ok(out.into());
     }
-    let mut quota = quota.decode()?;
-    if let Some(status) = map_at(&mut quota, "status") {
+    let mut object = quota.decode()?;
+    if let Some(status) = map_at(&mut object, "status") {
         status.insert("used".to_owned(), serde_json::to_value(used).map_err(Status::internal)?);
     }
-    Ok(encode(quotas(), &quota))
+    Ok(quota.replaced(&object))
 }
 
 fn quotas() -> &'static Arc<Resource> {
@@ -144,6 +144,7 @@ fn quotas() -> &'static Arc<Resource> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::storage::stored::encode;
     use api::Quantity;
     use serde_json::json;
 

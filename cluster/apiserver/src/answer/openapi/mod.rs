@@ -7,15 +7,17 @@ pub mod v2;
 
 use crate::answer::discovery::{VERSION, groups_and_versions, has_deletecollection, hash, kind_of, of, tagged};
 use crate::answer::reply::Reply;
-use crate::storage::stored::write;
+use crate::catalog::Catalog;
+use crate::custom_resources::CustomVersion;
+use crate::request::accept::patch_types;
 use api::Status;
 use api::kinds::stored_only;
 use api::resource::{Connect, Kinds, Resource, Source, Subresource};
 use api::schema::{self, Field, Kind, ListType, Type};
-use rt::lock;
+use custom::OpenApi;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::LazyLock;
 
 const META: &str = "io.k8s.apimachinery.pkg.apis.meta.v1";
 
@@ -50,33 +52,27 @@ const DELETE: Parameters = &[
     ("propagationPolicy", "string"),
 ];
 
-/// The index of the last registry of kinds. It has a hash of every document, which takes a tenth of a second, and kubectl
-/// asks for it in each command that writes.
-#[derive(Debug, Default)]
-pub struct Index(Mutex<Option<(Arc<Kinds>, Value)>>);
-
-impl Index {
-    /// Returns the index at `/openapi/v3`.
-    pub fn reply(&self, kinds: &Arc<Kinds>) -> Reply {
-        let mut known = lock(&self.0);
-        let (_, index) = match known.take() {
-            Some((of, index)) if Arc::ptr_eq(&of, kinds) => known.insert((of, index)),
-            Some(_) | None => known.insert((Arc::clone(kinds), index(kinds))),
-        };
-        Reply::value(200, index)
-    }
-}
-
-fn index(kinds: &Kinds) -> Value {
+/// Returns the index at `/openapi/v3`, which has a hash of every document. kubectl asks for it in each command that writes.
+pub fn index(catalog: &Catalog) -> Reply {
+    // Building all documents takes a tenth of a second.
+    static BUILT_IN: LazyLock<BTreeMap<(&str, &str), u64>> = LazyLock::new(|| {
+        let catalog = Catalog::default();
+        let hash_of = |group, version| hash(document(&catalog, group, version, OpenApi::V3).to_string().as_bytes());
+        described(Kinds::built_in()).map(|(group, version)| ((group, version), hash_of(group, version))).collect()
+    });
     let mut paths = Map::new();
-    for (group, version) in described(kinds) {
+    for (group, version) in described(&catalog.kinds) {
         let path = if group.is_empty() { format!("api/{version}") } else { format!("apis/{group}/{version}") };
-        let mut bytes = Vec::new();
-        write(&document(kinds, group, version), &mut bytes);
-        let url = format!("/openapi/v3/{path}?hash={:016X}", hash(&bytes));
-        paths.insert(path, json!({"serverRelativeURL": url}));
+        let custom = of(&catalog.kinds, group, version).filter_map(|resource| catalog.custom(resource));
+        let editions: Vec<String> = custom.map(|custom| custom.kind.edition()).collect();
+        let hash = hash(format!("{VERSION:?} {:?} {editions:?}", BUILT_IN.get(&(group, version))).as_bytes());
+        paths.insert(path.clone(), json!({"serverRelativeURL": format!("/openapi/v3/{path}?hash={hash:016X}")}));
     }
-    json!({"paths": Value::Object(paths)})
+    for service in catalog.services.values().filter(|service| service.resources().is_some()) {
+        let path = format!("apis/{}/{}", service.group, service.version);
+        paths.insert(path.clone(), json!({"serverRelativeURL": format!("/openapi/v3/{path}")}));
+    }
+    Reply::value(200, &json!({"paths": paths}))
 }
 
 /// Returns the groups that have a document. Metrics have none, because the facts lack their types.
@@ -89,32 +85,30 @@ fn described(kinds: &Kinds) -> impl Iterator<Item = (&str, &str)> {
 ///
 /// # Errors
 /// 404 if there is none.
-pub fn group(kinds: &Kinds, group: &str, version: &str, none_match: &str) -> Result<Reply, Status> {
-    if !described(kinds).any(|known| known == (group, version)) {
+pub fn group(catalog: &Catalog, group: &str, version: &str, none_match: &str) -> Result<Reply, Status> {
+    if !described(&catalog.kinds).any(|known| known == (group, version)) {
         return Err(Status::new(404, "NotFound", "the server could not find the requested resource"));
     }
-    Ok(tagged(&document(kinds, group, version), "application/json", none_match))
+    Ok(tagged(&document(catalog, group, version, OpenApi::V3), "application/json", none_match))
 }
 
-fn document(kinds: &Kinds, group: &str, version: &str) -> Value {
+/// Returns a document of version 3. Only the schemas of custom kinds are in `format`.
+fn document(catalog: &Catalog, group: &str, version: &str, format: OpenApi) -> Value {
     let mut paths = Map::new();
     let mut types = BTreeMap::new();
-    for resource in of(kinds, group, version) {
-        add_paths(resource, &mut paths);
+    let mut schemas = scalars();
+    for resource in of(&catalog.kinds, group, version) {
+        let custom = catalog.custom(resource);
+        add_paths(resource, custom.as_ref(), &mut paths);
         for name in type_names(resource) {
             collect(&name, &mut types);
         }
-    }
-    let mut schemas = scalars();
-    for resource in of(kinds, group, version).filter(|resource| schema::find(&resource.type_name).is_none()) {
-        for name in [resource.type_name.to_string(), format!("{}List", resource.type_name)] {
-            let own = group_version_kinds(kinds, &name);
-            let any = json!({"type": "object", "x-kubernetes-preserve-unknown-fields": true,
-                "x-kubernetes-group-version-kind": own});
-            schemas.insert(name, any);
+        if let Some(custom) = custom {
+            ["ObjectMeta", "ListMeta"].iter().for_each(|name| collect(&format!("{META}.{name}"), &mut types));
+            schemas.extend(custom.rules().published_schemas(format));
         }
     }
-    schemas.extend(types.into_iter().map(|(name, ty)| (name.to_owned(), object_schema(kinds, ty))));
+    schemas.extend(types.into_iter().map(|(name, ty)| (name.to_owned(), object_schema(Kinds::built_in(), ty))));
     json!({
         "openapi": "3.0.0",
         "info": {"title": "Kubernetes", "version": VERSION.2},
@@ -326,6 +320,7 @@ struct Operation<'a> {
     parameters: Parameters,
     takes: Option<&'a str>,
     gives: &'a str,
+    is_custom: bool,
 }
 
 impl Operation<'_> {
@@ -340,16 +335,12 @@ impl Operation<'_> {
             "x-kubernetes-group-version-kind": {"group": group, "version": version, "kind": kind},
         });
         if let Some(takes) = self.takes {
-            let forms: &[&str] = if self.action == "patch" {
-                &[
-                    "application/json-patch+json",
-                    "application/merge-patch+json",
-                    "application/strategic-merge-patch+json",
-                ]
-            } else {
-                &["application/json", "application/vnd.kubernetes.protobuf", "application/yaml"]
+            let forms = match (self.action, self.is_custom) {
+                ("patch", _) => patch_types(self.is_custom),
+                (_, true) => vec!["application/json", "application/yaml"],
+                (_, false) => vec!["application/json", "application/vnd.kubernetes.protobuf", "application/yaml"],
             };
-            operation["requestBody"] = json!({"content": content(forms, takes), "required": self.action != "delete"});
+            operation["requestBody"] = json!({"content": content(&forms, takes), "required": self.action != "delete"});
         }
         operation
     }
@@ -360,13 +351,18 @@ fn content(forms: &[&str], type_name: &str) -> Value {
     forms.iter().map(|form| ((*form).to_owned(), schema.clone())).collect::<Map<_, _>>().into()
 }
 
-fn add_paths(resource: &Resource, paths: &mut Map<String, Value>) {
-    let list = format!("{}List", resource.type_name);
+fn add_paths(resource: &Resource, custom: Option<&CustomVersion>, paths: &mut Map<String, Value>) {
+    let is_custom = custom.is_some();
+    let list = match custom.zip(resource.type_name.rsplit_once('.')) {
+        Some((custom, (package, _))) => format!("{package}.{}", custom.kind.definition.names.list_kind),
+        None => format!("{}List", resource.type_name),
+    };
     let (options, status) = (format!("{META}.DeleteOptions"), format!("{META}.Status"));
     let patch = format!("{META}.Patch");
     let kind = (&*resource.group, &*resource.version, &*resource.kind);
     let own = &*resource.type_name;
-    let operation = |action, parameters, takes, gives| Operation { action, kind, parameters, takes, gives }.describe();
+    let operation =
+        |action, parameters, takes, gives| Operation { action, kind, parameters, takes, gives, is_custom }.describe();
     let collection = resource.path("{namespace}", "");
     if resource.source == Source::Review {
         paths.insert(collection, json!({"post": operation("post", WRITE, Some(own), own)}));
@@ -401,7 +397,7 @@ fn add_paths(resource: &Resource, paths: &mut Map<String, Value>) {
         }
         let ty = type_below(resource, *below);
         let operation = |action, parameters, takes| {
-            Operation { action, kind: kind_of(resource, *below), parameters, takes, gives: ty }.describe()
+            Operation { action, kind: kind_of(resource, *below), parameters, takes, gives: ty, is_custom }.describe()
         };
         let mut described = match below {
             Subresource::Status
@@ -522,7 +518,7 @@ mod tests {
     #[test]
     fn what_documents_refer_to_is_in_them() {
         for (group, version) in described(Kinds::built_in()) {
-            let document = document(Kinds::built_in(), group, version);
+            let document = document(&Catalog::default(), group, version, OpenApi::V3);
             let mut found = Vec::new();
             references(&document, &mut found);
             assert!(!found.is_empty());
@@ -535,7 +531,7 @@ mod tests {
 
     #[test]
     fn kubectl_finds_what_it_looks_for() {
-        let document = document(Kinds::built_in(), "apps", "v1");
+        let document = document(&Catalog::default(), "apps", "v1", OpenApi::V3);
         let patch = &document["paths"]["/apis/apps/v1/namespaces/{namespace}/deployments/{name}"]["patch"];
         assert!(patch["parameters"].as_array().unwrap().iter().any(|parameter| parameter["name"] == "fieldValidation"));
         assert!(patch["requestBody"]["content"].get("application/strategic-merge-patch+json").is_some());

@@ -8,10 +8,11 @@
 use super::{described, document};
 use crate::answer::discovery::{VERSION, tagged_bytes};
 use crate::answer::reply::Reply;
+use crate::catalog::Catalog;
 use crate::request::accept::media_types;
 use crate::storage::stored::write;
 use api::protobuf::{put_bytes, put_number};
-use api::resource::Kinds;
+use custom::OpenApi;
 use serde_json::{Map, Value, json};
 
 /// Media types with which clients request protobuf. Upstream answers with the second.
@@ -25,8 +26,8 @@ const METHODS: [(&str, u32); 7] =
     [("get", 2), ("put", 3), ("post", 4), ("delete", 5), ("options", 6), ("head", 7), ("patch", 8)];
 
 /// Returns the document at `/openapi/v2`.
-pub fn reply(kinds: &Kinds, accept: &str, none_match: &str) -> Reply {
-    let document = convert_all(kinds);
+pub fn reply(catalog: &Catalog, accept: &str, none_match: &str) -> Reply {
+    let document = convert_all(catalog);
     if media_types(accept).first().is_some_and(|media| PROTOBUF.contains(&media.name)) {
         return tagged_bytes(encode(&document), PROTOBUF[1], none_match);
     }
@@ -35,10 +36,10 @@ pub fn reply(kinds: &Kinds, accept: &str, none_match: &str) -> Reply {
     tagged_bytes(bytes, "application/json", none_match)
 }
 
-fn convert_all(kinds: &Kinds) -> Value {
+fn convert_all(catalog: &Catalog) -> Value {
     let (mut paths, mut definitions) = (Map::new(), Map::new());
-    for (group, version) in described(kinds) {
-        let mut document = document(kinds, group, version);
+    for (group, version) in described(&catalog.kinds) {
+        let mut document = document(catalog, group, version, OpenApi::V2);
         if let Value::Object(found) = document["paths"].take() {
             paths.extend(found.into_iter().map(|(path, item)| (path, convert_path(item))));
         }
@@ -273,6 +274,7 @@ fn schema(described: &Value) -> Vec<u8> {
     message(|out| {
         put_text(out, 1, &described["$ref"]);
         put_text(out, 2, &described["format"]);
+        put_text(out, 4, &described["description"]);
         if let Some(default) = described.get("default") {
             put_bytes(out, 5, &any(default));
         }
@@ -303,7 +305,7 @@ mod tests {
 
     #[test]
     fn the_document_has_every_group_in_the_older_form() {
-        let mut document = convert_all(Kinds::built_in());
+        let mut document = convert_all(&Catalog::default());
         let patch = &document["paths"]["/apis/apps/v1/namespaces/{namespace}/deployments/{name}"]["patch"];
         let names: Vec<&str> =
             patch["parameters"].as_array().unwrap().iter().map(|it| it["name"].as_str().unwrap()).collect();
@@ -323,7 +325,7 @@ mod tests {
     #[test]
     fn clients_get_the_form_that_they_ask_for_first() {
         let form = |accept: &str| {
-            let reply = reply(Kinds::built_in(), accept, "");
+            let reply = reply(&Catalog::default(), accept, "");
             let Body::Whole(Some(bytes)) = reply.body else { panic!("it has a body") };
             (reply.headers["content-type"].to_str().unwrap().to_owned(), bytes)
         };

@@ -42,7 +42,6 @@ pub(super) fn prepare(name: &str) -> Option<Prepare> {
         "job" => workloads::prepare_job,
         "daemon-set" => workloads::prepare_daemon_set,
         "certificate" => certificates::prepare,
-        "definition" => others::prepare_definition,
         _ => return None,
     })
 }
@@ -85,7 +84,6 @@ pub(super) fn check(name: &str) -> Option<CheckFunction> {
         "signer" => certificates::signer,
         "one-decision" => certificates::one_decision,
         "certificate" => certificates::certificate,
-        "definition-name" => others::definition_name,
         "api-service-name" => others::api_service_name,
         _ => return None,
     })

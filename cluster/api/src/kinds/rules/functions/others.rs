@@ -1,8 +1,7 @@
-//! Functions for autoscalers, webhooks and definitions of other resources.
+//! Functions for autoscalers, webhooks and APIServices.
 
 use super::super::super::errors::Errors;
-use super::super::walk::{Place, get, is_empty, plain};
-use serde_json::Value;
+use super::super::walk::{Place, get, plain};
 
 /// Checks that a metric of an autoscaler has the source that its type says, and no other.
 pub(super) fn metric_source(place: &Place<'_>, errors: &mut Errors) {
@@ -61,27 +60,6 @@ fn webhook_url(url: &str, place: &Place<'_>, errors: &mut Errors) {
     }
     if !query.is_empty() {
         errors.text(&path, query, "query parameters are not permitted in the URL");
-    }
-}
-
-/// Fills in the names that a definition leaves out, as upstream does.
-pub(super) fn prepare_definition(new: &mut Value, _: Option<&Value>) {
-    let kind = plain(&new["spec"]["names"]["kind"]).into_owned();
-    let Some(Value::Object(names)) = new.pointer_mut("/spec/names") else { return };
-    for (name, value) in [("singular", kind.to_lowercase()), ("listKind", format!("{kind}List"))] {
-        if names.get(name).is_none_or(is_empty) {
-            names.insert(name.to_owned(), value.into());
-        }
-    }
-}
-
-/// Checks that a definition is called `PLURAL.GROUP`.
-pub(super) fn definition_name(place: &Place<'_>, errors: &mut Errors) {
-    let spec = get(place.object(), "spec");
-    let (plural, group) = (plain(get(get(spec, "names"), "plural")), plain(get(spec, "group")));
-    let name = plain(place.value);
-    if *name != format!("{plural}.{group}") {
-        errors.text(&place.path(), &name, "must be spec.names.plural+\".\"+spec.group");
     }
 }
 

@@ -1,0 +1,360 @@
+//! Admission by webhooks and policies: the shell around the crate `admission`, which decides.
+//!
+//! A review belongs to one attempt of a write, and so to one revision of its object. It comes before the transaction. If
+//! the write is decided again, a webhook is asked again only if its question has changed.
+//!
+//! **Invariant:** no write is stored without the review that the configuration at its revision asks for
+//! (`a_lagging_server_does_not_skip_a_new_webhook`).
+
+use crate::answer::discovery::hash;
+use crate::answer::list::{object, objects};
+use crate::catalog::Catalog;
+use crate::connect::webhook;
+use crate::identity::auth::{Attributes, User};
+use crate::model;
+use crate::request::body::Expected;
+use crate::request::route::Target;
+use crate::storage::stored::remove_meta;
+use crate::write::attempt::Attempt;
+use crate::write::create::new_uid;
+use admission::{
+    Client, Decision, MatchedWebhook, Objects, Operation, Outcome, ParamKind, Params, Request, Step, Warnings,
+};
+use api::core::v1::Namespace;
+use api::kinds::versions;
+use api::resource::Subresource;
+use api::{ObjectExt, Resource, Status};
+use bytes::Bytes;
+use futures::future::join_all;
+use rt::lock;
+use rt::random::Random;
+use serde_json::{Value, json};
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, OnceLock};
+
+/// Number of answers that a request remembers: those of one attempt, unless it matches very many webhooks.
+const MAX_REMEMBERED: usize = 32;
+
+/// The state of a request's reviews that outlasts its attempts.
+#[derive(Debug, Default)]
+pub struct Reviews {
+    /// Makes the UIDs of this request's calls differ from those of other requests.
+    salt: OnceLock<u64>,
+    answers: Mutex<VecDeque<Answer>>,
+    warnings: Mutex<Warnings>,
+}
+
+/// The outcome of a call, with its question.
+#[derive(Debug)]
+struct Answer {
+    client: Client,
+    question: Bytes,
+    outcome: Result<(u16, Bytes), String>,
+}
+
+impl Reviews {
+    /// Returns the warnings of webhooks and policies for the client.
+    pub fn warnings(&self) -> Vec<String> {
+        lock(&self.warnings).texts().to_vec()
+    }
+}
+
+/// The review of one attempt. Objects go in and out in the version in which the write is decided.
+pub struct Review<'a> {
+    /// The type of the objects.
+    pub expected: Expected<'a>,
+    /// CreateOptions, UpdateOptions or DeleteOptions.
+    pub options: Value,
+    attempt: Attempt<'a>,
+    reviews: &'a Reviews,
+    catalog: Arc<Catalog>,
+    operation: Operation,
+    /// The versions in which the target is served, and their `apiVersion`s.
+    versions: Vec<Arc<Resource>>,
+    equivalents: Vec<String>,
+    namespace: Option<Value>,
+}
+
+/// A built-in mutation, which runs again after webhooks have changed the object.
+type BuiltIn<'a> = &'a (dyn Fn(&mut Value) -> Result<(), Status> + Sync);
+
+/// The new and the old object of a request, as far as it has them.
+#[derive(Clone)]
+struct States {
+    object: Option<Value>,
+    old: Option<Value>,
+}
+
+impl States {
+    fn borrow(&self) -> Objects<'_> {
+        Objects { object: self.object.as_ref(), old: self.old.as_ref() }
+    }
+}
+
+impl<'a> Review<'a> {
+    /// Returns the review of an attempt, or `None` if no webhook or policy can match it.
+    ///
+    /// # Errors
+    /// 500 if the namespace cannot be read.
+    pub fn of(attempt: Attempt<'a>, catalog: Arc<Catalog>, operation: Operation) -> Result<Option<Box<Self>>, Status> {
+        let Attempt { tree, target, caller, dry_run, .. } = attempt;
+        let (addressed, below) = (target.addressed(), target.subresource.map_or("", Subresource::name));
+        let could_match =
+            |_: &&Reviews| catalog.admission.could_match(&addressed.group, &addressed.plural, below, operation);
+        let Some(reviews) = caller.reviews.filter(could_match) else { return Ok(None) };
+        let is_equivalent = |other: &&Arc<Resource>| {
+            versions::of(other).map_or(other.names(), |version| version.stored()) == target.resource.names()
+                && target.subresource.is_none_or(|below| other.subresources.contains(&below))
+        };
+        let versions: Vec<Arc<Resource>> = catalog.kinds.served().filter(is_equivalent).cloned().collect();
+        let namespace = object(tree, Namespace::resource(), "", &target.namespace);
+        Ok(Some(Box::new(Self {
+            expected: Expected::at(target),
+            options: options(operation, dry_run, caller.field_manager),
+            equivalents: versions.iter().map(|version| version.api_version()).collect(),
+            namespace: namespace.map(|stored| stored.decode()).transpose()?,
+            attempt,
+            reviews,
+            catalog,
+            operation,
+            versions,
+        })))
+    }
+
+    /// Mutates and validates a request that has nothing to be done between the two.
+    ///
+    /// # Errors
+    /// A webhook or policy refuses it.
+    pub async fn complete(&self, object: Option<Value>, old: Option<Value>) -> Result<Option<Value>, Status> {
+        let name = &self.attempt.target.name;
+        let object = self.mutate(name, object, old.clone(), &|_| Ok(())).await?;
+        self.validate(name, object.clone(), old).await?;
+        Ok(object)
+    }
+
+    /// Asks the mutating webhooks in turn, and returns the object as they leave it.
+    ///
+    /// # Errors
+    /// A webhook refuses the request, or fails and may not be ignored.
+    pub async fn mutate(
+        &self,
+        name: &str,
+        object: Option<Value>,
+        old: Option<Value>,
+        built_in: BuiltIn<'_>,
+    ) -> Result<Option<Value>, Status> {
+        let request = self.request(name);
+        let mut states = self.as_addressed(object, old);
+        let mut mutation = self.catalog.admission.mutation();
+        loop {
+            match mutation.next(&request, states.borrow())? {
+                Step::Done => return Ok(states.object.map(|object| self.as_decided(object))),
+                Step::BuiltIn => states.object.as_mut().map_or(Ok(()), built_in)?,
+                Step::Webhook(webhook) => {
+                    let Some(patched) = self.call(&webhook, &request, &states).await? else { continue };
+                    mutation.called();
+                    if let Some(patched) = patched {
+                        mark::sometimes!("object changed by a webhook");
+                        states.object = Some(self.take_patched(patched, webhook.convert_to).await?);
+                    }
+                }
+            }
+        }
+    }
+
+    /// Evaluates the policies, and then asks all validating webhooks at once.
+    ///
+    /// # Errors
+    /// One of them refuses the request, or fails and may not be ignored.
+    pub async fn validate(&self, name: &str, object: Option<Value>, old: Option<Value>) -> Result<(), Status> {
+        let request = self.request(name);
+        let states = self.as_addressed(object, old);
+        let mut verdict = Ok(());
+        for policy in self.catalog.admission.policies(&request, states.borrow()) {
+            let judged = match self.converted(&states, policy.convert_to).await {
+                Ok(converted) => {
+                    let (objects, warnings) = (converted.as_ref().unwrap_or(&states).borrow(), &self.reviews.warnings);
+                    policy.evaluate(
+                        &request,
+                        objects,
+                        self,
+                        &|user, asked| self.authorize(user, asked),
+                        &mut lock(warnings),
+                    )
+                }
+                Err(status) => policy.conversion_failed(&request, states.borrow(), &status.message),
+            };
+            verdict = verdict.and(judged);
+        }
+        verdict.inspect_err(|_| mark::sometimes!("request denied by a policy"))?;
+        let webhooks = self.catalog.admission.validating_webhooks(&request, states.borrow())?;
+        let verdicts = join_all(webhooks.iter().map(|webhook| self.call(webhook, &request, &states))).await;
+        verdicts.into_iter().try_for_each(|verdict| verdict.map(drop))
+    }
+
+    /// Calls a webhook. Returns `None` if its match conditions rule the request out, else the object if it was patched.
+    async fn call(
+        &self,
+        webhook: &MatchedWebhook<'_>,
+        request: &Request<'_>,
+        states: &States,
+    ) -> Result<Option<Option<Value>>, Status> {
+        let converted = self.converted(states, webhook.convert_to).await?;
+        let objects = converted.as_ref().unwrap_or(states).borrow();
+        let uid = self.uid(webhook.name(), objects);
+        let call = webhook.call(request, objects, &uid, &|user, asked| self.authorize(user, asked))?;
+        let Some(mut call) = call else { return Ok(None) };
+        let question = Bytes::from(std::mem::take(&mut call.body));
+        let known = |answer: &&Answer| answer.client == *call.client && answer.question == question;
+        let remembered = lock(&self.reviews.answers).iter().find(known).map(|answer| answer.outcome.clone());
+        let outcome = match remembered {
+            Some(outcome) => outcome,
+            None => {
+                let outcome = webhook::post(self.attempt.core, call.client, question.clone(), call.timeout).await;
+                let mut answers = lock(&self.reviews.answers);
+                answers.truncate(MAX_REMEMBERED - 1);
+                answers.push_front(Answer { client: call.client.clone(), question, outcome: outcome.clone() });
+                outcome
+            }
+        };
+        let outcome = match &outcome {
+            Ok((code, body)) => Outcome::Response { code: *code, body },
+            Err(why) => {
+                mark::sometimes!("admission webhook failed");
+                tracing::info!(webhook = webhook.name(), why, "cannot call an admission webhook");
+                Outcome::Failed(why)
+            }
+        };
+        call.judge(outcome, objects.object, &mut lock(&self.reviews.warnings)).map(Some)
+    }
+
+    /// Returns the UID of a call, which is the same whenever this request asks the same webhook about the same objects.
+    fn uid(&self, webhook: &str, objects: Objects<'_>) -> String {
+        let salt = self.reviews.salt.get_or_init(|| self.attempt.core.random().below(u64::MAX));
+        let question = serde_json::to_vec(&(salt, webhook, objects.object, objects.old)).unwrap_or_default();
+        new_uid(&mut Random::from_seed(hash(&question)))
+    }
+
+    /// Decodes and defaults an object that a webhook has patched in `version`, and returns it in that of the request.
+    async fn take_patched(&self, patched: Value, version: Option<&str>) -> Result<Value, Status> {
+        let target = self.attempt.target;
+        let addressed = self.expected.resource.api_version();
+        let patched = match version {
+            Some(version) => self.convert(patched, version, &addressed).await?,
+            None => patched,
+        };
+        let (mut object, _) = self.expected.decode(patched).map_err(|status| Status::internal(status.message))?;
+        remove_meta(&mut object, "managedFields");
+        if self.expected.resource != &*target.resource {
+            return Ok(object);
+        }
+        model::with_defaults(target, object).map_err(|status| Status::internal(status.message))
+    }
+
+    fn request<'r>(&'r self, name: &'r str) -> Request<'r> {
+        let Attempt { target, caller, dry_run, .. } = self.attempt;
+        Request {
+            operation: self.operation,
+            resource: target.addressed(),
+            subresource: target.subresource.map_or("", Subresource::name),
+            kind: self.expected.resource,
+            equivalents: &self.equivalents,
+            name,
+            namespace: &target.namespace,
+            namespace_object: self.namespace.as_ref(),
+            user: caller.user,
+            dry_run,
+            options: &self.options,
+        }
+    }
+
+    fn authorize(&self, user: &User, asked: &Attributes<'_>) -> Decision {
+        match self.attempt.core.authorizer.authorize(user, asked) {
+            Ok(grant) => Decision { allowed: true, reason: grant.reason(user) },
+            Err(reason) => Decision { allowed: false, reason },
+        }
+    }
+
+    fn as_addressed(&self, object: Option<Value>, old: Option<Value>) -> States {
+        let served = |object| in_version(object, &self.attempt.target.resource, self.attempt.target.addressed());
+        States { object: object.map(served), old: old.map(served) }
+    }
+
+    fn as_decided(&self, object: Value) -> Value {
+        in_version(object, self.attempt.target.addressed(), &self.attempt.target.resource)
+    }
+
+    /// Returns the objects in another version, if a webhook or policy needs one.
+    async fn converted(&self, states: &States, to: Option<&str>) -> Result<Option<States>, Status> {
+        let Some(to) = to else { return Ok(None) };
+        let (mut converted, from) = (states.clone(), self.expected.resource.api_version());
+        for object in [&mut converted.object, &mut converted.old].into_iter().flatten() {
+            *object = self.convert(object.take(), &from, to).await?;
+        }
+        Ok(Some(converted))
+    }
+
+    /// Converts an object between two of the `equivalents`.
+    async fn convert(&self, object: Value, from: &str, to: &str) -> Result<Value, Status> {
+        let find = |wanted: &str| {
+            let found = self.versions.iter().find(|version| version.api_version() == wanted);
+            found.ok_or_else(|| Status::internal(format!("{wanted} is not served any more")))
+        };
+        match &self.attempt.target.custom {
+            Some(custom) => self.attempt.core.convert_one(&custom.kind, object, &find(to)?.version).await,
+            None => Ok(in_version(object, find(from)?, find(to)?)),
+        }
+    }
+
+    fn kind_of_params(&self, kind: &ParamKind) -> Option<&Arc<Resource>> {
+        self.catalog.kinds.served().find(|it| it.kind == kind.kind && it.api_version() == kind.api_version)
+    }
+}
+
+impl Params for Review<'_> {
+    fn is_namespaced(&self, kind: &ParamKind) -> Option<bool> {
+        self.kind_of_params(kind).map(|resource| resource.namespaced)
+    }
+
+    fn list(&self, kind: &ParamKind, namespace: &str, name: Option<&str>) -> Result<Vec<Value>, Status> {
+        let Some(resource) = self.kind_of_params(kind) else { return Ok(Vec::new()) };
+        let (tree, target) = (self.attempt.tree, Target::of(&self.catalog, resource, namespace));
+        let found = match name {
+            Some(name) => object(tree, &target.resource, namespace, name).into_iter().collect(),
+            None => objects(tree, &target.resource, namespace),
+        };
+        let read = found.iter().map(|stored| match &target.custom {
+            Some(custom) => custom.convert_without_webhook(stored.decode()?),
+            None => Ok(in_version(stored.decode()?, &target.resource, resource)),
+        });
+        read.collect()
+    }
+}
+
+/// Converts an object of a built-in kind between two of its versions.
+fn in_version(mut object: Value, from: &Resource, to: &Resource) -> Value {
+    if let Some(version) = versions::of(from) {
+        object = version.to_stored(object);
+    }
+    match versions::of(to) {
+        Some(version) => version.to_served(object),
+        None => object,
+    }
+}
+
+fn options(operation: Operation, dry_run: bool, field_manager: &str) -> Value {
+    let kind = match operation {
+        Operation::Create => "CreateOptions",
+        Operation::Update => "UpdateOptions",
+        Operation::Delete => "DeleteOptions",
+        Operation::Connect => return Value::Null,
+    };
+    let mut options = json!({"apiVersion": "meta.k8s.io/v1", "kind": kind});
+    if dry_run {
+        options["dryRun"] = json!(["All"]);
+    }
+    if !field_manager.is_empty() {
+        options["fieldManager"] = field_manager.into();
+    }
+    options
+}
