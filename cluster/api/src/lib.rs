@@ -8,6 +8,7 @@
 //! Everything here is pure: no clock, no randomness, no I/O. Callers pass the time as a [`Timestamp`].
 
 pub mod cron;
+pub mod csi;
 pub mod definition;
 pub mod document;
 pub mod kinds;

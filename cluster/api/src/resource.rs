@@ -317,7 +317,11 @@ macro_rules! with_every_kind {
                 $crate::rbac::v1::ClusterRole,
                 $crate::k8s_openapi::api::resource::v1::ResourceClaim,
                 $crate::scheduling::v1::PriorityClass,
+                $crate::storage::v1::CSIDriver,
+                $crate::storage::v1::CSINode,
+                $crate::storage::v1::CSIStorageCapacity,
                 $crate::storage::v1::StorageClass,
+                $crate::storage::v1::VolumeAttachment,
                 $crate::definition::CustomResourceDefinition
             ]
             $(, $args)*

@@ -19,6 +19,10 @@ pub const CLASS_ANNOTATION: &str = "volume.beta.kubernetes.io/storage-class";
 /// Annotations that make a StorageClass the default.
 pub const DEFAULT_CLASS: [&str; 2] =
     ["storageclass.kubernetes.io/is-default-class", "storageclass.beta.kubernetes.io/is-default-class"];
+/// Annotation with the provisioner that made a volume, and that deletes it.
+pub const PROVISIONED_BY: &str = "pv.kubernetes.io/provisioned-by";
+/// The built-in provisioner whose volumes are folders of an NFS export.
+pub const NFS_PROVISIONER: &str = "nfs.seaworthy.dev";
 /// Provisioner of a class whose volumes an administrator creates.
 pub const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
 
@@ -131,7 +135,8 @@ pub fn nodes_of(volume: &PersistentVolume) -> NodeRequirement {
     NodeRequirement::new(None, volume.spec.as_ref().and_then(|spec| spec.node_affinity.as_ref()?.required.as_ref()))
 }
 
-fn storage(amounts: Option<&BTreeMap<String, QuantityText>>) -> Quantity {
+/// Returns the amount of storage in a list of resources, or 0.
+pub fn storage(amounts: Option<&BTreeMap<String, QuantityText>>) -> Quantity {
     amounts.and_then(|amounts| Quantity::parse(&amounts.get("storage")?.0).ok()).unwrap_or_default()
 }
 

@@ -169,7 +169,11 @@ in_table! {
     crate::networking::v1::IngressClass,
     crate::networking::v1::NetworkPolicy,
     crate::rbac::v1::ClusterRole,
+    crate::storage::v1::CSIDriver,
+    crate::storage::v1::CSINode,
+    crate::storage::v1::CSIStorageCapacity,
     crate::storage::v1::StorageClass,
+    crate::storage::v1::VolumeAttachment,
 }
 
 macro_rules! rows {
