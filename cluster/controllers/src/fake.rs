@@ -246,7 +246,7 @@ fn key<T: Object>(name: &str) -> Key {
     Key::new(if T::resource().namespaced { "d" } else { "" }, name)
 }
 
-fn both_clocks(wall: Timestamp) -> Now {
+pub(crate) fn both_clocks(wall: Timestamp) -> Now {
     Now { wall, monotonic: wall.as_duration().unsigned_abs() }
 }
 

@@ -144,6 +144,7 @@ pub fn all(config: &Config) -> Vec<Box<dyn Controller>> {
         Box::new(job::cleanup::TTL),
         reported::<CronJob>(cronjob::ROW),
         Box::new(autoscaler::Autoscalers::default()),
+        Box::new(storage::attach::AttachDetach::default()),
         Box::new(storage::claims::ROW),
         Box::new(storage::volumes::ROW),
         reported::<Pod>(storage::ephemeral::ROW),

@@ -2,10 +2,10 @@
 
 use crate::cni::PodNetwork;
 use crate::errors::Subject;
-use crate::grpc::{CallError, Client};
 use crate::listing::Details;
 use crate::watch::Changes;
 use crate::{health, proto, watch};
+use grpc::{CallError, Client};
 use kubelet::runtime::RuntimeError;
 use kubelet::upkeep::cgroups::CgroupDriver;
 use linux::Linux;
@@ -91,7 +91,7 @@ impl Cri {
     /// Returns an error if the runtime does not answer within [`CriConfig::patience`].
     pub async fn open(config: CriConfig, linux: &Linux) -> Result<Self, OpenError> {
         let shared = Arc::new(CriState {
-            client: Client::new(&config.socket),
+            client: Client::new("the container runtime", &config.socket),
             network: config.network,
             cgroups: linux.cgroups.clone(),
             changes: Changes::default(),

@@ -1,6 +1,6 @@
 //! Maps failures of CRI calls to the agent's errors.
 
-use crate::grpc::{CallError, code};
+use grpc::{CallError, code};
 use kubelet::runtime::RuntimeError;
 
 /// Containerd's error message until its CRI service has loaded its state.

@@ -19,7 +19,6 @@ pub mod containerd;
 mod errors;
 mod exit;
 mod files;
-mod grpc;
 mod health;
 mod labels;
 mod listing;

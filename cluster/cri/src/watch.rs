@@ -6,11 +6,11 @@
 
 use crate::client::{CALL, CriState};
 use crate::errors::Subject;
-use crate::grpc::{Answers, CallError};
 use crate::proto::{
     ContainerEventResponse, ContainerEventType, ContainerState, ContainerStates, Empty, Envelope,
     ListContainersRequest, ListPodSandboxRequest, PodSandboxState, SandboxStates, SubscribeRequest, TaskExit,
 };
+use grpc::{Answers, CallError};
 use kubelet::runtime::RuntimeError;
 use prost::Message;
 use rt::time::{Instant, sleep};

@@ -5,6 +5,7 @@
 //! agent        runs these decisions; Node, Lease, pod statuses      (Agent)
 //! runtime      interface to a container runtime                     (trait ContainerRuntime)
 //! hollow       simulated runtime, whose containers answer HTTP      (Hollow, HollowFaults)
+//! csi          mounts the volumes of CSI drivers                    (trait Driver)
 //! server       the agent's own port: logs, terminals, ports, metrics
 //! translate    turns a pod's spec into settings for a runtime: pure (ContainerSettings)
 //! probe        startup, liveness and readiness probes over the network
@@ -14,6 +15,7 @@
 
 mod admission;
 pub mod agent;
+pub mod csi;
 mod grpc_health;
 pub mod hollow;
 pub mod pod;

@@ -12,7 +12,10 @@
 use bytes::Bytes;
 use mark::sometimes;
 use rt::disk::Dir;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use std::io::{self, ErrorKind};
+use std::sync::Mutex;
 
 /// Beginning of the first line, which identifies the owner of the file and its format.
 const HEADER: &str = "seaworthy-state 1 ";
@@ -108,6 +111,53 @@ impl Saver {
         file.0.write(&content).await?;
         file.1 = version;
         Ok(())
+    }
+}
+
+/// A value in memory that is saved to a state file as JSON.
+pub struct Kept<T> {
+    saver: Saver,
+    /// The value, and a number that rises with each change.
+    value: Mutex<(T, u64)>,
+}
+
+impl<T: Default + Serialize + DeserializeOwned> Kept<T> {
+    /// Reads the value. Ignores a damaged one, as if the disk were new.
+    ///
+    /// # Errors
+    /// Any error of the disk.
+    pub async fn open(path: &str, name: &str) -> io::Result<Self> {
+        let (file, found) = StateFile::open(path, name).await?;
+        let value = match found {
+            Found::Content(content) => serde_json::from_slice(&content).unwrap_or_default(),
+            Found::Nothing | Found::Damaged => T::default(),
+        };
+        Ok(Kept { saver: Saver::new(file), value: Mutex::new((value, 0)) })
+    }
+
+    /// Looks at the value.
+    pub fn read<R>(&self, read: impl FnOnce(&T) -> R) -> R {
+        read(&rt::lock(&self.value).0)
+    }
+
+    /// Changes the value in memory.
+    pub fn change<R>(&self, change: impl FnOnce(&mut T) -> R) -> R {
+        let mut value = rt::lock(&self.value);
+        value.1 += 1;
+        change(&mut value.0)
+    }
+
+    /// Waits until the value is on disk as it is now.
+    ///
+    /// # Errors
+    /// Any error of the disk. The value may be on disk or not.
+    pub async fn save(&self) -> io::Result<()> {
+        let wanted = rt::lock(&self.value).1;
+        let encode = || {
+            let value = rt::lock(&self.value);
+            (value.1, serde_json::to_vec(&value.0).expect("text keys and plain values have a form in JSON"))
+        };
+        self.saver.save(wanted, encode).await
     }
 }
 

@@ -5,6 +5,7 @@ use crate::network::{self, NodeNetwork};
 use crate::runtime::{Opened, RuntimeConfig, RuntimeError};
 use client::{Client, ClientConfig};
 use kubelet::ContainerRuntime;
+use kubelet::csi::Drivers;
 use kubelet::hollow::{Hollow, HollowConfig, HollowFaults, Programs, StandardPrograms};
 use proxy::{ProxyConfig, ProxyView};
 use rt::task::AbortOnDrop;
@@ -51,6 +52,8 @@ pub struct AgentConfig {
     pub programs: Arc<dyn Programs>,
     /// Faults of hollow containers, for trials.
     pub faults: HollowFaults,
+    /// CSI drivers of a hollow node, for trials. A node with real containers finds its drivers by their sockets.
+    pub drivers: Option<Drivers>,
     /// Certificate for the processes that run beside this one; without it, the node has no gateway.
     pub(crate) keys: Option<NetworkKeys>,
     /// True if a node with hollow containers runs a service proxy and enforces NetworkPolicies, whose tables its simulated
@@ -77,6 +80,7 @@ impl AgentConfig {
             runtime: RuntimeConfig::default(),
             programs: Arc::new(StandardPrograms),
             faults: HollowFaults::new(),
+            drivers: None,
             keys: None,
             serves_services: true,
             proxy: Arc::default(),
@@ -106,6 +110,7 @@ pub struct Agent {
     kubelet: kubelet::Agent,
     _proxy: Option<AbortOnDrop<()>>,
     _network: Option<NodeNetwork>,
+    _plugins: Vec<AbortOnDrop<()>>,
 }
 
 impl Agent {
@@ -134,11 +139,12 @@ impl Agent {
             kubelet_config.listen = Some(SocketAddr::new(config.ip, KUBELET_PORT));
             kubelet_config.tls = tls;
         }
-        let mut network = None;
+        let (mut network, mut plugins) = (None, Vec::new());
         let runtime: Arc<dyn ContainerRuntime> = match real {
             Some(Opened { runtime, cgroup_driver, capacity, folders }) => {
                 kubelet_config.capacity = capacity;
                 kubelet_config.folders = folders;
+                plugins = serve_plugins(&mut kubelet_config);
                 kubelet_config.containers.cgroup_driver = Some(cgroup_driver);
                 kubelet_config.upkeep = config.runtime.upkeep.clone();
                 let services = config.runtime.services;
@@ -151,6 +157,7 @@ impl Agent {
                 runtime
             }
             None => {
+                kubelet_config.drivers.clone_from(&config.drivers);
                 if config.serves_services {
                     kubelet_config.guard = Some(network::guard_simulated(&config.node, client("network-policies")));
                 }
@@ -165,7 +172,7 @@ impl Agent {
             let client = client("kube-proxy");
             rt::task::supervise("proxy", move || proxy::run(proxy.clone(), client.clone()))
         });
-        Ok(Self { kubelet, _proxy: proxy, _network: network })
+        Ok(Self { kubelet, _proxy: proxy, _network: network, _plugins: plugins })
     }
 
     /// Returns the node's kubelet.
@@ -177,6 +184,12 @@ impl Agent {
     pub async fn shutdown(self) {
         self.kubelet.shutdown().await;
     }
+}
+
+/// Starts the tasks through which the plug-ins of a node reach its agent.
+fn serve_plugins(config: &mut kubelet::AgentConfig) -> Vec<AbortOnDrop<()>> {
+    let drivers = plugins::watch_drivers(config.folders.clone(), config.drivers.insert(Drivers::default()).clone());
+    vec![rt::task::spawn("plugins-drivers", drivers).abort_on_drop()]
 }
 
 impl fmt::Debug for Agent {

@@ -124,8 +124,16 @@ fn bind(claim: &Claim, volume: &PersistentVolume) -> Plan {
         status.access_modes.clone_from(&spec.access_modes);
         status.capacity.clone_from(&spec.capacity);
         plan.writes.push(Write::update_status(&bound));
+    } else if api::csi::source(volume).is_some() && is_outgrown(claim, volume) {
+        plan.note(claim, "ExternalExpanding", "waiting for an external controller to expand this PVC");
     }
     plan
+}
+
+/// Returns whether a claim asks for more than its volume has.
+fn is_outgrown(claim: &Claim, volume: &PersistentVolume) -> bool {
+    let requests = claim.spec.as_ref().and_then(|spec| spec.resources.as_ref()?.requests.as_ref());
+    volume::storage(requests) > volume::storage(volume.spec.as_ref().and_then(|spec| spec.capacity.as_ref()))
 }
 
 fn find_volume(caches: &Caches, claim: &Claim) -> Plan {

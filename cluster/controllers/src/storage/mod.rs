@@ -8,6 +8,7 @@
 //! **Invariant:** bound claims and their volumes are pairs (`two_claims_never_share_a_volume`, C27). A claim names its volume
 //! only after an update that names the claim in the volume, and that update fails if another claim came first.
 
+pub mod attach;
 pub mod claims;
 pub mod ephemeral;
 mod local_path;
@@ -15,7 +16,7 @@ mod local_path;
 mod tests;
 pub mod volumes;
 
+use api::volume::PROVISIONED_BY;
+
 /// Annotation of a claim or volume whose reference to the other was set by the controller, and not by a user.
 const BOUND_BY_CONTROLLER: &str = "pv.kubernetes.io/bound-by-controller";
-/// Annotation with the provisioner that made a volume, and that deletes it.
-const PROVISIONED_BY: &str = "pv.kubernetes.io/provisioned-by";

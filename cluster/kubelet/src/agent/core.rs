@@ -188,10 +188,13 @@ impl Core {
         self.shared.lock().synced = true;
     }
 
-    /// Removes the folders of pods that the agent does not know.
+    /// Removes the mounts and folders of pods that the agent does not know.
     fn clean_orphans(&mut self) {
-        let Some(volumes) = self.tools.volumes.clone() else { return };
         let known = self.shared.lock().pods.keys().cloned().collect();
+        if let Some(mounter) = self.tools.mounter.clone() {
+            self.spawn("kubelet-orphans", mounter.release_orphans(&known));
+        }
+        let Some(volumes) = self.tools.volumes.clone() else { return };
         self.spawn("kubelet-orphans", async move { volumes.clean_orphans(known).await });
     }
 
@@ -202,7 +205,8 @@ impl Core {
         pod.spec = Some(PodSpec { termination_grace_period_seconds: grace_s, ..PodSpec::default() });
         let uid = record.uid.clone();
         self.tools.records.put(record);
-        let mut entry = Entry::new(Arc::new(pod), listed, self.volumes(), self.now());
+        let volumes = self.volumes(&pod);
+        let mut entry = Entry::new(Arc::new(pod), listed, volumes, self.now());
         entry.gone = true;
         self.shared.lock().pods.insert(uid.clone(), entry);
         self.dirty.insert(uid);
@@ -294,15 +298,17 @@ impl Core {
             }
             self.tools.records.put(record);
         }
-        let mut entry = Entry::new(pod, listed, self.volumes(), now);
+        let volumes = self.volumes(&pod);
+        let mut entry = Entry::new(pod, listed, volumes, now);
         entry.restore(first);
         self.shared.lock().pods.insert(uid.clone(), entry);
         self.dirty.insert(uid);
     }
 
     /// Returns the state of a pod's volumes before this agent has done anything for them.
-    fn volumes(&self) -> Volumes {
-        if self.tools.runtime.has_filesystem() { Volumes::Unknown } else { Volumes::NotNeeded }
+    fn volumes(&self, pod: &Pod) -> Volumes {
+        let has_drivers = || self.tools.mounter.as_ref().is_some_and(|mounter| mounter.concerns(pod));
+        if self.tools.runtime.has_filesystem() || has_drivers() { Volumes::Unknown } else { Volumes::NotNeeded }
     }
 
     /// Ends a pod that was removed from the API.

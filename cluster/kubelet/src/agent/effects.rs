@@ -5,6 +5,7 @@ use super::cgroups::Groups;
 use super::listing::{Listed, Questions};
 use super::records::Records;
 use super::{env, files, guard, images, sandbox};
+use crate::csi::Mounter;
 use crate::pod::{FailureKind, Kind, Record, Step, Volumes, find, sizes};
 use crate::runtime::{
     ContainerConfig, ContainerRuntime, ContainerState, Image, Listing, RuntimeError, Sandbox, SandboxConfig,
@@ -37,6 +38,8 @@ pub(super) struct Tools {
     pub(super) questions: Questions,
     /// `None` if containers cannot see files of the node.
     pub(super) volumes: Option<Arc<volumes::Volumes>>,
+    /// `None` if the node can have no CSI drivers.
+    pub(super) mounter: Option<Arc<Mounter>>,
     /// `None` if only the runtime manages cgroups.
     pub(super) groups: Option<Groups>,
 }
@@ -208,16 +211,24 @@ fn removed(result: Result<(), RuntimeError>) -> StepResult {
 }
 
 async fn set_up_volumes(tools: &Tools, work: &Work) -> StepResult {
-    let Some(volumes) = &tools.volumes else { return StepResult::Volumes(Volumes::Ready) };
-    match volumes.set_up(&work.pod).await {
+    let result = match (&tools.volumes, &tools.mounter) {
+        (Some(volumes), _) => volumes.set_up(&work.pod).await,
+        (None, Some(mounter)) => mounter.set_up_hollow(&work.pod).await,
+        (None, None) => Ok(()),
+    };
+    match result {
         Ok(()) => StepResult::Volumes(Volumes::Ready),
         Err(error) => StepResult::nothing(FailureKind::Volumes, &error),
     }
 }
 
 async fn remove_volumes(tools: &Tools, work: &Work) -> StepResult {
-    let Some(volumes) = &tools.volumes else { return StepResult::Volumes(Volumes::Removed) };
-    match volumes.remove(&work.record.uid).await {
+    let result = match (&tools.volumes, &tools.mounter) {
+        (Some(volumes), _) => volumes.remove(&work.record.uid).await,
+        (None, Some(mounter)) => mounter.release(&work.record.uid).await,
+        (None, None) => Ok(()),
+    };
+    match result {
         Ok(()) => StepResult::Volumes(Volumes::Removed),
         Err(error) => {
             tracing::warn!(error, pod = work.record.name, "cannot remove a pod's volumes yet");
@@ -304,6 +315,8 @@ async fn configure(
     let mut mounts = start.mounts;
     if let Some(volumes) = &tools.volumes {
         mounts.extend(volumes.mounts(pod, container, &env, tools.runtime.makes_recursive_read_only()).await?);
+    } else if let Some(mounter) = &tools.mounter {
+        mounts.extend(mounter.hollow_mounts(pod, container));
     }
     if tools.runtime.has_filesystem() {
         let failed = |error: io::Error| error.to_string();

@@ -37,6 +37,7 @@ pub use guard::PodGuard;
 pub use upkeep::MachineInfo;
 pub use view::{AgentView, ContainerView, PodView};
 
+use crate::csi::{self, Drivers, Mounter};
 use crate::pod::ProbeResults;
 use crate::probe::Report;
 use crate::runtime::ContainerRuntime;
@@ -102,6 +103,8 @@ pub struct AgentConfig {
     pub containers: ContainerSettings,
     /// Protects the network of pods before they start.
     pub guard: Option<Arc<dyn PodGuard>>,
+    /// The list in which CSI drivers register; `None` for a node that can have none.
+    pub drivers: Option<Drivers>,
 }
 
 /// The folders on the node for the files of real containers. Log shippers and volume drivers expect them there.
@@ -173,6 +176,7 @@ impl AgentConfig {
             upkeep: Upkeep::default(),
             containers: ContainerSettings::default(),
             guard: None,
+            drivers: None,
         }
     }
 }
@@ -290,8 +294,16 @@ impl Agent {
             informers.follow::<api::core::v1::Service>();
         }
         let following = informers.start();
-        let beat =
-            node::NodeStatusLoop { config: config.clone(), client: client.clone(), shared: shared.clone(), clock };
+        let changed = records.node_changed.clone();
+        let mounter = Mounter::open(&config, client.clone(), recorder.clone(), linux.is_some(), changed).await;
+        let mounter = mounter.map_err(error)?;
+        let beat = node::NodeStatusLoop {
+            config: config.clone(),
+            client: client.clone(),
+            shared: shared.clone(),
+            mounter: mounter.clone(),
+            clock,
+        };
         let informers = following.clone();
         let beat = move || {
             let nodes = informers.subscribe_to(&[api::resource::of::<api::core::v1::Node>()]);
@@ -301,7 +313,7 @@ impl Agent {
         let (statuses, saved, asked, told) = (writer.clone(), records.clone(), client.clone(), sender.clone());
         let writing = move || statuses.clone().run(asked.clone(), saved.clone(), told.clone(), clock);
         let volumes =
-            linux.as_ref().map(|linux| Volumes::new(&config, client.clone(), recorder.clone(), linux.mounts.clone()));
+            linux.as_ref().map(|linux| Volumes::new(&config, client.clone(), recorder.clone(), linux, mounter.clone()));
         let reclaim =
             claims::reclaim(linux.as_ref().map(|_| config.folders.clone()), client.clone(), following.clone());
         let mut tasks = vec![
@@ -310,6 +322,11 @@ impl Agent {
             rt::task::supervise("kubelet-node", beat),
             rt::task::supervise("kubelet-lease", move || leases.clone().run()),
         ];
+        if let (Some(drivers), Some(mounter)) = (config.drivers.clone(), mounter.clone()) {
+            let announce = csi::announce(drivers, client.clone(), following.clone());
+            tasks.push(rt::task::spawn("kubelet-drivers", announce).abort_on_drop());
+            tasks.push(rt::task::spawn("kubelet-remount", mounter.refresh(following.clone())).abort_on_drop());
+        }
         let groups = linux.as_ref().and_then(|linux| cgroups::Groups::new(linux, &config));
         if let Some(linux) = linux {
             let keeper = upkeep::UpkeepLoop {
@@ -342,6 +359,7 @@ impl Agent {
             services,
             questions,
             volumes,
+            mounter,
             groups,
         };
         let core = core::Core::new(config, tools, shared.clone(), writer, sender, clock);

@@ -6,6 +6,7 @@
 use super::AgentConfig;
 use super::health::Health;
 use super::view::AgentState;
+use crate::csi::Mounter;
 use crate::resources::Amounts;
 use crate::upkeep::measure::to_signed;
 use crate::upkeep::threshold::Condition;
@@ -91,12 +92,13 @@ pub(super) struct Known {
     boot_id: String,
     trouble: Option<String>,
     health: Health,
+    volumes_in_use: Vec<String>,
 }
 
 /// Returns the status that the Node should have now, based on the one that it has. Keeps the transition times of
 /// unchanged conditions, and what others wrote: conditions, and resources that the agent does not know.
 pub(super) fn status(config: &AgentConfig, known: &Known, before: Option<&NodeStatus>, wall: Timestamp) -> NodeStatus {
-    let Known { runtime, boot_id, trouble, health } = known;
+    let Known { runtime, boot_id, trouble, health, volumes_in_use } = known;
     let mut status = before.cloned().unwrap_or_default();
     let mut capacity = status.capacity.take().unwrap_or_default();
     capacity.retain(|resource, _| resource.contains('/'));
@@ -104,6 +106,7 @@ pub(super) fn status(config: &AgentConfig, known: &Known, before: Option<&NodeSt
     capacity.extend(texts(config.capacity()));
     allocatable.extend(texts(config.allocatable()));
     (status.capacity, status.allocatable) = (Some(capacity), Some(allocatable));
+    status.volumes_in_use = Some(volumes_in_use.clone()).filter(|names| !names.is_empty());
     status.images = health.images.clone().or(status.images);
     let address = |type_: &str, address: String| NodeAddress { type_: type_.to_owned(), address };
     status.addresses =
@@ -190,6 +193,7 @@ fn texts(amounts: Amounts) -> impl Iterator<Item = (String, QuantityText)> {
 fn differs(one: &NodeStatus, other: &NodeStatus) -> bool {
     let timeless = |status: &NodeStatus| {
         let mut status = status.clone();
+        status.volumes_in_use.take_if(|names| names.is_empty());
         for condition in status.conditions.iter_mut().flatten() {
             condition.last_heartbeat_time = None;
         }
@@ -204,6 +208,7 @@ pub(super) struct NodeStatusLoop {
     pub(super) config: AgentConfig,
     pub(super) client: Client,
     pub(super) shared: Arc<AgentState>,
+    pub(super) mounter: Option<Arc<Mounter>>,
     pub(super) clock: Clock,
 }
 
@@ -226,14 +231,21 @@ impl NodeStatusLoop {
         self.await_network(&node).await;
         let mut report_at = Duration::ZERO;
         let mut earliest = Duration::ZERO;
+        // A write without an answer may still remove a volume from the status, until a later write has replaced it.
+        let mut is_doubtful = true;
         backoff.reset();
         loop {
             let now = self.clock.now();
             let wanted = self.status(&node, now.wall);
             let changed = node.status.as_ref().is_none_or(|status| differs(status, &wanted));
-            let due = now.monotonic >= report_at || (changed && now.monotonic >= earliest);
+            if let Some(mounter) = self.mounter.as_ref().filter(|_| !changed && !is_doubtful) {
+                mounter.node_settled(&node);
+            }
+            let due = now.monotonic >= report_at || ((changed || is_doubtful) && now.monotonic >= earliest);
             if due {
-                match self.write(&client, node.clone()).await {
+                let written = self.write(&client, node.clone()).await;
+                is_doubtful = written.is_err();
+                match written {
                     Ok(written) => {
                         node = written;
                         backoff.reset();
@@ -251,7 +263,7 @@ impl NodeStatusLoop {
                 }
                 continue;
             }
-            let wake = if changed { earliest.min(report_at) } else { report_at };
+            let wake = if changed || is_doubtful { earliest.min(report_at) } else { report_at };
             tokio::select! {
                 biased;
                 () = self.shared.node_changed().notified() => {}
@@ -290,6 +302,7 @@ impl NodeStatusLoop {
             boot_id: rt::boot_id(),
             trouble: self.shared.trouble(),
             health: self.shared.lock().health.clone(),
+            volumes_in_use: self.mounter.as_ref().map(|mounter| mounter.in_use()).unwrap_or_default(),
         };
         status(&self.config, &known, node.status.as_ref(), wall)
     }

@@ -6,7 +6,7 @@ use mark::sometimes;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 /// Name of the file in the data directory.
@@ -17,7 +17,7 @@ pub(super) struct Records {
     saver: Saver,
     inner: Mutex<Inner>,
     /// Notified when something changes that the Node's status shows.
-    pub(super) node_changed: Notify,
+    pub(super) node_changed: Arc<Notify>,
 }
 
 struct Inner {
@@ -53,7 +53,7 @@ impl Records {
             Found::Nothing | Found::Damaged => BTreeMap::new(),
         };
         let inner = Inner { records, withheld: BTreeMap::new(), version: 0, trouble: None };
-        Ok(Records { saver: Saver::new(file), inner: Mutex::new(inner), node_changed: Notify::new() })
+        Ok(Records { saver: Saver::new(file), inner: Mutex::new(inner), node_changed: Arc::default() })
     }
 
     pub(super) fn get(&self, uid: &str) -> Option<Record> {

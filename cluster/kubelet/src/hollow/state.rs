@@ -79,6 +79,9 @@ pub struct ContainerSpec {
     /// True if the pod's other containers start only after this one has ended.
     #[serde(default)]
     pub is_initial: bool,
+    /// Paths on the node of the volumes that it can write to.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub volumes: Vec<String>,
 }
 
 impl ContainerSpec {
@@ -100,6 +103,7 @@ impl ContainerSpec {
             ip,
             ports: tcp.filter_map(|port| u16::try_from(port.container_port).ok()).collect(),
             is_initial,
+            volumes: config.mounts.iter().filter(|it| !it.read_only).map(|it| it.host_path.clone()).collect(),
         }
     }
 }

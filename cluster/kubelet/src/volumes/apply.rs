@@ -55,7 +55,7 @@ pub(crate) async fn set_up(
             };
             written.map_err(|error| error.to_string())
         }
-        (Plan::EmptyDir { .. } | Plan::Files { .. }, None) | (Plan::Claim, _) => {
+        (Plan::EmptyDir { .. } | Plan::Files { .. }, None) | (Plan::Claim | Plan::Csi, _) => {
             Err("the volume has no directory".to_owned())
         }
     }
@@ -227,7 +227,7 @@ async fn mounted(mounts: &dyn Mounts, top: &str) -> io::Result<Vec<String>> {
 }
 
 /// Unmounts everything at a path or below.
-async fn unmount(mounts: &dyn Mounts, top: &str) -> io::Result<()> {
+pub(super) async fn unmount(mounts: &dyn Mounts, top: &str) -> io::Result<()> {
     // Later mounts may lie on top of earlier ones.
     for target in mounted(mounts, top).await?.iter().rev() {
         mounts.unmount(target, false).await?;

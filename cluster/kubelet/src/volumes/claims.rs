@@ -1,6 +1,6 @@
-//! The volumes of claims: `local` and `hostPath` PersistentVolumes, and those of the built-in provisioner.
+//! The volumes of claims.
 //!
-//! A pod's folder has only a symbolic link to the data, so removing the pod's files cannot touch it.
+//! For data on the node, a pod's folder has only a symbolic link, so removing the pod's files cannot touch it.
 
 use super::apply::{self, PARENT_MODE, VOLUME_MODE};
 use super::{Volumes, host_path, ownership, plan};
@@ -16,8 +16,9 @@ use std::time::Duration;
 /// Pause before the deletion of a volume is tried again.
 const RETRY: Duration = Duration::from_secs(5);
 
-pub(super) fn is_read_only(volume: &Volume) -> bool {
+pub(crate) fn is_read_only(volume: &Volume) -> bool {
     volume.persistent_volume_claim.as_ref().is_some_and(|source| source.read_only == Some(true))
+        || volume.csi.as_ref().is_some_and(|source| source.read_only == Some(true))
 }
 
 /// Returns the directory of a volume of the built-in provisioner.
@@ -30,23 +31,41 @@ async fn create_parent(path: &str) -> io::Result<()> {
 }
 
 impl Volumes {
-    /// Prepares the storage of a claim and makes `link` point to it, unless an earlier call has done so.
+    /// Prepares the storage of a claim and makes `link` point to it if it is on the node, unless an earlier call has done so.
     pub(super) async fn link_claim(&self, pod: &Pod, source: &Volume, link: &str) -> Result<(), String> {
-        if fs::read_link(link).await.is_ok() {
+        if self.csi_path(pod, &source.name).is_some() || fs::read_link(link).await.is_ok() {
             return Ok(());
         }
         let bound = self.bound_volume(pod, source).await?;
+        if api::csi::source(&bound).is_some() {
+            return self.mount_csi(pod, source, Some(&bound)).await;
+        }
         let path = self.provide(&bound).await?;
         let failed = |error: io::Error| format!("{path}: {error}");
         // As upstream, the files of a hostPath keep their owners.
         let is_owned = !is_read_only(source) && bound.spec.as_ref().is_some_and(|spec| spec.host_path.is_none());
         if let Some(group) = plan::group(pod).filter(|_| is_owned) {
-            let policy =
-                pod.spec.as_ref().and_then(|spec| spec.security_context.as_ref()?.fs_group_change_policy.as_deref());
-            ownership::give(&path, group, policy, false).await.map_err(failed)?;
+            ownership::give(&path, group, ownership::policy(pod), false).await.map_err(failed)?;
         }
         create_parent(link).await.map_err(failed)?;
         fs::symlink(&path, link).await.map_err(failed)
+    }
+
+    /// Returns the path at which a driver has mounted a volume of a pod.
+    pub(super) fn csi_path(&self, pod: &Pod, volume: &str) -> Option<String> {
+        self.mounter.as_ref()?.path(pod, volume)
+    }
+
+    pub(super) async fn mount_csi(
+        &self,
+        pod: &Pod,
+        source: &Volume,
+        bound: Option<&PersistentVolume>,
+    ) -> Result<(), String> {
+        if self.csi_path(pod, &source.name).is_some() {
+            return Ok(());
+        }
+        self.mounter.as_ref().ok_or("this node has no CSI drivers")?.mount(pod, source, bound).await
     }
 
     async fn bound_volume(&self, pod: &Pod, source: &Volume) -> Result<PersistentVolume, String> {
@@ -82,7 +101,7 @@ impl Volumes {
             spec.local.map(|local| HostPathVolumeSource { path: local.path, type_: Some("Directory".to_owned()) });
         let unsupported = || {
             format!(
-                "persistentvolume {:?} has a source that is not supported by this node yet; use local or hostPath",
+                "persistentvolume {:?} has a source that is not supported by this node; use csi, local or hostPath",
                 volume.name()
             )
         };

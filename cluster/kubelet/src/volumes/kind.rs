@@ -16,6 +16,8 @@ pub(crate) enum Kind {
     Projected,
     /// The volume of a claim, named or ephemeral.
     Claim,
+    /// An inline volume of a CSI driver.
+    Csi,
 }
 
 impl Kind {
@@ -32,6 +34,7 @@ impl Kind {
             (Kind::DownwardApi, volume.downward_api.is_some()),
             (Kind::Projected, volume.projected.is_some()),
             (Kind::Claim, volume.persistent_volume_claim.is_some() || volume.ephemeral.is_some()),
+            (Kind::Csi, volume.csi.is_some()),
         ];
         if let Some((kind, _)) = supported.into_iter().find(|(_, is_it)| *is_it) {
             return Ok(kind);
@@ -53,6 +56,7 @@ impl Kind {
             Kind::DownwardApi => Some("kubernetes.io~downward-api"),
             Kind::Projected => Some("kubernetes.io~projected"),
             Kind::Claim => Some("kubernetes.io~local-volume"),
+            Kind::Csi => Some("kubernetes.io~csi"),
         }
     }
 
@@ -60,7 +64,7 @@ impl Kind {
     /// sources.
     pub(crate) fn is_written(self) -> bool {
         match self {
-            Kind::EmptyDir | Kind::HostPath | Kind::Claim => false,
+            Kind::EmptyDir | Kind::HostPath | Kind::Claim | Kind::Csi => false,
             Kind::ConfigMap | Kind::Secret | Kind::DownwardApi | Kind::Projected => true,
         }
     }
@@ -69,7 +73,6 @@ impl Kind {
 /// Returns the name of a volume's source, if this node does not support it.
 fn unsupported(volume: &Volume) -> Option<&'static str> {
     let kinds = [
-        ("csi", volume.csi.is_some()),
         ("image", volume.image.is_some()),
         ("nfs", volume.nfs.is_some()),
         ("iscsi", volume.iscsi.is_some()),

@@ -6,7 +6,7 @@
 //! node ──────────────────────┘                                  ──mounts─▶ ContainerConfig.mounts
 //! ```
 //!
-//! - `kind` defines the supported volumes and their folders. It refuses storage from elsewhere (CSI, NFS).
+//! - `kind` defines the supported volumes and their folders. Those of CSI drivers are left to [`crate::csi`].
 //! - `plan`, `payload`, `host_path`, `update` and `mounts` decide; they are pure.
 //! - `apply`, `claims`, `sources` and `tokens` do the I/O.
 //!
@@ -22,7 +22,7 @@ pub(crate) mod claims;
 mod host_path;
 mod kind;
 mod mounts;
-mod ownership;
+pub(crate) mod ownership;
 mod payload;
 mod plan;
 mod refresh;
@@ -32,7 +32,12 @@ mod tests;
 mod tokens;
 mod update;
 
+pub(crate) use kind::used;
+pub(crate) use plan::group;
+pub(crate) use tokens::token_request;
+
 use crate::agent::{AgentConfig, Folders};
+use crate::csi::{self, Mounter};
 use crate::runtime::Mount;
 use crate::translate::Addresses;
 use crate::upkeep::logs;
@@ -41,6 +46,7 @@ use api::core::v1::{Container, Pod, Volume};
 use client::plan::reference;
 use client::{Client, Note, Recorder};
 use kind::{Kind, Layout};
+use linux::Linux;
 use linux::mounts::Mounts;
 use mark::sometimes;
 use plan::Found;
@@ -65,6 +71,7 @@ pub(crate) struct Volumes {
     node: plan::Node,
     folders: Folders,
     mounts: Arc<dyn Mounts>,
+    mounter: Option<Arc<Mounter>>,
     tokens: Tokens,
     pods: Mutex<BTreeMap<String, PodVolumes>>,
     /// Notified when pods have files to refresh.
@@ -98,6 +105,7 @@ pub async fn remove_pods(folders: &Folders, mounts: &dyn Mounts) -> io::Result<(
         apply::remove(mounts, &layout).await?;
         apply::remove_dir(&layout.pod).await?;
     }
+    apply::unmount(mounts, &csi::staging_root(folders)).await?;
     for logs in list(&folders.pod_logs).await? {
         if logs::uid_of(&logs.name).is_some_and(|uid| pods.iter().any(|pod| pod.name == uid)) {
             apply::remove_dir(&format!("{}/{}", folders.pod_logs, logs.name)).await?;
@@ -118,7 +126,8 @@ impl Volumes {
         config: &AgentConfig,
         client: Client,
         recorder: Recorder,
-        mounts: Arc<dyn Mounts>,
+        linux: &Linux,
+        mounter: Option<Arc<Mounter>>,
     ) -> Arc<Volumes> {
         // Files cannot contain the pod's address, because it has none yet when they are written.
         let addresses = Addresses { pod: config.ip, node: config.ip };
@@ -129,7 +138,8 @@ impl Volumes {
             node_name: config.node.clone(),
             node: plan::Node { limits: config.limits(), addresses },
             folders: config.folders.clone(),
-            mounts,
+            mounts: linux.mounts.clone(),
+            mounter,
             pods: Mutex::default(),
             changed: Notify::new(),
         })
@@ -174,6 +184,7 @@ impl Volumes {
             let folder = Kind::of(volume).ok().and_then(|kind| layout.volume(kind, &volume.name));
             let written = match (plan::plan(pod, volume, found, self.node), folder.as_deref()) {
                 (Ok(plan::Plan::Claim), Some(link)) => self.link_claim(pod, volume, link).await,
+                (Ok(plan::Plan::Csi), _) => self.mount_csi(pod, volume, None).await,
                 (Ok(plan), folder) => apply::set_up(&*self.mounts, &plan, folder, client::clock::wall()).await,
                 (Err(why), _) => Err(why),
             };
@@ -206,7 +217,11 @@ impl Volumes {
         let mut mounts = Vec::new();
         for planned in mounts::plan(pod, container, env, &layout, recursive)? {
             let mut mount = planned.mount;
-            if planned.kind == Kind::Claim {
+            if let Some(path) = self.csi_path(pod, &planned.volume) {
+                mount.host_path = path;
+            } else if planned.kind == Kind::Csi {
+                return Err(format!("volume {:?} is not mounted", planned.volume));
+            } else if planned.kind == Kind::Claim {
                 mount.host_path = fs::read_link(&mount.host_path)
                     .await
                     .map_err(|error| format!("volume {:?}: {error}", planned.volume))?;
@@ -235,7 +250,13 @@ impl Volumes {
     pub(crate) async fn remove(&self, uid: &str) -> Result<(), String> {
         let turn = self.lock().get(uid).map(|held| held.turn.clone()).unwrap_or_default();
         let _turn = turn.lock().await;
-        apply::remove(&*self.mounts, &Layout::new(&self.folders, uid)).await.map_err(|error| error.to_string())?;
+        let layout = Layout::new(&self.folders, uid);
+        if let Some(mounter) = &self.mounter {
+            // The mounts of subPaths would keep a driver's file system busy.
+            apply::unmount(&*self.mounts, &layout.sub_paths()).await.map_err(|error| error.to_string())?;
+            mounter.release(uid).await?;
+        }
+        apply::remove(&*self.mounts, &layout).await.map_err(|error| error.to_string())?;
         self.lock().remove(uid);
         self.tokens.forget(uid);
         Ok(())

@@ -3,6 +3,7 @@
 //! Files that the agent creates belong to the group from the start. This module is for storage that already has files,
 //! for which `fsGroupChangePolicy` matters.
 
+use api::core::v1::Pod;
 use rt::fs::{self, Kind, Metadata};
 use std::io;
 
@@ -12,6 +13,11 @@ const FILE_BITS: u32 = 0o660;
 const READ_ONLY_BITS: u32 = 0o440;
 /// Additional mode bits on folders: the group can enter them, and new files belong to it.
 const FOLDER_BITS: u32 = 0o2110;
+
+/// Returns a pod's `fsGroupChangePolicy`.
+pub(crate) fn policy(pod: &Pod) -> Option<&str> {
+    pod.spec.as_ref()?.security_context.as_ref()?.fs_group_change_policy.as_deref()
+}
 
 /// Makes `group` the group of all files of a volume, according to the pod's `fsGroupChangePolicy`.
 ///

@@ -36,6 +36,8 @@ pub(crate) enum Plan {
     HostPath(HostPath),
     /// The storage that a claim is bound to.
     Claim,
+    /// Storage that a CSI driver makes for this pod alone.
+    Csi,
     /// Files that containers read.
     Files { medium: Medium, payload: Payload },
 }
@@ -128,6 +130,7 @@ pub(crate) fn plan(pod: &Pod, volume: &Volume, found: &Found, node: Node) -> Res
             return host_path::plan(source).map(Plan::HostPath);
         }
         Kind::Claim => return Ok(Plan::Claim),
+        Kind::Csi => return Ok(Plan::Csi),
         Kind::ConfigMap => {
             let source = volume.config_map.clone().unwrap_or_default();
             writing.mode = source.default_mode.unwrap_or(DEFAULT_MODE);
@@ -300,7 +303,7 @@ fn aggregate(errors: Vec<String>) -> Result<(), String> {
 }
 
 /// Returns the pod's fsGroup.
-pub(super) fn group(pod: &Pod) -> Option<u32> {
+pub(crate) fn group(pod: &Pod) -> Option<u32> {
     let group = pod.spec.as_ref()?.security_context.as_ref()?.fs_group?;
     u32::try_from(group).ok()
 }

@@ -192,7 +192,7 @@ fn empty_folders_are_on_disk_or_in_memory() {
 
 #[test]
 fn storage_from_elsewhere_is_refused_by_name() {
-    check(json!({"csi": {"driver": "x"}}), json!({}), expect!["error: csi volumes are not supported by this node yet"]);
+    check(json!({"fc": {}}), json!({}), expect!["error: fc volumes are not supported by this node yet"]);
     let devices_of = json!([{"name": "web", "volumeDevices": [{"name": "v", "devicePath": "/dev/x"}]}]);
     let pod = pod(&json!([{"name": "v"}]), &json!({"containers": devices_of}));
     let why = "volumeDevices of container web are not supported by this node yet";

@@ -92,21 +92,7 @@ impl Tokens {
 
     async fn request(&self, pod: &Pod, reference: &Reference) -> Result<Issued, String> {
         let Reference::Token { audience, seconds } = reference else { return Err("not a token".to_owned()) };
-        let account = pod.spec.as_ref().and_then(|spec| spec.service_account_name.clone());
-        let account = account.filter(|name| !name.is_empty()).unwrap_or_else(|| "default".to_owned());
-        let request = TokenRequest {
-            spec: TokenRequestSpec {
-                audiences: Some(audience.clone()).into_iter().filter(|audience| !audience.is_empty()).collect(),
-                expiration_seconds: Some(*seconds),
-                bound_object_ref: Some(BoundObjectReference {
-                    api_version: Some("v1".to_owned()),
-                    kind: Some("Pod".to_owned()),
-                    name: Some(pod.name().to_owned()),
-                    uid: Some(pod.uid().to_owned()),
-                }),
-            },
-            ..TokenRequest::default()
-        };
+        let (account, request) = token_request(pod, audience, Some(*seconds));
         let answer = self.client.create_token(pod.namespace(), &account, &request).await;
         let answer = answer.map_err(|error| error.to_string())?;
         let status = answer.status.ok_or("the response contains no token")?;
@@ -120,6 +106,26 @@ impl Tokens {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, BTreeMap<Reference, Issued>>> {
         rt::lock(&self.issued)
     }
+}
+
+/// Returns the name of a pod's service account, and the request for a token that ends with the pod.
+pub(crate) fn token_request(pod: &Pod, audience: &str, seconds: Option<i64>) -> (String, TokenRequest) {
+    let account = pod.spec.as_ref().and_then(|spec| spec.service_account_name.clone());
+    let account = account.filter(|name| !name.is_empty()).unwrap_or_else(|| "default".to_owned());
+    let request = TokenRequest {
+        spec: TokenRequestSpec {
+            audiences: Some(audience.to_owned()).into_iter().filter(|audience| !audience.is_empty()).collect(),
+            expiration_seconds: seconds,
+            bound_object_ref: Some(BoundObjectReference {
+                api_version: Some("v1".to_owned()),
+                kind: Some("Pod".to_owned()),
+                name: Some(pod.name().to_owned()),
+                uid: Some(pod.uid().to_owned()),
+            }),
+        },
+        ..TokenRequest::default()
+    };
+    (account, request)
 }
 
 #[cfg(test)]

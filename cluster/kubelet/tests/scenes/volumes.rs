@@ -116,8 +116,8 @@ fn labels_reach_files_at_once() {
 #[test]
 fn a_pod_that_never_got_its_volumes_ends_at_once() {
     check(|scene, _| async move {
-        scene.api.create_pod(&pod("a", json!({"name": "v", "csi": {"driver": "x"}})));
-        let why = "csi volumes are not supported by this node yet";
+        scene.api.create_pod(&pod("a", json!({"name": "v", "fc": {}})));
+        let why = "fc volumes are not supported by this node yet";
         scene.until("event", s(20), |scene| scene.heard(why).then_some(())).await;
         sleep(s(100)).await;
         scene.api.delete_pod("a", 30);

@@ -37,7 +37,9 @@ pub const LAYERS: &[Layer] = &[
     Layer { folder: "cluster/podnet", may_use: &["mark", "rt", "linux", "api", "client"] },
     Layer { folder: "cluster/ingress", may_use: &["mark", "rt", "api", "client"] },
     Layer { folder: "cluster/kubelet", may_use: &["mark", "rt", "linux", "streams", "api", "client"] },
-    Layer { folder: "cluster/cri", may_use: &["mark", "rt", "linux", "streams", "api", "kubelet"] },
+    Layer { folder: "cluster/grpc", may_use: &["rt"] },
+    Layer { folder: "cluster/cri", may_use: &["mark", "rt", "linux", "streams", "api", "grpc", "kubelet"] },
+    Layer { folder: "cluster/plugins", may_use: &["rt", "api", "grpc", "kubelet"] },
     Layer {
         folder: "cluster/seaworthy",
         may_use: &[
@@ -58,6 +60,7 @@ pub const LAYERS: &[Layer] = &[
             "ingress",
             "kubelet",
             "cri",
+            "plugins",
             "linux",
         ],
     },

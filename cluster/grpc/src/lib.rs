@@ -17,13 +17,25 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 
 /// gRPC status codes that callers distinguish.
-pub(crate) mod code {
-    pub(crate) const CANCELLED: u32 = 1;
-    pub(crate) const UNKNOWN: u32 = 2;
-    pub(crate) const DEADLINE_EXCEEDED: u32 = 4;
-    pub(crate) const NOT_FOUND: u32 = 5;
-    pub(crate) const FAILED_PRECONDITION: u32 = 9;
-    pub(crate) const UNAVAILABLE: u32 = 14;
+pub mod code {
+    pub const CANCELLED: u32 = 1;
+    pub const UNKNOWN: u32 = 2;
+    pub const INVALID_ARGUMENT: u32 = 3;
+    pub const DEADLINE_EXCEEDED: u32 = 4;
+    pub const NOT_FOUND: u32 = 5;
+    pub const RESOURCE_EXHAUSTED: u32 = 8;
+    pub const FAILED_PRECONDITION: u32 = 9;
+    pub const ABORTED: u32 = 10;
+    pub const OUT_OF_RANGE: u32 = 11;
+    pub const UNAVAILABLE: u32 = 14;
+
+    /// Returns the name of a code as programs in Go print it.
+    pub fn name(code: u32) -> &'static str {
+        const NAMES: &str = "OK Canceled Unknown InvalidArgument DeadlineExceeded NotFound AlreadyExists PermissionDenied \
+                             ResourceExhausted FailedPrecondition Aborted OutOfRange Unimplemented Internal Unavailable \
+                             DataLoss Unauthenticated";
+        NAMES.split(' ').nth(code as usize).unwrap_or("Unknown")
+    }
 }
 
 /// Maximum size of an answer, as in the upstream kubelet.
@@ -42,7 +54,7 @@ const MAX_TIMEOUT_MS: u128 = 99_999_999;
 
 /// The reason why a call has no answer.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum CallError {
+pub enum CallError {
     /// The server did not answer, so the outcome is unknown.
     #[error("{0}")]
     Unanswered(String),
@@ -57,12 +69,14 @@ pub(crate) enum CallError {
 
 impl From<h2::Error> for CallError {
     fn from(error: h2::Error) -> Self {
-        CallError::Unanswered(format!("lost the connection to the container runtime: {error}"))
+        CallError::Unanswered(format!("lost the connection: {error}"))
     }
 }
 
 /// A gRPC client for one socket.
-pub(crate) struct Client {
+pub struct Client {
+    /// Name of the server in messages.
+    peer: &'static str,
     socket: String,
     connection: Mutex<Connection>,
 }
@@ -89,12 +103,13 @@ struct Pause {
 }
 
 impl Client {
-    pub(crate) fn new(socket: &str) -> Self {
-        Self { socket: socket.to_owned(), connection: Mutex::default() }
+    /// Returns a client that connects at its first call. `peer` names the server in messages.
+    pub fn new(peer: &'static str, socket: &str) -> Self {
+        Self { peer, socket: socket.to_owned(), connection: Mutex::default() }
     }
 
     /// Calls a method, such as `runtime.v1.RuntimeService/Version`, and waits for its answer.
-    pub(crate) async fn call<Q, A>(&self, method: &str, request: &Q, limit: Duration) -> Result<A, CallError>
+    pub async fn call<Q, A>(&self, method: &str, request: &Q, limit: Duration) -> Result<A, CallError>
     where
         Q: Message,
         A: Message + Default,
@@ -111,7 +126,7 @@ impl Client {
     }
 
     /// Calls a method that returns a stream of answers.
-    pub(crate) async fn stream<Q: Message>(&self, method: &str, request: &Q) -> Result<Answers, CallError> {
+    pub async fn stream<Q: Message>(&self, method: &str, request: &Q) -> Result<Answers, CallError> {
         self.send(method, request, None).await
     }
 
@@ -121,8 +136,8 @@ impl Client {
         let mut sender = match sender.ready().await {
             Ok(sender) => sender,
             Err(error) => {
-                // Nothing was sent yet: the runtime was restarted since the last call.
-                tracing::debug!(%error, "reconnecting to the container runtime");
+                // Nothing was sent yet: the server was restarted since the last call.
+                tracing::debug!(%error, peer = self.peer, "reconnecting");
                 self.forget(number).await;
                 self.sender().await?.1.ready().await?
             }
@@ -165,7 +180,7 @@ impl Client {
             Err(error) => {
                 let before = connection.pause.take();
                 let length = before.map_or(FIRST_PAUSE, |pause| (pause.length * 2).min(LONGEST_PAUSE));
-                let error = format!("cannot connect to the container runtime at {}: {error}", self.socket);
+                let error = format!("cannot connect to {} at {}: {error}", self.peer, self.socket);
                 connection.pause = Some(Pause { until: Instant::now() + length, length, error: error.clone() });
                 Err(CallError::Unanswered(error))
             }
@@ -181,9 +196,9 @@ impl Client {
         };
         let connected = timeout(DIAL_LIMIT, connected).await;
         let (sender, connection) = connected.unwrap_or_else(|_| Err("connecting timed out".to_owned()))?;
-        let driver = rt::task::spawn("cri-connection", async move {
+        let driver = rt::task::spawn("grpc-connection", async move {
             if let Err(error) = connection.await {
-                tracing::debug!(%error, "the connection to the container runtime ended");
+                tracing::debug!(%error, "a gRPC connection ended");
             }
         });
         Ok((sender, driver.abort_on_drop()))
@@ -196,7 +211,7 @@ impl Client {
 }
 
 /// The stream of a call's answers. Dropping it cancels the call.
-pub(crate) struct Answers(State);
+pub struct Answers(State);
 
 enum State {
     Waiting(ResponseFuture),
@@ -206,7 +221,7 @@ enum State {
 
 impl Answers {
     /// Returns the next answer, or `None` after the last one if the call succeeded. Cancel safe.
-    pub(crate) async fn next<A: Message + Default>(&mut self) -> Result<Option<A>, CallError> {
+    pub async fn next<A: Message + Default>(&mut self) -> Result<Option<A>, CallError> {
         loop {
             match &mut self.0 {
                 State::Waiting(response) => {
@@ -242,7 +257,7 @@ impl Answers {
                     }
                     let trailers = body.trailers().await?;
                     self.0 = State::Ended;
-                    let cut = || CallError::Unanswered("the container runtime's response is incomplete".to_owned());
+                    let cut = || CallError::Unanswered("the response is incomplete".to_owned());
                     return trailers.as_ref().and_then(status).ok_or_else(cut)?.map(|()| None);
                 }
                 State::Ended => return Ok(None),

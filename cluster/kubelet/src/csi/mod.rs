@@ -1,0 +1,267 @@
+//! Mounts the volumes of CSI drivers for pods, and unmounts them.
+//!
+//! ```text
+//! pod ─▶ ledger ─▶ Node's volumesInUse ─▶ wait for volumesAttached ─▶ Stage ─▶ Publish ─▶ containers
+//! containers ended ─▶ Unpublish ─▶ Unstage ─▶ out of the ledger ─▶ out of volumesInUse
+//! ```
+//!
+//! - `driver` is the interface to drivers; `announce` shows them in the CSINode and the Node.
+//! - `ledger` and `request` decide; they are pure.
+//! - `calls` makes the calls, and `refresh` those that a mounted volume needs later.
+//!
+//! **Invariant:** the ledger on disk has a mount as uncertain before a driver is asked to make or end it.
+
+mod announce;
+mod calls;
+mod driver;
+mod ledger;
+mod refresh;
+mod request;
+
+pub(crate) use announce::announce;
+pub use driver::{Access, AccessMode, Call, Capabilities, Driver, DriverError, DriverInfo, Drivers};
+pub(crate) use request::staging_root;
+
+use crate::agent::{AgentConfig, Folders};
+use crate::runtime::Mount;
+use crate::state_file::Kept;
+use crate::volumes::{claims, used};
+use api::core::v1::{Container, Node, PersistentVolume, PersistentVolumeClaim, Pod, Volume};
+use api::storage::v1::{CSIDriver, VolumeAttachment};
+use api::{ObjectExt, csi, volume};
+use client::plan::reference;
+use client::{Client, Note, Recorder};
+use ledger::Ledger;
+use request::Request;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
+use tokio::sync::{Notify, watch};
+
+/// Name of the ledger's file in the data directory.
+const FILE: &str = "volumes.json";
+/// Time that a pod waits for an attachment before it gets an event, as in Kubernetes.
+const ATTACH_WITHIN: Duration = Duration::from_secs(120);
+/// Pause before the volumes of a pod that is gone are released again.
+const RELEASE_AGAIN: Duration = Duration::from_secs(5);
+
+/// The CSI volumes of this node's pods.
+pub(crate) struct Mounter {
+    client: Client,
+    recorder: Recorder,
+    node: String,
+    folders: Folders,
+    /// False on a hollow node, where paths are only names.
+    has_files: bool,
+    drivers: Drivers,
+    ledger: Kept<Ledger>,
+    /// Unique names of the volumes that the Node shows both in use and attached.
+    usable: watch::Sender<BTreeSet<String>>,
+    /// Notified when the volumes in use change.
+    node_changed: Arc<Notify>,
+    /// Locks for calls, by unique name.
+    turns: Mutex<BTreeMap<String, Weak<tokio::sync::Mutex<()>>>>,
+}
+
+/// The attachment under which a volume is mounted; empty for a volume that needs none.
+#[derive(Clone, Default)]
+struct Attachment {
+    uid: String,
+    context: BTreeMap<String, String>,
+}
+
+impl Mounter {
+    /// Reads the ledger. Returns `None` for a node without drivers.
+    ///
+    /// # Errors
+    /// Any error of the disk.
+    pub(crate) async fn open(
+        config: &AgentConfig,
+        client: Client,
+        recorder: Recorder,
+        has_files: bool,
+        node_changed: Arc<Notify>,
+    ) -> io::Result<Option<Arc<Self>>> {
+        let Some(drivers) = config.drivers.clone() else { return Ok(None) };
+        let ledger = Kept::<Ledger>::open(&config.data_dir, FILE).await?;
+        ledger.change(|ledger| *ledger = std::mem::take(ledger).after_restart(&rt::boot_id()));
+        Ok(Some(Arc::new(Self {
+            client,
+            recorder,
+            node: config.node.clone(),
+            folders: config.folders.clone(),
+            has_files,
+            drivers,
+            ledger,
+            usable: watch::Sender::default(),
+            node_changed,
+            turns: Mutex::default(),
+        })))
+    }
+
+    /// Returns whether a pod may have CSI volumes.
+    pub(crate) fn concerns(&self, pod: &Pod) -> bool {
+        let may_be = |it: &&Volume| it.csi.is_some() || volume::claim_name(pod, it).is_some();
+        used(pod).iter().any(may_be) || self.ledger.read(|ledger| !ledger.places(pod.uid()).is_empty())
+    }
+
+    /// Returns the path at which a volume of a pod is mounted.
+    pub(crate) fn path(&self, pod: &Pod, volume: &str) -> Option<String> {
+        self.ledger.read(|ledger| ledger.path(pod.uid(), volume))
+    }
+
+    /// Returns the Node's `volumesInUse`.
+    pub(crate) fn in_use(&self) -> Vec<String> {
+        self.ledger.read(|ledger| ledger.in_use().cloned().collect())
+    }
+
+    /// Takes in the Node. The caller knows that no write of this agent can still remove a volume from it.
+    pub(crate) fn node_settled(&self, node: &Node) {
+        let Some(status) = &node.status else { return };
+        let is_usable = |name: &&String| {
+            status.volumes_in_use.iter().flatten().any(|it| it == *name)
+                && status.volumes_attached.iter().flatten().any(|it| it.name == **name)
+        };
+        self.ledger.read(|ledger| self.usable.send_replace(ledger.in_use().filter(is_usable).cloned().collect()));
+    }
+
+    /// Mounts a volume of a pod: the PersistentVolume `bound`, or else an inline one. May be cancelled at any time.
+    ///
+    /// # Errors
+    /// The reason why it is not mounted. It may be mounted in part, until [`Mounter::release`].
+    pub(crate) async fn mount(
+        self: &Arc<Self>,
+        pod: &Pod,
+        volume: &Volume,
+        bound: Option<&PersistentVolume>,
+    ) -> Result<(), String> {
+        let request = self.request(pod, volume, bound).await?;
+        self.ledger.change(|ledger| ledger.add(&request))?;
+        self.node_changed.notify_one();
+        if request.needs_attachment {
+            let (name, mut usable) = (request.place.id.unique_name(), self.usable.subscribe());
+            let attached = async { drop(usable.wait_for(|usable| usable.contains(&name)).await) };
+            let waited = rt::time::timeout(ATTACH_WITHIN, attached).await;
+            waited.map_err(|_| "Volume not attached according to node status".to_owned())?;
+        }
+        let attachment = self.attachment(&request).await?;
+        // A task of its own keeps the volume's lock until the driver has answered, even if the pod is deleted meanwhile.
+        let (mounter, own) = (self.clone(), pod.clone());
+        let publish = async move { mounter.publish(&own, &request, &attachment).await };
+        rt::task::spawn("kubelet-mount", publish).await.map_err(|error| error.to_string())??;
+        if bound.is_some() {
+            self.refresh_volume(pod, volume, false).await;
+        }
+        Ok(())
+    }
+
+    async fn request(&self, pod: &Pod, volume: &Volume, bound: Option<&PersistentVolume>) -> Result<Request, String> {
+        let name = bound.and_then(csi::source).map(|it| &it.driver).or(volume.csi.as_ref().map(|it| &it.driver));
+        let driver = match self.client.get::<CSIDriver>("", name.ok_or("the volume has no CSI driver")?).await {
+            Ok(driver) => Some(driver),
+            Err(error) if error.is_not_found() => None,
+            Err(error) => return Err(error.to_string()),
+        };
+        match (bound, &volume.csi) {
+            (Some(bound), _) => Request::of_claim(&self.folders, pod, volume, bound, driver.as_ref()),
+            (None, source) => {
+                Request::inline(&self.folders, pod, volume, &source.clone().unwrap_or_default(), driver.as_ref())
+            }
+        }
+    }
+
+    async fn attachment(&self, request: &Request) -> Result<Attachment, String> {
+        if !request.needs_attachment {
+            return Ok(Attachment::default());
+        }
+        let name = request.place.id.attachment(&self.node);
+        let found = self.client.get::<VolumeAttachment>("", &name).await.map_err(|error| error.to_string())?;
+        match found.status.clone().filter(|status| status.attached && !found.is_terminating()) {
+            Some(status) => {
+                Ok(Attachment { uid: found.uid().to_owned(), context: status.attachment_metadata.unwrap_or_default() })
+            }
+            None => Err(format!("volumeattachment {name:?} is not attached")),
+        }
+    }
+
+    /// Mounts the CSI volumes of a pod on a hollow node, which has nothing to do for any other volume.
+    ///
+    /// # Errors
+    /// The first volume that cannot be mounted now, and the reason.
+    pub(crate) async fn set_up_hollow(self: &Arc<Self>, pod: &Pod) -> Result<(), String> {
+        for volume in used(pod).into_iter().filter(|volume| self.path(pod, &volume.name).is_none()) {
+            let mounted = match self.claimed(pod, volume).await {
+                Ok(None) if volume.csi.is_none() => Ok(()),
+                Ok(found) => self.mount(pod, volume, found.as_ref().map(|(_, bound)| bound)).await,
+                Err(why) => Err(why),
+            };
+            if let Err(why) = mounted {
+                let message = format!("MountVolume.SetUp failed for volume {:?} : {why}", volume.name);
+                self.say(pod, true, "FailedMount", message.clone());
+                return Err(message);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the claim behind a volume of a pod and its PersistentVolume, if a driver serves that.
+    async fn claimed(
+        &self,
+        pod: &Pod,
+        volume: &Volume,
+    ) -> Result<Option<(PersistentVolumeClaim, PersistentVolume)>, String> {
+        let Some(name) = volume::claim_name(pod, volume) else { return Ok(None) };
+        let claim = match self.client.get::<PersistentVolumeClaim>(pod.namespace(), &name).await {
+            Err(error) if error.is_not_found() => return Ok(None),
+            other => other.map_err(|error| error.to_string())?,
+        };
+        let Some(name) = volume::bound_volume(&claim) else { return Ok(None) };
+        let bound = self.client.get::<PersistentVolume>("", name).await.map_err(|error| error.to_string())?;
+        Ok((csi::source(&bound).is_some() && volume::is_reserved_for(&bound, &claim)).then_some((claim, bound)))
+    }
+
+    /// Returns the mounts of a hollow container.
+    pub(crate) fn hollow_mounts(&self, pod: &Pod, container: &Container) -> Vec<Mount> {
+        let mounts = container.volume_mounts.iter().flatten().filter_map(|mount| {
+            let volume = used(pod).into_iter().find(|volume| volume.name == mount.name)?;
+            Some(Mount {
+                container_path: mount.mount_path.clone(),
+                host_path: self.path(pod, &mount.name)?,
+                read_only: mount.read_only == Some(true) || claims::is_read_only(volume),
+                ..Mount::default()
+            })
+        });
+        mounts.collect()
+    }
+
+    /// Unmounts the volumes of a pod whose containers have ended.
+    ///
+    /// # Errors
+    /// The reason why one of them may still be mounted.
+    pub(crate) async fn release(&self, pod_uid: &str) -> Result<(), String> {
+        let mut result = Ok(());
+        for place in self.ledger.read(|ledger| ledger.places(pod_uid)) {
+            result = self.unpublish(&place).await.and(result);
+        }
+        result
+    }
+
+    /// Returns a task that releases the volumes of all pods except those in `known`.
+    pub(crate) fn release_orphans(self: Arc<Self>, known: &BTreeSet<String>) -> impl Future<Output = ()> + use<> {
+        let mut left: Vec<String> = self.ledger.read(Ledger::pods).difference(known).cloned().collect();
+        async move {
+            while let Some(uid) = left.pop() {
+                if let Err(error) = self.release(&uid).await {
+                    tracing::warn!(error, uid, "cannot unmount the volumes of a deleted pod yet");
+                    left.insert(0, uid);
+                    rt::time::sleep(RELEASE_AGAIN).await;
+                }
+            }
+        }
+    }
+
+    fn say<T: api::Object>(&self, object: &T, warning: bool, reason: &'static str, message: String) {
+        self.recorder.record(&Note { regarding: reference(object), warning, reason, message });
+    }
+}

@@ -1,0 +1,16 @@
+//! The plug-ins of a node, which are programs behind Unix sockets below the agent's root folder.
+//!
+//! ```text
+//! plugins_registry/*.sock ─registry─▶ csi ─▶ kubelet::csi::Drivers ◀─ agent
+//! ```
+//!
+//! The messages have only the fields that the agent uses. Their numbers are those of the CSI specification and of the
+//! Kubernetes project's `k8s.io/kubelet`.
+
+mod csi;
+mod registry;
+
+pub use registry::watch_drivers;
+
+/// Mode of the folders for sockets, as in Kubernetes.
+const FOLDER_MODE: u32 = 0o750;
