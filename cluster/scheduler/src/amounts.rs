@@ -4,8 +4,9 @@
 //! previous value, whatever amounts a user wrote.
 
 use api::QuantityText;
-use api::core::v1::{Container, PodSpec};
+use api::core::v1::{Container, PodSpec, PodStatus};
 use api::quantity::Quantity;
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 /// CPU that scores assume for a container without a request, in thousandths: upstream's `DefaultMilliCPURequest`.
@@ -35,6 +36,28 @@ pub struct Nonzero {
     pub memory: i128,
 }
 
+/// A resource that a profile scores.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Resource {
+    Cpu,
+    Memory,
+    Ephemeral,
+    /// An extended resource, or huge pages.
+    Scalar(String),
+}
+
+impl Resource {
+    /// Returns the resource of a name.
+    pub fn named(name: &str) -> Self {
+        match name {
+            "cpu" => Self::Cpu,
+            "memory" => Self::Memory,
+            "ephemeral-storage" => Self::Ephemeral,
+            name => Self::Scalar(name.to_owned()),
+        }
+    }
+}
+
 /// A list of resources as it is in API objects.
 pub type List = BTreeMap<String, QuantityText>;
 
@@ -56,6 +79,16 @@ impl Amounts {
             }
         }
         amounts
+    }
+
+    /// Returns the amount of a resource.
+    pub fn get(&self, resource: &Resource) -> i128 {
+        match resource {
+            Resource::Cpu => self.cpu_milli,
+            Resource::Memory => self.memory,
+            Resource::Ephemeral => self.ephemeral,
+            Resource::Scalar(name) => self.scalars.get(name).copied().unwrap_or(0),
+        }
     }
 
     /// Adds `other`.
@@ -98,7 +131,7 @@ impl Amounts {
 
 /// Returns whether a resource is counted under its own name in whole numbers: extended resources, huge pages,
 /// attachable volumes.
-fn is_scalar(name: &str) -> bool {
+pub fn is_scalar(name: &str) -> bool {
     name.contains('/') || name.starts_with("hugepages-") || name.starts_with("attachable-volumes-")
 }
 
@@ -107,14 +140,15 @@ fn is_scalar(name: &str) -> bool {
 /// The result is the larger of two amounts: the sum of all containers, and the most that any init container needs while
 /// it runs, including sidecars started before it. Requests of the pod as a whole override these; overhead is added at
 /// the end.
-pub fn pod_requests(spec: &PodSpec) -> Amounts {
-    requests(spec, |container| Amounts::of(asked(container)))
+pub fn pod_requests(spec: &PodSpec, status: Option<&PodStatus>) -> Amounts {
+    requests(spec, |container| Amounts::of(held(container, status).as_deref()))
 }
 
 /// Returns the same for scores, with defaults for containers without requests.
-pub fn pod_nonzero(spec: &PodSpec) -> Nonzero {
+pub fn pod_nonzero(spec: &PodSpec, status: Option<&PodStatus>) -> Nonzero {
     let amounts = requests(spec, |container| {
-        let list = asked(container);
+        let list = held(container, status);
+        let list = list.as_deref();
         let mut amounts = Amounts::of(list);
         let missing = |name: &str| list.is_none_or(|list| !list.contains_key(name));
         if missing("cpu") {
@@ -133,8 +167,26 @@ pub fn is_sidecar(container: &Container) -> bool {
     container.restart_policy.as_deref() == Some("Always")
 }
 
-fn asked(container: &Container) -> Option<&List> {
-    container.resources.as_ref().and_then(|resources| resources.requests.as_ref())
+/// Returns the requests that a container holds on its node. During a resize, that is the most of what it asks for, was
+/// granted and has. A resize that the node has refused for good holds nothing.
+fn held<'a>(container: &'a Container, status: Option<&'a PodStatus>) -> Option<Cow<'a, List>> {
+    let asked = container.resources.as_ref().and_then(|resources| resources.requests.as_ref());
+    let statuses = status.into_iter().flat_map(|it| [&it.container_statuses, &it.init_container_statuses]);
+    let own = statuses.flatten().flatten().find(|it| it.name == container.name);
+    let reported = own.and_then(|it| Some([it.resources.as_ref()?.requests.as_ref(), it.allocated_resources.as_ref()]));
+    let Some(reported) = reported.filter(|lists| lists.iter().flatten().any(|list| Some(*list) != asked)) else {
+        return asked.map(Cow::Borrowed);
+    };
+    let mut conditions = status.into_iter().flat_map(|it| it.conditions.iter().flatten());
+    let is_refused = conditions.any(|it| it.type_ == "PodResizePending" && it.reason.as_deref() == Some("Infeasible"));
+    let amount = |text: &QuantityText| Quantity::parse(&text.0).unwrap_or_default();
+    let mut most = asked.filter(|_| !is_refused).cloned().unwrap_or_default();
+    for (name, text) in reported.into_iter().flatten().flatten() {
+        if most.get(name).is_none_or(|known| amount(known) < amount(text)) {
+            most.insert(name.clone(), text.clone());
+        }
+    }
+    Some(Cow::Owned(most))
 }
 
 fn requests(spec: &PodSpec, of: impl Fn(&Container) -> Amounts) -> Amounts {
@@ -205,7 +257,7 @@ mod tests {
                 }
             }
         }
-        let (asked, scored) = (pod_requests(&spec), pod_nonzero(&spec));
+        let (asked, scored) = (pod_requests(&spec, None), pod_nonzero(&spec, None));
         let scalars: String = asked.scalars.iter().map(|(name, amount)| format!(" {name}={amount}")).collect();
         let text =
             format!("{}m {}B{scalars} scored {}m {}B", asked.cpu_milli, asked.memory, scored.cpu_milli, scored.memory);
@@ -234,6 +286,21 @@ mod tests {
     fn nothing_asked_scores_as_something_but_an_explicit_zero_does_not() {
         check("cpu=0,memory=0", expect!["0m 0B scored 0m 0B"]);
         check("x=1", expect!["0m 0B scored 100m 209715200B"]);
+    }
+
+    #[test]
+    fn a_resized_container_holds_the_most_that_it_has_or_may_get() {
+        let held = |wanted: &str, has: &str, reason: &str| {
+            let requests = |cpu: &str| serde_json::json!({"requests": {"cpu": cpu}});
+            let spec = serde_json::json!({"containers": [{"name": "c", "resources": requests(wanted)}]});
+            let status = serde_json::json!({
+                "conditions": [{"type": "PodResizePending", "status": "True", "reason": reason}],
+                "containerStatuses": [{"name": "c", "resources": requests(has), "allocatedResources": {"cpu": has}}],
+            });
+            let status = serde_json::from_value(status).unwrap();
+            pod_requests(&serde_json::from_value(spec).unwrap(), Some(&status)).cpu_milli
+        };
+        assert_eq!([held("1", "3", ""), held("3", "1", "Deferred"), held("64", "1", "Infeasible")], [3000, 3000, 1000]);
     }
 
     #[test]

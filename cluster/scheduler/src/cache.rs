@@ -13,14 +13,20 @@
 //! (`a_node_that_is_gone_is_not_offered_while_its_pods_are_left`).
 //! **Invariant:** removing everything leaves the cache empty (`what_is_put_and_removed_leaves_nothing`).
 
+use crate::domains::Domains;
 use crate::node::{NodeFacts, NodeInfo};
 use crate::pod::{PodInfo, PodTerms, Uid};
 use api::ObjectExt;
 use api::core::v1::Node;
 use api::matching::{Labels, Selector};
+use api::storage::v1::VolumeAttachment;
 use mark::sometimes;
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+
+/// Limit of the topology keys whose domains are kept. Clusters use a few, but pods can name any.
+const MAX_TOPOLOGY_KEYS: usize = 64;
 
 /// Index of a node in the cache. It is stable while the node exists or has pods.
 pub type NodeId = usize;
@@ -42,6 +48,12 @@ pub struct Cache {
     groups: BTreeMap<Arc<PodTerms>, PerNode>,
     /// Number of nodes that have each image.
     images: BTreeMap<String, i64>,
+    /// Number of pods that use each claim, by namespace and name.
+    claims: BTreeMap<(String, String), i64>,
+    /// Names of the attached PersistentVolumes, by node and name of the VolumeAttachment.
+    attached: BTreeMap<String, BTreeMap<String, String>>,
+    /// Domains by topology key, computed on first use and dropped when the labels of any node change.
+    domains: RefCell<BTreeMap<String, Arc<Domains>>>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -69,6 +81,9 @@ impl Cache {
         if old.as_ref().is_none_or(|old| old.zone() != facts.zone()) {
             self.order_is_stale = true;
         }
+        if old.as_ref().is_none_or(|old| old.labels() != facts.labels()) {
+            self.domains.get_mut().clear();
+        }
         if let Some(old) = &old {
             self.count_images(old, -1);
         }
@@ -80,6 +95,7 @@ impl Cache {
     pub fn remove_node(&mut self, name: &str) -> Option<Arc<NodeFacts>> {
         let id = *self.by_name.get(name)?;
         let facts = self.info_mut(id).facts.take()?;
+        self.domains.get_mut().clear();
         self.order_is_stale = true;
         self.order.retain(|it| *it != id);
         self.count_images(&facts, -1);
@@ -189,16 +205,55 @@ impl Cache {
         Some((id, self.info(id))).filter(|(_, info)| info.facts.is_some())
     }
 
-    /// Counts the pods of a namespace that match `selector` and are not being deleted, per node.
-    pub fn matching(&self, namespace: &str, selector: &Selector) -> PerNode {
+    /// Counts the pods of a namespace that match `selector` and are not being deleted, by [`NodeId`].
+    pub fn matching(&self, namespace: &str, selector: &Selector) -> Vec<i64> {
         let classes = self.classes.get(namespace).into_iter().flatten();
-        let mut sum = PerNode::new();
+        let mut sums = vec![0; self.nodes.len()];
         for (_, class) in classes.filter(|(labels, _)| selector.matches(labels)) {
-            for (node, count) in &class.live {
-                *sum.entry(*node).or_default() += count;
+            class.live.iter().for_each(|(node, count)| sums[*node] += i64::from(*count));
+        }
+        sums
+    }
+
+    /// Returns the domains of a topology key.
+    pub fn domains(&self, key: &str) -> Arc<Domains> {
+        let mut known = self.domains.borrow_mut();
+        if let Some(domains) = known.get(key) {
+            return domains.clone();
+        }
+        if known.len() >= MAX_TOPOLOGY_KEYS {
+            known.clear();
+        }
+        let domains = Arc::new(Domains::new(key, &self.nodes));
+        known.insert(key.to_owned(), domains.clone());
+        domains
+    }
+
+    /// Returns the number of pods that use a claim.
+    pub fn users_of(&self, namespace: &str, claim: &str) -> i64 {
+        self.claims.get(&(namespace.to_owned(), claim.to_owned())).copied().unwrap_or(0)
+    }
+
+    /// Replaces a VolumeAttachment. `old` is absent if it was created, and `new` if it was deleted.
+    pub fn change_attachment(&mut self, old: Option<&VolumeAttachment>, new: Option<&VolumeAttachment>) {
+        if let Some(old) = old
+            && let Some(volumes) = self.attached.get_mut(&old.spec.node_name)
+        {
+            volumes.remove(old.name());
+            if volumes.is_empty() {
+                self.attached.remove(&old.spec.node_name);
             }
         }
-        sum
+        if let Some(new) = new
+            && let Some(volume) = &new.spec.source.persistent_volume_name
+        {
+            self.attached.entry(new.spec.node_name.clone()).or_default().insert(new.name().to_owned(), volume.clone());
+        }
+    }
+
+    /// Returns the names of the PersistentVolumes that have a VolumeAttachment for a node.
+    pub fn attached_to(&self, node: &str) -> impl Iterator<Item = &str> {
+        self.attached.get(node).into_iter().flat_map(BTreeMap::values).map(String::as_str)
     }
 
     /// Returns the pods grouped by namespace and labels.
@@ -257,6 +312,11 @@ impl Cache {
         if classes.is_empty() {
             self.classes.remove(pod.namespace());
         }
+        for claim in &pod.claims {
+            let key = (pod.namespace().to_owned(), claim.clone());
+            let users = self.claims.remove(&key).unwrap_or(0) + if up { 1 } else { -1 };
+            self.claims.extend((users > 0).then_some((key, users)));
+        }
         if let Some(terms) = &pod.terms {
             let group = self.groups.entry(terms.clone()).or_default();
             bump(group, id, up);
@@ -285,7 +345,7 @@ impl Cache {
             self.nodes.push(None);
             self.nodes.len() - 1
         });
-        self.nodes[id] = Some(NodeInfo::new(name.clone()));
+        self.nodes[id] = Some(NodeInfo::new(id, name.clone()));
         self.by_name.insert(name, id);
         id
     }
@@ -337,6 +397,20 @@ mod tests {
     }
 
     #[test]
+    fn domains_follow_the_labels_of_nodes() {
+        let mut cache = Cache::default();
+        let zones = |cache: &Cache| [0, 1].map(|id| cache.domains(crate::node::ZONE).of(id));
+        cache.put_node(node("n1 zone=a"));
+        assert_eq!(zones(&cache), [Some(0), None]);
+        cache.put_node(node("n2 zone=a"));
+        assert_eq!(zones(&cache), [Some(0), Some(0)]);
+        cache.put_node(node("n2 zone=b"));
+        assert_eq!(zones(&cache), [Some(0), Some(1)]);
+        cache.remove_node("n1");
+        assert_eq!(zones(&cache), [None, Some(0)]);
+    }
+
+    #[test]
     fn neighbours_are_of_different_zones() {
         let mut cache = Cache::default();
         for text in ["n1 zone=a", "n2 zone=a", "n3 zone=b", "n4 zone=a", "n5 zone=c"] {
@@ -373,14 +447,16 @@ mod tests {
     fn what_is_put_and_removed_leaves_nothing() {
         let mut cache = Cache::default();
         cache.put_node(node("n1 image=app:1"));
-        cache.put_pod(pod("a on=n1 cpu=1 port=80 label:x=y anti:host:x=y"));
+        cache.put_pod(pod("a on=n1 cpu=1 port=80 claim=data label:x=y anti:host:x=y"));
         cache.put_pod(pod("b on=n2 ending"));
         cache.put_pod(pod("b on=n2"));
         cache.remove_pod("a");
         cache.remove_pod("b");
         cache.remove_node("n1");
         cache.settle();
-        assert!(cache.classes.is_empty() && cache.groups.is_empty() && cache.images.is_empty());
+        assert!(
+            cache.classes.is_empty() && cache.groups.is_empty() && cache.images.is_empty() && cache.claims.is_empty()
+        );
         assert!(cache.by_name.is_empty() && cache.pods.is_empty() && cache.nodes.iter().all(Option::is_none));
     }
 }

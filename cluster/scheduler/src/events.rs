@@ -33,8 +33,11 @@ pub enum ClusterEvent {
     },
     /// The labels of a namespace changed.
     NamespaceChanged,
-    /// A claim, a PersistentVolume or a StorageClass changed.
-    StorageChanged,
+    /// A claim changed, or anything else that the volumes of pods depend on.
+    StorageChanged {
+        /// Namespace and name of the claim; `None` for other kinds, which may concern any pod.
+        claim: Option<(Arc<str>, Arc<str>)>,
+    },
     /// Events were lost, so anything may have changed.
     Anything,
 }
@@ -43,7 +46,11 @@ pub enum ClusterEvent {
 pub fn helps(event: &ClusterEvent, pod: &PodInfo, rejectors: Plugins, caches: &Caches) -> bool {
     match event {
         ClusterEvent::Anything => true,
-        ClusterEvent::StorageChanged => rejectors.contains(Plugin::VolumeBinding),
+        ClusterEvent::StorageChanged { claim } => {
+            let rules = [Plugin::NodeVolumeLimits, Plugin::VolumeBinding, Plugin::VolumeZone];
+            rules.into_iter().any(|plugin| rejectors.contains(plugin))
+                && claim.as_ref().is_none_or(|(namespace, name)| pod.uses(namespace, name))
+        }
         ClusterEvent::Changed { uid } => *uid == pod.uid,
         // A reservation for the pod itself never blocked it.
         ClusterEvent::PodRemoved(other) if other.uid == pod.uid => false,
@@ -70,11 +77,19 @@ fn helps_rule(plugin: Plugin, event: &ClusterEvent, pod: &PodInfo, caches: &Cach
     match plugin {
         Plugin::NodeUnschedulable => opens(event, |node| basic::schedulable(pod, node)),
         Plugin::TaintToleration => opens(event, |node| pod.untolerated(node.taints()).is_none()),
-        Plugin::NodeAffinity => opens(event, |node| pod.node_requirement.matches(node.name(), node.labels())),
-        Plugin::NodePorts => frees_port(event, pod),
+        Plugin::NodeAffinity => opens(event, |node| basic::node_affinity(pod, node).is_ok()),
+        Plugin::NodePorts => {
+            frees(event, |other| other.ports.iter().any(|theirs| pod.ports.iter().any(|it| it.conflicts(theirs))))
+        }
         Plugin::NodeResourcesFit => frees_resources(event, pod),
-        Plugin::VolumeRestrictions => matches!(event, ClusterEvent::PodRemoved(_)),
-        Plugin::VolumeBinding => matches!(event, ClusterEvent::NodeAdded(_) | ClusterEvent::NodeUpdated { .. }),
+        Plugin::VolumeRestrictions => {
+            frees(event, |other| pod.claims.iter().any(|claim| other.uses(pod.namespace(), claim)))
+        }
+        Plugin::NodeVolumeLimits => frees(event, |other| !other.claims.is_empty()),
+        Plugin::VolumeBinding | Plugin::VolumeZone => {
+            matches!(event, ClusterEvent::NodeAdded(_))
+                || matches!(event, ClusterEvent::NodeUpdated { old, new } if old.labels() != new.labels())
+        }
         Plugin::PodTopologySpread => changes_spread(event, pod),
         Plugin::InterPodAffinity => changes_affinity(event, pod, caches),
         Plugin::NoNodes => matches!(event, ClusterEvent::NodeAdded(_)),
@@ -92,23 +107,23 @@ fn opens(event: &ClusterEvent, accepts: impl Fn(&NodeFacts) -> bool) -> bool {
         | ClusterEvent::PodRemoved(_)
         | ClusterEvent::Changed { .. }
         | ClusterEvent::NamespaceChanged
-        | ClusterEvent::StorageChanged
+        | ClusterEvent::StorageChanged { .. }
         | ClusterEvent::Anything => false,
     }
 }
 
-fn frees_port(event: &ClusterEvent, pod: &PodInfo) -> bool {
-    let takes_ours = |other: &PodInfo| other.ports.iter().any(|theirs| pod.ports.iter().any(|it| it.conflicts(theirs)));
+/// Returns whether the event adds a node, or removes a pod that was in the way.
+fn frees(event: &ClusterEvent, was_in_the_way: impl Fn(&PodInfo) -> bool) -> bool {
     match event {
         ClusterEvent::NodeAdded(_) => true,
-        ClusterEvent::PodRemoved(other) => takes_ours(other),
+        ClusterEvent::PodRemoved(other) => was_in_the_way(other),
         ClusterEvent::NodeUpdated { .. }
         | ClusterEvent::NodeRemoved(_)
         | ClusterEvent::PodAdded(_)
         | ClusterEvent::PodUpdated { .. }
         | ClusterEvent::Changed { .. }
         | ClusterEvent::NamespaceChanged
-        | ClusterEvent::StorageChanged
+        | ClusterEvent::StorageChanged { .. }
         | ClusterEvent::Anything => false,
     }
 }
@@ -132,7 +147,7 @@ fn frees_resources(event: &ClusterEvent, pod: &PodInfo) -> bool {
         | ClusterEvent::PodAdded(_)
         | ClusterEvent::Changed { .. }
         | ClusterEvent::NamespaceChanged
-        | ClusterEvent::StorageChanged
+        | ClusterEvent::StorageChanged { .. }
         | ClusterEvent::Anything => false,
     }
 }
@@ -172,7 +187,7 @@ fn changes_spread(event: &ClusterEvent, pod: &PodInfo) -> bool {
         }
         ClusterEvent::Changed { .. }
         | ClusterEvent::NamespaceChanged
-        | ClusterEvent::StorageChanged
+        | ClusterEvent::StorageChanged { .. }
         | ClusterEvent::Anything => false,
     }
 }
@@ -195,7 +210,7 @@ fn changes_affinity(event: &ClusterEvent, pod: &PodInfo, caches: &Caches) -> boo
         ClusterEvent::NodeUpdated { old, new } => old.labels() != new.labels(),
         ClusterEvent::NodeRemoved(_)
         | ClusterEvent::Changed { .. }
-        | ClusterEvent::StorageChanged
+        | ClusterEvent::StorageChanged { .. }
         | ClusterEvent::Anything => false,
     }
 }
@@ -244,16 +259,38 @@ mod tests {
                 ("shrunk", updated("n cpu=9", "n cpu=8")),
             ],
             expect![[r#"
-                small: {NodeUnschedulable, TaintToleration, NodePorts, VolumeBinding, PodTopologySpread, InterPodAffinity, NoNodes}
-                large: {NodeUnschedulable, TaintToleration, NodeAffinity, NodePorts, NodeResourcesFit, VolumeBinding, PodTopologySpread, InterPodAffinity, NoNodes}
-                cordoned: {TaintToleration, NodePorts, NodeResourcesFit, VolumeBinding, PodTopologySpread, InterPodAffinity, NoNodes}
-                tainted: {NodeUnschedulable, NodePorts, NodeResourcesFit, VolumeBinding, PodTopologySpread, InterPodAffinity, NoNodes}
-                uncordoned: {NodeUnschedulable, VolumeBinding}
-                untainted: {TaintToleration, VolumeBinding, PodTopologySpread}
-                grown: {NodeResourcesFit, VolumeBinding}
-                grown too little: {VolumeBinding}
-                labelled: {NodeAffinity, VolumeBinding, PodTopologySpread, InterPodAffinity}
-                shrunk: {VolumeBinding}
+                small: {NodeUnschedulable, TaintToleration, NodePorts, VolumeRestrictions, NodeVolumeLimits, VolumeBinding, VolumeZone, PodTopologySpread, InterPodAffinity, NoNodes}
+                large: {NodeUnschedulable, TaintToleration, NodeAffinity, NodePorts, NodeResourcesFit, VolumeRestrictions, NodeVolumeLimits, VolumeBinding, VolumeZone, PodTopologySpread, InterPodAffinity, NoNodes}
+                cordoned: {TaintToleration, NodePorts, NodeResourcesFit, VolumeRestrictions, NodeVolumeLimits, VolumeBinding, VolumeZone, PodTopologySpread, InterPodAffinity, NoNodes}
+                tainted: {NodeUnschedulable, NodePorts, NodeResourcesFit, VolumeRestrictions, NodeVolumeLimits, VolumeBinding, VolumeZone, PodTopologySpread, InterPodAffinity, NoNodes}
+                uncordoned: {NodeUnschedulable}
+                untainted: {TaintToleration, PodTopologySpread}
+                grown: {NodeResourcesFit}
+                grown too little: {}
+                labelled: {NodeAffinity, VolumeBinding, VolumeZone, PodTopologySpread, InterPodAffinity}
+                shrunk: {}
+            "#]],
+        );
+    }
+
+    #[test]
+    fn storage_wakes_the_pods_that_it_concerns() {
+        let claim = |name: &str| ClusterEvent::StorageChanged { claim: Some(("default".into(), name.into())) };
+        check(
+            "a claim=data",
+            &[
+                ("its claim", claim("data")),
+                ("another claim", claim("logs")),
+                ("a volume", ClusterEvent::StorageChanged { claim: None }),
+                ("a user of its claim goes", ClusterEvent::PodRemoved(pod("p on=n claim=data"))),
+                ("a user of another goes", ClusterEvent::PodRemoved(pod("p on=n claim=logs"))),
+            ],
+            expect![[r#"
+                its claim: {NodeVolumeLimits, VolumeBinding, VolumeZone}
+                another claim: {}
+                a volume: {NodeVolumeLimits, VolumeBinding, VolumeZone}
+                a user of its claim goes: {NodeResourcesFit, VolumeRestrictions, NodeVolumeLimits}
+                a user of another goes: {NodeResourcesFit, NodeVolumeLimits}
             "#]],
         );
     }
@@ -279,10 +316,10 @@ mod tests {
             expect![[r#"
                 db comes: {InterPodAffinity}
                 web comes: {PodTopologySpread}
-                web goes: {NodeResourcesFit, VolumeRestrictions, PodTopologySpread, InterPodAffinity}
-                who repels it goes: {NodeResourcesFit, VolumeRestrictions, InterPodAffinity}
-                port goes: {NodePorts, NodeResourcesFit, VolumeRestrictions}
-                other goes: {NodeResourcesFit, VolumeRestrictions}
+                web goes: {NodeResourcesFit, PodTopologySpread, InterPodAffinity}
+                who repels it goes: {NodeResourcesFit, InterPodAffinity}
+                port goes: {NodePorts, NodeResourcesFit}
+                other goes: {NodeResourcesFit}
                 web is renamed: {PodTopologySpread, InterPodAffinity}
                 pod shrinks: {NodeResourcesFit}
                 namespace: {InterPodAffinity}

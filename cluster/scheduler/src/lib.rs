@@ -9,6 +9,7 @@
 //! | module | content |
 //! |---|---|
 //! | [`scheduler`] | state and decisions of the scheduler; no effects |
+//! | [`profile`], [`config`] | settings, and the KubeSchedulerConfiguration file from which they are read |
 //! | [`queue`] | waiting pods: active, backoff, unschedulable, gated, in flight |
 //! | [`events`] | events in the cluster, and the parked pods that each may help |
 //! | [`cache`] | nodes, the pods on them, assumed pods |
@@ -25,9 +26,12 @@
 //! - Pods in backoff are not popped early when the active queue is empty.
 //! - If there are no nodes, pods are parked until one is added, instead of being tried again after a backoff.
 
+mod advice;
 pub mod amounts;
 pub mod cache;
 mod claims;
+pub mod config;
+pub mod domains;
 pub mod events;
 pub mod filter;
 pub mod message;
@@ -37,6 +41,7 @@ mod perform;
 pub mod plugin;
 pub mod pod;
 pub mod preemption;
+pub mod profile;
 pub mod queue;
 pub mod run;
 pub mod schedule;
@@ -46,4 +51,5 @@ pub mod score;
 mod testing;
 pub mod writes;
 
+pub use profile::Profiles;
 pub use run::{SchedulerConfig, SchedulerHandle, SchedulerView, run};

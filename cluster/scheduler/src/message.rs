@@ -20,14 +20,17 @@ pub fn unavailable<'a>(nodes: usize, reasons: impl Iterator<Item = &'a str>) -> 
 /// Maximum length of an Event's text, in bytes: upstream's `NoteLengthLimit`.
 const MAX_NOTE: usize = 1024;
 
-/// Shortens a text to the maximum length of an Event, and marks the cut.
-pub fn truncated(text: &str) -> String {
-    const CUT: &str = " ...";
+/// Joins the reason for a failure and the advice to the text of an Event. If that is too long, the reason is shortened
+/// and the cut is marked.
+pub fn with_advice(reason: &str, advice: &str) -> String {
+    const CUT: &str = " ... ";
+    let text = format!("{}. {advice}", reason.strip_suffix('.').unwrap_or(reason));
     if text.len() <= MAX_NOTE {
-        return text.to_owned();
+        return text;
     }
-    let end = text.floor_char_boundary(MAX_NOTE - CUT.len());
-    format!("{}{CUT}", &text[..end])
+    let advice = &advice[..advice.floor_char_boundary(MAX_NOTE - CUT.len())];
+    let end = reason.floor_char_boundary(MAX_NOTE - CUT.len() - advice.len());
+    format!("{}{CUT}{advice}", &reason[..end])
 }
 
 #[cfg(test)]
@@ -43,8 +46,8 @@ mod tests {
 
     #[test]
     fn long_texts_are_cut_between_letters() {
-        let text = truncated(&"ä".repeat(1000));
-        assert!(text.len() <= MAX_NOTE && text.ends_with("ä ..."));
-        assert_eq!(truncated("short"), "short");
+        let text = with_advice(&"ä".repeat(1000), "Wait.");
+        assert!(text.len() <= MAX_NOTE && text.ends_with("ä ... Wait."));
+        assert_eq!([with_advice("short", "Wait."), with_advice("short.", "Wait.")], ["short. Wait."; 2]);
     }
 }

@@ -1,6 +1,7 @@
 //! The scheduler's data about a node: its capacity, and the pods on it.
 
 use crate::amounts::{Amounts, Nonzero};
+use crate::cache::NodeId;
 use crate::pod::{HostPort, PodInfo, Uid};
 use api::ObjectExt;
 use api::core::v1::{Node, Taint};
@@ -65,20 +66,27 @@ impl NodeFacts {
     /// Returns region and zone, by which the order of nodes alternates between zones. Empty if unknown.
     pub fn zone(&self) -> String {
         let of = |keys: [&str; 2]| keys.iter().find_map(|key| self.labels().get(*key)).map_or("", String::as_str);
-        let region = of(["topology.kubernetes.io/region", "failure-domain.beta.kubernetes.io/region"]);
-        let zone = of([ZONE, "failure-domain.beta.kubernetes.io/zone"]);
+        let region = of([REGION, BETA_REGION]);
+        let zone = of([ZONE, BETA_ZONE]);
         if region.is_empty() && zone.is_empty() { String::new() } else { format!("{region}:\0:{zone}") }
     }
 }
 
 /// Label with a node's zone.
 pub const ZONE: &str = "topology.kubernetes.io/zone";
+/// Label with a node's region.
+pub const REGION: &str = "topology.kubernetes.io/region";
+/// The older label with a node's zone.
+pub const BETA_ZONE: &str = "failure-domain.beta.kubernetes.io/zone";
+/// The older label with a node's region.
+pub const BETA_REGION: &str = "failure-domain.beta.kubernetes.io/region";
 /// Label with a node's host name.
 pub const HOSTNAME: &str = "kubernetes.io/hostname";
 
 /// A node with its pods, including assumed ones.
 #[derive(Clone, Debug)]
 pub struct NodeInfo {
+    pub id: NodeId,
     pub name: Arc<str>,
     /// `None` for a ghost: the node was removed, but some of its pods still exist.
     pub facts: Option<Arc<NodeFacts>>,
@@ -93,8 +101,9 @@ pub struct NodeInfo {
 
 impl NodeInfo {
     /// Creates a node without pods or facts.
-    pub fn new(name: Arc<str>) -> Self {
+    pub fn new(id: NodeId, name: Arc<str>) -> Self {
         Self {
+            id,
             name,
             facts: None,
             requested: Amounts::default(),

@@ -7,7 +7,7 @@ use crate::{claims, writes};
 use api::ObjectExt;
 use api::core::v1::Pod;
 use client::clock::wall;
-use client::{Backoff, Client, Error, Recorder, Write};
+use client::{Backoff, Client, Error, Note, Recorder, Write};
 use mark::sometimes;
 use rt::random::Random;
 use std::time::Duration;
@@ -28,8 +28,6 @@ const CONTROLLER: &str = "scheduler";
 pub(crate) struct Performer {
     pub(crate) client: Client,
     pub(crate) recorder: Recorder,
-    /// The name by which pods refer to the scheduler.
-    pub(crate) scheduler: String,
 }
 
 /// Error when another process has become the leader: nothing more may be written.
@@ -80,7 +78,7 @@ impl Performer {
             }
             match step {
                 BindStep::Bound => {
-                    self.recorder.record(&writes::note_scheduled(pod, node));
+                    self.record(pod, &writes::note_scheduled(pod, node));
                     return Ok(Outcome::Done);
                 }
                 BindStep::Gone => return Ok(Outcome::Gone),
@@ -112,7 +110,7 @@ impl Performer {
     /// Reports why a pod fits on no node, and carries out the preemption. The nomination is written before any pod is
     /// evicted, so that a new leader knows for which pod the place is reserved.
     async fn fail(&self, pod: &PodInfo, failure: &Failure) -> Result<Outcome, Deposed> {
-        self.recorder.record(&writes::note_failed(pod, &failure.message));
+        self.record(pod, &writes::note_failed(pod, failure));
         let say = |pod: &Pod| writes::unschedulable(pod, &failure.message, &failure.nomination, wall());
         let said = self.on_newest(pod, 0, say).await?;
         let preemption = match &failure.nomination {
@@ -137,7 +135,7 @@ impl Performer {
             index += 1;
         }
         for victim in preemption.victims.iter().filter(|victim| !victim.pod.is_terminating()) {
-            let say = |pod: &Pod| writes::preempted(pod, &self.scheduler, wall());
+            let say = |victim: &Pod| writes::preempted(victim, &pod.profile.name, wall());
             let said = self.on_newest(victim, index, say).await?;
             if matches!(said, Wrote::Gone) {
                 sometimes!("victim of preemption was gone already");
@@ -145,7 +143,7 @@ impl Performer {
                 continue;
             }
             match self.effect(victim, index + 1, &Write::delete(&*victim.pod)).await {
-                Ok(()) => self.recorder.record(&writes::note_preempted(victim, pod, &preemption.node)),
+                Ok(()) => self.record(pod, &writes::note_preempted(victim, pod, &preemption.node)),
                 Err(error) if error.is_stale_fence() => return Err(Deposed),
                 // The victim is gone, or another pod has its name now.
                 Err(error) if error.is_not_found() || error.is_conflict() => {}
@@ -190,6 +188,11 @@ impl Performer {
             }
         }
         Ok(Wrote::Failed)
+    }
+
+    /// Records an Event in the name of the profile that schedules `pod`.
+    fn record(&self, pod: &PodInfo, note: &Note) {
+        self.recorder.named(&pod.profile.name).record(note);
     }
 
     async fn effect(&self, pod: &PodInfo, index: u64, write: &Write) -> Result<(), Error> {

@@ -17,8 +17,12 @@ pub enum Plugin {
     NodeResourcesFit,
     /// Another pod uses a claim that is for a single pod.
     VolumeRestrictions,
+    /// The node would have more volumes of a CSI driver than it can.
+    NodeVolumeLimits,
     /// A claim of the pod can have no volume on the node.
     VolumeBinding,
+    /// A volume of the pod is labelled with another zone or region.
+    VolumeZone,
     /// The pods of a set would be spread too unevenly.
     PodTopologySpread,
     /// The node violates an affinity or anti-affinity between pods.
@@ -28,14 +32,16 @@ pub enum Plugin {
 }
 
 /// All rules, in upstream's order of filters.
-pub const ALL: [Plugin; 10] = [
+pub const ALL: [Plugin; 12] = [
     Plugin::NodeUnschedulable,
     Plugin::TaintToleration,
     Plugin::NodeAffinity,
     Plugin::NodePorts,
     Plugin::NodeResourcesFit,
     Plugin::VolumeRestrictions,
+    Plugin::NodeVolumeLimits,
     Plugin::VolumeBinding,
+    Plugin::VolumeZone,
     Plugin::PodTopologySpread,
     Plugin::InterPodAffinity,
     Plugin::NoNodes,

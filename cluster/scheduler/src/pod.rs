@@ -1,8 +1,10 @@
 //! The scheduler's data about a pod: its requests and requirements, derived once when the pod is observed.
 
 use crate::amounts::{self, Amounts, Nonzero};
+use crate::plugin::Plugin;
+use crate::profile::Profile;
 use api::core::v1::{Container, Pod, PodAffinityTerm, PodSpec, Taint, Toleration, TopologySpreadConstraint};
-use api::core::v1::{Namespace, WeightedPodAffinityTerm};
+use api::core::v1::{Namespace, NodeAffinity, NodeSelectorTerm, WeightedPodAffinityTerm};
 use api::matching::{Labels, NodeRequirement, NodeTerm, Requirement, Selector, tolerates};
 use api::scheduling::v1::PriorityClass;
 use api::{ObjectExt, Timestamp};
@@ -19,6 +21,8 @@ pub struct PodInfo {
     /// The Pod object as last observed.
     pub pod: Arc<Pod>,
     pub uid: Uid,
+    /// The rules by which the pod is scheduled. For a pod of another scheduler, any profile.
+    pub profile: Arc<Profile>,
     /// Resources that the pod requests.
     pub requests: Amounts,
     /// Requests for scoring, with defaults for containers without requests.
@@ -31,6 +35,10 @@ pub struct PodInfo {
     pub ports: Vec<HostPort>,
     /// `nodeSelector` and required node affinity.
     pub node_requirement: NodeRequirement,
+    /// The requirement is not empty, so that it has to be matched with nodes.
+    pub selects_nodes: bool,
+    /// The only nodes that the required node affinity allows, if it names them, as that of a DaemonSet's pods does.
+    pub node_names: Option<BTreeSet<String>>,
     /// Preferred node affinity: weights and terms.
     pub node_preferences: Vec<(i64, NodeTerm)>,
     /// Affinity and anti-affinity to other pods; `None` without any.
@@ -39,6 +47,8 @@ pub struct PodInfo {
     pub spread: Vec<Constraint>,
     /// Images of containers and init containers, one entry per container, with tags.
     pub images: Vec<String>,
+    /// Names of the claims of its volumes.
+    pub claims: BTreeSet<String>,
 }
 
 /// Affinity terms of a pod. The pods of a workload have equal terms, and so are counted as one group.
@@ -100,35 +110,33 @@ impl HostPort {
 
 /// Address that stands for all addresses of a node.
 const WILDCARD: &str = "0.0.0.0";
-/// Name of the scheduler for pods that do not name one.
-pub const DEFAULT_SCHEDULER: &str = "default-scheduler";
 
 impl PodInfo {
     /// Derives the data from `pod`. `caches` contain the priority classes, for pods without a priority in their spec.
-    pub fn new(pod: Arc<Pod>, caches: &Caches) -> Self {
+    pub fn new(pod: Arc<Pod>, profile: Arc<Profile>, caches: &Caches) -> Self {
         let absent = PodSpec::default();
         let spec = pod.spec.as_ref().unwrap_or(&absent);
         let class = PriorityOf::new(spec, caches);
         let affinity = spec.affinity.as_ref();
         let node = affinity.and_then(|it| it.node_affinity.as_ref());
-        let preferred = node.and_then(|it| it.preferred_during_scheduling_ignored_during_execution.as_ref());
+        let node_requirement = NodeRequirement::of_pod(spec);
         let terms = pod_terms(&pod, spec);
         Self {
             uid: pod.uid().into(),
-            requests: amounts::pod_requests(spec),
-            nonzero: amounts::pod_nonzero(spec),
+            requests: amounts::pod_requests(spec, pod.status.as_ref()),
+            nonzero: amounts::pod_nonzero(spec, pod.status.as_ref()),
             priority: class.priority,
             may_preempt: class.may_preempt,
             ports: host_ports(spec),
-            node_requirement: NodeRequirement::of_pod(spec),
-            node_preferences: preferred
-                .into_iter()
-                .flatten()
-                .map(|it| (i64::from(it.weight), NodeTerm::new(&it.preference)))
-                .collect(),
+            selects_nodes: node_requirement != NodeRequirement::default(),
+            node_requirement,
+            node_names: node.filter(|_| !profile.disabled_filters.contains(Plugin::NodeAffinity)).and_then(node_names),
+            node_preferences: node.map(node_preferences).unwrap_or_default(),
             terms: (terms != PodTerms::default()).then(|| Arc::new(terms)),
             spread: spec.topology_spread_constraints.iter().flatten().map(|it| constraint(it, pod.labels())).collect(),
             images: all_containers(spec).filter_map(|it| it.image.as_deref()).map(with_tag).collect(),
+            claims: api::volume::claims_of(&pod).map(|(_, name)| name).collect(),
+            profile,
             pod,
         }
     }
@@ -174,10 +182,9 @@ impl PodInfo {
         matches!(phase, Some("Succeeded" | "Failed"))
     }
 
-    /// Returns whether the scheduler with this name is responsible for the pod.
-    pub fn is_for(&self, scheduler: &str) -> bool {
-        let named = self.pod.spec.as_ref().and_then(|spec| spec.scheduler_name.as_deref()).unwrap_or_default();
-        if named.is_empty() { scheduler == DEFAULT_SCHEDULER } else { named == scheduler }
+    /// Returns whether the pod uses a claim.
+    pub fn uses(&self, namespace: &str, claim: &str) -> bool {
+        self.namespace() == namespace && self.claims.contains(claim)
     }
 
     /// Returns the pod's start time.
@@ -256,6 +263,22 @@ fn values_of<'a>(keys: Option<&'a Vec<String>>, labels: &'a Labels) -> impl Iter
     keys.into_iter().flatten().filter_map(|key| labels.get(key).map(|value| (key.as_str(), value.as_str())))
 }
 
+/// Compiles the preferred terms of a node affinity.
+pub(crate) fn node_preferences(affinity: &NodeAffinity) -> Vec<(i64, NodeTerm)> {
+    let preferred = affinity.preferred_during_scheduling_ignored_during_execution.iter().flatten();
+    preferred.map(|it| (i64::from(it.weight), NodeTerm::new(&it.preference))).collect()
+}
+
+/// Returns the nodes that a required affinity names; `None` unless each of its terms names some.
+fn node_names(affinity: &NodeAffinity) -> Option<BTreeSet<String>> {
+    let of_term = |term: &NodeSelectorTerm| {
+        let fields = term.match_fields.iter().flatten().filter(|it| it.key == "metadata.name" && it.operator == "In");
+        fields.map(|it| it.values.iter().flatten().cloned().collect::<BTreeSet<String>>()).reduce(|a, b| &a & &b)
+    };
+    let terms = &affinity.required_during_scheduling_ignored_during_execution.as_ref()?.node_selector_terms;
+    terms.iter().map(of_term).reduce(|a, b| Some(&a? | &b?))?
+}
+
 fn pod_terms(pod: &Pod, spec: &PodSpec) -> PodTerms {
     let Some(affinity) = &spec.affinity else { return PodTerms::default() };
     let (to, away) = (affinity.pod_affinity.as_ref(), affinity.pod_anti_affinity.as_ref());
@@ -274,7 +297,8 @@ fn pod_terms(pod: &Pod, spec: &PodSpec) -> PodTerms {
     }
 }
 
-fn constraint(it: &TopologySpreadConstraint, labels: &Labels) -> Constraint {
+/// Compiles a constraint of a pod with these labels.
+pub(crate) fn constraint(it: &TopologySpreadConstraint, labels: &Labels) -> Constraint {
     let mut selector = Selector::new(it.label_selector.as_ref());
     for (key, value) in values_of(it.match_label_keys.as_ref(), labels) {
         selector.and(Requirement::equals(key, value));

@@ -8,6 +8,7 @@ use crate::cache::NodeId;
 use crate::filter::{Rejection, State};
 use crate::message;
 use crate::node::{NodeFacts, NodeInfo};
+use crate::plugin::Plugin;
 use crate::pod::PodInfo;
 use crate::schedule::{Nomination, Preemption, View, below, check};
 use api::core::v1::Pod;
@@ -16,13 +17,10 @@ use api::policy::v1::PodDisruptionBudget;
 use api::{ObjectExt, Timestamp};
 use mark::sometimes;
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Number of candidates that is enough to choose from: upstream's `minCandidateNodesAbsolute`.
-const MIN_CANDIDATES: usize = 100;
-/// The same in large clusters, as a percentage of the nodes: upstream's `minCandidateNodesPercentage`.
-const MIN_CANDIDATES_PERCENT: usize = 10;
+const NEVER: &str = "not eligible due to preemptionPolicy=Never.";
+const NOT_HELPFUL: &str = "Preemption is not helpful for scheduling";
 
 /// Type of the condition of pods that are being evicted.
 pub const DISRUPTION_TARGET: &str = "DisruptionTarget";
@@ -43,8 +41,8 @@ struct Candidate {
 pub fn preempt(
     view: View<'_>,
     pod: &PodInfo,
-    state: &State,
-    rejected: &BTreeMap<NodeId, Rejection>,
+    state: &State<'_>,
+    rejected: &[(NodeId, Rejection)],
     draw: u64,
 ) -> (Option<String>, Nomination) {
     if let Some(why_not) = not_eligible(view, pod, rejected) {
@@ -58,12 +56,26 @@ pub fn preempt(
     let Some(best) = pick(candidates) else {
         let helpless = nodes - why_not.len();
         let reasons = why_not.iter().flat_map(|it| it.reasons.iter().map(AsRef::as_ref));
-        let rest = std::iter::repeat_n("Preemption is not helpful for scheduling", helpless);
+        let rest = std::iter::repeat_n(NOT_HELPFUL, helpless);
         return (Some(message::unavailable(nodes, reasons.chain(rest))), Nomination::Clear);
     };
     sometimes!("preemption nominated a node");
     let lower = view.nominated.on(&best.node).filter(|it| it.priority < pod.priority).cloned().collect();
     (None, Nomination::Preempt(Preemption { node: best.node, victims: best.victims, no_longer_nominated: lower }))
+}
+
+/// Returns the reason why a pod that an obstacle keeps off all `nodes` evicts no other.
+pub fn not_helpful(pod: &PodInfo, nodes: usize) -> String {
+    if pod.may_preempt {
+        message::unavailable(nodes, std::iter::repeat_n(NOT_HELPFUL, nodes))
+    } else {
+        NEVER.to_owned()
+    }
+}
+
+/// Returns the node to which a pod is nominated; empty if there is none.
+pub fn nominated_node<'a>(view: View<'a>, pod: &'a PodInfo) -> &'a str {
+    view.nominated.node_of(&pod.uid).unwrap_or_else(|| pod.nominated_node_name())
 }
 
 /// Returns whether a pod is being evicted for another pod.
@@ -73,13 +85,12 @@ pub fn is_preempted(pod: &Pod) -> bool {
     pod.is_terminating() && conditions.any(|it| it.reason.as_deref() == Some(PREEMPTED))
 }
 
-fn not_eligible(view: View<'_>, pod: &PodInfo, rejected: &BTreeMap<NodeId, Rejection>) -> Option<&'static str> {
+fn not_eligible(view: View<'_>, pod: &PodInfo, rejected: &[(NodeId, Rejection)]) -> Option<&'static str> {
     if !pod.may_preempt {
-        return Some("not eligible due to preemptionPolicy=Never.");
+        return Some(NEVER);
     }
-    let nominated = view.nominated.node_of(&pod.uid).unwrap_or_else(|| pod.nominated_node_name());
-    let (id, info) = view.cache.node(nominated)?;
-    if rejected.get(&id).is_some_and(|it| it.unresolvable) {
+    let (id, info) = view.cache.node(nominated_node(view, pod))?;
+    if !rejected.iter().any(|(node, why)| *node == id && !why.unresolvable) {
         return None;
     }
     let leaving = info.pods.values().any(|it| it.priority < pod.priority && is_preempted(&it.pod));
@@ -90,23 +101,35 @@ fn not_eligible(view: View<'_>, pod: &PodInfo, rejected: &BTreeMap<NodeId, Rejec
 fn dry_run(
     view: View<'_>,
     pod: &PodInfo,
-    state: &State,
+    state: &State<'_>,
     potential: &[NodeId],
     draw: u64,
 ) -> (Vec<Candidate>, Vec<Rejection>) {
     let (mut candidates, mut why_not) = (Vec::new(), Vec::new());
-    let enough = (potential.len() * MIN_CANDIDATES_PERCENT / 100).max(MIN_CANDIDATES);
+    let enough = (potential.len() * pod.profile.min_candidates_percent / 100).max(pod.profile.min_candidates);
     let offset = if potential.is_empty() { 0 } else { below(draw, potential.len()) };
     let budgets = Budgets::new(view);
+    let mut harmless = false;
     for i in 0..potential.len() {
-        let harmless = candidates.iter().any(|it: &Candidate| it.violations == 0);
         if harmless && candidates.len() >= enough {
             break;
         }
         let info = view.cache.info(potential[(offset + i) % potential.len()]);
         let Some(facts) = &info.facts else { continue };
-        match DryRun::new(view, pod, state, info, facts).run(&budgets) {
-            Ok(candidate) => candidates.push(candidate),
+        let lower: Vec<Arc<PodInfo>> = info.pods.values().filter(|it| it.priority < pod.priority).cloned().collect();
+        if lower.is_empty() {
+            why_not.push(Rejection::unresolvable(
+                Plugin::NodeResourcesFit,
+                "No preemption victims found for incoming pod",
+            ));
+            continue;
+        }
+        let dry_run = DryRun { view, pod, facts, info: info.clone(), state: state.clone() };
+        match dry_run.run(lower, &budgets) {
+            Ok(candidate) => {
+                harmless |= candidate.violations == 0;
+                candidates.push(candidate);
+            }
             Err(rejection) => why_not.push(rejection),
         }
     }
@@ -119,21 +142,11 @@ struct DryRun<'a> {
     pod: &'a PodInfo,
     facts: &'a NodeFacts,
     info: NodeInfo,
-    state: State,
+    state: State<'a>,
 }
 
-impl<'a> DryRun<'a> {
-    fn new(view: View<'a>, pod: &'a PodInfo, state: &State, info: &NodeInfo, facts: &'a NodeFacts) -> Self {
-        Self { view, pod, facts, info: info.clone(), state: state.clone() }
-    }
-
-    fn run(mut self, budgets: &Budgets) -> Result<Candidate, Rejection> {
-        let lower = self.info.pods.values().filter(|it| it.priority < self.pod.priority);
-        let mut lower: Vec<Arc<PodInfo>> = lower.cloned().collect();
-        if lower.is_empty() {
-            let reason = "No preemption victims found for incoming pod";
-            return Err(Rejection::unresolvable(crate::plugin::Plugin::NodeResourcesFit, reason));
-        }
+impl DryRun<'_> {
+    fn run(mut self, mut lower: Vec<Arc<PodInfo>>, budgets: &Budgets) -> Result<Candidate, Rejection> {
         lower.iter().for_each(|it| self.remove(it));
         self.check()?;
         lower.sort_by(|a, b| importance(a).cmp(&importance(b)));
@@ -158,7 +171,7 @@ impl<'a> DryRun<'a> {
     /// Puts a pod back if the other pod still fits. Returns whether it does.
     fn spare(&mut self, victim: &Arc<PodInfo>) -> bool {
         self.info.add(victim.clone());
-        self.state.add(self.pod, victim, self.facts, self.view.caches);
+        self.state.add(victim, &self.info);
         let fits = self.check().is_ok();
         if !fits {
             self.remove(victim);
@@ -168,7 +181,7 @@ impl<'a> DryRun<'a> {
 
     fn remove(&mut self, victim: &PodInfo) {
         self.info.remove(&victim.uid);
-        self.state.remove(self.pod, victim, self.facts, self.view.caches);
+        self.state.remove(victim, &self.info);
     }
 
     fn check(&self) -> Result<(), Rejection> {

@@ -27,19 +27,31 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Backoff after the first failure: upstream's `podInitialBackoffSeconds`.
-pub const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
-/// Upper limit of the backoff: upstream's `podMaxBackoffSeconds`.
-pub const MAX_BACKOFF: Duration = Duration::from_secs(10);
 /// Time after which a parked pod is tried again without an event. Upstream has the same limit, in case a hint is wrong.
 pub const MAX_PARKED: Duration = Duration::from_mins(5);
 /// Limit of the events recorded while pods are in flight. It is only reached if writes hang. Then all pods that were in
 /// flight are tried again, which most of them would be anyway after so many events.
 const MAX_RECORDED: usize = 4096;
 
+/// The time for which a pod waits after a failure. It doubles with each further one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Backoff {
+    /// Upstream's `podInitialBackoffSeconds`.
+    pub initial: Duration,
+    /// Upstream's `podMaxBackoffSeconds`.
+    pub max: Duration,
+}
+
+impl Default for Backoff {
+    fn default() -> Self {
+        Self { initial: Duration::from_secs(1), max: Duration::from_secs(10) }
+    }
+}
+
 /// Waiting pods, each in one place.
 #[derive(Clone, Debug, Default)]
 pub struct Queue {
+    delays: Backoff,
     entries: BTreeMap<Uid, Entry>,
     active: BTreeSet<Turn>,
     backoff: BTreeSet<(Duration, Uid)>,
@@ -105,6 +117,11 @@ pub struct Sizes {
 }
 
 impl Queue {
+    /// Creates an empty queue.
+    pub fn new(delays: Backoff) -> Self {
+        Self { delays, ..Self::default() }
+    }
+
     /// Adds or updates a pod that has to be scheduled.
     pub fn put(&mut self, pod: Arc<PodInfo>, caches: &Caches, now: Duration) {
         let Some(entry) = self.entries.get(&pod.uid) else {
@@ -182,10 +199,11 @@ impl Queue {
         if !matches!(self.place(uid), Some(Place::InFlight(_))) {
             return;
         }
+        let delays = self.delays;
         self.update(uid, |entry| {
             entry.failures = entry.failures.saturating_add(1);
             entry.failed_at = now;
-            entry.rest_in(Place::Backoff(entry.ready_at()));
+            entry.rest_in(Place::Backoff(entry.ready_at(delays)));
         });
     }
 
@@ -256,8 +274,9 @@ impl Queue {
 
     /// Makes a pod active, or puts it into backoff if that is not over yet.
     fn wake(&mut self, uid: &str, now: Duration) {
+        let delays = self.delays;
         self.update(uid, |entry| {
-            let ready_at = entry.ready_at();
+            let ready_at = entry.ready_at(delays);
             entry.rest_in(if ready_at <= now { Place::Active(now) } else { Place::Backoff(ready_at) });
         });
     }
@@ -335,10 +354,9 @@ impl Entry {
     }
 
     /// Returns the time at which the pod's backoff is over.
-    fn ready_at(&self) -> Duration {
-        // 2^4 seconds already exceed the largest backoff.
-        let doubled = INITIAL_BACKOFF * 2_u32.pow(self.failures.saturating_sub(1).min(4));
-        self.failed_at + if self.failures == 0 { Duration::ZERO } else { doubled.min(MAX_BACKOFF) }
+    fn ready_at(&self, delays: Backoff) -> Duration {
+        let doubled = delays.initial.saturating_mul(2_u32.saturating_pow(self.failures.saturating_sub(1)));
+        self.failed_at + if self.failures == 0 { Duration::ZERO } else { doubled.min(delays.max) }
     }
 }
 
@@ -567,7 +585,7 @@ mod tests {
             for uid in waiting.clone() {
                 queue.park(&uid, Plugins::only(FIT), &caches, now);
             }
-            now += MAX_PARKED + MAX_BACKOFF;
+            now += MAX_PARKED + Backoff::default().max;
             let mut turns = BTreeSet::new();
             while let Some(popped) = queue.pop(now) {
                 turns.insert(popped.uid.to_string());

@@ -7,14 +7,16 @@
 //! ```
 
 use crate::perform::{Deposed, Performer};
-use crate::pod::DEFAULT_SCHEDULER;
+use crate::profile::{DEFAULT_SCHEDULER, Profiles};
 use crate::scheduler::{Job, Outcome, Scheduler, Summary};
-use api::ObjectExt;
 use api::apps::v1::{ReplicaSet, StatefulSet};
 use api::core::v1::{Namespace, Node, PersistentVolume, PersistentVolumeClaim, Pod, ReplicationController, Service};
 use api::policy::v1::PodDisruptionBudget;
+use api::resource::Kinds;
 use api::scheduling::v1::PriorityClass;
-use api::storage::v1::StorageClass;
+use api::storage::v1::{CSIDriver, CSINode, CSIStorageCapacity, StorageClass, VolumeAttachment};
+use api::volume::{NFS_PROVISIONER, NO_PROVISIONER, local_path};
+use api::{ObjectExt, Resource};
 use client::leader::LeaderHandle;
 use client::{Change, Client, Clock, Fence, Following, LeaseConfig, Recorder, Term};
 use mark::sometimes;
@@ -36,8 +38,8 @@ const BURST: usize = 16;
 /// Configuration of a scheduler.
 #[derive(Clone)]
 pub struct SchedulerConfig {
-    /// Name of the scheduler. It schedules the pods that name it.
-    pub scheduler: String,
+    /// It schedules the pods that name one of these.
+    pub profiles: Profiles,
     /// The Lease that elects the scheduling process.
     pub lease: LeaseConfig,
     /// Name of this host, for the source of Events.
@@ -51,7 +53,7 @@ impl SchedulerConfig {
     /// handle. `identity` and `host` name this process in the Lease and in Events.
     pub fn new(identity: &str, host: &str) -> Self {
         Self {
-            scheduler: DEFAULT_SCHEDULER.to_owned(),
+            profiles: Profiles::default(),
             lease: LeaseConfig::new("kube-system", "kube-scheduler", identity),
             host: host.to_owned(),
             handle: Arc::default(),
@@ -96,7 +98,7 @@ async fn lead(term: Term, config: &SchedulerConfig) {
     informers.follow::<PersistentVolume>();
     informers.follow::<StorageClass>();
     let following = informers.start();
-    let core = Arc::new(Mutex::new(Scheduler::new(&config.scheduler)));
+    let core = Arc::new(Mutex::new(Scheduler::new(config.profiles.clone())));
     let clock = Clock::new();
     let (fence, state) = (term.fence.clone(), core.clone());
     config.handle.publish(following.clone(), move |following| SchedulerView {
@@ -104,8 +106,8 @@ async fn lead(term: Term, config: &SchedulerConfig) {
         informers: following.view(),
         summary: lock(&state).summary(clock.now().monotonic),
     });
-    let recorder = Recorder::new(term.client.clone(), &config.scheduler, &config.host);
-    let performer = Performer { client: term.client, recorder, scheduler: config.scheduler.clone() };
+    let recorder = Recorder::new(term.client.clone(), DEFAULT_SCHEDULER, &config.host);
+    let performer = Performer { client: term.client, recorder };
     following.synced().await;
     Loop::new(core, clock, performer).run(&following).await;
 }
@@ -137,6 +139,7 @@ impl Loop {
     /// Runs cycles and jobs. Returns only if it finds that a newer leader writes.
     async fn run(mut self, following: &Following) {
         let mut subscription = following.subscribe();
+        let mut follows_csi = false;
         loop {
             self.start_jobs();
             let (ready, deadline) = {
@@ -144,22 +147,28 @@ impl Loop {
                 (core.is_ready() && self.jobs.len() < MAX_JOBS, core.next_deadline())
             };
             tokio::select! {
-                biased;
-                Some(finished) = self.finished.recv() => {
-                    if self.finish(&finished).is_err() {
-                        sometimes!("scheduler finds a newer epoch");
-                        return;
-                    }
-                }
-                changes = subscription.next() => {
-                    let now = self.clock.now().monotonic;
-                    apply(&mut lock(&self.core), &changes, following, now);
-                }
-                () = std::future::ready(()), if ready => {}
-                () = wait_until(self.clock, deadline), if !ready => {
-                    lock(&self.core).advance(self.clock.now().monotonic);
-                }
-            }
+                           biased;
+                           Some(finished) = self.finished.recv() => {
+                               if self.finish(&finished).is_err() {
+                                   sometimes!("scheduler finds a newer epoch");
+                                   return;
+                               }
+                           }
+                           changes = subscription.next() => {
+                               if !follows_csi && changes.iter().any(needs_csi) {
+                                   follows_csi = true;
+                                   let needed = Kinds::built_in().stored().filter(|it| describes_drivers(it) || it.is::<VolumeAttachment>());
+            needed.for_each(|resource| following.follow_kind(resource));
+                                   following.synced().await;
+                               }
+                               let now = self.clock.now().monotonic;
+                               apply(&mut lock(&self.core), &changes, following, now);
+                           }
+                           () = std::future::ready(()), if ready => {}
+                           () = wait_until(self.clock, deadline), if !ready => {
+                               lock(&self.core).advance(self.clock.now().monotonic);
+                           }
+                       }
             // Lets the tasks that bind pods run, even during a burst of new pods.
             rt::task::yield_now().await;
         }
@@ -213,10 +222,15 @@ fn apply(core: &mut Scheduler, changes: &[Change], following: &Following, now: D
     if changes.iter().any(|change| *change.resource == **PriorityClass::resource()) {
         core.priority_classes_changed(now);
     }
-    let is_storage =
-        |it: &api::Resource| it.is::<PersistentVolumeClaim>() || it.is::<PersistentVolume>() || it.is::<StorageClass>();
+    let is_storage = |it: &Resource| it.is::<PersistentVolume>() || it.is::<StorageClass>() || describes_drivers(it);
     if changes.iter().any(|change| is_storage(&change.resource)) {
         core.storage_changed(now);
+    }
+    for change in changes.iter().filter(|change| change.resource.is::<PersistentVolumeClaim>()) {
+        core.claim_changed(change.namespace.clone(), change.name.clone(), now);
+    }
+    for change in changes.iter().filter(|change| change.resource.is::<VolumeAttachment>()) {
+        core.attachment_changed(change.old().as_deref(), change.new().as_deref(), now);
     }
     if changes.iter().any(labels_of_namespace_changed) {
         core.namespace_changed(now);
@@ -234,6 +248,18 @@ fn apply(core: &mut Scheduler, changes: &[Change], following: &Following, now: D
             (None, None) => {}
         }
     }
+}
+
+/// Returns whether a change brings a volume or a class of a CSI driver. Until one does, the kinds of CSI are not
+/// followed, which saves most clusters four watches.
+fn needs_csi(change: &Change) -> bool {
+    let built_in = [NO_PROVISIONER, NFS_PROVISIONER, local_path::DRIVER];
+    change.new::<PersistentVolume>().is_some_and(|volume| api::csi::source(&volume).is_some())
+        || change.new::<StorageClass>().is_some_and(|class| !built_in.contains(&class.provisioner.as_str()))
+}
+
+fn describes_drivers(resource: &Resource) -> bool {
+    resource.is::<CSINode>() || resource.is::<CSIDriver>() || resource.is::<CSIStorageCapacity>()
 }
 
 fn labels_of_namespace_changed(change: &Change) -> bool {

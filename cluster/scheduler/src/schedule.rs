@@ -1,16 +1,15 @@
 //! One scheduling cycle as a pure function: chooses a node for a pod, or finds out why there is none.
 
 use crate::cache::{Cache, NodeId};
-use crate::filter::{self, Rejection, State};
+use crate::filter::{Obstacle, Rejection, State};
 use crate::message;
 use crate::node::{NodeFacts, NodeInfo};
 use crate::nominated::Nominated;
 use crate::plugin::{Plugin, Plugins};
 use crate::pod::PodInfo;
-use crate::{preemption, score};
+use crate::{advice, preemption, score};
 use client::Caches;
 use mark::sometimes;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Number of feasible nodes that is always searched for, if there are as many nodes: upstream's
@@ -54,6 +53,8 @@ pub enum Decision {
 pub struct Failure {
     /// The reason, for human readers.
     pub message: String,
+    /// A sentence that says what would help.
+    pub advice: String,
     /// The rules that rejected nodes. The result of one of them has to change before another attempt is useful.
     pub rejectors: Plugins,
     /// Change of the pod's nomination.
@@ -85,20 +86,24 @@ pub struct Preemption {
 pub fn schedule_one(view: View<'_>, pod: &PodInfo, chance: CycleInput) -> (Decision, usize) {
     if view.cache.order().is_empty() {
         let rejectors = Plugins::only(Plugin::NoNodes);
-        let message = "no nodes available to schedule pods".to_owned();
-        return (Decision::Fail(Failure { message, rejectors, nomination: Nomination::Clear }), 0);
+        let (message, advice) = ("no nodes available to schedule pods".to_owned(), advice::sentence(advice::ADD_NODE));
+        return (Decision::Fail(Failure { message, advice, rejectors, nomination: Nomination::Clear }), 0);
     }
-    let state = State::new(pod, view.cache, view.caches);
-    if let Some(why) = &state.volumes.obstacle {
-        let rejectors = Plugins::only(Plugin::VolumeBinding);
-        let message = format!("0/{} nodes are available: {why}.", view.cache.order().len());
-        return (Decision::Fail(Failure { message, rejectors, nomination: Nomination::Keep }), 0);
-    }
+    let state = match State::new(pod, view.cache, view.caches) {
+        Ok(state) => state,
+        Err(obstacle) => return (Decision::Fail(obstructed(view, pod, &obstacle)), 0),
+    };
     if let Some(node) = nominated_node(view, pod, &state) {
         sometimes!("pod was bound to the node that was held for it");
         return (Decision::Bind(node), 0);
     }
-    let found = find(view, pod, &state, chance.start);
+    let found = match &pod.node_names {
+        Some(names) => {
+            let named: Vec<NodeId> = names.iter().filter_map(|name| Some(view.cache.node(name)?.0)).collect();
+            find(view, pod, &state, &named, chance.start)
+        }
+        None => find(view, pod, &state, view.cache.order(), chance.start),
+    };
     if found.feasible.is_empty() {
         return (Decision::Fail(fail(view, pod, &state, &found.rejected, chance.draw)), found.examined);
     }
@@ -114,7 +119,7 @@ pub fn check(
     pod: &PodInfo,
     info: &NodeInfo,
     facts: &NodeFacts,
-    state: &State,
+    state: &State<'_>,
 ) -> Result<(), Rejection> {
     let counts = |other: &&Arc<PodInfo>| other.priority >= pod.priority && other.uid != pod.uid;
     let held: Vec<&Arc<PodInfo>> = view.nominated.on(&info.name).filter(counts).collect();
@@ -122,53 +127,54 @@ pub fn check(
         let (mut info, mut state) = (info.clone(), state.clone());
         for other in held {
             info.add(other.clone());
-            state.add(pod, other, facts, view.caches);
+            state.add(other, &info);
         }
-        filter::check(pod, &info, facts, &state)?;
+        state.check(&info, facts)?;
     }
-    filter::check(pod, info, facts, state)
+    state.check(info, facts)
 }
 
 struct Found {
     feasible: Vec<NodeId>,
-    rejected: BTreeMap<NodeId, Rejection>,
+    rejected: Vec<(NodeId, Rejection)>,
     examined: usize,
 }
 
-fn nominated_node(view: View<'_>, pod: &PodInfo, state: &State) -> Option<Arc<str>> {
+fn nominated_node(view: View<'_>, pod: &PodInfo, state: &State<'_>) -> Option<Arc<str>> {
     let name = view.nominated.node_of(&pod.uid).or(Some(pod.nominated_node_name()).filter(|name| !name.is_empty()))?;
     let (_, info) = view.cache.node(name)?;
     check(view, pod, info, info.facts.as_ref()?, state).ok()?;
     Some(info.name.clone())
 }
 
-/// Collects feasible nodes, starting at position `start`, until there are enough.
-fn find(view: View<'_>, pod: &PodInfo, state: &State, start: usize) -> Found {
-    let order = view.cache.order();
-    let enough = enough_of(order.len());
-    let mut found = Found { feasible: Vec::new(), rejected: BTreeMap::new(), examined: 0 };
-    for i in 0..order.len() {
+/// Collects feasible ones among `nodes`, starting at position `start`, until there are enough.
+fn find(view: View<'_>, pod: &PodInfo, state: &State<'_>, nodes: &[NodeId], start: usize) -> Found {
+    let is_scored = pod.profile.weights.iter().any(|weight| *weight > 0);
+    let enough = if is_scored { enough_of(nodes.len(), pod.profile.percentage_of_nodes) } else { 1 };
+    let mut found = Found { feasible: Vec::new(), rejected: Vec::new(), examined: 0 };
+    let (before, after) = nodes.split_at(start % nodes.len().max(1));
+    for id in after.iter().chain(before) {
         if found.feasible.len() >= enough {
             break;
         }
-        let id = order[(start + i) % order.len()];
-        let info = view.cache.info(id);
+        let info = view.cache.info(*id);
         let Some(facts) = &info.facts else { continue };
         match check(view, pod, info, facts, state) {
-            Ok(()) => found.feasible.push(id),
-            Err(rejection) => drop(found.rejected.insert(id, rejection)),
+            Ok(()) => found.feasible.push(*id),
+            Err(rejection) => found.rejected.push((*id, rejection)),
         }
         found.examined += 1;
     }
     found
 }
 
-/// Returns the number of feasible nodes that is enough: all in a small cluster, a decreasing percentage in larger ones.
-fn enough_of(nodes: usize) -> usize {
+/// Returns the number of feasible nodes that is enough: all in a small cluster, and a percentage in larger ones. If
+/// `percent` is 0, the percentage decreases with the number of nodes.
+fn enough_of(nodes: usize, percent: usize) -> usize {
     if nodes < MIN_FEASIBLE {
         return nodes;
     }
-    let percent = 50_usize.saturating_sub(nodes / 125).max(MIN_PERCENT);
+    let percent = if percent > 0 { percent } else { 50_usize.saturating_sub(nodes / 125).max(MIN_PERCENT) };
     (nodes * percent / 100).max(MIN_FEASIBLE)
 }
 
@@ -189,14 +195,39 @@ pub fn below(draw: u64, n: usize) -> usize {
     usize::try_from(place).unwrap_or(0).min(n.saturating_sub(1))
 }
 
-fn fail(view: View<'_>, pod: &PodInfo, state: &State, rejected: &BTreeMap<NodeId, Rejection>, draw: u64) -> Failure {
-    let reasons = rejected.values().flat_map(|it| it.reasons.iter().map(AsRef::as_ref));
-    let mut message = message::unavailable(view.cache.order().len(), reasons);
-    let (why_not, nomination) = preemption::preempt(view, pod, state, rejected, draw);
+fn obstructed(view: View<'_>, pod: &PodInfo, obstacle: &Obstacle) -> Failure {
+    let nodes = view.cache.order().len();
+    let mut message = format!("0/{nodes} nodes are available: {}.", obstacle.reason);
+    if pod.profile.preempts {
+        message = format!("{message} preemption: {}", preemption::not_helpful(pod, nodes));
+    }
+    let advice = advice::sentence(&obstacle.remedy);
+    Failure { message, advice, rejectors: Plugins::only(obstacle.plugin), nomination: Nomination::Clear }
+}
+
+fn fail(view: View<'_>, pod: &PodInfo, state: &State<'_>, rejected: &[(NodeId, Rejection)], draw: u64) -> Failure {
+    let nodes = view.cache.order().len();
+    // Only a node affinity that names its nodes leaves others unexamined.
+    let unnamed = nodes - rejected.len();
+    let reasons = rejected.iter().flat_map(|(_, it)| it.reasons.iter().map(AsRef::as_ref));
+    let rest = std::iter::repeat_n("node(s) didn't satisfy plugin(s) [NodeAffinity]", unnamed);
+    let mut message = message::unavailable(nodes, reasons.chain(rest));
+    let plugins = rejected.iter().map(|(_, it)| it.plugin);
+    let rejectors = plugins.chain((unnamed > 0).then_some(Plugin::NodeAffinity)).collect();
+    let (why_not, nomination) = if pod.profile.preempts {
+        preemption::preempt(view, pod, state, rejected, draw)
+    } else {
+        (None, Nomination::Clear)
+    };
     if let Some(why_not) = why_not {
         message = format!("{message} preemption: {why_not}");
     }
-    Failure { message, rejectors: rejected.values().map(|it| it.plugin).collect(), nomination }
+    let advice = match &nomination {
+        Nomination::Preempt(preemption) => advice::evicting(&preemption.node),
+        Nomination::Keep if pod.may_preempt => advice::evicting(preemption::nominated_node(view, pod)),
+        Nomination::Keep | Nomination::Clear => advice::advise(pod, rejected, view.cache),
+    };
+    Failure { message, advice, rejectors, nomination }
 }
 
 #[cfg(test)]

@@ -13,10 +13,12 @@ use crate::cache::Cache;
 use crate::events::{self, ClusterEvent};
 use crate::nominated::Nominated;
 use crate::pod::{PodInfo, Uid};
+use crate::profile::Profiles;
 use crate::queue::{Queue, Sizes};
 use crate::schedule::{CycleInput, Decision, Failure, Nomination, View, schedule_one};
 use api::ObjectExt;
 use api::core::v1::{Node, Pod};
+use api::storage::v1::VolumeAttachment;
 use client::Caches;
 use mark::sometimes;
 use std::collections::BTreeMap;
@@ -26,7 +28,7 @@ use std::time::Duration;
 /// The whole state of the scheduler.
 #[derive(Clone, Default)]
 pub struct Scheduler {
-    scheduler: String,
+    profiles: Profiles,
     cache: Cache,
     queue: Queue,
     nominated: Nominated,
@@ -85,9 +87,9 @@ pub struct Summary {
 }
 
 impl Scheduler {
-    /// Creates an empty scheduler for the pods that name `scheduler`.
-    pub fn new(scheduler: &str) -> Self {
-        Self { scheduler: scheduler.to_owned(), ..Self::default() }
+    /// Creates an empty scheduler for the pods that name one of `profiles`.
+    pub fn new(profiles: Profiles) -> Self {
+        Self { queue: Queue::new(profiles.backoff), profiles, ..Self::default() }
     }
 
     /// Replaces the caches of all kinds other than pods and nodes.
@@ -97,12 +99,14 @@ impl Scheduler {
 
     /// Adds or updates a pod.
     pub fn put_pod(&mut self, pod: Arc<Pod>, now: Duration) {
-        let pod = Arc::new(PodInfo::new(pod, &self.caches));
+        let profile = self.profiles.of(&pod);
+        let is_ours = profile.is_some();
+        let pod = Arc::new(PodInfo::new(pod, profile.unwrap_or(&self.profiles.all[0]).clone(), &self.caches));
         if pod.is_terminal() {
             self.remove_pod(&pod.uid, now);
         } else if !pod.node_name().is_empty() {
             self.put_placed(pod, now);
-        } else if !pod.is_for(&self.scheduler) || pod.pod.is_terminating() {
+        } else if !is_ours || pod.pod.is_terminating() {
             self.leave(&pod.uid, now);
         } else {
             self.put_waiting(pod, now);
@@ -140,9 +144,27 @@ impl Scheduler {
         self.observe(ClusterEvent::NamespaceChanged, now);
     }
 
-    /// Handles a change of a claim, a PersistentVolume or a StorageClass.
+    /// Handles a change of a claim.
+    pub fn claim_changed(&mut self, namespace: Arc<str>, name: Arc<str>, now: Duration) {
+        self.observe(ClusterEvent::StorageChanged { claim: Some((namespace, name)) }, now);
+    }
+
+    /// Handles a change of a PersistentVolume, a StorageClass, a CSINode, a CSIDriver or a CSIStorageCapacity.
     pub fn storage_changed(&mut self, now: Duration) {
-        self.observe(ClusterEvent::StorageChanged, now);
+        self.observe(ClusterEvent::StorageChanged { claim: None }, now);
+    }
+
+    /// Handles a change of a VolumeAttachment. `old` is absent if it was created, and `new` if it was deleted.
+    pub fn attachment_changed(
+        &mut self,
+        old: Option<&VolumeAttachment>,
+        new: Option<&VolumeAttachment>,
+        now: Duration,
+    ) {
+        self.cache.change_attachment(old, new);
+        if new.is_none() {
+            self.storage_changed(now);
+        }
     }
 
     /// Handles a change of priority classes: updates the pods without a priority in their spec.

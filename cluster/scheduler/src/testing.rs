@@ -15,8 +15,17 @@ use std::sync::Arc;
 
 /// Parses a pod. Its UID is its name.
 pub fn pod(text: &str) -> Arc<PodInfo> {
-    Arc::new(PodInfo::new(pod_object(text), &Caches::new()))
+    Arc::new(PodInfo::new(pod_object(text), Arc::default(), &Caches::new()))
 }
+
+/// Parses a pod that is scheduled by a profile, which is given in YAML.
+pub fn pod_in(profile: &str, text: &str) -> Arc<PodInfo> {
+    let profiles: crate::Profiles = format!("{CONFIG_HEAD}profiles: [{profile}]").parse().expect("a valid profile");
+    Arc::new(PodInfo::new(pod_object(text), profiles.all[0].clone(), &Caches::new()))
+}
+
+/// The first lines of a configuration file.
+pub const CONFIG_HEAD: &str = "apiVersion: kubescheduler.config.k8s.io/v1\nkind: KubeSchedulerConfiguration\n";
 
 /// Parses a pod as an API object.
 pub fn pod_object(text: &str) -> Arc<Pod> {
@@ -110,6 +119,11 @@ fn apply(pod: &mut Pod, word: &str) {
             "nominated" => status.nominated_node_name = Some(value.into()),
             "started" => status.start_time = Some(Time(at(value.parse().expect("seconds")))),
             "image" => spec.containers[0].image = Some(value.into()),
+            "claim" => {
+                let source = PersistentVolumeClaimVolumeSource { claim_name: value.into(), read_only: None };
+                let volume = Volume { persistent_volume_claim: Some(source), ..Volume::default() };
+                spec.volumes.get_or_insert_default().push(volume);
+            }
             "port" => {
                 let host_port = Some(value.parse().expect("a port"));
                 let port = ContainerPort { host_port, ..ContainerPort::default() };

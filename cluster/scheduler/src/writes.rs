@@ -1,9 +1,9 @@
 //! Writes about a pod, as values: bindings, conditions, nominations, Events.
 
-use crate::message::truncated;
+use crate::message::with_advice;
 use crate::pod::PodInfo;
 use crate::preemption::{DISRUPTION_TARGET, PREEMPTED};
-use crate::schedule::Nomination;
+use crate::schedule::{Failure, Nomination};
 use api::core::v1::{Binding, ObjectReference, Pod, PodCondition};
 use api::object::seconds;
 use api::resource::Subresource;
@@ -82,9 +82,10 @@ pub fn note_scheduled(pod: &PodInfo, node: &str) -> Note {
     Note { regarding: reference(&*pod.pod), warning: false, reason: "Scheduled", message }
 }
 
-/// Returns the Event for a pod that fits on no node.
-pub fn note_failed(pod: &PodInfo, message: &str) -> Note {
-    Note { regarding: reference(&*pod.pod), warning: true, reason: "FailedScheduling", message: truncated(message) }
+/// Returns the Event for a pod that fits on no node. The pod's condition has only upstream's words, for tools.
+pub fn note_failed(pod: &PodInfo, failure: &Failure) -> Note {
+    let message = with_advice(&failure.message, &failure.advice);
+    Note { regarding: reference(&*pod.pod), warning: true, reason: "FailedScheduling", message }
 }
 
 /// Returns the Event for a pod that is evicted for another pod.

@@ -73,7 +73,8 @@ fn binds_what_fits_and_says_why_the_rest_does_not() {
             (&said["type"], &said["status"], &said["reason"], &said["message"]),
             (&json!("PodScheduled"), &json!("False"), &json!("Unschedulable"), &json!(why))
         );
-        until("a warning", || event(&api, "FailedScheduling").as_deref() == Some(why)).await;
+        let advised = format!("{why} It would help to free cpu on node n1, request less, or add a node.");
+        until("a warning", || event(&api, "FailedScheduling").as_ref() == Some(&advised)).await;
         until("it is parked", || handle.view().summary.queue.unschedulable == 1).await;
         api.write("DELETE", &format!("{PODS}/a"), &Value::Null);
         until("room is used", || api.count("pods/b/binding") == 1).await;
@@ -82,6 +83,34 @@ fn binds_what_fits_and_says_why_the_rest_does_not() {
         until("it stops", || task.is_finished()).await;
         let key = ("leases".to_owned(), "kube-system".to_owned(), "kube-scheduler".to_owned());
         assert_eq!(api.state().objects[&key]["spec"]["holderIdentity"], json!(""), "it gives the Lease up");
+    });
+}
+
+#[test]
+fn the_limits_of_csi_drivers_are_followed_once_there_is_a_volume_of_one() {
+    block_on(async {
+        let api = Api::start().await;
+        let csi_nodes = "/apis/storage.k8s.io/v1/csinodes";
+        let limit = |count: u32| json!({"drivers": [{"name": "d", "nodeID": "n1", "allocatable": {"count": count}}]});
+        api.write("POST", NODES, &node("n1", "2"));
+        api.write("POST", csi_nodes, &json!({"metadata": {"name": "n1"}, "spec": limit(0)}));
+        let (handle, _task) = start(&api);
+        until("it has the node", || handle.view().summary.nodes == 1).await;
+        assert_eq!(api.count("csinodes"), 0);
+
+        let source = json!({"csi": {"driver": "d", "volumeHandle": "h"}});
+        api.write("POST", "/api/v1/persistentvolumes", &json!({"metadata": {"name": "v"}, "spec": source}));
+        let metadata =
+            json!({"name": "data", "namespace": "default", "annotations": {api::volume::BIND_COMPLETED: "yes"}});
+        let claim = json!({"metadata": metadata, "spec": {"volumeName": "v"}});
+        api.write("POST", "/api/v1/namespaces/default/persistentvolumeclaims", &claim);
+        let mut user = pod("a", "1");
+        user["spec"]["volumes"] = json!([{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]);
+        api.write("POST", PODS, &user);
+        let says = |text: &str| condition(&api, "a")["message"].as_str().is_some_and(|message| message.contains(text));
+        until("the limit holds", || says("1 node(s) exceed max volume count")).await;
+        api.write("PATCH", &format!("{csi_nodes}/n1"), &json!({"spec": limit(1)}));
+        until("the higher limit is used", || api.count("pods/a/binding") == 1).await;
     });
 }
 

@@ -148,6 +148,10 @@ pub struct UpArgs {
     /// OwnerReferencesPermissionEnforcement.
     #[arg(long, value_name = "NAMES")]
     pub enable_admission_plugins: Option<seaworthy::AdmissionPlugins>,
+    /// KubeSchedulerConfiguration file with the scheduler's profiles, in YAML or JSON. [default: one profile,
+    /// default-scheduler, with the defaults of Kubernetes]
+    #[arg(long, value_name = "FILE")]
+    pub scheduler_config: Option<String>,
     /// File to write the kubeconfig to. An existing file is only overwritten if seaworthy wrote it. [default: kubeconfig
     /// in the data directory]
     #[arg(long, value_name = "FILE")]
@@ -196,7 +200,7 @@ Give every server the same list of all servers, in the same order. The first ser
 authority and the tokens with which others join, and keeps them in its data directory. Servers authenticate each other with
 certificates. A configuration file has the same names as the flags: name, data-dir, server, listen, listen-peer, tls-name,
 pod-cidr, service-cidr, token-file, store-format, quota-bytes, max-requests-inflight,
-enable-admission-plugins, oidc-issuer-url and so on.
+enable-admission-plugins, scheduler-config, oidc-issuer-url and so on.
 
 Examples:
   Run three servers on one machine, each in its own terminal:
@@ -263,6 +267,10 @@ pub struct ServerArgs {
     /// OwnerReferencesPermissionEnforcement. The same for all servers.
     #[arg(long, value_name = "NAMES")]
     pub enable_admission_plugins: Option<String>,
+    /// KubeSchedulerConfiguration file with the scheduler's profiles, in YAML or JSON. The same for all servers.
+    /// [default: one profile, default-scheduler, with the defaults of Kubernetes]
+    #[arg(long, value_name = "FILE")]
+    pub scheduler_config: Option<String>,
     #[command(flatten)]
     pub oidc: OidcArgs,
 }

@@ -29,6 +29,7 @@ pub struct ServerFile {
     pub quota_bytes: Option<Spanned<String>>,
     pub max_requests_inflight: Option<Spanned<String>>,
     pub enable_admission_plugins: Option<Spanned<String>>,
+    pub scheduler_config: Option<Spanned<String>>,
     pub oidc_issuer_url: Option<Spanned<String>>,
     pub oidc_client_id: Option<Spanned<String>>,
     pub oidc_username_claim: Option<Spanned<String>>,

@@ -11,7 +11,7 @@ use controllers::issuer::{MayCreate, SignToken};
 use rt::task::AbortOnDrop;
 use rt::time::sleep;
 use rt::tls::ClientTls;
-use scheduler::{SchedulerConfig, SchedulerHandle};
+use scheduler::{Profiles, SchedulerConfig, SchedulerHandle};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,6 +37,7 @@ pub struct ControlConfig {
     /// Addresses of all API servers; its own components prefer the first.
     pub api_servers: Vec<String>,
     pub controllers: controllers::Config,
+    pub scheduler: Profiles,
     /// The way in which clients authenticate.
     pub access: Access,
     /// The data to give to servers and agents that join through this server; without it, none can join.
@@ -113,6 +114,7 @@ impl ControlConfig {
             api: apiserver::Config::new(listen),
             api_servers,
             controllers: controllers::Config::default(),
+            scheduler: Profiles::default(),
             access: Access::Vouched(Arc::new(AllowAll)),
             shared: None,
             view: Arc::new(|local| Arc::new(local)),
@@ -166,6 +168,7 @@ impl Control {
         });
 
         let mut scheduler_config = SchedulerConfig::new(&config.name, &config.name);
+        scheduler_config.profiles = config.scheduler.clone();
         scheduler_config.lease.sole = config.sole;
         let scheduler = scheduler_config.handle.clone();
         let client = config.client(SCHEDULER);

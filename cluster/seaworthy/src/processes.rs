@@ -69,6 +69,8 @@ pub struct ServerProcessConfig {
     pub max_requests_in_flight: Option<usize>,
     /// Admission plugins that are off by default.
     pub admission_plugins: AdmissionPlugins,
+    /// Profiles of the scheduler.
+    pub scheduler: scheduler::Profiles,
     /// Outside provider of identities, the same for all servers.
     pub oidc: Option<OidcConfig>,
     /// The commit that the program was built from, for `/version`.
@@ -126,6 +128,7 @@ impl ServerProcess {
         let mut control = secured.config(&shared, now)?;
         control.shared = Some(shared.clone());
         control.api.oidc = config.oidc.clone();
+        control.scheduler = config.scheduler.clone();
         if let Some(most) = config.max_requests_in_flight {
             control.api.max_requests_in_flight = most;
         }
@@ -315,6 +318,7 @@ mod tests {
             quota_bytes: None,
             max_requests_in_flight: None,
             admission_plugins: AdmissionPlugins::default(),
+            scheduler: scheduler::Profiles::default(),
             oidc: None,
             build: Build::default(),
         };

@@ -60,6 +60,8 @@ pub fn server_config(
     let quota = one(args.quota_bytes, file.quota_bytes).map(|setting| setting.read(bytes)).transpose()?;
     let in_flight = one(args.max_requests_inflight, file.max_requests_inflight);
     let plugins = one(args.enable_admission_plugins, file.enable_admission_plugins);
+    let scheduler =
+        one(args.scheduler_config, file.scheduler_config).map(|setting| setting.read(|path| profiles(path, &read)));
     let names = Setting::all(args.tls_names, file.tls_name, source);
     Ok(ServerProcessConfig {
         data_dir: data_dir(one(args.data_dir, file.data_dir), given, "server")?,
@@ -75,6 +77,7 @@ pub fn server_config(
         quota_bytes: quota,
         max_requests_in_flight: in_flight.map(|setting| setting.read(requests)).transpose()?,
         admission_plugins: plugins.map(|setting| setting.read(str::parse)).transpose()?.unwrap_or_default(),
+        scheduler: scheduler.transpose()?.unwrap_or_default(),
         oidc,
         build: version::build(),
     })
@@ -87,6 +90,14 @@ pub fn server_config(
 pub fn prepared(given: &Given) -> Result<Option<PreparedCluster>, String> {
     let parse = |text: &String| text.parse().map_err(|error: PreparedError| format!("{SECRETS_VARIABLE}: {error}"));
     given.secrets.as_ref().map(parse).transpose()
+}
+
+/// Reads the scheduler's configuration file.
+///
+/// # Errors
+/// Returns the mistake with the file's name, in one sentence.
+pub fn profiles(path: &str, read: impl Fn(&str) -> Result<String, String>) -> Result<scheduler::Profiles, String> {
+    read(path)?.parse().map_err(|why| format!("{path}: {why}"))
 }
 
 fn service_cidr(setting: Option<Setting<'_>>) -> Result<ServiceCidr, String> {
@@ -314,6 +325,18 @@ mod tests {
         assert_eq!(
             (config.data_dir.as_str(), config.pods.to_string().as_str()),
             ("/home/a/.local/share/seaworthy-server", "127.9.0.0/16")
+        );
+    }
+
+    #[test]
+    fn the_schedulers_file_is_read_and_its_mistakes_name_it() {
+        let file = given("name = \"s1\"\nserver = [\"s1=a:1,a:2\"]\nscheduler-config = \"s.yaml\"\n");
+        let head = "apiVersion: kubescheduler.config.k8s.io/v1\nkind: KubeSchedulerConfiguration\n";
+        let with = |text: &str| server_config(ServerArgs::default(), &file, |_| Ok(format!("{head}{text}")));
+        assert_ne!(with("podMaxBackoffSeconds: 5").unwrap().scheduler, scheduler::Profiles::default());
+        assert_eq!(
+            with("profiles: [{}, {}]").unwrap_err(),
+            "c.toml, line 3: s.yaml: profiles[0]: schedulerName is missing"
         );
     }
 

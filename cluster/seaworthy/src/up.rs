@@ -66,6 +66,8 @@ pub struct UpConfig {
     pub kubeconfig: Option<String>,
     /// Admission plugins that are off by default.
     pub admission_plugins: AdmissionPlugins,
+    /// Profiles of the scheduler.
+    pub scheduler: scheduler::Profiles,
     /// Outside provider of identities whose tokens are accepted, if there is one.
     pub oidc: Option<OidcConfig>,
     /// The commit that the program was built from, for `/version`.
@@ -86,6 +88,7 @@ impl UpConfig {
             quota_bytes: None,
             kubeconfig: None,
             admission_plugins: AdmissionPlugins::default(),
+            scheduler: scheduler::Profiles::default(),
             oidc: None,
             build: Build::default(),
         }
@@ -146,6 +149,7 @@ impl Up {
 
         let mut control = control.config(&shared, now)?;
         control.api.oidc = config.oidc.clone();
+        control.scheduler = config.scheduler.clone();
         let server =
             Server::start(ServerConfig { store: store_config(&config, &data), control: Some(control) }).await?;
         let mut agents = Vec::new();

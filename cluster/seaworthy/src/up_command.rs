@@ -30,6 +30,7 @@ pub fn up_config(
     }
     let (pods, listen) =
         if runtime.is_real() { (PodRange::real(), "0.0.0.0:6443") } else { (PodRange::default(), "127.0.0.1:6443") };
+    let scheduler = args.scheduler_config.map(|path| crate::roles::profiles(&path, &read)).transpose()?;
     Ok(UpConfig {
         listen: args.listen.map_or(listen.to_owned(), |listen| listen.to_string()),
         names: args.names,
@@ -39,6 +40,7 @@ pub fn up_config(
         runtime,
         quota_bytes: args.quota_bytes,
         admission_plugins: args.enable_admission_plugins.unwrap_or_default(),
+        scheduler: scheduler.unwrap_or_default(),
         kubeconfig: args.kubeconfig,
         oidc: args.oidc.config(OidcFile::default(), &Source::default(), read)?,
         build: version::build(),

@@ -102,6 +102,7 @@ fn a_server_and_an_agent_of_12580ff_go_on() {
             quota_bytes: None,
             max_requests_in_flight: None,
             admission_plugins: AdmissionPlugins::default(),
+            scheduler: scheduler::Profiles::default(),
             oidc: None,
             build: Build::default(),
         });

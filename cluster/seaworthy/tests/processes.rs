@@ -58,6 +58,7 @@ impl Place {
             quota_bytes: None,
             max_requests_in_flight: None,
             admission_plugins: AdmissionPlugins::default(),
+            scheduler: scheduler::Profiles::default(),
             oidc: None,
             build: seaworthy::Build::default(),
         }

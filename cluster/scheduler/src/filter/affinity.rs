@@ -1,63 +1,25 @@
 //! InterPodAffinity: the required terms.
 
 use super::Rejection;
-use crate::cache::Cache;
-use crate::node::NodeFacts;
+use crate::cache::{Cache, NodeId};
+use crate::domains::{Counts, Topology};
 use crate::plugin::Plugin;
 use crate::pod::{PodInfo, Term};
+use api::matching::Labels;
 use client::Caches;
-use std::collections::BTreeMap;
-
-/// Number of pods, or sum of weights, by topology key and domain.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Topology(BTreeMap<String, BTreeMap<String, i64>>);
-
-impl Topology {
-    /// Adds `by` to the domain of a node. Does nothing if the node has no such domain. Removes counts that become 0.
-    pub fn change(&mut self, key: &str, node: &NodeFacts, by: i64) {
-        let Some(domain) = node.labels().get(key) else { return };
-        if !self.0.contains_key(key) {
-            self.0.insert(key.to_owned(), BTreeMap::new());
-        }
-        let Some(domains) = self.0.get_mut(key) else { return };
-        let count = domains.entry(domain.clone()).or_default();
-        *count += by;
-        if *count == 0 {
-            domains.remove(domain);
-        }
-        if domains.is_empty() {
-            self.0.remove(key);
-        }
-    }
-
-    /// Returns the count of a domain.
-    pub fn get(&self, key: &str, domain: &str) -> i64 {
-        self.0.get(key).and_then(|domains| domains.get(domain)).copied().unwrap_or(0)
-    }
-
-    /// Returns the sum over all topology keys of the counts of the node's domains.
-    pub fn sum(&self, node: &NodeFacts) -> i64 {
-        self.0.iter().filter_map(|(key, domains)| domains.get(node.labels().get(key)?)).sum()
-    }
-
-    /// Returns whether there are no counts.
-    pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-}
 
 /// Location of the pods that attract or repel a pod.
 #[derive(Clone, Debug, Default)]
 pub struct State {
-    affinity: Vec<Term>,
-    anti_affinity: Vec<Term>,
     /// The pod matches its own affinity terms.
     attracts_itself: bool,
-    /// Domains with pods that match all its affinity terms.
-    near: Topology,
-    /// Domains with pods that match its anti-affinity terms.
-    away: Topology,
-    /// Domains with pods whose anti-affinity terms match it.
+    /// For each of its affinity terms, the pods that match all of them.
+    near: Vec<Counts>,
+    /// Sum of all counts in `near`.
+    near_total: i64,
+    /// For each of its anti-affinity terms, the pods that match it.
+    away: Vec<Counts>,
+    /// The pods whose anti-affinity terms match it.
     repelled: Topology,
 }
 
@@ -67,62 +29,66 @@ impl State {
         let mut state = Self::default();
         for (terms, per_node) in cache.groups() {
             for term in terms.anti_affinity.iter().filter(|term| is_meant(term, pod, caches)) {
-                for (id, count) in per_node {
-                    if let Some(node) = &cache.info(*id).facts {
-                        state.repelled.change(&term.topology_key, node, i64::from(*count));
-                    }
-                }
+                let counts = state.repelled.counts(&term.topology_key, |key| cache.domains(key));
+                per_node.iter().for_each(|(id, count)| counts.add(*id, i64::from(*count)));
             }
         }
         let Some(terms) = pod.terms.as_ref().filter(|it| !it.affinity.is_empty() || !it.anti_affinity.is_empty())
         else {
             return state;
         };
-        state.affinity.clone_from(&terms.affinity);
-        state.anti_affinity.clone_from(&terms.anti_affinity);
-        state.attracts_itself = state.affinity.iter().all(|term| is_meant(term, pod, caches));
+        let zero = |term: &Term| Counts::new(cache.domains(&term.topology_key));
+        state.near = terms.affinity.iter().map(zero).collect();
+        state.away = terms.anti_affinity.iter().map(zero).collect();
+        state.attracts_itself = terms.affinity.iter().all(|term| is_meant(term, pod, caches));
         for (namespace, labels, class) in cache.classes() {
-            let matches = |term: &Term| term.matches(namespace, labels, caches);
-            let near = !terms.affinity.is_empty() && terms.affinity.iter().all(matches);
-            let away: Vec<&Term> = terms.anti_affinity.iter().filter(|term| matches(term)).collect();
-            if !near && away.is_empty() {
-                continue;
-            }
-            for (id, count) in class.live.iter().chain(&class.ending) {
-                let Some(node) = &cache.info(*id).facts else { continue };
-                let near = if near { &terms.affinity[..] } else { &[] };
-                near.iter().for_each(|term| state.near.change(&term.topology_key, node, i64::from(*count)));
-                away.iter().for_each(|term| state.away.change(&term.topology_key, node, i64::from(*count)));
-            }
+            let pods = class.live.iter().chain(&class.ending).map(|(id, count)| (*id, i64::from(*count)));
+            state.count(pod, (namespace, labels), pods, caches);
         }
         state
     }
 
     /// Adds `by` times `other` on a node to the counts.
-    pub fn change(&mut self, pod: &PodInfo, other: &PodInfo, node: &NodeFacts, by: i64, caches: &Caches) {
-        if let Some(terms) = &other.terms {
-            for term in terms.anti_affinity.iter().filter(|term| is_meant(term, pod, caches)) {
-                self.repelled.change(&term.topology_key, node, by);
+    pub fn change(&mut self, pod: &PodInfo, other: &PodInfo, node: NodeId, by: i64, cache: &Cache, caches: &Caches) {
+        let theirs = other.terms.iter().flat_map(|terms| &terms.anti_affinity);
+        for term in theirs.filter(|term| is_meant(term, pod, caches)) {
+            self.repelled.counts(&term.topology_key, |key| cache.domains(key)).add(node, by);
+        }
+        self.count(pod, (other.namespace(), other.labels()), std::iter::once((node, by)), caches);
+    }
+
+    /// Counts `pods`, which share a namespace and labels, for those terms of `pod` that select them.
+    fn count(
+        &mut self,
+        pod: &PodInfo,
+        (namespace, labels): (&str, &Labels),
+        pods: impl Iterator<Item = (NodeId, i64)> + Clone,
+        caches: &Caches,
+    ) {
+        let Some(terms) = &pod.terms else { return };
+        let selects = |term: &Term| term.matches(namespace, labels, caches);
+        if terms.affinity.iter().all(selects) {
+            for counts in &mut self.near {
+                for (id, by) in pods.clone() {
+                    counts.add(id, by);
+                    self.near_total += counts.get(id).map_or(0, |_| by);
+                }
             }
         }
-        if !self.affinity.is_empty() && self.affinity.iter().all(|term| is_meant(term, other, caches)) {
-            self.affinity.iter().for_each(|term| self.near.change(&term.topology_key, node, by));
-        }
-        for term in self.anti_affinity.iter().filter(|term| is_meant(term, other, caches)) {
-            self.away.change(&term.topology_key, node, by);
+        for (_, counts) in terms.anti_affinity.iter().zip(&mut self.away).filter(|(term, _)| selects(term)) {
+            pods.clone().for_each(|(id, by)| counts.add(id, by));
         }
     }
 
     /// Checks that a node satisfies the pod's affinity and anti-affinity, and the anti-affinity of other pods.
-    pub fn check(&self, node: &NodeFacts) -> Result<(), Rejection> {
-        let counted = |counts: &Topology, term: &Term| {
-            node.labels().get(&term.topology_key).map(|domain| counts.get(&term.topology_key, domain) > 0)
-        };
-        if !self.is_near(|term| counted(&self.near, term)) {
+    pub fn check(&self, node: NodeId) -> Result<(), Rejection> {
+        // The first pod of a set with affinity to itself has no other pod to join.
+        let is_first = self.near_total == 0 && self.attracts_itself;
+        if !self.near.iter().all(|counts| counts.get(node).is_some_and(|count| count > 0 || is_first)) {
             let reason = "node(s) didn't match pod affinity rules";
             return Err(Rejection::unresolvable(Plugin::InterPodAffinity, reason));
         }
-        if self.anti_affinity.iter().any(|term| counted(&self.away, term) == Some(true)) {
+        if self.away.iter().any(|counts| counts.get(node).is_some_and(|count| count > 0)) {
             return Err(Rejection::new(Plugin::InterPodAffinity, "node(s) didn't match pod anti-affinity rules"));
         }
         if self.repelled.sum(node) > 0 {
@@ -130,20 +96,6 @@ impl State {
             return Err(Rejection::new(Plugin::InterPodAffinity, reason));
         }
         Ok(())
-    }
-
-    /// Returns whether the affinity terms are satisfied. `counted` tells if the node's domain for a term has matching
-    /// pods; `None` if the node has no such domain.
-    fn is_near(&self, counted: impl Fn(&Term) -> Option<bool>) -> bool {
-        let mut all = true;
-        for term in &self.affinity {
-            match counted(term) {
-                None => return false,
-                Some(there) => all &= there,
-            }
-        }
-        // The first pod of a set with affinity to itself has no other pod to join.
-        all || (self.near.is_empty() && self.attracts_itself)
     }
 }
 

@@ -7,6 +7,9 @@ use crate::plugin::Plugin;
 use crate::pod::PodInfo;
 use api::core::v1::Taint;
 
+/// Beginning of the reason for a resource that a node lacks. The resource's name follows.
+pub const INSUFFICIENT: &str = "Insufficient ";
+
 /// Returns whether a node is not cordoned, or the pod tolerates it.
 pub fn schedulable(pod: &PodInfo, node: &NodeFacts) -> bool {
     let cordon = || Taint {
@@ -27,14 +30,18 @@ pub fn node_unschedulable(pod: &PodInfo, node: &NodeFacts) -> Result<(), Rejecti
 
 /// Applies TaintToleration: rejects nodes with taints that the pod does not tolerate.
 pub fn taints(pod: &PodInfo, node: &NodeFacts) -> Result<(), Rejection> {
-    let Some(taint) = pod.untolerated(node.taints()) else { return Ok(()) };
-    let value = taint.value.as_deref().unwrap_or_default();
-    let reason = format!("node(s) had untolerated taint {{{}: {value}}}", taint.key);
-    Err(Rejection::unresolvable(Plugin::TaintToleration, reason))
+    if pod.untolerated(node.taints()).is_none() {
+        return Ok(());
+    }
+    Err(Rejection::unresolvable(Plugin::TaintToleration, "node(s) had untolerated taint(s)"))
 }
 
-/// Applies NodeAffinity, including `nodeSelector`.
+/// Applies NodeAffinity, including `nodeSelector` and the affinity that the profile adds.
 pub fn node_affinity(pod: &PodInfo, node: &NodeFacts) -> Result<(), Rejection> {
+    if !pod.profile.node_requirement.matches(node.name(), node.labels()) {
+        let reason = "node(s) didn't match scheduler-enforced node affinity";
+        return Err(Rejection::unresolvable(Plugin::NodeAffinity, reason));
+    }
     if pod.node_requirement.matches(node.name(), node.labels()) {
         return Ok(());
     }
@@ -81,10 +88,10 @@ fn shortage(pod: &PodInfo, facts: &NodeFacts, taken: &Amounts, pods: usize) -> O
     if lacks(asked.ephemeral, all.ephemeral, taken.ephemeral) {
         reasons.push("Insufficient ephemeral-storage".into());
     }
-    for (name, amount) in &asked.scalars {
+    for (name, amount) in asked.scalars.iter().filter(|(name, _)| !pod.profile.ignores(name)) {
         let of = |amounts: &Amounts| amounts.scalars.get(name).copied().unwrap_or(0);
         if lacks(*amount, of(all), of(taken)) {
-            reasons.push(format!("Insufficient {name}").into());
+            reasons.push(format!("{INSUFFICIENT}{name}").into());
         }
     }
     (!reasons.is_empty()).then_some(Rejection { plugin: Plugin::NodeResourcesFit, reasons, unresolvable })
@@ -93,7 +100,7 @@ fn shortage(pod: &PodInfo, facts: &NodeFacts, taken: &Amounts, pods: usize) -> O
 #[cfg(test)]
 pub(super) mod tests {
     use crate::cache::Cache;
-    use crate::filter::{State, check as filter};
+    use crate::filter::State;
     use crate::testing::{node, pod};
     use client::Caches;
     use expect_test::{Expect, expect};
@@ -105,11 +112,11 @@ pub(super) mod tests {
         pods.iter().for_each(|text| drop(cache.put_pod(pod(text))));
         cache.settle();
         let (candidate, caches) = (pod(candidate), Caches::new());
-        let state = State::new(&candidate, &cache, &caches);
+        let state = State::new(&candidate, &cache, &caches).expect("nothing rules out all nodes");
         let mut text = String::new();
         for (_, info) in cache.nodes() {
             let facts = info.facts.as_ref().expect("ghosts are not listed");
-            let verdict = match filter(&candidate, info, facts, &state) {
+            let verdict = match state.check(info, facts) {
                 Ok(()) => "yes".to_owned(),
                 Err(no) => format!("{}{}", no.reasons.join("; "), if no.unresolvable { " (for good)" } else { "" }),
             };
@@ -146,10 +153,10 @@ pub(super) mod tests {
             &nodes,
             &[],
             expect![[r#"
-            n1: node(s) had untolerated taint {x: y} (for good)
-            n2: node(s) had untolerated taint {x: z} (for good)
+            n1: node(s) had untolerated taint(s) (for good)
+            n2: node(s) had untolerated taint(s) (for good)
             n3: yes
-            n4: node(s) had untolerated taint {w: } (for good)
+            n4: node(s) had untolerated taint(s) (for good)
         "#]],
         );
         check(
@@ -158,7 +165,7 @@ pub(super) mod tests {
             &[],
             expect![[r#"
             n1: yes
-            n2: node(s) had untolerated taint {x: z} (for good)
+            n2: node(s) had untolerated taint(s) (for good)
             n3: yes
             n4: yes
         "#]],
@@ -168,7 +175,7 @@ pub(super) mod tests {
             &nodes[..1],
             &[],
             expect![[r#"
-            n1: node(s) had untolerated taint {x: y} (for good)
+            n1: node(s) had untolerated taint(s) (for good)
         "#]],
         );
         check(

@@ -4,10 +4,13 @@
 //! [`State`], so that a filter only has to look at one node. Preemption and nominated pods modify a copy of the state,
 //! pod by pod.
 
-pub mod affinity;
+mod affinity;
 pub mod basic;
+mod limits;
+mod provisioning;
 pub mod spread;
 pub mod volumes;
+mod zones;
 
 #[cfg(test)]
 use basic::tests as basic_tests;
@@ -42,50 +45,88 @@ impl Rejection {
     }
 }
 
-/// Counts over the whole cluster that the filters need for one pod.
-#[derive(Clone, Debug)]
-pub struct State {
-    spread: spread::State,
-    affinity: affinity::State,
-    pub volumes: volumes::State,
+/// A reason that keeps a pod off all nodes, so that none has to be examined.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Obstacle {
+    pub plugin: Plugin,
+    /// The reason in upstream's words.
+    pub reason: String,
+    /// An action that would help, beginning with a verb.
+    pub remedy: String,
 }
 
-impl State {
+/// Counts over the whole cluster that the filters need for one pod.
+#[derive(Clone)]
+pub struct State<'a> {
+    pod: &'a PodInfo,
+    cache: &'a Cache,
+    caches: &'a Caches,
+    spread: spread::State,
+    affinity: affinity::State,
+    volumes: volumes::State,
+    limits: limits::State,
+}
+
+impl<'a> State<'a> {
     /// Counts the pods in the cache.
-    pub fn new(pod: &PodInfo, cache: &Cache, caches: &Caches) -> Self {
-        Self {
+    ///
+    /// # Errors
+    /// The pod fits on no node, whichever pods are there.
+    pub fn new(pod: &'a PodInfo, cache: &'a Cache, caches: &'a Caches) -> Result<Self, Obstacle> {
+        if pod.node_names.as_ref().is_some_and(|names| names.is_empty()) {
+            return Err(Obstacle {
+                plugin: Plugin::NodeAffinity,
+                reason: "pod affinity terms conflict".to_owned(),
+                remedy: "name only one node in each term of the pod's node affinity".to_owned(),
+            });
+        }
+        Ok(Self {
+            volumes: volumes::State::new(pod, cache, caches)?,
+            limits: limits::State::new(pod, caches),
             spread: spread::State::new(pod, cache),
             affinity: affinity::State::new(pod, cache, caches),
-            volumes: volumes::State::new(pod, cache, caches),
-        }
+            pod,
+            cache,
+            caches,
+        })
     }
 
     /// Changes the counts as if `other` were also on a node.
-    pub fn add(&mut self, pod: &PodInfo, other: &PodInfo, node: &NodeFacts, caches: &Caches) {
-        self.spread.change(pod, other, node, 1);
-        self.affinity.change(pod, other, node, 1, caches);
-        self.volumes.change(pod, other, 1);
+    pub fn add(&mut self, other: &PodInfo, node: &NodeInfo) {
+        self.change(other, node, 1);
     }
 
     /// Changes the counts as if `other` were not on a node.
-    pub fn remove(&mut self, pod: &PodInfo, other: &PodInfo, node: &NodeFacts, caches: &Caches) {
-        self.spread.change(pod, other, node, -1);
-        self.affinity.change(pod, other, node, -1, caches);
-        self.volumes.change(pod, other, -1);
+    pub fn remove(&mut self, other: &PodInfo, node: &NodeInfo) {
+        self.change(other, node, -1);
     }
-}
 
-/// Checks if `pod` may run on `node`.
-///
-/// # Errors
-/// The first rule that rejects the node, in upstream's order.
-pub fn check(pod: &PodInfo, node: &NodeInfo, facts: &NodeFacts, state: &State) -> Result<(), Rejection> {
-    basic::node_unschedulable(pod, facts)?;
-    basic::taints(pod, facts)?;
-    basic::node_affinity(pod, facts)?;
-    basic::ports(pod, node)?;
-    basic::resources(pod, node, facts)?;
-    state.volumes.check(facts)?;
-    state.spread.check(pod, facts)?;
-    state.affinity.check(facts)
+    fn change(&mut self, other: &PodInfo, node: &NodeInfo, by: i64) {
+        self.spread.change(self.pod, other, node, by);
+        self.affinity.change(self.pod, other, node.id, by, self.cache, self.caches);
+        self.volumes.change(self.pod, other, by);
+    }
+
+    /// Checks if the pod may run on `node`.
+    ///
+    /// # Errors
+    /// The first filter of the pod's profile that rejects the node, in upstream's order.
+    pub fn check(&self, node: &NodeInfo, facts: &NodeFacts) -> Result<(), Rejection> {
+        let pod = self.pod;
+        let unless_disabled = |result: Result<(), Rejection>| match result {
+            Err(rejection) if pod.profile.disabled_filters.contains(rejection.plugin) => Ok(()),
+            result => result,
+        };
+        unless_disabled(basic::node_unschedulable(pod, facts))?;
+        unless_disabled(basic::taints(pod, facts))?;
+        unless_disabled(basic::node_affinity(pod, facts))?;
+        unless_disabled(basic::ports(pod, node))?;
+        unless_disabled(basic::resources(pod, node, facts))?;
+        unless_disabled(self.volumes.check_rivals())?;
+        unless_disabled(self.limits.check(node, self.cache, self.caches))?;
+        self.volumes.check_binding(facts)?;
+        unless_disabled(self.volumes.zones.check(facts))?;
+        unless_disabled(self.spread.check(pod, node.id))?;
+        unless_disabled(self.affinity.check(node.id))
+    }
 }

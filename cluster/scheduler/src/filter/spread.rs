@@ -1,63 +1,76 @@
 //! PodTopologySpread: the required constraints (`DoNotSchedule`).
 
 use super::Rejection;
-use crate::cache::Cache;
-use crate::node::NodeFacts;
+use crate::cache::{Cache, NodeId};
+use crate::domains::Domains;
+use crate::node::NodeInfo;
 use crate::plugin::Plugin;
 use crate::pod::{Constraint, PodInfo};
 use api::ObjectExt;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// Number of pods per domain that match the required constraints of a pod.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub struct State {
     /// The counts for each required constraint, in the pod's order.
-    domains: Vec<Domains>,
+    spreads: Vec<Spread>,
 }
 
-#[derive(Clone, Debug, Default)]
-struct Domains {
-    counts: BTreeMap<String, i64>,
+#[derive(Clone, Debug)]
+struct Spread {
+    domains: Arc<Domains>,
+    /// Matching pods by domain; `None` for a domain in which no node counts.
+    counts: Vec<Option<i64>>,
     /// Number of domains with each count. It gives the smallest count without scanning all domains.
     histogram: BTreeMap<i64, usize>,
+    /// There are fewer domains than `minDomains`.
+    too_few: bool,
+    /// The pod matches the constraint's selector.
+    counts_itself: bool,
 }
 
-impl Domains {
-    fn change(&mut self, domain: &str, by: i64) {
-        let old = self.counts.get(domain).copied();
-        let new = old.unwrap_or(0) + by;
-        match self.counts.get_mut(domain) {
-            Some(count) => *count = new,
-            None => drop(self.counts.insert(domain.to_owned(), new)),
-        }
-        if let Some(old) = old
-            && let Some(number) = self.histogram.get_mut(&old)
-        {
-            *number -= 1;
-            if *number == 0 {
-                self.histogram.remove(&old);
+impl Spread {
+    fn new<'a>(
+        constraint: &Constraint,
+        pod: &PodInfo,
+        nodes: impl Iterator<Item = &'a NodeInfo>,
+        cache: &Cache,
+    ) -> Self {
+        let domains = cache.domains(&constraint.topology_key);
+        let per_node = cache.matching(pod.namespace(), &constraint.selector);
+        let mut counts = vec![None; domains.count()];
+        for node in nodes.filter(|node| is_counted(constraint, pod, node)) {
+            if let Some(domain) = domains.of(node.id) {
+                *counts[domain].get_or_insert(0) += per_node[node.id];
             }
         }
-        *self.histogram.entry(new).or_default() += 1;
+        let mut histogram: BTreeMap<i64, usize> = BTreeMap::new();
+        counts.iter().flatten().for_each(|count| *histogram.entry(*count).or_default() += 1);
+        let too_few = histogram.values().sum::<usize>() < constraint.min_domains;
+        Self { domains, counts, histogram, too_few, counts_itself: constraint.selector.matches(pod.labels()) }
     }
 
-    fn emptiest(&self, min_domains: usize) -> i64 {
-        if self.counts.len() < min_domains {
-            return 0;
+    fn change(&mut self, node: NodeId, by: i64) {
+        let Some(count) = self.domains.of(node).and_then(|domain| self.counts[domain].as_mut()) else { return };
+        match self.histogram.get_mut(count) {
+            Some(number) if *number > 1 => *number -= 1,
+            _ => drop(self.histogram.remove(count)),
         }
-        self.histogram.first_key_value().map_or(0, |(count, _)| *count)
+        *count += by;
+        *self.histogram.entry(*count).or_default() += 1;
+    }
+
+    fn emptiest(&self) -> i64 {
+        self.histogram.first_key_value().filter(|_| !self.too_few).map_or(0, |(count, _)| *count)
     }
 }
 
 /// Returns whether a node counts for a constraint, according to its node inclusion policies.
-pub fn is_counted(constraint: &Constraint, pod: &PodInfo, node: &NodeFacts) -> bool {
-    (!constraint.honor_affinity || pod.node_requirement.matches(node.name(), node.labels()))
-        && (!constraint.honor_taints || pod.untolerated(node.taints()).is_none())
-}
-
-/// Returns whether a node has the topology labels of all `constraints`.
-pub fn has_keys<'a>(mut constraints: impl Iterator<Item = &'a Constraint>, node: &NodeFacts) -> bool {
-    constraints.all(|it| node.labels().contains_key(&it.topology_key))
+pub fn is_counted(constraint: &Constraint, pod: &PodInfo, node: &NodeInfo) -> bool {
+    let Some(facts) = &node.facts else { return false };
+    (!(constraint.honor_affinity && pod.selects_nodes) || pod.node_requirement.matches(&node.name, facts.labels()))
+        && (!constraint.honor_taints || pod.untolerated(facts.taints()).is_none())
 }
 
 fn hard(pod: &PodInfo) -> impl Iterator<Item = &Constraint> {
@@ -65,48 +78,35 @@ fn hard(pod: &PodInfo) -> impl Iterator<Item = &Constraint> {
 }
 
 impl State {
-    /// Counts the pods on all nodes.
+    /// Counts the pods on the nodes that have the topology labels of all constraints.
     pub fn new(pod: &PodInfo, cache: &Cache) -> Self {
-        let per_node: Vec<_> = hard(pod).map(|it| cache.matching(pod.namespace(), &it.selector)).collect();
-        let mut state = Self { domains: vec![Domains::default(); per_node.len()] };
-        if per_node.is_empty() {
-            return state;
-        }
-        for (id, info) in cache.nodes() {
-            let Some(node) = info.facts.as_ref().filter(|node| has_keys(hard(pod), node)) else { continue };
-            for ((constraint, counts), domains) in hard(pod).zip(&per_node).zip(&mut state.domains) {
-                if is_counted(constraint, pod, node) {
-                    domains
-                        .change(&node.labels()[&constraint.topology_key], counts.get(&id).copied().unwrap_or(0).into());
-                }
-            }
-        }
-        state
+        let keys: Vec<Arc<Domains>> = hard(pod).map(|it| cache.domains(&it.topology_key)).collect();
+        let nodes = || cache.nodes().filter(|(id, _)| keys.iter().all(|it| it.of(*id).is_some())).map(|(_, node)| node);
+        Self { spreads: hard(pod).map(|constraint| Spread::new(constraint, pod, nodes(), cache)).collect() }
     }
 
     /// Adds `by` times `other` on a node to the counts.
-    pub fn change(&mut self, pod: &PodInfo, other: &PodInfo, node: &NodeFacts, by: i64) {
+    pub fn change(&mut self, pod: &PodInfo, other: &PodInfo, node: &NodeInfo, by: i64) {
         let counts = other.namespace() == pod.namespace() && !other.pod.is_terminating();
-        if self.domains.is_empty() || !counts || !has_keys(hard(pod), node) {
+        if !counts || self.spreads.iter().any(|spread| spread.domains.of(node.id).is_none()) {
             return;
         }
-        for (constraint, domains) in hard(pod).zip(&mut self.domains) {
+        for (constraint, spread) in hard(pod).zip(&mut self.spreads) {
             if constraint.selector.matches(other.labels()) && is_counted(constraint, pod, node) {
-                domains.change(&node.labels()[&constraint.topology_key], by);
+                spread.change(node.id, by);
             }
         }
     }
 
     /// Checks that one more pod on a node does not exceed the allowed skew.
-    pub fn check(&self, pod: &PodInfo, node: &NodeFacts) -> Result<(), Rejection> {
-        for (constraint, domains) in hard(pod).zip(&self.domains) {
-            let Some(domain) = node.labels().get(&constraint.topology_key) else {
+    pub(super) fn check(&self, pod: &PodInfo, node: NodeId) -> Result<(), Rejection> {
+        for (constraint, spread) in hard(pod).zip(&self.spreads) {
+            let Some(domain) = spread.domains.of(node) else {
                 let reason = "node(s) didn't match pod topology spread constraints (missing required label)";
                 return Err(Rejection::unresolvable(Plugin::PodTopologySpread, reason));
             };
-            let itself = i64::from(constraint.selector.matches(pod.labels()));
-            let there = domains.counts.get(domain).copied().unwrap_or(0);
-            if there + itself - domains.emptiest(constraint.min_domains) > constraint.max_skew {
+            let there = spread.counts[domain].unwrap_or(0) + i64::from(spread.counts_itself);
+            if there - spread.emptiest() > constraint.max_skew {
                 let reason = "node(s) didn't match pod topology spread constraints";
                 return Err(Rejection::new(Plugin::PodTopologySpread, reason));
             }
@@ -199,7 +199,7 @@ mod tests {
             &pods,
             expect![[r#"
             n1: yes
-            n2: node(s) had untolerated taint {x: y} (for good)
+            n2: node(s) had untolerated taint(s) (for good)
             n3: node(s) didn't match Pod's node affinity/selector (for good)
         "#]],
         );
@@ -211,7 +211,7 @@ mod tests {
             &pods,
             expect![[r#"
             n1: node(s) didn't match pod topology spread constraints
-            n2: node(s) had untolerated taint {x: y} (for good)
+            n2: node(s) had untolerated taint(s) (for good)
             n3: node(s) didn't match Pod's node affinity/selector (for good)
         "#]],
         );
@@ -222,7 +222,7 @@ mod tests {
             &pods,
             expect![[r#"
             n1: yes
-            n2: node(s) had untolerated taint {x: y} (for good)
+            n2: node(s) had untolerated taint(s) (for good)
         "#]],
         );
     }

@@ -1,11 +1,12 @@
 //! Tests of whole cycles in a short notation: messages, sampling, ties, preemption.
 
 use super::*;
-use crate::testing::{node, pod, selector};
+use crate::testing::{node, pod, pod_in, selector};
 use api::core::v1::Pod;
 use api::meta::v1::Time;
 use api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec, PodDisruptionBudgetStatus};
 use expect_test::{Expect, expect};
+use std::collections::BTreeMap;
 
 #[derive(Default)]
 struct World {
@@ -49,6 +50,11 @@ impl World {
         schedule_one(view, &pod(candidate), chance)
     }
 
+    fn decide_in(&self, profile: &str, candidate: &str) -> Decision {
+        let view = View { cache: &self.cache, caches: &self.caches, nominated: &self.nominated };
+        schedule_one(view, &pod_in(profile, candidate), CycleInput::default()).0
+    }
+
     fn check(&self, candidate: &str, expected: Expect) {
         expected.assert_eq(&show(&self.decide(candidate, CycleInput::default()).0));
     }
@@ -75,12 +81,98 @@ fn says_why_in_upstreams_words() {
     World::new(&[], &[]).check("a", expect!["no nodes available to schedule pods"]);
     let nodes =
         ["n1 cpu=1", "n2 cpu=2", "n3 taint:x=y:NoSchedule", "n4 taint:x=y:NoSchedule", "n5 taint:x=y:NoSchedule"];
-    World::new(&nodes, &["p on=n2 cpu=2"]).check("a cpu=2", expect!["0/5 nodes are available: 2 Insufficient cpu, 3 node(s) had untolerated taint {x: y}. preemption: 0/5 nodes are available: 1 No preemption victims found for incoming pod, 4 Preemption is not helpful for scheduling."]);
-    World::new(&nodes, &[]).check("a cpu=3 never", expect!["0/5 nodes are available: 2 Insufficient cpu, 3 node(s) had untolerated taint {x: y}. preemption: not eligible due to preemptionPolicy=Never. (keep)"]);
+    World::new(&nodes, &["p on=n2 cpu=2"]).check("a cpu=2", expect!["0/5 nodes are available: 2 Insufficient cpu, 3 node(s) had untolerated taint(s). preemption: 0/5 nodes are available: 1 No preemption victims found for incoming pod, 4 Preemption is not helpful for scheduling."]);
+    World::new(&nodes, &[]).check("a cpu=3 never", expect!["0/5 nodes are available: 2 Insufficient cpu, 3 node(s) had untolerated taint(s). preemption: not eligible due to preemptionPolicy=Never. (keep)"]);
     World::new(&["n1 cpu=1 mem=1Gi pods=1", "n2"], &["p on=n1 prio=5", "q on=n2 port=80"]).check(
         "a cpu=2 mem=2Gi port=80",
         expect!["0/2 nodes are available: 1 Insufficient cpu, 1 Insufficient memory, 1 Too many pods, 1 node(s) didn't have free ports for the requested pod ports. preemption: 0/2 nodes are available: 1 No preemption victims found for incoming pod, 1 Preemption is not helpful for scheduling."],
     );
+}
+
+#[test]
+fn a_missing_claim_is_named_instead_of_reasons_for_each_node() {
+    World::new(&["n1", "n2"], &[]).check("a claim=data", expect![[r#"0/2 nodes are available: persistentvolumeclaim "data" not found. preemption: 0/2 nodes are available: 2 Preemption is not helpful for scheduling."#]]);
+}
+
+#[test]
+fn only_the_nodes_that_an_affinity_names_are_examined() {
+    let world = World::new(&["n1", "n2 cpu=1", "n3"], &[]);
+    assert_eq!(world.decide("a require:name=n3", CycleInput::default()), (Decision::Bind("n3".into()), 1));
+    assert_eq!(world.decide("a require:name=n3 require:zone=a", CycleInput::default()).1, 3);
+    world.check("a cpu=2 require:name=n2", expect!["0/3 nodes are available: 1 Insufficient cpu, 2 node(s) didn't satisfy plugin(s) [NodeAffinity]. preemption: 0/3 nodes are available: 3 Preemption is not helpful for scheduling."]);
+    let (Decision::Fail(failure), _) = world.decide("a require:name=n4", CycleInput::default()) else {
+        panic!("there is no such node")
+    };
+    assert_eq!(failure.rejectors, Plugins::only(Plugin::NodeAffinity));
+}
+
+#[test]
+fn advice_is_about_the_node_that_came_closest() {
+    let cases: [(&[&str], &[&str], &str); 17] = [
+        (&[], &[], "a"),
+        (&["n1 unschedulable"], &[], "a"),
+        (&["n1 unschedulable", "n2 taint:secret=x:NoSchedule"], &[], "a"),
+        (&["n1 taint:node.kubernetes.io/disk-pressure:NoSchedule"], &[], "a"),
+        (&["n1 zone=a"], &[], "a require:zone=nowhere"),
+        (&["n1"], &[], "a require:name=n2"),
+        (&["n1"], &["p on=n1 port=80"], "a port=80"),
+        (&["n1 cpu=1", "n2 unschedulable", "n3"], &["p on=n3 cpu=8 mem=16Gi"], "a cpu=2 mem=1Gi"),
+        (&["n1 cpu=1"], &[], "a cpu=2"),
+        (&["n1"], &[], "a gpu=1"),
+        (&["n1 pods=0"], &[], "a"),
+        (&["n1"], &[], "a claim=data"),
+        (&["n1"], &[], "a spread:zone:1:hard:app=web"),
+        (&["n1"], &[], "a near:host:app=db"),
+        (&["n1"], &["p on=n1 label:app=db"], "a anti:host:app=db"),
+        (&["n1"], &["p on=n1 cpu=8"], "a cpu=1 prio=1"),
+        (&["n1"], &["p on=n1 cpu=8 preempted ending"], "a cpu=1 prio=1 nominated=n1"),
+    ];
+    let advice = |(nodes, pods, candidate)| match World::new(nodes, pods).decide(candidate, CycleInput::default()).0 {
+        Decision::Fail(failure) => failure.advice + "\n",
+        Decision::Bind(node) => panic!("{candidate} fits on {node}"),
+    };
+    expect![[r#"
+        It would help to add a node to the cluster.
+        It would help to uncordon node n1.
+        It would help to remove the taints of node n2, or give the pod tolerations for them.
+        It would help to repair node n1, which has the taint node.kubernetes.io/disk-pressure.
+        It would help to label a node to match the pod's nodeSelector and node affinity, or relax them.
+        It would help to add the node that the pod's node affinity names, or correct that name.
+        It would help to choose another hostPort, remove the pod that uses it on node n1, or add a node.
+        It would help to free cpu and memory on node n3, request less, or add a node.
+        It would help to request less cpu, or add a node with more of it than node n1 has.
+        It would help to add a node that offers example.com/gpu, or start its device plugin.
+        It would help to remove a pod from node n1, which is at its limit of pods, or add a node.
+        It would help to create the claim data.
+        It would help to give node n1 the label topology.kubernetes.io/zone.
+        It would help to start a pod that the pod's podAffinity selects, on a node with its topologyKey, or relax that affinity.
+        It would help to add a node in another domain, or move the pod whose presence rules out node n1.
+        Pods of lower priority are being evicted from node n1 to make room.
+        Pods of lower priority are being evicted from node n1 to make room.
+    "#]].assert_eq(&cases.map(advice).concat());
+}
+
+#[test]
+fn a_profile_changes_filters_and_preemption() {
+    let world = World::new(&["n1 zone=a taint:x:NoSchedule", "n2 zone=b"], &["p on=n2 cpu=8"]);
+    let args = |name: &str, args: &str| format!("{{pluginConfig: [{{name: {name}, args: {{{args}}}}}]}}");
+    let terms = "nodeSelectorTerms: [{matchExpressions: [{key: pool, operator: Exists}]}]";
+    let added = format!("addedAffinity: {{requiredDuringSchedulingIgnoredDuringExecution: {{{terms}}}}}");
+    let cases = [
+        ("{plugins: {filter: {disabled: [{name: TaintToleration}]}}}", "a cpu=1"),
+        ("{plugins: {postFilter: {disabled: [{name: DefaultPreemption}]}}}", "a cpu=1 prio=9"),
+        (&args("NodeResourcesFit", "ignoredResourceGroups: [example.com]"), "a gpu=1"),
+        (&args("NodeResourcesFit", "ignoredResources: [example.com/gpu]"), "a gpu=1"),
+        (&args("NodeAffinity", &added), "a never"),
+    ];
+    let decided = cases.map(|(profile, candidate)| show(&world.decide_in(profile, candidate)) + "\n");
+    expect![[r#"
+        on n1
+        0/2 nodes are available: 1 Insufficient cpu, 1 node(s) had untolerated taint(s).
+        on n2
+        on n2
+        0/2 nodes are available: 1 node(s) didn't match scheduler-enforced node affinity, 1 node(s) had untolerated taint(s). preemption: not eligible due to preemptionPolicy=Never. (keep)
+    "#]].assert_eq(&decided.concat());
 }
 
 #[test]
@@ -105,7 +197,11 @@ fn of_equally_good_nodes_the_draw_picks_each_alike() {
 
 #[test]
 fn of_many_nodes_a_part_is_enough_and_the_next_cycle_goes_on_behind_it() {
-    assert_eq!([5, 99, 100, 250, 1000, 5000, 20_000].map(enough_of), [5, 99, 100, 120, 420, 500, 1000]);
+    assert_eq!(
+        [5, 99, 100, 250, 1000, 5000, 20_000].map(|nodes| enough_of(nodes, 0)),
+        [5, 99, 100, 120, 420, 500, 1000]
+    );
+    assert_eq!([99, 500, 5000].map(|nodes| enough_of(nodes, 3)), [99, 100, 150]);
     let names: Vec<String> = (0..300).map(|i| format!("n{i:03}")).collect();
     let world = World::new(&names.iter().map(String::as_str).collect::<Vec<_>>(), &[]);
     let (_, first) = world.decide("a", CycleInput::default());

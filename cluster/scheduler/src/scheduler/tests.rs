@@ -35,7 +35,7 @@ enum Told {
 
 impl Cluster {
     fn new() -> Self {
-        Self { scheduler: Scheduler::new("default-scheduler"), ..Self::default() }
+        Self { scheduler: Scheduler::new(Profiles::default()), ..Self::default() }
     }
 
     fn node(&mut self, text: &str) {
@@ -287,11 +287,28 @@ fn pods_of_other_schedulers_and_pods_that_leave_are_let_be() {
 }
 
 #[test]
+fn each_pod_is_placed_by_the_profile_that_it_names_and_all_share_the_nodes() {
+    let packing = "{name: NodeResourcesFit, args: {scoringStrategy: {type: MostAllocated}}}";
+    let profiles =
+        format!("profiles: [{{schedulerName: spreads}}, {{schedulerName: packs, pluginConfig: [{packing}]}}]");
+    let profiles = format!("{}{profiles}", crate::testing::CONFIG_HEAD).parse().unwrap();
+    let mut cluster = Cluster { scheduler: Scheduler::new(profiles), ..Cluster::default() };
+    cluster.node("n1 cpu=4 mem=4Gi");
+    cluster.node("n2 cpu=16 mem=16Gi");
+    for pod in ["a scheduler=spreads", "b scheduler=packs", "c scheduler=packs", "d scheduler=packs", "e"] {
+        cluster.create(&format!("{pod} cpu=2 mem=2Gi"));
+        cluster.settle();
+    }
+    let nodes: Vec<Option<&str>> = cluster.pods.values().map(|(_, node)| node.as_deref()).collect();
+    assert_eq!(nodes, [Some("n2"), Some("n1"), Some("n1"), Some("n2"), None]);
+}
+
+#[test]
 fn priority_comes_from_the_class_when_nobody_filled_it_in() {
     use api::scheduling::v1::PriorityClass;
     let mut class = PriorityClass { value: 7, ..PriorityClass::default() };
     class.metadata.name = Some("gold".to_owned());
-    let mut scheduler = Scheduler::new("default-scheduler");
+    let mut scheduler = Scheduler::new(Profiles::default());
     scheduler.put_pod(pod_object("a class=gold"), seconds(0));
     scheduler.put_pod(pod_object("b prio=3"), seconds(0));
     scheduler.set_caches(Caches::new().with(class));

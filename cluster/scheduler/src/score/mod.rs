@@ -5,12 +5,15 @@
 
 mod affinity;
 mod basic;
+mod resources;
 mod spread;
 
 use crate::cache::{Cache, NodeId};
 use crate::node::{NodeFacts, NodeInfo};
 use crate::pod::PodInfo;
 use client::Caches;
+
+pub use resources::Strategy;
 
 /// Highest score that a rule can give: upstream's `MaxNodeScore`.
 pub const MAX: i64 = 100;
@@ -21,7 +24,6 @@ type Scores = Option<Vec<i64>>;
 /// A node on which the pod may run.
 #[derive(Clone, Copy)]
 pub struct Candidate<'a> {
-    id: NodeId,
     info: &'a NodeInfo,
     facts: &'a NodeFacts,
 }
@@ -34,21 +36,21 @@ struct Context<'a> {
     candidates: Vec<Candidate<'a>>,
 }
 
-/// A scoring rule and its weight.
-struct Rule {
-    name: &'static str,
-    weight: i64,
+/// A scoring rule and its default weight.
+pub(crate) struct Rule {
+    pub(crate) name: &'static str,
+    pub(crate) weight: i64,
     score: fn(&Context<'_>) -> Scores,
 }
 
 /// Upstream's rules and default weights.
-const RULES: [Rule; 7] = [
+pub(crate) const RULES: [Rule; 7] = [
     Rule { name: "TaintToleration", weight: 3, score: basic::taints },
     Rule { name: "NodeAffinity", weight: 2, score: basic::node_affinity },
-    Rule { name: "NodeResourcesFit", weight: 1, score: basic::least_allocated },
+    Rule { name: "NodeResourcesFit", weight: 1, score: resources::fit },
     Rule { name: "PodTopologySpread", weight: 2, score: spread::scores },
     Rule { name: "InterPodAffinity", weight: 2, score: affinity::scores },
-    Rule { name: "NodeResourcesBalancedAllocation", weight: 1, score: basic::balanced },
+    Rule { name: "NodeResourcesBalancedAllocation", weight: 1, score: resources::balanced },
     Rule { name: "ImageLocality", weight: 1, score: basic::images },
 ];
 
@@ -56,11 +58,11 @@ const RULES: [Rule; 7] = [
 pub fn rank(pod: &PodInfo, nodes: &[NodeId], cache: &Cache, caches: &Caches) -> Vec<i64> {
     let context = Context::new(pod, nodes, cache, caches);
     let mut sums = vec![0; context.candidates.len()];
-    for rule in &RULES {
+    for (rule, weight) in RULES.iter().zip(pod.profile.weights).filter(|(_, weight)| *weight > 0) {
         let Some(scores) = (rule.score)(&context) else { continue };
         assert!(scores.iter().all(|score| (0..=MAX).contains(score)), "{} says {scores:?}", rule.name);
         for (sum, score) in sums.iter_mut().zip(scores) {
-            *sum += rule.weight * score;
+            *sum += weight * score;
         }
     }
     sums
@@ -70,7 +72,7 @@ impl<'a> Context<'a> {
     fn new(pod: &'a PodInfo, nodes: &[NodeId], cache: &'a Cache, caches: &'a Caches) -> Self {
         let candidate = |id: &NodeId| {
             let info = cache.info(*id);
-            info.facts.as_deref().map(|facts| Candidate { id: *id, info, facts })
+            info.facts.as_deref().map(|facts| Candidate { info, facts })
         };
         Self { pod, cache, caches, candidates: nodes.iter().filter_map(candidate).collect() }
     }
@@ -93,7 +95,7 @@ fn normalise(mut scores: Vec<i64>, reverse: bool) -> Vec<i64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{node, pod};
+    use crate::testing::{node, pod, pod_in};
     use expect_test::{Expect, expect};
 
     /// Shows the scores of each rule that applies, and their weighted sum, for each node.
@@ -144,6 +146,77 @@ mod tests {
             92 96 NodeResourcesFit
             0 0 ImageLocality
             392 396"#]],
+        );
+    }
+
+    /// Returns the scores of the nodes in a profile that has only one rule, with these arguments.
+    fn scores_with(rule: &str, args: &str, candidate: &str, pods: &[&str], caches: &Caches) -> Vec<i64> {
+        let mut cache = Cache::default();
+        for text in ["n1 cpu=8 mem=1Gi gpu=4 zone=a", "n2 cpu=8 mem=1Gi gpu=8 zone=b"] {
+            cache.put_node(node(text));
+        }
+        pods.iter().for_each(|text| drop(cache.put_pod(pod(text))));
+        cache.settle();
+        let plugins = format!("score: {{disabled: [{{name: '*'}}], enabled: [{{name: {rule}}}]}}");
+        let profile = format!("{{plugins: {{{plugins}}}, pluginConfig: [{{name: {rule}, args: {{{args}}}}}]}}");
+        rank(&pod_in(&profile, candidate), cache.order(), &cache, caches)
+    }
+
+    /// With the pod `ASKING`, n1 uses 37.5 % of its CPU, 50 % of its memory and 75 % of its GPUs; n2 100, 75 and 50 %.
+    const USED: [&str; 2] = ["p on=n1 cpu=1 mem=256Mi gpu=1", "q on=n2 cpu=6 mem=512Mi gpu=2"];
+    const ASKING: &str = "a cpu=2 mem=256Mi gpu=2";
+
+    #[test]
+    fn strategies_weigh_the_resources_that_they_name() {
+        let fit = |strategy: &str, candidate: &str| {
+            let args = format!("scoringStrategy: {{{strategy}}}");
+            scores_with("NodeResourcesFit", &args, candidate, &USED, &Caches::new())
+        };
+        let weighted = "resources: [{name: example.com/gpu, weight: 5}, {name: memory}, {name: cpu, weight: 3}]";
+        assert_eq!(fit("type: LeastAllocated", ASKING), [(62 + 50) / 2, 25 / 2]);
+        assert_eq!(fit("type: MostAllocated", ASKING), [(37 + 50) / 2, (100 + 75) / 2]);
+        let most = format!("type: MostAllocated, {weighted}");
+        assert_eq!(fit(&most, ASKING), [(5 * 75 + 50 + 3 * 37) / 9, (5 * 50 + 75 + 3 * 100) / 9]);
+        assert_eq!(fit(&most, "a cpu=2 mem=256Mi"), [(50 + 3 * 37) / 4, (75 + 3 * 100) / 4]);
+        let ratio =
+            |shape: &str| format!("type: RequestedToCapacityRatio, requestedToCapacityRatio: {{shape: [{shape}]}}");
+        // The mean of 37 and 50 is rounded up.
+        assert_eq!(fit(&ratio("{utilization: 0, score: 0}, {utilization: 100, score: 10}"), ASKING), [44, 88]);
+        // The CPU of n2 scores 0 and is left out.
+        assert_eq!(fit(&ratio("{utilization: 40, score: 10}, {utilization: 90, score: 0}"), ASKING), [90, 30]);
+    }
+
+    #[test]
+    fn the_balance_of_three_resources_is_their_standard_deviation() {
+        let args = "resources: [{name: cpu}, {name: memory}, {name: example.com/gpu}]";
+        // The deviations are 15.6 and 20.4 %.
+        assert_eq!(scores_with("NodeResourcesBalancedAllocation", args, ASKING, &USED, &Caches::new()), [84, 79]);
+    }
+
+    #[test]
+    fn a_profile_sets_the_weight_of_other_pods_affinity_and_adds_preferences() {
+        let attracted =
+            |args| scores_with("InterPodAffinity", args, "a label:a=b", &["p on=n1 near:host:a=b"], &Caches::new());
+        let cases = ["", "hardPodAffinityWeight: 0", "ignorePreferredTermsOfExistingPods: true"];
+        assert_eq!(cases.map(attracted), [[100, 0], [0, 0], [0, 0]]);
+        let term = "{weight: 10, preference: {matchFields: [{key: metadata.name, operator: In, values: [n2]}]}}";
+        let added = format!("addedAffinity: {{preferredDuringSchedulingIgnoredDuringExecution: [{term}]}}");
+        assert_eq!(scores_with("NodeAffinity", &added, "a prefer:5:zone=a", &[], &Caches::new()), [50, 100]);
+    }
+
+    #[test]
+    fn listed_default_constraints_replace_the_built_in_ones() {
+        let service =
+            serde_json::json!({"metadata": {"name": "s", "namespace": "default"}, "spec": {"selector": {"a": "b"}}});
+        let caches = Caches::new().with(serde_json::from_value::<api::core::v1::Service>(service).unwrap());
+        let spread = |listed: &str| {
+            let args = format!("defaultingType: List, defaultConstraints: [{listed}]");
+            scores_with("PodTopologySpread", &args, "a label:a=b", &["p on=n1 label:a=b"], &caches)
+        };
+        assert_eq!(spread(""), [0, 0]);
+        assert_eq!(
+            spread("{maxSkew: 1, topologyKey: topology.kubernetes.io/zone, whenUnsatisfiable: ScheduleAnyway}"),
+            [0, 100]
         );
     }
 

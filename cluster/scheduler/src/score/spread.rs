@@ -1,8 +1,9 @@
 //! PodTopologySpread: the `ScheduleAnyway` constraints, and the defaults for pods of Services and workloads.
 
-use super::{Candidate, Context, MAX, Scores};
-use crate::cache::PerNode;
-use crate::filter::spread::{has_keys, is_counted};
+use super::{Context, MAX, Scores};
+use crate::cache::NodeId;
+use crate::domains::Counts;
+use crate::filter::spread::is_counted;
 use crate::node::{HOSTNAME, ZONE};
 use crate::pod::{Constraint, PodInfo};
 use api::ObjectExt;
@@ -10,7 +11,7 @@ use api::apps::v1::{ReplicaSet, StatefulSet};
 use api::core::v1::{ReplicationController, Service};
 use api::matching::{Labels, Requirement, Selector};
 use client::Caches;
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
 /// Upstream's default constraints for pods without any: topology key and skew.
 const DEFAULTS: [(&str, i64); 2] = [(HOSTNAME, 3), (ZONE, 5)];
@@ -19,11 +20,9 @@ const MICRO: i128 = 1_000_000;
 
 /// A constraint with its counts.
 struct Counted {
-    constraint: Constraint,
-    per_node: PerNode,
-    /// Number of matching pods in each domain that has a candidate. Not used for the hostname, where each node is its
-    /// own domain.
-    domains: BTreeMap<String, i64>,
+    /// Number of matching pods for each candidate; `None` if it lacks the topology label.
+    counts: Vec<Option<i64>>,
+    max_skew: i64,
     /// Logarithm of the number of domains, in millionths. It compensates for the smaller counts per domain in a
     /// topology with more domains.
     weight_micro: i128,
@@ -40,12 +39,14 @@ pub fn scores(context: &Context<'_>) -> Scores {
     if constraints.is_empty() {
         return None;
     }
-    // Nodes without the topology labels score 0 only for the pod's own constraints, not for the defaults.
-    let needs_keys = !pod.spread.is_empty();
-    let ignored = |it: &Candidate<'_>| needs_keys && !has_keys(constraints.iter(), it.facts);
-    let counted = count(context, &constraints, ignored, needs_keys);
+    // Nodes without the topology labels score 0, except under the built-in constraints.
+    let needs_keys = !pod.spread.is_empty() || pod.profile.default_constraints.is_some();
+    let keys: Vec<_> = constraints.iter().map(|it| context.cache.domains(&it.topology_key)).collect();
+    let takes_part = |id: NodeId| !needs_keys || keys.iter().all(|domains| domains.of(id).is_some());
+    let counted: Vec<Counted> = constraints.iter().map(|it| count(context, it, takes_part)).collect();
+    let candidates = context.candidates.iter().enumerate();
     let raw: Vec<Option<i128>> =
-        context.candidates.iter().map(|it| (!ignored(it)).then(|| raw_score(it, &counted))).collect();
+        candidates.map(|(i, it)| takes_part(it.info.id).then(|| raw_score(i, &counted))).collect();
     let known = || raw.iter().flatten().copied();
     let (least, most) = (known().min().unwrap_or(0), known().max().unwrap_or(0));
     let score = |raw: Option<i128>| match raw {
@@ -56,56 +57,43 @@ pub fn scores(context: &Context<'_>) -> Scores {
     Some(raw.into_iter().map(score).collect())
 }
 
-fn count(
-    context: &Context<'_>,
-    constraints: &[Constraint],
-    ignored: impl Fn(&Candidate<'_>) -> bool,
-    needs_keys: bool,
-) -> Vec<Counted> {
+fn count(context: &Context<'_>, constraint: &Constraint, takes_part: impl Fn(NodeId) -> bool) -> Counted {
     let (pod, cache) = (context.pod, context.cache);
-    let taking_part = || context.candidates.iter().filter(|it| !ignored(it));
-    let count = |constraint: &Constraint| {
-        let per_node = cache.matching(pod.namespace(), &constraint.selector);
-        let key = constraint.topology_key.as_str();
-        let mut domains: BTreeMap<String, i64> = BTreeMap::new();
-        let size = if key == HOSTNAME {
-            taking_part().count()
-        } else {
-            domains.extend(taking_part().filter_map(|it| it.facts.labels().get(key)).map(|it| (it.clone(), 0)));
-            for (id, count) in &per_node {
-                let Some(node) = &cache.info(*id).facts else { continue };
-                let counts = (!needs_keys || has_keys(constraints.iter(), node)) && is_counted(constraint, pod, node);
-                if let Some(sum) = node.labels().get(key).filter(|_| counts).and_then(|it| domains.get_mut(it)) {
-                    *sum += i64::from(*count);
-                }
+    let domains = cache.domains(&constraint.topology_key);
+    let per_node = cache.matching(pod.namespace(), &constraint.selector);
+    let candidates = || context.candidates.iter().map(|it| it.info.id);
+    let taking_part = candidates().filter(|id| takes_part(*id));
+    let (counts, size) = if constraint.topology_key == HOSTNAME {
+        // Each node is its own domain, even if two have the same label.
+        (candidates().map(|id| domains.of(id).map(|_| per_node[id])).collect(), taking_part.count())
+    } else {
+        let size = taking_part.filter_map(|id| domains.of(id)).collect::<BTreeSet<usize>>().len();
+        let mut sums = Counts::new(domains);
+        for (id, count) in per_node.into_iter().enumerate() {
+            if count > 0 && takes_part(id) && is_counted(constraint, pod, cache.info(id)) {
+                sums.add(id, count);
             }
-            domains.len()
-        };
-        let weight_micro = ln_micro(size as u64 + 2);
-        Counted { constraint: constraint.clone(), per_node, domains, weight_micro }
+        }
+        (candidates().map(|id| sums.get(id)).collect(), size)
     };
-    constraints.iter().map(count).collect()
+    Counted { counts, max_skew: constraint.max_skew, weight_micro: ln_micro(size as u64 + 2) }
 }
 
-/// Returns the weighted sum of the counts in the node's domains, rounded to an integer as upstream does.
-fn raw_score(node: &Candidate<'_>, counted: &[Counted]) -> i128 {
-    let of = |it: &Counted| {
-        let Some(domain) = node.facts.labels().get(&it.constraint.topology_key) else { return 0 };
-        let count = if it.constraint.topology_key == HOSTNAME {
-            it.per_node.get(&node.id).copied().unwrap_or(0).into()
-        } else {
-            it.domains.get(domain).copied().unwrap_or(0)
-        };
-        i128::from(count) * it.weight_micro + i128::from(it.constraint.max_skew - 1) * MICRO
-    };
-    (counted.iter().map(of).sum::<i128>() + MICRO / 2) / MICRO
+/// Returns the weighted sum of the counts in a candidate's domains, rounded to an integer as upstream does.
+fn raw_score(candidate: usize, counted: &[Counted]) -> i128 {
+    let of =
+        |it: &Counted| Some(i128::from(it.counts[candidate]?) * it.weight_micro + i128::from(it.max_skew - 1) * MICRO);
+    (counted.iter().filter_map(of).sum::<i128>() + MICRO / 2) / MICRO
 }
 
-/// Returns upstream's default constraints for a pod without its own, if it belongs to a Service or a workload.
+/// Returns the default constraints for a pod without its own, if it belongs to a Service or a workload.
 fn defaults(pod: &PodInfo, caches: &Caches) -> Vec<Constraint> {
     let selector = default_selector(pod, caches);
     if selector.is_everything() {
         return Vec::new();
+    }
+    if let Some(listed) = &pod.profile.default_constraints {
+        return listed.iter().map(|it| Constraint { selector: selector.clone(), ..it.clone() }).collect();
     }
     let constraint = |(key, max_skew): (&str, i64)| Constraint {
         topology_key: key.to_owned(),

@@ -1,0 +1,62 @@
+//! NodeVolumeLimits: a node has at most as many volumes of a CSI driver as its CSINode allows.
+//!
+//! A volume counts once however many pods use it, and for as long as it has a VolumeAttachment.
+
+use super::Rejection;
+use crate::cache::Cache;
+use crate::node::NodeInfo;
+use crate::plugin::Plugin;
+use crate::pod::PodInfo;
+use api::core::v1::{PersistentVolume, PersistentVolumeClaim as Claim};
+use api::csi::VolumeId;
+use api::storage::v1::{CSINode, StorageClass};
+use api::volume;
+use client::Caches;
+use std::collections::BTreeSet;
+
+/// The CSI volumes of a pod.
+#[derive(Clone, Debug)]
+pub struct State(BTreeSet<VolumeId>);
+
+impl State {
+    /// Looks up the volumes of a pod.
+    pub fn new(pod: &PodInfo, caches: &Caches) -> Self {
+        Self(volumes_of(pod, caches).collect())
+    }
+
+    /// Checks that the pod's volumes take no driver beyond its limit on a node.
+    pub fn check(&self, node: &NodeInfo, cache: &Cache, caches: &Caches) -> Result<(), Rejection> {
+        if self.0.is_empty() {
+            return Ok(());
+        }
+        let Some(registered) = caches.get::<CSINode>("", &node.name) else { return Ok(()) };
+        let claims: usize = node.pods.values().map(|pod| pod.claims.len()).sum();
+        let at_most = self.0.len() + claims + cache.attached_to(&node.name).count();
+        for driver in &registered.spec.drivers {
+            let limit = driver.allocatable.as_ref().and_then(|it| usize::try_from(it.count?).ok());
+            // Far from the limit, the volumes of the other pods need not be looked up.
+            let Some(limit) = limit.filter(|limit| at_most > *limit) else { continue };
+            let is_its = |volume: &VolumeId| volume.driver == driver.name;
+            let attached = cache.attached_to(&node.name).filter_map(|name| VolumeId::of(caches.get("", name)?));
+            let of_pods = node.pods.values().flat_map(|pod| volumes_of(pod, caches));
+            let used: BTreeSet<VolumeId> = of_pods.chain(attached).filter(is_its).collect();
+            let new = self.0.iter().filter(|volume| is_its(volume) && !used.contains(volume)).count();
+            if new > 0 && used.len() + new > limit {
+                return Err(Rejection::new(Plugin::NodeVolumeLimits, "node(s) exceed max volume count"));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns the volumes of a pod's claims. A claim without a volume counts as one of its class's provisioner.
+fn volumes_of<'a>(pod: &'a PodInfo, caches: &'a Caches) -> impl Iterator<Item = VolumeId> + 'a {
+    pod.claims.iter().filter_map(|name| {
+        let claim = caches.get::<Claim>(pod.namespace(), name)?;
+        if let Some(volume) = volume::named_volume(claim).and_then(|name| caches.get::<PersistentVolume>("", name)) {
+            return VolumeId::of(volume);
+        }
+        let class = caches.get::<StorageClass>("", volume::storage_class(claim)?)?;
+        Some(VolumeId { driver: class.provisioner.clone(), handle: format!("claim {}/{name}", pod.namespace()) })
+    })
+}
