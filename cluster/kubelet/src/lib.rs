@@ -6,6 +6,7 @@
 //! runtime      interface to a container runtime                     (trait ContainerRuntime)
 //! hollow       simulated runtime, whose containers answer HTTP      (Hollow, HollowFaults)
 //! csi          mounts the volumes of CSI drivers                    (trait Driver)
+//! devices      gives containers the devices of plug-ins             (trait DevicePlugin)
 //! server       the agent's own port: logs, terminals, ports, metrics
 //! translate    turns a pod's spec into settings for a runtime: pure (ContainerSettings)
 //! probe        startup, liveness and readiness probes over the network
@@ -16,6 +17,7 @@
 mod admission;
 pub mod agent;
 pub mod csi;
+pub mod devices;
 mod grpc_health;
 pub mod hollow;
 pub mod pod;

@@ -299,6 +299,10 @@ pub struct ContainerConfig {
     pub mounts: Vec<Mount>,
     /// Devices of the node that it may use.
     pub devices: Vec<Device>,
+    /// Further devices, by their names in the Container Device Interface.
+    pub cdi_devices: Vec<String>,
+    /// Annotations that device plug-ins have for the runtime.
+    pub annotations: BTreeMap<String, String>,
     /// Path of its log, relative to the sandbox's log folder.
     pub log_path: String,
     /// True if the pod's other containers start only after this one has ended.
@@ -351,7 +355,7 @@ pub enum Propagation {
 }
 
 /// A device of the node that a container may use.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Device {
     pub container_path: String,
     pub host_path: String,

@@ -2,14 +2,18 @@
 //!
 //! ```text
 //! plugins_registry/*.sock ─registry─▶ csi ─▶ kubelet::csi::Drivers ◀─ agent
+//! device-plugins/kubelet.sock ─unary─▶ devices ─▶ kubelet::devices::DevicePlugins ◀─ agent
 //! ```
 //!
 //! The messages have only the fields that the agent uses. Their numbers are those of the CSI specification and of the
 //! Kubernetes project's `k8s.io/kubelet`.
 
 mod csi;
+mod devices;
 mod registry;
+mod unary;
 
+pub use devices::serve_devices;
 pub use registry::watch_drivers;
 
 /// Mode of the folders for sockets, as in Kubernetes.

@@ -189,7 +189,11 @@ impl Agent {
 /// Starts the tasks through which the plug-ins of a node reach its agent.
 fn serve_plugins(config: &mut kubelet::AgentConfig) -> Vec<AbortOnDrop<()>> {
     let drivers = plugins::watch_drivers(config.folders.clone(), config.drivers.insert(Drivers::default()).clone());
-    vec![rt::task::spawn("plugins-drivers", drivers).abort_on_drop()]
+    let devices = plugins::serve_devices(config.folders.clone(), config.device_plugins.get_or_insert_default().clone());
+    vec![
+        rt::task::spawn("plugins-drivers", drivers).abort_on_drop(),
+        rt::task::spawn("plugins-devices", devices).abort_on_drop(),
+    ]
 }
 
 impl fmt::Debug for Agent {

@@ -1,12 +1,14 @@
 //! Binds claims to volumes, and keeps a deleted claim while pods use it.
 
-use super::{BOUND_BY_CONTROLLER, local_path};
+use super::{BOUND_BY_CONTROLLER, local_path, nfs};
 use crate::fields::{annotate, has_finalizer, set_finalizer};
 use crate::{lag, pod};
 use api::ObjectExt;
 use api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim as Claim, Pod};
 use api::storage::v1::StorageClass;
-use api::volume::{self, BIND_COMPLETED, CLAIM_PROTECTION, NO_PROVISIONER, SELECTED_NODE, bound_volume, claim_ref};
+use api::volume::{
+    self, BIND_COMPLETED, CLAIM_PROTECTION, NFS_PROVISIONER, NO_PROVISIONER, SELECTED_NODE, bound_volume, claim_ref,
+};
 use client::plan::reference;
 use client::{Caches, Key, Now, Plan, Row, Watch, Write};
 
@@ -186,19 +188,8 @@ fn provision(claim: &Claim, class: &StorageClass, node: Option<&Node>) -> Plan {
         NO_PROVISIONER => {
             plan.warn(claim, "ProvisioningFailed", format!("no volume plugin matched name: {NO_PROVISIONER}"))
         }
-        volume::local_path::DRIVER => match local_path::new_volume(claim, class, node) {
-            Ok(new) => {
-                plan.writes.push(Write::create(&new));
-                plan.note(claim, "ProvisioningSucceeded", format!("Successfully provisioned volume {}", new.name()));
-            }
-            Err(why) => {
-                plan.warn(
-                    claim,
-                    "ProvisioningFailed",
-                    format!("failed to provision volume with StorageClass {:?}: {why}", class.name()),
-                );
-            }
-        },
+        volume::local_path::DRIVER => return create(claim, class, local_path::new_volume(claim, class, node)),
+        NFS_PROVISIONER => return create(claim, class, nfs::new_volume(claim, class)),
         external => {
             let mut handed = claim.clone();
             PROVISIONER.iter().for_each(|key| annotate(&mut handed.metadata, key, external));
@@ -211,6 +202,21 @@ fn provision(claim: &Claim, class: &StorageClass, node: Option<&Node>) -> Plan {
         }
     }
     plan
+}
+
+/// Creates the volume that a built-in provisioner has made, or says why there is none.
+fn create(claim: &Claim, class: &StorageClass, new: Result<PersistentVolume, &str>) -> Plan {
+    match new {
+        Ok(new) => {
+            let mut plan = Plan::write(Write::create(&new));
+            plan.note(claim, "ProvisioningSucceeded", format!("Successfully provisioned volume {}", new.name()));
+            plan
+        }
+        Err(why) => {
+            let message = format!("failed to provision volume with StorageClass {:?}: {why}", class.name());
+            warning(claim, "ProvisioningFailed", message)
+        }
+    }
 }
 
 /// Gives the default class to a claim that was created while there was none.

@@ -15,7 +15,7 @@ use client::{Caches, Plan, Write};
 use std::time::Duration;
 
 /// Interval between checks whether the node of a released volume has registered again.
-const NODE_CHECK: Duration = Duration::from_secs(20);
+pub(super) const NODE_CHECK: Duration = Duration::from_secs(20);
 
 /// Returns the volume for a claim.
 ///
@@ -27,10 +27,22 @@ pub(super) fn new_volume(
     node: Option<&Node>,
 ) -> Result<PersistentVolume, &'static str> {
     let node = node.ok_or("no node was selected; use a class with volumeBindingMode WaitForFirstConsumer")?;
-    let wants = claim.spec.clone().unwrap_or_default();
-    if wants.access_modes.iter().flatten().any(|mode| !mode.starts_with("ReadWriteOnce")) {
+    let mut new = new_directory(claim, class)?;
+    let (volume_handle, spec) = (new.name().to_owned(), new.spec.get_or_insert_default());
+    if spec.access_modes.iter().flatten().any(|mode| !mode.starts_with("ReadWriteOnce")) {
         return Err("a directory belongs to one node; use the access mode ReadWriteOnce or ReadWriteOncePod");
     }
+    spec.csi = Some(CSIPersistentVolumeSource { driver: DRIVER.to_owned(), volume_handle, ..Default::default() });
+    spec.node_affinity = Some(VolumeNodeAffinity { required: Some(only_node(node.name())) });
+    Ok(new)
+}
+
+/// Returns a volume for a claim that is a new directory, without its source.
+pub(super) fn new_directory(
+    claim: &PersistentVolumeClaim,
+    class: &StorageClass,
+) -> Result<PersistentVolume, &'static str> {
+    let wants = claim.spec.clone().unwrap_or_default();
     if wants.volume_mode.as_deref() == Some("Block") {
         return Err("a directory is no block device; use the volumeMode Filesystem");
     }
@@ -42,12 +54,6 @@ pub(super) fn new_volume(
         access_modes: wants.access_modes,
         capacity: wants.resources.and_then(|it| Some([it.requests?.remove_entry("storage")?].into())),
         claim_ref: Some(reference(claim)),
-        csi: Some(CSIPersistentVolumeSource {
-            driver: DRIVER.to_owned(),
-            volume_handle: name.clone(),
-            ..Default::default()
-        }),
-        node_affinity: Some(VolumeNodeAffinity { required: Some(only_node(node.name())) }),
         persistent_volume_reclaim_policy: class.reclaim_policy.clone(),
         storage_class_name: class.metadata.name.clone(),
         volume_attributes_class_name: wants.volume_attributes_class_name,
@@ -55,7 +61,7 @@ pub(super) fn new_volume(
         ..PersistentVolumeSpec::default()
     };
     let mut metadata = ObjectMeta { name: Some(name), ..ObjectMeta::default() };
-    annotate(&mut metadata, PROVISIONED_BY, DRIVER);
+    annotate(&mut metadata, PROVISIONED_BY, &class.provisioner);
     Ok(PersistentVolume { metadata, spec: Some(spec), status: None })
 }
 
@@ -88,12 +94,13 @@ pub(super) fn delete(caches: &Caches, volume: &PersistentVolume) -> Plan {
 
 /// Removes a node's answer about a volume that is gone.
 pub(super) fn forget(caches: &Caches, volume: &str) -> Plan {
-    let key = annotation(volume);
-    let answered =
-        caches.all::<Node>().filter(|node| node.annotations().get(&key).is_some_and(|state| state == DELETED));
-    let without = answered.map(|node| {
+    let (local, nfs) = (annotation(volume), super::nfs::annotation(volume));
+    // Any node can be asked about an NFS volume, and none should keep trying after the volume is gone.
+    let has_answered = |node: &Node| node.annotations().get(&local).is_some_and(|state| state == DELETED);
+    let marked = caches.all::<Node>().filter(|node| has_answered(node) || node.annotations().contains_key(&nfs));
+    let without = marked.map(|node| {
         let mut node = Node::clone(node);
-        node.metadata.annotations.get_or_insert_default().remove(&key);
+        node.metadata.annotations.get_or_insert_default().retain(|key, _| *key != local && *key != nfs);
         Write::update(&node)
     });
     Plan::writes(without.collect())

@@ -12,6 +12,7 @@ pub mod attach;
 pub mod claims;
 pub mod ephemeral;
 mod local_path;
+mod nfs;
 #[cfg(test)]
 mod tests;
 pub mod volumes;

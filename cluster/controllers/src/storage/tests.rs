@@ -124,3 +124,24 @@ fn a_claim_that_nothing_can_serve_is_told_why() {
     assert_eq!(why(json!({"storageClassName": "fast"})), r#"storageclass.storage.k8s.io "fast" not found"#);
     assert!(why(json!({"storageClassName": ""})).starts_with("no persistent volumes available"));
 }
+
+#[test]
+fn a_folder_on_nfs_is_deleted_by_whichever_node_is_ready() {
+    let (mut fake, key) = (Fake::new(), "nfs.seaworthy.dev/pvc-a");
+    let ready = |status: &str| json!({"status": {"conditions": [{"type": "Ready", "status": status}]}});
+    ["n1", "n2"].iter().for_each(|node| fake.create::<Node>(node, ready("True")));
+    let parameters = json!({"server": "files", "share": "/export/"});
+    fake.create::<StorageClass>("nfs", json!({"provisioner": "nfs.seaworthy.dev", "parameters": parameters}));
+    add_claim(&mut fake, "a", &json!({"storageClassName": "nfs", "accessModes": ["ReadWriteMany"]}));
+    assert_eq!(settle(&mut fake), "pvc-a:Bound");
+    fake.patch::<Claim>("a", &deletion(&fake));
+    for node in ["n1", "n2"] {
+        assert_eq!(settle(&mut fake), "pvc-a:Released");
+        let request = r#"{"nfs":{"path":"/export/pvc-a","server":"files"}}"#;
+        assert_eq!(fake.read::<Node>(node)["metadata"]["annotations"][key], request);
+        fake.patch::<Node>(node, &ready("Unknown"));
+    }
+    fake.patch::<Node>("n2", &json!({"metadata": {"annotations": {key: local_path::DELETED}}}));
+    assert_eq!(settle(&mut fake), "");
+    assert!(["n1", "n2"].iter().all(|node| fake.read::<Node>(node)["metadata"]["annotations"][key].is_null()));
+}

@@ -1,6 +1,6 @@
 //! Keeps the phase of volumes, reclaims those whose claim is gone, and keeps a deleted volume while it is bound.
 
-use super::{BOUND_BY_CONTROLLER, PROVISIONED_BY, local_path};
+use super::{BOUND_BY_CONTROLLER, PROVISIONED_BY, local_path, nfs};
 use crate::fields::{has_finalizer, set_finalizer};
 use crate::lag;
 use api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim as Claim};
@@ -20,10 +20,9 @@ fn watches() -> Vec<Watch> {
             reserved.map(|volume| Key::of(&**volume)).collect()
         }),
         Watch::map::<Node>(|_, node| {
-            node.annotations()
-                .keys()
-                .filter_map(|key| Some(Key::new("", volume::local_path::volume_of(key)?)))
-                .collect()
+            let keys = node.annotations().keys().filter_map(|key| key.split_once('/'));
+            let own = keys.filter(|(prefix, _)| [volume::local_path::DRIVER, volume::NFS_PROVISIONER].contains(prefix));
+            own.map(|(_, volume)| Key::new("", volume)).collect()
         }),
     ]
 }
@@ -81,6 +80,9 @@ fn reclaim(caches: &Caches, volume: &PersistentVolume, now: Timestamp) -> Plan {
     let (reason, message) = match (policy, volume.annotations().get(PROVISIONED_BY).map(String::as_str)) {
         (Some("Delete"), Some(volume::local_path::DRIVER)) => {
             return enter(volume, "Released", now).unwrap_or_else(|| local_path::delete(caches, volume));
+        }
+        (Some("Delete"), Some(volume::NFS_PROVISIONER)) => {
+            return enter(volume, "Released", now).unwrap_or_else(|| nfs::delete(caches, volume));
         }
         (Some("Delete"), None) => {
             ("VolumeFailedDelete", "no provisioner made this volume; delete it and its data by hand")

@@ -47,6 +47,12 @@ pub(crate) struct Device {
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct CdiDevice {
+    #[prost(string, tag = "1")]
+    pub(crate) name: String,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct KeyValue {
     #[prost(string, tag = "1")]
     pub(crate) key: String,
@@ -170,6 +176,8 @@ pub(crate) struct ContainerConfig {
     pub(crate) tty: bool,
     #[prost(message, optional, tag = "15")]
     pub(crate) linux: Option<LinuxContainerConfig>,
+    #[prost(message, repeated, tag = "17")]
+    pub(crate) cdi_devices: Vec<CdiDevice>,
     /// Signal number in CRI's own numbering.
     #[prost(int32, tag = "18")]
     pub(crate) stop_signal: i32,

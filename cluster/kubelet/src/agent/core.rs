@@ -188,9 +188,12 @@ impl Core {
         self.shared.lock().synced = true;
     }
 
-    /// Removes the mounts and folders of pods that the agent does not know.
+    /// Takes back the devices, mounts and folders of pods that the agent does not know.
     fn clean_orphans(&mut self) {
-        let known = self.shared.lock().pods.keys().cloned().collect();
+        let known: BTreeSet<String> = self.shared.lock().pods.keys().cloned().collect();
+        if let Some(devices) = &self.tools.devices {
+            devices.release(|uid| !known.contains(uid));
+        }
         if let Some(mounter) = self.tools.mounter.clone() {
             self.spawn("kubelet-orphans", mounter.release_orphans(&known));
         }

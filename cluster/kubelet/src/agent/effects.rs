@@ -6,6 +6,7 @@ use super::listing::{Listed, Questions};
 use super::records::Records;
 use super::{env, files, guard, images, sandbox};
 use crate::csi::Mounter;
+use crate::devices::Devices;
 use crate::pod::{FailureKind, Kind, Record, Step, Volumes, find, sizes};
 use crate::runtime::{
     ContainerConfig, ContainerRuntime, ContainerState, Image, Listing, RuntimeError, Sandbox, SandboxConfig,
@@ -40,6 +41,8 @@ pub(super) struct Tools {
     pub(super) volumes: Option<Arc<volumes::Volumes>>,
     /// `None` if the node can have no CSI drivers.
     pub(super) mounter: Option<Arc<Mounter>>,
+    /// `None` if the node can have no device plug-ins.
+    pub(super) devices: Option<Arc<Devices>>,
     /// `None` if only the runtime manages cgroups.
     pub(super) groups: Option<Groups>,
 }
@@ -222,7 +225,11 @@ async fn set_up_volumes(tools: &Tools, work: &Work) -> StepResult {
     }
 }
 
+/// Takes back the volumes and devices of a pod whose containers have ended.
 async fn remove_volumes(tools: &Tools, work: &Work) -> StepResult {
+    if let Some(devices) = &tools.devices {
+        devices.release(|uid| uid == work.record.uid);
+    }
     let result = match (&tools.volumes, &tools.mounter) {
         (Some(volumes), _) => volumes.remove(&work.record.uid).await,
         (None, Some(mounter)) => mounter.release(&work.record.uid).await,
@@ -324,5 +331,9 @@ async fn configure(
         mounts.extend(files::mount_hosts(tools, pod, container, start.sandbox).await.map_err(failed)?);
         mounts.extend(files::mount_last_words(tools, pod, container, start.attempt).await.map_err(failed)?);
     }
-    Ok((translate::container(Start { env, mounts, ..start }, node)?, around))
+    let mut config = translate::container(Start { env, mounts, ..start }, node)?;
+    if let Some(devices) = &tools.devices {
+        devices.equip(pod, container, &mut config).await?;
+    }
+    Ok((config, around))
 }

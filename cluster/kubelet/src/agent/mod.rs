@@ -38,6 +38,7 @@ pub use upkeep::MachineInfo;
 pub use view::{AgentView, ContainerView, PodView};
 
 use crate::csi::{self, Drivers, Mounter};
+use crate::devices::{DevicePlugins, Devices};
 use crate::pod::ProbeResults;
 use crate::probe::Report;
 use crate::runtime::ContainerRuntime;
@@ -105,6 +106,8 @@ pub struct AgentConfig {
     pub guard: Option<Arc<dyn PodGuard>>,
     /// The list in which CSI drivers register; `None` for a node that can have none.
     pub drivers: Option<Drivers>,
+    /// The same for device plug-ins.
+    pub device_plugins: Option<DevicePlugins>,
 }
 
 /// The folders on the node for the files of real containers. Log shippers and volume drivers expect them there.
@@ -177,6 +180,7 @@ impl AgentConfig {
             containers: ContainerSettings::default(),
             guard: None,
             drivers: None,
+            device_plugins: None,
         }
     }
 }
@@ -297,11 +301,13 @@ impl Agent {
         let changed = records.node_changed.clone();
         let mounter = Mounter::open(&config, client.clone(), recorder.clone(), linux.is_some(), changed).await;
         let mounter = mounter.map_err(error)?;
+        let devices = Devices::open(&config).await.map_err(error)?;
         let beat = node::NodeStatusLoop {
             config: config.clone(),
             client: client.clone(),
             shared: shared.clone(),
             mounter: mounter.clone(),
+            devices: devices.clone(),
             clock,
         };
         let informers = following.clone();
@@ -314,8 +320,11 @@ impl Agent {
         let writing = move || statuses.clone().run(asked.clone(), saved.clone(), told.clone(), clock);
         let volumes =
             linux.as_ref().map(|linux| Volumes::new(&config, client.clone(), recorder.clone(), linux, mounter.clone()));
-        let reclaim =
-            claims::reclaim(linux.as_ref().map(|_| config.folders.clone()), client.clone(), following.clone());
+        let reclaim = claims::reclaim(
+            linux.clone().map(|linux| (config.folders.clone(), linux)),
+            client.clone(),
+            following.clone(),
+        );
         let mut tasks = vec![
             rt::task::spawn("kubelet-reclaim", reclaim).abort_on_drop(),
             rt::task::supervise("kubelet-status", writing),
@@ -326,6 +335,10 @@ impl Agent {
             let announce = csi::announce(drivers, client.clone(), following.clone());
             tasks.push(rt::task::spawn("kubelet-drivers", announce).abort_on_drop());
             tasks.push(rt::task::spawn("kubelet-remount", mounter.refresh(following.clone())).abort_on_drop());
+        }
+        if let Some(devices) = devices.clone() {
+            tasks
+                .push(rt::task::spawn("kubelet-devices", devices.follow(records.node_changed.clone())).abort_on_drop());
         }
         let groups = linux.as_ref().and_then(|linux| cgroups::Groups::new(linux, &config));
         if let Some(linux) = linux {
@@ -360,6 +373,7 @@ impl Agent {
             questions,
             volumes,
             mounter,
+            devices,
             groups,
         };
         let core = core::Core::new(config, tools, shared.clone(), writer, sender, clock);

@@ -7,6 +7,7 @@ use super::AgentConfig;
 use super::health::Health;
 use super::view::AgentState;
 use crate::csi::Mounter;
+use crate::devices::Devices;
 use crate::resources::Amounts;
 use crate::upkeep::measure::to_signed;
 use crate::upkeep::threshold::Condition;
@@ -93,18 +94,25 @@ pub(super) struct Known {
     trouble: Option<String>,
     health: Health,
     volumes_in_use: Vec<String>,
+    /// The resources of device plug-ins, with the numbers of all devices and of healthy ones.
+    devices: Vec<(String, usize, usize)>,
 }
 
 /// Returns the status that the Node should have now, based on the one that it has. Keeps the transition times of
 /// unchanged conditions, and what others wrote: conditions, and resources that the agent does not know.
 pub(super) fn status(config: &AgentConfig, known: &Known, before: Option<&NodeStatus>, wall: Timestamp) -> NodeStatus {
-    let Known { runtime, boot_id, trouble, health, volumes_in_use } = known;
+    let Known { runtime, boot_id, trouble, health, volumes_in_use, devices } = known;
     let mut status = before.cloned().unwrap_or_default();
     let mut capacity = status.capacity.take().unwrap_or_default();
     capacity.retain(|resource, _| resource.contains('/'));
     let mut allocatable = capacity.clone();
     capacity.extend(texts(config.capacity()));
     allocatable.extend(texts(config.allocatable()));
+    let number = |count: &usize| Quantity::of(i64::try_from(*count).unwrap_or(i64::MAX)).to_text();
+    for (resource, all, healthy) in devices {
+        capacity.insert(resource.clone(), number(all));
+        allocatable.insert(resource.clone(), number(healthy));
+    }
     (status.capacity, status.allocatable) = (Some(capacity), Some(allocatable));
     status.volumes_in_use = Some(volumes_in_use.clone()).filter(|names| !names.is_empty());
     status.images = health.images.clone().or(status.images);
@@ -209,6 +217,7 @@ pub(super) struct NodeStatusLoop {
     pub(super) client: Client,
     pub(super) shared: Arc<AgentState>,
     pub(super) mounter: Option<Arc<Mounter>>,
+    pub(super) devices: Option<Arc<Devices>>,
     pub(super) clock: Clock,
 }
 
@@ -303,6 +312,7 @@ impl NodeStatusLoop {
             trouble: self.shared.trouble(),
             health: self.shared.lock().health.clone(),
             volumes_in_use: self.mounter.as_ref().map(|mounter| mounter.in_use()).unwrap_or_default(),
+            devices: self.devices.as_ref().map(|devices| devices.counts()).unwrap_or_default(),
         };
         status(&self.config, &known, node.status.as_ref(), wall)
     }

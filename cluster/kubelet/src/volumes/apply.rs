@@ -55,7 +55,7 @@ pub(crate) async fn set_up(
             };
             written.map_err(|error| error.to_string())
         }
-        (Plan::EmptyDir { .. } | Plan::Files { .. }, None) | (Plan::Claim | Plan::Csi, _) => {
+        (Plan::EmptyDir { .. } | Plan::Files { .. }, None) | (Plan::Claim | Plan::Csi | Plan::Nfs(_), _) => {
             Err("the volume has no directory".to_owned())
         }
     }

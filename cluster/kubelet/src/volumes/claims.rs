@@ -3,12 +3,15 @@
 //! For data on the node, a pod's folder has only a symbolic link, so removing the pod's files cannot touch it.
 
 use super::apply::{self, PARENT_MODE, VOLUME_MODE};
+use super::kind::{Kind, Layout};
+use super::nfs::Export;
 use super::{Volumes, host_path, ownership, plan};
 use crate::agent::Folders;
 use api::core::v1::{HostPathVolumeSource, Node, PersistentVolume, PersistentVolumeClaim, Pod, Volume};
-use api::volume::{self, local_path};
+use api::volume::{self, NFS_PROVISIONER, PROVISIONED_BY, local_path};
 use api::{ObjectExt, ObjectMeta};
 use client::{Client, Following, Write};
+use linux::Linux;
 use rt::fs;
 use std::io;
 use std::time::Duration;
@@ -19,6 +22,7 @@ const RETRY: Duration = Duration::from_secs(5);
 pub(crate) fn is_read_only(volume: &Volume) -> bool {
     volume.persistent_volume_claim.as_ref().is_some_and(|source| source.read_only == Some(true))
         || volume.csi.as_ref().is_some_and(|source| source.read_only == Some(true))
+        || volume.nfs.as_ref().is_some_and(|source| source.read_only == Some(true))
 }
 
 /// Returns the directory of a volume of the built-in provisioner.
@@ -33,12 +37,15 @@ async fn create_parent(path: &str) -> io::Result<()> {
 impl Volumes {
     /// Prepares the storage of a claim and makes `link` point to it if it is on the node, unless an earlier call has done so.
     pub(super) async fn link_claim(&self, pod: &Pod, source: &Volume, link: &str) -> Result<(), String> {
-        if self.csi_path(pod, &source.name).is_some() || fs::read_link(link).await.is_ok() {
+        if self.csi_path(pod, &source.name).is_some() || self.claim_path(pod, &source.name, link).await.is_some() {
             return Ok(());
         }
         let bound = self.bound_volume(pod, source).await?;
         if api::csi::source(&bound).is_some() {
             return self.mount_csi(pod, source, Some(&bound)).await;
+        }
+        if let Some(export) = bound.spec.as_ref().and_then(Export::of) {
+            return self.mount_nfs(pod, source, &bound, &export).await.map_err(|error| error.to_string());
         }
         let path = self.provide(&bound).await?;
         let failed = |error: io::Error| format!("{path}: {error}");
@@ -49,6 +56,28 @@ impl Volumes {
         }
         create_parent(link).await.map_err(failed)?;
         fs::symlink(&path, link).await.map_err(failed)
+    }
+
+    /// Returns the path of a claim's data, if it is linked or mounted from NFS.
+    pub(super) async fn claim_path(&self, pod: &Pod, volume: &str, link: &str) -> Option<String> {
+        if let Ok(path) = fs::read_link(link).await {
+            return Some(path);
+        }
+        let folder = self.nfs_folder(pod, volume);
+        self.linux.mounts.is_mounted(&folder).await.ok()?.then_some(folder)
+    }
+
+    fn nfs_folder(&self, pod: &Pod, volume: &str) -> String {
+        Layout::new(&self.folders, pod.uid()).volume(Kind::Nfs, volume).unwrap_or_default()
+    }
+
+    async fn mount_nfs(&self, pod: &Pod, source: &Volume, bound: &PersistentVolume, export: &Export) -> io::Result<()> {
+        let folder = self.nfs_folder(pod, &source.name);
+        if bound.annotations().get(PROVISIONED_BY).is_some_and(|name| name == NFS_PROVISIONER) {
+            // Not at the volume's own folder, where a mount that a crash has left would pass for the volume.
+            export.set_folder(&self.linux, &format!("{folder}~share"), bound.name(), true).await?;
+        }
+        export.mount(&self.linux, &folder).await
     }
 
     /// Returns the path at which a driver has mounted a volume of a pod.
@@ -101,7 +130,7 @@ impl Volumes {
             spec.local.map(|local| HostPathVolumeSource { path: local.path, type_: Some("Directory".to_owned()) });
         let unsupported = || {
             format!(
-                "persistentvolume {:?} has a source that is not supported by this node; use csi, local or hostPath",
+                "persistentvolume {:?} has a source that is not supported by this node; use csi, nfs, local or hostPath",
                 volume.name()
             )
         };
@@ -111,28 +140,32 @@ impl Volumes {
     }
 }
 
-/// Deletes volumes of the built-in provisioner when the Node's annotations ask for it, forever. A node without
-/// `folders` has no files, and only answers.
-pub(crate) async fn reclaim(folders: Option<Folders>, client: Client, following: Following) {
+/// Deletes volumes of the built-in provisioners when the Node's annotations ask for it, forever. A node without
+/// `files` has no data, and only answers.
+pub(crate) async fn reclaim(files: Option<(Folders, Linux)>, client: Client, following: Following) {
     let mut changes = following.subscribe_to(&[Node::resource()]);
     loop {
         changes.next().await;
-        while let Err(error) = delete_requested(folders.as_ref(), &client, &following).await {
+        while let Err(error) = delete_requested(files.as_ref(), &client, &following).await {
             tracing::warn!(error, "cannot delete a released volume yet");
             rt::time::sleep(RETRY).await;
         }
     }
 }
 
-async fn delete_requested(folders: Option<&Folders>, client: &Client, following: &Following) -> Result<(), String> {
+async fn delete_requested(
+    files: Option<&(Folders, Linux)>,
+    client: &Client,
+    following: &Following,
+) -> Result<(), String> {
     let Some(node) = following.caches().all::<Node>().next().cloned() else { return Ok(()) };
     let mut result = Ok(());
     for (key, state) in node.annotations() {
-        let Some(volume) = local_path::volume_of(key).filter(|_| state == local_path::DELETE) else { continue };
-        if let Some(folders) = folders
-            && let Err(error) = apply::remove_dir(&directory(folders, volume)).await
+        let Some(request) = Deletion::parse(key, state) else { continue };
+        if let Some((folders, linux)) = files
+            && let Err(error) = request.perform(folders, linux).await
         {
-            result = Err(format!("{volume}: {error}"));
+            result = Err(format!("{key}: {error}"));
             continue;
         }
         let answer = ObjectMeta {
@@ -145,4 +178,32 @@ async fn delete_requested(folders: Option<&Folders>, client: &Client, following:
             .map_err(|error| error.to_string())?;
     }
     result
+}
+
+/// A request to delete the volume of this name.
+enum Deletion<'a> {
+    Local(&'a str),
+    Nfs(&'a str, Export),
+}
+
+impl<'a> Deletion<'a> {
+    /// Reads an annotation of the Node.
+    fn parse(key: &'a str, value: &str) -> Option<Self> {
+        if let Some(volume) = local_path::volume_of(key) {
+            return (value == local_path::DELETE).then_some(Self::Local(volume));
+        }
+        let volume = key.strip_prefix(NFS_PROVISIONER)?.strip_prefix('/').filter(|name| name.starts_with("pvc-"))?;
+        Some(Self::Nfs(volume, Export::of(&serde_json::from_str(value).ok()?)?))
+    }
+
+    async fn perform(&self, folders: &Folders, linux: &Linux) -> io::Result<()> {
+        match self {
+            Self::Local(volume) => apply::remove_dir(&directory(folders, volume)).await,
+            Self::Nfs(volume, export) => {
+                export
+                    .set_folder(linux, &format!("{}/plugins/{NFS_PROVISIONER}/{volume}", folders.root), volume, false)
+                    .await
+            }
+        }
+    }
 }

@@ -18,6 +18,7 @@ pub(crate) enum Kind {
     Claim,
     /// An inline volume of a CSI driver.
     Csi,
+    Nfs,
 }
 
 impl Kind {
@@ -35,6 +36,7 @@ impl Kind {
             (Kind::Projected, volume.projected.is_some()),
             (Kind::Claim, volume.persistent_volume_claim.is_some() || volume.ephemeral.is_some()),
             (Kind::Csi, volume.csi.is_some()),
+            (Kind::Nfs, volume.nfs.is_some()),
         ];
         if let Some((kind, _)) = supported.into_iter().find(|(_, is_it)| *is_it) {
             return Ok(kind);
@@ -57,6 +59,7 @@ impl Kind {
             Kind::Projected => Some("kubernetes.io~projected"),
             Kind::Claim => Some("kubernetes.io~local-volume"),
             Kind::Csi => Some("kubernetes.io~csi"),
+            Kind::Nfs => Some("kubernetes.io~nfs"),
         }
     }
 
@@ -64,7 +67,7 @@ impl Kind {
     /// sources.
     pub(crate) fn is_written(self) -> bool {
         match self {
-            Kind::EmptyDir | Kind::HostPath | Kind::Claim | Kind::Csi => false,
+            Kind::EmptyDir | Kind::HostPath | Kind::Claim | Kind::Csi | Kind::Nfs => false,
             Kind::ConfigMap | Kind::Secret | Kind::DownwardApi | Kind::Projected => true,
         }
     }
@@ -74,7 +77,6 @@ impl Kind {
 fn unsupported(volume: &Volume) -> Option<&'static str> {
     let kinds = [
         ("image", volume.image.is_some()),
-        ("nfs", volume.nfs.is_some()),
         ("iscsi", volume.iscsi.is_some()),
         ("fc", volume.fc.is_some()),
         ("flexVolume", volume.flex_volume.is_some()),

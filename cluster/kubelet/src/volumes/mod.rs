@@ -8,7 +8,7 @@
 //!
 //! - `kind` defines the supported volumes and their folders. Those of CSI drivers are left to [`crate::csi`].
 //! - `plan`, `payload`, `host_path`, `update` and `mounts` decide; they are pure.
-//! - `apply`, `claims`, `sources` and `tokens` do the I/O.
+//! - `apply`, `claims`, `nfs`, `sources` and `tokens` do the I/O.
 //!
 //! One task updates the files that come from objects of the API. It sleeps while no pod has such volumes.
 //!
@@ -22,6 +22,7 @@ pub(crate) mod claims;
 mod host_path;
 mod kind;
 mod mounts;
+mod nfs;
 pub(crate) mod ownership;
 mod payload;
 mod plan;
@@ -70,7 +71,7 @@ pub(crate) struct Volumes {
     node_name: String,
     node: plan::Node,
     folders: Folders,
-    mounts: Arc<dyn Mounts>,
+    linux: Linux,
     mounter: Option<Arc<Mounter>>,
     tokens: Tokens,
     pods: Mutex<BTreeMap<String, PodVolumes>>,
@@ -138,7 +139,7 @@ impl Volumes {
             node_name: config.node.clone(),
             node: plan::Node { limits: config.limits(), addresses },
             folders: config.folders.clone(),
-            mounts: linux.mounts.clone(),
+            linux: linux.clone(),
             mounter,
             pods: Mutex::default(),
             changed: Notify::new(),
@@ -185,7 +186,10 @@ impl Volumes {
             let written = match (plan::plan(pod, volume, found, self.node), folder.as_deref()) {
                 (Ok(plan::Plan::Claim), Some(link)) => self.link_claim(pod, volume, link).await,
                 (Ok(plan::Plan::Csi), _) => self.mount_csi(pod, volume, None).await,
-                (Ok(plan), folder) => apply::set_up(&*self.mounts, &plan, folder, client::clock::wall()).await,
+                (Ok(plan::Plan::Nfs(export)), Some(folder)) => {
+                    export.mount(&self.linux, folder).await.map_err(|error| error.to_string())
+                }
+                (Ok(plan), folder) => apply::set_up(&*self.linux.mounts, &plan, folder, client::clock::wall()).await,
                 (Err(why), _) => Err(why),
             };
             if let Err(why) = written {
@@ -222,12 +226,11 @@ impl Volumes {
             } else if planned.kind == Kind::Csi {
                 return Err(format!("volume {:?} is not mounted", planned.volume));
             } else if planned.kind == Kind::Claim {
-                mount.host_path = fs::read_link(&mount.host_path)
-                    .await
-                    .map_err(|error| format!("volume {:?}: {error}", planned.volume))?;
+                let path = self.claim_path(pod, &planned.volume, &mount.host_path).await;
+                mount.host_path = path.ok_or_else(|| format!("volume {:?} is not mounted", planned.volume))?;
             }
             if let Some((path, target)) = planned.sub_path {
-                if let Err(error) = apply::bind(&*self.mounts, &mount.host_path, &path, &target).await {
+                if let Err(error) = apply::bind(&*self.linux.mounts, &mount.host_path, &path, &target).await {
                     sometimes!("subPath of a container refused");
                     tracing::warn!(%error, path, volume = planned.volume, pod = pod.name(), "cannot mount a subPath");
                     // The reason could reveal something about the node's files.
@@ -253,10 +256,10 @@ impl Volumes {
         let layout = Layout::new(&self.folders, uid);
         if let Some(mounter) = &self.mounter {
             // The mounts of subPaths would keep a driver's file system busy.
-            apply::unmount(&*self.mounts, &layout.sub_paths()).await.map_err(|error| error.to_string())?;
+            apply::unmount(&*self.linux.mounts, &layout.sub_paths()).await.map_err(|error| error.to_string())?;
             mounter.release(uid).await?;
         }
-        apply::remove(&*self.mounts, &layout).await.map_err(|error| error.to_string())?;
+        apply::remove(&*self.linux.mounts, &layout).await.map_err(|error| error.to_string())?;
         self.lock().remove(uid);
         self.tokens.forget(uid);
         Ok(())

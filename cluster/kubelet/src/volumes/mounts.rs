@@ -54,7 +54,7 @@ pub(crate) fn plan(
                 host_path,
                 read_only: mount.read_only == Some(true) || kind.is_written() || is_read_only(volume),
                 recursive_read_only,
-                relabel: !matches!(kind, Kind::HostPath | Kind::Claim | Kind::Csi),
+                relabel: !matches!(kind, Kind::HostPath | Kind::Claim | Kind::Csi | Kind::Nfs),
                 propagation,
             },
             sub_path: sub_path.map(|path| (path, layout.sub_path(&volume.name, &container.name, index))),

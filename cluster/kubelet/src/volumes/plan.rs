@@ -2,6 +2,7 @@
 
 use super::host_path::{self, HostPath};
 use super::kind::{Kind, used};
+use super::nfs::Export;
 use super::payload::Payload;
 use crate::agent::Capacity;
 use crate::pod::containers;
@@ -28,7 +29,7 @@ pub(crate) struct Node {
 }
 
 /// The content of a volume.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Plan {
     /// A folder for containers to write into.
     EmptyDir { medium: Medium, group: Option<u32> },
@@ -38,6 +39,8 @@ pub(crate) enum Plan {
     Claim,
     /// Storage that a CSI driver makes for this pod alone.
     Csi,
+    /// A folder of an NFS server.
+    Nfs(Export),
     /// Files that containers read.
     Files { medium: Medium, payload: Payload },
 }
@@ -131,6 +134,9 @@ pub(crate) fn plan(pod: &Pod, volume: &Volume, found: &Found, node: Node) -> Res
         }
         Kind::Claim => return Ok(Plan::Claim),
         Kind::Csi => return Ok(Plan::Csi),
+        Kind::Nfs => {
+            return Ok(Plan::Nfs(Export { source: volume.nfs.clone().unwrap_or_default(), options: Vec::new() }));
+        }
         Kind::ConfigMap => {
             let source = volume.config_map.clone().unwrap_or_default();
             writing.mode = source.default_mode.unwrap_or(DEFAULT_MODE);
