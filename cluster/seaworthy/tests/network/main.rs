@@ -10,7 +10,7 @@
 //! adds one of its own.
 //!
 //! Needs root and Debian's packages containerd, runc, containernetworking-plugins, iproute2, nftables, busybox-static,
-//! curl, openssl and python3. If one is missing, the tests are skipped; with the environment variable `CI` set, they fail.
+//! curl, openssl, python3 and python3-grpcio. If one is missing, the tests are skipped; with the environment variable `CI` set, they fail.
 //! With `--nocapture`, they print how long each step takes.
 #![cfg(not(madsim))]
 #![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
@@ -22,6 +22,7 @@ mod machine;
 #[path = "../kubectl/session.rs"]
 mod session;
 mod site;
+mod storage;
 
 use cluster::{Cluster, address, start_agent, start_agent_with};
 use machine::until;
