@@ -24,6 +24,8 @@ pub enum Habit {
     CrowdedNodes,
     /// StatefulSets with claims are scaled, updated, broken and deleted, and claims compete for volumes.
     StatefulSets,
+    /// The pods of a StatefulSet move between nodes with the disks of a CSI driver.
+    Disks,
     /// A DaemonSet is updated and moved between nodes.
     DaemonSets,
     /// Jobs are run, suspended and deleted, and a CronJob starts more.
@@ -42,7 +44,7 @@ pub enum Habit {
 
 impl Habit {
     /// All habits.
-    pub const ALL: [Habit; 16] = [
+    pub const ALL: [Habit; 17] = [
         Habit::ReusedNames,
         Habit::Rescaling,
         Habit::ChangingNodes,
@@ -52,6 +54,7 @@ impl Habit {
         Habit::OwnedObjects,
         Habit::CrowdedNodes,
         Habit::StatefulSets,
+        Habit::Disks,
         Habit::DaemonSets,
         Habit::BatchJobs,
         Habit::Autoscaling,
@@ -84,6 +87,7 @@ impl Habit {
             Habit::OwnedObjects => "habit owned objects",
             Habit::CrowdedNodes => "habit crowded nodes",
             Habit::StatefulSets => "habit stateful sets",
+            Habit::Disks => "habit disks",
             Habit::DaemonSets => "habit daemon sets",
             Habit::BatchJobs => "habit batch jobs",
             Habit::Autoscaling => "habit autoscaling",
@@ -101,6 +105,7 @@ impl Habit {
             Habit::Rescaling | Habit::ChangingNodes | Habit::EditedBudgets | Habit::OwnedObjects => 400,
             Habit::FullNamespaces | Habit::LateNodes | Habit::CrowdedNodes => 300,
             Habit::StatefulSets | Habit::DaemonSets | Habit::BatchJobs | Habit::Autoscaling => 300,
+            Habit::Disks => 250,
             Habit::IdleCluster => 120,
         }
     }

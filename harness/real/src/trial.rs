@@ -298,6 +298,7 @@ fn record(order: &Order, struck: Struck, heard: Observed, seen: Samples, asked: 
             requests: Vec::new(),
             twin: None,
             tests: Vec::new(),
+            volumes: Vec::new(),
         },
         marks,
         healed_ns: order.config.faults_ns,
@@ -374,6 +375,7 @@ fn users(order: &Order, cluster: &Cluster, recorder: &Recorder, api: ClientConfi
         seed: order.seed,
         script: None,
         restart_agent: None,
+        has_disks: false,
     };
     let hosts = 0..order.config.client_hosts;
     hosts

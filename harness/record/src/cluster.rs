@@ -45,6 +45,36 @@ pub struct ClusterHistory {
     /// Conformance tests that ran, in the order in which they ended.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub tests: Vec<TestRun>,
+    /// Events of the storage system, in order of time. Their times are exact.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub volumes: Vec<VolumeEvent>,
+}
+
+/// Something that really happened to a volume on a node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VolumeEvent {
+    pub at_ns: Ns,
+    pub node: u32,
+    /// Name of the PersistentVolume.
+    pub volume: String,
+    pub change: VolumeChange,
+}
+
+/// The kind of a [`VolumeEvent`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum VolumeChange {
+    Attached,
+    Detached,
+    /// The volume left the folder of a pod.
+    Unmounted {
+        pod_uid: String,
+    },
+    /// A container read the number in the volume, 0 if there was none, and wrote a new one.
+    Written {
+        pod_uid: String,
+        found: u64,
+        wrote: u64,
+    },
 }
 
 /// A conformance test that ran.

@@ -195,6 +195,13 @@ pub const GUARANTEES: &[GuaranteeRow] = &[
         scope: Scope::Cluster,
     },
     GuaranteeRow {
+        id: Guarantee::C26,
+        text: "A volume has one node, and stays while it is used.",
+        side: Side::Safety,
+        scope: Scope::Cluster,
+        bound_ns: None,
+    },
+    GuaranteeRow {
         id: Guarantee::C27,
         text: "A bound claim keeps its volume, and shares it with none.",
         side: Side::Safety,
@@ -397,6 +404,13 @@ pub const GUARANTEES: &[GuaranteeRow] = &[
         scope: Scope::Cluster,
         bound_ns: Some(CONVERGE_NS),
     },
+    GuaranteeRow {
+        id: Guarantee::C56,
+        text: "A volume keeps its data wherever its pod goes.",
+        side: Side::Safety,
+        scope: Scope::Cluster,
+        bound_ns: None,
+    },
 ];
 
 /// Longest election timeout of the store's members.
@@ -471,6 +485,8 @@ pub enum Guarantee {
     C24,
     /// Disruption budgets.
     C25,
+    /// Attachments of volumes.
+    C26,
     /// Bindings of volumes.
     C27,
     /// Unique addresses.
@@ -529,6 +545,8 @@ pub enum Guarantee {
     C54,
     /// Progress of workloads.
     C55,
+    /// Data of volumes.
+    C56,
 }
 
 impl Guarantee {
@@ -591,17 +609,17 @@ mod tests {
         let ids: Vec<_> = GUARANTEES.iter().map(|g| g.id).collect();
         let all = [
             C1, C2, C3, C4, C5, C6, C7, C8, C9, C10, C11, C11B, C12, C13, C14, C15, C16, C17, C18, C19, C20, C21, C22,
-            C23, C24, C25, C27, C28, C29, C30, C31, C32, C33, C34, C35, C36, C37, C38, C39, C40, C41, C42, C43, C44,
-            C45, C46, C47, C48, C49, C50, C51, C52, C53, C54, C55,
+            C23, C24, C25, C26, C27, C28, C29, C30, C31, C32, C33, C34, C35, C36, C37, C38, C39, C40, C41, C42, C43,
+            C44, C45, C46, C47, C48, C49, C50, C51, C52, C53, C54, C55, C56,
         ];
         assert_eq!(ids, all);
         for g in GUARANTEES {
             // A new variant breaks the compilation of this match, and so reminds its author to add it to `all`.
             match g.id {
                 C1 | C2 | C3 | C4 | C5 | C6 | C7 | C8 | C9 | C10 | C11 | C11B | C12 | C13 | C14 | C15 | C16 | C17
-                | C18 | C19 | C20 | C21 | C22 | C23 | C24 | C25 | C27 | C28 | C29 | C30 | C31 | C32 | C33 | C34
-                | C35 | C36 | C37 | C38 | C39 | C40 | C41 | C42 | C43 | C44 | C45 | C46 | C47 | C48 | C49 | C50
-                | C51 | C52 | C53 | C54 | C55 => {
+                | C18 | C19 | C20 | C21 | C22 | C23 | C24 | C25 | C26 | C27 | C28 | C29 | C30 | C31 | C32 | C33
+                | C34 | C35 | C36 | C37 | C38 | C39 | C40 | C41 | C42 | C43 | C44 | C45 | C46 | C47 | C48 | C49
+                | C50 | C51 | C52 | C53 | C54 | C55 | C56 => {
                     assert_eq!(g.id.guaranteed(), g)
                 }
             }

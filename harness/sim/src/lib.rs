@@ -26,6 +26,7 @@ mod archive;
 mod component;
 mod credentials;
 mod crowd;
+mod disks;
 mod effects;
 mod listener;
 mod log;

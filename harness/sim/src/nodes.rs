@@ -7,6 +7,7 @@
 //! ```
 
 use crate::credentials::{Credentials, control_plane, node_agent, tenant};
+use crate::disks::Disks;
 use crate::effects::{ContainerTrouble, Host};
 use crate::stage::{Process, Stage, ip};
 use crate::suite;
@@ -25,7 +26,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::Notify;
 use workloads::deployments;
-use workloads::habits::node_joins_after_ms;
+use workloads::habits::{Habit, node_joins_after_ms};
 
 /// Port of the API servers.
 pub(crate) const API_PORT: u16 = 6443;
@@ -41,8 +42,10 @@ const DOMAIN: &str = "cluster.local";
 /// The nodes of a trial. There are none if it tests only a store.
 pub(crate) struct Nodes {
     pub(crate) ids: Vec<HostId>,
-    /// The host whose clients flood API servers, in trials of an orchestrator. No fault strikes it.
+    /// The host whose clients flood API servers, in trials of an orchestrator, and that runs the sidecars of `disks`. No fault strikes it.
     pub(crate) crowd: Option<HostId>,
+    /// The storage system, in trials whose users have that habit.
+    pub(crate) disks: Option<Arc<Disks>>,
     /// The running agent of each node, once it has started.
     agents: Vec<Mutex<Option<Arc<Agent>>>>,
     /// The injected container faults of each node.
@@ -74,8 +77,10 @@ impl Nodes {
         let users = nodes.chain(members).chain(clients).map(|(host, user)| (ip(host), user));
         // Conformance tests expect all nodes.
         let late_ms = |node| if config.tests.is_none() { node_joins_after_ms(seed, node) } else { 0 };
+        let has_disks = crowd.is_some() && config.tests.is_none() && Habit::Disks.is_on(seed);
         Self {
             crowd,
+            disks: has_disks.then(|| Disks::new(world, config.faults_ns)),
             agents: ids.iter().map(|_| Mutex::default()).collect(),
             faults: ids.iter().map(|_| faults_of_a_node()).collect(),
             joins_ns: (0..count).map(|node| late_ms(node) * 1_000_000).collect(),
@@ -112,6 +117,11 @@ fn faults_of_a_node() -> HollowFaults {
 
 fn node_name(node: u32) -> String {
     format!("n{}", node + 1)
+}
+
+/// Returns the number of the node with this name.
+pub(crate) fn node_number(name: &str) -> Option<u32> {
+    name.strip_prefix('n')?.parse::<u32>().ok()?.checked_sub(1)
 }
 
 /// Returns a node's address.
@@ -166,10 +176,15 @@ impl Stage {
             seed,
             script,
             restart_agent: Some(self.nodes.restarter()),
+            has_disks: self.nodes.disks.is_some(),
         })
     }
 
     pub(crate) fn start_nodes(self: &Arc<Self>) {
+        if let (Some(disks), Some(host)) = (self.nodes.disks.clone(), self.nodes.crowd) {
+            let api = client::ClientConfig::new(self.api_servers(), deployments::ADMINISTRATOR);
+            self.world.spawn_on(host, "disks", async move { disks.serve(client::Client::new(api)).await });
+        }
         for node in 0..self.nodes.count() {
             let stage = Arc::clone(self);
             let process = move || -> Process { Box::pin(Arc::clone(&stage).agent(node)) };
@@ -191,6 +206,11 @@ impl Stage {
         let mut config = AgentConfig::new(&node_name(node), node_address(node), "/data", api_servers);
         config.zone = format!("z{}", node % zones + 1);
         config.programs = Arc::new(StandardPrograms);
+        if let Some(disks) = &self.nodes.disks {
+            let (drivers, programs) = disks.on_node(node);
+            config.drivers = Some(drivers);
+            config.programs = programs;
+        }
         config.faults = self.nodes.faults[node as usize].clone();
         config.proxy = self.nodes.proxies[node as usize].clone();
         match Agent::start(config).await {

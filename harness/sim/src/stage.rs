@@ -504,6 +504,7 @@ impl Stage {
                 requests: lock(&self.nodes.requests).clone(),
                 twin: None,
                 tests,
+                volumes: self.nodes.disks.as_ref().map(|disks| disks.events()).unwrap_or_default(),
             },
             marks: seen.marks,
             ended_ns: self.world.now_ns(),

@@ -54,6 +54,7 @@ fn ask(what: &'static str, object: String, method: Method, path: String, body: O
 fn collection(resource: &str, namespace: &str) -> String {
     let group = match resource {
         "deployments" | "daemonsets" | "statefulsets" => "/apis/apps/v1",
+        "storageclasses" => "/apis/storage.k8s.io/v1",
         "cronjobs" | "jobs" => "/apis/batch/v1",
         "horizontalpodautoscalers" => "/apis/autoscaling/v2",
         "poddisruptionbudgets" => "/apis/policy/v1",

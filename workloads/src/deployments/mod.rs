@@ -38,7 +38,7 @@ mod visit;
 
 pub use access::{ADMINISTRATOR, TENANTS};
 pub use ask::MISSING_IMAGE;
-pub use fleet::QUEUE_LENGTH;
+pub use fleet::{DISK_DRIVER, QUEUE_LENGTH};
 pub use keeper::RestartAgent;
 pub use plan::{app_name, namespace_of};
 
@@ -79,6 +79,8 @@ pub struct Setting {
     pub script: Option<Arc<[EffectiveWrite]>>,
     /// Restarts agents of nodes. Without it, no user removes a node.
     pub restart_agent: Option<Arc<RestartAgent>>,
+    /// True if the cluster has the driver [`DISK_DRIVER`].
+    pub has_disks: bool,
 }
 
 impl Setting {

@@ -194,6 +194,12 @@ mod tests {
     }
 
     #[test]
+    fn an_attacher_lifts_its_own_finalizer() {
+        let (mut builder, key) = (ClusterHistoryBuilder::new(), "storage.k8s.io/volumeattachments/x");
+        builder.put(key, &held(r#""external-attacher/disks""#)).delete(key).passes(check, Guarantee::C31, 1);
+    }
+
+    #[test]
     fn an_orderly_end_passes() {
         let mut builder = ClusterHistoryBuilder::new();
         builder.put("core/namespaces/team", &namespace("", r#""kubernetes""#));

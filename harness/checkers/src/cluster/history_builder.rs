@@ -140,6 +140,13 @@ impl ClusterHistoryBuilder {
         self
     }
 
+    /// Adds an event of the volume `v`.
+    pub(crate) fn volume(&mut self, node: u32, change: record::VolumeChange) -> &mut Self {
+        let at_ns = self.container(node, "", "", "").at_ns;
+        self.record.cluster.volumes.push(record::VolumeEvent { at_ns, node, volume: "v".to_owned(), change });
+        self
+    }
+
     /// Returns a container at the current time: `container(0, "uid-a", "web", "c1")`.
     pub(crate) fn container(&self, node: u32, pod_uid: &str, name: &str, id: &str) -> Container {
         Container {

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! Record -> World { commits: typed objects changed by each revision; sights, calls, writes, faults, quiet_ns }
-//!        -> c8 .. c55 -> Verdict
+//!        -> c8 .. c56 -> Verdict
 //! ```
 //!
 //! Objects are taken from the store, revision by revision, and containers from the harness's own observations. The
@@ -27,6 +27,7 @@ mod c22_jobs_count_once;
 mod c23_starts_of_jobs;
 mod c24_one_daemon_per_node;
 mod c25_disruption_budgets;
+mod c26_attachments;
 mod c27_bindings_of_volumes;
 mod c28_unique_addresses;
 mod c29_living_owners;
@@ -56,6 +57,7 @@ mod c52_tokens;
 mod c53_ends_of_pods;
 mod c54_autoscalers;
 mod c55_workloads_progress;
+mod c56_data_of_volumes;
 mod c8_caches_converge;
 mod excerpts;
 mod facts;
@@ -145,6 +147,7 @@ pub(crate) fn judge(record: &Record, log: &Log<'_>) -> Vec<Verdict> {
         c23_starts_of_jobs::check,
         c24_one_daemon_per_node::check,
         c25_disruption_budgets::check,
+        c26_attachments::check,
         c27_bindings_of_volumes::check,
         c28_unique_addresses::check,
         c29_living_owners::check,
@@ -173,6 +176,7 @@ pub(crate) fn judge(record: &Record, log: &Log<'_>) -> Vec<Verdict> {
         c53_ends_of_pods::check,
         c54_autoscalers::check,
         c55_workloads_progress::check,
+        c56_data_of_volumes::check,
     ];
     let verdicts = checks.iter().map(|check| check(&world));
     if record.config.tests.is_none() {

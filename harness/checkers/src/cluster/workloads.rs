@@ -328,7 +328,7 @@ pub(crate) fn is_foreign(finalizer: &str) -> bool {
     !matches!(
         finalizer,
         FOREGROUND | ORPHAN | JOB_TRACKING | "kubernetes.io/pvc-protection" | "kubernetes.io/pv-protection"
-    )
+    ) && !finalizer.starts_with("external-attacher/")
 }
 
 /// Returns whether a user has to lift a finalizer of the object.

@@ -19,6 +19,9 @@ const NAMESPACE: &str = "fleet";
 /// Value of the external metric that the autoscaler follows. Its owner changes the target instead.
 pub const QUEUE_LENGTH: u32 = 12;
 
+/// Name of the CSI driver that simulated clusters have for [`Habit::Disks`].
+pub const DISK_DRIVER: &str = "disks.example.com";
+
 /// The requests of an owner.
 struct Routine {
     first: Vec<ApiWrite>,
@@ -39,8 +42,10 @@ pub(super) fn owners(setting: &Setting) -> Vec<JoinHandle<()>> {
         (Habit::DaemonSets, sets::daemons(random)),
         (Habit::Autoscaling, sets::autoscaled(random)),
         (Habit::BatchJobs, batch::routine(random)),
+        (Habit::Disks, sets::on_disks()),
     ];
-    let chosen = (1..).zip(routines).filter(|(_, (habit, _))| habit.is_on(setting.seed));
+    let is_on = |habit: Habit| habit.is_on(setting.seed) && (habit != Habit::Disks || setting.has_disks);
+    let chosen = (1..).zip(routines).filter(|(_, (habit, _))| is_on(*habit));
     chosen.map(|(number, (_, routine))| rt::task::spawn("fleet", follow(setting.clone(), number, routine))).collect()
 }
 

@@ -1,7 +1,7 @@
 //! StatefulSets, a DaemonSet and an autoscaler.
 
 use super::super::ask::{ApiWrite, MISSING_IMAGE};
-use super::{NAMESPACE, QUEUE_LENGTH, Routine, change, create, delete, one_of, volumes};
+use super::{DISK_DRIVER, NAMESPACE, QUEUE_LENGTH, Routine, change, create, delete, one_of, volumes};
 use rt::random::Random;
 use serde_json::{Value, json};
 
@@ -40,6 +40,27 @@ fn database(random: &mut Random) -> ApiWrite {
         }
     }
     create("statefulsets", "db", &spec)
+}
+
+/// Returns the routine of a StatefulSet whose pods are replaced often, so that their disks move.
+pub(super) fn on_disks() -> Routine {
+    let class = json!({"metadata": {"name": "disks"}, "provisioner": DISK_DRIVER});
+    let mut spec = with_image("vault", IMAGES[0]);
+    spec["replicas"] = 2.into();
+    spec["podManagementPolicy"] = "Parallel".into();
+    spec["volumeClaimTemplates"] = json!([{"metadata": {"name": "data"}, "spec": volumes::claim("disks")}]);
+    spec["template"]["spec"]["containers"][0]["volumeMounts"] = json!([{"name": "data", "mountPath": "/data"}]);
+    let action = |random: &mut Random| {
+        let pod = format!("vault-{}", random.below(2));
+        vec![match random.below(10) {
+            0..=4 => ApiWrite::delete_pod(NAMESPACE, &pod),
+            5..=8 => ApiWrite::delete_object("pods", NAMESPACE, &pod, json!({"gracePeriodSeconds": 0})),
+            _ => change("statefulsets", "vault", &json!({"replicas": random.range(1..3)})),
+        }]
+    };
+    let first =
+        vec![ApiWrite::create_object("storageclasses", "", "disks", class), create("statefulsets", "vault", &spec)];
+    Routine { first, action, pause_ms: 3_000..12_000, last: Vec::new() }
 }
 
 pub(super) fn daemons(random: &mut Random) -> Routine {

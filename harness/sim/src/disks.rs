@@ -1,0 +1,262 @@
+//! A storage system for hollow nodes: disks that hold data, with a CSI driver and its sidecars.
+//!
+//! ```text
+//! claims ─provisioner─▶ PersistentVolumes        VolumeAttachments ─attacher─▶ disk ◀─attached─▶ node
+//! agent ─Stage─▶ the node caches the disk ─Publish─▶ target ◀─ a container reads and writes when it starts
+//! ```
+//!
+//! The system protects nobody. It attaches a disk to any number of nodes, and takes it from one that uses it. A node reads
+//! from its cache, so it does not see what another node writes. A container without its mount writes to the node's own disk.
+
+use api::core::v1::{PersistentVolume, PersistentVolumeClaim};
+use api::storage::v1::VolumeAttachment;
+use api::{ObjectExt, ObjectMeta};
+use client::{Client, Error, Informers};
+use faults::Ns;
+use kubelet::csi::{Call, Capabilities, Driver, DriverError, DriverInfo, Drivers};
+use kubelet::hollow::{ContainerSpec, Program, Programs, StandardPrograms};
+use record::{VolumeChange, VolumeEvent};
+use rt::lock;
+use rt::random::Random;
+use rt::sim::World;
+use rt::task::BoxFuture;
+use rt::time::sleep;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use workloads::deployments::DISK_DRIVER;
+
+/// Finalizer by which the attacher keeps a VolumeAttachment until the disk is detached.
+const FINALIZER: &str = "external-attacher/disks";
+/// Longest duration of a call of the driver, and of an attach or detach.
+const SLOWEST: Duration = Duration::from_millis(600);
+/// Share of calls that are lost while faults last, and of answers, in thousandths.
+const LOST_PERMILLE: u32 = 80;
+/// Pause of the sidecars after a failed request.
+const RETRY: Duration = Duration::from_millis(500);
+
+/// The storage system of a trial.
+pub(crate) struct Disks {
+    world: World,
+    /// Time until which the driver loses calls and answers.
+    faults_ns: Ns,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    /// By the name of the volume.
+    disks: BTreeMap<String, Disk>,
+    nodes: BTreeMap<u32, Mounts>,
+    events: Vec<VolumeEvent>,
+}
+
+#[derive(Default)]
+struct Disk {
+    /// The number that was written last, or 0.
+    data: u64,
+    nodes: BTreeSet<u32>,
+}
+
+/// The mounts of a node, which last until its next boot.
+#[derive(Default)]
+struct Mounts {
+    boot_id: String,
+    /// The cached data of the staged disks.
+    staged: BTreeMap<String, u64>,
+    targets: BTreeSet<String>,
+}
+
+/// The driver and the containers of one node.
+pub(crate) struct NodeSide {
+    disks: Arc<Disks>,
+    node: u32,
+    random: Mutex<Random>,
+}
+
+impl Disks {
+    pub(crate) fn new(world: &World, faults_ns: Ns) -> Arc<Self> {
+        Arc::new(Self { world: world.clone(), faults_ns, state: Mutex::default() })
+    }
+
+    pub(crate) fn events(&self) -> Vec<VolumeEvent> {
+        lock(&self.state).events.clone()
+    }
+
+    /// Returns the drivers and programs for an agent that starts in this task.
+    pub(crate) fn on_node(self: &Arc<Self>, node: u32) -> (Drivers, Arc<NodeSide>) {
+        let boot_id = rt::boot_id();
+        let mut state = lock(&self.state);
+        if state.nodes.get(&node).is_none_or(|mounts| mounts.boot_id != boot_id) {
+            state.nodes.insert(node, Mounts { boot_id, ..Mounts::default() });
+        }
+        let side = Arc::new(NodeSide { disks: self.clone(), node, random: Mutex::new(rt::random::stream("disks")) });
+        let capabilities = Capabilities { stages: true, ..Capabilities::default() };
+        let drivers = Drivers::default();
+        let info = DriverInfo { node_id: node.to_string(), capabilities, ..DriverInfo::default() };
+        drivers.register(DISK_DRIVER, info, side.clone());
+        (drivers, side)
+    }
+
+    /// Runs the provisioner and the attacher, forever.
+    pub(crate) async fn serve(self: Arc<Self>, client: Client) {
+        let mut informers = Informers::new(client.clone());
+        informers.follow::<PersistentVolumeClaim>();
+        informers.follow::<VolumeAttachment>();
+        let following = informers.start();
+        let (mut changes, mut random) = (following.subscribe(), rt::random::stream("attacher"));
+        let mut provisioned = BTreeSet::new();
+        loop {
+            let (caches, mut has_failed) = (following.caches(), false);
+            let claims: Vec<_> = caches.all::<PersistentVolumeClaim>().cloned().collect();
+            for claim in claims {
+                let Some(new) = new_volume(&claim).filter(|_| !provisioned.contains(claim.uid())) else { continue };
+                match client.create(&new).await {
+                    Err(error) if !error.is_already_exists() => has_failed = true,
+                    Ok(_) | Err(_) => drop(provisioned.insert(claim.uid().to_owned())),
+                }
+            }
+            let attachments: Vec<_> = caches.all::<VolumeAttachment>().cloned().collect();
+            for attachment in attachments {
+                has_failed |= self.attend(&client, &attachment, random.jitter(SLOWEST)).await.is_err();
+            }
+            if has_failed {
+                sleep(RETRY).await;
+            } else {
+                changes.next().await;
+            }
+        }
+    }
+
+    async fn attend(&self, client: &Client, attachment: &VolumeAttachment, takes: Duration) -> Result<(), Error> {
+        let mut changed = attachment.clone();
+        let is_held = changed.metadata.finalizers.as_ref().is_some_and(|finalizers| !finalizers.is_empty());
+        let is_attached = changed.status.as_ref().is_some_and(|status| status.attached);
+        match (attachment.is_terminating(), is_held) {
+            (true, false) => return Ok(()),
+            (false, true) if is_attached => return Ok(()),
+            (false, false) => changed.metadata.finalizers = Some(vec![FINALIZER.to_owned()]),
+            (false, true) => {
+                sleep(takes).await;
+                self.connect(attachment, true);
+                changed.status.get_or_insert_default().attached = true;
+                return client.update_status(&changed).await.map(drop);
+            }
+            (true, true) => {
+                sleep(takes).await;
+                self.connect(attachment, false);
+                changed.metadata.finalizers = None;
+            }
+        }
+        client.update(&changed).await.map(drop)
+    }
+
+    fn connect(&self, attachment: &VolumeAttachment, attaches: bool) {
+        let volume = attachment.spec.source.persistent_volume_name.clone().unwrap_or_default();
+        let Some(node) = crate::nodes::node_number(&attachment.spec.node_name) else { return };
+        let mut state = lock(&self.state);
+        let nodes = &mut state.disks.entry(volume.clone()).or_default().nodes;
+        if if attaches { nodes.insert(node) } else { nodes.remove(&node) } {
+            let change = if attaches { VolumeChange::Attached } else { VolumeChange::Detached };
+            state.events.push(VolumeEvent { at_ns: self.world.now_ns(), node, volume, change });
+        }
+    }
+}
+
+/// Returns the volume for a claim that waits for this driver.
+fn new_volume(claim: &PersistentVolumeClaim) -> Option<PersistentVolume> {
+    claim.annotations().get("volume.kubernetes.io/storage-provisioner").filter(|name| *name == DISK_DRIVER)?;
+    let (name, wants) = (format!("pvc-{}", claim.uid()), claim.spec.clone()?);
+    let mut new = PersistentVolume::default();
+    let spec = new.spec.insert(api::core::v1::PersistentVolumeSpec {
+        access_modes: wants.access_modes,
+        capacity: wants.resources?.requests,
+        claim_ref: Some(client::plan::reference(claim)),
+        storage_class_name: wants.storage_class_name,
+        ..Default::default()
+    });
+    let source = spec.csi.get_or_insert_default();
+    (source.driver, source.volume_handle) = (DISK_DRIVER.to_owned(), name.clone());
+    new.metadata = ObjectMeta { name: Some(name), ..ObjectMeta::default() };
+    Some(new)
+}
+
+/// Returns the pod's UID and the volume in a path that ends with `UID/volumes/kubernetes.io~csi/VOLUME/mount`.
+fn parts(target: &str) -> (String, String) {
+    let part = |from_end| target.rsplit('/').nth(from_end).unwrap_or_default().to_owned();
+    (part(4), part(1))
+}
+
+impl NodeSide {
+    fn perform(&self, call: &Call) -> Result<(), DriverError> {
+        let (at_ns, node) = (self.disks.world.now_ns(), self.node);
+        let State { disks, nodes, events } = &mut *lock(&self.disks.state);
+        let mounts = nodes.entry(node).or_default();
+        let refused = |why: &str| DriverError::Refused(why.to_owned());
+        match call {
+            Call::Stage { volume, .. } => {
+                let disk = disks.get(&volume.handle).filter(|disk| disk.nodes.contains(&node));
+                let data = disk.ok_or_else(|| refused("the disk is not attached"))?.data;
+                mounts.staged.entry(volume.handle.clone()).or_insert(data);
+            }
+            Call::Unstage { handle, .. } => {
+                if mounts.targets.iter().any(|target| parts(target).1 == *handle) {
+                    return Err(refused("the disk is still published"));
+                }
+                mounts.staged.remove(handle);
+            }
+            Call::Publish { volume, target, .. } => {
+                mounts.staged.get(&volume.handle).ok_or_else(|| refused("the disk is not staged"))?;
+                mounts.targets.insert(target.clone());
+            }
+            Call::Unpublish { target, .. } => {
+                if mounts.targets.remove(target) {
+                    let (pod_uid, volume) = parts(target);
+                    events.push(VolumeEvent { at_ns, node, volume, change: VolumeChange::Unmounted { pod_uid } });
+                }
+            }
+            Call::Expand { .. } => return Err(DriverError::Infeasible("the disks have no size".to_owned())),
+        }
+        Ok(())
+    }
+
+    /// Reads the number in a mounted folder and writes a new one. A disk that was taken away only gives errors.
+    fn write(&self, target: &str) {
+        let (at_ns, node, (pod_uid, volume)) = (self.disks.world.now_ns(), self.node, parts(target));
+        let State { disks, nodes, events } = &mut *lock(&self.disks.state);
+        let (mounts, wrote) = (nodes.entry(node).or_default(), events.len() as u64 + 1);
+        let mut found = 0;
+        if let Some(cached) = mounts.staged.get_mut(&volume).filter(|_| mounts.targets.contains(target)) {
+            let Some(disk) = disks.get_mut(&volume).filter(|disk| disk.nodes.contains(&node)) else { return };
+            found = std::mem::replace(cached, wrote);
+            disk.data = wrote;
+        }
+        events.push(VolumeEvent { at_ns, node, volume, change: VolumeChange::Written { pod_uid, found, wrote } });
+    }
+}
+
+impl Driver for NodeSide {
+    fn call<'a>(&'a self, call: &'a Call) -> BoxFuture<'a, Result<(), DriverError>> {
+        let is_stormy = self.disks.world.now_ns() < self.disks.faults_ns;
+        let (takes, [loses_call, loses_answer]) = {
+            let mut random = lock(&self.random);
+            (random.jitter(SLOWEST), [(); 2].map(|()| random.chance(LOST_PERMILLE) && is_stormy))
+        };
+        Box::pin(async move {
+            sleep(takes).await;
+            let answer = (!loses_call).then(|| self.perform(call)).filter(|_| !loses_answer);
+            answer.unwrap_or_else(|| Err(DriverError::Unanswered("the driver did not answer".to_owned())))
+        })
+    }
+}
+
+impl Programs for NodeSide {
+    fn program(&self, container: &ContainerSpec) -> Program {
+        container.volumes.iter().for_each(|target| self.write(target));
+        StandardPrograms.program(container)
+    }
+
+    fn exists(&self, image: &str) -> bool {
+        StandardPrograms.exists(image)
+    }
+}
