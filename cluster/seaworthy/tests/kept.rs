@@ -64,19 +64,41 @@ async fn check(client: &Client) {
     assert_eq!(uids, expected);
 }
 
+/// Starts the whole cluster that was kept, and checks it.
+async fn start_up(kept: &Kept, pods: &str) -> Up {
+    let pods = pods.parse().unwrap();
+    let up = Up::start(UpConfig { listen: "127.0.0.1:0".to_owned(), pods, ..UpConfig::new(&kept.path("up")) });
+    let up = up.await.unwrap();
+    timeout(Duration::from_secs(60), up.ready()).await.unwrap();
+    check(up.admin()).await;
+    up
+}
+
 #[test]
 fn a_whole_cluster_of_12580ff_goes_on() {
     let kept = Kept::unpack("12580ff", "up");
     rt::task::block_on(async {
-        let pods = "127.211.0.0/16".parse().unwrap();
-        let up = Up::start(UpConfig { listen: "127.0.0.1:0".to_owned(), pods, ..UpConfig::new(&kept.path("up")) });
-        let up = up.await.unwrap();
-        timeout(Duration::from_secs(60), up.ready()).await.unwrap();
-        check(up.admin()).await;
+        let up = start_up(&kept, "127.211.0.0/16").await;
         // It is from before roles, so that its users keep their rights until somebody takes them away.
         let binding = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings/seaworthy:before-roles";
         let answer = up.admin().request(Method::GET, binding, JSON, Vec::new().into()).await.unwrap();
         assert_eq!(answer.code, 200);
+        up.shutdown().await;
+    });
+}
+
+#[test]
+fn a_whole_cluster_of_store_format_3_goes_on_with_its_managed_fields() {
+    let kept = Kept::unpack("format-3", "managed");
+    rt::task::block_on(async {
+        let up = start_up(&kept, "127.213.0.0/16").await;
+        let map: ConfigMap = up.admin().with_managed_fields().get("default", "kept").await.unwrap();
+        let [entry] = &map.metadata.managed_fields.unwrap()[..] else { panic!("it has one manager") };
+        let fields = entry.fields_v1.as_ref().unwrap().0.to_string();
+        assert_eq!(
+            (entry.manager.as_deref(), &*fields),
+            (Some("kubectl-create"), r#"{"f:data":{".":{},"f:pods":{},"f:text":{}}}"#)
+        );
         up.shutdown().await;
     });
 }

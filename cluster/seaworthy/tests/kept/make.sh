@@ -1,10 +1,13 @@
 #!/usr/bin/env bash
 # Makes the data directories that the test `kept` opens, with the program of a release:
 #
-#   ./make.sh PROGRAM NAME      writes NAME.tar.gz beside this file; needs kubectl
+#   ./make.sh PROGRAM NAME [N]      writes NAME.tar.gz beside this file; needs kubectl
+#
+# Pods get addresses from 127.N.0.0/16 and the next range. Tests run at once, so each archive needs an N of its own.
 set -euo pipefail
 program=$(realpath "$1")
 folder=$(cd "$(dirname "$0")" && pwd)
+range=${3:-211}
 work=$(mktemp -d)
 pids=()
 trap 'kill "${pids[@]}" 2>/dev/null || true; rm -rf "$work"' EXIT
@@ -27,9 +30,9 @@ fill() {
 		--from-literal=pods="$(kubectl get pods -o jsonpath='{range .items[*]}{.metadata.uid}{"\n"}{end}' | sort)"
 }
 
-run up up --data-dir up --listen 127.0.0.1:17443 --pod-cidr 127.211.0.0/16
+run up up --data-dir up --listen 127.0.0.1:17443 --pod-cidr "127.$range.0.0/16"
 fill up/kubeconfig
-run s1 server --name s1 --data-dir s1 --pod-cidr 127.212.0.0/16 --server s1=127.0.0.1:17380,127.0.0.1:17444
+run s1 server --name s1 --data-dir s1 --pod-cidr "127.$((range + 1)).0.0/16" --server s1=127.0.0.1:17380,127.0.0.1:17444
 until [ -s s1/agent-token ]; do sleep 0.2; done
 run n1 agent --node n1 --data-dir n1 --server 127.0.0.1:17444 --token-file s1/agent-token
 fill s1/kubeconfig
