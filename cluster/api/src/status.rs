@@ -178,8 +178,9 @@ impl Status {
     pub fn body(&self) -> v1::Status {
         v1::Status {
             code: Some(i32::from(self.code)),
-            // kubectl reads the details of a 404 without checking that there are any.
-            details: (self.code == 404 || *self.details != StatusDetails::default()).then(|| (*self.details).clone()),
+            // kubectl reads the details of a 404 or 422 without checking that there are any.
+            details: (matches!(self.code, 404 | 422) || *self.details != StatusDetails::default())
+                .then(|| (*self.details).clone()),
             message: Some(self.message.clone()),
             metadata: v1::ListMeta::default(),
             reason: (!self.reason.is_empty()).then(|| self.reason.to_owned()),

@@ -42,12 +42,6 @@ impl From<YamlError> for Status {
     }
 }
 
-impl From<ScanError> for YamlError {
-    fn from(error: ScanError) -> Self {
-        at(error.marker().line(), error.info())
-    }
-}
-
 /// Parses the first document. Also returns upstream's message for duplicate keys, of which the last one counts.
 ///
 /// # Errors
@@ -82,10 +76,14 @@ enum Failure {
     Other(YamlError),
 }
 
-impl From<ScanError> for Failure {
-    fn from(error: ScanError) -> Self {
-        let (start, is_outdented) = (error.marker().index(), error.info() == quoted::TOLD);
-        if is_outdented { Self::Outdented { start, error: error.into() } } else { Self::Other(error.into()) }
+impl Failure {
+    /// Converts an error in `text`. As in Go, it leaves out what the parser was doing, and names no line after the last.
+    fn of(found: &ScanError, text: &str) -> Self {
+        let without_context = found.info().strip_prefix("while parsing").and_then(|info| info.split_once(", "));
+        let line = found.marker().line().min(text.lines().count().max(1));
+        let error = at(line, without_context.map_or(found.info(), |(_, what)| what));
+        let start = found.marker().index();
+        if found.info() == quoted::TOLD { Self::Outdented { start, error } } else { Self::Other(error) }
     }
 }
 
@@ -98,7 +96,7 @@ impl From<YamlError> for Failure {
 fn read(text: &str, max_bytes: usize) -> Result<(Value, Option<String>), Failure> {
     let mut reader = Reader { max_bytes, ..Reader::default() };
     for event in Parser::new_from_str(text) {
-        let (event, span) = event?;
+        let (event, span) = event.map_err(|error| Failure::of(&error, text))?;
         reader.line = span.start.line();
         match event {
             Event::Scalar(text, style, anchor, tag) => {

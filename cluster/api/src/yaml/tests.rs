@@ -19,9 +19,7 @@ fn check(document: &str, expected: Expect) {
 fn scalars_mean_what_upstreams_library_makes_of_them() {
     check(
         "[yes, NO, on, y, ~, , 'yes', !!str 1, 0777, 0x1f, 0b11, -3, +4, 1_000, 1.5, 2.0, 1e3, .5, 08, 18446744073709551615]",
-        expect![
-            "error converting YAML to JSON: yaml: line 1: while parsing a node, did not find expected node content"
-        ],
+        expect!["error converting YAML to JSON: yaml: line 1: did not find expected node content"],
     );
     check(
         "[2024-01-02T03:04:05Z, 10.0.0.1, 1Gi, 100m, 1:30, -x, .x, 0x, +-1, !!int '7', !!float 1.5]",
@@ -87,11 +85,8 @@ fn what_is_no_yaml_is_refused_with_its_line() {
         "a:\n\tb: 1",
         expect!["error converting YAML to JSON: yaml: line 2: tabs disallowed within this context (block indentation)"],
     );
-    check(
-        "[1, 2",
-        expect!["error converting YAML to JSON: yaml: line 2: while parsing a flow sequence, expected ',' or ']'"],
-    );
-    check("a: *b", expect!["error converting YAML to JSON: yaml: line 1: while parsing node, found unknown anchor"]);
+    check("[1, 2", expect!["error converting YAML to JSON: yaml: line 1: expected ',' or ']'"]);
+    check("a: *b", expect!["error converting YAML to JSON: yaml: line 1: found unknown anchor"]);
     check("&a [*a]", expect!["error converting YAML to JSON: yaml: line 1: an anchor's value contains itself"]);
     check("{[1]: 2}", expect!["error converting YAML to JSON: yaml: line 1: invalid map key: [1]"]);
     assert!(parse(&[0xff, 0xfe, 0xff], LIMIT).is_err());
