@@ -10,6 +10,7 @@ use api::resource::Subresource;
 use api::selector::Fields;
 use api::table::Column;
 use api::{Resource, Status, Timestamp, kinds};
+use rt::task::compute;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
@@ -83,17 +84,24 @@ pub fn prepare(
     old: Option<&Value>,
     warnings: &mut Vec<String>,
 ) -> Result<Value, Status> {
+    if target.custom.is_none() && !is_definition(target) {
+        return prepare_built_in(target, new, old);
+    }
     let is_status = target.subresource == Some(Subresource::Status);
-    let prepared = match (target.custom.as_ref().map(CustomVersion::rules), old) {
-        (None, _) if !is_definition(target) => return prepare_built_in(target, new, old),
+    // Within their limits, rules and schemas can take a second.
+    let prepared = compute(|| match (target.custom.as_ref().map(CustomVersion::rules), old) {
         (None, None) => custom::crd::prepare_create(&mut new),
         (None, Some(old)) if is_status => custom::crd::prepare_status_update(&mut new, old).map(|()| Vec::new()),
         (None, Some(old)) => custom::crd::prepare_update(&mut new, old),
         (Some(rules), None) => rules.prepare_create(&mut new),
         (Some(rules), Some(old)) if is_status => rules.prepare_status_update(&mut new, old),
         (Some(rules), Some(old)) => rules.prepare_update(&mut new, old),
-    };
-    warnings.extend(prepared.map_err(|errors| Status::invalid(&target.resource, meta_text(&new, "name"), &errors))?);
+    });
+    warnings.extend(prepared.map_err(|errors| {
+        // Upstream names the kind in the body, even if that is the error.
+        let kind = new["kind"].as_str().map_or_else(|| target.resource.kind.clone(), |kind| kind.to_owned().into());
+        Status::invalid(&Resource { kind, ..Resource::clone(&target.resource) }, meta_text(&new, "name"), &errors)
+    })?);
     Ok(new)
 }
 

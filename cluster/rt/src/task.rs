@@ -289,6 +289,21 @@ pub fn block_on<F: Future>(future: F) -> F::Output {
         .block_on(future)
 }
 
+/// Runs a computation that can take long, and lets another thread run the other tasks meanwhile. In a simulation it takes no
+/// time.
+pub fn compute<T>(work: impl FnOnce() -> T) -> T {
+    #[cfg(madsim)]
+    if crate::context::current().is_some() {
+        return work();
+    }
+    let runtime = tokio::runtime::Handle::try_current();
+    if runtime.is_ok_and(|it| it.runtime_flavor() == tokio::runtime::RuntimeFlavor::MultiThread) {
+        tokio::task::block_in_place(work)
+    } else {
+        work()
+    }
+}
+
 /// Completes when the system asks the process to end: on SIGTERM, or on SIGINT, which a terminal sends for ctrl-c.
 /// Never completes in the simulator.
 pub async fn shutdown_signal() {

@@ -174,13 +174,8 @@ impl<'a> Review<'a> {
             let judged = match self.converted(&states, policy.convert_to).await {
                 Ok(converted) => {
                     let (objects, warnings) = (converted.as_ref().unwrap_or(&states).borrow(), &self.reviews.warnings);
-                    policy.evaluate(
-                        &request,
-                        objects,
-                        self,
-                        &|user, asked| self.authorize(user, asked),
-                        &mut lock(warnings),
-                    )
+                    let authorize = |user: &User, asked: &Attributes<'_>| self.authorize(user, asked);
+                    rt::task::compute(|| policy.evaluate(&request, objects, self, &authorize, &mut lock(warnings)))
                 }
                 Err(status) => policy.conversion_failed(&request, states.borrow(), &status.message),
             };

@@ -1,8 +1,10 @@
 //! OpenAPI v3, generated from the table of resources and the facts in `api::schema`.
 //!
 //! `kubectl` reads three things in it: whether a patch supports `fieldValidation` and strategic merge, the kind that
-//! each path belongs to, and the types with their merge keys. There are no descriptions, because the facts have none.
+//! each path belongs to, and the types with their merge keys. The facts have no descriptions, so only the
+//! metadata that every object has is described here.
 
+mod metadata;
 pub mod v2;
 
 use crate::answer::discovery::{VERSION, groups_and_versions, has_deletecollection, hash, kind_of, of, tagged};
@@ -195,7 +197,13 @@ fn object_schema(kinds: &Kinds, ty: &Type) -> Value {
     let mut schema = Map::new();
     let mut properties = Map::new();
     for field in &ty.fields {
-        properties.insert(field.name.to_owned(), field_schema(field));
+        let mut schema = field_schema(field);
+        if let Some(description) = metadata::describe(ty, field) {
+            // A reference cannot have other fields beside it.
+            schema = if schema.get("$ref").is_some() { json!({"allOf": [schema]}) } else { schema };
+            schema["description"] = description.into();
+        }
+        properties.insert(field.name.to_owned(), schema);
     }
     let required: Vec<&str> = ty.fields.iter().filter(|field| field.required).map(|field| field.name).collect();
     schema.insert("type".to_owned(), "object".into());
