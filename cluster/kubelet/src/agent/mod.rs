@@ -47,13 +47,13 @@ use crate::translate::ContainerSettings;
 use crate::upkeep::Upkeep;
 use crate::volumes::{Volumes, claims};
 use api::core::v1::Taint;
-use client::{Client, Recorder};
-use effects::Outcome;
+use client::{Client, Following, Recorder};
+use effects::{Outcome, Tools};
 use linux::Linux;
 use listing::{Listed, Questions};
 use mark::sometimes;
 use records::Records;
-use rt::task::AbortOnDrop;
+use rt::task::{AbortOnDrop, spawn};
 use rt::tls::ServerTls;
 use std::collections::BTreeMap;
 use std::io;
@@ -265,49 +265,25 @@ impl Agent {
         client: Client,
         runtime: Arc<dyn ContainerRuntime>,
     ) -> Result<Agent, StartError> {
-        if let (Some(linux), None) = (&linux, &config.machine) {
-            config.machine = Some(MachineInfo::read(linux, &config.folders).await.map_err(StartError::Machine)?);
-        }
-        if let Some(linux) = &linux
-            && let Ok(layout) = linux.cgroups.layout().await
-        {
-            config.containers.cgroup_v2 = layout.version() == linux::cgroups::Version::V2;
-            config.containers.swap_limits = files::has_swap_limits().await;
-        }
-        if let Some(machine) = &config.machine {
-            config.capacity = machine.capacity(config.capacity.pods);
-        }
+        describe_machine(linux.as_ref(), &mut config).await.map_err(StartError::Machine)?;
         let listener = match config.listen {
             Some(wanted) => server::listen(wanted).await,
             None => None,
         };
         config.listen = listener.as_ref().and_then(|listener| listener.local_addr().ok());
         let error = |source| StartError::Records { path: config.data_dir.clone(), source };
-        let records = Arc::new(Records::open(&config.data_dir).await.map_err(error)?);
-        let recorder = Recorder::new(client.clone(), "kubelet", &config.node);
+        let (tools, following) = open_tools(linux.as_ref(), &config, client, runtime).await.map_err(error)?;
         let clock = client::Clock::new();
         let (sender, messages) = mpsc::channel(MESSAGES);
         let writer = Writer::new();
-        let shared = view::AgentState::new(&config.node, records.clone(), writer.clone(), runtime.clone());
+        let shared = view::AgentState::new(&config.node, tools.records.clone(), writer.clone(), tools.runtime.clone());
         let stop = Arc::new(Notify::new());
-        let mut informers = client::Informers::new(client.clone());
-        informers.follow_fields::<api::core::v1::Pod>(&format!("spec.nodeName={}", config.node));
-        informers.follow_fields::<api::core::v1::Node>(&format!("metadata.name={}", config.node));
-        let tells_services = config.containers.api_server.is_some();
-        if tells_services {
-            informers.follow::<api::core::v1::Service>();
-        }
-        let following = informers.start();
-        let changed = records.node_changed.clone();
-        let mounter = Mounter::open(&config, client.clone(), recorder.clone(), linux.is_some(), changed).await;
-        let mounter = mounter.map_err(error)?;
-        let devices = Devices::open(&config).await.map_err(error)?;
         let beat = node::NodeStatusLoop {
             config: config.clone(),
-            client: client.clone(),
+            client: tools.client.clone(),
             shared: shared.clone(),
-            mounter: mounter.clone(),
-            devices: devices.clone(),
+            mounter: tools.mounter.clone(),
+            devices: tools.devices.clone(),
             clock,
         };
         let informers = following.clone();
@@ -315,69 +291,35 @@ impl Agent {
             let nodes = informers.subscribe_to(&[api::resource::of::<api::core::v1::Node>()]);
             beat.clone().run(nodes)
         };
-        let leases = node::Leases { config: config.clone(), client: client.clone() };
-        let (statuses, saved, asked, told) = (writer.clone(), records.clone(), client.clone(), sender.clone());
+        let leases = node::Leases { config: config.clone(), client: tools.client.clone() };
+        let (statuses, saved, asked, told) =
+            (writer.clone(), tools.records.clone(), tools.client.clone(), sender.clone());
         let writing = move || statuses.clone().run(asked.clone(), saved.clone(), told.clone(), clock);
-        let volumes =
-            linux.as_ref().map(|linux| Volumes::new(&config, client.clone(), recorder.clone(), linux, mounter.clone()));
-        let reclaim = claims::reclaim(
-            linux.clone().map(|linux| (config.folders.clone(), linux)),
-            client.clone(),
-            following.clone(),
-        );
-        let mut tasks = vec![
-            rt::task::spawn("kubelet-reclaim", reclaim).abort_on_drop(),
+        let mut tasks = serve_volumes_and_devices(linux.as_ref(), &tools, &following);
+        tasks.extend([
             rt::task::supervise("kubelet-status", writing),
             rt::task::supervise("kubelet-node", beat),
             rt::task::supervise("kubelet-lease", move || leases.clone().run()),
-        ];
-        if let (Some(drivers), Some(mounter)) = (config.drivers.clone(), mounter.clone()) {
-            let announce = csi::announce(drivers, client.clone(), following.clone());
-            tasks.push(rt::task::spawn("kubelet-drivers", announce).abort_on_drop());
-            tasks.push(rt::task::spawn("kubelet-remount", mounter.refresh(following.clone())).abort_on_drop());
-        }
-        if let Some(devices) = devices.clone() {
-            tasks
-                .push(rt::task::spawn("kubelet-devices", devices.follow(records.node_changed.clone())).abort_on_drop());
-        }
-        let groups = linux.as_ref().and_then(|linux| cgroups::Groups::new(linux, &config));
+        ]);
         if let Some(linux) = linux {
             let keeper = upkeep::UpkeepLoop {
                 config: config.clone(),
-                runtime: runtime.clone(),
-                recorder: recorder.clone(),
+                runtime: tools.runtime.clone(),
+                recorder: tools.recorder.clone(),
                 shared: shared.clone(),
                 sender: sender.clone(),
                 clock,
                 linux,
-                groups: groups.clone(),
+                groups: tools.groups.clone(),
             };
             tasks.extend(keeper.start());
         }
-        if let Some(volumes) = &volumes {
-            tasks.push(rt::task::spawn("kubelet-volumes", volumes.clone().refresh()).abort_on_drop());
-        }
-        let questions = Questions::default();
         if let Some(listener) = listener {
-            let server = Server::new(config.clone(), shared.clone(), runtime.clone(), client.clone());
-            tasks.push(rt::task::spawn("kubelet-server", server.run(listener)).abort_on_drop());
+            let server = Server::new(config.clone(), shared.clone(), tools.runtime.clone(), tools.client.clone());
+            tasks.push(spawn("kubelet-server", server.run(listener)).abort_on_drop());
         }
-        let services = tells_services.then(|| following.clone());
-        let tools = effects::Tools {
-            client,
-            runtime,
-            recorder,
-            records,
-            config: config.clone(),
-            services,
-            questions,
-            volumes,
-            mounter,
-            devices,
-            groups,
-        };
         let core = core::Core::new(config, tools, shared.clone(), writer, sender, clock);
-        let core = rt::task::spawn("kubelet-pods", core.run(following, messages, stop.clone()));
+        let core = spawn("kubelet-pods", core.run(following, messages, stop.clone()));
         Ok(Agent { shared, stop, core, tasks })
     }
 
@@ -401,6 +343,74 @@ impl Drop for Agent {
     fn drop(&mut self) {
         self.core.abort();
     }
+}
+
+/// Completes the settings with the facts about the machine.
+async fn describe_machine(linux: Option<&Linux>, config: &mut AgentConfig) -> io::Result<()> {
+    if let (Some(linux), None) = (linux, &config.machine) {
+        config.machine = Some(MachineInfo::read(linux, &config.folders).await?);
+    }
+    if let Some(linux) = linux
+        && let Ok(layout) = linux.cgroups.layout().await
+    {
+        config.containers.cgroup_v2 = layout.version() == linux::cgroups::Version::V2;
+        config.containers.swap_limits = files::has_swap_limits().await;
+    }
+    if let Some(machine) = &config.machine {
+        config.capacity = machine.capacity(config.capacity.pods);
+    }
+    Ok(())
+}
+
+/// Reads the agent's state from the disk, and starts to follow the objects that concern this node.
+async fn open_tools(
+    linux: Option<&Linux>,
+    config: &AgentConfig,
+    client: Client,
+    runtime: Arc<dyn ContainerRuntime>,
+) -> io::Result<(Tools, Following)> {
+    let records = Arc::new(Records::open(&config.data_dir).await?);
+    let recorder = Recorder::new(client.clone(), "kubelet", &config.node);
+    let node_changed = records.node_changed.clone();
+    let mounter = Mounter::open(config, client.clone(), recorder.clone(), linux.is_some(), node_changed).await?;
+    let devices = Devices::open(config).await?;
+    let mut informers = client::Informers::new(client.clone());
+    informers.follow_fields::<api::core::v1::Pod>(&format!("spec.nodeName={}", config.node));
+    informers.follow_fields::<api::core::v1::Node>(&format!("metadata.name={}", config.node));
+    let tells_services = config.containers.api_server.is_some();
+    if tells_services {
+        informers.follow::<api::core::v1::Service>();
+    }
+    let following = informers.start();
+    let tools = Tools {
+        config: config.clone(),
+        services: tells_services.then(|| following.clone()),
+        questions: Questions::default(),
+        volumes: linux.map(|linux| Volumes::new(config, client.clone(), recorder.clone(), linux, mounter.clone())),
+        groups: linux.and_then(|linux| cgroups::Groups::new(linux, config)),
+        client,
+        runtime,
+        recorder,
+        records,
+        mounter,
+        devices,
+    };
+    Ok((tools, following))
+}
+
+/// Starts the tasks that look after volumes and devices between the steps of pods.
+fn serve_volumes_and_devices(linux: Option<&Linux>, tools: &Tools, following: &Following) -> Vec<AbortOnDrop<()>> {
+    let files = linux.map(|linux| (tools.config.folders.clone(), linux.clone()));
+    let mut tasks = vec![spawn("kubelet-reclaim", claims::reclaim(files, tools.client.clone(), following.clone()))];
+    if let (Some(drivers), Some(mounter)) = (tools.config.drivers.clone(), tools.mounter.clone()) {
+        tasks.push(spawn("kubelet-drivers", csi::announce(drivers, tools.client.clone(), following.clone())));
+        tasks.push(spawn("kubelet-remount", mounter.refresh(following.clone())));
+    }
+    if let Some(devices) = tools.devices.clone() {
+        tasks.push(spawn("kubelet-devices", devices.follow(tools.records.node_changed.clone())));
+    }
+    tasks.extend(tools.volumes.clone().map(|volumes| spawn("kubelet-volumes", volumes.refresh())));
+    tasks.into_iter().map(rt::task::JoinHandle::abort_on_drop).collect()
 }
 
 /// Returns whether probe results belong to the container with this id.
