@@ -34,8 +34,6 @@ pub enum Needs {
     Pods,
     /// Containers that really run.
     Containers,
-    /// Containers that the API server calls.
-    Calls,
 }
 
 impl Behaviour {
@@ -99,7 +97,6 @@ fn row(line: &'static str, tests: &BTreeMap<&str, Test>) -> Behaviour {
         "api" => Needs::Api,
         "pods" => Needs::Pods,
         "containers" => Needs::Containers,
-        "calls" => Needs::Calls,
         _ => panic!("behaviours.tsv knows no need {needs:?}"),
     };
     Behaviour { group, source, needs, release, name, test: tests.get(name).copied() }

@@ -1,11 +1,14 @@
 //! What a test acts through: a client, a namespace of its own, names that nobody else uses, and patience.
 
+use crate::containers::name_of;
 use crate::failure::{Failure, Outcome};
 use crate::objects::Objects;
 use crate::programs::Programs;
-use client::{Client, ClientConfig, Clock};
+use client::{Client, ClientConfig, Clock, Error};
+use rt::task::AbortOnDrop;
 use rt::time::{Instant, sleep};
 use serde_json::{Value, json};
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
@@ -38,6 +41,10 @@ pub struct Context {
     pub(crate) settings: Settings,
     namespace: String,
     names: AtomicU32,
+    /// Objects outside the namespace that are deleted after the test: the path of each one's collection, and its name.
+    leftovers: Mutex<Vec<(String, String)>>,
+    /// Servers of the test. They outlive its objects, whose deletion may need them.
+    backends: Mutex<Vec<AbortOnDrop<()>>>,
 }
 
 /// Time that the cluster has to start a pod.
@@ -61,7 +68,14 @@ impl Context {
     pub async fn new(settings: &Settings, number: usize) -> Outcome<Self> {
         let namespace = format!("conformance-{}-{number}", settings.run);
         let api = Client::new(settings.api.clone());
-        let context = Self { api, settings: settings.clone(), namespace, names: AtomicU32::new(0) };
+        let context = Self {
+            api,
+            settings: settings.clone(),
+            namespace,
+            names: AtomicU32::new(0),
+            leftovers: Mutex::default(),
+            backends: Mutex::default(),
+        };
         context.create_namespace(&context.namespace, &json!({"conformance-run": settings.run})).await?;
         Ok(context)
     }
@@ -79,8 +93,37 @@ impl Context {
         Ok(created)
     }
 
-    /// Deletes the test's namespace with all that is in it, and does not wait for the end.
+    /// Creates an object outside the test's namespace, which is deleted after the test.
+    ///
+    /// # Errors
+    /// The API refuses it.
+    pub async fn create_for_test(&self, objects: &Objects<'_>, new: &Value) -> Result<Value, Error> {
+        let created = objects.create(new).await?;
+        self.delete_afterwards(objects, name_of(&created));
+        Ok(created)
+    }
+
+    /// Arranges for an object to be deleted after the test, if it exists then.
+    pub fn delete_afterwards(&self, objects: &Objects<'_>, name: &str) {
+        rt::lock(&self.leftovers).push((objects.path().to_owned(), name.to_owned()));
+    }
+
+    /// Keeps a server's task running as long as the context exists.
+    pub(crate) fn keep_running(&self, backend: AbortOnDrop<()>) {
+        rt::lock(&self.backends).push(backend);
+    }
+
+    /// Deletes what the test has created outside its namespace, newest first. Then deletes the namespace with all that is in
+    /// it, and does not wait for the end.
     pub async fn remove(&self) {
+        let leftovers = std::mem::take(&mut *rt::lock(&self.leftovers));
+        for (path, name) in leftovers.into_iter().rev() {
+            let objects = Objects::at(self, path);
+            // A definition may need the test's conversion webhook until it is gone.
+            if objects.delete(&name).await.is_ok_and(|deleted| deleted["kind"] == "CustomResourceDefinition") {
+                let _ = objects.wait_gone(&name, "", SOON).await;
+            }
+        }
         // What is left behind disturbs nobody, because its names are unique.
         let _ = self.cluster("v1", "namespaces").delete(&self.namespace).await;
     }

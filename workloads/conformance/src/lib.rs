@@ -17,7 +17,9 @@
 mod api_machinery;
 mod apps;
 mod architecture;
+mod attempt;
 mod auth;
+mod backend;
 mod behaviour;
 mod checks;
 mod cli;

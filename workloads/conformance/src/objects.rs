@@ -45,7 +45,12 @@ impl<'a> Objects<'a> {
     pub(crate) fn new(context: &'a Context, api_version: &str, namespace: Option<&str>, plural: &str) -> Self {
         let root = if api_version.contains('/') { "/apis" } else { "/api" };
         let namespace = namespace.map(|namespace| format!("/namespaces/{namespace}")).unwrap_or_default();
-        Self { context, path: format!("{root}/{api_version}{namespace}/{plural}") }
+        Self::at(context, format!("{root}/{api_version}{namespace}/{plural}"))
+    }
+
+    /// Returns the objects of the collection at a path.
+    pub(crate) fn at(context: &'a Context, path: String) -> Self {
+        Self { context, path }
     }
 
     /// Returns the path of the collection.

@@ -62,6 +62,7 @@ impl Context {
         loop {
             let answer = self.api.request_with(method.clone(), path, headers.clone(), content.clone()).await;
             let is_final = match &answer {
+                Ok(answer) if answer.code == 404 => !is_unknown_group(path, &String::from_utf8_lossy(&answer.body)),
                 Ok(answer) => !matches!(answer.code, 401 | 500 | 503 | 504) && answer.retry_after_s.is_none(),
                 Err(_) => false,
             };
@@ -73,6 +74,13 @@ impl Context {
             sleep(REPEAT_AFTER).await;
         }
     }
+}
+
+/// Returns whether an answer of code 404 may come from a server that has not yet heard of an API group that a test has
+/// added. One about a missing object names it.
+pub(crate) fn is_unknown_group(path: &str, message: &str) -> bool {
+    let group = path.strip_prefix("/apis/").and_then(|rest| rest.split('/').next());
+    group.is_some_and(|group| group.ends_with(".example.com")) && !message.contains("\" not found")
 }
 
 /// Returns the JSON of an answer.

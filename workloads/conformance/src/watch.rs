@@ -2,6 +2,7 @@
 
 use crate::context::Context;
 use crate::failure::{Failure, Outcome};
+use crate::request::is_unknown_group;
 use client::{Error, Lines};
 use rt::time::{Instant, sleep, timeout};
 use serde_json::Value;
@@ -163,7 +164,8 @@ async fn lines(context: &Context, path: &str) -> Result<Lines, Error> {
             Ok(lines) => return Ok(lines),
             Err(error) => error,
         };
-        let may_pass = matches!(error.code(), 0 | 401 | 429 | 500..);
+        let lags = error.is_not_found() && is_unknown_group(path, &error.to_string());
+        let may_pass = lags || matches!(error.code(), 0 | 401 | 429 | 500..);
         if !may_pass || !context.is_stormy() || Instant::now() >= deadline {
             return Err(error);
         }

@@ -77,7 +77,7 @@ fn main() -> ExitCode {
 fn run(arguments: &Arguments) -> anyhow::Result<bool> {
     // Hollow nodes do not run what containers contain. Whose containers do is not known of other clusters.
     let is_hollow = arguments.kubeconfig.is_none() && arguments.runtime == Runtime::Hollow;
-    let most = if is_hollow { Needs::Pods } else { Needs::Calls };
+    let most = if is_hollow { Needs::Pods } else { Needs::Containers };
     let chosen: Vec<&'static Behaviour> =
         conformance::all().iter().filter(|behaviour| is_in_focus(behaviour, &arguments.focus)).collect();
     if chosen.is_empty() {

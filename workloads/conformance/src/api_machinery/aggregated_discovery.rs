@@ -1,8 +1,9 @@
 //! Discovery of everything with one request.
 
+use super::definition::{Definition, anything};
 use super::discovery::RESOURCES;
 use crate::behaviour::table;
-use crate::context::Context;
+use crate::context::{Context, SOON};
 use crate::failure::{Outcome, ensure};
 use crate::values::list;
 use client::Method;
@@ -12,12 +13,14 @@ use serde_json::Value;
 table! {
     "AggregatedDiscovery should support raw aggregated discovery endpoint Accept headers" => one_document_has_all_resources,
     "AggregatedDiscovery should support aggregated discovery interface" => clients_that_also_read_older_documents_get_the_newest,
+    "AggregatedDiscovery should support raw aggregated discovery request for CRDs" => |context| custom_resources_are_shown(context, NEWEST),
+    "AggregatedDiscovery should support aggregated discovery interface for CRDs" => |context| custom_resources_are_shown(context, ANY),
 }
 
 const NEWEST: &str = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList";
 
 /// What client-go accepts: the newest format, the one before it, and the documents that are not aggregated.
-const ANY: &str = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList,\
+pub(super) const ANY: &str = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList,\
     application/json;g=apidiscovery.k8s.io;v=v2beta1;as=APIGroupDiscoveryList,application/json";
 
 /// Returns the groups of an aggregated document.
@@ -34,14 +37,16 @@ async fn groups(context: &Context, path: &str, accept: &'static str) -> Outcome<
     }
 }
 
+fn lists(groups: &[Value], group: &str, version: &str, resource: &str) -> bool {
+    let own = groups.iter().filter(|found| found["metadata"]["name"].as_str().unwrap_or_default() == group);
+    let mut versions = own.flat_map(|group| list(&group["versions"])).filter(|found| found["version"] == version);
+    versions.any(|version| list(&version["resources"]).iter().any(|found| found["resource"] == resource))
+}
+
 /// Fails unless the groups have every resource that all clusters have, among those under `/api` or those under `/apis`.
 fn ensure_all(groups: &[Value], legacy: bool) -> Outcome {
     for (group, version, resource) in RESOURCES.iter().filter(|(group, ..)| group.is_empty() == legacy) {
-        let own = groups.iter().filter(|found| found["metadata"]["name"].as_str().unwrap_or_default() == *group);
-        let mut versions = own.flat_map(|group| list(&group["versions"])).filter(|found| found["version"] == *version);
-        let has =
-            versions.any(|version| list(&version["resources"]).iter().any(|found| found["resource"] == *resource));
-        ensure(has, format!("{group}/{version} does not list {resource}"))?;
+        ensure(lists(groups, group, version, resource), format!("{group}/{version} does not list {resource}"))?;
     }
     Ok(())
 }
@@ -54,4 +59,25 @@ async fn one_document_has_all_resources(context: &Context) -> Outcome {
 async fn clients_that_also_read_older_documents_get_the_newest(context: &Context) -> Outcome {
     ensure_all(&groups(context, "/api", ANY).await?, true)?;
     ensure_all(&groups(context, "/apis", ANY).await?, false)
+}
+
+async fn custom_resources_are_shown(context: &Context, accept: &'static str) -> Outcome {
+    let definition = Definition::new(context, &["v1"], &anything());
+    definition.create().await?;
+    wait_for_resource(context, accept, &definition.group, "v1", &definition.plural).await
+}
+
+/// Waits until the aggregated document lists a resource.
+pub(super) async fn wait_for_resource(
+    context: &Context,
+    accept: &'static str,
+    group: &str,
+    version: &str,
+    resource: &str,
+) -> Outcome {
+    let mut wait = context.wait(&format!("aggregated discovery lists {resource} in {group}/{version}"), SOON);
+    while !lists(&groups(context, "/apis", accept).await?, group, version, resource) {
+        wait.again().await?;
+    }
+    Ok(())
 }

@@ -3,7 +3,14 @@
 use crate::behaviour::Test;
 
 mod aggregated_discovery;
+mod aggregator;
 mod chunking;
+mod crd_conversion_webhook;
+mod crd_publish_openapi;
+mod crd_selectable_fields;
+mod crd_watch;
+mod custom_resource_definition;
+mod definition;
 mod discovery;
 mod field_validation;
 mod flowcontrol;
@@ -12,12 +19,20 @@ mod namespace;
 mod resource_quota;
 mod server_version;
 mod table_conversion;
+mod validatingadmissionpolicy;
 mod watch;
+mod webhook;
 
 /// The tables of the modules.
 pub(crate) const TESTS: &[&[(&str, Test)]] = &[
     aggregated_discovery::TESTS,
+    aggregator::TESTS,
     chunking::TESTS,
+    crd_conversion_webhook::TESTS,
+    crd_publish_openapi::TESTS,
+    crd_selectable_fields::TESTS,
+    crd_watch::TESTS,
+    custom_resource_definition::TESTS,
     discovery::TESTS,
     field_validation::TESTS,
     flowcontrol::TESTS,
@@ -26,5 +41,9 @@ pub(crate) const TESTS: &[&[(&str, Test)]] = &[
     resource_quota::TESTS,
     server_version::TESTS,
     table_conversion::TESTS,
+    validatingadmissionpolicy::TESTS,
     watch::TESTS,
+    webhook::configurations::TESTS,
+    webhook::mutating::TESTS,
+    webhook::validating::TESTS,
 ];

@@ -1,0 +1,174 @@
+//! Servers that the API server calls: webhooks and aggregated APIs. Upstream runs them in pods. Here the test itself serves
+//! them, behind a Service whose only endpoint is the test's own address.
+//!
+//! They speak TLS if the build has it, and plain HTTP otherwise, as everything in the simulator does.
+
+use crate::context::{Context, SOON};
+use crate::failure::{Failure, Outcome};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use http::header::{CONTENT_TYPE, HeaderValue};
+use http::request::Parts;
+use http::{Request, Response, StatusCode};
+use http_body_util::BodyExt;
+use rt::http::{Answer, Connections};
+use rt::net::{TcpListener, TcpStream};
+use rt::task::{AbortOnDrop, spawn};
+use rt::time::{Timestamp, sleep, timeout};
+use rt::tls::{self, CertificateRequest, ServerTls, TlsError, Usage, Validity};
+use serde_json::{Value, json};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// A server of a test, as the API server finds it.
+pub struct Backend {
+    /// A reference to its Service: namespace, name and port.
+    pub service: Value,
+    /// Its authority as a `caBundle`, or null without TLS.
+    pub authority: Value,
+}
+
+/// A request to a backend.
+pub struct Call {
+    pub head: Parts,
+    /// Null if it is not JSON.
+    pub body: Value,
+    /// Common name of the caller's certificate, if a trusted authority signed it.
+    pub caller: Option<String>,
+}
+
+/// The answer of a backend.
+pub struct Reply {
+    pub code: StatusCode,
+    pub body: Value,
+    pub delay: Duration,
+}
+
+type Handler = Arc<dyn Fn(&Call) -> Reply + Send + Sync>;
+
+/// Port of the Service. It differs from the default and from the endpoint's, so that a mix-up shows.
+const SERVICE_PORT: u16 = 8443;
+/// Stands for this machine where the API server runs on it, because endpoints may not be in 127.0.0.0/16.
+const LOOPBACK: Ipv4Addr = Ipv4Addr::new(127, 1, 0, 1);
+/// Time for a connection to an API server, before the next one is tried.
+const CONNECT: Duration = Duration::from_secs(3);
+/// Longer than clients keep unused connections, so that none is closed under a request.
+const IDLE: Duration = Duration::from_secs(600);
+/// Certificates are valid this long before and after now, which covers clocks that differ.
+const VALID_NS: i64 = 24 * 3_600_000_000_000;
+
+impl Reply {
+    /// Returns an immediate success.
+    pub fn ok(body: Value) -> Self {
+        Self { code: StatusCode::OK, body, delay: Duration::ZERO }
+    }
+}
+
+impl Backend {
+    /// Returns the `clientConfig` of a webhook at this path.
+    pub fn client_config(&self, path: &str) -> Value {
+        let mut config = json!({"service": self.service, "caBundle": self.authority});
+        config["service"]["path"] = path.into();
+        config
+    }
+}
+
+impl Context {
+    /// Serves requests with `handler` until the test has ended and its objects are gone. `callers` is the authority of
+    /// client certificates in PEM, if they matter.
+    ///
+    /// # Errors
+    /// The test cannot listen, or the API refuses the Service.
+    pub(crate) async fn serve(&self, callers: Option<&str>, handler: Handler) -> Outcome<Backend> {
+        let name = self.name("backend");
+        let (tls, authority) = match secured(&format!("{name}.{}.svc", self.namespace()), callers) {
+            Ok((tls, authority)) => (tls, STANDARD.encode(authority).into()),
+            Err(TlsError::Unsupported) => (ServerTls::default(), Value::Null),
+            Err(error) => return Err(error.to_string().into()),
+        };
+        let ip = self.own_ip().await?;
+        let cannot = |error| Failure::from(format!("cannot listen at {ip}: {error}"));
+        let listener = TcpListener::bind(&SocketAddr::new(ip, 0).to_string()).await.map_err(cannot)?;
+        let port = listener.local_addr().map_err(cannot)?.port();
+        self.keep_running(spawn("conformance-backend", accept(listener, tls, handler)).abort_on_drop());
+
+        let service = json!({
+            "apiVersion": "v1",
+            "kind": "Service",
+            "metadata": {"name": name},
+            "spec": {"ports": [{"name": "https", "port": SERVICE_PORT, "targetPort": port}]},
+        });
+        self.objects("v1", "services").create(&service).await?;
+        let slice = json!({
+            "apiVersion": "discovery.k8s.io/v1",
+            "kind": "EndpointSlice",
+            "metadata": {"name": name, "labels": {"kubernetes.io/service-name": name}},
+            "addressType": if ip.is_ipv4() { "IPv4" } else { "IPv6" },
+            "endpoints": [{"addresses": [ip.to_string()], "conditions": {"ready": true}}],
+            "ports": [{"name": "https", "port": port}],
+        });
+        self.objects("discovery.k8s.io/v1", "endpointslices").create(&slice).await?;
+        Ok(Backend { service: json!({"namespace": self.namespace(), "name": name, "port": SERVICE_PORT}), authority })
+    }
+
+    /// Returns the address from which this process reaches an API server.
+    async fn own_ip(&self) -> Outcome<IpAddr> {
+        let mut wait = self.wait("an API server accepts a connection", SOON);
+        loop {
+            for endpoint in &self.settings.api.endpoints {
+                if let Ok(Ok(stream)) = timeout(CONNECT, TcpStream::connect(endpoint)).await
+                    && let Ok(own) = stream.local_addr()
+                {
+                    return Ok(if own.ip().is_loopback() { LOOPBACK.into() } else { own.ip() });
+                }
+            }
+            wait.again().await?;
+        }
+    }
+}
+
+/// Returns the TLS settings of a server named `host`, and the certificate of its new authority.
+fn secured(host: &str, callers: Option<&str>) -> Result<(ServerTls, String), TlsError> {
+    let now_ns = Timestamp::now().unix_ns;
+    let validity =
+        Validity { from: Timestamp { unix_ns: now_ns - VALID_NS }, until: Timestamp { unix_ns: now_ns + VALID_NS } };
+    let authority = tls::authority("conformance", validity)?;
+    let names = vec![host.to_owned()];
+    let wanted = CertificateRequest { common_name: "backend".into(), organization: None, names, usage: Usage::Server };
+    let pair = tls::issue(&authority, &wanted, validity)?;
+    Ok((ServerTls::new(&pair, callers.unwrap_or(&authority.certificate))?, authority.certificate))
+}
+
+async fn accept(listener: TcpListener, tls: ServerTls, handler: Handler) {
+    let mut connections: Vec<AbortOnDrop<()>> = Vec::new();
+    loop {
+        let Ok((stream, _)) = listener.accept().await else {
+            sleep(Duration::from_millis(100)).await;
+            continue;
+        };
+        connections.retain(|connection| !connection.is_finished());
+        let connection = converse(stream, tls.clone(), Arc::clone(&handler));
+        connections.push(spawn("conformance-connection", connection).abort_on_drop());
+    }
+}
+
+/// Serves a connection. Its errors are the API server's to report.
+async fn converse(stream: TcpStream, tls: ServerTls, handler: Handler) {
+    let _ = stream.set_nodelay(true);
+    let Ok(stream) = stream.secure(&tls).await else { return };
+    let caller = stream.peer_subject().map(|subject| subject.common_name.clone());
+    let answer = move |request| answer(request, caller.clone(), Arc::clone(&handler));
+    let _ = Connections::new(IDLE).serve(stream, answer, std::future::pending()).await;
+}
+
+async fn answer(request: Request<impl BodyExt>, caller: Option<String>, handler: Handler) -> Answer<String> {
+    let (head, body) = request.into_parts();
+    let bytes = body.collect().await.map(|body| body.to_bytes()).unwrap_or_default();
+    let reply = handler(&Call { head, body: serde_json::from_slice(&bytes).unwrap_or_default(), caller });
+    sleep(reply.delay).await;
+    let mut response = Response::new(reply.body.to_string());
+    *response.status_mut() = reply.code;
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    Answer { response, ends_by: None, upgraded: None }
+}
