@@ -65,6 +65,21 @@ jobs:
       - name: Trials of operators
         run: cargo simtest --profile trial -p operator -p replicated
 
+  clients:
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-go@v5
+        with:
+          go-version-file: cluster/seaworthy/tests/clients/controller-runtime/go.mod
+          cache: false
+      - name: Toolchain
+        run: rustup toolchain install stable --profile minimal && rustup default stable
+      # The runner has kubectl and openssl.
+      - name: Operators on controller-runtime and kube-rs
+        run: cargo test -p seaworthy --test kubectl -- --ignored
+
   nodes:
     runs-on: ubuntu-latest
     timeout-minutes: 60

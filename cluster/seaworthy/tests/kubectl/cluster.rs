@@ -11,7 +11,10 @@ use std::time::{Duration, Instant};
 /// A start takes a fraction of a second, but compilers may be running on the same machine.
 const READY_WITHIN: Duration = Duration::from_secs(60);
 
-/// A process of the binary. Dropping it kills it.
+/// The folder of the charts and programs that use a cluster.
+pub const CLIENTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/clients");
+
+/// A process of the binary, or of a client. Dropping it kills it.
 pub struct Process(Child);
 
 impl Process {
@@ -35,7 +38,7 @@ impl Drop for Process {
 pub fn place(name: &str) -> (PathBuf, u32) {
     static COUNT: AtomicU32 = AtomicU32::new(0);
     let number = std::process::id().wrapping_mul(101).wrapping_add(COUNT.fetch_add(1, Ordering::Relaxed));
-    let dir = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("kubectl-{name}-{}", std::process::id()));
+    let dir = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("kubectl-{name}-{number}"));
     fs::create_dir_all(&dir).unwrap();
     (dir, number)
 }
@@ -53,6 +56,7 @@ pub fn free_ports(number: u32, count: usize) -> Vec<u16> {
 /// A cluster in one process. Dropping it kills the process; its directory stays if the test fails.
 pub struct Cluster {
     dir: PathBuf,
+    number: u32,
     arguments: String,
     process: Option<Process>,
 }
@@ -64,7 +68,7 @@ impl Cluster {
         let port = free_ports(number, 1)[0];
         let pods = format!("127.{}.0.0/16", 1 + number % 250);
         let arguments = format!("up --hollow-nodes 2 --data-dir data --listen 127.0.0.1:{port} --pod-cidr {pods}");
-        let mut cluster = Self { dir, arguments, process: None };
+        let mut cluster = Self { dir, number, arguments, process: None };
         cluster.restart();
         cluster
     }
@@ -92,7 +96,18 @@ impl Cluster {
         command.args(["-c", line]).current_dir(&self.dir).stdin(Stdio::null());
         command.env("KUBECONFIG", self.dir.join("data/kubeconfig")).env("HOME", &self.dir);
         command.env("SEAWORTHY", env!("CARGO_BIN_EXE_seaworthy"));
+        command.env("CLIENTS", CLIENTS);
         command
+    }
+
+    /// Returns free ports for programs beside the cluster, next to its own.
+    pub fn more_ports(&self, count: usize) -> Vec<u16> {
+        free_ports(self.number, count)
+    }
+
+    /// Starts a program that runs until the result is dropped. Its output goes to `NAME.log`.
+    pub fn spawn(&self, name: &str, line: &str) -> Process {
+        Process(self.command(&format!("exec env {line} >{name}.log 2>&1")).spawn().unwrap())
     }
 
     /// Runs a command, which must succeed, and returns its output.

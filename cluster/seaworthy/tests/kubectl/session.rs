@@ -35,12 +35,16 @@ struct Step {
     absent: Vec<String>,
 }
 
-/// Plays a session on a cluster of its own, and prints how long each step takes.
+/// Plays a session on a cluster of its own.
 pub fn play(name: &str, text: &str) {
-    let cluster = Cluster::start(name);
+    play_on(&Cluster::start(name), name, text);
+}
+
+/// Plays a session, and prints how long each step takes.
+pub fn play_on(cluster: &Cluster, name: &str, text: &str) {
     for step in steps(text) {
         let began = Instant::now();
-        while let Err(what) = perform(&cluster, &step) {
+        while let Err(what) = perform(cluster, &step) {
             assert!(
                 step.again && began.elapsed() < PATIENCE,
                 "sessions/{name}.txt:{}: $ {}\n{what}",

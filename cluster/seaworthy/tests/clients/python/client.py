@@ -3,6 +3,8 @@
 The cluster is that of $KUBECONFIG. It is left as it was found.
 """
 
+import itertools
+import json
 import threading
 import time
 
@@ -20,7 +22,7 @@ def main():
     core.create_namespace(client.V1Namespace(metadata=client.V1ObjectMeta(name=NAMESPACE)))
     try:
         for part in (versions, config_maps, conflicts, patches, deployments, pods, watches, informer, generated_names,
-                     services, reviews, evictions, pages, generic, manifests, failures):
+                     services, reviews, evictions, pages, generic, applies, custom_resources, manifests, failures):
             part(core, apps)
             print(part.__name__, "ok", flush=True)
     finally:
@@ -283,6 +285,64 @@ def generic(core, apps):
     kinds = cluster.resources.search(group="apps", kind="Deployment")
     assert kinds and kinds[0].namespaced
     maps.delete(namespace=NAMESPACE, name="generic")
+
+
+def applies(core, apps):
+    """Server-side apply with the dynamic client, and the managers that the typed client reads."""
+    cluster = dynamic.DynamicClient(client.ApiClient())
+    maps = cluster.resources.get(api_version="v1", kind="ConfigMap")
+
+    def apply(manager, data, **options):
+        body = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "applied"}, "data": data}
+        applied = maps.server_side_apply(namespace=NAMESPACE, body=body, field_manager=manager, **options)
+        return applied.to_dict()["data"]
+
+    assert apply("one", {"a": "1", "b": "1"}) == {"a": "1", "b": "1"}
+    error = refused(409, lambda: apply("two", {"a": "2"}))
+    assert json.loads(error.body)["details"]["causes"][0]["field"] == ".data.a", error.body
+    assert apply("two", {"a": "2"}, force_conflicts=True) == {"a": "2", "b": "1"}
+    assert apply("one", {"c": "1"}) == {"a": "2", "c": "1"}
+    entries = core.read_namespaced_config_map("applied", NAMESPACE).metadata.managed_fields
+    owned = {entry.manager: (entry.operation, entry.fields_v1) for entry in entries}
+    assert owned == {"one": ("Apply", {"f:data": {"f:c": {}}}), "two": ("Apply", {"f:data": {"f:a": {}}})}, owned
+
+
+def custom_resources(core, apps):
+    """A definition by the typed client; its objects by CustomObjectsApi, a watch and the dynamic client."""
+    definitions, objects = client.ApiextensionsV1Api(), client.CustomObjectsApi()
+    spec = {"type": "object", "properties": {"size": {"type": "integer", "default": 1}}}
+    schema = {"type": "object", "properties": {"spec": spec, "status": spec}}
+    version = {"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": schema},
+               "subresources": {"status": {}}}
+    name = "eggs.python.example.com"
+    definitions.create_custom_resource_definition({
+        "metadata": {"name": name},
+        "spec": {"group": "python.example.com", "scope": "Namespaced", "names": {"kind": "Egg", "plural": "eggs"},
+                 "versions": [version]}})
+    try:
+        until(lambda: any(it.type == "Established" and it.status == "True"
+                          for it in definitions.read_custom_resource_definition(name).status.conditions or []))
+        place = ("python.example.com", "v1", NAMESPACE, "eggs")
+        before = objects.list_namespaced_custom_object(*place)["metadata"]["resourceVersion"]
+        egg = {"apiVersion": "python.example.com/v1", "kind": "Egg", "metadata": {"name": "a"}, "spec": {"unknown": 1}}
+        assert objects.create_namespaced_custom_object(*place, egg)["spec"] == {"size": 1}
+        objects.patch_namespaced_custom_object(*place, "a", {"spec": {"size": 2}})
+        refused(422, lambda: objects.patch_namespaced_custom_object(*place, "a", {"spec": {"size": "large"}}))
+        patched = objects.patch_namespaced_custom_object_status(*place, "a", {"spec": {"size": 9}, "status": {"size": 2}})
+        assert (patched["spec"], patched["status"]) == ({"size": 2}, {"size": 2}), patched
+
+        eggs = dynamic.DynamicClient(client.ApiClient()).resources.get(api_version="python.example.com/v1", kind="Egg")
+        eggs.patch(namespace=NAMESPACE, name="a", body=[{"op": "replace", "path": "/spec/size", "value": 3}],
+                   content_type="application/json-patch+json")
+        eggs.delete(namespace=NAMESPACE, name="a")
+        expected = [("ADDED", 1), ("MODIFIED", 2), ("MODIFIED", 2), ("MODIFIED", 3), ("DELETED", 3)]
+        typed = watch.Watch().stream(objects.list_namespaced_custom_object, *place, resource_version=before,
+                                     timeout_seconds=PATIENCE_S)
+        for events in (typed, eggs.watch(namespace=NAMESPACE, resource_version=before, timeout=PATIENCE_S)):
+            seen = [(it["type"], it["raw_object"]["spec"]["size"]) for it in itertools.islice(events, len(expected))]
+            assert seen == expected, seen
+    finally:
+        definitions.delete_custom_resource_definition(name)
 
 
 def manifests(core, apps):

@@ -1,0 +1,2 @@
+# The size of each widget.
+widgets: {small: 1}

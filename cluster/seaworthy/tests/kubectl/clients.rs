@@ -1,0 +1,88 @@
+//! Clients other than kubectl: Helm, the Python client, and operators. Their charts and programs are in `../clients`.
+//!
+//! Variables name Helm and Python; `../clients/install.sh` installs them and prints the variables. Operators take minutes to
+//! compile, so they run only on request: `cargo test -p seaworthy --test kubectl -- --ignored`.
+
+use crate::cluster::{CLIENTS, Cluster};
+use crate::{is_there, session};
+use std::process::Command;
+
+/// Returns the program that a variable names, if it is set.
+///
+/// Panics if it is not and `CI` is set.
+fn program(variable: &str) -> Option<String> {
+    let program = std::env::var(variable).ok();
+    assert!(program.is_some() || std::env::var_os("CI").is_none(), "CI is set and {variable} is not");
+    if program.is_none() {
+        eprintln!("SKIPPED: {variable} is not set; see {CLIENTS}/install.sh");
+    }
+    program
+}
+
+fn charts_live_their_life(variable: &str) {
+    if program(variable).is_some() && is_there() {
+        session::play("helm", &include_str!("sessions/helm.txt").replace("$HELM", &format!("\"${variable}\"")));
+    }
+}
+
+#[test]
+fn helm_3_installs_upgrades_rolls_back_and_uninstalls() {
+    charts_live_their_life("SEAWORTHY_HELM3");
+}
+
+#[test]
+fn helm_4_installs_upgrades_rolls_back_and_uninstalls() {
+    charts_live_their_life("SEAWORTHY_HELM4");
+}
+
+#[test]
+fn the_python_client_finds_all_that_it_needs() {
+    if program("SEAWORTHY_PYTHON").is_some() {
+        // The dynamic client keeps what it has discovered in the folder for temporary files.
+        let said = Cluster::start("python").check(r#"TMPDIR="$PWD" "$SEAWORTHY_PYTHON" "$CLIENTS/python/client.py""#);
+        assert!(said.ends_with("all ok\n"), "{said}");
+    }
+}
+
+/// Builds a program of the kube-rs package, and returns its path.
+fn built_with_kube_rs(name: &str) -> String {
+    let target = concat!(env!("CARGO_TARGET_TMPDIR"), "/kube-rs");
+    let mut build = Command::new(env!("CARGO"));
+    build.args(["build", "--locked", "--target-dir", target]).current_dir(format!("{CLIENTS}/kube-rs"));
+    assert!(build.status().unwrap().success());
+    format!("{target}/debug/{name}")
+}
+
+#[test]
+#[ignore = "compiles kube-rs, which takes minutes and needs the network once"]
+fn a_controller_made_with_kube_rs_works() {
+    let program = built_with_kube_rs("kube-rs-controller");
+    let said = Cluster::start("kube-rs").check(&program);
+    assert!(said.ends_with("all ok\n"), "{said}");
+}
+
+#[test]
+#[ignore = "compiles controller-runtime, which takes minutes and needs Go, and the network once"]
+fn an_operator_made_with_controller_runtime_works() {
+    let program = concat!(env!("CARGO_TARGET_TMPDIR"), "/controller-runtime-operator");
+    let mut build = Command::new("go");
+    build.args(["build", "-buildvcs=false", "-o", program, "."]).current_dir(format!("{CLIENTS}/controller-runtime"));
+    assert!(build.status().unwrap().success());
+    operates(program);
+}
+
+/// Runs two replicas of an operator for Sites, with the rights of its service account, and kills the leader midway. The
+/// API server calls the webhooks of the one that survives.
+fn operates(program: &str) {
+    let cluster = Cluster::start("operator");
+    let ports = cluster.more_ports(2);
+    cluster.check(&format!(r#"sh "$CLIENTS/operator/install.sh" {}"#, ports[1]));
+    let replica =
+        |name: &str, port: u16| cluster.spawn(name, &format!("KUBECONFIG=operator.kubeconfig {program} {name} {port}"));
+    let first = replica("first", ports[0]);
+    session::play_on(&cluster, "operator", "$~ kubectl get lease sites --namespace operator\nsites first *");
+    let _second = replica("second", ports[1]);
+    session::play_on(&cluster, "operator_leads", include_str!("sessions/operator_leads.txt"));
+    drop(first);
+    session::play_on(&cluster, "operator_takes_over", include_str!("sessions/operator_takes_over.txt"));
+}
