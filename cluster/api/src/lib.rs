@@ -11,6 +11,7 @@ pub mod cron;
 pub mod csi;
 pub mod definition;
 pub mod document;
+pub mod go;
 pub mod kinds;
 pub mod matching;
 pub mod names;

@@ -3,7 +3,7 @@
 //! Without a webhook, a conversion only sets `apiVersion`. In both cases the caller then calls
 //! [`crate::Version::prune`] of the target version.
 
-use crate::go::{Quoted, aggregate, type_name};
+use api::go::{Quoted, aggregate, type_name};
 use crate::json::{entry, normalize_numbers, object, remove, replace, text};
 use api::kinds::untyped;
 use api::names;

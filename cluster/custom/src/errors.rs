@@ -1,6 +1,6 @@
 //! Paths of fields, a bounded list of their errors, and the bound on the work of validation.
 
-use crate::go::Quoted;
+use api::go::Quoted;
 use api::status::FieldError;
 use std::fmt::{self, Display, Write};
 

@@ -22,7 +22,6 @@ pub mod conversion;
 pub mod crd;
 mod definition;
 mod errors;
-mod go;
 mod json;
 mod jsonpath;
 pub mod lifecycle;

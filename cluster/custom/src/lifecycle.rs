@@ -7,7 +7,7 @@ use crate::Names;
 use crate::crd::approval::{self, Approval};
 use crate::crd::webhook::check_ca_bundle;
 use crate::errors::{Errors, ROOT};
-use crate::go::{Quoted, aggregate};
+use api::go::{Quoted, aggregate};
 use crate::json::{entry, flag, list, object, replace, text};
 use crate::metadata::finalizers;
 use crate::schema::{Schema, structural};

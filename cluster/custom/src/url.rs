@@ -1,6 +1,6 @@
 //! URLs as Go's `net/url` accepts them, as far as validation looks into them.
 
-use crate::go::Quoted;
+use api::go::Quoted;
 
 /// The parts of a URL, not unescaped. The scheme is in lower case.
 #[derive(Debug, Default, PartialEq, Eq)]

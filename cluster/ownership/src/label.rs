@@ -3,7 +3,7 @@
 //!
 //! **Invariant:** a step has one spelling, so labels are compared as bytes (`labels_from_clients_are_respelled`).
 
-use crate::go;
+use api::go;
 use crate::json::{self, Form, Members};
 use crate::schema::List;
 use serde_json::Value;
@@ -117,7 +117,7 @@ fn embed(text: &[u8], label: &mut Label) {
 
 /// Converts a key of a client's FieldsV1. Returns `None` for a kind of step that a later version might define.
 pub fn parse(key: &str) -> Result<Option<Label>, String> {
-    let invalid = || format!("invalid path element {}", go::quote(key));
+    let invalid = || format!("invalid path element {}", go::Quoted(key));
     let (prefix, rest) = key.split_at_checked(2).filter(|(prefix, _)| prefix.ends_with(':')).ok_or_else(invalid)?;
     let value = || serde_json::from_str::<Value>(rest).map_err(|_| invalid());
     Ok(Some(match prefix {
@@ -155,8 +155,8 @@ pub fn display(label: &[u8]) -> String {
 fn display_value(value: &Value) -> String {
     match value {
         Value::Null => "null".to_owned(),
-        Value::Bool(_) | Value::Number(_) => go::plain(value),
-        Value::String(string) => go::quote(string),
+        Value::Bool(_) | Value::Number(_) => go::Plain(value).to_string(),
+        Value::String(string) => go::Quoted(string).to_string(),
         Value::Array(items) => format!("[{}]", items.iter().map(display_value).collect::<Vec<_>>().join(",")),
         Value::Object(map) => map.iter().map(|(name, value)| format!("{name}={}", display_value(value))).collect(),
     }

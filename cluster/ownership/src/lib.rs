@@ -23,7 +23,6 @@
 mod apply;
 mod diff;
 mod entries;
-mod go;
 mod json;
 mod label;
 mod manager;

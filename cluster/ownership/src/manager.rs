@@ -1,7 +1,7 @@
 //! The author of a write, and the rules for its name.
 
 use crate::entries::{Operation, Owner};
-use crate::go;
+use api::go;
 use api::Timestamp;
 use api::status::FieldError;
 use std::borrow::Cow;
@@ -55,7 +55,7 @@ pub fn validate_manager(field_manager: &str) -> Vec<FieldError> {
     for (position, character) in field_manager.char_indices().take(MAX_NAME) {
         if !go::is_printable(character) {
             let why = format!("invalid character U+{:04X} (at position {position})", u32::from(character));
-            errors.push(FieldError::invalid("fieldManager", go::quote(field_manager), &why));
+            errors.push(FieldError::invalid("fieldManager", go::Quoted(field_manager), &why));
         }
     }
     errors

@@ -1,7 +1,7 @@
 //! The annotation that a definition needs in the groups of the Kubernetes project.
 
 use crate::errors::{Errors, ROOT};
-use crate::go::Quoted;
+use api::go::Quoted;
 use crate::json::text;
 use crate::url::Url;
 use serde_json::Value;

@@ -1,7 +1,7 @@
 //! Validates the defaults of a structural schema: each has to be a valid value of its own node.
 
 use crate::errors::{Errors, Path, ROOT};
-use crate::go::{Shown, aggregate};
+use api::go::{Shown, aggregate};
 use crate::json::object;
 use crate::schema::prune::{self, Unknown};
 use crate::schema::rules::Evaluator;

@@ -1,7 +1,7 @@
 //! Prints parts of a definition as upstream's errors show them: as JSON of its internal types, with the names that the
 //! fields have in Go, and with every field that is not set.
 
-use crate::go::Json;
+use api::go::Json;
 use serde_json::Value;
 use std::fmt::{self, Display};
 

@@ -18,7 +18,7 @@ pub(crate) mod webhook;
 pub use nested::decode_nested_schemas;
 
 use crate::errors::{Errors, ROOT};
-use crate::go::{Json, Quoted};
+use api::go::{Json, Quoted};
 use crate::json::{entry, flag, list, normalize_numbers, object, remove, replace, text};
 use crate::metadata;
 use crate::schema::Schema;

@@ -3,7 +3,7 @@
 use super::rules::{self, Costs};
 use super::{defaults, internal};
 use crate::errors::{Errors, Path};
-use crate::go::{Json, Quoted};
+use api::go::{Json, Quoted};
 use crate::schema::programs::bound;
 use crate::schema::rules::Evaluator;
 use crate::schema::{Additional, META_FIELDS, Schema, structural};

@@ -6,7 +6,7 @@
 use super::internal;
 use super::spec::{SPEC, validate_label};
 use crate::errors::{Errors, Path};
-use crate::go::{Json, Quoted, is_printable};
+use api::go::{Json, Quoted, is_printable};
 use crate::json::{flag, list, remove, text};
 use crate::schema::rules::Evaluator;
 use crate::schema::{Schema, field_path, structural};

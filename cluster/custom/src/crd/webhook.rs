@@ -2,7 +2,7 @@
 
 use crate::conversion::REVIEW_VERSIONS;
 use crate::errors::{Errors, Path};
-use crate::go::Json;
+use api::go::Json;
 use crate::json::{list, text};
 use crate::lifecycle::is_established;
 use crate::url::Url;

@@ -1,7 +1,7 @@
 //! Parses JSONPath.
 
 use super::{JsonPath, Step};
-use crate::go::unescape;
+use api::go::unescape;
 
 /// Limit on brackets within brackets. The grammar has no use for more than a union within a filter.
 const MAX_NESTING: usize = 4;

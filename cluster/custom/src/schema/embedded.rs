@@ -3,7 +3,7 @@
 use super::Schema;
 use super::prune::Unknown;
 use crate::errors::{Errors, Path};
-use crate::go::Shown;
+use api::go::Shown;
 use crate::metadata;
 use api::kinds::untyped;
 use api::names;

@@ -55,5 +55,5 @@ impl<'a> Iterator for Tokens<'a> {
 fn unquote(token: &str) -> Result<String, String> {
     let inner = token.strip_prefix('\'').and_then(|rest| rest.strip_suffix('\''));
     let inner = inner.ok_or_else(|| format!("expected single quoted string but got {token}"))?;
-    crate::go::unescape(inner, '\'').map_err(|c| format!("invalid string literal: invalid escape char \\{c}"))
+    api::go::unescape(inner, '\'').map_err(|c| format!("invalid string literal: invalid escape char \\{c}"))
 }

@@ -2,7 +2,7 @@
 
 use super::Schema;
 use crate::errors::{Errors, Path};
-use crate::go::Shown;
+use api::go::Shown;
 use serde_json::Value;
 use std::collections::BTreeMap;
 

@@ -7,7 +7,7 @@ use super::Schema;
 use super::correlation::{OldItems, is_unchanged};
 use super::programs::{Compiled, Rule};
 use crate::errors::{Errors, Path, Steps};
-use crate::go::{Quoted, Shown};
+use api::go::{Quoted, Shown};
 use expression::{Bindings, CALL_COST_LIMIT, EvalError, Output, Program, REQUEST_COST_BUDGET};
 use serde_json::Value;
 use std::cell::OnceCell;

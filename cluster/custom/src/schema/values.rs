@@ -8,7 +8,7 @@
 use super::correlation::{OldItems, is_unchanged};
 use super::{Additional, Schema};
 use crate::errors::{Errors, Path, ROOT, Steps};
-use crate::go::{Float, Json, Quoted, Shown};
+use api::go::{Float, Json, Quoted, Shown};
 use serde_json::{Map, Number, Value};
 use std::collections::BTreeSet;
 use std::fmt::{self, Display};

@@ -2,7 +2,7 @@
 
 use super::Version;
 use crate::errors::Errors;
-use crate::go::{Plain, type_name};
+use api::go::{Plain, type_name};
 use crate::json::{entry, object, replace, text};
 use api::Status;
 use api::meta::v1::StatusCause;

@@ -1,7 +1,7 @@
 //! The table columns and the selectable fields of custom objects.
 
 use super::Version;
-use crate::go::{Json, Plain};
+use api::go::{Json, Plain};
 use crate::json::text;
 use crate::jsonpath::{JsonPath, MAX_STEPS};
 use api::Timestamp;

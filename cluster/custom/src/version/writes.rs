@@ -7,7 +7,7 @@
 
 use super::Version;
 use crate::errors::{Errors, Path, ROOT, Steps};
-use crate::go::Quoted;
+use api::go::Quoted;
 use crate::json::{entry, remove, replace, text};
 use crate::metadata;
 use crate::schema::rules::Evaluator;

@@ -5,7 +5,6 @@ use crate::resources;
 use api::core::v1::{Container, Pod, ResourceFieldSelector};
 use api::{ObjectExt, Quantity, QuantityText};
 use std::collections::BTreeMap;
-use std::fmt::Write;
 use std::net::IpAddr;
 
 /// The addresses for the downward API.
@@ -45,27 +44,7 @@ pub(crate) fn field(pod: &Pod, path: &str, addresses: Addresses) -> Result<Strin
 }
 
 fn lines(map: &BTreeMap<String, String>) -> String {
-    map.iter().map(|(key, value)| format!("{key}={}", quoted(value))).collect::<Vec<_>>().join("\n")
-}
-
-/// Quotes a text as Go does.
-fn quoted(text: &str) -> String {
-    let mut quoted = String::from('"');
-    for letter in text.chars() {
-        match letter {
-            '"' | '\\' => quoted.extend(['\\', letter]),
-            '\n' => quoted.push_str("\\n"),
-            '\r' => quoted.push_str("\\r"),
-            '\t' => quoted.push_str("\\t"),
-            letter if letter.is_ascii_control() => {
-                // Writing to a string cannot fail.
-                let _ = write!(quoted, "\\x{:02x}", u32::from(letter));
-            }
-            letter => quoted.push(letter),
-        }
-    }
-    quoted.push('"');
-    quoted
+    map.iter().map(|(key, value)| format!("{key}={}", api::go::Quoted(value))).collect::<Vec<_>>().join("\n")
 }
 
 /// Returns a request or limit of a container in units of the divisor, rounded up. Without a limit, returns that of the

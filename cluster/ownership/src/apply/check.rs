@@ -1,7 +1,7 @@
 //! Checks that a value has the types and the list keys that merging relies on, and words the errors as upstream does.
 
 use super::MAX_REPORT;
-use crate::go;
+use api::go;
 use crate::json::Form;
 use crate::label::{self, Items, Label, Unidentified};
 use crate::schema::{List, Map, Node, Scalar, Shape};
@@ -54,7 +54,7 @@ impl Checker {
             (Shape::Map(_), _) => "map",
             (Shape::List(_), _) => "list",
         };
-        self.fail(&format!("expected {expected}, got &{{{}}}", go::plain(value)));
+        self.fail(&format!("expected {expected}, got &{{{}}}", go::Plain(value)));
     }
 
     fn members(&mut self, map: &Map<'_>, members: &serde_json::Map<String, Value>) {
@@ -100,7 +100,7 @@ impl Checker {
 }
 
 fn explain(list: &List<'_>, why: Unidentified) -> String {
-    let keys: Vec<String> = list.keys().into_iter().map(go::quote).collect();
+    let keys: Vec<String> = list.keys().into_iter().map(|key| go::Quoted(key).to_string()).collect();
     let text = match (why, keys.is_empty()) {
         (Unidentified::NoKeys, _) => {
             return format!(

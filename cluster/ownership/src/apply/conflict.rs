@@ -2,7 +2,7 @@
 
 use super::MAX_REPORT;
 use crate::entries::{Operation, Owner};
-use crate::go;
+use api::go;
 use crate::set::Set;
 use api::Status;
 
@@ -42,9 +42,9 @@ pub fn check(others: &[(Owner<'_>, Set)], contested: &Set) -> Result<(), Status>
 }
 
 fn describe(owner: &Owner<'_>) -> String {
-    let mut text = go::quote(owner.manager);
+    let mut text = go::Quoted(owner.manager).to_string();
     if !owner.subresource.is_empty() {
-        text = format!("{text} with subresource {}", go::quote(owner.subresource));
+        text = format!("{text} with subresource {}", go::Quoted(owner.subresource));
     }
     match owner.operation {
         Operation::Apply => text,

@@ -4,7 +4,7 @@ use serde_json::Value;
 use std::fmt::{self, Display, Write};
 
 /// A string in quotes, as `%q` prints it.
-pub(crate) struct Quoted<'a>(pub &'a str);
+pub struct Quoted<'a>(pub &'a str);
 
 impl Display for Quoted<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -23,15 +23,17 @@ impl Display for Quoted<'_> {
     }
 }
 
-/// Returns whether Go prints a character as it is. Unlike in Go, unassigned code points count as printable.
-pub(crate) fn is_printable(c: char) -> bool {
-    let invisible = matches!(c, '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{206f}');
-    let private = matches!(c, '\u{e000}'..='\u{f8ff}' | '\u{feff}' | '\u{e0000}'..='\u{e007f}' | '\u{f0000}'..);
-    c == ' ' || !(c.is_control() || c.is_whitespace() || invisible || private)
+/// Returns true for letters, marks, numbers, punctuation, symbols and the ASCII space, as `unicode.IsPrint` does.
+pub fn is_printable(c: char) -> bool {
+    if c.is_ascii() {
+        return !c.is_ascii_control();
+    }
+    // Rust escapes the same categories, but also combining marks at the beginning of a string.
+    String::from_iter(['a', c]).escape_debug().count() == 2
 }
 
 /// A number as `%v` prints it: with an exponent from a million up.
-pub(crate) struct Float(pub f64);
+pub struct Float(pub f64);
 
 impl Display for Float {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -45,7 +47,7 @@ impl Display for Float {
 }
 
 /// A value as `json.Marshal` writes it, which escapes HTML.
-pub(crate) struct Json<'a>(pub &'a Value);
+pub struct Json<'a>(pub &'a Value);
 
 impl Display for Json<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -60,7 +62,7 @@ impl Display for Json<'_> {
 }
 
 /// A value as an error of a field shows it.
-pub(crate) struct Shown<'a>(pub &'a Value);
+pub struct Shown<'a>(pub &'a Value);
 
 impl Display for Shown<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -73,7 +75,7 @@ impl Display for Shown<'_> {
 }
 
 /// A value as `%v` prints it.
-pub(crate) struct Plain<'a>(pub &'a Value);
+pub struct Plain<'a>(pub &'a Value);
 
 impl Display for Plain<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -100,8 +102,20 @@ impl Display for Plain<'_> {
     }
 }
 
+/// Formats a value as `%#v` does.
+pub fn syntax(value: &Value) -> String {
+    let parts: Vec<String> = match value {
+        Value::Null => return "interface {}(nil)".to_owned(),
+        Value::Bool(_) | Value::Number(_) => return Plain(value).to_string(),
+        Value::String(text) => return Quoted(text).to_string(),
+        Value::Array(items) => items.iter().map(syntax).collect(),
+        Value::Object(map) => map.iter().map(|(name, value)| format!("{}:{}", Quoted(name), syntax(value))).collect(),
+    };
+    format!("{}{{{}}}", type_name(value), parts.join(", "))
+}
+
 /// Returns the type of a value as `%T` prints it.
-pub(crate) fn type_name(value: &Value) -> &'static str {
+pub fn type_name(value: &Value) -> &'static str {
     match value {
         Value::Null => "<nil>",
         Value::Bool(_) => "bool",
@@ -114,7 +128,7 @@ pub(crate) fn type_name(value: &Value) -> &'static str {
 }
 
 /// Joins messages as upstream's aggregate of errors does: without duplicates, and in brackets if there are several.
-pub(crate) fn aggregate(messages: impl IntoIterator<Item = impl Display>) -> String {
+pub fn aggregate(messages: impl IntoIterator<Item = impl Display>) -> String {
     let mut seen = std::collections::BTreeSet::new();
     let messages: Vec<String> =
         messages.into_iter().map(|message| message.to_string()).filter(|text| seen.insert(text.clone())).collect();
@@ -125,7 +139,7 @@ pub(crate) fn aggregate(messages: impl IntoIterator<Item = impl Display>) -> Str
 }
 
 /// Resolves the escapes of single characters in the text between two `quote`s. The error is an unknown escape.
-pub(crate) fn unescape(text: &str, quote: char) -> Result<String, char> {
+pub fn unescape(text: &str, quote: char) -> Result<String, char> {
     let mut unescaped = String::new();
     let mut chars = text.chars();
     while let Some(c) = chars.next() {
