@@ -135,6 +135,13 @@ fn v1beta1_needs_no_uid_or_patch_type_and_ignores_patches_of_validating_webhooks
 }
 
 #[test]
+fn a_patch_may_be_an_array_of_bytes() {
+    let patch = br#"[{"op":"remove","path":"/spec/replicas"}]"#.to_vec();
+    let answer = review(json!({"patchType": "JSONPatch", "patch": patch}));
+    assert_eq!(verdict(&mutator(json!({})), ok(&answer)), "{}");
+}
+
+#[test]
 fn a_patch_that_does_not_apply_is_never_ignored() {
     let ignoring = mutator(json!({"failurePolicy": "Ignore"}));
     let add = |path: &str, value: &str| json!([{"op": "add", "path": path, "value": value}]);

@@ -67,7 +67,7 @@ struct Response {
     uid: String,
     allowed: bool,
     status: Denial,
-    #[serde(deserialize_with = "from_base64")]
+    #[serde(deserialize_with = "bytes")]
     patch: Vec<u8>,
     patch_type: Option<String>,
     warnings: Vec<String>,
@@ -210,15 +210,24 @@ fn http_error(code: u16, body: &[u8]) -> String {
     }
 }
 
-fn from_base64<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Vec<u8>, D::Error> {
+/// Decodes bytes as Go does: from base64, or from an array of numbers, which is what kube-rs sends.
+fn bytes<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Vec<u8>, D::Error> {
+    match Value::deserialize(deserializer)? {
+        Value::String(text) => from_base64(&text),
+        other => Vec::deserialize(other).map_err(|error| error.to_string()),
+    }
+    .map_err(serde::de::Error::custom)
+}
+
+fn from_base64(text: &str) -> Result<Vec<u8>, String> {
     // Go's decoder skips line breaks, which some encoders insert.
-    let text = String::deserialize(deserializer)?.replace(['\r', '\n'], "");
+    let text = text.replace(['\r', '\n'], "");
     STANDARD.decode(&text).map_err(|error| {
         let at = match error {
             base64::DecodeError::InvalidByte(at, _) | base64::DecodeError::InvalidLastSymbol(at, _) => at,
             base64::DecodeError::InvalidLength(_) | base64::DecodeError::InvalidPadding => text.len() / 4 * 4,
         };
-        serde::de::Error::custom(format!("illegal base64 data at input byte {at}"))
+        format!("illegal base64 data at input byte {at}")
     })
 }
 
