@@ -14,7 +14,7 @@ use std::sync::Arc;
 /// An object, or `None` if it does not exist.
 pub(crate) type State = Option<Erased>;
 
-/// The addition, change or removal of an object.
+/// The addition, change or removal of an object. Without an old and a new state, it was added and removed again.
 #[derive(Clone)]
 pub struct Change {
     pub resource: Arc<Resource>,
@@ -23,6 +23,8 @@ pub struct Change {
     pub name: Arc<str>,
     old: State,
     new: State,
+    /// The last object of this name that came and went in between. A controller may have created or read it.
+    passed: State,
 }
 
 impl Change {
@@ -37,9 +39,9 @@ impl Change {
         self.new.as_deref().and_then(typed).cloned()
     }
 
-    /// Returns the object before and after the change, without its type.
+    /// Returns the object before, during and after the change, without its type.
     pub(crate) fn states(&self) -> impl Iterator<Item = &dyn Held> {
-        [&self.old, &self.new].into_iter().filter_map(Option::as_deref)
+        [&self.old, &self.passed, &self.new].into_iter().filter_map(Option::as_deref)
     }
 }
 
@@ -48,7 +50,8 @@ impl fmt::Debug for Change {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let version = |state: &State| state.as_deref().map_or("none".to_owned(), |held| held.version().to_owned());
         let (old, new) = (version(&self.old), version(&self.new));
-        write!(f, "{} {}/{} {old} -> {new}", self.resource.plural, self.namespace, self.name)
+        let passed = self.passed.as_deref().map(|held| format!(" (by way of {})", held.version())).unwrap_or_default();
+        write!(f, "{} {}/{} {old} -> {new}{passed}", self.resource.plural, self.namespace, self.name)
     }
 }
 
@@ -70,6 +73,8 @@ struct Entry {
     taken: State,
     /// Present state in the cache.
     latest: State,
+    /// Last state of an object that is neither of those two.
+    passed: State,
 }
 
 impl Pending {
@@ -83,31 +88,35 @@ impl Pending {
             resource: Arc::clone(resource),
             taken: old,
             latest: None,
+            passed: None,
         });
-        entry.latest = new;
+        let before = std::mem::replace(&mut entry.latest, new);
+        if before.is_some() && uid(&before) != uid(&entry.taken) && uid(&before) != uid(&entry.latest) {
+            entry.passed = before;
+        }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 
-    /// Removes and returns all changes, in the order in which objects first changed. Empty if every change was undone.
+    /// Removes and returns all changes, in the order in which objects first changed.
     pub(crate) fn take(&mut self) -> Vec<Change> {
         let mut entries: Vec<(ObjectKey, Entry)> = std::mem::take(&mut self.entries).into_iter().collect();
         entries.sort_by_key(|(_, entry)| entry.order);
         self.count = 0;
         let mut changes = Vec::with_capacity(entries.len());
         for ((_, (namespace, name)), entry) in entries {
-            let Entry { resource, taken, latest, .. } = entry;
+            let Entry { resource, taken, latest, passed, .. } = entry;
             let change = |old, new| Change {
                 resource: resource.clone(),
                 namespace: namespace.clone(),
                 name: name.clone(),
                 old,
                 new,
+                passed: passed.clone(),
             };
             match (taken, latest) {
-                (None, None) => {}
                 (Some(old), Some(new)) if old.uid() != new.uid() => {
                     changes.push(change(Some(old), None));
                     changes.push(change(None, Some(new)));
@@ -117,6 +126,10 @@ impl Pending {
         }
         changes
     }
+}
+
+fn uid(state: &State) -> Option<&str> {
+    state.as_ref().map(|held| held.uid())
 }
 
 #[cfg(test)]
@@ -181,13 +194,18 @@ mod tests {
     }
 
     #[test]
-    fn what_came_and_went_unseen_is_not_told() {
-        check("a1u a-", expect![""]);
+    fn an_object_that_came_and_went_is_reported() {
+        check(
+            "a1u a2u a-",
+            expect![[r#"
+            pods /a none -> none (by way of 2)
+        "#]],
+        );
         check(
             "a1u | a- a2v a-",
             expect![[r#"
             pods /a none -> 1
-            pods /a 1 -> none
+            pods /a 1 -> none (by way of 2)
         "#]],
         );
     }
@@ -208,8 +226,8 @@ mod tests {
             pods /a none -> 1
             pods /a 1 -> none
             pods /a none -> 2
-            pods /a 2 -> none
-            pods /a none -> 4
+            pods /a 2 -> none (by way of 3)
+            pods /a none -> 4 (by way of 3)
         "#]],
         );
     }
