@@ -62,6 +62,12 @@ fn a_controller_made_with_kube_rs_works() {
 }
 
 #[test]
+#[ignore = "compiles kube-rs, which takes minutes and needs the network once"]
+fn an_operator_made_with_kube_rs_works() {
+    operates(&built_with_kube_rs("operator"));
+}
+
+#[test]
 #[ignore = "compiles controller-runtime, which takes minutes and needs Go, and the network once"]
 fn an_operator_made_with_controller_runtime_works() {
     let program = concat!(env!("CARGO_TARGET_TMPDIR"), "/controller-runtime-operator");
