@@ -25,6 +25,7 @@ pub struct Match<'a> {
 }
 
 impl Criteria {
+    /// Parses the rules and selectors.
     pub fn new(spec: MatchResources) -> Self {
         Self {
             rules: spec.resource_rules,

@@ -79,11 +79,13 @@ pub(crate) struct GroupVersion<'a> {
 }
 
 impl<'a> GroupVersion<'a> {
+    /// Splits an `apiVersion`. Without a slash, the group is the core group.
     pub fn parse(api_version: &'a str) -> Self {
         let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
         Self { group, version }
     }
 
+    /// Returns the group and version of a resource.
     pub fn of(resource: &'a Resource) -> Self {
         Self { group: &resource.group, version: &resource.version }
     }

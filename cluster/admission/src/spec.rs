@@ -26,6 +26,7 @@ pub fn remove_nulls(value: &mut Value) {
     }
 }
 
+/// An entry of `webhooks`, mutating or validating.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Webhook {
@@ -43,6 +44,7 @@ pub struct Webhook {
     pub match_conditions: Vec<Named>,
 }
 
+/// The `clientConfig` of a webhook.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct ClientConfig {
@@ -51,6 +53,7 @@ pub struct ClientConfig {
     pub ca_bundle: String,
 }
 
+/// The Service behind a webhook.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct Service {
@@ -60,6 +63,7 @@ pub struct Service {
     pub port: Option<i32>,
 }
 
+/// Operations and resources that a webhook or policy applies to.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Rule {
@@ -80,6 +84,7 @@ pub struct Named {
     pub expression: String,
 }
 
+/// The spec of a ValidatingAdmissionPolicy.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Policy {
@@ -100,6 +105,7 @@ pub struct ParamKind {
     pub kind: String,
 }
 
+/// The `matchConstraints` of a policy, or the `matchResources` of a binding.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct MatchResources {
@@ -110,6 +116,7 @@ pub struct MatchResources {
     pub match_policy: String,
 }
 
+/// An entry of a policy's `validations`.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Validation {
@@ -119,6 +126,7 @@ pub struct Validation {
     pub message_expression: String,
 }
 
+/// An entry of a policy's `auditAnnotations`.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct AuditAnnotation {
@@ -126,6 +134,7 @@ pub struct AuditAnnotation {
     pub value_expression: String,
 }
 
+/// The spec of a ValidatingAdmissionPolicyBinding.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Binding {
@@ -135,6 +144,7 @@ pub struct Binding {
     pub validation_actions: Vec<String>,
 }
 
+/// The objects that a binding passes to its policy as parameters.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct ParamRef {

@@ -3,8 +3,8 @@
 //! Without a webhook, a conversion only sets `apiVersion`. In both cases the caller then calls
 //! [`crate::Version::prune`] of the target version.
 
-use api::go::{Quoted, aggregate, type_name};
 use crate::json::{entry, normalize_numbers, object, remove, replace, text};
+use api::go::{Quoted, aggregate, type_name};
 use api::kinds::untyped;
 use api::names;
 use serde_json::Value;

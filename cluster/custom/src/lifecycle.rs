@@ -7,11 +7,11 @@ use crate::Names;
 use crate::crd::approval::{self, Approval};
 use crate::crd::webhook::check_ca_bundle;
 use crate::errors::{Errors, ROOT};
-use api::go::{Quoted, aggregate};
 use crate::json::{entry, flag, list, object, replace, text};
 use crate::metadata::finalizers;
 use crate::schema::{Schema, structural};
 use api::Timestamp;
+use api::go::{Quoted, aggregate};
 use serde_json::Value;
 use std::collections::BTreeSet;
 

@@ -49,6 +49,7 @@ impl<'a> Owner<'a> {
     }
 }
 
+/// One entry of `managedFields`.
 #[derive(Clone, Debug)]
 pub struct Entry<'a> {
     pub owner: Owner<'a>,
@@ -59,14 +60,17 @@ pub struct Entry<'a> {
 }
 
 impl<'a> Entry<'a> {
+    /// Creates an entry that gives the paths of `set` to `owner`.
     pub fn new(owner: Owner<'a>, set: &Set) -> Self {
         Self { owner, fields: set.to_text(), packed: None }
     }
 
+    /// Returns the paths that the entry owns.
     pub fn set(&self) -> Set {
         Set::from_text(&self.fields)
     }
 
+    /// Returns true if the entry owns nothing.
     pub fn is_empty(&self) -> bool {
         *self.fields == *b"{}"
     }

@@ -20,6 +20,7 @@ pub enum Form {
 }
 
 impl Form {
+    /// Returns the form of compact JSON text.
     pub fn of_text(text: &[u8]) -> Self {
         match text.first() {
             Some(b'{') => Self::Map,
@@ -29,6 +30,7 @@ impl Form {
         }
     }
 
+    /// Returns the form of a parsed value.
     pub fn of(value: &Value) -> Self {
         match value {
             Value::Null => Self::Null,
@@ -49,6 +51,7 @@ impl<'a> Members<'a> {
         Self(text.strip_prefix(b"{").unwrap_or_default())
     }
 
+    /// Returns true if no members remain.
     pub fn is_empty(&self) -> bool {
         self.0.first() != Some(&b'"')
     }

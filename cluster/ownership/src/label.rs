@@ -3,9 +3,9 @@
 //!
 //! **Invariant:** a step has one spelling, so labels are compared as bytes (`labels_from_clients_are_respelled`).
 
-use api::go;
 use crate::json::{self, Form, Members};
 use crate::schema::List;
+use api::go;
 use serde_json::Value;
 use std::borrow::Cow;
 
@@ -17,6 +17,7 @@ pub fn escaped_member(name: &[u8]) -> Label {
     [b"f:", name].concat()
 }
 
+/// Returns the label of an object's member: `f:` and its name.
 pub fn member(name: &str) -> Label {
     let mut quoted = Vec::with_capacity(name.len() + 2);
     json::write_string(name, &mut quoted);
@@ -43,17 +44,20 @@ pub enum Unidentified {
 }
 
 impl<'a> Items<'a> {
+    /// Reads the keys of a list, with their defaults, from its schema.
     pub fn of(list: &List<'a>) -> Self {
         let mut keys: Vec<_> = list.keys().into_iter().map(|name| (name, list.default_of(name))).collect();
         keys.sort_by_key(|(name, _)| *name);
         Self { keys }
     }
 
+    /// Returns the label of an item that is given as compact JSON text.
     pub fn label_text(&self, item: &[u8]) -> Result<Label, Unidentified> {
         let key = |name: &str| Members::of(item).find(|(other, _)| json::unescape(other) == name);
         self.label_with(Form::of_text(item), &|| item.into(), &|name| key(name).map(|(_, value)| value.into()))
     }
 
+    /// Returns the label of a parsed item.
     pub fn label(&self, item: &Value) -> Result<Label, Unidentified> {
         let key = |name: &str| item.get(name).map(|value| json::text(value).into());
         self.label_with(Form::of(item), &|| json::text(item).into(), &key)

@@ -1,8 +1,8 @@
 //! The author of a write, and the rules for its name.
 
 use crate::entries::{Operation, Owner};
-use api::go;
 use api::Timestamp;
+use api::go;
 use api::status::FieldError;
 use std::borrow::Cow;
 

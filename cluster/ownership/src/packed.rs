@@ -104,7 +104,8 @@ mod tests {
     #[test]
     fn the_packed_form_is_stable() {
         let text = br#"{"f:status":{"f:conditions":{".":{},"k:{\"type\":\"Ready\"}":{"f:reason":{},"f:zone":{}}},"f:phase":{}}}"#;
-        expect![[r#"{\x00\x8f\x00\x12\x02\x04Ready\\\x07\x01r\x06zone\t}}},\x00a}}}"#]].assert_eq(&pack(text).escape_ascii().to_string());
+        expect![[r#"{\x00\x8f\x00\x12\x02\x04Ready\\\x07\x01r\x06zone\t}}},\x00a}}}"#]]
+            .assert_eq(&pack(text).escape_ascii().to_string());
         assert!(NAMES.is_sorted());
         let tables = NAMES.iter().flat_map(|name| name.bytes()).chain(PHRASES.concat());
         let checksum = tables.fold(0_u32, |sum, byte| sum.wrapping_mul(31).wrapping_add(u32::from(byte)));

@@ -99,6 +99,7 @@ pub enum Shape<'a> {
     Map(Map<'a>),
 }
 
+/// The type of a value without parts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scalar {
     String,

@@ -38,6 +38,7 @@ impl Set {
         names.rfold(Self::LEAF, |below, name| Self { member: false, children: [(label::member(name), below)].into() })
     }
 
+    /// Returns true if the set has no members.
     pub fn is_empty(&self) -> bool {
         !self.member && self.children.is_empty()
     }
@@ -49,6 +50,7 @@ impl Set {
         }
     }
 
+    /// Adds the members of `other`.
     pub fn add(&mut self, other: Self) {
         self.member |= other.member;
         if self.children.is_empty() {
@@ -60,6 +62,7 @@ impl Set {
         }
     }
 
+    /// Removes the members of `other`, and keeps what is below them.
     pub fn subtract(&mut self, other: &Self) {
         self.member &= !other.member;
         self.edit_shared(other, Self::subtract);
@@ -79,6 +82,7 @@ impl Set {
         });
     }
 
+    /// Returns the members of both sets.
     pub fn intersection(&self, other: &Self) -> Self {
         let mut both = Self { member: self.member && other.member, ..Self::default() };
         for (label, below) in &self.children {

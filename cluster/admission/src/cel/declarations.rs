@@ -13,10 +13,12 @@ pub struct Declarations {
 }
 
 impl Declarations {
+    /// Declares the variables of a webhook's match conditions.
     pub fn of_webhook() -> Self {
         Self::new(Shape::any(), None)
     }
 
+    /// Declares the variables of a policy, with objects of any type.
     pub fn of_policy(has_params: bool) -> Self {
         Self::new(Shape::any(), has_params.then(Shape::any))
     }
@@ -52,10 +54,12 @@ impl Declarations {
         Expression::compile(source, &self.with_authorizer, Returns::Bool)
     }
 
+    /// Compiles a `messageExpression`, which may not use the authorizer.
     pub fn message(&self, source: &str) -> Expression {
         Expression::compile(source, &self.without_authorizer, Returns::String)
     }
 
+    /// Compiles the `valueExpression` of an audit annotation.
     pub fn audit_annotation(&self, source: &str) -> Expression {
         Expression::compile(source, &self.with_authorizer, Returns::StringOrNull)
     }

@@ -21,6 +21,7 @@ pub struct Inputs<'a> {
 }
 
 impl<'a> Inputs<'a> {
+    /// Creates the inputs of a request. `description` is the value of the variable `request`.
     pub fn new(
         request: &'a Request<'a>,
         description: &'a Value,

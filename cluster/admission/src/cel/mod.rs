@@ -86,6 +86,7 @@ impl Budget {
 pub struct Conditions(Vec<Expression>);
 
 impl Conditions {
+    /// Compiles `matchConditions`. An error in one is reported when it is evaluated.
     pub fn compile(conditions: &[Named], declarations: &Declarations) -> Self {
         Self(conditions.iter().map(|condition| declarations.condition(&condition.expression)).collect())
     }

@@ -12,6 +12,7 @@ type Reason = (u16, &'static str);
 const INVALID: Reason = (422, "Invalid");
 const OTHER_REASONS: [Reason; 3] = [(401, "Unauthorized"), (403, "Forbidden"), (413, "RequestEntityTooLarge")];
 
+/// The compiled expressions of a policy.
 #[derive(Debug)]
 pub struct Checks {
     variables: Vec<(String, Expression)>,
@@ -37,6 +38,7 @@ pub struct Report {
     pub annotation_error: Option<String>,
 }
 
+/// A validation that did not pass.
 #[derive(Debug)]
 pub struct Failure {
     pub message: String,
@@ -46,12 +48,14 @@ pub struct Failure {
 }
 
 impl Failure {
+    /// Creates the failure of an expression that could not be evaluated.
     pub fn error(message: String) -> Self {
         Self { message, reason: INVALID, is_error: true }
     }
 }
 
 impl Checks {
+    /// Compiles a policy. An error in an expression is reported when it is evaluated.
     pub fn compile(spec: &spec::Policy) -> Self {
         let mut declarations = Declarations::of_policy(spec.param_kind.is_some());
         let variables =
@@ -66,6 +70,7 @@ impl Checks {
         }
     }
 
+    /// Evaluates the policy for one request and one set of parameters.
     pub fn run(&self, inputs: Inputs<'_>) -> Report {
         let mut inputs = inputs;
         inputs.variables = &self.variables;

@@ -53,6 +53,7 @@ pub struct MatchedPolicy<'a> {
 }
 
 impl Policy {
+    /// Compiles a ValidatingAdmissionPolicy.
     pub fn new(name: &str, spec: spec::Policy) -> Self {
         Self {
             name: name.to_owned(),
@@ -63,6 +64,7 @@ impl Policy {
         }
     }
 
+    /// Returns this policy with those of `bindings` that apply to the request, or `None` if nothing applies.
     pub fn matches<'a>(
         &'a self,
         bindings: &'a [Arc<Binding>],
@@ -92,6 +94,7 @@ impl Policy {
 }
 
 impl Binding {
+    /// Parses a ValidatingAdmissionPolicyBinding.
     pub fn new(name: &str, spec: spec::Binding) -> Self {
         let has = |action: &str| spec.validation_actions.iter().any(|it| it == action);
         Self {

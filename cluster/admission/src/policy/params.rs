@@ -27,6 +27,7 @@ pub enum Source<'a> {
 }
 
 impl<'a> Source<'a> {
+    /// Resolves a policy's `paramKind`. Fails if the kind is not served.
     pub fn find(kind: Option<&'a ParamKind>, params: &'a dyn Params) -> Result<Self, String> {
         let Some(kind) = kind else { return Ok(Self::Nowhere) };
         let namespaced = params.is_namespaced(kind).ok_or_else(|| {

@@ -89,6 +89,7 @@ pub struct Call<'a> {
 }
 
 impl Webhook {
+    /// Parses the webhooks of one configuration, in their order.
     pub fn parse_all(specs: Vec<spec::Webhook>, phase: Phase) -> Vec<Self> {
         let declarations = Declarations::of_webhook();
         specs.into_iter().map(|spec| Self::new(spec, phase, &declarations)).collect()
@@ -116,6 +117,7 @@ impl Webhook {
         }
     }
 
+    /// Returns the match, or `None` if the request is not for this webhook.
     pub fn matches<'a>(
         &'a self,
         request: &Request<'a>,

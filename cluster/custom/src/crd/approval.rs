@@ -1,9 +1,9 @@
 //! The annotation that a definition needs in the groups of the Kubernetes project.
 
 use crate::errors::{Errors, ROOT};
-use api::go::Quoted;
 use crate::json::text;
 use crate::url::Url;
+use api::go::Quoted;
 use serde_json::Value;
 
 const ANNOTATION: &str = "api-approved.kubernetes.io";

@@ -1,12 +1,12 @@
 //! Validates the defaults of a structural schema: each has to be a valid value of its own node.
 
 use crate::errors::{Errors, Path, ROOT};
-use api::go::{Shown, aggregate};
 use crate::json::object;
 use crate::schema::prune::{self, Unknown};
 use crate::schema::rules::Evaluator;
 use crate::schema::values::Validator;
 use crate::schema::{META_FIELDS, Schema, embedded};
+use api::go::{Shown, aggregate};
 use serde_json::Value;
 
 pub(super) fn validate(schema: &Schema, path: &Path<'_>, evaluator: &mut Evaluator<'_>, errors: &mut Errors) {

@@ -18,10 +18,10 @@ pub(crate) mod webhook;
 pub use nested::decode_nested_schemas;
 
 use crate::errors::{Errors, ROOT};
-use api::go::{Json, Quoted};
 use crate::json::{entry, flag, list, normalize_numbers, object, remove, replace, text};
 use crate::metadata;
 use crate::schema::Schema;
+use api::go::{Json, Quoted};
 use api::status::FieldError;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};

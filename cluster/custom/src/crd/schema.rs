@@ -3,10 +3,10 @@
 use super::rules::{self, Costs};
 use super::{defaults, internal};
 use crate::errors::{Errors, Path};
-use api::go::{Json, Quoted};
 use crate::schema::programs::bound;
 use crate::schema::rules::Evaluator;
 use crate::schema::{Additional, META_FIELDS, Schema, structural};
+use api::go::{Json, Quoted};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::fmt;

@@ -6,10 +6,10 @@
 use super::internal;
 use super::spec::{SPEC, validate_label};
 use crate::errors::{Errors, Path};
-use api::go::{Json, Quoted, is_printable};
 use crate::json::{flag, list, remove, text};
 use crate::schema::rules::Evaluator;
 use crate::schema::{Schema, field_path, structural};
+use api::go::{Json, Quoted, is_printable};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 

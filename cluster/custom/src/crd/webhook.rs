@@ -2,10 +2,10 @@
 
 use crate::conversion::REVIEW_VERSIONS;
 use crate::errors::{Errors, Path};
-use api::go::Json;
 use crate::json::{list, text};
 use crate::lifecycle::is_established;
 use crate::url::Url;
+use api::go::Json;
 use api::names;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;

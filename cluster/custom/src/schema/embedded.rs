@@ -3,8 +3,8 @@
 use super::Schema;
 use super::prune::Unknown;
 use crate::errors::{Errors, Path};
-use api::go::Shown;
 use crate::metadata;
+use api::go::Shown;
 use api::kinds::untyped;
 use api::names;
 use api::status::FieldError;

@@ -2,9 +2,9 @@
 
 use super::Version;
 use crate::errors::Errors;
-use api::go::{Plain, type_name};
 use crate::json::{entry, object, replace, text};
 use api::Status;
+use api::go::{Plain, type_name};
 use api::meta::v1::StatusCause;
 use api::schema::MAX_DEPTH;
 use serde_json::{Map, Value};

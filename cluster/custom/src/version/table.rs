@@ -1,10 +1,10 @@
 //! The table columns and the selectable fields of custom objects.
 
 use super::Version;
-use api::go::{Json, Plain};
 use crate::json::text;
 use crate::jsonpath::{JsonPath, MAX_STEPS};
 use api::Timestamp;
+use api::go::{Json, Plain};
 use serde_json::Value;
 
 /// Limit on the text of one row. Any number of columns can show the same large value.

@@ -7,12 +7,12 @@
 
 use super::Version;
 use crate::errors::{Errors, Path, ROOT, Steps};
-use api::go::Quoted;
 use crate::json::{entry, remove, replace, text};
 use crate::metadata;
 use crate::schema::rules::Evaluator;
 use crate::schema::values::Validator;
 use crate::schema::{Schema, embedded, lists};
+use api::go::Quoted;
 use api::names;
 use api::status::FieldError;
 use serde_json::Value;

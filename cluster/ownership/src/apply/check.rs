@@ -1,10 +1,10 @@
 //! Checks that a value has the types and the list keys that merging relies on, and words the errors as upstream does.
 
 use super::MAX_REPORT;
-use api::go;
 use crate::json::Form;
 use crate::label::{self, Items, Label, Unidentified};
 use crate::schema::{List, Map, Node, Scalar, Shape};
+use api::go;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -15,6 +15,7 @@ pub enum Duplicates {
     Refused,
 }
 
+/// Checks that `value` has the shape of the schema. The error lists the paths that do not.
 pub fn check(root: Node<'_>, value: &Value, duplicates: Duplicates) -> Result<(), String> {
     let mut checker = Checker { duplicates, path: Vec::new(), errors: Vec::new(), size: 0 };
     checker.value(root, value);

@@ -2,9 +2,9 @@
 
 use super::MAX_REPORT;
 use crate::entries::{Operation, Owner};
-use api::go;
 use crate::set::Set;
 use api::Status;
+use api::go;
 
 /// Returns a 409 if one of the `contested` paths has an owner. It counts all conflicts, even if it cannot list them all.
 pub fn check(others: &[(Owner<'_>, Set)], contested: &Set) -> Result<(), Status> {
