@@ -111,6 +111,33 @@ impl Habit {
     }
 }
 
+/// A habit of clients that extend the API. The scenario says how likely these are.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ApiHabit {
+    /// Managers apply and patch the same fields.
+    CompetingAppliers,
+    /// Definitions come, change and go, and a webhook converts their objects.
+    CustomKinds,
+    /// Admission webhooks come, change and go, and fail.
+    Webhooks,
+    /// Lists are read slowly, page by page.
+    PagedLists,
+}
+
+impl ApiHabit {
+    /// Returns whether the clients of the trial with this seed have the habit, given its probability in thousandths. An idle
+    /// cluster has it only if that is certain.
+    pub fn is_on(self, seed: u64, permille: u32) -> bool {
+        let name = match self {
+            ApiHabit::CompetingAppliers => "habit competing appliers",
+            ApiHabit::CustomKinds => "habit custom kinds",
+            ApiHabit::Webhooks => "habit webhooks",
+            ApiHabit::PagedLists => "habit paged lists",
+        };
+        permille >= 1000 || (stream(seed, name, 0).chance(permille) && !Habit::IdleCluster.is_on(seed))
+    }
+}
+
 /// Share of nodes that join late in trials with this habit, in thousandths, and the time until they do.
 const LATE_PERMILLE: u32 = 400;
 const LATE_MS: std::ops::Range<u64> = 2_000..45_000;
@@ -133,6 +160,13 @@ mod tests {
             let on = (0..400).filter(|seed| habit.is_on(*seed)).count();
             assert!((20..300).contains(&on), "{habit:?}: {on} of 400");
         }
+    }
+
+    #[test]
+    fn a_scenario_can_have_a_habit_of_the_api_never_sometimes_or_always() {
+        let on = |permille| (0..400).filter(|seed| ApiHabit::Webhooks.is_on(*seed, permille)).count();
+        assert_eq!((on(0), on(1000)), (0, 400));
+        assert!((25..90).contains(&on(150)), "{} of 400", on(150));
     }
 
     #[test]

@@ -6,7 +6,9 @@
 //! **Invariant:** operations are numbered from 0 in the order of their invocation, and their number is their index
 //! (`operations_stand_at_their_number`).
 
-use record::{Call, Operation, Outcome, Request, TestRun, UserWrite, Watch, WatchEnd, WatchMessage};
+use record::{
+    Call, Exchange, Exchanged, Operation, Outcome, Request, TestRun, UserWrite, Watch, WatchEnd, WatchMessage,
+};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 /// True time since the trial began, in nanoseconds.
@@ -31,6 +33,7 @@ struct History {
     writes: Vec<UserWrite>,
     calls: Vec<Call>,
     tests: Vec<TestRun>,
+    exchanges: Vec<Exchange>,
     newest_revision: i64,
 }
 
@@ -63,6 +66,8 @@ pub enum RecorderEvent<'a> {
     Called(&'a Call),
     /// A conformance test ended.
     Tested(&'a TestRun),
+    /// A client that extends the API observed something.
+    Exchanged(&'a Exchanged),
 }
 
 /// The recorded history.
@@ -78,6 +83,8 @@ pub struct RecordedHistory {
     pub calls: Vec<Call>,
     /// In the order in which they ended.
     pub tests: Vec<TestRun>,
+    /// In order of time.
+    pub exchanges: Vec<Exchange>,
 }
 
 /// An operation in progress. Must be returned with its outcome.
@@ -199,6 +206,13 @@ impl Recorder {
         self.collected().tests.push(test);
     }
 
+    /// Records an observation of a client that extends the API.
+    pub fn exchanged(&self, content: Exchanged) {
+        (self.shared.listen)(&RecorderEvent::Exchanged(&content));
+        let at_ns = self.now_ns();
+        self.collected().exchanges.push(Exchange { at_ns, content });
+    }
+
     /// Removes and returns the whole history; later events are lost. Operations still in progress get an unknown
     /// outcome.
     pub fn finish(&self) -> RecordedHistory {
@@ -216,7 +230,7 @@ impl Recorder {
         // order of their ends.
         writes.sort_by_key(|write| write.invoked_ns);
         calls.sort_by_key(|call| call.invoked_ns);
-        RecordedHistory { operations, watches, writes, calls, tests: collected.tests }
+        RecordedHistory { operations, watches, writes, calls, tests: collected.tests, exchanges: collected.exchanges }
     }
 
     /// Locks the history. A client that panics leaves only complete entries in it.

@@ -299,6 +299,7 @@ fn record(order: &Order, struck: Struck, heard: Observed, seen: Samples, asked: 
             twin: None,
             tests: Vec::new(),
             volumes: Vec::new(),
+            exchanges: asked.exchanges,
         },
         marks,
         healed_ns: order.config.faults_ns,

@@ -4,7 +4,7 @@
 //! API objects are not here. Every change of an object is a change of a key below `/registry/` in
 //! [`Observation::Applied`](crate::Observation::Applied), whose value is the object as stored.
 
-use crate::Twin;
+use crate::{Exchange, Twin};
 use faults::Ns;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -25,6 +25,9 @@ pub struct Cluster {
     pub writes_per_ks: u32,
     /// Calls to Services per simulated second.
     pub calls_per_s: u32,
+    /// Probability of each habit that extends the API, in thousandths.
+    #[serde(default)]
+    pub extensions_permille: u32,
 }
 
 /// Observations of an orchestrator. Empty in the record of a trial without one.
@@ -48,6 +51,9 @@ pub struct ClusterHistory {
     /// Events of the storage system, in order of time. Their times are exact.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub volumes: Vec<VolumeEvent>,
+    /// Observations of the clients that extend the API, in order of time.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub exchanges: Vec<Exchange>,
 }
 
 /// Something that really happened to a volume on a node.

@@ -411,6 +411,41 @@ pub const GUARANTEES: &[GuaranteeRow] = &[
         scope: Scope::Cluster,
         bound_ns: None,
     },
+    GuaranteeRow {
+        id: Guarantee::C57,
+        text: "A field has the owners that managedFields names.",
+        side: Side::Safety,
+        scope: Scope::Cluster,
+        bound_ns: None,
+    },
+    GuaranteeRow {
+        id: Guarantee::C58,
+        text: "A conversion loses nothing.",
+        side: Side::Safety,
+        scope: Scope::Cluster,
+        bound_ns: None,
+    },
+    GuaranteeRow {
+        id: Guarantee::C59,
+        text: "Only what webhooks and schemas admitted is stored.",
+        side: Side::Safety,
+        scope: Scope::Cluster,
+        bound_ns: None,
+    },
+    GuaranteeRow {
+        id: Guarantee::C60,
+        text: "Custom objects go first, and a name has one definition.",
+        side: Side::Safety,
+        scope: Scope::Cluster,
+        bound_ns: None,
+    },
+    GuaranteeRow {
+        id: Guarantee::C61,
+        text: "The pages of a list show one revision, or end in 410.",
+        side: Side::Safety,
+        scope: Scope::Cluster,
+        bound_ns: None,
+    },
 ];
 
 /// Longest election timeout of the store's members.
@@ -547,6 +582,16 @@ pub enum Guarantee {
     C55,
     /// Data of volumes.
     C56,
+    /// Owners of fields.
+    C57,
+    /// Conversions.
+    C58,
+    /// Admission.
+    C59,
+    /// Definitions of custom kinds.
+    C60,
+    /// Pages of lists.
+    C61,
 }
 
 impl Guarantee {
@@ -610,7 +655,7 @@ mod tests {
         let all = [
             C1, C2, C3, C4, C5, C6, C7, C8, C9, C10, C11, C11B, C12, C13, C14, C15, C16, C17, C18, C19, C20, C21, C22,
             C23, C24, C25, C26, C27, C28, C29, C30, C31, C32, C33, C34, C35, C36, C37, C38, C39, C40, C41, C42, C43,
-            C44, C45, C46, C47, C48, C49, C50, C51, C52, C53, C54, C55, C56,
+            C44, C45, C46, C47, C48, C49, C50, C51, C52, C53, C54, C55, C56, C57, C58, C59, C60, C61,
         ];
         assert_eq!(ids, all);
         for g in GUARANTEES {
@@ -619,7 +664,7 @@ mod tests {
                 C1 | C2 | C3 | C4 | C5 | C6 | C7 | C8 | C9 | C10 | C11 | C11B | C12 | C13 | C14 | C15 | C16 | C17
                 | C18 | C19 | C20 | C21 | C22 | C23 | C24 | C25 | C26 | C27 | C28 | C29 | C30 | C31 | C32 | C33
                 | C34 | C35 | C36 | C37 | C38 | C39 | C40 | C41 | C42 | C43 | C44 | C45 | C46 | C47 | C48 | C49
-                | C50 | C51 | C52 | C53 | C54 | C55 | C56 => {
+                | C50 | C51 | C52 | C53 | C54 | C55 | C56 | C57 | C58 | C59 | C60 | C61 => {
                     assert_eq!(g.id.guaranteed(), g)
                 }
             }

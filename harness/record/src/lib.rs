@@ -16,6 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 mod case;
 mod cluster;
+mod extensions;
 mod file;
 mod guarantees;
 mod history;
@@ -26,6 +27,7 @@ mod value;
 // `Kind` and `Ns` are re-exported because the types of a record use them.
 pub use case::{CASE_FORMAT, Case, CaseError};
 pub use cluster::*;
+pub use extensions::*;
 pub use faults::{Kind, Ns, Strike};
 pub use file::{ReadError, read, write, write_whole};
 pub use guarantees::{

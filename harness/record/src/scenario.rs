@@ -126,6 +126,7 @@ struct Workload {
     pods: Number,
     writes_per_ks: Number,
     calls_per_s: Number,
+    extensions_permille: Number,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -213,7 +214,7 @@ impl File {
     /// Applies the settings of the orchestrator. Refuses them if the base scenario has none.
     fn cluster(&self, config: &mut Config, base: &str) -> Result<(), InvalidSetting> {
         let Topology { nodes, zones, .. } = &self.topology;
-        let Workload { apps, pods, writes_per_ks, calls_per_s, .. } = &self.workload;
+        let Workload { apps, pods, writes_per_ks, calls_per_s, extensions_permille, .. } = &self.workload;
         let Some(cluster) = &mut config.cluster else {
             let said = [
                 ("nodes", nodes),
@@ -222,6 +223,7 @@ impl File {
                 ("pods", pods),
                 ("writes_per_ks", writes_per_ks),
                 ("calls_per_s", calls_per_s),
+                ("extensions_permille", extensions_permille),
             ];
             let first = said.iter().find_map(|(field, number)| Some((field, number.as_ref()?)));
             return first.map_or(Ok(()), |(field, number)| {
@@ -242,6 +244,7 @@ impl File {
         })?;
         set("apps", apps, 1..=cluster.pods, |n| cluster.apps = n)?;
         set("writes_per_ks", writes_per_ks, RATE, |n| cluster.writes_per_ks = n)?;
+        set("extensions_permille", extensions_permille, PERMILLE, |n| cluster.extensions_permille = n)?;
         set("calls_per_s", calls_per_s, RATE, |n| cluster.calls_per_s = n)
     }
 }
@@ -547,7 +550,15 @@ mod tests {
             rules: None,
             tests: None,
         };
-        let cluster = Cluster { nodes: 4, zones: 2, apps: 4, pods: 16, writes_per_ks: 1_000, calls_per_s: 6 };
+        let cluster = Cluster {
+            nodes: 4,
+            zones: 2,
+            apps: 4,
+            pods: 16,
+            writes_per_ks: 1_000,
+            calls_per_s: 6,
+            extensions_permille: 0,
+        };
         let squall = Config { scenario: "squall".into(), cluster: Some(cluster), ..store.clone() };
         let calm = Config { scenario: "calm".into(), faults: false, ..store.clone() };
         let all = Swarm { kinds: Kind::all().collect(), ..Swarm::default() };
@@ -596,6 +607,7 @@ mod tests {
             apps = 8
             writes_per_ks = 500
             calls_per_s = 2
+            extensions_permille = 700
             [time]
             faults_seconds = 90
             calm_seconds = 120
@@ -620,7 +632,15 @@ mod tests {
             "#,
         );
         assert_eq!((config.members, config.one_more_permille, config.client_hosts), (5, 0, 3));
-        let cluster = Cluster { nodes: 9, zones: 3, apps: 8, pods: 24, writes_per_ks: 500, calls_per_s: 2 };
+        let cluster = Cluster {
+            nodes: 9,
+            zones: 3,
+            apps: 8,
+            pods: 24,
+            writes_per_ks: 500,
+            calls_per_s: 2,
+            extensions_permille: 700,
+        };
         assert_eq!(config.cluster, Some(cluster));
         assert_eq!((config.rate, config.keys), (7, 11));
         assert_eq!(config.freeze_minority_permille, 250);

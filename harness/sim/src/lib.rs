@@ -279,7 +279,8 @@ pub fn scenario(name: &str) -> Option<Config> {
 
 /// Returns a trial of an orchestrator that takes seconds of CPU time, for every change of the source.
 fn squall(store: Config) -> Config {
-    let cluster = Cluster { nodes: 4, zones: 2, apps: 4, pods: 16, writes_per_ks: 500, calls_per_s: 6 };
+    let cluster =
+        Cluster { nodes: 4, zones: 2, apps: 4, pods: 16, writes_per_ks: 500, calls_per_s: 6, extensions_permille: 150 };
     Config {
         one_more_permille: 0,
         freeze_minority_permille: FREEZE_PERMILLE,
@@ -295,7 +296,8 @@ fn squall(store: Config) -> Config {
 
 /// Returns a trial that runs conformance tests: this many, or all if it is 0.
 fn suite(store: Config, tests: u32) -> Config {
-    let cluster = Cluster { nodes: 3, zones: 1, apps: 0, pods: 0, writes_per_ks: 0, calls_per_s: 0 };
+    let cluster =
+        Cluster { nodes: 3, zones: 1, apps: 0, pods: 0, writes_per_ks: 0, calls_per_s: 0, extensions_permille: 0 };
     Config {
         one_more_permille: 0,
         client_hosts: 1,
@@ -318,7 +320,15 @@ const TESTS_PER_STORM: u32 = 16;
 /// Returns the standard trial of an orchestrator: ten simulated minutes. The eight with faults are long enough for a
 /// node to be considered lost, and for its pods to be evicted and started elsewhere while it is away.
 fn deployments(store: Config) -> Config {
-    let cluster = Cluster { nodes: 10, zones: 3, apps: 12, pods: 100, writes_per_ks: 1_000, calls_per_s: 10 };
+    let cluster = Cluster {
+        nodes: 10,
+        zones: 3,
+        apps: 12,
+        pods: 100,
+        writes_per_ks: 1_000,
+        calls_per_s: 10,
+        extensions_permille: 300,
+    };
     Config {
         one_more_permille: 0,
         faults_ns: 480 * SECOND,

@@ -358,6 +358,9 @@ fn describe(line: &mut Line<'_>, happening: &RecorderEvent<'_>) {
             };
             line.debug(&call.answer);
         }
+        RecorderEvent::Exchanged(content) => {
+            line.word("exchanged").debug(content);
+        }
         RecorderEvent::Tested(test) => {
             line.word("tested").word(&test.name).debug(&test.failure);
         }

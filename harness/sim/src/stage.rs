@@ -489,7 +489,7 @@ impl Stage {
         self.look();
         self.checkpoint();
         let end = self.end_state();
-        let RecordedHistory { operations, watches, writes, calls, tests } = self.recorder.finish();
+        let RecordedHistory { operations, watches, writes, calls, tests, exchanges } = self.recorder.finish();
         let seen = lock(&self.observer).close();
         let storm = std::mem::replace(&mut *lock(&self.storm), Storm::over());
         let record = Record {
@@ -504,6 +504,7 @@ impl Stage {
                 requests: lock(&self.nodes.requests).clone(),
                 twin: None,
                 tests,
+                exchanges,
                 volumes: self.nodes.disks.as_ref().map(|disks| disks.events()).unwrap_or_default(),
             },
             marks: seen.marks,

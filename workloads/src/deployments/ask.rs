@@ -8,8 +8,8 @@ use record::{FORCE_DELETE, POD_PORT};
 use serde_json::{Value, json};
 
 /// Content type of `kubectl patch --type merge`.
-const MERGE: &str = "application/merge-patch+json";
-const JSON: &str = "application/json";
+pub(super) const MERGE: &str = "application/merge-patch+json";
+pub(super) const JSON: &str = "application/json";
 /// Content type of `kubectl patch`.
 const STRATEGIC: &str = "application/strategic-merge-patch+json";
 

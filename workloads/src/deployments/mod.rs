@@ -6,6 +6,7 @@
 //!            |   write NetworkPolicies; give and take rights; limit pods by a quota
 //!            |   or a script instead of both
 //!            +-- habits of this trial: people who use names again, fill nodes and namespaces, edit budgets, ...    the same
+//!            +-- extensions: appliers, custom kinds, webhooks, paged lists    the same
 //!            +-- guests: what they may is asked of every server    the same
 //!            +-- robots: tokens of service accounts, shown to every server   the same
 //!            +-- rush: pods beyond the quota, from every host      the same
@@ -21,6 +22,7 @@ mod ask;
 mod budgets;
 mod call;
 mod crowd;
+mod extensions;
 mod fleet;
 mod guests;
 mod keeper;
@@ -159,6 +161,7 @@ fn people_with_habits(setting: &Setting) -> Vec<JoinHandle<()>> {
         tasks.push(rt::task::spawn("crowd", crowd::crowd(setting, api)));
     }
     tasks.extend(fleet::owners(setting));
+    tasks.extend(extensions::start(setting));
     tasks
 }
 

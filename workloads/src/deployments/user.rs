@@ -12,6 +12,7 @@ use http::Method;
 use mark::sometimes;
 use record::{Answer, UserWrite};
 use rt::random::Random;
+use serde_json::Value;
 use std::time::Duration;
 
 /// Time between two actions of an operator.
@@ -128,8 +129,13 @@ pub(super) async fn perform(setting: &Setting, api: &Client, ask: &ApiWrite) -> 
 
 /// Sends a request that may have become invalid meanwhile, and records it.
 pub(super) async fn attempt(setting: &Setting, api: &Client, ask: &ApiWrite) -> Answer {
+    attempt_and_read(setting, api, ask).await.0
+}
+
+/// Does the same as [`attempt`], and also returns the body of the response, or null if there is none.
+pub(super) async fn attempt_and_read(setting: &Setting, api: &Client, ask: &ApiWrite) -> (Answer, Value) {
     let invoked_ns = setting.recorder.now_ns();
-    let outcome = send(api, ask.method.clone(), &ask.path, ask.content_type, &ask.body).await;
+    let (outcome, body) = send_and_read(api, ask.method.clone(), &ask.path, ask.content_type, &ask.body).await;
     setting.recorder.wrote(UserWrite {
         invoked_ns,
         completed_ns: setting.recorder.now_ns(),
@@ -137,19 +143,31 @@ pub(super) async fn attempt(setting: &Setting, api: &Client, ask: &ApiWrite) -> 
         object: ask.object.clone(),
         outcome: outcome.clone(),
     });
-    outcome
+    (outcome, body)
 }
 
 /// Sends a request and converts the response for the record.
 pub(super) async fn send(api: &Client, method: Method, path: &str, content_type: &'static str, body: &str) -> Answer {
+    send_and_read(api, method, path, content_type, body).await.0
+}
+
+async fn send_and_read(
+    api: &Client,
+    method: Method,
+    path: &str,
+    content_type: &'static str,
+    body: &str,
+) -> (Answer, Value) {
     match api.request(method, path, content_type, body.to_owned().into_bytes().into()).await {
-        Ok(answer) => answer_of(answer.code, &answer.body),
-        Err(error) => answer_of_error(error),
+        Ok(answer) => {
+            let body = serde_json::from_slice(&answer.body).unwrap_or_default();
+            (answer_of(answer.code, &body), body)
+        }
+        Err(error) => (answer_of_error(error), Value::Null),
     }
 }
 
-fn answer_of(code: u16, body: &[u8]) -> Answer {
-    let value: serde_json::Value = serde_json::from_slice(body).unwrap_or_default();
+fn answer_of(code: u16, value: &Value) -> Answer {
     if code == 504 {
         return Answer::Unknown { why: value["message"].as_str().unwrap_or_default().to_owned() };
     }

@@ -90,6 +90,7 @@ fn held(object: &Object) -> BTreeSet<String> {
         | Object::RoleBinding(_)
         | Object::Quota(_)
         | Object::Excerpt(_)
+        | Object::Document(_)
         | Object::Other(_) => BTreeSet::new(),
     }
 }

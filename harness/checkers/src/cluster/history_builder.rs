@@ -23,8 +23,15 @@ impl ClusterHistoryBuilder {
     /// Returns the history of a cluster with three nodes, in which the faults end after 100 seconds.
     pub(crate) fn new() -> Self {
         let mut record = empty();
-        record.config.cluster =
-            Some(Cluster { nodes: 3, zones: 1, apps: 1, pods: 10, writes_per_ks: 0, calls_per_s: 0 });
+        record.config.cluster = Some(Cluster {
+            nodes: 3,
+            zones: 1,
+            apps: 1,
+            pods: 10,
+            writes_per_ks: 0,
+            calls_per_s: 0,
+            extensions_permille: 0,
+        });
         record.healed_ns = seconds(100);
         record.ended_ns = seconds(600);
         Self { record, now_s: 1, revision: 1, keys: BTreeMap::new() }
@@ -144,6 +151,12 @@ impl ClusterHistoryBuilder {
     pub(crate) fn volume(&mut self, node: u32, change: record::VolumeChange) -> &mut Self {
         let at_ns = self.container(node, "", "", "").at_ns;
         self.record.cluster.volumes.push(record::VolumeEvent { at_ns, node, volume: "v".to_owned(), change });
+        self
+    }
+
+    /// Records an observation of a client that extends the API.
+    pub(crate) fn exchanged(&mut self, content: record::Exchanged) -> &mut Self {
+        self.record.cluster.exchanges.push(record::Exchange { at_ns: seconds(self.now_s), content });
         self
     }
 

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! Record -> World { commits: typed objects changed by each revision; sights, calls, writes, faults, quiet_ns }
-//!        -> c8 .. c56 -> Verdict
+//!        -> c8 .. c61 -> Verdict
 //! ```
 //!
 //! Objects are taken from the store, revision by revision, and containers from the harness's own observations. The
@@ -58,7 +58,13 @@ mod c53_ends_of_pods;
 mod c54_autoscalers;
 mod c55_workloads_progress;
 mod c56_data_of_volumes;
+mod c57_owners_of_fields;
+mod c58_conversions;
+mod c59_admitted_objects;
+mod c60_definitions;
+mod c61_pages;
 mod c8_caches_converge;
+mod documents;
 mod excerpts;
 mod facts;
 #[cfg(test)]
@@ -177,6 +183,11 @@ pub(crate) fn judge(record: &Record, log: &Log<'_>) -> Vec<Verdict> {
         c54_autoscalers::check,
         c55_workloads_progress::check,
         c56_data_of_volumes::check,
+        c57_owners_of_fields::check,
+        c58_conversions::check,
+        c59_admitted_objects::check,
+        c60_definitions::check,
+        c61_pages::check,
     ];
     let verdicts = checks.iter().map(|check| check(&world));
     if record.config.tests.is_none() {

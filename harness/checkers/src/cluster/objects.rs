@@ -1,5 +1,6 @@
 //! The history of objects: the changes of each revision, parsed once.
 
+use super::documents::Document;
 use super::excerpts::{self, Excerpt};
 use super::facts::{controller_uid, pod_node};
 use crate::log::Log;
@@ -60,6 +61,7 @@ pub(crate) enum Object {
     Quota(Quota),
     /// A workload other than a Deployment, an autoscaler, a claim or a volume.
     Excerpt(Parts<Excerpt>),
+    Document(Document),
     Other(Rc<ObjectMeta>),
 }
 
@@ -357,7 +359,7 @@ fn shared<T: Part>(part: T, before: Option<&Rc<T>>) -> Rc<T> {
 }
 
 /// Removes `managedFields`, which are most of the metadata.
-fn unmanaged(metadata: ObjectMeta) -> ObjectMeta {
+pub(crate) fn unmanaged(metadata: ObjectMeta) -> ObjectMeta {
     ObjectMeta { managed_fields: None, ..metadata }
 }
 
@@ -380,6 +382,7 @@ impl Object {
             Object::RoleBinding(object) => &object.metadata,
             Object::Quota(object) => &object.metadata,
             Object::Excerpt(object) => &object.metadata,
+            Object::Document(object) => &object.metadata,
             Object::Other(metadata) => metadata,
         }
     }
@@ -421,7 +424,7 @@ impl Object {
             "rolebindings" => RoleBinding::parse(json).map(Object::RoleBinding),
             "resourcequotas" => Quota::parse(json).map(Object::Quota),
             other if excerpts::RESOURCES.contains(&other) => read!(Parts, Excerpt),
-            _ => None,
+            _ => Document::parse(key, json).map(Object::Document),
         };
         known.unwrap_or_else(|| {
             let bare: CommonFields = serde_json::from_slice(json.as_bytes()).unwrap_or_default();

@@ -323,11 +323,14 @@ pub(crate) fn living_owner(timeline: &Timeline<'_>, key: &str, metadata: &Object
 /// Finalizer of pods that their Job has not counted yet.
 pub(crate) const JOB_TRACKING: &str = "batch.kubernetes.io/job-tracking";
 
+/// Finalizer of definitions whose objects API servers still have to delete.
+const CLEANUP: &str = "customresourcecleanup.apiextensions.k8s.io";
+
 /// Returns whether a user has to lift this finalizer, and no controller.
 pub(crate) fn is_foreign(finalizer: &str) -> bool {
     !matches!(
         finalizer,
-        FOREGROUND | ORPHAN | JOB_TRACKING | "kubernetes.io/pvc-protection" | "kubernetes.io/pv-protection"
+        FOREGROUND | ORPHAN | JOB_TRACKING | CLEANUP | "kubernetes.io/pvc-protection" | "kubernetes.io/pv-protection"
     ) && !finalizer.starts_with("external-attacher/")
 }
 

@@ -238,7 +238,15 @@ mod tests {
             executor_seed: 1,
             twin: false,
             config: Config {
-                cluster: Some(Cluster { nodes: 10, zones: 3, apps: 12, pods: 100, writes_per_ks: 9, calls_per_s: 9 }),
+                cluster: Some(Cluster {
+                    nodes: 10,
+                    zones: 3,
+                    apps: 12,
+                    pods: 100,
+                    writes_per_ks: 9,
+                    calls_per_s: 9,
+                    extensions_permille: 0,
+                }),
                 ..sim::scenario("store").expect("there is one")
             },
             faults: (0..24).map(|id| fault(id, kinds[id as usize % 3])).collect(),

@@ -1,0 +1,75 @@
+//! Objects that checkers read as plain JSON: those that extend the API, and those of the clients that use the extensions.
+
+use super::objects::{REGISTRY, unmanaged};
+use super::{Commit, Object};
+use api::ObjectMeta;
+use record::{CUSTOM_GROUP, EXTENSIONS_NAMESPACE, MapData, length_path};
+use serde::Deserialize;
+use serde_json::Value;
+
+/// Registry prefixes of definitions, and of the configurations of webhooks and policies.
+pub(crate) const DEFINITIONS: &str = "/registry/apiextensions.k8s.io/customresourcedefinitions/";
+pub(crate) const ADMISSION: &str = "/registry/admissionregistration.k8s.io/";
+
+/// An object with all its fields.
+#[derive(Clone, Debug)]
+pub(crate) struct Document {
+    pub(crate) metadata: Box<ObjectMeta>,
+    pub(crate) json: Value,
+}
+
+impl Document {
+    /// Parses the object at `key` if it is one that is kept whole.
+    pub(crate) fn parse(key: &str, json: &str) -> Option<Self> {
+        if !(key.starts_with(DEFINITIONS) || key.starts_with(ADMISSION) || is_boat(key) || map_name(key).is_some()) {
+            return None;
+        }
+        let json: Value = serde_json::from_str(json).ok()?;
+        Some(Self { metadata: Box::new(unmanaged(ObjectMeta::deserialize(&json["metadata"]).ok()?)), json })
+    }
+}
+
+impl Commit {
+    /// Returns the JSON before and after the change, of an object that is kept whole.
+    pub(crate) fn documents(&self) -> (Option<&Value>, Option<&Value>) {
+        (self.old.as_deref().and_then(Object::json), self.new.as_deref().and_then(Object::json))
+    }
+}
+
+impl Object {
+    fn json(&self) -> Option<&Value> {
+        if let Object::Document(document) = self { Some(&document.json) } else { None }
+    }
+}
+
+/// Returns whether a key is that of a boat.
+pub(crate) fn is_boat(key: &str) -> bool {
+    key.strip_prefix(REGISTRY)
+        .and_then(|key| key.strip_prefix(CUSTOM_GROUP))
+        .is_some_and(|it| it.starts_with("/boats/"))
+}
+
+/// Returns the length of a boat, from the place that its version has for it.
+pub(crate) fn length(boat: &Value) -> Option<u64> {
+    length_path(text(&boat["apiVersion"])).iter().fold(boat, |value, field| &value[field]).as_u64()
+}
+
+/// Returns the name of the ConfigMap at `key` if it is in [`EXTENSIONS_NAMESPACE`].
+pub(crate) fn map_name(key: &str) -> Option<&str> {
+    key.strip_prefix("/registry/core/configmaps/")?.strip_prefix(EXTENSIONS_NAMESPACE)?.strip_prefix('/')
+}
+
+/// Returns the data of a ConfigMap.
+pub(crate) fn data(map: &Value) -> MapData {
+    MapData::deserialize(&map["data"]).unwrap_or_default()
+}
+
+/// Returns the items of a JSON array, or none for any other value.
+pub(crate) fn items(value: &Value) -> &[Value] {
+    value.as_array().map_or(&[], Vec::as_slice)
+}
+
+/// Returns a JSON string, or an empty one for any other value.
+pub(crate) fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}

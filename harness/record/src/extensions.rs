@@ -1,0 +1,113 @@
+//! Observations of the clients that extend the API: appliers, users of a custom kind, webhooks, and readers of long lists.
+//! Also the names on which these clients and their checkers agree.
+
+use faults::Ns;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Namespace of the ConfigMap for which appliers compete, and of those that webhooks review.
+pub const EXTENSIONS_NAMESPACE: &str = "extensions";
+
+/// Name of the ConfigMap for which appliers compete.
+pub const CONTESTED_MAP: &str = "contested";
+
+/// The label by which webhooks select ConfigMaps.
+pub const REVIEWED_LABEL: &str = "reviewed";
+
+/// API group of the custom kinds of a trial.
+pub const CUSTOM_GROUP: &str = "sea.example.com";
+
+/// The annotation in which a writer repeats the length that it gives a boat. Conversions leave it alone.
+pub const SENT_LENGTH: &str = "sent-length";
+
+/// Returns the path of the length in a boat. `version` may have the group before it.
+pub fn length_path(version: &str) -> &'static [&'static str] {
+    if version.ends_with("v1") { &["spec", "length"] } else { &["spec", "hull", "length"] }
+}
+
+/// The `data` of a ConfigMap.
+pub type MapData = BTreeMap<String, String>;
+
+/// The managers of each key in the `data` of a ConfigMap.
+pub type MapOwners = BTreeMap<String, BTreeSet<String>>;
+
+/// A request to the API or from it, with the time at which it ended.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Exchange {
+    pub at_ns: Ns,
+    pub content: Exchanged,
+}
+
+/// The content of an [`Exchange`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Exchanged {
+    /// A manager sent a write of [`CONTESTED_MAP`].
+    Managed(ManagedWrite),
+    /// The API answered with a boat.
+    Boat {
+        /// The version in the path of the request.
+        version: String,
+        /// The object as JSON.
+        object: String,
+    },
+    /// An admission webhook allowed a ConfigMap, in a valid answer.
+    Admitted {
+        /// Path of the webhook's URL, which no two states of a configuration share.
+        path: String,
+        name: String,
+        /// The data with the webhook's changes.
+        data: MapData,
+    },
+    /// A client read a list page by page.
+    Paged(PagedList),
+}
+
+/// A write of [`CONTESTED_MAP`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ManagedWrite {
+    pub manager: String,
+    pub mode: WriteMode,
+    /// The keys that were sent. The one with the manager's name has a new value in each write, so that a stored state tells
+    /// which write made it. In a patch, an empty value stands for null.
+    pub data: MapData,
+    /// The owners according to the answer; `None` unless it was a success.
+    pub owners: Option<MapOwners>,
+}
+
+/// The way in which a [`ManagedWrite`] was sent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum WriteMode {
+    Apply,
+    ForcedApply,
+    MergePatch,
+}
+
+/// A list that was read page by page.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PagedList {
+    /// Registry prefix of the collection, such as `/registry/core/pods/`.
+    pub prefix: String,
+    /// The label that selected objects must have, if any.
+    pub label: Option<String>,
+    pub pages: Vec<ListPage>,
+    pub end: ListEnd,
+}
+
+/// A page of a [`PagedList`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ListPage {
+    pub revision: i64,
+    /// `namespace/name` and `resourceVersion` of each object.
+    pub items: Vec<(String, i64)>,
+}
+
+/// The reason why a [`PagedList`] has no further page.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ListEnd {
+    /// The last page had no continue token.
+    Complete,
+    /// A server refused the token with this status code, which does not invite another attempt.
+    Refused(u16),
+    /// The client gave up.
+    Abandoned,
+}

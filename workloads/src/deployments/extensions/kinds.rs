@@ -1,0 +1,132 @@
+//! Custom kinds that come and go. Boats have two versions with a conversion webhook, and a schema that changes. Two other
+//! definitions want the same kind.
+
+use super::{Actor, ApiWrite, Collection, items, webhooks};
+use record::{CUSTOM_GROUP, Exchanged, SENT_LENGTH, length_path};
+use rt::random::Random;
+use serde_json::{Value, json};
+use std::ops::Range;
+
+/// Number of clients that write boats.
+pub(super) const SAILORS: u32 = 2;
+
+/// Namespace of the boats, which is deleted now and then.
+const MARINA: &str = "marina";
+
+const VERSIONS: [&str; 2] = ["v1", "v2"];
+const BOATS: u64 = 4;
+
+/// Lengths of boats. The schema allows all of them, or only the short ones.
+const LENGTHS: Range<u64> = 1..100;
+const SHORT: u64 = 40;
+
+/// Times between two actions.
+const SAILOR_MS: Range<u64> = 10..1_200;
+const DEFINER_MS: Range<u64> = 500..5_000;
+const RIVALS_MS: Range<u64> = 2_000..12_000;
+
+/// Creates, changes and deletes the definition of boats and their namespace, until the faults end. Deletes one of them then.
+pub(super) async fn define(mut actor: Actor) {
+    let name = format!("boats.{CUSTOM_GROUP}");
+    let deletions = [definitions().delete(&name), ApiWrite::delete_object("namespaces", "", MARINA, json!({}))];
+    loop {
+        actor.perform(&ApiWrite::namespace(MARINA)).await;
+        let definition = boats(&mut actor.random);
+        if actor.attempt(&definitions().create(&name, &definition)).await.is_none() {
+            actor.perform(&definitions().patch(&name, "definer", &definition)).await;
+        }
+        let deletion = &deletions[actor.random.below(2) as usize];
+        if !actor.pauses(DEFINER_MS).await {
+            return actor.insist(deletion).await;
+        }
+        if actor.random.chance(300) {
+            actor.perform(deletion).await;
+            actor.pauses(DEFINER_MS).await;
+        }
+    }
+}
+
+/// Creates two definitions of one kind at the same time and deletes them again, until the faults end.
+pub(super) async fn define_rivals(mut actor: Actor) {
+    let rivals = ["floats", "rafts"].map(|plural| {
+        let version =
+            json!({"name": "v1", "served": true, "storage": true, "schema": {"openAPIV3Schema": {"type": "object"}}});
+        (format!("{plural}.{CUSTOM_GROUP}"), definition(plural, "Raft", &[version]))
+    });
+    while actor.pauses(RIVALS_MS).await {
+        let creations = rivals.each_ref().map(|(name, rival)| (actor.server(), definitions().create(name, rival)));
+        let sent = creations.iter().map(|(server, write)| super::perform(&actor.setting, server, write));
+        futures::future::join_all(sent).await;
+        for (name, _) in &rivals {
+            actor.pauses(DEFINER_MS).await;
+            actor.insist(&definitions().delete(name)).await;
+        }
+    }
+}
+
+/// Writes and lists boats in either version until the faults end, and records those that the API answers with.
+pub(super) async fn sail(mut actor: Actor) {
+    while actor.pauses(SAILOR_MS).await {
+        let version = VERSIONS[actor.random.below(2) as usize];
+        let boats = Collection(format!("/apis/{CUSTOM_GROUP}/{version}/namespaces/{MARINA}/boats"));
+        let answered = if actor.random.chance(250) {
+            actor.get(&boats.0).await.map(|(_, list)| items(&list["items"]).to_vec())
+        } else {
+            let write = draw_write(&boats, version, &mut actor.random);
+            actor.attempt(&write).await.filter(|body| body["kind"] == "Boat").map(|boat| vec![boat])
+        };
+        for mut boat in answered.into_iter().flatten() {
+            boat["metadata"]["managedFields"].take();
+            actor.setting.recorder.exchanged(Exchanged::Boat { version: version.to_owned(), object: boat.to_string() });
+        }
+    }
+}
+
+fn draw_write(boats: &Collection, version: &str, random: &mut Random) -> ApiWrite {
+    let (name, length) = (&format!("boat-{}", random.below(BOATS)), random.range(LENGTHS));
+    let mut boat = json!({
+        "apiVersion": format!("{CUSTOM_GROUP}/{version}"), "kind": "Boat",
+        "metadata": {"name": name, "annotations": {SENT_LENGTH: length.to_string()}},
+    });
+    *length_mut(&mut boat, version) = length.into();
+    match random.below(10) {
+        0..=2 => boats.create(name, &boat),
+        3..=5 => boats.apply(name, "sailor", true, &boat),
+        6 => boats.patch(name, "sailor", &boat),
+        // The length makes a round trip through this version.
+        7..=8 => boats.patch(name, "painter", &json!({"metadata": {"labels": {"paint": length.to_string()}}})),
+        _ => boats.delete(name),
+    }
+}
+
+/// Returns the place of the length in a boat of this version.
+pub(super) fn length_mut<'a>(boat: &'a mut Value, version: &str) -> &'a mut Value {
+    length_path(version).iter().fold(boat, |value, field| &mut value[field])
+}
+
+/// Returns the definition of boats, with a random storage version and maximum length.
+fn boats(random: &mut Random) -> Value {
+    let (storage, maximum) = (VERSIONS[random.below(2) as usize], if random.chance(400) { SHORT } else { LENGTHS.end });
+    let versions = VERSIONS.map(|name| {
+        let within = |inner: Value, field: &&str| json!({"type": "object", "properties": {*field: inner}});
+        let schema = length_path(name).iter().rfold(json!({"type": "integer", "maximum": maximum}), within);
+        json!({"name": name, "served": true, "storage": name == storage, "schema": {"openAPIV3Schema": schema}})
+    });
+    let mut definition = definition("boats", "Boat", &versions);
+    let webhook =
+        json!({"clientConfig": {"url": webhooks::url(webhooks::CONVERT)}, "conversionReviewVersions": ["v1"]});
+    definition["spec"]["conversion"] = json!({"strategy": "Webhook", "webhook": webhook});
+    definition
+}
+
+fn definition(plural: &str, kind: &str, versions: &[Value]) -> Value {
+    json!({
+        "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+        "metadata": {"name": format!("{plural}.{CUSTOM_GROUP}")},
+        "spec": {"group": CUSTOM_GROUP, "scope": "Namespaced", "names": {"plural": plural, "kind": kind}, "versions": versions},
+    })
+}
+
+fn definitions() -> Collection {
+    Collection("/apis/apiextensions.k8s.io/v1/customresourcedefinitions".to_owned())
+}
