@@ -146,8 +146,15 @@ fn a_picture_is_bounded_and_says_what_is_drawn_together() {
 fn containers_are_from_their_start_to_their_end_under_their_pods_name() {
     let mut trial = record(1);
     trial.ended_ns = 100;
-    trial.config.cluster =
-        Some(record::Cluster { nodes: 2, zones: 1, apps: 1, pods: 2, writes_per_ks: 1, calls_per_s: 1 });
+    trial.config.cluster = Some(record::Cluster {
+        nodes: 2,
+        zones: 1,
+        apps: 1,
+        pods: 2,
+        writes_per_ks: 1,
+        calls_per_s: 1,
+        extensions_permille: 0,
+    });
     let pod = r#"{"metadata": {"name": "web-1", "namespace": "default", "uid": "u1"}, "spec": {}}"#;
     trial.observations = vec![Observation::Applied {
         at_ns: 1,
