@@ -95,13 +95,7 @@ impl<'a> Expected<'a> {
             PatchForm::Merge => PatchKind::Merge,
             PatchForm::Strategic => PatchKind::Strategic,
         };
-        patch::apply(kind, self.facts(), object, patch.clone(), MAX_BODY_BYTES).map_err(|mut status| {
-            // Upstream does not tell clients why a JSON patch does not apply.
-            if let Some(causes) = status.details.causes.take_if(|_| kind == PatchKind::Json) {
-                tracing::debug!(?causes, "a JSON patch does not apply");
-            }
-            status
-        })
+        patch::apply(kind, self.facts(), object, patch.clone(), MAX_BODY_BYTES)
     }
 
     /// Fills in the type if the body leaves it out, and refuses any other type.

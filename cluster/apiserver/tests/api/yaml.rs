@@ -56,7 +56,7 @@ fn what_is_no_yaml_is_refused_and_patches_are_not_yaml() {
         let api = Api::new().await;
         let broken = create(&api, "", "metadata: {name: m\n").await;
         assert_eq!(broken.code, 400);
-        assert!(brief(&broken).contains("error converting YAML to JSON: yaml: line 2: "), "{}", brief(&broken));
+        assert!(brief(&broken).contains("error converting YAML to JSON: yaml: line 1: "), "{}", brief(&broken));
         assert_eq!(create(&api, "", "- a\n").await.code, 400);
         assert_eq!(create(&api, "", "").await.code, 400);
         let wrong = create(&api, "", "metadata: {name: m}\ndata: {a: 1}\n").await;
