@@ -1,4 +1,4 @@
-//! Which webhooks are called, and what they are sent.
+//! Tests of the matching of webhooks, and of the reviews that they are sent.
 
 use super::*;
 use expect_test::expect;

@@ -51,6 +51,11 @@ impl<'a> Expected<'a> {
         schema::cannot_be_handled(self.resource, why)
     }
 
+    fn decode_protobuf(&self, body: &[u8]) -> Result<Value, Status> {
+        let decoded = protobuf::open(body).and_then(|envelope| protobuf::decode_object(self.facts(), &envelope));
+        decoded.map_err(|error| self.cannot_be_handled(&error.to_string()))
+    }
+
     fn check_object(&self, value: &Value) -> Result<(), Status> {
         let none = |form: &str| {
             let Resource { version, kind, .. } = self.resource;
@@ -138,20 +143,16 @@ pub fn decode(
     expected: &Expected<'_>,
     validation: FieldValidation,
 ) -> Result<(Value, Vec<String>), Status> {
-    let ty = expected.facts();
     let (mut object, wrong) = match form {
         BodyForm::Protobuf if expected.custom.is_some() => {
             return Err(unsupported("application/json, application/yaml"));
         }
-        BodyForm::Protobuf => {
-            let opened = protobuf::open(body).and_then(|envelope| protobuf::decode_object(ty, &envelope));
-            (opened.map_err(|error| expected.cannot_be_handled(&error.to_string()))?, Vec::new())
-        }
+        BodyForm::Protobuf => (expected.decode_protobuf(body)?, Vec::new()),
         BodyForm::Json => {
             if body.len() <= MAX_BODY_BYTES
                 && expected.custom.is_none()
                 && !expected.resource.is::<CustomResourceDefinition>()
-                && let Some(mut object) = schema::decode_plain(ty, body)
+                && let Some(mut object) = schema::decode_plain(expected.facts(), body)
             {
                 expected.check_type(&mut object)?;
                 return Ok((object, Vec::new()));
@@ -199,12 +200,8 @@ fn unrecognized(resource: &Resource, missing: &str, body: &str) -> Status {
 /// Those of [`decode`].
 pub fn decode_delete_options(form: BodyForm, body: &[u8]) -> Result<Value, Status> {
     let expected = Expected::object(&DELETE_OPTIONS);
-    let ty = expected.facts();
     let value = match form {
-        BodyForm::Protobuf => {
-            let opened = protobuf::open(body).and_then(|envelope| protobuf::decode_object(ty, &envelope));
-            return opened.map_err(|error| expected.cannot_be_handled(&error.to_string()));
-        }
+        BodyForm::Protobuf => return expected.decode_protobuf(body),
         BodyForm::Json => schema::strict_parse(body, MAX_BODY_BYTES)?.0,
         BodyForm::Yaml => yaml::parse(body, MAX_BODY_BYTES)?.0,
     };
@@ -215,7 +212,7 @@ pub fn decode_delete_options(form: BodyForm, body: &[u8]) -> Result<Value, Statu
     if !matches!(kind, "" | "DeleteOptions") {
         return Err(Status::bad_request(format!("a {kind} cannot be handled as a DeleteOptions")));
     }
-    let decoded = schema::decode(ty, value).map_err(|error| expected.cannot_be_handled(&error.0))?;
+    let decoded = schema::decode(expected.facts(), value).map_err(|error| expected.cannot_be_handled(&error.0))?;
     Ok(decoded.value)
 }
 

@@ -236,7 +236,7 @@ impl Attempt<'_> {
         let mut random = self.core.random();
         let mut allocator = self.core.allocator(self.tree, &mut random);
         if self.target.subresource.is_none() {
-            // What a Service would claim does not count if it is removed.
+            // A Service that is removed claims nothing.
             let mut discarded = PendingTxn::new();
             allocator.update(old, new, if is_released { &mut discarded } else { txn })?;
         }
