@@ -38,7 +38,7 @@ impl Default for Swarm {
     /// the time, and a cluster that recovers in seconds still serves most requests. A quiet trial enables one or two
     /// kinds. Most trials that have nodes lose one, because the consequences take most of a trial. Most also kill node
     /// agents, because the effect of a kill is hard to judge where another fault strikes the same node. Half
-    /// of them fail writes, and half delay pods, also the quiet ones, in which no new leader makes up for the old one.
+    /// of them fail writes, and half delay pods or another kind, also the quiet ones, in which no new leader makes up for the old one.
     fn default() -> Self {
         Self {
             kinds: Kind::of_store().collect(),
@@ -51,6 +51,7 @@ impl Default for Swarm {
                 (Kind::NodeKill, 700),
                 (Kind::ApiWrites, 500),
                 (Kind::PodsLag, 500),
+                (Kind::KindLag, 500),
             ]),
         }
     }

@@ -281,6 +281,9 @@ kinds! {
     /// News of pods that come late to all controllers, schedulers or agents, or from all agents.
     PodsLag = 68: "pods-lag", Api, Nodes, OnlyA, Never, false,
         Draw::pods_lag, FaultAction::Slow { component: Component::Informer(_) | Component::Statuses, .. },
+    /// News of one other kind, such as nodes or ReplicaSets, that come late to all controllers or schedulers.
+    KindLag = 69: "kind-lag", Api, Nodes, OnlyA, Never, false,
+        Draw::kind_lag, FaultAction::Slow { component: Component::Informer(_), .. },
     Restart = 35: "restart", Process, Members, Neither, Signals, false,
         Draw::restart, FaultAction::Restart { .. },
     NodeRestart = 36: "node-restart", Process, Nodes, Neither, Signals, false,

@@ -4,8 +4,8 @@
 use crate::draw::{Draw, MS, SECOND};
 use crate::{Actor, Component, FaultAction, Informer, Kind, Ns, Target, Trigger};
 
-/// Duration of a lag of pods: long enough for several evictions, deletions and rollouts.
-const PODS_LAG_NS: Ns = 30 * SECOND;
+/// Duration of a lag of one kind: long enough for several evictions, deletions and rollouts.
+const LAG_NS: Ns = 30 * SECOND;
 
 impl Draw {
     /// Stops or slows a member's store. Its crash would be that of the process.
@@ -88,7 +88,21 @@ impl Draw {
             _ => (nodes, Component::Statuses),
         };
         let delay_ns = self.between(50 * MS, SECOND);
-        self.at_any_time(PODS_LAG_NS, FaultAction::Slow { target, component, delay_ns });
+        self.at_any_time(LAG_NS, FaultAction::Slow { target, component, delay_ns });
+    }
+
+    /// Slows the informers of another kind for as long, so that pods are newer than their owners or nodes.
+    pub(crate) fn kind_lag(&mut self) {
+        let informer = match self.between(0, 6) {
+            0 | 1 => Informer::ControllersReplicaSets,
+            2 => Informer::ControllersDeployments,
+            3 => Informer::ControllersNodes,
+            4 => Informer::ControllersServices,
+            _ => Informer::SchedulerNodes,
+        };
+        let (target, component) = (self.all_members(), Component::Informer(informer));
+        let delay_ns = self.between(50 * MS, SECOND);
+        self.at_any_time(LAG_NS, FaultAction::Slow { target, component, delay_ns });
     }
 
     pub(crate) fn node_pods(&mut self) {

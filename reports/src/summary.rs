@@ -452,6 +452,7 @@ pub(crate) mod tests {
                 backend: <_>::default(),
                 rules: None,
                 tests: None,
+                habits: None,
             },
             seed,
             executor_seed: 0,

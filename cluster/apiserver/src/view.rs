@@ -57,6 +57,11 @@ impl Counters {
         }
     }
 
+    /// Returns the number of all answered requests.
+    pub fn total(&self) -> u64 {
+        lock(&self.requests).answered.values().sum()
+    }
+
     /// Returns the current values of all counters.
     pub fn view(&self, revision: i64, levels: BTreeMap<&'static str, LevelView>) -> ApiServerView {
         let Requests { answered, durations } = lock(&self.requests).clone();

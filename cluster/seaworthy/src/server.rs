@@ -74,6 +74,11 @@ impl Server {
         self.control.as_ref().map(Control::requests).unwrap_or_default()
     }
 
+    /// Returns the sum of [`Self::requests`], at a fraction of its cost.
+    pub fn total_requests(&self) -> u64 {
+        self.control.as_ref().map_or(0, |control| control.api.total_requests())
+    }
+
     /// Waits until a role has stopped, and returns the reason. Any reason but [`StopReason::Shutdown`] is a failure of
     /// the process. May be dropped and called again.
     pub async fn stopped(&self) -> StopReason {

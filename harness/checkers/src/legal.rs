@@ -76,6 +76,7 @@ pub fn empty() -> Record {
             backend: <_>::default(),
             rules: None,
             tests: None,
+            habits: None,
         },
         seed: 0,
         executor_seed: 0,

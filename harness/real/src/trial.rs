@@ -92,6 +92,7 @@ pub fn config(minutes: u32, runtime: Runtime) -> Config {
         backend: <_>::default(),
         rules: None,
         tests: None,
+        habits: None,
     }
 }
 
@@ -295,11 +296,8 @@ fn record(order: &Order, struck: Struck, heard: Observed, seen: Samples, asked: 
             writes: asked.writes,
             calls: asked.calls,
             end,
-            requests: Vec::new(),
-            twin: None,
-            tests: Vec::new(),
-            volumes: Vec::new(),
             exchanges: asked.exchanges,
+            ..ClusterHistory::default()
         },
         marks,
         healed_ns: order.config.faults_ns,

@@ -151,6 +151,7 @@ mod tests {
                 backend: <_>::default(),
                 rules: None,
                 tests: None,
+                habits: None,
             },
             faults: vec![
                 fault(1, Kind::Kill, Trigger::At(9), FaultAction::Kill { target: Target::Leader }),

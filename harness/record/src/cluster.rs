@@ -7,8 +7,8 @@
 use crate::{Exchange, Twin};
 use faults::Ns;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 /// The orchestrator's part of a trial's configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -54,6 +54,18 @@ pub struct ClusterHistory {
     /// Observations of the clients that extend the API, in order of time.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub exchanges: Vec<Exchange>,
+    /// Rules for Services that nodes lost other than by a reboot, in order of time.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub removed_rules: Vec<RemovedRule>,
+}
+
+/// The end of a node's rule for an address of a Service.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RemovedRule {
+    /// Time of the first sample without the rule.
+    pub at_ns: Ns,
+    pub node: u32,
+    pub address: SocketAddr,
 }
 
 /// Something that really happened to a volume on a node.
@@ -71,6 +83,10 @@ pub struct VolumeEvent {
 pub enum VolumeChange {
     Attached,
     Detached,
+    /// The node mounted the volume's file system.
+    Staged,
+    /// The node unmounted it, or was rebooted.
+    Unstaged,
     /// The volume left the folder of a pod.
     Unmounted {
         pod_uid: String,
@@ -302,6 +318,12 @@ pub struct EndState {
     /// Largest length of each queue, and the longest time that a key in it had been due, in nanoseconds. The keys name
     /// the process and the queue. Sampled every few seconds during the whole trial.
     pub queues: BTreeMap<String, (u64, Ns)>,
+    /// Addresses of some pods, about which the nodes' filters were asked.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub probed: BTreeSet<IpAddr>,
+    /// For each of these addresses, those among them from which its node refuses connections to [`POD_PORT`].
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub refused: BTreeMap<IpAddr, BTreeSet<IpAddr>>,
 }
 
 /// The content of a process's cache for one or more kinds.

@@ -153,6 +153,7 @@ mod tests {
                 backend: <_>::default(),
                 rules: None,
                 tests: None,
+                habits: None,
             },
             seed: u64::MAX,
             executor_seed: 7,

@@ -446,6 +446,20 @@ pub const GUARANTEES: &[GuaranteeRow] = &[
         scope: Scope::Cluster,
         bound_ns: None,
     },
+    GuaranteeRow {
+        id: Guarantee::C62,
+        text: "A node keeps the rules of a Service while it exists.",
+        side: Side::Safety,
+        scope: Scope::Cluster,
+        bound_ns: None,
+    },
+    GuaranteeRow {
+        id: Guarantee::C63,
+        text: "Filters between pods come to equal the policies.",
+        side: Side::Liveness,
+        scope: Scope::Cluster,
+        bound_ns: Some(CONVERGE_NS),
+    },
 ];
 
 /// Longest election timeout of the store's members.
@@ -592,6 +606,10 @@ pub enum Guarantee {
     C60,
     /// Pages of lists.
     C61,
+    /// Rules of Services.
+    C62,
+    /// Filters between pods.
+    C63,
 }
 
 impl Guarantee {
@@ -655,7 +673,7 @@ mod tests {
         let all = [
             C1, C2, C3, C4, C5, C6, C7, C8, C9, C10, C11, C11B, C12, C13, C14, C15, C16, C17, C18, C19, C20, C21, C22,
             C23, C24, C25, C26, C27, C28, C29, C30, C31, C32, C33, C34, C35, C36, C37, C38, C39, C40, C41, C42, C43,
-            C44, C45, C46, C47, C48, C49, C50, C51, C52, C53, C54, C55, C56, C57, C58, C59, C60, C61,
+            C44, C45, C46, C47, C48, C49, C50, C51, C52, C53, C54, C55, C56, C57, C58, C59, C60, C61, C62, C63,
         ];
         assert_eq!(ids, all);
         for g in GUARANTEES {
@@ -664,7 +682,7 @@ mod tests {
                 C1 | C2 | C3 | C4 | C5 | C6 | C7 | C8 | C9 | C10 | C11 | C11B | C12 | C13 | C14 | C15 | C16 | C17
                 | C18 | C19 | C20 | C21 | C22 | C23 | C24 | C25 | C26 | C27 | C28 | C29 | C30 | C31 | C32 | C33
                 | C34 | C35 | C36 | C37 | C38 | C39 | C40 | C41 | C42 | C43 | C44 | C45 | C46 | C47 | C48 | C49
-                | C50 | C51 | C52 | C53 | C54 | C55 | C56 | C57 | C58 | C59 | C60 | C61 => {
+                | C50 | C51 | C52 | C53 | C54 | C55 | C56 | C57 | C58 | C59 | C60 | C61 | C62 | C63 => {
                     assert_eq!(g.id.guaranteed(), g)
                 }
             }

@@ -19,6 +19,7 @@ mod cluster;
 mod extensions;
 mod file;
 mod guarantees;
+mod habit;
 mod history;
 mod operator;
 mod scenario;
@@ -33,6 +34,7 @@ pub use file::{ReadError, read, write, write_whole};
 pub use guarantees::{
     CONVERGE_NS, ELECTION_NS, FAILOVER_NS, GUARANTEES, Guarantee, GuaranteeRow, PROGRESS_NS, QUEUE_NS, Scope, Side,
 };
+pub use habit::Habit;
 pub use history::*;
 pub use operator::{OperatorOrders, StrikeKind};
 pub use scenario::{Base, ScenarioError, read_scenario};
@@ -126,6 +128,9 @@ pub struct Config {
     /// Number of conformance tests that a trial draws and runs instead of the usual users; 0 for all. `None` if it runs none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tests: Option<u32>,
+    /// The habits of every trial, if the scenario names them. Otherwise each trial draws its own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub habits: Option<BTreeSet<Habit>>,
 }
 
 /// The simulator that runs a trial's hosts.

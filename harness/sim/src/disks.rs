@@ -11,7 +11,7 @@
 use api::core::v1::{PersistentVolume, PersistentVolumeClaim};
 use api::storage::v1::VolumeAttachment;
 use api::{ObjectExt, ObjectMeta};
-use client::{Client, Error, Informers};
+use client::{Client, Informers};
 use faults::Ns;
 use kubelet::csi::{Call, Capabilities, Driver, DriverError, DriverInfo, Drivers};
 use kubelet::hollow::{ContainerSpec, Program, Programs, StandardPrograms};
@@ -19,7 +19,7 @@ use record::{VolumeChange, VolumeEvent};
 use rt::lock;
 use rt::random::Random;
 use rt::sim::World;
-use rt::task::BoxFuture;
+use rt::task::{AbortOnDrop, BoxFuture};
 use rt::time::sleep;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -28,12 +28,14 @@ use workloads::deployments::DISK_DRIVER;
 
 /// Finalizer by which the attacher keeps a VolumeAttachment until the disk is detached.
 const FINALIZER: &str = "external-attacher/disks";
-/// Longest duration of a call of the driver, and of an attach or detach.
+/// Longest duration of a call of the driver, and of an attach.
 const SLOWEST: Duration = Duration::from_millis(600);
-/// Share of calls that are lost while faults last, and of answers, in thousandths.
-const LOST_PERMILLE: u32 = 80;
-/// Pause of the sidecars after a failed request.
-const RETRY: Duration = Duration::from_millis(500);
+/// Longest duration of a detach. As in clouds, it can take longer than the attach that follows it.
+const SLOWEST_DETACH: Duration = Duration::from_secs(3);
+/// Shares of calls that are lost while faults last, and of answers, in thousandths. Each start of an agent draws one.
+const LOST_PERMILLE: [u32; 3] = [0, 80, 300];
+/// Pause of the sidecars while they have unfinished work.
+const RETRY: Duration = Duration::from_millis(200);
 
 /// The storage system of a trial.
 pub(crate) struct Disks {
@@ -71,6 +73,7 @@ struct Mounts {
 pub(crate) struct NodeSide {
     disks: Arc<Disks>,
     node: u32,
+    lost_permille: u32,
     random: Mutex<Random>,
 }
 
@@ -88,9 +91,14 @@ impl Disks {
         let boot_id = rt::boot_id();
         let mut state = lock(&self.state);
         if state.nodes.get(&node).is_none_or(|mounts| mounts.boot_id != boot_id) {
-            state.nodes.insert(node, Mounts { boot_id, ..Mounts::default() });
+            let before = state.nodes.insert(node, Mounts { boot_id, ..Mounts::default() }).unwrap_or_default();
+            let at_ns = self.world.now_ns();
+            let unstaged = |volume| VolumeEvent { at_ns, node, volume, change: VolumeChange::Unstaged };
+            state.events.extend(before.staged.into_keys().map(unstaged));
         }
-        let side = Arc::new(NodeSide { disks: self.clone(), node, random: Mutex::new(rt::random::stream("disks")) });
+        let mut random = rt::random::stream("disks");
+        let lost_permille = LOST_PERMILLE[random.below(LOST_PERMILLE.len() as u64) as usize];
+        let side = Arc::new(NodeSide { disks: self.clone(), node, lost_permille, random: Mutex::new(random) });
         let capabilities = Capabilities { stages: true, ..Capabilities::default() };
         let drivers = Drivers::default();
         let info = DriverInfo { node_id: node.to_string(), capabilities, ..DriverInfo::default() };
@@ -106,6 +114,7 @@ impl Disks {
         let following = informers.start();
         let (mut changes, mut random) = (following.subscribe(), rt::random::stream("attacher"));
         let mut provisioned = BTreeSet::new();
+        let mut attending: BTreeMap<String, AbortOnDrop<()>> = BTreeMap::new();
         loop {
             let (caches, mut has_failed) = (following.caches(), false);
             let claims: Vec<_> = caches.all::<PersistentVolumeClaim>().cloned().collect();
@@ -116,11 +125,15 @@ impl Disks {
                     Ok(_) | Err(_) => drop(provisioned.insert(claim.uid().to_owned())),
                 }
             }
-            let attachments: Vec<_> = caches.all::<VolumeAttachment>().cloned().collect();
-            for attachment in attachments {
-                has_failed |= self.attend(&client, &attachment, random.jitter(SLOWEST)).await.is_err();
+            attending.retain(|_, task| !task.is_finished());
+            for attachment in caches.all::<VolumeAttachment>().filter(|it| needs_attention(it)) {
+                attending.entry(attachment.name().to_owned()).or_insert_with(|| {
+                    let takes = random.jitter(if attachment.is_terminating() { SLOWEST_DETACH } else { SLOWEST });
+                    let attend = self.clone().attend(client.clone(), (**attachment).clone(), takes);
+                    rt::task::spawn("attacher", attend).abort_on_drop()
+                });
             }
-            if has_failed {
+            if has_failed || !attending.is_empty() {
                 sleep(RETRY).await;
             } else {
                 changes.next().await;
@@ -128,27 +141,26 @@ impl Disks {
         }
     }
 
-    async fn attend(&self, client: &Client, attachment: &VolumeAttachment, takes: Duration) -> Result<(), Error> {
-        let mut changed = attachment.clone();
-        let is_held = changed.metadata.finalizers.as_ref().is_some_and(|finalizers| !finalizers.is_empty());
-        let is_attached = changed.status.as_ref().is_some_and(|status| status.attached);
-        match (attachment.is_terminating(), is_held) {
-            (true, false) => return Ok(()),
-            (false, true) if is_attached => return Ok(()),
-            (false, false) => changed.metadata.finalizers = Some(vec![FINALIZER.to_owned()]),
-            (false, true) => {
-                sleep(takes).await;
-                self.connect(attachment, true);
-                changed.status.get_or_insert_default().attached = true;
-                return client.update_status(&changed).await.map(drop);
-            }
-            (true, true) => {
-                sleep(takes).await;
-                self.connect(attachment, false);
-                changed.metadata.finalizers = None;
-            }
+    /// Takes the next step for an attachment. If its write fails, the step is taken again.
+    async fn attend(self: Arc<Self>, client: Client, mut attachment: VolumeAttachment, takes: Duration) {
+        if !is_held(&attachment) {
+            attachment.metadata.finalizers = Some(vec![FINALIZER.to_owned()]);
+            return drop(client.update(&attachment).await);
         }
-        client.update(&changed).await.map(drop)
+        sleep(takes).await;
+        // The cache may not have the result of the last step yet.
+        let current = client.get::<VolumeAttachment>("", attachment.name()).await;
+        if !current.is_ok_and(|it| it.metadata.resource_version == attachment.metadata.resource_version) {
+            return;
+        }
+        self.connect(&attachment, !attachment.is_terminating());
+        if attachment.is_terminating() {
+            attachment.metadata.finalizers = None;
+            drop(client.update(&attachment).await);
+        } else {
+            attachment.status.get_or_insert_default().attached = true;
+            drop(client.update_status(&attachment).await);
+        }
     }
 
     fn connect(&self, attachment: &VolumeAttachment, attaches: bool) {
@@ -161,6 +173,15 @@ impl Disks {
             state.events.push(VolumeEvent { at_ns: self.world.now_ns(), node, volume, change });
         }
     }
+}
+
+fn is_held(attachment: &VolumeAttachment) -> bool {
+    attachment.metadata.finalizers.as_ref().is_some_and(|finalizers| !finalizers.is_empty())
+}
+
+fn needs_attention(attachment: &VolumeAttachment) -> bool {
+    let is_attached = attachment.status.as_ref().is_some_and(|status| status.attached);
+    if attachment.is_terminating() { is_held(attachment) } else { !is_held(attachment) || !is_attached }
 }
 
 /// Returns the volume for a claim that waits for this driver.
@@ -197,13 +218,18 @@ impl NodeSide {
             Call::Stage { volume, .. } => {
                 let disk = disks.get(&volume.handle).filter(|disk| disk.nodes.contains(&node));
                 let data = disk.ok_or_else(|| refused("the disk is not attached"))?.data;
-                mounts.staged.entry(volume.handle.clone()).or_insert(data);
+                mounts.staged.entry(volume.handle.clone()).or_insert_with_key(|volume| {
+                    events.push(VolumeEvent { at_ns, node, volume: volume.clone(), change: VolumeChange::Staged });
+                    data
+                });
             }
             Call::Unstage { handle, .. } => {
                 if mounts.targets.iter().any(|target| parts(target).1 == *handle) {
                     return Err(refused("the disk is still published"));
                 }
-                mounts.staged.remove(handle);
+                if let Some((volume, _)) = mounts.staged.remove_entry(handle) {
+                    events.push(VolumeEvent { at_ns, node, volume, change: VolumeChange::Unstaged });
+                }
             }
             Call::Publish { volume, target, .. } => {
                 mounts.staged.get(&volume.handle).ok_or_else(|| refused("the disk is not staged"))?;
@@ -240,7 +266,7 @@ impl Driver for NodeSide {
         let is_stormy = self.disks.world.now_ns() < self.disks.faults_ns;
         let (takes, [loses_call, loses_answer]) = {
             let mut random = lock(&self.random);
-            (random.jitter(SLOWEST), [(); 2].map(|()| random.chance(LOST_PERMILLE) && is_stormy))
+            (random.jitter(SLOWEST), [(); 2].map(|()| random.chance(self.lost_permille) && is_stormy))
         };
         Box::pin(async move {
             sleep(takes).await;

@@ -28,6 +28,7 @@ mod credentials;
 mod crowd;
 mod disks;
 mod effects;
+mod kernels;
 mod listener;
 mod log;
 mod metrics;
@@ -262,6 +263,7 @@ pub fn scenario(name: &str) -> Option<Config> {
         backend: <_>::default(),
         rules: None,
         tests: None,
+        habits: None,
     };
     match name {
         "store" => Some(Config { freeze_minority_permille: FREEZE_PERMILLE, ..store }),

@@ -9,13 +9,14 @@
 use crate::credentials::{Credentials, control_plane, node_agent, tenant};
 use crate::disks::Disks;
 use crate::effects::{ContainerTrouble, Host};
+use crate::kernels;
 use crate::stage::{Process, Stage, ip};
 use crate::suite;
 use faults::Ns;
 use kubelet::hollow::{Fault, HollowFaults, RuntimeTrouble, StandardPrograms};
 use mark::sometimes;
 use proxy::{ProxyConfig, ProxyView};
-use record::{Cached, ClusterEvent, Config, EffectiveWrite, EndState};
+use record::{Cached, ClusterEvent, Config, EffectiveWrite, EndState, Habit};
 use rt::lock;
 use rt::sim::{Exit, ExitReason, HostId, World};
 use seaworthy::{Access, Agent, AgentConfig, ControlConfig};
@@ -26,7 +27,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::Notify;
 use workloads::deployments;
-use workloads::habits::{Habit, node_joins_after_ms};
+use workloads::habits::Habits;
 
 /// Port of the API servers.
 pub(crate) const API_PORT: u16 = 6443;
@@ -62,6 +63,7 @@ pub(crate) struct Nodes {
     queues: Mutex<BTreeMap<String, (u64, Ns)>>,
     /// Number of requests that each member's API server had answered at the last count.
     counted: Mutex<Vec<u64>>,
+    pub(crate) rules: Mutex<kernels::Rules>,
     pub(crate) credentials: Credentials,
 }
 
@@ -75,9 +77,10 @@ impl Nodes {
         let members = (0..config.members).map(|member| (Host::Member(member), control_plane()));
         let clients = (0..config.client_hosts).map(|client| (Host::Client(client), tenant()));
         let users = nodes.chain(members).chain(clients).map(|(host, user)| (ip(host), user));
+        let habits = Habits::of(config, seed);
         // Conformance tests expect all nodes.
-        let late_ms = |node| if config.tests.is_none() { node_joins_after_ms(seed, node) } else { 0 };
-        let has_disks = crowd.is_some() && config.tests.is_none() && Habit::Disks.is_on(seed);
+        let late_ms = |node| if config.tests.is_none() { habits.node_joins_after_ms(node) } else { 0 };
+        let has_disks = crowd.is_some() && config.tests.is_none() && habits.has(Habit::Disks);
         Self {
             crowd,
             disks: has_disks.then(|| Disks::new(world, config.faults_ns)),
@@ -88,6 +91,7 @@ impl Nodes {
             proxies: ids.iter().map(|_| Arc::default()).collect(),
             requests: Mutex::default(),
             queues: Mutex::default(),
+            rules: Mutex::default(),
             counted: Mutex::new(vec![0; config.members as usize]),
             credentials: Credentials::of(users),
             ids,
@@ -278,7 +282,7 @@ impl Stage {
         let mut counted = lock(&self.nodes.counted);
         let mut answered = 0;
         for (before, running) in counted.iter_mut().zip(&self.running) {
-            let total: u64 = lock(running).as_ref().map_or(0, |server| server.requests().values().sum());
+            let total = lock(running).as_ref().map_or(0, |server| server.total_requests());
             // A new process counts from zero.
             answered += if total >= *before { total - *before } else { total };
             *before = total;
@@ -336,6 +340,8 @@ impl Stage {
                 .map(|(at, backends)| (at.to_string(), backends.to.iter().map(ToString::to_string).collect()));
             end.proxies.insert(node, table.collect());
         }
+        let served = end.proxies.keys().map(|node| self.world.kernel_settings(self.nodes.ids[*node as usize]));
+        kernels::probe(&served.collect::<Vec<_>>(), &mut end);
         end
     }
 }

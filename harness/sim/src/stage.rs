@@ -412,7 +412,10 @@ impl Stage {
             Action::Deliver(host, fault) => {
                 lock(&self.withheld).remove(&(host, fault)).into_iter().for_each(|withheld| world.deliver(withheld));
             }
-            Action::PowerOff(host) => world.power_off(id(host)),
+            Action::PowerOff(host) => {
+                host.node().into_iter().for_each(|node| lock(&self.nodes.rules).forget(node));
+                world.power_off(id(host));
+            }
             Action::Start(host) => {
                 world.restart(id(host));
                 self.note_start(host);
@@ -438,7 +441,7 @@ impl Stage {
         }
     }
 
-    /// Samples the members ten times per simulated second, and ends each second with a checkpoint of the log. Also
+    /// Samples members and nodes ten times per simulated second, and ends each second with a checkpoint of the log. Also
     /// samples before each compaction, so that no revision is lost before it was seen.
     async fn sample(self: Arc<Self>, mut swerve: Option<Swerve>) {
         let ended_ns = workloads::store::timeline(&self.config).ended_ns;
@@ -452,6 +455,7 @@ impl Stage {
                 }
             }
             self.look();
+            lock(&self.nodes.rules).sample(&self.world, &self.nodes.ids);
             if let Some(swerve) = swerve.take_if(|swerve| at_ns >= swerve.at_ns) {
                 self::swerve(swerve.way).await;
             }
@@ -505,6 +509,7 @@ impl Stage {
                 twin: None,
                 tests,
                 exchanges,
+                removed_rules: std::mem::take(&mut lock(&self.nodes.rules).removed),
                 volumes: self.nodes.disks.as_ref().map(|disks| disks.events()).unwrap_or_default(),
             },
             marks: seen.marks,

@@ -19,6 +19,9 @@ pub const MISSING_IMAGE: &str = "hollow/missing";
 /// `progressDeadlineSeconds` of Deployments: short enough that a trial sees stuck rollouts fail.
 const PROGRESS_DEADLINE_S: u32 = 60;
 
+/// `minReadySeconds` of every fourth app.
+const MIN_READY_S: u32 = 1;
+
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct ApiWrite {
     /// Verb for the record, such as "create" or "scale".
@@ -53,7 +56,7 @@ fn ask(what: &'static str, object: String, method: Method, path: String, body: O
 /// write.
 fn collection(resource: &str, namespace: &str) -> String {
     let group = match resource {
-        "deployments" | "daemonsets" | "statefulsets" => "/apis/apps/v1",
+        "deployments" | "daemonsets" | "replicasets" | "statefulsets" => "/apis/apps/v1",
         "storageclasses" => "/apis/storage.k8s.io/v1",
         "cronjobs" | "jobs" => "/apis/batch/v1",
         "horizontalpodautoscalers" => "/apis/autoscaling/v2",
@@ -177,6 +180,7 @@ impl ApiWrite {
             "spec": {
                 "replicas": replicas,
                 "progressDeadlineSeconds": PROGRESS_DEADLINE_S,
+                "minReadySeconds": if app % 4 == 3 { MIN_READY_S } else { 0 },
                 "selector": {"matchLabels": labels},
                 "template": {
                     "metadata": {"labels": labels},
@@ -368,6 +372,12 @@ impl ApiWrite {
     pub(super) fn relabel(name: &str, side: &str) -> Self {
         let patch = json!({"metadata": {"labels": {"side": side}}});
         Self::patch_object("relabel", "pods", name, "default", patch)
+    }
+
+    /// Returns a request that sets a label of a namespace.
+    pub(super) fn label_namespace(name: &str, key: &str, value: &str) -> Self {
+        let patch = json!({"metadata": {"labels": {key: value}}});
+        ask("relabel", object("namespaces", "", name), Method::PATCH, format!("/api/v1/namespaces/{name}"), Some(patch))
     }
 
     /// Returns a request that marks a node as unschedulable, or schedulable again.

@@ -44,10 +44,10 @@ pub use fleet::{DISK_DRIVER, QUEUE_LENGTH};
 pub use keeper::RestartAgent;
 pub use plan::{app_name, namespace_of};
 
-use crate::habits::Habit;
+use crate::habits::Habits;
 use crate::recorder::{Ns, Recorder};
 use client::{Client, ClientConfig};
-use record::{Cluster, Config, EffectiveWrite};
+use record::{Cluster, Config, EffectiveWrite, Habit};
 use rt::task::JoinHandle;
 use std::sync::Arc;
 use std::time::Duration;
@@ -86,6 +86,11 @@ pub struct Setting {
 }
 
 impl Setting {
+    /// Returns whether the clients of this trial have a habit.
+    fn has(&self, habit: Habit) -> bool {
+        Habits::of(&self.config, self.seed).has(habit)
+    }
+
     /// Returns the number of users on all hosts.
     pub fn users(&self) -> u32 {
         (self.config.client_hosts * USERS_PER_HOST).max(1)
@@ -93,7 +98,7 @@ impl Setting {
 
     /// Returns the time until an operator's next action: longer in an idle cluster.
     fn pause_ms(&self, ms: u64) -> u64 {
-        if Habit::IdleCluster.is_on(self.seed) { IDLE_TIMES * ms } else { ms }
+        if self.has(Habit::IdleCluster) { IDLE_TIMES * ms } else { ms }
     }
 
     fn client(&self, host: u32) -> Client {
@@ -116,47 +121,49 @@ fn choosers(setting: &Setting, host: u32) -> Vec<JoinHandle<()>> {
         tasks.push(rt::task::spawn("operator", network::operator(setting.clone(), setting.client(host))));
         tasks.extend(people_with_habits(setting));
     }
-    if Habit::IdleCluster.is_on(setting.seed) {
-        return tasks;
+    if setting.has(Habit::ChangingRights) {
+        if host == 0 {
+            tasks.push(rt::task::spawn("administrator", guests::administrator(setting.clone(), setting.client(host))));
+        }
+        tasks.push(rt::task::spawn("guests", guests::guests(setting.clone(), host)));
+        tasks.push(rt::task::spawn("robot", robots::robot(setting.clone(), host, setting.client(host))));
     }
-    if host == 0 {
-        tasks.push(rt::task::spawn("administrator", guests::administrator(setting.clone(), setting.client(host))));
-        tasks.push(rt::task::spawn("administrator", rush::administrator(setting.clone(), setting.client(host))));
+    if setting.has(Habit::Quotas) {
+        if host == 0 {
+            tasks.push(rt::task::spawn("administrator", rush::administrator(setting.clone(), setting.client(host))));
+        }
+        tasks.push(rt::task::spawn("rush", rush::rush(setting.clone(), host, setting.client(host))));
     }
-    tasks.push(rt::task::spawn("guests", guests::guests(setting.clone(), host)));
-    tasks.push(rt::task::spawn("robot", robots::robot(setting.clone(), host, setting.client(host))));
-    tasks.push(rt::task::spawn("rush", rush::rush(setting.clone(), host, setting.client(host))));
     tasks
 }
 
 /// Starts those who do what is a habit of this trial.
 fn people_with_habits(setting: &Setting) -> Vec<JoinHandle<()>> {
-    let is_on = |habit: Habit| habit.is_on(setting.seed);
     let with = || (setting.clone(), setting.client(0));
     let mut tasks = Vec::new();
-    if is_on(Habit::ReusedNames) {
+    if setting.has(Habit::ReusedNames) {
         let (setting, api) = with();
         tasks.push(rt::task::spawn("namesakes", namesakes::namesakes(setting, api)));
     }
-    if is_on(Habit::ChangingNodes) {
+    if setting.has(Habit::ChangingNodes) {
         let (setting, api) = with();
         tasks.push(rt::task::spawn("keeper", keeper::keeper(setting, api)));
     }
-    if is_on(Habit::FullNamespaces) {
+    if setting.has(Habit::FullNamespaces) {
         for number in 0..tenancy::TENANTS {
             let (setting, api) = with();
             tasks.push(rt::task::spawn("tenant", tenancy::tenant(setting, api, number)));
         }
     }
-    if is_on(Habit::EditedBudgets) {
+    if setting.has(Habit::EditedBudgets) {
         let (setting, api) = with();
         tasks.push(rt::task::spawn("budgets", budgets::editor(setting, api)));
     }
-    if is_on(Habit::OwnedObjects) {
+    if setting.has(Habit::OwnedObjects) {
         let (setting, api) = with();
         tasks.push(rt::task::spawn("owners", owners::operator(setting, api)));
     }
-    if is_on(Habit::CrowdedNodes) {
+    if setting.has(Habit::CrowdedNodes) {
         let (setting, api) = with();
         tasks.push(rt::task::spawn("crowd", crowd::crowd(setting, api)));
     }

@@ -1,5 +1,5 @@
 //! The operator of the network, who writes NetworkPolicies, keeps a few single pods whose names and labels come again,
-//! and changes the types of Services.
+//! labels namespaces, and changes the types of Services.
 
 use super::Setting;
 use super::ask::ApiWrite;
@@ -7,7 +7,7 @@ use super::plan::{app_name, is_left_alone, namespace_of};
 use super::user::{insist, pauses, perform};
 use crate::random::stream;
 use client::Client;
-use record::{Answer, POD_PORT, client_address};
+use record::{Answer, Habit, POD_PORT, client_address};
 use rt::random::Random;
 use serde_json::{Value, json};
 
@@ -30,10 +30,6 @@ const SIDES: [&str; 2] = ["front", "back"];
 /// There are few, because what two policies forbid hides what a third one should.
 const POLICIES: [(&str, &str); 3] = [("default", "first"), ("team-a", "first"), ("default", "second")];
 
-/// Probability that a trial has policies, in thousandths. With any, every node follows all pods, which costs a tenth of a
-/// large trial; without, it takes another path.
-const POLICIES_PERMILLE: u32 = 500;
-
 /// An action of the operator.
 #[derive(Clone, Debug, PartialEq)]
 enum Action {
@@ -47,6 +43,8 @@ enum Action {
     Delete { pod: u32 },
     /// Changes the label `side` of a single pod.
     Relabel { pod: u32, side: usize },
+    /// Changes the label `side` of a namespace.
+    RelabelNamespace { namespace: &'static str, side: usize },
     /// Changes the type of an app's Service.
     Retype { app: u32, wanted: &'static str },
 }
@@ -94,6 +92,7 @@ impl Planner {
                 let wanted = ["ClusterIP", "NodePort", "LoadBalancer", "LoadBalancer"][self.random.below(4) as usize];
                 Action::Retype { app, wanted }
             }
+            60..=69 => self.relabel_namespace(),
             _ => {
                 let number = self.random.below(POLICIES.len() as u64) as usize;
                 match self.policies[number] && self.random.chance(350) {
@@ -115,8 +114,13 @@ impl Planner {
                 None => Action::Create { pod, side },
             })
             .collect();
-        last.push(self.policy(2));
+        last.extend([self.policy(2), self.relabel_namespace()]);
         last
+    }
+
+    fn relabel_namespace(&mut self) -> Action {
+        let (namespace, _) = POLICIES[self.random.below(2) as usize];
+        Action::RelabelNamespace { namespace, side: self.random.below(SIDES.len() as u64) as usize }
     }
 
     /// Draws a policy about pods of its namespace: all, those of an app, or the single ones of a side.
@@ -125,19 +129,23 @@ impl Planner {
         let here: Vec<u32> = self.apps.iter().copied().filter(|app| namespace_of(*app) == namespace).collect();
         let app = (!here.is_empty()).then(|| here[self.random.below(here.len() as u64) as usize]);
         let side = SIDES[self.random.below(SIDES.len() as u64) as usize];
+        let on_side = json!({"matchExpressions": [{"key": "side", "operator": "In", "values": [side]}]});
         let kind = self.random.below(10);
         let pods = match (if number == 0 { 9 } else { kind }, app) {
             (0, _) => json!({}),
             (1..=5, Some(app)) => json!({"matchLabels": {"app": app_name(app)}}),
-            _ => json!({"matchExpressions": [{"key": "side", "operator": "In", "values": [side]}]}),
+            _ => on_side.clone(),
         };
         let caller = client_address(0);
-        let ingress = match self.random.below(10) {
+        let ingress = match self.random.below(14) {
             0..=3 => json!([]),
             4 => json!([{"from": [{"podSelector": {"matchLabels": {"app": SINGLE}}}]}]),
             5 => json!([{"from": [{"ipBlock": {"cidr": "10.0.0.0/16", "except": [format!("{caller}/32")]}}]}]),
             6 => json!([{"ports": [{"protocol": "TCP", "port": POD_PORT + 1, "endPort": POD_PORT + 9}]}]),
             7 => json!([{"ports": [{"protocol": "TCP", "port": "http"}]}]),
+            8 | 9 => json!([{"from": [{"namespaceSelector": on_side}]}]),
+            10 => json!([{"from": [{"namespaceSelector": {}, "podSelector": on_side}]}]),
+            11 => json!([{"from": [{"namespaceSelector": on_side}, {"podSelector": on_side}]}]),
             _ => json!([{"from": [{"ipBlock": {"cidr": format!("{caller}/24")}}], "ports": [{"port": POD_PORT}]}]),
         };
         Action::Policy { number, spec: json!({"podSelector": pods, "policyTypes": ["Ingress"], "ingress": ingress}) }
@@ -168,6 +176,7 @@ impl Planner {
             | Action::Create { .. }
             | Action::Delete { .. }
             | Action::Relabel { .. }
+            | Action::RelabelNamespace { .. }
             | Action::Retype { .. } => {}
         }
     }
@@ -183,6 +192,7 @@ impl Planner {
             Action::Create { pod, side } => ApiWrite::create_single(SINGLE, &name(pod), SIDES[*side]),
             Action::Delete { pod } => ApiWrite::delete_pod("default", &name(pod)),
             Action::Relabel { pod, side } => ApiWrite::relabel(&name(pod), SIDES[*side]),
+            Action::RelabelNamespace { namespace, side } => ApiWrite::label_namespace(namespace, "side", SIDES[*side]),
             Action::Retype { app, wanted } => ApiWrite::retype(*app, wanted),
         }
     }
@@ -193,7 +203,7 @@ pub(super) async fn operator(setting: Setting, api: Client) {
     let mut random = stream(setting.seed, "operator", 2);
     let mut planner = Planner::new(setting.cluster.apps, stream(setting.seed, "network", 0));
     insist(&setting, &api, &ApiWrite::create_single_service(SINGLE)).await;
-    let has_policies = stream(setting.seed, "network", 1).chance(POLICIES_PERMILLE);
+    let has_policies = setting.has(Habit::NetworkPolicies);
     let is_wanted =
         |action: &Action| has_policies || !matches!(action, Action::Policy { .. } | Action::DeletePolicy { .. });
     let (mut actions, mut pause_ms) = (planner.first(), random.range(FIRST_MS));
@@ -226,7 +236,7 @@ mod tests {
                 kinds.insert(format!("{action:?}").split(' ').next().unwrap().to_owned());
             }
         }
-        assert_eq!(kinds.len(), 6, "{kinds:?}");
+        assert_eq!(kinds.len(), 7, "{kinds:?}");
         assert!(created > 3, "{created}");
     }
 

@@ -3,14 +3,13 @@
 use super::Setting;
 use super::ask::{ApiWrite, JobPod};
 use super::plan::{Action, Planner, is_called_left_alone, namespaces};
-use crate::habits::Habit;
 use crate::random::stream;
 use api::core::v1::{Node, Pod};
 use api::{ObjectExt, is_node_ready};
 use client::{Client, Error, ListOptions};
 use http::Method;
 use mark::sometimes;
-use record::{Answer, UserWrite};
+use record::{Answer, Habit, UserWrite};
 use rt::random::Random;
 use serde_json::Value;
 use std::time::Duration;
@@ -56,7 +55,7 @@ pub(super) async fn user(setting: Setting, number: u32, api: Client) {
     }
     // First all apps are created quickly, and then the changes come one by one.
     let interval_ms = (1_000_000 * u64::from(users) / u64::from(setting.cluster.writes_per_ks.max(1))).max(2);
-    let [reuses, rescales] = [Habit::ReusedNames, Habit::Rescaling].map(|habit| habit.is_on(setting.seed));
+    let [reuses, rescales] = [Habit::ReusedNames, Habit::Rescaling].map(|habit| setting.has(habit));
     let mut has_deleted = false;
     loop {
         let Some(action) = planner.next() else { return };

@@ -10,11 +10,11 @@
 //!
 //! The number of a client tells its role: see [`client_count`], [`PROBER`], [`WATCHERS`], [`VISITORS`], [`READERS`].
 
-use crate::habits::Habit;
+use crate::habits::Habits;
 use crate::random::stream;
 use crate::recorder::{Ns, Recorder};
 use mark::sometimes;
-use record::{Change, Config, Outcome, Request};
+use record::{Change, Config, Habit, Outcome, Request};
 use rt::task::JoinHandle;
 use std::time::Duration;
 use store::client::{Client, ClientConfig};
@@ -105,9 +105,14 @@ pub struct Setting {
 }
 
 impl Setting {
+    /// Returns whether the clients of this trial have a habit.
+    fn has(&self, habit: Habit) -> bool {
+        Habits::of(&self.config, self.seed).has(habit)
+    }
+
     /// Returns the average time between two operations of the same kind: longer in an idle cluster.
     fn interval_ns(&self, usual_ns: Ns) -> Ns {
-        let is_idle = self.config.cluster.is_some() && Habit::IdleCluster.is_on(self.seed);
+        let is_idle = self.config.cluster.is_some() && self.has(Habit::IdleCluster);
         if is_idle { IDLE_TIMES * usual_ns } else { usual_ns }
     }
 }
@@ -123,7 +128,7 @@ pub async fn run_host(setting: Setting, host: u32) {
     if mine(&PROBER) {
         tasks.push(rt::task::spawn("prober", prober(setting.clone(), until.clients_until_ns)));
     }
-    let shared = Habit::SharedConnections.is_on(setting.seed).then(|| watch::members(&setting));
+    let shared = setting.has(Habit::SharedConnections).then(|| watch::members(&setting));
     for number in (0..watch::WATCHER_COUNT).filter(mine) {
         // Clones of a client have the same connections.
         let members = shared.clone().unwrap_or_else(|| watch::members(&setting));
@@ -147,8 +152,8 @@ pub async fn run_host(setting: Setting, host: u32) {
 async fn client(setting: Setting, number: u32, until_ns: Ns) {
     let recorder = &setting.recorder;
     let mut planner = plan::Planner::new(number, &setting.config, stream(setting.seed, "requests", number));
-    planner.shares_leases = Habit::SharedLeases.is_on(setting.seed);
-    planner.repeats_writes = Habit::RepeatedWrites.is_on(setting.seed);
+    planner.shares_leases = setting.has(Habit::SharedLeases);
+    planner.repeats_writes = setting.has(Habit::RepeatedWrites);
     let mut pace = stream(setting.seed, "pace", number);
     let interval_ns =
         setting.interval_ns(SECOND * Ns::from(client_count(&setting.config)) / Ns::from(setting.config.rate.max(1)));
@@ -259,6 +264,7 @@ mod tests {
             cluster: None,
             rules: None,
             tests: None,
+            habits: None,
             backend: <_>::default(),
         }
     }

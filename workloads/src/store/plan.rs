@@ -439,6 +439,7 @@ mod tests {
             cluster: None,
             rules: None,
             tests: None,
+            habits: None,
             backend: <_>::default(),
         }
     }

@@ -138,6 +138,11 @@ impl ApiServer {
         self.core.view()
     }
 
+    /// Returns the number of requests that it has answered.
+    pub fn total_requests(&self) -> u64 {
+        self.core.counters.total()
+    }
+
     /// Sets the handler for paths that the API does not know. Only the first call has an effect.
     pub fn extend(&self, extension: Arc<dyn Extension>) {
         let _ = self.core.extension.set(extension);

@@ -52,7 +52,7 @@ pub use timers::ClockState;
 pub use world::{HostId, Stats, Withheld, World};
 
 pub use crate::disk::{DiskConfig, DiskFaults, DiskStats, Lies as DiskLies};
-pub use crate::net::sim::{LinkConfig, NetworkStats, ResolverConfig, TcpConfig};
+pub use crate::net::sim::{KernelSettings, LinkConfig, NetworkStats, ResolverConfig, TcpConfig};
 
 /// Large enough that deep recursion in a simulated program does not end the whole trial. Only touched pages use memory.
 const STACK_BYTES: usize = 16 * 1024 * 1024;

@@ -325,6 +325,11 @@ impl World {
         self.sleep_ns(duration.as_nanos() as Ns).await;
     }
 
+    /// Returns the network settings of a host's kernel, whatever the processes that made them believe.
+    pub fn kernel_settings(&self, host: HostId) -> super::KernelSettings {
+        self.network(|network| network.settings(host.0))
+    }
+
     /// Returns a hash of all network events so far and of their order.
     pub fn net_digest(&self) -> u64 {
         self.network(|network| network.digest())

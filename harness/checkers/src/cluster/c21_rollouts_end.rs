@@ -1,8 +1,9 @@
 //! C21: a rollout or rollback completes in time, or reports `ProgressDeadlineExceeded` if its template cannot run.
 
-use super::facts::{SECOND_NS, controller_uid, is_active, is_ready, skew_ns};
+use super::facts::{SECOND_NS, controller_uid, is_active, is_ready, largest_skew_ns};
 use super::workloads::{
-    BACKOFF_NS, Bounds, Pods, Settling, can_run, deployment_size, deployments_of_sets, images, is_going, uid_of,
+    BACKOFF_NS, Bounds, Pods, Settling, can_run, deployment_size, deployments_of_sets, images, is_going, min_ready_ns,
+    uid_of,
 };
 use super::{Commit, Deployment, Object, Pod, World};
 use crate::findings::Findings;
@@ -20,7 +21,7 @@ const PROBE_PERIOD_S: i64 = 10;
 ///
 /// A rollout is over when the status reports this spec and only updated, available pods, and when the active pods of
 /// its ReplicaSets are as many as it wants, all ready and with the images of its template. The time limit is extended
-/// by the interval of the readiness probes for each round of the rolling update. Crashed containers and pods that fit
+/// by the interval of the readiness probes and by `minReadySeconds` for each round of the rolling update. Crashed containers and pods that fit
 /// on no node are excused as in C19. If the template cannot run, the rollout is also over when the status says so. For
 /// that, the limit is extended by the progress deadline and by the possible skew of clocks.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
@@ -118,9 +119,9 @@ impl Rollout<'_> {
     fn extra_ns(&self, world: &World<'_>) -> Option<Ns> {
         if !self.runs {
             let deadline_s = self.spec.progress_deadline_seconds.filter(|seconds| *seconds != i32::MAX)?;
-            let strikes = world.record.strikes.iter();
-            let skew_ns = strikes.map(|strike| skew_ns(world.record, strike.until_ns)).max().unwrap_or(0);
-            return Some((u64::try_from(deadline_s).unwrap_or(0) * SECOND_NS).saturating_add(skew_ns));
+            return Some(
+                (u64::try_from(deadline_s).unwrap_or(0) * SECOND_NS).saturating_add(largest_skew_ns(world.record)),
+            );
         }
         let bounds = Bounds::of(self.spec);
         let at_once = if bounds.rolling { (bounds.surge + bounds.unavailable).max(1) } else { bounds.replicas.max(1) };
@@ -128,7 +129,8 @@ impl Rollout<'_> {
         let probed = self.spec.template.spec.iter().flat_map(|spec| &spec.containers);
         let periods = probed.filter_map(|container| container.readiness_probe.as_ref());
         let period_s = periods.map(|probe| probe.period_seconds.map_or(PROBE_PERIOD_S, i64::from)).max().unwrap_or(0);
-        Some(rounds * u64::try_from(period_s).unwrap_or(0) * SECOND_NS)
+        let probes_ns = rounds * u64::try_from(period_s).unwrap_or(0) * SECOND_NS;
+        Some(probes_ns.saturating_add(rounds.saturating_mul(min_ready_ns(world, self.spec.min_ready_seconds))))
     }
 }
 

@@ -20,6 +20,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     }
     let (timeline, runs) = (Timeline::new(world), runs(world));
     let mut attached: BTreeSet<(&str, u32)> = BTreeSet::new();
+    let mut staged: BTreeSet<(&str, u32)> = BTreeSet::new();
     let mut writers: BTreeMap<(&str, u32), BTreeSet<&str>> = BTreeMap::new();
     for event in events {
         let (volume, at_ns, node) = (event.volume.as_str(), event.at_ns, node_name(event.node));
@@ -32,9 +33,19 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
             VolumeChange::Detached => {
                 attached.remove(&(volume, event.node));
                 let pods = writers.remove(&(volume, event.node)).unwrap_or_default();
-                let user =
-                    pods.into_iter().find(|pod| is_running(&runs, pod, at_ns) && !may_force(world, &timeline, event));
-                user.map(|pod| format!("was detached from {node} while a container of the pod {pod} ran"))
+                let user = pods.into_iter().find(|pod| is_running(&runs, pod, at_ns));
+                let used = user.map(|pod| format!("a container of the pod {pod} ran"));
+                let used = used.or_else(|| staged.contains(&(volume, event.node)).then(|| "it was mounted".to_owned()));
+                let used = used.filter(|_| !may_force(world, &timeline, event));
+                used.map(|used| format!("was detached from {node} while {used}"))
+            }
+            VolumeChange::Staged => {
+                staged.insert((volume, event.node));
+                continue;
+            }
+            VolumeChange::Unstaged => {
+                staged.remove(&(volume, event.node));
+                continue;
             }
             VolumeChange::Unmounted { pod_uid } => is_running(&runs, pod_uid, at_ns)
                 .then(|| format!("was unmounted on {node} while a container of the pod {pod_uid} ran")),
@@ -71,7 +82,7 @@ fn may_force(world: &World<'_>, timeline: &Timeline<'_>, event: &VolumeEvent) ->
 mod tests {
     use super::super::history_builder::ClusterHistoryBuilder;
     use super::*;
-    use VolumeChange::{Attached, Detached, Unmounted, Written};
+    use VolumeChange::{Attached, Detached, Staged, Unmounted, Unstaged, Written};
 
     /// Returns a history in which the pod `a` has been using the volume on the first node for 10 s.
     fn used() -> ClusterHistoryBuilder {
@@ -93,6 +104,14 @@ mod tests {
         used().volume(1, Attached).flags(check, "was attached to n2 while it was attached to n1");
         used().volume(0, Unmounted { pod_uid: "a".into() }).flags(check, "was unmounted on n1 while");
         used().volume(0, Detached).flags(check, "was detached from n1 while");
+    }
+
+    #[test]
+    fn a_volume_is_detached_only_after_its_file_system_is_unmounted() {
+        let mut history = ClusterHistoryBuilder::new();
+        history.volume(0, Attached).volume(0, Staged).volume(0, Unstaged).volume(0, Detached);
+        history.passes(check, Guarantee::C26, 2);
+        history.volume(0, Attached).volume(0, Staged).volume(0, Detached).flags(check, "while it was mounted");
     }
 
     #[test]

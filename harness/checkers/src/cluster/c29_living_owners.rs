@@ -1,10 +1,12 @@
-//! C29: garbage collection never deletes an object with a living owner.
+//! C29: garbage collection never deletes an object with a living owner, or one that its owner had to leave behind.
 
 use super::facts::{SECOND_NS, Timeline};
-use super::workloads::{is_going, key_of, living_owner, owners_of, users_name};
-use super::{Commit, World};
+use super::workloads::{
+    ORPHAN, has_finalizer, is_going, key_of, living_owner, owner_key, owners_of, uid_of, users_name,
+};
+use super::{Commit, Object, World};
 use crate::findings::Findings;
-use api::resource;
+use api::{ObjectMeta, resource};
 use faults::Ns;
 use record::{ClusterEvent, Guarantee, Verdict};
 use std::collections::BTreeMap;
@@ -25,6 +27,8 @@ const EFFECT_NS: Ns = 5 * SECOND_NS;
 /// The collector may also have written only the object's metadata, while somebody else deleted the object. So a
 /// deletion is not attributed to the collector if the object's owners changed in between, or if a user asked for the
 /// deletion. An object that was already being deleted is not judged, because others decided that.
+///
+/// A second deletion of an owner may replace the policy `Orphan` of the first, so the dependents of such an owner may go.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C29);
     let timeline = Timeline::new(world);
@@ -51,9 +55,27 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
                 commit.revision
             );
             findings.violated(commit.at_ns, text);
+        } else if let Some(owner) = orphaning(&timeline, commit, old.metadata())
+            && world.asked_by_users(&["delete"], &users_name(&owner.key), owner.since_ns, commit.at_ns) <= 1
+        {
+            let (key, revision) = (&commit.key, commit.revision);
+            let text =
+                format!("{key} was garbage-collected at revision {revision} although {} had to orphan it", owner.key);
+            findings.violated(commit.at_ns, text);
         }
     }
     findings.verdict()
+}
+
+/// Returns the deletion of an object's only owner, if that left its dependents behind, and the object was one of them.
+fn orphaning<'a>(timeline: &Timeline<'a>, commit: &Commit, metadata: &ObjectMeta) -> Option<&'a Commit> {
+    let [owner] = owners_of(metadata) else { return None };
+    let is_deleted = |it: &Object| it.uid() == owner.uid && is_going(it.metadata());
+    let history = timeline.history(&owner_key(&commit.key, owner)?);
+    let deletion = *history.iter().find(|it| it.new.as_deref().is_some_and(is_deleted))?;
+    let then = timeline.at_revision(&commit.key, deletion.revision)?;
+    let was_dependent = then.uid() == uid_of(metadata) && owners_of(then.metadata()).contains(owner);
+    (was_dependent && has_finalizer(deletion.new.as_deref()?.metadata(), ORPHAN)).then_some(deletion)
 }
 
 /// Returns the times at which the collector started to write each object, by registry key, in order.
@@ -160,6 +182,15 @@ mod tests {
             }
             history.flags(check, "core/pods/default/a (uid-a) was garbage-collected at revision 4 although its owner");
         }
+    }
+
+    #[test]
+    fn what_its_owner_had_to_orphan_is_flagged_unless_it_came_later() {
+        let orphaning = owner("uid-r", &format!(r#"{GOING},"finalizers":["orphan"]"#));
+        let mut earlier = history(Some(owner("uid-r", "")));
+        earlier.put(OWNER, &orphaning).delete(OWNER).delete("core/pods/default/a");
+        earlier.flags(check, "had to orphan it");
+        history(Some(orphaning)).delete(OWNER).delete("core/pods/default/a").passes(check, Guarantee::C29, 1);
     }
 
     #[test]

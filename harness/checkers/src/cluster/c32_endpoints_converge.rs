@@ -40,9 +40,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         changed_ns = changed_ns.max(history.last().map_or(0, |last| last.at_ns));
         let Some(Object::Service(service)) = timeline.at_end(key) else { continue };
         let Some(spec) = &service.spec else { continue };
-        for port in ports(spec) {
-            addresses.extend(cluster_ips(spec).filter_map(|ip| address(ip, port.port)).map(|at| at.to_string()));
-        }
+        addresses.extend(self::addresses(spec).map(|at| at.to_string()));
         if is_judged(&timeline, key, service, spec) {
             if selects(spec) {
                 ExpectedEndpoints::new(world, &timeline, key, service, spec).judge(world, &timeline, &mut findings);
@@ -61,6 +59,11 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     }
     twin::compare_services(world, &timeline, &mut findings);
     findings.verdict()
+}
+
+/// Returns the cluster IPs of a Service, with each of its ports.
+pub(crate) fn addresses(spec: &ServiceSpec) -> impl Iterator<Item = SocketAddr> {
+    ports(spec).flat_map(|port| cluster_ips(spec).filter_map(|ip| address(ip, port.port)))
 }
 
 fn is_judged(timeline: &Timeline<'_>, key: &str, service: &Service, spec: &ServiceSpec) -> bool {

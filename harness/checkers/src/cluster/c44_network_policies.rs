@@ -1,19 +1,14 @@
 //! C44: no connection comes about that NetworkPolicies forbid, not even for a moment.
 
-use super::facts::{PodLife, Timeline, contains, node_number, pod_lives, pod_node};
+use super::facts::{PodLife, Timeline, node_number, pod_lives, pod_node};
 use super::knowledge::Knowledge;
+use super::policies::{POLICIES, Peer, is_forbidden};
 use super::{NetworkPolicy, Object, Pod, World};
 use crate::findings::Findings;
-use api::IntOrString;
-use api::meta::v1::LabelSelector;
-use api::networking::v1::{NetworkPolicyPeer, NetworkPolicyPort};
 use faults::Ns;
-use record::{Call, Callee, ClusterEvent, Guarantee, POD_PORT, Verdict, client_address};
+use record::{Call, Callee, ClusterEvent, Guarantee, Verdict, client_address};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
-
-/// Registry prefix of NetworkPolicies.
-const POLICIES: &str = "/registry/networking.k8s.io/networkpolicies/";
 
 /// Judges all calls of which it is known to which pod they led. An answer is wrong if every state of the policies and of
 /// the pod's labels forbids the connection that the pod's node may have followed meanwhile. The oldest of these states
@@ -121,70 +116,9 @@ impl Rules<'_> {
                 _ => None,
             });
             let policies: Vec<&NetworkPolicy> = policies.collect();
-            pods.iter().all(|pod| self.is_forbidden(&policies, pod))
+            pods.iter().all(|pod| is_forbidden(&policies, Peer::Outside(self.client), pod))
         })
     }
-
-    fn is_forbidden(&self, policies: &[&NetworkPolicy], pod: &Pod) -> bool {
-        let restricts = |policy: &&&NetworkPolicy| {
-            let Some(spec) = &policy.spec else { return false };
-            let types = spec.policy_types.as_deref().unwrap_or_default();
-            let selects = spec.pod_selector.as_ref().is_none_or(|selector| selects(selector, pod.labels()));
-            selects && (types.is_empty() || types.iter().any(|it| it == "Ingress"))
-        };
-        let mut restricting = policies.iter().filter(restricts).peekable();
-        restricting.peek().is_some() && !restricting.any(|policy| self.allows(policy, pod))
-    }
-
-    fn allows(&self, policy: &NetworkPolicy, pod: &Pod) -> bool {
-        let rules = policy.spec.iter().flat_map(|spec| spec.ingress.iter().flatten());
-        let mut rules =
-            rules.map(|rule| (rule.from.as_deref().unwrap_or_default(), rule.ports.as_deref().unwrap_or_default()));
-        rules.any(|(peers, ports)| {
-            (peers.is_empty() || peers.iter().any(|peer| self.is_from(peer)))
-                && (ports.is_empty() || ports.iter().any(|port| is_at(port, pod)))
-        })
-    }
-
-    /// Returns whether the client is one of these peers. It is no pod, so that only its address counts.
-    fn is_from(&self, peer: &NetworkPolicyPeer) -> bool {
-        let client = self.client.to_string();
-        peer.ip_block.as_ref().is_some_and(|block| {
-            contains(&block.cidr, &client) && !block.except.iter().flatten().any(|except| contains(except, &client))
-        })
-    }
-}
-
-/// Returns whether a rule about this port is about the one at which a pod serves.
-fn is_at(port: &NetworkPolicyPort, pod: &Pod) -> bool {
-    let serving = i32::from(POD_PORT);
-    let is_number = match &port.port {
-        None => true,
-        Some(IntOrString::Int(first)) => (*first..=port.end_port.unwrap_or(*first)).contains(&serving),
-        Some(IntOrString::String(name)) => {
-            let containers = pod.spec.iter().flat_map(|spec| &spec.containers);
-            let mut ports = containers.flat_map(|container| container.ports.iter().flatten());
-            ports.any(|port| port.name.as_ref() == Some(name) && port.container_port == serving)
-        }
-    };
-    is_number && port.protocol.as_deref().is_none_or(|protocol| protocol == "TCP")
-}
-
-fn selects(selector: &LabelSelector, labels: &BTreeMap<String, String>) -> bool {
-    let equal = selector.match_labels.iter().flatten().all(|(key, value)| labels.get(key) == Some(value));
-    let mut expressions = selector.match_expressions.iter().flatten();
-    equal
-        && expressions.all(|expression| {
-            let value = labels.get(&expression.key);
-            let is_listed = value.is_some_and(|value| expression.values.iter().flatten().any(|it| it == value));
-            match expression.operator.as_str() {
-                "In" => is_listed,
-                "NotIn" => !is_listed,
-                "Exists" => value.is_some(),
-                "DoesNotExist" => value.is_none(),
-                _ => false,
-            }
-        })
 }
 
 #[cfg(test)]

@@ -293,6 +293,11 @@ pub(crate) fn is_of_clocks(kind: Kind) -> bool {
     kind.row().scope == Scope::Clock
 }
 
+/// Returns the largest [`skew_ns`] at any time of a trial.
+pub(crate) fn largest_skew_ns(record: &Record) -> Ns {
+    record.strikes.iter().map(|strike| skew_ns(record, strike.until_ns)).max().unwrap_or(0)
+}
+
 /// Returns the largest possible difference between the wall clocks of two members at `at_ns`. An offset ends with its
 /// fault, while the effect of a drift, a jump or a frozen clock remains.
 pub(crate) fn skew_ns(record: &Record, at_ns: Ns) -> Ns {

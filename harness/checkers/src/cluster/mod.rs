@@ -63,6 +63,8 @@ mod c58_conversions;
 mod c59_admitted_objects;
 mod c60_definitions;
 mod c61_pages;
+mod c62_rules_of_services;
+mod c63_filters_converge;
 mod c8_caches_converge;
 mod documents;
 mod excerpts;
@@ -73,6 +75,7 @@ mod knowledge;
 mod mirrors;
 mod objects;
 mod places;
+mod policies;
 mod runs;
 mod troubles;
 mod twin;
@@ -188,6 +191,8 @@ pub(crate) fn judge(record: &Record, log: &Log<'_>) -> Vec<Verdict> {
         c59_admitted_objects::check,
         c60_definitions::check,
         c61_pages::check,
+        c62_rules_of_services::check,
+        c63_filters_converge::check,
     ];
     let verdicts = checks.iter().map(|check| check(&world));
     if record.config.tests.is_none() {

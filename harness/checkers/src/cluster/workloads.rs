@@ -301,6 +301,14 @@ impl World<'_> {
     }
 }
 
+/// Returns the longest time that a ready pod takes to become available. It counts from a time on the clock of the pod's node.
+pub(crate) fn min_ready_ns(world: &World<'_>, min_ready_seconds: Option<i32>) -> Ns {
+    match min_ready_seconds.and_then(|seconds| u64::try_from(seconds).ok()) {
+        None | Some(0) => 0,
+        Some(seconds) => (seconds * facts::SECOND_NS).saturating_add(facts::largest_skew_ns(world.record)),
+    }
+}
+
 /// Returns an object's name as users write it, such as `pods default/a`, for its registry key.
 pub(crate) fn users_name(key: &str) -> String {
     let parts: Vec<&str> = key.trim_start_matches('/').splitn(4, '/').skip(2).collect();

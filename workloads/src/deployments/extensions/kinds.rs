@@ -1,6 +1,7 @@
 //! Custom kinds that come and go. Boats have two versions with a conversion webhook, and a schema that changes. Two other
 //! definitions want the same kind.
 
+use super::super::user::attempt;
 use super::{Actor, ApiWrite, Collection, items, webhooks};
 use record::{CUSTOM_GROUP, Exchanged, SENT_LENGTH, length_path};
 use rt::random::Random;
@@ -33,17 +34,26 @@ pub(super) async fn define(mut actor: Actor) {
         actor.perform(&ApiWrite::namespace(MARINA)).await;
         let definition = boats(&mut actor.random);
         if actor.attempt(&definitions().create(&name, &definition)).await.is_none() {
-            actor.perform(&definitions().patch(&name, "definer", &definition)).await;
+            redefine(&mut actor, &definitions().patch(&name, "definer", &definition)).await;
         }
         let deletion = &deletions[actor.random.below(2) as usize];
         if !actor.pauses(DEFINER_MS).await {
             return actor.insist(deletion).await;
         }
         if actor.random.chance(300) {
-            actor.perform(deletion).await;
+            redefine(&mut actor, deletion).await;
             actor.pauses(DEFINER_MS).await;
         }
     }
+}
+
+/// Changes or deletes a definition while boats are written through other servers, as when a chart is upgraded.
+async fn redefine(actor: &mut Actor, change: &ApiWrite) {
+    let mut writes = vec![(actor.server(), change.clone())];
+    for version in VERSIONS {
+        writes.push((actor.server(), draw_write(&boats_of(version), version, &mut actor.random)));
+    }
+    futures::future::join_all(writes.iter().map(|(server, write)| attempt(&actor.setting, server, write))).await;
 }
 
 /// Creates two definitions of one kind at the same time and deletes them again, until the faults end.
@@ -68,7 +78,7 @@ pub(super) async fn define_rivals(mut actor: Actor) {
 pub(super) async fn sail(mut actor: Actor) {
     while actor.pauses(SAILOR_MS).await {
         let version = VERSIONS[actor.random.below(2) as usize];
-        let boats = Collection(format!("/apis/{CUSTOM_GROUP}/{version}/namespaces/{MARINA}/boats"));
+        let boats = boats_of(version);
         let answered = if actor.random.chance(250) {
             actor.get(&boats.0).await.map(|(_, list)| items(&list["items"]).to_vec())
         } else {
@@ -125,6 +135,10 @@ fn definition(plural: &str, kind: &str, versions: &[Value]) -> Value {
         "metadata": {"name": format!("{plural}.{CUSTOM_GROUP}")},
         "spec": {"group": CUSTOM_GROUP, "scope": "Namespaced", "names": {"plural": plural, "kind": kind}, "versions": versions},
     })
+}
+
+fn boats_of(version: &str) -> Collection {
+    Collection(format!("/apis/{CUSTOM_GROUP}/{version}/namespaces/{MARINA}/boats"))
 }
 
 fn definitions() -> Collection {

@@ -1,4 +1,4 @@
-//! Clients that use the API as operators and Helm do. Each has an [`ApiHabit`].
+//! Clients that use the API as operators and Helm do. Each has a [`Habit`].
 //!
 //! ```text
 //! appliers ──┐
@@ -16,11 +16,10 @@ mod webhooks;
 use super::ask::{ApiWrite, JSON, MERGE};
 use super::user::{attempt_and_read, insist, perform};
 use super::{REQUEST_TIMEOUT, Setting};
-use crate::habits::ApiHabit;
 use crate::random::stream;
 use client::{Client, ClientConfig};
 use http::Method;
-use record::Answer;
+use record::{Answer, Habit};
 use rt::random::Random;
 use rt::task::{JoinHandle, spawn};
 use serde_json::Value;
@@ -30,27 +29,26 @@ const APPLY: &str = "application/apply-patch+yaml";
 
 /// Starts the clients whose habits this trial has, and their webhooks.
 pub(super) fn start(setting: &Setting) -> Vec<JoinHandle<()>> {
-    let is_on = |habit: ApiHabit| habit.is_on(setting.seed, setting.cluster.extensions_permille);
     let actor = |name, number| Actor::new(setting, name, number);
     let mut tasks = Vec::new();
-    if is_on(ApiHabit::CompetingAppliers) {
+    if setting.has(Habit::CompetingAppliers) {
         let managers = (0..).zip(appliers::MANAGERS);
         tasks.extend(managers.map(|(number, name)| spawn("applier", appliers::manage(actor("applier", number), name))));
     }
-    if is_on(ApiHabit::CustomKinds) {
+    if setting.has(Habit::CustomKinds) {
         tasks.push(spawn("definer", kinds::define(actor("definer", 0))));
         tasks.push(spawn("definer", kinds::define_rivals(actor("definer", 1))));
         tasks.extend((0..kinds::SAILORS).map(|number| spawn("sailor", kinds::sail(actor("sailor", number)))));
     }
-    if is_on(ApiHabit::Webhooks) {
+    if setting.has(Habit::Webhooks) {
         tasks.push(spawn("registrar", admission::register(actor("registrar", 0))));
         let writers = (0..).zip(admission::KEYS);
         tasks.extend(writers.map(|(number, key)| spawn("reviewed", admission::write(actor("reviewed", number), key))));
     }
-    if is_on(ApiHabit::CustomKinds) || is_on(ApiHabit::Webhooks) {
+    if setting.has(Habit::CustomKinds) || setting.has(Habit::Webhooks) {
         tasks.push(spawn("webhooks", webhooks::serve(setting.clone())));
     }
-    if is_on(ApiHabit::PagedLists) {
+    if setting.has(Habit::PagedLists) {
         tasks.push(spawn("pager", pages::read(actor("pager", 0))));
     }
     tasks

@@ -7,8 +7,8 @@ mod volumes;
 use super::Setting;
 use super::ask::ApiWrite;
 use super::user::{insist, pauses, perform};
-use crate::habits::Habit;
 use crate::random::stream;
+use record::Habit;
 use rt::random::Random;
 use rt::task::JoinHandle;
 use serde_json::{Value, json};
@@ -22,6 +22,9 @@ pub const QUEUE_LENGTH: u32 = 12;
 /// Name of the CSI driver that simulated clusters have for [`Habit::Disks`].
 pub const DISK_DRIVER: &str = "disks.example.com";
 
+/// Share of owners who stop before the faults do, in thousandths. No later change of theirs repairs what a fault has left.
+const STOPS_EARLY_PERMILLE: u32 = 300;
+
 /// The requests of an owner.
 struct Routine {
     first: Vec<ApiWrite>,
@@ -29,7 +32,7 @@ struct Routine {
     action: fn(&mut Random) -> Vec<ApiWrite>,
     /// Time between two actions.
     pause_ms: Range<u64>,
-    /// Requests that let the workload come to rest when the faults end.
+    /// Requests that let the workload come to rest when its owner stops.
     last: Vec<ApiWrite>,
 }
 
@@ -43,8 +46,9 @@ pub(super) fn owners(setting: &Setting) -> Vec<JoinHandle<()>> {
         (Habit::Autoscaling, sets::autoscaled(random)),
         (Habit::BatchJobs, batch::routine(random)),
         (Habit::Disks, sets::on_disks()),
+        (Habit::Orphans, sets::orphaning()),
     ];
-    let is_on = |habit: Habit| habit.is_on(setting.seed) && (habit != Habit::Disks || setting.has_disks);
+    let is_on = |habit: Habit| setting.has(habit) && (habit != Habit::Disks || setting.has_disks);
     let chosen = (1..).zip(routines).filter(|(_, (habit, _))| is_on(*habit));
     chosen.map(|(number, (_, routine))| rt::task::spawn("fleet", follow(setting.clone(), number, routine))).collect()
 }
@@ -54,7 +58,9 @@ async fn follow(setting: Setting, number: u32, routine: Routine) {
     for write in [ApiWrite::namespace(NAMESPACE)].iter().chain(&routine.first) {
         insist(&setting, &api, write).await;
     }
-    while pauses(&setting, random.range(routine.pause_ms.clone())).await {
+    let stops_early = random.chance(STOPS_EARLY_PERMILLE);
+    let until_ns = if stops_early { random.below(setting.config.faults_ns.max(1)) } else { u64::MAX };
+    while pauses(&setting, random.range(routine.pause_ms.clone())).await && setting.recorder.now_ns() < until_ns {
         for write in (routine.action)(&mut random) {
             perform(&setting, &api, &write).await;
         }

@@ -1,4 +1,4 @@
-//! StatefulSets, a DaemonSet and an autoscaler.
+//! StatefulSets, a DaemonSet, a ReplicaSet and an autoscaler.
 
 use super::super::ask::{ApiWrite, MISSING_IMAGE};
 use super::{DISK_DRIVER, NAMESPACE, QUEUE_LENGTH, Routine, change, create, delete, one_of, volumes};
@@ -60,7 +60,24 @@ pub(super) fn on_disks() -> Routine {
     };
     let first =
         vec![ApiWrite::create_object("storageclasses", "", "disks", class), create("statefulsets", "vault", &spec)];
-    Routine { first, action, pause_ms: 3_000..12_000, last: Vec::new() }
+    Routine { first, action, pause_ms: 300..9_000, last: Vec::new() }
+}
+
+/// Returns the routine of a ReplicaSet that is deleted without its pods, which the next one adopts.
+pub(super) fn orphaning() -> Routine {
+    fn set() -> ApiWrite {
+        let mut spec = with_image("nomads", IMAGES[0]);
+        spec["replicas"] = 2.into();
+        create("replicasets", "nomads", &spec)
+    }
+    let action = |random: &mut Random| {
+        vec![match random.below(10) {
+            0..=4 => set(),
+            5..=8 => delete("replicasets", "nomads", "Orphan"),
+            _ => delete("replicasets", "nomads", "Background"),
+        }]
+    };
+    Routine { first: vec![set()], action, pause_ms: 500..5_000, last: vec![set()] }
 }
 
 pub(super) fn daemons(random: &mut Random) -> Routine {

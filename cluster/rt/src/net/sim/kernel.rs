@@ -24,6 +24,15 @@ pub(super) struct Kernel {
     random: Random,
 }
 
+/// The network settings that a host's kernel has at some moment.
+#[derive(Clone, Debug)]
+pub struct KernelSettings {
+    /// Addresses in addition to the host's own.
+    pub addresses: BTreeSet<IpAddr>,
+    pub redirects: Redirects,
+    pub filter: Filter,
+}
+
 /// Destination of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Way {
@@ -105,6 +114,11 @@ impl Network {
 
     pub(crate) fn set_filter(&mut self, host: u32, filter: Filter) {
         self.hosts[host as usize].kernel.filter = filter;
+    }
+
+    pub(crate) fn settings(&self, host: u32) -> KernelSettings {
+        let Kernel { addresses, redirects, filter, .. } = &self.hosts[host as usize].kernel;
+        KernelSettings { addresses: addresses.clone(), redirects: redirects.clone(), filter: filter.clone() }
     }
 
     /// Returns whether the filter of `host` lets a connection from `peer` on another host reach its address `at`.

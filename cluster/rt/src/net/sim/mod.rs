@@ -67,6 +67,7 @@ use event::{Event, Kind, Packet, Side};
 use kernel::Kernel;
 use link::{Link, Passage};
 
+pub use kernel::KernelSettings;
 pub use link::LinkConfig;
 pub use resolver::ResolverConfig;
 pub(crate) use resolver::lookup;

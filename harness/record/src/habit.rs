@@ -1,0 +1,59 @@
+//! Habits: what the clients of a trial do besides their usual work.
+
+use serde::{Deserialize, Serialize};
+
+/// A habit of the clients of a trial. `workloads::habits` says which of them a trial has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Habit {
+    /// Pods and Deployments are created again as soon as they are deleted, under the same names.
+    ReusedNames,
+    /// Deployments are scaled several times within a second.
+    Rescaling,
+    /// Nodes are labelled and tainted, removed, and registered again.
+    ChangingNodes,
+    /// Some nodes join the cluster late.
+    LateNodes,
+    /// Namespaces are deleted while they are full.
+    FullNamespaces,
+    /// Disruption budgets are edited.
+    EditedBudgets,
+    /// Clients create objects together with their owners, and lift finalizers late.
+    OwnedObjects,
+    /// A ReplicaSet is deleted without its pods, and another one adopts them.
+    Orphans,
+    /// Pods ask for more than the nodes have, and wait for each other.
+    CrowdedNodes,
+    /// StatefulSets with claims are scaled, updated, broken and deleted, and claims compete for volumes.
+    StatefulSets,
+    /// The pods of a StatefulSet move between nodes with the disks of a CSI driver.
+    Disks,
+    /// A DaemonSet is updated and moved between nodes.
+    DaemonSets,
+    /// Jobs are run, suspended and deleted, and a CronJob starts more.
+    BatchJobs,
+    /// The target of an autoscaler swings.
+    Autoscaling,
+    /// Hardly anybody does anything, so that nothing else wakes who forgot something.
+    IdleCluster,
+    /// Clients of the store use the leases of others.
+    SharedLeases,
+    /// Clients of the store repeat writes of unknown outcome.
+    RepeatedWrites,
+    /// Watchers of the store have several watches on one connection.
+    SharedConnections,
+    /// NetworkPolicies are written, changed and deleted.
+    NetworkPolicies,
+    /// Rights are given and taken away, and tokens of service accounts expire.
+    ChangingRights,
+    /// Clients create pods beyond a quota.
+    Quotas,
+    /// Managers apply and patch the same fields.
+    CompetingAppliers,
+    /// Definitions come, change and go, and a webhook converts their objects.
+    CustomKinds,
+    /// Admission webhooks come, change and go, and fail.
+    Webhooks,
+    /// Lists are read slowly, page by page.
+    PagedLists,
+}

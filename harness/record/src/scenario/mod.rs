@@ -1,0 +1,365 @@
+//! Scenarios written by users: a TOML file that describes how a trial differs from a built-in scenario.
+//!
+//! ```text
+//! FILE.toml + the built-in scenarios -> Config, with every setting of the file applied
+//! ```
+//!
+//! A trial's record contains that [`Config`], so that the trial repeats without the file. `docs/scenarios.md` lists every field.
+//!
+//! **Invariant:** a file with a setting that is unknown or could have no effect is refused, in one sentence with the
+//! line number (`what_is_wrong_is_said_with_line_field_and_what_is_allowed`).
+
+mod strike;
+
+use crate::{Cluster, Config, FaultRules, Habit};
+use faults::{Fault, Kind, Ns, Swarm};
+use serde::Deserialize;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::ops::RangeInclusive;
+use std::path::{Path, PathBuf};
+use strike::Strike;
+use toml::Spanned;
+
+/// A built-in scenario and the distribution of its faults.
+pub type Base = (Config, Swarm);
+
+/// The reason why a scenario file cannot be used. Its text is one sentence that says what to do.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ScenarioError {
+    /// The file does not exist or is not readable.
+    #[error("cannot read {path}: {error}; give the path of a scenario's file, or a scenario's name")]
+    Unreadable {
+        path: PathBuf,
+        /// Error from the file system.
+        error: String,
+    },
+    /// The file is invalid, or asks for something that does not exist.
+    #[error("{path}, line {line}: {text}")]
+    Invalid {
+        path: PathBuf,
+        /// Line number, from 1.
+        line: usize,
+        /// The error and the allowed values.
+        text: String,
+    },
+}
+
+/// Reads the scenario at `path`. Its name is the path.
+///
+/// # Errors
+/// Returns the reason in one sentence that says what to do.
+pub fn read_scenario(path: &Path, bases: &[Base]) -> Result<Config, ScenarioError> {
+    let text = fs::read_to_string(path)
+        .map_err(|error| ScenarioError::Unreadable { path: path.to_owned(), error: error.to_string() })?;
+    parse(path, &text, bases)
+}
+
+fn parse(path: &Path, text: &str, bases: &[Base]) -> Result<Config, ScenarioError> {
+    let wrong = |at: usize, text_: String| ScenarioError::Invalid {
+        path: path.to_owned(),
+        line: text[..at.min(text.len())].matches('\n').count() + 1,
+        text: text_,
+    };
+    let file: File = toml::from_str(text).map_err(|error| {
+        let at = error.span().map_or(0, |span| span.start);
+        wrong(at, misread(error.message(), text, at))
+    })?;
+    file.config(path, bases).map_err(|InvalidSetting { at, text }| wrong(at, text))
+}
+
+/// Returns the parser's message on one line. Adds the name of the field if the message lacks it.
+fn misread(message: &str, text: &str, at: usize) -> String {
+    let message = message.replace('\n', " ").replace("expected i64", "a whole number is allowed");
+    let names_it = ["unknown field", "missing field", "unexpected keys"].iter().any(|it| message.starts_with(it));
+    let before = text.get(..at).unwrap_or_default().rsplit_once('=').map(|(before, _)| before.trim_end());
+    let part = |c: char| !(c.is_alphanumeric() || "_-.\"".contains(c));
+    match before.and_then(|before| before.rsplit(part).next()).filter(|field| !field.is_empty() && !names_it) {
+        Some(field) => format!("`{field}`: {message}"),
+        None => message,
+    }
+}
+
+/// An invalid setting in a file that parsed.
+struct InvalidSetting {
+    /// Offset in bytes from the start of the file.
+    at: usize,
+    text: String,
+}
+
+fn wrong<T>(at: &Spanned<T>, text: String) -> InvalidSetting {
+    InvalidSetting { at: at.span().start, text }
+}
+
+type Number = Option<Spanned<i64>>;
+
+/// The content of a scenario file.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct File {
+    base: Spanned<String>,
+    #[serde(default)]
+    topology: Topology,
+    #[serde(default)]
+    workload: Workload,
+    #[serde(default)]
+    time: Time,
+    #[serde(default)]
+    faults: Rules,
+    #[serde(default)]
+    strikes: Vec<Strike>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Topology {
+    members: Number,
+    one_more_permille: Number,
+    client_hosts: Number,
+    nodes: Number,
+    zones: Number,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Workload {
+    rate: Number,
+    keys: Number,
+    apps: Number,
+    pods: Number,
+    writes_per_ks: Number,
+    calls_per_s: Number,
+    extensions_permille: Number,
+    habits: Option<Spanned<BTreeSet<Habit>>>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Time {
+    faults_seconds: Number,
+    calm_seconds: Number,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Rules {
+    kinds: Option<Vec<Spanned<Kind>>>,
+    without: Option<Vec<Spanned<Kind>>>,
+    quiet_permille: Number,
+    on_permille: Number,
+    quiet_on_permille: Number,
+    most: Number,
+    freeze_minority_permille: Number,
+    own_permille: Option<BTreeMap<Kind, Spanned<i64>>>,
+}
+
+/// With more members, majorities and the time to send one message to each member are too large for Raft to make sense.
+const MEMBERS: RangeInclusive<u32> = 1..=15;
+/// The last byte of a host's address is its number.
+const CLIENT_HOSTS: RangeInclusive<u32> = 1..=200;
+/// The largest cluster that Kubernetes supports.
+const NODES: RangeInclusive<u32> = 1..=5_000;
+const PODS: RangeInclusive<u32> = 1..=100_000;
+const RATE: RangeInclusive<u32> = 1..=100_000;
+/// Keys are written with four digits.
+const KEYS: RangeInclusive<u32> = 1..=10_000;
+const PERMILLE: RangeInclusive<u32> = 0..=1_000;
+/// Each kind has a limited range of fault ids, and one attack takes a handful of them.
+const MOST: RangeInclusive<u32> = 1..=100;
+/// More than a day. Nobody waits for the end of a longer trial.
+const SECONDS: RangeInclusive<u32> = 1..=100_000;
+
+const SECOND_NS: Ns = 1_000_000_000;
+
+/// First id of the strikes in a file, far above the ids of drawn faults.
+const GIVEN_IDS: u32 = 1_000_000;
+
+impl File {
+    fn config(&self, path: &Path, bases: &[Base]) -> Result<Config, InvalidSetting> {
+        let name = self.base.get_ref();
+        let (base, swarm) = bases.iter().find(|(config, _)| config.scenario == *name).ok_or_else(|| {
+            let names: Vec<&str> = bases.iter().map(|(config, _)| config.scenario.as_str()).collect();
+            wrong(&self.base, format!("`base` is {name:?}; allowed are {}", names.join(", ")))
+        })?;
+        let mut config = Config { scenario: path.display().to_string(), ..base.clone() };
+        self.topology.apply(&mut config)?;
+        self.workload.apply(&mut config)?;
+        let Time { faults_seconds, calm_seconds } = &self.time;
+        set("faults_seconds", faults_seconds, SECONDS, |s| config.faults_ns = Ns::from(s) * SECOND_NS)?;
+        set("calm_seconds", calm_seconds, SECONDS, |s| config.calm_ns = Ns::from(s) * SECOND_NS)?;
+        self.cluster(&mut config, name)?;
+        let freeze = &self.faults.freeze_minority_permille;
+        if self.faults.kinds.is_some() || self.strikes.iter().any(|strike| strike.kind.get_ref().outlasts()) {
+            // A file that chooses the faults itself has to choose frozen minorities too.
+            config.freeze_minority_permille = 0;
+        }
+        set("freeze_minority_permille", freeze, PERMILLE, |n| config.freeze_minority_permille = n)?;
+        if let Some(swarm) = self.faults.swarm(&config, swarm, !self.strikes.is_empty())? {
+            let strikes = (GIVEN_IDS..).zip(&self.strikes).map(|(id, strike)| strike.fault(id, &config));
+            let strikes = strikes.collect::<Result<Vec<Fault>, InvalidSetting>>()?;
+            config.faults = !swarm.kinds.is_empty() || !strikes.is_empty() || config.freeze_minority_permille > 0;
+            config.rules = Some(FaultRules { swarm, strikes });
+        }
+        Ok(config)
+    }
+
+    /// Applies the settings of the orchestrator. Refuses them if the base scenario has none.
+    fn cluster(&self, config: &mut Config, base: &str) -> Result<(), InvalidSetting> {
+        let Topology { nodes, zones, .. } = &self.topology;
+        let Workload { apps, pods, writes_per_ks, calls_per_s, extensions_permille, .. } = &self.workload;
+        let Some(cluster) = &mut config.cluster else {
+            let said = [
+                ("nodes", nodes),
+                ("zones", zones),
+                ("apps", apps),
+                ("pods", pods),
+                ("writes_per_ks", writes_per_ks),
+                ("calls_per_s", calls_per_s),
+                ("extensions_permille", extensions_permille),
+            ];
+            let first = said.iter().find_map(|(field, number)| Some((field, number.as_ref()?)));
+            return first.map_or(Ok(()), |(field, number)| {
+                let text = format!(
+                    "`{field}` is about an orchestrator, and `base` {base:?} has none; allowed is a base that has one"
+                );
+                Err(wrong(number, text))
+            });
+        };
+        set("nodes", nodes, NODES, |n| cluster.nodes = n)?;
+        cluster.zones = cluster.zones.min(cluster.nodes);
+        set("zones", zones, 1..=cluster.nodes, |n| cluster.zones = n)?;
+        let Cluster { apps: apps_before, pods: pods_before, .. } = *cluster;
+        set("pods", pods, PODS, |n| {
+            // Keep the base scenario's number of pods per Deployment.
+            let per_app = (pods_before / apps_before.max(1)).max(1);
+            (cluster.pods, cluster.apps) = (n, n.div_ceil(per_app));
+        })?;
+        set("apps", apps, 1..=cluster.pods, |n| cluster.apps = n)?;
+        set("writes_per_ks", writes_per_ks, RATE, |n| cluster.writes_per_ks = n)?;
+        set("extensions_permille", extensions_permille, PERMILLE, |n| cluster.extensions_permille = n)?;
+        set("calls_per_s", calls_per_s, RATE, |n| cluster.calls_per_s = n)
+    }
+}
+
+impl Topology {
+    fn apply(&self, config: &mut Config) -> Result<(), InvalidSetting> {
+        set("members", &self.members, MEMBERS, |n| (config.members, config.one_more_permille) = (n, 0))?;
+        set("one_more_permille", &self.one_more_permille, PERMILLE, |n| config.one_more_permille = n)?;
+        set("client_hosts", &self.client_hosts, CLIENT_HOSTS, |n| config.client_hosts = n)
+    }
+}
+
+impl Workload {
+    fn apply(&self, config: &mut Config) -> Result<(), InvalidSetting> {
+        if let Some(habits) = &self.habits {
+            if self.extensions_permille.is_some() {
+                let text = "`habits` and `extensions_permille` exclude each other; allowed is one of them".to_owned();
+                return Err(wrong(habits, text));
+            }
+            let of_store = [Habit::SharedLeases, Habit::RepeatedWrites, Habit::SharedConnections];
+            if config.cluster.is_none() && habits.get_ref().iter().any(|habit| !of_store.contains(habit)) {
+                let text = "`habits` has one that needs an orchestrator, and `base` has none; allowed are shared-leases, \
+                            repeated-writes, shared-connections";
+                return Err(wrong(habits, text.to_owned()));
+            }
+            config.habits = Some(habits.get_ref().clone());
+        }
+        set("rate", &self.rate, RATE, |n| config.rate = n)?;
+        set("keys", &self.keys, KEYS, |n| config.keys = n)
+    }
+}
+
+/// Passes the number to `set` if the file has it. Refuses a number out of range.
+fn set(
+    field: &str,
+    number: &Number,
+    allowed: RangeInclusive<u32>,
+    set: impl FnOnce(u32),
+) -> Result<(), InvalidSetting> {
+    if let Some(number) = number {
+        set(within(field, number, allowed)?);
+    }
+    Ok(())
+}
+
+fn within(field: &str, number: &Spanned<i64>, allowed: RangeInclusive<u32>) -> Result<u32, InvalidSetting> {
+    let value = *number.get_ref();
+    u32::try_from(value).ok().filter(|value| allowed.contains(value)).ok_or_else(|| {
+        wrong(number, format!("`{field}` is {value}; allowed are {} to {}", allowed.start(), allowed.end()))
+    })
+}
+
+impl Rules {
+    /// Returns the distribution of faults, or `None` if the file does not change the base scenario's.
+    fn swarm(&self, config: &Config, base: &Swarm, strikes: bool) -> Result<Option<Swarm>, InvalidSetting> {
+        let Self { kinds, without, quiet_permille, on_permille, quiet_on_permille, most, own_permille, .. } = self;
+        let numbers = [quiet_permille, on_permille, quiet_on_permille, most, &self.freeze_minority_permille];
+        let said = kinds.is_some() || without.is_some() || own_permille.is_some();
+        if !said && !strikes && numbers.iter().all(|number| number.is_none()) {
+            return Ok(None);
+        }
+        let mut swarm = base.clone();
+        if !config.faults {
+            swarm.kinds.clear();
+        }
+        for kind in kinds.iter().chain(without).flatten() {
+            strikes_something(kind, config)?;
+            if kind.get_ref().outlasts() {
+                let text = format!(
+                    "{} is not drawn among the kinds; allowed is `freeze_minority_permille`",
+                    kind.get_ref().name()
+                );
+                return Err(wrong(kind, text));
+            }
+        }
+        match (kinds, without) {
+            (Some(_), Some(without)) => {
+                let at = without.first().map_or(0, |kind| kind.span().start);
+                let text = "`without` and `kinds` exclude each other; allowed is one of them".to_owned();
+                return Err(InvalidSetting { at, text });
+            }
+            (Some(kinds), None) => {
+                // Each kind once, in the order in which they are drawn.
+                let named = |kind: &Kind| kinds.iter().any(|it| it.get_ref() == kind);
+                swarm.kinds = Kind::all().filter(named).collect();
+            }
+            (None, Some(without)) => swarm.kinds.retain(|kind| without.iter().all(|it| it.get_ref() != kind)),
+            (None, None) => {}
+        }
+        set("quiet_permille", quiet_permille, PERMILLE, |n| swarm.quiet_permille = n)?;
+        set("on_permille", on_permille, PERMILLE, |n| swarm.on_permille = n)?;
+        set("quiet_on_permille", quiet_on_permille, PERMILLE, |n| swarm.quiet_on_permille = n)?;
+        set("most", most, MOST, |n| swarm.most = n)?;
+        for (kind, permille) in own_permille.iter().flatten() {
+            let value = within(&format!("own_permille.{}", kind.name()), permille, PERMILLE)?;
+            if !swarm.kinds.contains(kind) {
+                let names: Vec<&str> = swarm.kinds.iter().map(|kind| kind.name()).collect();
+                let text = format!(
+                    "`own_permille` has {}, which is not among the kinds of this scenario; allowed are {}",
+                    kind.name(),
+                    if names.is_empty() { "none".to_owned() } else { names.join(", ") }
+                );
+                return Err(wrong(permille, text));
+            }
+            swarm.own_permille.insert(*kind, value);
+        }
+        Ok(Some(swarm))
+    }
+}
+
+/// Refuses kinds that strike an orchestrator if the scenario has none.
+fn strikes_something(kind: &Spanned<Kind>, config: &Config) -> Result<(), InvalidSetting> {
+    if config.cluster.is_some() || Kind::of_store().any(|it| it == *kind.get_ref()) || kind.get_ref().outlasts() {
+        return Ok(());
+    }
+    let names: Vec<&str> = Kind::of_store().map(Kind::name).collect();
+    let text = format!(
+        "{} strikes an orchestrator, and `base` has none; allowed are {}",
+        kind.get_ref().name(),
+        names.join(", ")
+    );
+    Err(wrong(kind, text))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,194 @@
+//! The faults that a scenario prescribes, and the checks that they can strike.
+
+use super::{InvalidSetting, PERMILLE, SECOND_NS, strikes_something, wrong};
+use crate::Config;
+use faults::{Component, Cut, DiskFault, Fault, FaultAction, Kind, Ns, Target, Trigger};
+use serde::Deserialize;
+use std::ops::RangeInclusive;
+use toml::Spanned;
+
+/// Number of callers that may flood an API server at once.
+const CALLERS: RangeInclusive<u32> = 1..=1_000;
+
+/// A fault that strikes in every trial.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Strike {
+    pub(super) kind: Spanned<Kind>,
+    at_seconds: Option<Spanned<f64>>,
+    when: Option<Spanned<Trigger>>,
+    for_seconds: Spanned<f64>,
+    what: Spanned<FaultAction>,
+}
+
+impl Strike {
+    pub(super) fn fault(&self, id: u32, config: &Config) -> Result<Fault, InvalidSetting> {
+        strikes_something(&self.kind, config)?;
+        let (kind, what) = (*self.kind.get_ref(), self.what.get_ref().clone());
+        if !kind.fits(&what) {
+            let text =
+                format!("`what` is nothing that {} does; faults/src/kind.rs says what each kind does", kind.name());
+            return Err(wrong(&self.what, text));
+        }
+        check(&what, config).map_err(|text| wrong(&self.what, text))?;
+        if kind.outlasts() && !is_minority(what.target(), config) {
+            let text = format!("{} is for a minority of the members, so that the others can go on", kind.name());
+            return Err(wrong(&self.what, text));
+        }
+        let when = match (&self.at_seconds, &self.when) {
+            (Some(at), None) => Trigger::At(nanoseconds("at_seconds", at, config.faults_ns)?),
+            (None, Some(when)) => when.get_ref().clone(),
+            (Some(_), Some(_)) | (None, None) => {
+                let text = "a strike needs `at_seconds` or `when`, and not both".to_owned();
+                return Err(wrong(&self.kind, text));
+            }
+        };
+        let (earliest_ns, faults_ns) = (when.earliest(), config.faults_ns);
+        if kind.outlasts() {
+            let most_ns = config.faults_ns + config.calm_ns;
+            let for_ns = nanoseconds("for_seconds", &self.for_seconds, most_ns)?;
+            return Ok(Fault { id, kind, when, for_ns, what });
+        }
+        let for_ns = nanoseconds("for_seconds", &self.for_seconds, faults_ns)?;
+        if earliest_ns.saturating_add(for_ns) > faults_ns {
+            let text = format!(
+                "this strike would end after {} s, when the time of faults is over; allowed is an end by then, or a \
+                 larger `faults_seconds`",
+                seconds(faults_ns)
+            );
+            return Err(wrong(&self.for_seconds, text));
+        }
+        Ok(Fault { id, kind, when, for_ns, what })
+    }
+}
+
+/// Converts a time to nanoseconds. Refuses more than `most_ns`.
+fn nanoseconds(field: &str, given: &Spanned<f64>, most_ns: Ns) -> Result<Ns, InvalidSetting> {
+    let (value, most) = (*given.get_ref(), seconds(most_ns));
+    if !(0.0..=most).contains(&value) {
+        return Err(wrong(given, format!("`{field}` is {value}; allowed are 0 to {most}")));
+    }
+    // The value is not negative and at most 100000 seconds.
+    Ok((value * SECOND_NS as f64).round() as Ns)
+}
+
+fn seconds(ns: Ns) -> f64 {
+    ns as f64 / SECOND_NS as f64
+}
+
+/// Returns whether the other members still form a majority without these.
+fn is_minority(target: &Target, config: &Config) -> bool {
+    let members = match target {
+        Target::Member(_)
+        | Target::Leader
+        | Target::Follower
+        | Target::Controllers
+        | Target::Scheduler
+        | Target::Marked => 1,
+        Target::Members(members) => members.len(),
+        Target::Leaders | Target::Client(_) | Target::Node(_) | Target::Nodes(_) => return false,
+    };
+    members <= config.members.saturating_sub(1) as usize / 2
+}
+
+fn is_of_members(target: &Target) -> bool {
+    match target {
+        Target::Member(_)
+        | Target::Members(_)
+        | Target::Leader
+        | Target::Leaders
+        | Target::Follower
+        | Target::Controllers
+        | Target::Scheduler
+        | Target::Marked => true,
+        Target::Client(_) | Target::Node(_) | Target::Nodes(_) => false,
+    }
+}
+
+/// Returns whether the targeted processes have this component.
+fn have(target: &Target, component: Component, config: &Config) -> bool {
+    match target {
+        Target::Client(_) => false,
+        Target::Node(_) | Target::Nodes(_) => Component::OF_NODES.contains(&component),
+        _ if config.cluster.is_none() => component == Component::Store,
+        _ => Component::OF_MEMBERS.contains(&component),
+    }
+}
+
+/// Checks that the target exists and that the numbers are valid.
+fn check(what: &FaultAction, config: &Config) -> Result<(), String> {
+    let nodes = config.cluster.as_ref().map_or(0, |cluster| cluster.nodes);
+    let (of, numbers, count): (&str, &[u32], u32) = match what.target() {
+        Target::Member(member) => ("Member", std::slice::from_ref(member), config.members),
+        Target::Members(members) => ("Members", members, config.members),
+        Target::Client(client) => ("Client", std::slice::from_ref(client), config.client_hosts),
+        Target::Node(node) => ("Node", std::slice::from_ref(node), nodes),
+        Target::Nodes(all) => ("Nodes", all, nodes),
+        Target::Leader
+        | Target::Leaders
+        | Target::Follower
+        | Target::Controllers
+        | Target::Scheduler
+        | Target::Marked => ("", &[], 0),
+    };
+    if let Some(nobody) = numbers.iter().find(|number| **number >= count) {
+        return Err(match count.checked_sub(1) {
+            Some(last) => format!("`{of}` has {nobody}; allowed are 0 to {last}"),
+            None => format!("`{of}` has {nobody}, but this scenario has no nodes"),
+        });
+    }
+    let permille = match what {
+        FaultAction::Loss { permille, .. } => Some(permille),
+        FaultAction::Disk { fault, .. } => match fault {
+            DiskFault::WriteErrors(permille) | DiskFault::SyncErrors(permille) | DiskFault::ReadErrors(permille) => {
+                Some(permille)
+            }
+            DiskFault::Stall | DiskFault::Slow(_) | DiskFault::Full => None,
+        },
+        FaultAction::ClockSteps { every_ns: 0, .. } => return Err("`every_ns` is 0; allowed are 1 and more".to_owned()),
+        FaultAction::ClockDrift { permille: 0, .. } => {
+            return Err("`permille` of a drift is 0; allowed are 1 and more (clock-freeze stops clocks)".to_owned());
+        }
+        FaultAction::Partition { cut: Cut::Bridge | Cut::Thread | Cut::Ring, .. } if config.members < 3 => {
+            return Err(
+                "`cut` is for three members and more; allowed are Symmetric, Outbound, Inbound, Peers".to_owned()
+            );
+        }
+        FaultAction::Flood { callers, .. } if !CALLERS.contains(callers) => {
+            let (least, most) = (CALLERS.start(), CALLERS.end());
+            return Err(format!("`callers` is {callers}; allowed are {least} to {most}"));
+        }
+        FaultAction::Flood { target, .. }
+        | FaultAction::Reconfigure { target, .. }
+        | FaultAction::StandStill { target }
+        | FaultAction::FailWrites { target, .. }
+            if !is_of_members(target) =>
+        {
+            return Err("this is done to members alone; allowed are Member, Members, Leader, Follower".to_owned());
+        }
+        FaultAction::FailWrites { writes, .. } => Some(&writes.permille),
+        FaultAction::Crash { component, .. } if !component.crashes_alone() => {
+            return Err(format!("{component:?} does not crash without its process; allowed is the kind kill"));
+        }
+        FaultAction::Hang { target, component }
+        | FaultAction::Slow { target, component, .. }
+        | FaultAction::Crash { target, component }
+            if !have(target, *component, config) =>
+        {
+            let of_members = if config.cluster.is_some() { &Component::OF_MEMBERS[..] } else { &[Component::Store] };
+            let allowed = if is_of_members(target) { of_members } else { &Component::OF_NODES };
+            return Err(format!("`component` is {component:?}, which is not there; allowed are {allowed:?}"));
+        }
+        FaultAction::Clog { to, .. } if *to >= config.members => {
+            return Err(format!("`to` has {to}; allowed are 0 to {}", config.members.saturating_sub(1)));
+        }
+        // The others take any value.
+        _ => None,
+    };
+    match permille {
+        Some(permille) if !PERMILLE.contains(permille) => {
+            Err(format!("a probability is {permille}; allowed are 0 to 1000 thousandths"))
+        }
+        Some(_) | None => Ok(()),
+    }
+}

@@ -1,0 +1,243 @@
+//! Tests of reading scenarios.
+
+use super::*;
+use faults::{Actor, FaultAction, Target, Trigger};
+
+fn bases() -> Vec<Base> {
+    let store = Config {
+        scenario: "store".into(),
+        members: 3,
+        one_more_permille: 150,
+        freeze_minority_permille: 100,
+        client_hosts: 2,
+        faults_ns: 60 * SECOND_NS,
+        calm_ns: 30 * SECOND_NS,
+        rate: 30,
+        keys: 40,
+        faults: true,
+        cluster: None,
+        backend: <_>::default(),
+        rules: None,
+        tests: None,
+        habits: None,
+    };
+    let cluster =
+        Cluster { nodes: 4, zones: 2, apps: 4, pods: 16, writes_per_ks: 1_000, calls_per_s: 6, extensions_permille: 0 };
+    let squall = Config { scenario: "squall".into(), cluster: Some(cluster), ..store.clone() };
+    let calm = Config { scenario: "calm".into(), faults: false, ..store.clone() };
+    let all = Swarm { kinds: Kind::all().collect(), ..Swarm::default() };
+    vec![(store, Swarm::default()), (squall, all), (calm, Swarm::default())]
+}
+
+fn read(text: &str) -> Result<Config, ScenarioError> {
+    parse(Path::new("s.toml"), text, &bases())
+}
+
+fn good(text: &str) -> Config {
+    read(text).unwrap_or_else(|error| panic!("{error}"))
+}
+
+/// Returns the line number and text of the error.
+fn refused(text: &str) -> (usize, String) {
+    match read(text).expect_err("is refused") {
+        ScenarioError::Invalid { line, text, .. } => {
+            assert!(!text.contains('\n'), "one line: {text}");
+            (line, text)
+        }
+        other @ ScenarioError::Unreadable { .. } => panic!("{other}"),
+    }
+}
+
+#[test]
+fn a_file_that_says_nothing_is_its_base() {
+    let (store, _) = &bases()[0];
+    assert_eq!(good("base = \"store\""), Config { scenario: "s.toml".into(), ..store.clone() });
+}
+
+#[test]
+fn everything_that_is_said_is_in_the_configuration() {
+    let config = good(
+        r#"
+            base = "squall"
+            [topology]
+            members = 5
+            client_hosts = 3
+            nodes = 9
+            zones = 3
+            [workload]
+            rate = 7
+            keys = 11
+            pods = 24
+            apps = 8
+            writes_per_ks = 500
+            calls_per_s = 2
+            extensions_permille = 700
+            [time]
+            faults_seconds = 90
+            calm_seconds = 120
+            [faults]
+            kinds = ["kill", "node-lost", "partition-one"]
+            quiet_permille = 0
+            on_permille = 900
+            quiet_on_permille = 1
+            most = 2
+            freeze_minority_permille = 250
+            own_permille = { kill = 1000 }
+            [[strikes]]
+            kind = "kill"
+            at_seconds = 12.5
+            for_seconds = 3
+            what = { Kill = { target = "Leader" } }
+            [[strikes]]
+            kind = "crash-point"
+            when = { Effect = { from = 5000000000, nth = 2, index = 0, before = true } }
+            for_seconds = 0.5
+            what.Kill.target = "Marked"
+            "#,
+    );
+    assert_eq!((config.members, config.one_more_permille, config.client_hosts), (5, 0, 3));
+    let cluster =
+        Cluster { nodes: 9, zones: 3, apps: 8, pods: 24, writes_per_ks: 500, calls_per_s: 2, extensions_permille: 700 };
+    assert_eq!(config.cluster, Some(cluster));
+    assert_eq!((config.rate, config.keys), (7, 11));
+    assert_eq!(config.freeze_minority_permille, 250);
+    assert_eq!((config.faults_ns, config.calm_ns), (90 * SECOND_NS, 120 * SECOND_NS));
+    let FaultRules { swarm, strikes } = config.rules.clone().expect("it has its own");
+    assert_eq!(swarm.kinds, [Kind::PartitionOne, Kind::Kill, Kind::NodeLost]);
+    assert_eq!((swarm.quiet_permille, swarm.on_permille, swarm.quiet_on_permille, swarm.most), (0, 900, 1, 2));
+    assert_eq!(swarm.own_permille[&Kind::Kill], 1000);
+    let when: Vec<&Trigger> = strikes.iter().map(|strike| &strike.when).collect();
+    let of = Actor::ControlPlane;
+    let effect = &Trigger::Effect { from: 5 * SECOND_NS, nth: 2, index: 0, before: true, of };
+    assert_eq!(when, [&Trigger::At(12_500_000_000), effect]);
+    assert_eq!(strikes[1].what, FaultAction::Kill { target: Target::Marked });
+    // The record of such a trial is JSON.
+    let again: Config = serde_json::from_str(&serde_json::to_string(&config).unwrap()).unwrap();
+    assert_eq!(again, config);
+}
+
+#[test]
+fn habits_are_named_or_left_to_the_seed() {
+    let habits = |line: &str| good(&format!("base = \"squall\"\n[workload]\n{line}")).habits;
+    assert_eq!(habits("habits = [\"batch-jobs\", \"disks\"]"), Some([Habit::Disks, Habit::BatchJobs].into()));
+    assert_eq!(habits("habits = []"), Some([].into()));
+    assert_eq!(habits(""), None);
+}
+
+#[test]
+fn a_base_without_faults_has_those_that_are_given_and_no_others() {
+    let strike = "[[strikes]]\nkind = \"pause\"\nat_seconds = 1\nfor_seconds = 1\nwhat.Pause.target = \"Leader\"";
+    let config = good(&format!("base = \"calm\"\n{strike}"));
+    let rules = config.rules.expect("it has its own");
+    assert!(config.faults && rules.swarm.kinds.is_empty() && rules.strikes.len() == 1);
+    let config = good(&format!("base = \"store\"\n[faults]\nwithout = [\"kill\"]\n{strike}"));
+    assert_eq!(config.rules.expect("it has its own").swarm.kinds.len(), Kind::of_store().count() - 1);
+    assert!(!good("base = \"store\"\n[faults]\nkinds = []").faults);
+    assert_eq!(good("base = \"store\"\n[faults]\nmost = 2").freeze_minority_permille, 100);
+    assert_eq!(good("base = \"store\"\n[faults]\nkinds = [\"kill\"]").freeze_minority_permille, 0);
+    let frozen = strike.replace("pause", "frozen");
+    assert_eq!(good(&format!("base = \"store\"\n{frozen}")).freeze_minority_permille, 0);
+    let config = good("base = \"calm\"\n[faults]\nfreeze_minority_permille = 1000");
+    assert!(config.faults && config.rules.is_some_and(|rules| rules.swarm.kinds.is_empty()), "and nothing else");
+}
+
+#[test]
+fn what_is_wrong_is_said_with_line_field_and_what_is_allowed() {
+    let strike = |lines: &str| format!("base = \"store\"\n[[strikes]]\n{lines}");
+    let kill = "kind = \"kill\"\nfor_seconds = 1\nwhat.Kill.target = \"Leader\"\n";
+    let wrong: [(String, usize, &[&str]); 32] = [
+        ("base = \"storm\"".into(), 1, &["`base` is \"storm\"", "store, squall, calm"]),
+        ("[topology]\nmembers = 3".into(), 1, &["missing field `base`"]),
+        ("base = \"store\"\n[weather]".into(), 2, &["unknown field `weather`", "`topology`", "`strikes`"]),
+        ("base = \"store\"\n[topology]\nmember = 3".into(), 3, &["unknown field `member`", "`members`"]),
+        ("base = \"store\"\n[topology]\nmembers = \"3\"".into(), 3, &["`members`", "string", "a whole number"]),
+        ("base = \"store\"\n[topology]\nmembers = 2.5".into(), 3, &["`members`", "a whole number"]),
+        ("base = \"store\"\n[topology]\nmembers = 16".into(), 3, &["`members` is 16; allowed are 1 to 15"]),
+        ("base = \"store\"\n[workload]\n\nrate = -1".into(), 4, &["`rate` is -1; allowed are 1 to 100000"]),
+        ("base = \"store\"\n[topology]\nnodes = 4".into(), 3, &["`nodes`", "\"store\" has none"]),
+        ("base = \"squall\"\n[topology]\nzones = 5".into(), 3, &["`zones` is 5; allowed are 1 to 4"]),
+        ("base = \"squall\"\n[workload]\napps = 17".into(), 3, &["`apps` is 17; allowed are 1 to 16"]),
+        ("base = \"squall\"\n[workload]\nhabits = [\"disk\"]".into(), 3, &["`disk`", "`disks`"]),
+        ("base = \"store\"\n[workload]\nhabits = [\"disks\"]".into(), 3, &["allowed are shared-leases"]),
+        ("base = \"squall\"\n[workload]\nhabits = []\nextensions_permille = 1".into(), 3, &["exclude each other"]),
+        ("base = \"store\"\n[faults]\nkinds = [\n  \"kil\"]".into(), 4, &["`kinds`", "`kil`", "`partition-one`"]),
+        ("base = \"store\"\n[faults]\nkinds = [\"node-lost\"]".into(), 3, &["node-lost", "allowed are partition-"]),
+        ("base = \"store\"\n[faults]\nkinds = []\nwithout = [\"kill\"]".into(), 4, &["exclude each other"]),
+        ("base = \"store\"\n[faults]\non_permille = 1001".into(), 3, &["allowed are 0 to 1000"]),
+        ("base = \"store\"\n[faults]\nown_permille = { kil = 1 }".into(), 3, &["`kil`", "`kill`"]),
+        (
+            "base = \"store\"\n[faults]\nkinds = [\"pause\"]\nown_permille = { kill = 1 }".into(),
+            4,
+            &["`own_permille` has kill", "allowed are pause"],
+        ),
+        ("base = \"store\"\n[faults]\nkinds = [\"frozen\"]".into(), 3, &["`freeze_minority_permille`"]),
+        (
+            strike("kind = \"frozen\"\nat_seconds = 1\nfor_seconds = 90\nwhat.Pause.target.Members = [0, 1]"),
+            6,
+            &["for a minority"],
+        ),
+        (
+            strike("kind = \"frozen\"\nat_seconds = 1\nfor_seconds = 91\nwhat.Pause.target = \"Leader\""),
+            5,
+            &["`for_seconds` is 91; allowed are 0 to 90"],
+        ),
+        (
+            strike(
+                "kind = \"link-unclog\"\nat_seconds = 1\nfor_seconds = 1\nwhat.Clog = { target = \"Leader\", to = 3 }",
+            ),
+            6,
+            &["`to` has 3; allowed are 0 to 2"],
+        ),
+        (
+            strike(
+                "kind = \"component-hang\"\nat_seconds = 1\nfor_seconds = 1\n\
+                     what.Hang = { target = \"Leader\", component = \"Proxy\" }",
+            ),
+            6,
+            &["`component` is Proxy, which is not there; allowed are [Store]"],
+        ),
+        (
+            "base = \"squall\"\n[[strikes]]\nkind = \"node-proxy\"\nat_seconds = 1\nfor_seconds = 1\n\
+                 what.Slow = { target = \"Scheduler\", component = \"Proxy\", delay_ns = 5 }"
+                .into(),
+            6,
+            &["`component` is Proxy, which is not there", "Informer(SchedulerPods)"],
+        ),
+        (
+            strike(
+                "kind = \"config-change\"\nat_seconds = 1\nfor_seconds = 1\n\
+                     what.Reconfigure = { target.Client = 0, setting = 1 }",
+            ),
+            6,
+            &["to members alone"],
+        ),
+        (strike(kill), 3, &["needs `at_seconds` or `when`"]),
+        (strike(&format!("at_seconds = 59.5\n{kill}")), 5, &["after 60 s", "larger `faults_seconds`"]),
+        (
+            strike("kind = \"pause\"\nat_seconds = 1\nfor_seconds = 1\nwhat.Kill.target = \"Leader\""),
+            6,
+            &["nothing that pause does"],
+        ),
+        (
+            strike("kind = \"kill\"\nat_seconds = 1\nfor_seconds = 1\nwhat.Kill.target.Member = 3"),
+            6,
+            &["`Member` has 3; allowed are 0 to 2"],
+        ),
+        (
+            strike("kind = \"kill\"\nat_seconds = 1\nfor_seconds = 1\nwhat.Kill = { target = \"Leader\", hard = 1 }"),
+            6,
+            &["unexpected keys in table: hard, available keys: target"],
+        ),
+    ];
+    for (text, line, says) in wrong {
+        let (at, said) = refused(&text);
+        assert_eq!(at, line, "{text}: {said}");
+        assert!(says.iter().all(|part| said.contains(part)), "{text}: {said}");
+    }
+}
+
+#[test]
+fn a_file_that_is_not_there_is_named() {
+    let error = read_scenario(Path::new("/nonexistent/s.toml"), &bases()).expect_err("is not there").to_string();
+    assert!(error.starts_with("cannot read /nonexistent/s.toml: "), "{error}");
+}

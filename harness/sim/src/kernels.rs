@@ -1,0 +1,54 @@
+//! Observes the kernels of nodes: their rules for Services, and their filters of pods' connections.
+
+use faults::Ns;
+use record::{EndState, POD_PORT, RemovedRule};
+use rt::net::{Protocol, Redirects};
+use rt::sim::{HostId, KernelSettings, World};
+
+/// Number of pods about which filters are asked. The record has an answer for each pair of them.
+const PROBED: usize = 48;
+
+/// The rules that nodes had at the last sample, and those that they have lost.
+#[derive(Debug, Default)]
+pub(crate) struct Rules {
+    last: Vec<Redirects>,
+    pub(crate) removed: Vec<RemovedRule>,
+}
+
+impl Rules {
+    /// Compares the rules of all nodes with the last sample.
+    pub(crate) fn sample(&mut self, world: &World, nodes: &[HostId]) {
+        self.last.resize_with(nodes.len(), Redirects::default);
+        for (node, id) in (0..).zip(nodes).filter(|(_, id)| world.is_running(**id)) {
+            self.compare(world.now_ns(), node, world.kernel_settings(*id).redirects);
+        }
+    }
+
+    fn compare(&mut self, at_ns: Ns, node: u32, now: Redirects) {
+        let last = &mut self.last[node as usize];
+        if !last.0.ptr_eq(&now.0) {
+            let gone = last.0.keys().filter(|address| !now.0.contains_key(*address));
+            self.removed.extend(gone.map(|address| RemovedRule { at_ns, node, address: *address }));
+            *last = now;
+        }
+    }
+
+    /// Forgets the rules of a node that has lost its power.
+    pub(crate) fn forget(&mut self, node: u32) {
+        if let Some(last) = self.last.get_mut(node as usize) {
+            *last = Redirects::default();
+        }
+    }
+}
+
+/// Asks the filters of these kernels about connections between their pods.
+pub(crate) fn probe(kernels: &[KernelSettings], end: &mut EndState) {
+    let pods: Vec<_> = kernels.iter().flat_map(|it| it.addresses.iter().map(|pod| (*pod, &it.filter))).collect();
+    let probed: Vec<_> = pods.iter().step_by(pods.len().div_ceil(PROBED).max(1)).collect();
+    end.probed = probed.iter().map(|(pod, _)| *pod).collect();
+    for (pod, filter) in probed {
+        for peer in end.probed.iter().filter(|peer| !filter.accepts(*pod, **peer, Protocol::Tcp, POD_PORT)) {
+            end.refused.entry(*pod).or_default().insert(*peer);
+        }
+    }
+}
