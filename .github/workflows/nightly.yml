@@ -39,6 +39,11 @@ jobs:
         run: >
           cargo trial nightly --minutes "$MINUTES" --seed "${SEED:-$(date -u +%Y%m%d)}" --mutants "$MUTANTS"
           --out target/nightly
+      - name: Trials of single parts
+        if: always()
+        run: |
+          parts=$(find workloads/scenarios -name '*.toml' ! -name 'thousand-nodes.toml' | sort | paste -sd,)
+          cargo trial nightly --minutes 20 --seed "$(date -u +%Y%m%d)" --scenario "$parts" --out target/nightly/parts
       - name: Summary
         if: always()
         run: |

@@ -528,6 +528,16 @@ impl Draw {
         self.push(Trigger::At(at), for_ns, what);
     }
 
+    /// Half of these faults end with all faults, when no later change makes up for what was left undone.
+    pub(crate) fn at_any_time_or_last(&mut self, for_ns: Ns, what: FaultAction) {
+        let for_ns = for_ns.min(self.faults_ns / 2);
+        if self.chance(500) {
+            self.push(Trigger::At((self.faults_ns - for_ns).saturating_sub(MS)), for_ns, what);
+        } else {
+            self.at_any_time(for_ns, what);
+        }
+    }
+
     pub(crate) fn push(&mut self, when: Trigger, for_ns: Ns, what: FaultAction) {
         self.push_beside(self.kind, when, for_ns, what);
     }

@@ -283,7 +283,8 @@ kinds! {
         Draw::pods_lag, FaultAction::Slow { component: Component::Informer(_) | Component::Statuses, .. },
     /// News of one other kind, such as nodes or ReplicaSets, that come late to all controllers or schedulers.
     KindLag = 69: "kind-lag", Api, Nodes, OnlyA, Never, false,
-        Draw::kind_lag, FaultAction::Slow { component: Component::Informer(_), .. },
+        Draw::kind_lag,
+        FaultAction::Slow { component: Component::Informer(_), .. } | FaultAction::Hang { component: Component::Informer(_), .. },
     Restart = 35: "restart", Process, Members, Neither, Signals, false,
         Draw::restart, FaultAction::Restart { .. },
     NodeRestart = 36: "node-restart", Process, Nodes, Neither, Signals, false,

@@ -91,7 +91,7 @@ impl Draw {
         self.at_any_time(LAG_NS, FaultAction::Slow { target, component, delay_ns });
     }
 
-    /// Slows the informers of another kind for as long, so that pods are newer than their owners or nodes.
+    /// Slows or stops the informers of another kind, so that pods are newer than their owners or nodes.
     pub(crate) fn kind_lag(&mut self) {
         let informer = match self.between(0, 6) {
             0 | 1 => Informer::ControllersReplicaSets,
@@ -101,6 +101,10 @@ impl Draw {
             _ => Informer::SchedulerNodes,
         };
         let (target, component) = (self.all_members(), Component::Informer(informer));
+        if self.chance(400) {
+            let for_ns = self.between(2 * SECOND, LAG_NS);
+            return self.at_any_time_or_last(for_ns, FaultAction::Hang { target, component });
+        }
         let delay_ns = self.between(50 * MS, SECOND);
         self.at_any_time(LAG_NS, FaultAction::Slow { target, component, delay_ns });
     }

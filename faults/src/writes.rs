@@ -3,8 +3,8 @@
 //! Faults that make every write fail also end the terms of leaders, whose successors start afresh. These do not, so they show
 //! who never repeats a write that failed.
 
-use crate::draw::{Draw, MS, SECOND};
-use crate::{FaultAction, Trigger};
+use crate::FaultAction;
+use crate::draw::{Draw, SECOND};
 use serde::{Deserialize, Serialize};
 
 /// A failure of some writes of one resource.
@@ -39,8 +39,6 @@ pub enum WriteFailure {
 }
 
 impl Draw {
-    /// Makes writes fail. Half of these faults end with all faults, when no later change makes up for a write that was
-    /// not repeated.
     pub(crate) fn api_writes(&mut self) {
         let resource = match self.between(0, 9) {
             0..=5 => WrittenResource::Pods,
@@ -57,11 +55,7 @@ impl Draw {
         let permille = if self.chance(300) { 1000 } else { self.between(300, 800) as u32 };
         let writes = FailingWrites { resource, failure, permille };
         let what = FaultAction::FailWrites { target: self.all_members(), writes };
-        let for_ns = self.between(2 * SECOND, 15 * SECOND).min(self.faults_ns / 2);
-        if self.chance(500) {
-            self.push(Trigger::At((self.faults_ns - for_ns).saturating_sub(MS)), for_ns, what);
-        } else {
-            self.at_any_time(for_ns, what);
-        }
+        let for_ns = self.between(2 * SECOND, 15 * SECOND);
+        self.at_any_time_or_last(for_ns, what);
     }
 }

@@ -27,8 +27,14 @@ impl<'a> Habits<'a> {
             return named.contains(&habit);
         }
         let (name, permille) = self.odds(habit);
-        let is_busy =
-            !matches!(habit, Habit::IdleCluster | Habit::LateNodes | Habit::SharedConnections | Habit::NetworkPolicies);
+        let is_busy = !matches!(
+            habit,
+            Habit::IdleCluster
+                | Habit::Maintenance
+                | Habit::LateNodes
+                | Habit::SharedConnections
+                | Habit::NetworkPolicies
+        );
         permille >= 1000 || (stream(self.seed, name, 0).chance(permille) && !(is_busy && self.has(Habit::IdleCluster)))
     }
 
@@ -37,6 +43,11 @@ impl<'a> Habits<'a> {
     fn odds(self, habit: Habit) -> (&'static str, u32) {
         let extensions = self.config.cluster.as_ref().map_or(0, |cluster| cluster.extensions_permille);
         match habit {
+            Habit::Maintenance => ("habit maintenance", 800),
+            Habit::Patience => ("habit patience", 400),
+            Habit::ReservedNode => ("habit reserved node", 120),
+            Habit::Evictions => ("habit evictions", 250),
+            Habit::ChangingServices => ("habit changing services", 300),
             Habit::ReusedNames => ("habit reused names", 500),
             Habit::Rescaling => ("habit rescaling", 400),
             Habit::ChangingNodes => ("habit changing nodes", 400),

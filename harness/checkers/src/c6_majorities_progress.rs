@@ -1,5 +1,5 @@
 //! C6: while a majority of members is connected, with disks that answer and clocks that drift within bounds, writes
-//! commit in time.
+//! commit in time. After the faults, every member catches up.
 //!
 //! This needs a constant load. The harness has a client that sends requests to every member several times per second,
 //! and nothing is judged before the first operation or after the last.
@@ -16,6 +16,7 @@ const STEP_NS: Ns = 1_000_000_000;
 
 pub(crate) fn check(h: &History<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C6);
+    catching_up(h.record, &mut findings);
     let Some((begin_ns, end_ns)) = at_work(h.record) else {
         return findings.verdict();
     };
@@ -56,6 +57,35 @@ pub(crate) fn check(h: &History<'_>) -> Verdict {
         );
     }
     findings.verdict()
+}
+
+/// Checks that each member applies in time what any member had applied when the faults ended. Writes commit without a member
+/// that stays behind, but the next fault would stop them.
+fn catching_up(record: &Record, findings: &mut Findings) {
+    let heals = record.strikes.iter().filter(|strike| !strike.is_frozen(record.ended_ns));
+    let healed_ns = heals.map(|strike| strike.until_ns).fold(record.healed_ns, Ns::max);
+    let due_ns = healed_ns.saturating_add(PROGRESS_NS);
+    if record.ended_ns < due_ns {
+        return;
+    }
+    let (mut wanted, mut reached) = (0, BTreeMap::new());
+    for observation in &record.observations {
+        if let Observation::State { at_ns, member, applied, .. } = *observation
+            && at_ns <= due_ns
+        {
+            wanted = wanted.max(if at_ns <= healed_ns { applied } else { 0 });
+            reached.insert(member, applied);
+        }
+    }
+    let frozen = record.frozen_members();
+    for (member, applied) in reached.into_iter().filter(|(member, _)| !frozen.contains(member)) {
+        findings.tested(1);
+        if applied < wanted {
+            let text =
+                format!("member {member} is at index {applied}, and others were at {wanted} when the faults ended");
+            findings.violated(due_ns, text);
+        }
+    }
 }
 
 /// Returns the times of the first and the last invocation.
@@ -118,6 +148,20 @@ mod tests {
     fn a_cluster_that_commits_all_the_time_passes() {
         committing(1, 62).passes(Guarantee::C6, 41);
         assert_eq!(committing(1, 62).verdict(Guarantee::C6).largest_ns, Some(seconds(1)));
+    }
+
+    #[test]
+    fn a_member_that_stays_behind_after_the_faults_is_flagged() {
+        let mut history = HistoryBuilder::new();
+        history.state(0, 9, 5, 0xa);
+        history.state(1, 3, 2, 0xb);
+        history.record.healed_ns = seconds(10);
+        history.end(seconds(29));
+        history.passes(Guarantee::C6, 0);
+        history.end(seconds(30));
+        history.flags(Guarantee::C6, "member 1 is at index 3, and others were at 9");
+        history.state(1, 9, 5, 0xa);
+        history.passes(Guarantee::C6, 2);
     }
 
     #[test]

@@ -6,18 +6,26 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Habit {
+    /// Operators drain nodes, evict and delete pods, and run some once.
+    Maintenance,
+    /// Users wait for the result of a change before they make the next, so that what got stuck stays so.
+    Patience,
     /// Pods and Deployments are created again as soon as they are deleted, under the same names.
     ReusedNames,
     /// Deployments are scaled several times within a second.
     Rescaling,
     /// Nodes are labelled and tainted, removed, and registered again.
     ChangingNodes,
+    /// A node is reserved by a taint, which the pods on it tolerate for some seconds.
+    ReservedNode,
     /// Some nodes join the cluster late.
     LateNodes,
     /// Namespaces are deleted while they are full.
     FullNamespaces,
     /// Disruption budgets are edited.
     EditedBudgets,
+    /// The pods of a disruption budget are evicted as fast as it allows.
+    Evictions,
     /// Clients create objects together with their owners, and lift finalizers late.
     OwnedObjects,
     /// A ReplicaSet is deleted without its pods, and another one adopts them.
@@ -42,6 +50,8 @@ pub enum Habit {
     RepeatedWrites,
     /// Watchers of the store have several watches on one connection.
     SharedConnections,
+    /// Several Services are created and changed at the same time.
+    ChangingServices,
     /// NetworkPolicies are written, changed and deleted.
     NetworkPolicies,
     /// Rights are given and taken away, and tokens of service accounts expire.

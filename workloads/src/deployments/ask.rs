@@ -84,10 +84,12 @@ fn containers(app: u32, version: u32, broken: bool) -> Value {
     let probe = |handler: &str, how: Value| json!({handler: how, "periodSeconds": 10, "timeoutSeconds": 2});
     let http = || probe("httpGet", json!({"path": "/healthz", "port": 8080}));
     let ready = if app % 4 == 3 { probe("grpc", json!({"port": 8080})) } else { http() };
+    // Longer than the least grace period, and shorter than its own.
+    let drain_ms = if app.is_multiple_of(4) { "3000" } else { "0" };
     let mut containers = vec![json!({
         "name": "web",
         "image": image,
-        "env": [{"name": "VERSION", "value": version.to_string()}],
+        "env": [{"name": "VERSION", "value": version.to_string()}, {"name": "HOLLOW_DRAIN_MS", "value": drain_ms}],
         "ports": [{"name": "http", "containerPort": 8080}],
         "resources": {"requests": {"cpu": "100m", "memory": "64Mi"}},
         "readinessProbe": ready,

@@ -1,17 +1,26 @@
-//! A user who edits the disruption budgets of the apps.
+//! A user who edits the disruption budgets of the apps, and one who evicts as much as a budget allows.
 
 use super::Setting;
 use super::ask::ApiWrite;
 use super::plan::{app_name, is_left_alone, namespace_of};
-use super::user::{pauses, perform};
+use super::user::{insist, pauses, perform};
 use crate::random::stream;
-use client::Client;
+use api::ObjectExt;
+use api::core::v1::Pod;
+use client::{Client, ListOptions};
 use mark::sometimes;
 use record::Answer;
 use serde_json::{Value, json};
 
 /// Time between two edits.
 const EDIT_MS: std::ops::Range<u64> = 1_000..8_000;
+
+/// Time between two rounds of evictions, and between two evictions of a round.
+const ROUND_MS: std::ops::Range<u64> = 1_000..7_000;
+const EVICTION_MS: std::ops::Range<u64> = 0..20;
+
+/// Name of the ReplicaSet whose pods are evicted, of its budget and of their namespace.
+const GUARDED: &str = "guarded";
 
 /// Edits budgets until the faults end.
 pub(super) async fn editor(setting: Setting, api: Client) {
@@ -28,6 +37,29 @@ pub(super) async fn editor(setting: Setting, api: Client) {
         let ask = ApiWrite::patch_object("edit", "poddisruptionbudgets", &app_name(app), namespace_of(app), patch);
         if let Answer::Ok { .. } = perform(&setting, &api, &ask).await {
             sometimes!("user edits a disruption budget");
+        }
+    }
+}
+
+/// Tries to evict all pods of a budget again and again, until the faults end.
+pub(super) async fn evictor(setting: Setting, api: Client) {
+    let mut random = stream(setting.seed, "evictor", 0);
+    let (metadata, labels) = (json!({"name": GUARDED}), json!({"set": GUARDED}));
+    let pod = json!({"containers": [{"name": "main", "image": "hollow/sleep:1"}]});
+    let template = json!({"metadata": {"labels": labels}, "spec": pod});
+    let set = json!({"replicas": 4, "selector": {"matchLabels": labels}, "template": template});
+    let budget = json!({"minAvailable": 2, "selector": {"matchLabels": labels}});
+    insist(&setting, &api, &ApiWrite::namespace(GUARDED)).await;
+    for (resource, spec) in [("replicasets", set), ("poddisruptionbudgets", budget)] {
+        let create = ApiWrite::create_object(resource, GUARDED, GUARDED, json!({"metadata": metadata, "spec": spec}));
+        insist(&setting, &api, &create).await;
+    }
+    while pauses(&setting, random.range(ROUND_MS)).await {
+        let Ok(pods) = api.list::<Pod>(GUARDED, &ListOptions::default()).await else { continue };
+        for pod in pods.items.iter().filter(|pod| !pod.is_terminating()) {
+            if pauses(&setting, random.range(EVICTION_MS)).await {
+                perform(&setting, &api, &ApiWrite::evict(GUARDED, pod.name())).await;
+            }
         }
     }
 }

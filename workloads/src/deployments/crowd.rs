@@ -13,7 +13,10 @@ use serde_json::json;
 const ACTION_MS: std::ops::Range<u64> = 1_000..5_000;
 
 /// Pods per node. Each needs a third of a node, and the apps need the rest.
-const PER_NODE: u64 = 4;
+const PER_NODE: u64 = 5;
+
+/// Share of the actions that are deletions, in thousandths: so few that some pods always wait.
+const DELETE_PERMILLE: u32 = 350;
 
 /// The priority class of every other pod. It is below the default, so only these pods are preempted.
 const SPARE: &str = "spare";
@@ -29,7 +32,7 @@ pub(super) async fn crowd(setting: Setting, api: Client) {
     }
     while pauses(&setting, random.range(ACTION_MS)).await {
         let number = random.below(all.max(1));
-        perform(&setting, &api, &if random.chance(500) { delete(number) } else { create(number) }).await;
+        perform(&setting, &api, &if random.chance(DELETE_PERMILLE) { delete(number) } else { create(number) }).await;
     }
     sometimes!("large pods make room at once");
     for number in 0..all {

@@ -15,8 +15,8 @@ use serde_json::json;
 /// Time between two actions.
 const ACTION_MS: std::ops::Range<u64> = 2_000..9_000;
 
-/// Time until a node that was removed is registered again.
-const AWAY_MS: std::ops::Range<u64> = 1_000..60_000;
+/// Times until a node that was removed is registered again: before its pods are collected, or mostly after that.
+const AWAY_MS: [std::ops::Range<u64>; 3] = [200..3_000, 3_000..20_000, 20_000..60_000];
 
 /// Prefix of the keys of the keeper's taints and labels.
 const PREFIX: &str = "example.com/";
@@ -36,18 +36,18 @@ pub(super) async fn keeper(setting: Setting, api: Client) {
         let number = random.below(setting.nodes.len().max(1) as u64) as usize;
         let Some(node) = setting.nodes.get(number) else { return };
         match random.below(10) {
-            0..=2 => {
+            0..=1 => {
                 let racks = ["a", "b"];
                 let patch = json!({"metadata": {"labels": {"example.com/rack": racks[random.below(2) as usize]}}});
                 perform(&setting, &api, &ApiWrite::patch_node("label", node, &patch)).await;
             }
-            3..=5 => drop(taint(&setting, &api, node, &draw_taints(&mut random)).await),
-            6..=7 => drop(taint(&setting, &api, node, &[]).await),
+            2..=4 => drop(set_taints(&setting, &api, node, PREFIX, &draw_taints(&mut random)).await),
+            5..=6 => drop(set_taints(&setting, &api, node, PREFIX, &[]).await),
             _ => remove(&setting, &api, &mut random, number).await,
         }
     }
     for node in &setting.nodes {
-        while !taint(&setting, &api, node, &[]).await {
+        while !set_taints(&setting, &api, node, PREFIX, &[]).await {
             rt::time::sleep(RETRY).await;
         }
     }
@@ -64,8 +64,9 @@ fn draw_taints(random: &mut Random) -> Vec<Taint> {
     effects.map(taint).collect()
 }
 
-/// Replaces the keeper's taints of a node, like `kubectl taint`. Returns whether the node has them now, or does not exist.
-async fn taint(setting: &Setting, api: &Client, node: &str, wanted: &[Taint]) -> bool {
+/// Replaces those taints of a node whose keys begin with `prefix`, like `kubectl taint`. Returns whether the node has the wanted
+/// ones now, or does not exist.
+pub(super) async fn set_taints(setting: &Setting, api: &Client, node: &str, prefix: &str, wanted: &[Taint]) -> bool {
     for _ in 0..ATTEMPTS {
         let found = match api.get::<Node>("", node).await {
             Ok(found) => found,
@@ -73,7 +74,7 @@ async fn taint(setting: &Setting, api: &Client, node: &str, wanted: &[Taint]) ->
         };
         let mut taints = found.spec.clone().and_then(|spec| spec.taints).unwrap_or_default();
         let before = taints.clone();
-        taints.retain(|taint| !taint.key.starts_with(PREFIX));
+        taints.retain(|taint| !taint.key.starts_with(prefix));
         taints.extend(wanted.iter().cloned());
         if taints == before {
             return true;
@@ -102,7 +103,8 @@ async fn remove(setting: &Setting, api: &Client, random: &mut Random, number: us
         return;
     }
     let deleted = perform(setting, api, &ApiWrite::delete_object("nodes", "", node, json!({}))).await;
-    pauses(setting, random.range(AWAY_MS)).await;
+    let away_ms = AWAY_MS[random.below(AWAY_MS.len() as u64) as usize].clone();
+    pauses(setting, random.range(away_ms)).await;
     if matches!(deleted, Answer::Refused { .. }) {
         return;
     }

@@ -2,14 +2,9 @@
 //!
 //! ```text
 //! run_host --+-- users: Planner -> ApiWrite -> API -> Recorder           until the faults end; then they clean up
-//!            +-- operators: drain nodes; evict, delete, run pods;    the same
-//!            |   write NetworkPolicies; give and take rights; limit pods by a quota
-//!            |   or a script instead of both
-//!            +-- habits of this trial: people who use names again, fill nodes and namespaces, edit budgets, ...    the same
-//!            +-- extensions: appliers, custom kinds, webhooks, paged lists    the same
-//!            +-- guests: what they may is asked of every server    the same
-//!            +-- robots: tokens of service accounts, shown to every server   the same
-//!            +-- rush: pods beyond the quota, from every host      the same
+//!            +-- operator of the network: labels, types of Services, NetworkPolicies    the same
+//!            +-- habits of this trial: people who drain nodes, use names again, fill namespaces, ...    the same
+//!            |   or a script instead of all these
 //!            +-- callers: names and cluster IPs -> HTTP -> Recorder   until shortly before the end
 //!            +-- visitors: addresses of pods -> HTTP -> Recorder      the same
 //! ```
@@ -26,13 +21,17 @@ mod extensions;
 mod fleet;
 mod guests;
 mod keeper;
+mod maintenance;
 mod namesakes;
 mod network;
 mod owners;
+mod patience;
 mod plan;
+mod reservation;
 mod robots;
 mod rush;
 mod script;
+mod services;
 mod shape;
 mod tenancy;
 mod user;
@@ -48,7 +47,7 @@ use crate::habits::Habits;
 use crate::recorder::{Ns, Recorder};
 use client::{Client, ClientConfig};
 use record::{Cluster, Config, EffectiveWrite, Habit};
-use rt::task::JoinHandle;
+use rt::task::{BoxFuture, JoinHandle};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -116,8 +115,6 @@ fn choosers(setting: &Setting, host: u32) -> Vec<JoinHandle<()>> {
     let mut tasks: Vec<_> =
         here.map(|user| rt::task::spawn("user", user::user(setting.clone(), user, setting.client(host)))).collect();
     if host == 0 {
-        tasks.push(rt::task::spawn("operator", user::node_operator(setting.clone(), setting.client(host))));
-        tasks.push(rt::task::spawn("operator", user::pod_operator(setting.clone(), setting.client(host))));
         tasks.push(rt::task::spawn("operator", network::operator(setting.clone(), setting.client(host))));
         tasks.extend(people_with_habits(setting));
     }
@@ -137,35 +134,32 @@ fn choosers(setting: &Setting, host: u32) -> Vec<JoinHandle<()>> {
     tasks
 }
 
+/// Somebody who has a habit.
+type Person = fn(Setting, Client) -> BoxFuture<'static, ()>;
+
 /// Starts those who do what is a habit of this trial.
 fn people_with_habits(setting: &Setting) -> Vec<JoinHandle<()>> {
-    let with = || (setting.clone(), setting.client(0));
     let mut tasks = Vec::new();
-    if setting.has(Habit::ReusedNames) {
-        let (setting, api) = with();
-        tasks.push(rt::task::spawn("namesakes", namesakes::namesakes(setting, api)));
-    }
-    if setting.has(Habit::ChangingNodes) {
-        let (setting, api) = with();
-        tasks.push(rt::task::spawn("keeper", keeper::keeper(setting, api)));
+    let people: [(Habit, &'static str, Person); 11] = [
+        (Habit::Maintenance, "operator", |setting, api| Box::pin(maintenance::node_operator(setting, api))),
+        (Habit::Maintenance, "operator", |setting, api| Box::pin(maintenance::pod_operator(setting, api))),
+        (Habit::Patience, "patient", |setting, api| Box::pin(patience::large_pods(setting, api))),
+        (Habit::ReusedNames, "namesakes", |setting, api| Box::pin(namesakes::namesakes(setting, api))),
+        (Habit::ChangingNodes, "keeper", |setting, api| Box::pin(keeper::keeper(setting, api))),
+        (Habit::ReservedNode, "reservation", |setting, api| Box::pin(reservation::reserve(setting, api))),
+        (Habit::EditedBudgets, "budgets", |setting, api| Box::pin(budgets::editor(setting, api))),
+        (Habit::Evictions, "evictor", |setting, api| Box::pin(budgets::evictor(setting, api))),
+        (Habit::OwnedObjects, "owners", |setting, api| Box::pin(owners::operator(setting, api))),
+        (Habit::CrowdedNodes, "crowd", |setting, api| Box::pin(crowd::crowd(setting, api))),
+        (Habit::ChangingServices, "services", |setting, api| Box::pin(services::change(setting, api))),
+    ];
+    for (_, name, person) in people.into_iter().filter(|(habit, ..)| setting.has(*habit)) {
+        tasks.push(rt::task::spawn(name, person(setting.clone(), setting.client(0))));
     }
     if setting.has(Habit::FullNamespaces) {
         for number in 0..tenancy::TENANTS {
-            let (setting, api) = with();
-            tasks.push(rt::task::spawn("tenant", tenancy::tenant(setting, api, number)));
+            tasks.push(rt::task::spawn("tenant", tenancy::tenant(setting.clone(), setting.client(0), number)));
         }
-    }
-    if setting.has(Habit::EditedBudgets) {
-        let (setting, api) = with();
-        tasks.push(rt::task::spawn("budgets", budgets::editor(setting, api)));
-    }
-    if setting.has(Habit::OwnedObjects) {
-        let (setting, api) = with();
-        tasks.push(rt::task::spawn("owners", owners::operator(setting, api)));
-    }
-    if setting.has(Habit::CrowdedNodes) {
-        let (setting, api) = with();
-        tasks.push(rt::task::spawn("crowd", crowd::crowd(setting, api)));
     }
     tasks.extend(fleet::owners(setting));
     tasks.extend(extensions::start(setting));

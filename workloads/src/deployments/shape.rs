@@ -73,6 +73,9 @@ fn server(random: &mut Random) -> Value {
     }
     server["ports"] = json!([port]);
     if random.chance(300) {
+        server["env"] = json!([{"name": "HOLLOW_IGNORE_TERM", "value": "1"}]);
+    }
+    if random.chance(300) {
         server["lifecycle"] = json!({"postStart": {"exec": {"command": ["true"]}}});
     }
     server

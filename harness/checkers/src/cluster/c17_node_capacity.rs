@@ -1,6 +1,7 @@
 //! C17: in order of revision, bindings never exceed the node's allocatable resources.
 
 use super::facts::{Amounts, allocatable, is_terminal, pod_node, requests};
+use super::knowledge::Knowledge;
 use super::{Commit, Object, World};
 use crate::findings::Findings;
 use record::{Guarantee, Verdict};
@@ -11,19 +12,34 @@ use std::collections::BTreeMap;
 /// or is removed.
 ///
 /// Excluded are pods that were created on their node, resizes of pods, and nodes that shrank: for each resource, the
-/// largest amount that a node of that name has had is the limit. The agent rejects pods that no longer fit.
+/// largest amount that a node of that name has had is the limit. The agent rejects pods that no longer fit. A node has
+/// nothing to allocate once the scheduler must know that it was removed.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C17);
     let mut capacity: BTreeMap<&str, Amounts> = BTreeMap::new();
     let mut bound: BTreeMap<&str, BTreeMap<&str, Amounts>> = BTreeMap::new();
+    let knowledge = Knowledge::new(world, |_| false, std::iter::empty());
+    let mut removals: BTreeMap<&str, &Commit> = BTreeMap::new();
     for commit in &world.commits {
+        if let (Some(node), None) = commit.nodes() {
+            removals.insert(node.name(), commit);
+        }
         if let Some(Object::Node(node)) = commit.new.as_deref() {
             let name = node.metadata.name.as_deref().unwrap_or_default();
+            removals.remove(name);
             capacity.entry(name).or_default().raise(&allocatable(node));
         }
         free(commit, &mut bound);
         let Some((node, amounts)) = binding(commit) else { continue };
         findings.tested(1);
+        if let Some(removed) = removals.get(node).filter(|it| it.at_ns <= knowledge.known_ns(commit.since_ns)) {
+            let (key, revision) = (&commit.key, commit.revision);
+            let text = format!(
+                "{key} was bound to {node} at revision {revision}, long after its removal at {}",
+                removed.revision
+            );
+            findings.violated(commit.at_ns, text);
+        }
         let here = bound.entry(node).or_default();
         here.insert(&commit.key, amounts);
         let mut sum = Amounts::default();
@@ -99,6 +115,17 @@ mod tests {
         history.delete("core/pods/default/c");
         bind(&mut history, "d", "600m");
         history.passes(check, Guarantee::C17, 4);
+    }
+
+    #[test]
+    fn a_removed_node_gets_pods_only_until_the_scheduler_must_know() {
+        let mut history = history();
+        history.at(30).delete("core/nodes/n1").at(31);
+        bind(&mut history, "c", "0");
+        history.passes(check, Guarantee::C17, 3);
+        history.delete("core/pods/default/c").at(40);
+        bind(&mut history, "d", "0");
+        history.flags(check, "long after its removal");
     }
 
     #[test]

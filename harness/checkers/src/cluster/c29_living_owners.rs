@@ -34,6 +34,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     let timeline = Timeline::new(world);
     let effects = effects(world);
     for commit in &world.commits {
+        adoption(&timeline, commit, &mut findings);
         let Some(old) = commit.old.as_deref() else { continue };
         let deletes = commit.removes() || commit.new.as_deref().is_some_and(|new| is_going(new.metadata()));
         if !deletes || is_going(old.metadata()) || !is_collected(&timeline, commit, &effects, world.sample_ns()) {
@@ -65,6 +66,28 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         }
     }
     findings.verdict()
+}
+
+/// Checks that a pod is not adopted, and so doomed, by an owner that was deleted before the pod became an orphan. A controller
+/// that has seen the orphan can find out that its owner is gone.
+fn adoption(timeline: &Timeline<'_>, commit: &Commit, findings: &mut Findings) {
+    let (Some(old), Some(new)) = commit.pods() else { return };
+    let ([], [owner]) = (owners_of(&old.metadata), owners_of(&new.metadata)) else { return };
+    let earlier = timeline.history(&commit.key).iter().rev().skip_while(|it| it.revision >= commit.revision);
+    let is_orphan =
+        |it: &&&Commit| it.pods().1.is_some_and(|it| it.uid() == old.uid() && owners_of(&it.metadata).is_empty());
+    let (Some(orphaned), Some(key)) = (earlier.take_while(is_orphan).last(), owner_key(&commit.key, owner)) else {
+        return;
+    };
+    findings.tested(1);
+    let is_owner = |it: Option<&Object>| it.is_some_and(|it| it.uid() == owner.uid && !is_going(it.metadata()));
+    let deletion = timeline.history(&key).iter().find(|it| is_owner(it.old.as_deref()) && !is_owner(it.new.as_deref()));
+    if let Some(deletion) = deletion.filter(|it| it.revision < orphaned.revision) {
+        let (pod, revision) = (&commit.key, commit.revision);
+        let text =
+            format!("{pod} was adopted at revision {revision} by {key}, which was deleted at {}", deletion.revision);
+        findings.violated(commit.at_ns, text);
+    }
 }
 
 /// Returns the deletion of an object's only owner, if that left its dependents behind, and the object was one of them.
@@ -191,6 +214,17 @@ mod tests {
         earlier.put(OWNER, &orphaning).delete(OWNER).delete("core/pods/default/a");
         earlier.flags(check, "had to orphan it");
         history(Some(orphaning)).delete(OWNER).delete("core/pods/default/a").passes(check, Guarantee::C29, 1);
+    }
+
+    #[test]
+    fn a_deleted_owner_adopts_no_younger_pod() {
+        let (key, orphan) = ("core/pods/default/a", r#"{"metadata":{"name":"a","namespace":"default","uid":"uid-a"}}"#);
+        let mut racing = ClusterHistoryBuilder::new();
+        racing.put(OWNER, &owner("uid-r", "")).put(key, orphan).delete(OWNER).put(key, &pod("uid-r", ""));
+        racing.passes(check, Guarantee::C29, 1);
+        let mut stale = ClusterHistoryBuilder::new();
+        stale.put(OWNER, &owner("uid-r", "")).delete(OWNER).put(key, orphan).put(key, &pod("uid-r", ""));
+        stale.flags(check, "was adopted at revision 5");
     }
 
     #[test]

@@ -42,7 +42,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         }
         findings.tested(running.len() as u64);
         containers(world, &outage, running, &by_uid, &mut findings);
-        let is_agent_alone = outage.of == Part::Agent && here.len() <= 1 && here.iter().all(is_killed);
+        let is_agent_alone = outage.of == Part::Agent && here.iter().all(is_killed);
         if !is_agent_alone || outage.up_ns - outage.down_ns + WORD_NS > DETECTION_NS {
             continue;
         }

@@ -2,15 +2,16 @@
 //! on that.
 
 use super::World;
-use super::facts::{NODES, PodLife, Timeline, grace_ns, pod_lives, pod_node, pod_phase};
+use super::facts::{NODES, PodLife, Timeline, grace_ns, is_active, pod_lives, pod_node, pod_phase};
 use super::runs::{Runs, instances, runs};
 use super::workloads::users_name;
 use crate::findings::Findings;
-use record::{FORCE_DELETE, Guarantee, Verdict};
+use record::{Answer, FORCE_DELETE, Guarantee, Verdict};
 
 /// Compares the end of each pod with the ends of its containers:
 /// - A pod is Succeeded only if the last instance of each of its containers has exited with 0.
 /// - A pod leaves the store only when none of its containers runs, unless a user has forced that, or its node was removed.
+/// - With the same exceptions, a pod that is bound and has not ended leaves the store only after it was terminating.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C53);
     let (timeline, runs) = (Timeline::new(world), runs(world));
@@ -18,6 +19,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         success(world, &life, &runs, &mut findings);
         if !is_forced(world, &life, &timeline) {
             removal(world, &life, &runs, &mut findings);
+            termination(&life, &mut findings);
         }
     }
     findings.verdict()
@@ -45,11 +47,22 @@ fn success(world: &World<'_>, life: &PodLife<'_>, runs: &Runs<'_>, findings: &mu
 /// Returns whether somebody may have removed the pod without waiting for its node's agent.
 pub(super) fn is_forced(world: &World<'_>, life: &PodLife<'_>, timeline: &Timeline<'_>) -> bool {
     let (pod, until_ns) = (life.last().pod, life.until_ns(world));
-    let born_ns = life.born().at_ns.saturating_sub(world.sample_ns());
+    // A user who creates a pod after the answer to a deletion is safe from that deletion, however soon.
+    let created = Answer::Ok { resource_version: life.born().revision };
+    let creation = world.record.cluster.writes.iter().find(|write| write.what == "create" && write.outcome == created);
+    let born_ns = creation.map_or(life.born().at_ns.saturating_sub(world.sample_ns()), |write| write.invoked_ns + 1);
     let node = timeline.history(&format!("{NODES}{}", pod_node(pod)));
     grace_ns(pod) == 0
         || world.asked_by_users(&[FORCE_DELETE], &users_name(life.key), born_ns, until_ns) > 0
         || node.iter().any(|commit| commit.new.is_none() && commit.at_ns <= until_ns)
+}
+
+fn termination(life: &PodLife<'_>, findings: &mut Findings) {
+    let pod = life.last().pod;
+    if let Some((gone_ns, revision)) = life.gone.filter(|_| is_active(pod) && !pod_node(pod).is_empty()) {
+        let (key, uid) = (life.key, life.uid);
+        findings.violated(gone_ns, format!("{key} ({uid}) was removed at revision {revision} without a grace period"));
+    }
 }
 
 fn removal(world: &World<'_>, life: &PodLife<'_>, runs: &Runs<'_>, findings: &mut Findings) {
@@ -113,6 +126,21 @@ mod tests {
             outcome: Answer::Ok { resource_version: 3 },
         });
         history.passes(check, Guarantee::C53, 0);
+    }
+
+    #[test]
+    fn the_forced_deletion_of_a_predecessor_excuses_nothing() {
+        let mut history = ClusterHistoryBuilder::new();
+        history.put(POD, &in_phase("Pending")).delete(POD);
+        let write = |what: &str, at_ns, resource_version| UserWrite {
+            invoked_ns: at_ns,
+            completed_ns: at_ns,
+            what: what.to_owned(),
+            object: "pods default/a".to_owned(),
+            outcome: Answer::Ok { resource_version },
+        };
+        history.record.cluster.writes = vec![write(FORCE_DELETE, 0, 1), write("create", 0, 2)];
+        history.flags(check, "was removed at revision 3 without a grace period");
     }
 
     #[test]

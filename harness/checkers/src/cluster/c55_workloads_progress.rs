@@ -2,7 +2,7 @@
 
 use super::excerpts::{DAEMON_SETS, Excerpt, JOBS, STATEFUL_SETS, Spec, daemon_node};
 use super::facts::{
-    NODES, PODS, Timeline, controller_uid, is_active, is_cordoned, is_ready, node_is_ready, pod_phase, skew_ns,
+    NODES, PODS, Timeline, controller_uid, is_active, is_cordoned, is_ready, node_is_ready, pod_phase, skew_ns, taints,
 };
 use super::objects::Parts;
 use super::workloads::{can_run, images, images_exist};
@@ -15,14 +15,16 @@ use std::collections::BTreeSet;
 const LONG_BACKOFF: usize = 4;
 
 /// Checks at the end of a trial that each workload has reached its goal, or has gained or lost a pod within the last
-/// [`CONVERGE_NS`]. Nothing is judged unless all nodes are ready, because a lost one rightly holds up its pods and volumes.
+/// [`CONVERGE_NS`]. Nothing is judged unless all nodes are ready and untainted, because another one rightly holds up its pods and volumes.
 /// Workloads that wait for a back-off are not judged either.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C55);
     let (timeline, ended_ns) = (Timeline::new(world), world.record.ended_ns);
     let last = |prefix| timeline.below(prefix).filter_map(|(key, _)| timeline.at_end(key));
-    let nodes: Vec<&Node> =
-        last(NODES).filter_map(|it| it.node()).filter(|it| node_is_ready(it) && !is_cordoned(it)).collect();
+    let nodes: Vec<&Node> = last(NODES)
+        .filter_map(|it| it.node())
+        .filter(|it| node_is_ready(it) && !is_cordoned(it) && taints(it).is_empty())
+        .collect();
     if nodes.len() < world.cluster.nodes as usize || ended_ns < world.quiet_ns + CONVERGE_NS {
         return findings.verdict();
     }

@@ -63,7 +63,7 @@ pub(super) fn on_disks() -> Routine {
     Routine { first, action, pause_ms: 300..9_000, last: Vec::new() }
 }
 
-/// Returns the routine of a ReplicaSet that is deleted without its pods, which the next one adopts.
+/// Returns the routine of a ReplicaSet that is deleted without its pods. The next one adopts them, and one that was made by hand.
 pub(super) fn orphaning() -> Routine {
     fn set() -> ApiWrite {
         let mut spec = with_image("nomads", IMAGES[0]);
@@ -71,11 +71,14 @@ pub(super) fn orphaning() -> Routine {
         create("replicasets", "nomads", &spec)
     }
     let action = |random: &mut Random| {
-        vec![match random.below(10) {
-            0..=4 => set(),
-            5..=8 => delete("replicasets", "nomads", "Orphan"),
-            _ => delete("replicasets", "nomads", "Background"),
-        }]
+        if random.chance(500) {
+            return vec![set()];
+        }
+        let deletion = delete("replicasets", "nomads", one_of(random, &["Orphan", "Orphan", "Background"]));
+        let name = format!("nomad-{}", random.below(4));
+        let mut pod = with_image("nomads", IMAGES[0])["template"].take();
+        pod["metadata"]["name"] = name.as_str().into();
+        vec![deletion, ApiWrite::create_object("pods", NAMESPACE, &name, pod)]
     };
     Routine { first: vec![set()], action, pause_ms: 500..5_000, last: vec![set()] }
 }
