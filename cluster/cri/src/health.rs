@@ -29,8 +29,11 @@ pub(crate) async fn run(shared: Arc<CriState>) {
             Err(error) => tracing::debug!(%error, "cannot read the container runtime's status"),
         }
         let trouble = shared.known().trouble.clone();
-        if let Some(trouble) = trouble.as_ref().filter(|_| trouble != told) {
-            tracing::warn!("{trouble}");
+        if trouble != told {
+            shared.changes.trouble_changed();
+            if let Some(trouble) = &trouble {
+                tracing::warn!("{trouble}");
+            }
         }
         told = trouble;
     }

@@ -15,6 +15,7 @@ use kubelet::runtime::RuntimeError;
 use prost::Message;
 use rt::time::{Instant, sleep};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::Notify;
@@ -32,6 +33,8 @@ const ASK_AGAIN: Duration = Duration::from_secs(300);
 #[derive(Default)]
 pub(crate) struct Changes {
     pods: Mutex<BTreeSet<String>>,
+    /// True if the runtime's trouble has changed since then.
+    has_news: AtomicBool,
     told: Notify,
 }
 
@@ -43,6 +46,12 @@ impl Changes {
         }
     }
 
+    /// Ends the next wait, so that the agent looks at the runtime's trouble.
+    pub(crate) fn trouble_changed(&self) {
+        self.has_news.store(true, Ordering::Relaxed);
+        self.told.notify_waiters();
+    }
+
     /// Waits for changes, and returns and clears them.
     pub(crate) async fn wait(&self) -> Vec<String> {
         loop {
@@ -50,7 +59,7 @@ impl Changes {
             // From here on, no notification is missed.
             told.as_mut().enable();
             let pods = std::mem::take(&mut *rt::lock(&self.pods));
-            if !pods.is_empty() {
+            if self.has_news.swap(false, Ordering::Relaxed) || !pods.is_empty() {
                 return pods.into_iter().collect();
             }
             told.await;
@@ -184,6 +193,15 @@ mod tests {
     fn states(text: &str) -> States {
         let state = |it: &str| (it[..1].to_owned(), (it[..1].to_owned(), it.ends_with('+')));
         text.split_whitespace().map(state).collect()
+    }
+
+    #[test]
+    fn a_change_of_trouble_ends_one_wait() {
+        use futures::FutureExt;
+        let changes = Changes::default();
+        changes.trouble_changed();
+        assert_eq!(changes.wait().now_or_never(), Some(Vec::new()));
+        assert_eq!(changes.wait().now_or_never(), None);
     }
 
     #[test]

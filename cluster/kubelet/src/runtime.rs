@@ -95,7 +95,8 @@ pub trait ContainerRuntime: Send + Sync + 'static {
     fn list<'a>(&'a self, pod_uid: Option<&'a str>) -> BoxFuture<'a, Result<Listing, RuntimeError>>;
 
     /// Waits until something changes by itself, such as a container that ends. Returns the UIDs of the affected pods,
-    /// each once, in order. Changes while nobody waits are kept, with one entry per pod.
+    /// each once, in order. Changes while nobody waits are kept, with one entry per pod. There are none if only
+    /// [`Self::trouble`] has changed.
     fn changed(&self) -> BoxFuture<'_, Vec<String>>;
 
     /// Runs a command in a running container, for probes and hooks. The caller limits its own wait; with `limit`, the

@@ -22,6 +22,30 @@ fn an_end_that_cannot_be_written_is_not_told() {
     an_end_waits_for(DiskFaults { write_error_permille: 1000, ..DiskFaults::default() });
 }
 
+#[test]
+fn trouble_ends_with_the_fault_of_the_disk_although_nothing_else_is_written() {
+    let done = sim::run(Config::default(), |world| async move {
+        let address = IpAddr::V4(Ipv4Addr::new(10, 0, 0, 2));
+        let host = world.add_host("n1", address);
+        world.start(host, || Box::pin(pending()));
+        let disk = world.clone();
+        let test = async move {
+            let config = HollowConfig::new("n1", address, "data");
+            let hollow = Hollow::open(config, Arc::new(StandardPrograms), HollowFaults::new()).await.unwrap();
+            hollow.set_pod_cidr("10.1.0.0/24").await.unwrap();
+            disk.set_disk(host, DiskFaults { write_error_permille: 1000, ..DiskFaults::default() });
+            hollow.run_sandbox(&SandboxConfig::default()).await.unwrap_err();
+            sleep(Duration::from_secs(30)).await;
+            assert!(hollow.trouble().is_some());
+            disk.set_disk(host, DiskFaults::default());
+            rt::time::timeout(Duration::from_secs(30), hollow.changed()).await.expect("the agent is told");
+            assert_eq!(hollow.trouble(), None);
+        };
+        world.spawn_on(host, "test", test).await.is_ok() && world.panics().is_empty()
+    });
+    assert!(done.unwrap());
+}
+
 /// Checks that the end of a container is reported only after the disk has recovered from this fault.
 fn an_end_waits_for(trouble: DiskFaults) {
     let done = sim::run(Config::default(), move |world| async move {

@@ -114,6 +114,7 @@ impl Core {
         self.begin(&following.caches(), everything);
         let runtime = self.tools.runtime.clone();
         loop {
+            self.note_trouble();
             self.attend_all();
             let due = self.timers.first().map(|(at, _)| *at).into_iter().chain(self.save_again_at).min();
             let timer = async {
@@ -441,15 +442,19 @@ impl Core {
             | Message::Upkeep(_) => {}
         }
         drop(inner);
+        if let Some((pod, (container, id))) = hook {
+            self.run_hook(pod, container, id);
+        }
+        self.dirty.insert(uid);
+    }
+
+    /// Has the node's status written if the runtime's trouble has begun or ended.
+    fn note_trouble(&mut self) {
         let trouble = self.tools.runtime.trouble();
         if trouble != self.trouble {
             self.trouble = trouble;
             self.shared.node_changed().notify_one();
         }
-        if let Some((pod, (container, id))) = hook {
-            self.run_hook(pod, container, id);
-        }
-        self.dirty.insert(uid);
     }
 
     /// Handles the end of a write of the records: after a failure, it is tried again later.

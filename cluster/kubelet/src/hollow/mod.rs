@@ -78,6 +78,7 @@ use life::Live;
 use log::Log;
 use mark::sometimes;
 use rt::random::Random;
+use rt::task::AbortOnDrop;
 use state::{ContainerRecord, Phase, SandboxRecord, SandboxSpec, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -120,7 +121,7 @@ impl HollowConfig {
     }
 }
 
-/// First and longest wait between attempts to save the end of a container.
+/// First and longest wait between attempts to save the state.
 const SAVE_AGAIN: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(10));
 
 /// The hollow runtime. Dropping it ends its containers' tasks, but not their lives: see the module's documentation.
@@ -134,6 +135,8 @@ struct HollowState {
     inner: Mutex<Inner>,
     /// Notified when something changes by itself.
     changed: Notify,
+    /// Notified when the state could not be written.
+    unsaved: Notify,
 }
 
 struct Inner {
@@ -147,6 +150,10 @@ struct Inner {
     images: BTreeSet<String>,
     ids: Random,
     trouble: Option<String>,
+    /// True if the trouble has ended and the agent was not told yet.
+    has_recovered: bool,
+    /// The task that runs [`HollowState::recover`].
+    recovery: Option<AbortOnDrop<()>>,
     /// The range of pod addresses, once known.
     cidr: Option<PodCidr>,
 }
@@ -173,6 +180,8 @@ impl Hollow {
             images,
             ids: rt::random::stream("hollow-ids"),
             trouble: None,
+            has_recovered: false,
+            recovery: None,
             cidr: None,
         };
         let shared = HollowState {
@@ -182,10 +191,13 @@ impl Hollow {
             saver: Saver::new(file),
             inner: Mutex::new(inner),
             changed: Notify::new(),
+            unsaved: Notify::new(),
         };
         shared.faults.begin_anew();
         let hollow = Hollow(Arc::new(shared));
         hollow.0.durable().await.map_err(|error| io::Error::other(error.to_string()))?;
+        let recovery = rt::task::spawn("hollow-recovery", Arc::clone(&hollow.0).recover());
+        hollow.0.lock().recovery = Some(recovery.abort_on_drop());
         hollow.take_up();
         Ok(hollow)
     }
@@ -234,7 +246,8 @@ impl Drop for Hollow {
     fn drop(&mut self) {
         // The tasks hold the shared part, and the shared part holds the tasks: break the cycle.
         let live = std::mem::take(&mut self.0.lock().live);
-        drop(live);
+        let recovery = self.0.lock().recovery.take();
+        drop((live, recovery));
     }
 }
 
@@ -261,7 +274,21 @@ impl HollowState {
                 sometimes!("hollow runtime cannot write its state");
                 tracing::error!(%error, "cannot write the hollow runtime's state");
                 inner.trouble = Some(format!("container runtime cannot write its state: {error}"));
+                self.unsaved.notify_one();
                 Err(RuntimeError::Disk(error.to_string()))
+            }
+        }
+    }
+
+    /// Writes the state again after each failure. A node with this trouble gets no pods, so nothing else may ever write it.
+    async fn recover(self: Arc<Self>) {
+        loop {
+            self.unsaved.notified().await;
+            rt::time::sleep(SAVE_AGAIN.1).await;
+            // A failure notifies this task again.
+            if self.durable().await.is_ok() {
+                self.lock().has_recovered = true;
+                self.changed.notify_one();
             }
         }
     }
