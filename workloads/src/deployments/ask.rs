@@ -84,12 +84,18 @@ fn containers(app: u32, version: u32, broken: bool) -> Value {
     let probe = |handler: &str, how: Value| json!({handler: how, "periodSeconds": 10, "timeoutSeconds": 2});
     let http = || probe("httpGet", json!({"path": "/healthz", "port": 8080}));
     let ready = if app % 4 == 3 { probe("grpc", json!({"port": 8080})) } else { http() };
-    // Longer than the least grace period, and shorter than its own.
-    let drain_ms = if app.is_multiple_of(4) { "3000" } else { "0" };
+    let mut env = vec![json!({"name": "VERSION", "value": version.to_string()})];
+    match app % 4 {
+        // Longer than the least grace period, and shorter than its own.
+        0 => env.push(json!({"name": "HOLLOW_DRAIN_MS", "value": "3000"})),
+        // Its agent reports a status before the first probe is answered.
+        1 => env.push(json!({"name": "HOLLOW_SLOW_MS", "value": "100"})),
+        _ => {}
+    }
     let mut containers = vec![json!({
         "name": "web",
         "image": image,
-        "env": [{"name": "VERSION", "value": version.to_string()}, {"name": "HOLLOW_DRAIN_MS", "value": drain_ms}],
+        "env": env,
         "ports": [{"name": "http", "containerPort": 8080}],
         "resources": {"requests": {"cpu": "100m", "memory": "64Mi"}},
         "readinessProbe": ready,

@@ -24,7 +24,7 @@ const ACTION_MS: std::ops::Range<u64> = 1_000..8_000;
 /// that a proxy has missed.
 const LAST_CHANGE: Duration = Duration::from_secs(20);
 
-/// Creates, changes and deletes the Services until the faults end, and changes them once more later.
+/// Creates, changes and deletes the Services until the faults end, and changes them again later.
 pub(super) async fn change(setting: Setting, api: Client) {
     let mut random = stream(setting.seed, "services", 0);
     let servers = [api.clone(), setting.client(1)];
@@ -40,7 +40,10 @@ pub(super) async fn change(setting: Setting, api: Client) {
         insist(&setting, &api, write).await;
     }
     rt::time::sleep(LAST_CHANGE.min(Duration::from_nanos(setting.config.calm_ns / 5))).await;
-    join_all(edits(&mut random).iter().map(|write| insist(&setting, &api, write))).await;
+    // A proxy applies the first change at once, and those that follow it closely together.
+    for write in [edits(&mut random), edits(&mut random)].iter().flatten() {
+        insist(&setting, &api, write).await;
+    }
 }
 
 fn create(name: &str) -> ApiWrite {
