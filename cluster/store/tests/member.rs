@@ -425,7 +425,12 @@ fn a_full_disk_refuses_growth_and_recovers_by_itself() {
             client.delete_range(DeleteRangeRequest { key: text("a"), ..DeleteRangeRequest::default() }).await.unwrap();
             assert_eq!(get(&client, "a").await, None);
             set_full(false);
-            sleep(s(2)).await;
+            // Requests that free space must not put off the next look at the disk.
+            for _ in 0..20 {
+                sleep(s(1) / 10).await;
+                let delete = DeleteRangeRequest { key: text("a"), ..DeleteRangeRequest::default() };
+                client.delete_range(delete).await.unwrap();
+            }
             for n in 0..60 {
                 client.put(big(n)).await.unwrap();
             }

@@ -13,7 +13,7 @@ use super::input::Input;
 use super::peer::{Frame, Links};
 use crate::wal::{SPACE_RETRY, Wal, WalError};
 use raft::{Entry, HardState, Index, Message, SnapshotMeta};
-use rt::time::{Instant, sleep};
+use rt::time::{Instant, sleep, sleep_until};
 use std::collections::VecDeque;
 use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TrySendError;
@@ -125,17 +125,20 @@ impl LogQueue {
 /// return.
 pub async fn run(mut wal: Wal, mut queue: mpsc::Receiver<Work>, links: Links, inbox: mpsc::Sender<Input>) {
     let mut starved = false;
+    // A deadline, not a pause: requests that free space may keep coming more often than this.
+    let mut retry_at = Instant::now();
     loop {
         let first = tokio::select! {
             biased;
+            () = sleep_until(retry_at), if starved => {
+                retry_at = Instant::now() + SPACE_RETRY;
+                wal.prepare_next();
+                None
+            }
             work = queue.recv() => match work {
                 Some(work) => Some(work),
                 None => return,
             },
-            () = sleep(SPACE_RETRY), if starved => {
-                wal.prepare_next();
-                None
-            }
         };
         let mut batch: Vec<Work> = first.into_iter().collect();
         while batch.len() < BATCH
@@ -165,6 +168,9 @@ pub async fn run(mut wal: Wal, mut queue: mpsc::Receiver<Work>, links: Links, in
             return drop(inbox.send(Input::Failed(StopReason::Disk(error.to_string()))).await);
         }
         let now_starved = wal.is_starved();
+        if now_starved && !starved {
+            retry_at = Instant::now() + SPACE_RETRY;
+        }
         note_space(&mut starved, now_starved, &inbox).await;
     }
 }
