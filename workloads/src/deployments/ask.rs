@@ -88,7 +88,7 @@ fn containers(app: u32, version: u32, broken: bool) -> Value {
     match app % 4 {
         // Longer than the least grace period, and shorter than its own.
         0 => env.push(json!({"name": "HOLLOW_DRAIN_MS", "value": "3000"})),
-        // Its agent reports a status before the first probe is answered.
+        // Faults strike while its probes and calls are under way.
         1 => env.push(json!({"name": "HOLLOW_SLOW_MS", "value": "100"})),
         _ => {}
     }

@@ -3,7 +3,8 @@
 
 use super::facts::controller_uid;
 use super::workloads::{
-    BACKOFF_NS, Bounds, Pods, Settling, can_run, deployments_of_sets, is_going, set_observed, set_of, set_size, uid_of,
+    BACKOFF_NS, Bounds, Pods, Settling, can_run, deployments_of_sets, is_going, min_ready_ns, set_observed, set_of,
+    set_size, uid_of,
 };
 use super::{Commit, Object, World, twin};
 use crate::findings::Findings;
@@ -29,7 +30,8 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
 /// - A status that reports the newest generation lowers `most` to the size in that version. The controller writes this
 ///   status before the creates of the same plan, and its next plan waits until the status is in its cache.
 /// - A lost pod lowers `most` by one, down to the wanted size. A plan made with an older version counted this pod. Its
-///   loss would have changed the status, which is written first and only on that version.
+///   loss would have changed the status, which is written first and only on that version. But if the set has as many
+///   pods again as its status counts, a plan writes no status, and may be made with any of the sizes since.
 ///
 /// So a plan in flight while its set is scaled down stays within `most`, and one that forgot its own creates does not.
 fn overshoot(world: &World<'_>, findings: &mut Findings) {
@@ -38,6 +40,9 @@ fn overshoot(world: &World<'_>, findings: &mut Findings) {
         wanted: i64,
         most: i64,
         active: i64,
+        /// The largest size since the last one that a status has reported, and the pods that the status counts.
+        largest: i64,
+        reported: i64,
     }
     let mut sets: BTreeMap<&str, Set> = BTreeMap::new();
     for commit in &world.commits {
@@ -45,19 +50,22 @@ fn overshoot(world: &World<'_>, findings: &mut Findings) {
             let state = sets.entry(uid_of(&set.metadata)).or_default();
             state.wanted = set_size(set);
             state.most = if set_observed(set) { state.wanted } else { state.most.max(state.wanted) };
+            state.largest = if set_observed(set) { state.wanted } else { state.largest.max(state.wanted) };
+            state.reported = set.status.as_ref().map_or(0, |status| status.replicas.into());
         }
         let (old, new) = commit.pods();
         if set_of(old) != set_of(new) || commit.creates() {
             if let Some(state) = set_of(old).and_then(|set| sets.get_mut(set)) {
                 state.active -= 1;
-                state.most = state.wanted.max(state.most - 1);
+                let needs_no_status = state.active == state.reported;
+                state.most = if needs_no_status { state.largest } else { state.wanted.max(state.most - 1) };
             }
             if let Some(state) = set_of(new).and_then(|set| sets.get_mut(set)) {
                 state.active += 1;
             }
         }
         let Some(set) = new.filter(|_| commit.creates()).and_then(controller_uid) else { continue };
-        let Some(Set { wanted, most, active }) = sets.get(set) else { continue };
+        let Some(Set { wanted, most, active, .. }) = sets.get(set) else { continue };
         findings.tested(1);
         if active > most {
             let text = format!(
@@ -77,6 +85,8 @@ struct Owner<'a> {
     /// False if it cannot run, is paused, or is being deleted.
     judged: bool,
     pods: Pods,
+    /// Time for which a new pod may hold up the next step of a Deployment's rollout.
+    min_ready_ns: Ns,
     /// True if it never had pods and wants none.
     idle: bool,
     settling: Settling,
@@ -85,7 +95,7 @@ struct Owner<'a> {
 impl<'a> Owner<'a> {
     fn new(key: &'a str) -> Self {
         let (wanted, pods, settling) = (0, Pods::default(), Settling::default());
-        Self { key, wanted, judged: false, pods, idle: true, settling }
+        Self { key, wanted, judged: false, pods, min_ready_ns: 0, idle: true, settling }
     }
 
     /// Excuses the time until now if some pods could not become ready. Must be called before a change is applied.
@@ -150,7 +160,7 @@ fn settle(world: &World<'_>, findings: &mut Findings) {
                 if judged && !owner.judged {
                     owner.settling.not_before(commit.at_ns);
                 }
-                owner.judged = judged;
+                (owner.judged, owner.min_ready_ns) = (judged, min_ready_ns(world, spec.min_ready_seconds));
                 owner.settle(commit.at_ns);
             }
             _ => pods_change(world, commit, &deployments, &mut owners),
@@ -161,7 +171,7 @@ fn settle(world: &World<'_>, findings: &mut Findings) {
         owner.excuse(world, ended_ns);
         let (key, wanted, Pods { active, ready, .. }) = (owner.key, owner.wanted, owner.pods);
         let says = || format!("{key} wants {wanted} ready pods, but at the end has {active}, {ready} of them ready");
-        owner.settling.judge(world, 0, findings, says);
+        owner.settling.judge(world, owner.min_ready_ns, findings, says);
     }
 }
 
@@ -268,6 +278,17 @@ mod tests {
             check,
             "core/pods/default/d was created for set uid-r at revision 9 as one of 3 active pods, but at most 2",
         );
+    }
+
+    #[test]
+    fn a_plan_that_finds_the_status_right_may_have_the_old_size() {
+        let mut history = scaled_down();
+        history.delete("core/pods/default/a").delete("core/pods/default/b");
+        for name in ["c", "d", "e"] {
+            pod(&mut history, name, READY);
+        }
+        history.delete("core/pods/default/d").delete("core/pods/default/e");
+        history.passes(check, Guarantee::C19, 6);
     }
 
     /// A Deployment with one pod that becomes ready after `s` seconds. The quiet phase starts at 100 s.

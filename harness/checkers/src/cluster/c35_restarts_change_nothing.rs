@@ -62,10 +62,10 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     findings.verdict()
 }
 
-/// Returns whether somebody removed the node in this interval, or its agent registered it.
+/// Returns whether somebody removed the node in this interval, or its agent registered it again.
 fn is_registered_anew(timeline: &Timeline<'_>, node: u32, from_ns: Ns, until_ns: Ns) -> bool {
     let history = timeline.history(&format!("{NODES}{}", node_name(node)));
-    let mut near = history.iter().filter(|commit| (from_ns..=until_ns).contains(&commit.at_ns));
+    let mut near = history.iter().skip(1).filter(|commit| (from_ns..=until_ns).contains(&commit.at_ns));
     near.any(|commit| commit.removes() || commit.creates())
 }
 
@@ -301,6 +301,17 @@ mod tests {
         put_node(&mut lost, false);
         put_pod(&mut lost, false);
         lost.passes(check, Guarantee::C35, 1);
+    }
+
+    #[test]
+    fn readiness_is_judged_in_the_first_minute_of_a_node() {
+        let mut builder = ClusterHistoryBuilder::new();
+        put_node(builder.at(1), true);
+        put_pod(&mut builder, true);
+        builder.agent(0, true).starts(0, "ua", "web", "c1").at(20).agent(0, false).at(23).agent(0, true);
+        builder.strike(Kind::NodeKill, 20, 23).nodes = vec![0];
+        put_pod(&mut builder, false);
+        builder.flags(check, "became unready");
     }
 
     #[test]

@@ -293,14 +293,18 @@ pub(crate) fn is_of_clocks(kind: Kind) -> bool {
     kind.row().scope == Scope::Clock
 }
 
-/// Returns the largest [`skew_ns`] at any time of a trial.
+/// Returns the largest possible difference between the wall clocks of any two hosts, at any time of a trial.
 pub(crate) fn largest_skew_ns(record: &Record) -> Ns {
-    record.strikes.iter().map(|strike| skew_ns(record, strike.until_ns)).max().unwrap_or(0)
+    record.strikes.iter().map(|strike| skew_among(record, strike.until_ns, |_| true)).max().unwrap_or(0)
 }
 
 /// Returns the largest possible difference between the wall clocks of two members at `at_ns`. An offset ends with its
 /// fault, while the effect of a drift, a jump or a frozen clock remains.
 pub(crate) fn skew_ns(record: &Record, at_ns: Ns) -> Ns {
+    skew_among(record, at_ns, |strike| !strike.members.is_empty())
+}
+
+fn skew_among(record: &Record, at_ns: Ns, counts: impl Fn(&Strike) -> bool) -> Ns {
     let wrong = |strike: &Strike| -> Ns {
         let lasted = strike.until_ns.min(at_ns).saturating_sub(strike.from_ns);
         let active = strike.from_ns <= at_ns && at_ns <= strike.until_ns.saturating_add(SECOND_NS);
@@ -328,7 +332,7 @@ pub(crate) fn skew_ns(record: &Record, at_ns: Ns) -> Ns {
             None => Ns::MAX,
         }
     };
-    let strikes = record.strikes.iter().filter(|strike| is_of_clocks(strike.kind) && !strike.members.is_empty());
+    let strikes = record.strikes.iter().filter(|strike| is_of_clocks(strike.kind) && counts(strike));
     strikes.filter(|strike| strike.from_ns <= at_ns).map(wrong).fold(0, Ns::saturating_add)
 }
 
