@@ -62,8 +62,7 @@ pub(crate) fn check(h: &History<'_>) -> Verdict {
 /// Checks that each member applies in time what any member had applied when the faults ended. Writes commit without a member
 /// that stays behind, but the next fault would stop them.
 fn catching_up(record: &Record, findings: &mut Findings) {
-    let heals = record.strikes.iter().filter(|strike| !strike.is_frozen(record.ended_ns));
-    let healed_ns = heals.map(|strike| strike.until_ns).fold(record.healed_ns, Ns::max);
+    let healed_ns = record.last_healed_ns();
     let due_ns = healed_ns.saturating_add(PROGRESS_NS);
     if record.ended_ns < due_ns {
         return;

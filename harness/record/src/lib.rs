@@ -86,6 +86,12 @@ pub struct Record {
 }
 
 impl Record {
+    /// Returns the time from which no fault is active, except those that last until the end of the trial.
+    pub fn last_healed_ns(&self) -> Ns {
+        let heals = self.strikes.iter().filter(|strike| !strike.is_frozen(self.ended_ns));
+        heals.map(|strike| strike.until_ns).fold(self.healed_ns, Ns::max)
+    }
+
     /// Returns the members that a fault still affects at the end of the trial, so that nothing is expected of them.
     pub fn frozen_members(&self) -> BTreeSet<u32> {
         let frozen = self.strikes.iter().filter(|strike| strike.is_frozen(self.ended_ns));

@@ -20,7 +20,7 @@ impl Rules {
     pub(crate) fn sample(&mut self, world: &World, nodes: &[HostId]) {
         self.last.resize_with(nodes.len(), Redirects::default);
         for (node, id) in (0..).zip(nodes).filter(|(_, id)| world.is_running(**id)) {
-            self.compare(world.now_ns(), node, world.kernel_settings(*id).redirects);
+            self.compare(world.now_ns(), node, world.redirects(*id));
         }
     }
 

@@ -325,7 +325,12 @@ impl World {
         self.sleep_ns(duration.as_nanos() as Ns).await;
     }
 
-    /// Returns the network settings of a host's kernel, whatever the processes that made them believe.
+    /// Returns the redirects of a host's kernel. Copies nothing, so it can be called for every sample.
+    pub fn redirects(&self, host: HostId) -> crate::net::Redirects {
+        self.network(|network| network.redirects(host.0))
+    }
+
+    /// Returns the addresses and the filter of a host's kernel, whatever the processes that made them believe.
     pub fn kernel_settings(&self, host: HostId) -> super::KernelSettings {
         self.network(|network| network.settings(host.0))
     }

@@ -85,8 +85,8 @@ struct Owner<'a> {
     /// False if it cannot run, is paused, or is being deleted.
     judged: bool,
     pods: Pods,
-    /// Time for which a new pod may hold up the next step of a Deployment's rollout.
-    min_ready_ns: Ns,
+    /// `minReadySeconds` of a Deployment, for which a new pod holds up the next step of its rollout.
+    min_ready_seconds: Option<i32>,
     /// True if it never had pods and wants none.
     idle: bool,
     settling: Settling,
@@ -95,7 +95,7 @@ struct Owner<'a> {
 impl<'a> Owner<'a> {
     fn new(key: &'a str) -> Self {
         let (wanted, pods, settling) = (0, Pods::default(), Settling::default());
-        Self { key, wanted, judged: false, pods, min_ready_ns: 0, idle: true, settling }
+        Self { key, wanted, judged: false, pods, min_ready_seconds: None, idle: true, settling }
     }
 
     /// Excuses the time until now if some pods could not become ready. Must be called before a change is applied.
@@ -160,7 +160,7 @@ fn settle(world: &World<'_>, findings: &mut Findings) {
                 if judged && !owner.judged {
                     owner.settling.not_before(commit.at_ns);
                 }
-                (owner.judged, owner.min_ready_ns) = (judged, min_ready_ns(world, spec.min_ready_seconds));
+                (owner.judged, owner.min_ready_seconds) = (judged, spec.min_ready_seconds);
                 owner.settle(commit.at_ns);
             }
             _ => pods_change(world, commit, &deployments, &mut owners),
@@ -171,7 +171,7 @@ fn settle(world: &World<'_>, findings: &mut Findings) {
         owner.excuse(world, ended_ns);
         let (key, wanted, Pods { active, ready, .. }) = (owner.key, owner.wanted, owner.pods);
         let says = || format!("{key} wants {wanted} ready pods, but at the end has {active}, {ready} of them ready");
-        owner.settling.judge(world, owner.min_ready_ns, findings, says);
+        owner.settling.judge(world, min_ready_ns(world, owner.min_ready_seconds), findings, says);
     }
 }
 

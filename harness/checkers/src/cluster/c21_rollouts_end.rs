@@ -1,6 +1,6 @@
 //! C21: a rollout or rollback completes in time, or reports `ProgressDeadlineExceeded` if its template cannot run.
 
-use super::facts::{SECOND_NS, controller_uid, is_active, is_ready, largest_skew_ns};
+use super::facts::{SECOND_NS, controller_uid, is_active, is_ready, skew_ns};
 use super::workloads::{
     BACKOFF_NS, Bounds, Pods, Settling, can_run, deployment_size, deployments_of_sets, images, is_going, min_ready_ns,
     uid_of,
@@ -119,9 +119,9 @@ impl Rollout<'_> {
     fn extra_ns(&self, world: &World<'_>) -> Option<Ns> {
         if !self.runs {
             let deadline_s = self.spec.progress_deadline_seconds.filter(|seconds| *seconds != i32::MAX)?;
-            return Some(
-                (u64::try_from(deadline_s).unwrap_or(0) * SECOND_NS).saturating_add(largest_skew_ns(world.record)),
-            );
+            let strikes = world.record.strikes.iter();
+            let skew_ns = strikes.map(|strike| skew_ns(world.record, strike.until_ns)).max().unwrap_or(0);
+            return Some((u64::try_from(deadline_s).unwrap_or(0) * SECOND_NS).saturating_add(skew_ns));
         }
         let bounds = Bounds::of(self.spec);
         let at_once = if bounds.rolling { (bounds.surge + bounds.unavailable).max(1) } else { bounds.replicas.max(1) };

@@ -108,10 +108,8 @@ impl<'a> World<'a> {
     /// Returns `None` for a trial without an orchestrator.
     pub(crate) fn new(record: &'a Record, log: &Log<'a>) -> Option<Self> {
         let cluster = record.config.cluster.as_ref()?;
-        let heals = record.strikes.iter().filter(|strike| !strike.is_frozen(record.ended_ns));
-        let healed_ns = heals.map(|strike| strike.until_ns).max().unwrap_or(0);
         let written_ns = record.cluster.writes.iter().map(|write| write.completed_ns).max().unwrap_or(0);
-        let quiet_ns = healed_ns.max(written_ns).max(record.healed_ns);
+        let quiet_ns = record.last_healed_ns().max(written_ns);
         let commits = objects::commits(log, SAMPLE_NS + record.slack_ns);
         let frozen = record.frozen_members();
         Some(Self { record, cluster, commits, fences: facts::fences(log), quiet_ns, frozen })

@@ -1,4 +1,4 @@
-//! What NetworkPolicies allow, computed without the product's code.
+//! Evaluates NetworkPolicies without the product's code.
 
 use super::facts::contains;
 use super::{NetworkPolicy, Pod};

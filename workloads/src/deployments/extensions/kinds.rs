@@ -49,11 +49,10 @@ pub(super) async fn define(mut actor: Actor) {
 
 /// Changes or deletes a definition while boats are written through other servers, as when a chart is upgraded.
 async fn redefine(actor: &mut Actor, change: &ApiWrite) {
-    let mut writes = vec![(actor.server(), change.clone())];
-    for version in VERSIONS {
-        writes.push((actor.server(), draw_write(&boats_of(version), version, &mut actor.random)));
-    }
-    futures::future::join_all(writes.iter().map(|(server, write)| attempt(&actor.setting, server, write))).await;
+    let definer = actor.server();
+    let writes = VERSIONS.map(|version| (actor.server(), draw_write(&boats_of(version), version, &mut actor.random)));
+    let boats = futures::future::join_all(writes.iter().map(|(server, write)| attempt(&actor.setting, server, write)));
+    futures::future::join(super::perform(&actor.setting, &definer, change), boats).await;
 }
 
 /// Creates two definitions of one kind at the same time and deletes them again, until the faults end.

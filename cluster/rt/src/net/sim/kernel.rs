@@ -24,12 +24,11 @@ pub(super) struct Kernel {
     random: Random,
 }
 
-/// The network settings that a host's kernel has at some moment.
+/// The added addresses and the filter that a host's kernel has at some moment.
 #[derive(Clone, Debug)]
 pub struct KernelSettings {
     /// Addresses in addition to the host's own.
     pub addresses: BTreeSet<IpAddr>,
-    pub redirects: Redirects,
     pub filter: Filter,
 }
 
@@ -116,9 +115,13 @@ impl Network {
         self.hosts[host as usize].kernel.filter = filter;
     }
 
+    pub(crate) fn redirects(&self, host: u32) -> Redirects {
+        self.hosts[host as usize].kernel.redirects.clone()
+    }
+
     pub(crate) fn settings(&self, host: u32) -> KernelSettings {
-        let Kernel { addresses, redirects, filter, .. } = &self.hosts[host as usize].kernel;
-        KernelSettings { addresses: addresses.clone(), redirects: redirects.clone(), filter: filter.clone() }
+        let Kernel { addresses, filter, .. } = &self.hosts[host as usize].kernel;
+        KernelSettings { addresses: addresses.clone(), filter: filter.clone() }
     }
 
     /// Returns whether the filter of `host` lets a connection from `peer` on another host reach its address `at`.
