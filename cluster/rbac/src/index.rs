@@ -1,7 +1,7 @@
 //! Roles and their bindings, by subject and namespace.
 
 use crate::attributes::{Attributes, User};
-use crate::rule::PolicyRule;
+use crate::rule::{PolicyRule, Rules};
 use crate::{MASTERS, SERVICE_ACCOUNT_PREFIX};
 use serde::{Deserialize, Deserializer};
 use std::collections::BTreeMap;
@@ -103,7 +103,7 @@ type Bound = BTreeMap<String, BTreeMap<String, Arc<Binding>>>;
 #[derive(Debug, Default)]
 pub struct RoleIndex {
     /// Rules by namespace, which is empty for ClusterRoles, and by name.
-    roles: BTreeMap<String, BTreeMap<String, Arc<[PolicyRule]>>>,
+    roles: BTreeMap<String, BTreeMap<String, Rules>>,
     bindings: BTreeMap<(String, String), Arc<Binding>>,
     users: BTreeMap<String, Bound>,
     groups: BTreeMap<String, Bound>,
@@ -159,7 +159,7 @@ impl RoleIndex {
         }
         let allowed = self.scopes(user, asked.namespace).find_map(|bindings| {
             let allows = |binding: &&Arc<Binding>| {
-                self.rules_of(binding).is_some_and(|rules| rules.iter().any(|rule| rule.allows(asked)))
+                self.rules_of(binding).is_some_and(|rules| rules.allow(asked))
             };
             bindings.values().find(allows)
         });
@@ -178,7 +178,7 @@ impl RoleIndex {
             rules.extend(PolicyRule::everything());
         }
         rules.extend(
-            bindings.values().filter_map(|binding| self.rules_of(binding)).flat_map(|rules| rules.iter().cloned()),
+            bindings.values().filter_map(|binding| self.rules_of(binding)).flat_map(|rules| rules.all().iter().cloned()),
         );
         rules
     }
@@ -188,18 +188,14 @@ impl RoleIndex {
         self.roles.contains_key("")
     }
 
-    /// Returns the rules of a role, as a binding in `namespace` names it; `None` if it does not exist.
-    pub fn role(&self, namespace: &str, role: &RoleRef) -> Option<&Arc<[PolicyRule]>> {
-        let namespace = match &*role.kind {
-            "Role" if !namespace.is_empty() => namespace,
+    /// Returns the rules of the role that a binding names; `None` if it does not exist.
+    fn rules_of(&self, binding: &Binding) -> Option<&Rules> {
+        let namespace = match &*binding.role.kind {
+            "Role" if !binding.namespace.is_empty() => &binding.namespace,
             "ClusterRole" => "",
             _ => return None,
         };
-        self.roles.get(namespace)?.get(&role.name)
-    }
-
-    fn rules_of(&self, binding: &Binding) -> Option<&Arc<[PolicyRule]>> {
-        self.role(&binding.namespace, &binding.role)
+        self.roles.get(namespace)?.get(&binding.role.name)
     }
 
     /// Returns the bindings of the user and of each group, for the cluster and then for the namespace.

@@ -97,6 +97,44 @@ impl PolicyRule {
     }
 }
 
+/// The rules of a role, prepared for decisions.
+#[derive(Debug)]
+pub(crate) struct Rules {
+    rules: Vec<PolicyRule>,
+    /// For each rule, the bits of the resources that it may be about. A decision reads these and skips most rules.
+    resources: Vec<u64>,
+}
+
+impl Rules {
+    /// Returns the rules in their order.
+    pub(crate) fn all(&self) -> &[PolicyRule] {
+        &self.rules
+    }
+
+    /// Returns whether any rule allows a request.
+    pub(crate) fn allow(&self, asked: &Attributes<'_>) -> bool {
+        let wanted = resource_bit(asked.resource);
+        let may_match = |bits: u64| !asked.is_resource() || bits & wanted != 0;
+        self.resources.iter().zip(&self.rules).any(|(bits, rule)| may_match(*bits) && rule.allows(asked))
+    }
+}
+
+impl From<Vec<PolicyRule>> for Rules {
+    fn from(rules: Vec<PolicyRule>) -> Self {
+        let of_pattern = |pattern: &String| match pattern.split_once('/').map_or(&**pattern, |(resource, _)| resource) {
+            ALL => u64::MAX,
+            resource => resource_bit(resource),
+        };
+        let of_rule = |rule: &PolicyRule| rule.resources.iter().map(of_pattern).fold(0, |bits, more| bits | more);
+        Self { resources: rules.iter().map(of_rule).collect(), rules }
+    }
+}
+
+/// Returns one of 64 bits, by the hash of a resource's name.
+fn resource_bit(resource: &str) -> u64 {
+    1 << (resource.bytes().fold(0_u64, |hash, byte| hash.wrapping_mul(31).wrapping_add(byte.into())) % 64)
+}
+
 fn has(texts: &[String], wanted: &str) -> bool {
     texts.iter().any(|text| text == ALL || text == wanted)
 }
@@ -194,7 +232,7 @@ mod tests {
         } else {
             Attributes { verb: words[0], group, resource, subresource, name, ..Attributes::default() }
         };
-        rule(text).allows(&asked)
+        Rules::from(vec![rule(text)]).allow(&asked)
     }
 
     #[test]
