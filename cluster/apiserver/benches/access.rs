@@ -8,20 +8,26 @@
 use apiserver::{
     AllowAll, ApiServer, Attributes, Authenticator, Authorizer, ClusterAuthorizer, Config, ConnectionInfo, Store, User,
 };
+use futures::future::join_all;
 use rt::net::TcpStream;
 use rt::time::Instant;
 use rustix::time::{ClockId, clock_gettime};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
+use std::ops::Range;
+use std::path::Path;
 use std::sync::Arc;
 use store::server::{Member, MemberAddress, MemberConfig};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 const BINDINGS: usize = 10_000;
 /// Rounds, in which both servers take turns.
-const ROUNDS: usize = 101;
+const ROUNDS: usize = 201;
 /// Requests of each kind in a round.
-const REQUESTS: usize = 100;
+const REQUESTS: usize = 48;
+/// Clients that create objects at the same time, in the last part of a round.
+const CLIENTS: usize = 8;
+const MAPS: &str = "/api/v1/namespaces/shop/configmaps";
 
 /// Everybody is ann, who has a role in the namespace `shop`; the header `Admin` makes an administrator of her.
 struct Ann;
@@ -33,24 +39,26 @@ impl Authenticator for Ann {
     }
 }
 
-/// A server with its store, and a connection to it.
+/// A server with its store, and connections to it.
 struct Target {
     server: ApiServer,
-    stream: TcpStream,
+    clients: Vec<Client>,
     _member: Member,
 }
 
-impl Target {
+struct Client(TcpStream);
+
+impl Client {
     async fn send(&mut self, admin: bool, method: &str, path: &str, body: &Value) -> u16 {
         let body = if body.is_null() { String::new() } else { body.to_string() };
         let (admin, length) = (if admin { "admin: yes\r\n" } else { "" }, body.len());
         let head = format!("{method} {path} HTTP/1.1\r\nhost: x\r\n{admin}content-type: application/json\r\n");
         let request = format!("{head}content-length: {length}\r\n\r\n{body}");
-        self.stream.write_all(request.as_bytes()).await.expect("it reads");
+        self.0.write_all(request.as_bytes()).await.expect("it reads");
         let mut answer = Vec::new();
         loop {
             let mut chunk = [0; 8_192];
-            let read = self.stream.read(&mut chunk).await.expect("it answers");
+            let read = self.0.read(&mut chunk).await.expect("it answers");
             answer.extend_from_slice(&chunk[..read]);
             let text = String::from_utf8_lossy(&answer);
             let Some((head, rest)) = text.split_once("\r\n\r\n") else { continue };
@@ -62,8 +70,8 @@ impl Target {
     }
 }
 
-async fn server(name: &str, guarded: bool) -> Target {
-    let dir = std::env::temp_dir().join(format!("seaworthy-access-{}-{name}", std::process::id()));
+async fn server(parent: &Path, name: &str, guarded: bool) -> Target {
+    let dir = parent.join(name);
     let address = || MemberAddress { peer: "127.0.0.1:1".to_owned(), client: "127.0.0.1:2".to_owned() };
     let members = BTreeMap::from([(1, address())]);
     let mut config = MemberConfig::new(name, 1, members, dir.to_str().expect("its name is text"));
@@ -75,10 +83,13 @@ async fn server(name: &str, guarded: bool) -> Target {
     let server = ApiServer::start(Config::new("127.0.0.1:0"), store, Arc::new(Ann), authorizer).await;
     let server = server.expect("a free port");
     server.bootstrapped().await;
-    let stream = TcpStream::connect(&server.address().to_string()).await.expect("it listens");
-    let mut target = Target { server, stream, _member: member };
+    let mut clients = Vec::new();
+    for _ in 0..CLIENTS {
+        clients.push(Client(TcpStream::connect(&server.address().to_string()).await.expect("it listens")));
+    }
+    let client = &mut clients[0];
     let namespace = json!({"metadata": {"name": "shop"}});
-    assert_eq!(target.send(true, "POST", "/api/v1/namespaces", &namespace).await, 201);
+    assert_eq!(client.send(true, "POST", "/api/v1/namespaces", &namespace).await, 201);
     let group = "rbac.authorization.k8s.io";
     for number in 0..BINDINGS {
         let user = if number == 0 { "ann".to_owned() } else { format!("user-{number}") };
@@ -88,17 +99,17 @@ async fn server(name: &str, guarded: bool) -> Target {
             "subjects": [{"apiGroup": group, "kind": "User", "name": user}],
         });
         let path = format!("/apis/{group}/v1/namespaces/shop/rolebindings");
-        assert_eq!(target.send(true, "POST", &path, &binding).await, 201);
+        assert_eq!(client.send(true, "POST", &path, &binding).await, 201);
     }
     if guarded {
         let path = "/api/v1/namespaces/shop/resourcequotas";
         let hard = json!({"count/configmaps": "1000000"});
         let status = json!({"hard": hard, "used": {"count/configmaps": "0"}});
         let quota = json!({"metadata": {"name": "q"}, "spec": {"hard": hard}, "status": status});
-        assert_eq!(target.send(true, "POST", path, &quota).await, 201);
-        assert_eq!(target.send(true, "PUT", &format!("{path}/q/status"), &quota).await, 200);
+        assert_eq!(client.send(true, "POST", path, &quota).await, 201);
+        assert_eq!(client.send(true, "PUT", &format!("{path}/q/status"), &quota).await, 200);
     }
-    target
+    Target { server, clients, _member: member }
 }
 
 /// The cost of some requests, in seconds.
@@ -130,20 +141,39 @@ fn cpu_seconds() -> f64 {
     now.tv_sec as f64 + now.tv_nsec as f64 / 1e9
 }
 
-/// Runs the requests of a round and returns the costs of reads and of writes.
-async fn round(target: &mut Target, number: usize) -> [Cost; 2] {
-    let maps = "/api/v1/namespaces/shop/configmaps";
+/// The rows of the output, in the order of the costs that [`round`] returns.
+const ROWS: [&str; 6] =
+    ["reads", "writes", "  creations", "  updates", "  deletions", "creations by 8 clients at once"];
+
+/// Sends a request for each of the ConfigMaps with these numbers.
+async fn send_all(client: &mut Client, method: &str, round: usize, numbers: Range<usize>) -> Cost {
     let began = Began::now();
-    for place in 0..REQUESTS {
-        let body = json!({"metadata": {"name": format!("m-{number}-{place}")}, "data": {"text": "x".repeat(500)}});
-        assert_eq!(target.send(false, "POST", maps, &body).await, 201);
+    for number in numbers {
+        let name = format!("m-{round}-{number}");
+        let map = |letter: &str| json!({"metadata": {"name": name}, "data": {"text": letter.repeat(500)}});
+        let (path, body, expected) = match method {
+            "POST" => (MAPS.to_owned(), map("x"), 201),
+            "PUT" => (format!("{MAPS}/{name}"), map("y"), 200),
+            _ => (format!("{MAPS}/{name}"), Value::Null, 200),
+        };
+        assert_eq!(client.send(false, method, &path, &body).await, expected);
     }
-    let wrote = began.cost();
-    let began = Began::now();
-    for place in 0..REQUESTS {
-        assert_eq!(target.send(false, "GET", &format!("{maps}/m-{number}-{place}"), &Value::Null).await, 200);
-    }
-    [began.cost(), wrote]
+    began.cost()
+}
+
+/// Runs the requests of a round and returns the cost of each of [`ROWS`].
+async fn round(target: &mut Target, round: usize) -> [Cost; 6] {
+    let client = &mut target.clients[0];
+    let created = send_all(client, "POST", round, 0..REQUESTS).await;
+    let read = send_all(client, "GET", round, 0..REQUESTS).await;
+    let updated = send_all(client, "PUT", round, 0..REQUESTS).await;
+    let deleted = send_all(client, "DELETE", round, 0..REQUESTS).await;
+    let mean = |of: fn(&Cost) -> f64| [created, updated, deleted].iter().map(of).sum::<f64>() / 3.0;
+    let written = Cost { cpu: mean(|cost| cost.cpu), time: mean(|cost| cost.time) };
+    let (began, share) = (Began::now(), REQUESTS / CLIENTS);
+    let clients = target.clients.iter_mut().enumerate();
+    join_all(clients.map(|(index, client)| send_all(client, "POST", round, index * share..(index + 1) * share))).await;
+    [read, written, created, updated, deleted, began.cost()]
 }
 
 /// Prints the median of the rounds' ratios. `rounds` has the costs without and with roles.
@@ -163,17 +193,16 @@ fn print(what: &str, rounds: &[[Cost; 2]]) {
 }
 
 fn main() {
+    let dir = std::env::temp_dir().join(format!("seaworthy-access-{}", std::process::id()));
     rt::task::block_on(async {
-        let (mut open, mut guarded) = (server("open", false).await, server("guarded", true).await);
-        let (mut reads, mut writes) = (Vec::new(), Vec::new());
+        let (mut open, mut guarded) = (server(&dir, "open", false).await, server(&dir, "guarded", true).await);
+        let mut rounds = Vec::new();
         for number in 0..ROUNDS {
-            let [open_read, open_write] = round(&mut open, number).await;
-            let [read, write] = round(&mut guarded, number).await;
-            reads.push([open_read, read]);
-            writes.push([open_write, write]);
+            rounds.push([round(&mut open, number).await, round(&mut guarded, number).await]);
         }
-        print("reads with roles", &reads);
-        print("writes with roles and a quota", &writes);
+        for (index, what) in ROWS.iter().enumerate() {
+            print(what, &rounds.iter().map(|both| both.map(|costs| costs[index])).collect::<Vec<_>>());
+        }
         let user = User::new("ann", &["buyers"]);
         let asked = Attributes { verb: "get", resource: "configmaps", namespace: "shop", ..Attributes::default() };
         let began = Instant::now();
@@ -183,4 +212,5 @@ fn main() {
         let ns = began.elapsed().as_nanos() / 100_000;
         println!("a decision with {BINDINGS} bindings: {ns} ns");
     });
+    std::fs::remove_dir_all(dir).expect("the stores have made it");
 }

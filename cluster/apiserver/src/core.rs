@@ -23,10 +23,10 @@ use crate::request::extension::Extension;
 use crate::request::fairness::Fairness;
 use crate::storage::store::{Store, status};
 use crate::view::{ApiServerView, Counters};
+use crate::write::batches::Batches;
 use crate::write::expiry::EventLease;
 use crate::write::fence::Fence;
 use crate::write::pending_txn::PendingTxn;
-use crate::write::turns::Turns;
 use api::{Resource, Status, Timestamp};
 use rt::lock;
 use rt::random::Random;
@@ -79,8 +79,8 @@ pub struct Core {
     pub(crate) closing: watch::Sender<bool>,
     /// The lease that Events are bound to.
     pub(crate) event_lease: EventLease,
-    /// Queues of writes that would conflict with each other.
-    turns: Turns,
+    /// Queues of writes that charge the same quotas.
+    batches: Batches,
     random: Mutex<Random>,
 }
 
@@ -149,7 +149,7 @@ impl Core {
             usage: Usage::default(),
             closing: watch::Sender::new(false),
             event_lease: EventLease::default(),
-            turns: Turns::default(),
+            batches: Batches::default(),
             freshness: Freshness::default(),
             random: Mutex::new(rt::random::stream("apiserver")),
         }
@@ -244,31 +244,22 @@ impl Core {
         let mut tree = self.store.latest();
         let mut current = false;
         let mut attempts = 0;
-        let mut turn = None;
         while attempts < ATTEMPTS {
             let guarded = decide(tree.clone()).await.and_then(|decision| guard(decision, fence, &tree, about));
             match guarded {
                 Ok(Decision::Write(change, given)) => {
                     check_size(&change)?;
-                    if let Some(namespace) = change.turn().filter(|_| turn.is_none()) {
-                        let (mine, others) = self.turns.take(namespace).await;
-                        turn = Some(mine);
-                        if others {
-                            // What was decided before the others' writes would fail.
-                            tree = self.store.latest();
-                            current = false;
-                            continue;
-                        }
-                    }
                     attempts += 1;
-                    let answer = self.store.txn(change.into_txn()).await.map_err(|error| {
+                    // The store changes its tree in place if nobody shares it. Otherwise it copies a path for each key.
+                    drop(tree);
+                    let revision = self.batches.commit(&self.store, change).await.map_err(|error| {
                         if error == ClientError::Refused(RefusedKind::LeaseNotFound) {
                             self.event_lease.forget();
                         }
                         status(error)
                     })?;
-                    if answer.succeeded {
-                        return Ok(Some((given, answer.header.revision)));
+                    if let Some(revision) = revision {
+                        return Ok(Some((given, revision)));
                     }
                     mark::sometimes!("write decided again because another was faster");
                 }

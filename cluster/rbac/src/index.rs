@@ -158,9 +158,7 @@ impl RoleIndex {
             return Ok(Grant::Always);
         }
         let allowed = self.scopes(user, asked.namespace).find_map(|bindings| {
-            let allows = |binding: &&Arc<Binding>| {
-                self.rules_of(binding).is_some_and(|rules| rules.allow(asked))
-            };
+            let allows = |binding: &&Arc<Binding>| self.rules_of(binding).is_some_and(|rules| rules.allow(asked));
             bindings.values().find(allows)
         });
         match allowed {
@@ -178,7 +176,10 @@ impl RoleIndex {
             rules.extend(PolicyRule::everything());
         }
         rules.extend(
-            bindings.values().filter_map(|binding| self.rules_of(binding)).flat_map(|rules| rules.all().iter().cloned()),
+            bindings
+                .values()
+                .filter_map(|binding| self.rules_of(binding))
+                .flat_map(|rules| rules.all().iter().cloned()),
         );
         rules
     }

@@ -5,6 +5,7 @@ use super::ask::ApiWrite;
 use super::user::{insist, pauses, perform};
 use crate::random::stream;
 use client::{Client, JSON, Method};
+use futures::future::join_all;
 use serde_json::{Value, json};
 
 /// The namespace with a quota. No app is in it, because an app is expected to get its pods.
@@ -64,15 +65,18 @@ pub(super) async fn rush(setting: Setting, host: u32, api: Client) {
     let _ = rival.await;
 }
 
-/// Creates and deletes pods until the faults end. All users begin at the same times.
+/// Creates and deletes pods until the faults end, one by one or all at once. All users begin at the same times.
 async fn compete(setting: Setting, user: u32, api: Client) {
     let (mut pace, mut random) = (stream(setting.seed, "rush pace", 0), stream(setting.seed, "rush", user));
     while pauses(&setting, pace.range(RUSH_MS)).await {
-        for number in 0..WANTED {
+        let write = |number| {
             let name = format!("rush-{user}-{number}");
-            let write =
-                if random.chance(300) { ask("delete", Method::DELETE, "pods", &name, None) } else { pod(&name) };
-            perform(&setting, &api, &write).await;
+            if random.chance(300) { ask("delete", Method::DELETE, "pods", &name, None) } else { pod(&name) }
+        };
+        let writes: Vec<ApiWrite> = (0..WANTED).map(write).collect();
+        let at_once = if random.chance(500) { writes.len() } else { 1 };
+        for burst in writes.chunks(at_once) {
+            join_all(burst.iter().map(|write| perform(&setting, &api, write))).await;
         }
     }
 }

@@ -16,7 +16,7 @@ mod owner_references;
 mod pod_security;
 pub mod policy_status;
 mod priority;
-mod quota;
+pub mod quota;
 mod runtime_class;
 mod service_account;
 

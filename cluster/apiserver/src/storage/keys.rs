@@ -34,14 +34,12 @@ const CORE: &str = "core";
 
 /// Returns the key of an object. `namespace` is ignored for cluster-scoped resources.
 pub fn object(resource: &Resource, namespace: &str, name: &str) -> Bytes {
-    let mut key = collection_text(resource, namespace);
-    key.push_str(name);
-    key.into()
+    text(resource, namespace, name).into()
 }
 
 /// Returns the first key and the end of a collection. An empty namespace means all namespaces.
 pub fn collection(resource: &Resource, namespace: &str) -> (Bytes, Bytes) {
-    let first = collection_text(resource, namespace);
+    let first = text(resource, namespace, "");
     let end = after_prefix(&first);
     (first.into(), end)
 }
@@ -100,7 +98,7 @@ pub fn parse<'a>(kinds: &'a Kinds, key: &'a [u8]) -> Option<ObjectKey<'a>> {
 
 /// Returns namespace and name in the key of an object of this resource.
 pub fn place_of<'a>(resource: &Resource, key: &'a [u8]) -> Option<(&'a str, &'a str)> {
-    place(resource, std::str::from_utf8(key).ok()?.strip_prefix(&*collection_text(resource, ""))?)
+    place(resource, std::str::from_utf8(key).ok()?.strip_prefix(&*text(resource, "", ""))?)
 }
 
 /// Splits the end of a key into namespace and name.
@@ -109,14 +107,12 @@ fn place<'a>(resource: &Resource, rest: &'a str) -> Option<(&'a str, &'a str)> {
     (!name.contains('/')).then_some((namespace, name))
 }
 
-fn collection_text(resource: &Resource, namespace: &str) -> String {
+/// Returns the key of an object, or with an empty name the prefix of a collection. It has no spare capacity, so it
+/// becomes `Bytes` without another allocation.
+fn text(resource: &Resource, namespace: &str, name: &str) -> String {
     let group = if resource.group.is_empty() { CORE } else { &resource.group };
-    let mut key = format!("{REGISTRY}{group}/{}/", resource.plural);
-    if resource.namespaced && !namespace.is_empty() {
-        key.push_str(namespace);
-        key.push('/');
-    }
-    key
+    let (namespace, slash) = if resource.namespaced && !namespace.is_empty() { (namespace, "/") } else { ("", "") };
+    [REGISTRY, group, "/", &resource.plural, "/", namespace, slash, name].concat()
 }
 
 /// Returns the first key after all that begin with `prefix`, which ends in a slash.

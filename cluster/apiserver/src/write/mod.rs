@@ -1,6 +1,7 @@
 //! Requests that change objects. Each is a decision over a tree, and one transaction.
 
 pub mod attempt;
+pub mod batches;
 pub mod binding;
 pub mod caller;
 pub mod create;
@@ -11,5 +12,4 @@ pub mod fence;
 mod managed;
 pub mod pending_txn;
 pub mod services;
-pub mod turns;
 pub mod update;

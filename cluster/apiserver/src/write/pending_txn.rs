@@ -1,14 +1,15 @@
 //! The changes of one request, applied as a whole or not at all.
 
+use crate::admission::quota::Bill;
 use bytes::Bytes;
 use store::{Compare, CompareResult, CompareTarget, DeleteRangeRequest, PutRequest, RequestOp, TxnRequest};
 
 /// A transaction that is being built.
-#[derive(Clone, Debug, Default)]
+#[derive(Debug, Default)]
 pub struct PendingTxn {
     txn: TxnRequest,
     bytes: usize,
-    turn: Option<String>,
+    bill: Option<Box<Bill>>,
 }
 
 impl PendingTxn {
@@ -23,6 +24,16 @@ impl PendingTxn {
             key,
             range_end: Bytes::new(),
             target: CompareTarget::ModRevision(revision),
+            result: CompareResult::Equal,
+        });
+    }
+
+    /// Requires that `key` has this value.
+    pub fn expect_value(&mut self, key: Bytes, value: Bytes) {
+        self.txn.compare.push(Compare {
+            key,
+            range_end: Bytes::new(),
+            target: CompareTarget::Value(value),
             result: CompareResult::Equal,
         });
     }
@@ -54,24 +65,39 @@ impl PendingTxn {
         self.txn.success.push(RequestOp::DeleteRange(DeleteRangeRequest { key, ..DeleteRangeRequest::default() }));
     }
 
-    /// Makes the transaction wait for those of this server that name the same namespace, because they all change the same
-    /// keys and would fail each other's preconditions.
-    pub fn take_turns(&mut self, namespace: &str) {
-        self.turn.get_or_insert_with(|| namespace.to_owned());
+    /// Adds the preconditions and changes of another transaction.
+    pub fn append(&mut self, other: Self) {
+        self.bytes += other.bytes();
+        let TxnRequest { compare, success, .. } = other.into_txn();
+        self.txn.compare.extend(compare);
+        self.txn.success.extend(success);
     }
 
-    /// Returns the namespace that was given to [`Self::take_turns`].
-    pub fn turn(&self) -> Option<&str> {
-        self.turn.as_deref()
+    /// Adds the charges to quotas. They are kept apart, because they are computed again if the write has to wait.
+    pub fn set_bill(&mut self, bill: Bill) {
+        self.bill = Some(Box::new(bill));
+    }
+
+    /// Removes the charges to quotas and returns them.
+    pub fn take_bill(&mut self) -> Option<Box<Bill>> {
+        self.bill.take()
+    }
+
+    /// Returns the namespace whose quotas the transaction charges.
+    pub fn charged_namespace(&self) -> Option<&str> {
+        self.bill.as_ref().map(|bill| &*bill.namespace)
     }
 
     /// Returns the total size of the keys and values that it puts.
     pub fn bytes(&self) -> usize {
-        self.bytes
+        self.bytes + self.bill.as_ref().map_or(0, |bill| bill.charges.bytes())
     }
 
     /// Returns the transaction for the store.
-    pub fn into_txn(self) -> TxnRequest {
+    pub fn into_txn(mut self) -> TxnRequest {
+        if let Some(bill) = self.take_bill() {
+            self.append(bill.charges);
+        }
         self.txn
     }
 }

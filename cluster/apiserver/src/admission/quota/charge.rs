@@ -1,29 +1,68 @@
 //! The decision on a charge: a pure function over quotas and what a write uses. Order and words of the refusals are
 //! upstream's.
 
-use api::core::v1::{Pod, ResourceQuotaSpec, ResourceQuotaStatus};
-use api::quota::{self, Amounts, Footprint, pods};
+use api::core::v1::{Pod, ResourceQuotaSpec, ScopeSelector};
+use api::quota::{self, Footprint, pods};
 use api::{Quantity, Resource};
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer, Serialize};
+use std::borrow::{Borrow, Cow};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The parts of a ResourceQuota on which a charge depends. Each write in a namespace reads all of its quotas.
+/// The parts of a ResourceQuota on which a charge depends. Each write in a namespace reads all of its quotas, so texts are
+/// borrowed, and only the quantities that the write changes are parsed.
 #[derive(Deserialize)]
-pub(super) struct Quota {
-    pub(super) metadata: Named,
-    #[serde(default)]
+pub(super) struct Quota<'a> {
+    #[serde(borrow)]
+    metadata: Named<'a>,
+    /// Without its limits, which take effect only when they have been copied to the status.
+    #[serde(default, deserialize_with = "scopes")]
     spec: ResourceQuotaSpec,
-    #[serde(default)]
-    status: ResourceQuotaStatus,
+    #[serde(borrow, default)]
+    status: Account<'a>,
 }
 
 #[derive(Deserialize)]
-pub(super) struct Named {
-    pub(super) name: String,
+struct Named<'a> {
+    #[serde(borrow)]
+    name: Text<'a>,
+}
+
+#[derive(Default, Deserialize)]
+struct Account<'a> {
+    #[serde(borrow, default)]
+    hard: List<'a>,
+    #[serde(borrow, default)]
+    used: List<'a>,
+}
+
+/// Quantities by the name of their resource.
+pub(super) type List<'a> = BTreeMap<Text<'a>, Text<'a>>;
+
+/// A string that is borrowed from the JSON unless it has escapes. A bare `Cow` in a map is always copied.
+#[derive(PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize)]
+pub(super) struct Text<'a>(#[serde(borrow)] pub(super) Cow<'a, str>);
+
+impl Borrow<str> for Text<'_> {
+    fn borrow(&self) -> &str {
+        &self.0
+    }
+}
+
+fn scopes<'de, D: Deserializer<'de>>(deserializer: D) -> Result<ResourceQuotaSpec, D::Error> {
+    #[derive(Deserialize)]
+    #[serde(rename_all = "camelCase")]
+    struct Scopes {
+        scopes: Option<Vec<String>>,
+        scope_selector: Option<ScopeSelector>,
+    }
+    let Scopes { scopes, scope_selector } = Scopes::deserialize(deserializer)?;
+    Ok(ResourceQuotaSpec { hard: None, scopes, scope_selector })
 }
 
 /// What an object uses after and before a write.
-pub(super) struct Usage {
+#[derive(Debug)]
+pub struct Usage {
     pub(super) resource: Arc<Resource>,
     pub(super) new: Footprint,
     /// `None` if the object is new.
@@ -34,93 +73,94 @@ pub(super) struct Usage {
     pub(super) is_reported: bool,
 }
 
-/// A quota that limits an object.
-struct Limiting<'a> {
-    place: usize,
-    name: &'a str,
-    spec: &'a ResourceQuotaSpec,
-    hard: Amounts,
-    used: Amounts,
+/// The new usage of a quota.
+pub(super) struct Charge<'a> {
+    /// Index of the quota among those of the namespace.
+    pub(super) index: usize,
+    pub(super) used: List<'a>,
 }
 
-/// Returns the new usage of each quota that changes, with its place in `quotas`.
+/// What a write asks of one resource of a quota.
+struct Request<'a> {
+    name: &'a str,
+    requested: Quantity,
+    used: Quantity,
+    limited: Quantity,
+}
+
+/// Returns the new usage of each quota that changes.
 ///
 /// # Errors
 /// The reason why a quota does not allow the write.
-pub(super) fn charge(quotas: &[Quota], usage: &Usage) -> Result<Vec<(usize, Amounts)>, String> {
-    let mut limiting = Vec::new();
-    for (place, quota) in quotas.iter().enumerate() {
-        limiting.extend(limits(place, quota, usage)?);
-    }
+pub(super) fn charge<'a>(quotas: Vec<Quota<'a>>, usage: &Usage) -> Result<Vec<Charge<'a>>, String> {
+    let limiting: Vec<bool> = quotas.iter().map(|quota| limits(quota, usage)).collect::<Result<_, _>>()?;
     let negative: Vec<&str> =
         usage.new.usage.iter().filter(|(_, amount)| amount.is_negative()).map(|(name, _)| &**name).collect();
     if !negative.is_empty() {
         return Err(format!("quota usage is negative for resource(s): {}", negative.join(",")));
     }
     let mut charges = Vec::new();
-    for quota in limiting {
-        // A quota that did not limit the object before pays for all of it.
-        let old = usage.old.as_ref().filter(|old| old.is_selected(quota.spec));
-        let mut requested = increase(&usage.new.usage, old.map(|old| &old.usage));
-        requested.retain(|name, _| quota.hard.contains_key(name));
-        if requested.is_empty() {
+    for (index, quota) in quotas.into_iter().enumerate().filter(|(index, _)| limiting[*index]) {
+        let requests = requests(&quota, usage);
+        if requests.is_empty() {
             continue;
         }
-        let after = |name: &String| quota.used.get(name).copied().unwrap_or_default().add(requested[name]);
-        let exceeds = |name: &&String| after(name) > quota.hard[*name];
-        let exceeded: Vec<&String> = requested.keys().filter(exceeds).collect();
+        let Quota { metadata: Named { name: Text(name) }, status: Account { mut used, .. }, .. } = quota;
+        let exceeded: Vec<&Request<'_>> = requests.iter().filter(|it| it.used.add(it.requested) > it.limited).collect();
         if !exceeded.is_empty() && !usage.is_reported {
-            let show = |amounts: &Amounts| {
-                let shown = exceeded.iter().filter_map(|name| Some(format!("{name}={}", amounts.get(*name)?)));
-                shown.collect::<Vec<_>>().join(",")
+            let show = |amount: fn(&Request<'_>) -> Quantity| {
+                exceeded.iter().map(|it| format!("{}={}", it.name, amount(it))).collect::<Vec<_>>().join(",")
             };
             return Err(format!(
-                "exceeded quota: {}, requested: {}, used: {}, limited: {}",
-                quota.name,
-                show(&requested),
-                show(&quota.used),
-                show(&quota.hard)
+                "exceeded quota: {name}, requested: {}, used: {}, limited: {}",
+                show(|it| it.requested),
+                show(|it| it.used),
+                show(|it| it.limited)
             ));
         }
-        let mut used = quota.used;
-        quota::add(&mut used, &requested);
-        charges.push((quota.place, used));
+        for request in &requests {
+            if let Some(Text(amount)) = used.get_mut(request.name) {
+                *amount = request.used.add(request.requested).to_string().into();
+            }
+        }
+        charges.push(Charge { index, used });
     }
     Ok(charges)
 }
 
-/// Returns a quota if it limits the object.
+/// Returns whether a quota limits the object.
 ///
 /// # Errors
 /// The object does not specify what the quota limits, or the quota's usage is not known yet.
-fn limits<'a>(place: usize, quota: &'a Quota, usage: &Usage) -> Result<Option<Limiting<'a>>, String> {
-    let Quota { metadata: Named { name }, spec, status } = quota;
-    // The limits of the spec take effect once the usage has been computed.
-    let hard = quota::parse(status.hard.as_ref());
-    let limited = || hard.keys().map(String::as_str).filter(|name| quota::tracks(&usage.resource, name));
+fn limits(quota: &Quota<'_>, usage: &Usage) -> Result<bool, String> {
+    let Quota { metadata: Named { name: Text(name) }, spec, status } = quota;
+    let limited = || status.hard.keys().map(|name| &*name.0).filter(|name| quota::tracks(&usage.resource, name));
     if limited().next().is_none() || !usage.new.is_selected(spec) {
-        return Ok(None);
+        return Ok(false);
     }
     if let Some(why) = usage.pod.as_deref().and_then(|pod| pods::unspecified(pod, limited())) {
         return Err(format!("failed quota: {name}: {why}"));
     }
-    let used = quota::parse(status.used.as_ref());
-    if limited().any(|name| !used.contains_key(name)) {
+    if limited().any(|name| !status.used.contains_key(name)) {
         mark::sometimes!("write refused because the usage of a quota is unknown");
         let limited: Vec<&str> = limited().collect();
         return Err(format!("status unknown for quota: {name}, resources: {}", limited.join(",")));
     }
-    Ok(Some(Limiting { place, name, spec, used, hard }))
+    Ok(true)
 }
 
-/// Returns the amounts by which usage increases.
-fn increase(new: &Amounts, old: Option<&Amounts>) -> Amounts {
-    let grown = |(name, amount): (&String, &Quantity)| {
-        let before = old.and_then(|old| old.get(name)).copied().unwrap_or_default();
-        let more = amount.sub(before);
-        (more > Quantity::ZERO).then(|| (name.clone(), more))
+/// Returns the resources of a quota whose usage the write increases.
+fn requests<'a>(quota: &Quota<'_>, usage: &'a Usage) -> Vec<Request<'a>> {
+    // A quota that did not limit the object before pays for all of it.
+    let old = usage.old.as_ref().filter(|old| old.is_selected(&quota.spec));
+    let amount = |list: &List<'_>, name: &str| Quantity::parse(&list.get(name)?.0).ok();
+    let request = |(name, new): (&'a String, &Quantity)| {
+        let limited = amount(&quota.status.hard, name)?;
+        let requested = new.sub(old.and_then(|old| old.usage.get(name)).copied().unwrap_or_default());
+        let used = amount(&quota.status.used, name).unwrap_or_default();
+        (requested > Quantity::ZERO).then_some(Request { name, requested, used, limited })
     };
-    new.iter().filter_map(grown).collect()
+    usage.new.usage.iter().filter_map(request).collect()
 }
 
 #[cfg(test)]
@@ -138,15 +178,14 @@ mod tests {
     /// Checks the charge for a pod with one container. Each quota is `[SCOPE] hard / used`, the pod its requests; before an
     /// arrow are those of its old state. A `!` stands for a deadline.
     fn check(quotas: &[&str], pod: &str, expected: Expect) {
-        let quota = |(place, text): (usize, &&str)| -> Quota {
+        let quota = |(index, text): (usize, &&str)| {
             let (hard, used) = text.split_once('/').unwrap();
             let scopes: Vec<&str> = hard.split_whitespace().filter(|word| !word.contains('=')).collect();
             let status = json!({"hard": amounts(hard), "used": amounts(used)});
-            let name = format!("q{place}");
-            serde_json::from_value(json!({"metadata": {"name": name}, "spec": {"scopes": scopes}, "status": status}))
-                .unwrap()
+            json!({"metadata": {"name": format!("q{index}")}, "spec": {"scopes": scopes}, "status": status}).to_string()
         };
-        let quotas: Vec<Quota> = quotas.iter().enumerate().map(quota).collect();
+        let stored: Vec<String> = quotas.iter().enumerate().map(quota).collect();
+        let quotas = stored.iter().map(|json| serde_json::from_str(json).unwrap()).collect();
         let read = |text: &str| -> Pod {
             let container = json!({"name": "c", "resources": {"requests": amounts(text)}});
             let deadline = text.contains('!').then_some(1);
@@ -162,11 +201,11 @@ mod tests {
             pod: Some(Box::new(new)),
             is_reported: false,
         };
-        let shown = |(place, used): &(usize, Amounts)| {
-            let used: Vec<String> = used.iter().map(|(name, amount)| format!("{name}={amount}")).collect();
-            format!("q{place} {}", used.join(" "))
+        let shown = |Charge { index, used }: &Charge<'_>| {
+            let used: Vec<String> = used.iter().map(|(name, amount)| format!("{}={}", name.0, amount.0)).collect();
+            format!("q{index} {}", used.join(" "))
         };
-        let shown = charge(&quotas, &usage).map(|all| all.iter().map(shown).collect::<Vec<_>>().join("; "));
+        let shown = charge(quotas, &usage).map(|all| all.iter().map(shown).collect::<Vec<_>>().join("; "));
         expected.assert_eq(&shown.unwrap_or_else(|why| why));
     }
 

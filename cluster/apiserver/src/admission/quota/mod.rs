@@ -10,27 +10,48 @@
 //! Upstream first updates the quotas and then writes the object, so an object that fails to be written stays charged until
 //! the next recount. Here both happen or neither. Deletions are not accounted for: the quota controller recounts.
 //!
-//! **Invariant:** several servers cannot exceed a quota together. A charge succeeds only for the version of the quota that it
+//! **Invariant:** several servers cannot exceed a quota together. A charge succeeds only for the state of the quota that it
 //! was computed from, and every write that quotas could limit only if no quota in the namespace is newer than the decision
 //! (`two_servers_give_the_last_place_once`, `a_lagging_server_ignores_no_quota`).
 
 mod charge;
+mod ledger;
+
+pub use ledger::Ledger;
 
 use crate::admission::{AdmissionRequest, Change};
-use crate::answer::list;
-use crate::storage::keys;
-use crate::storage::stored::{Stored, map_at, write};
+use crate::storage::stored::Stored;
 use crate::write::pending_txn::PendingTxn;
 use api::Status;
-use api::core::v1::{PersistentVolumeClaim, Pod, ResourceQuota, Service};
+use api::core::v1::{PersistentVolumeClaim, Pod, Service};
 use api::k8s_openapi::api::resource::v1::ResourceClaim;
-use api::quota::{self, Amounts, Footprint};
-use api::resource::{self, Resource, Subresource};
-use bytes::Bytes;
-use charge::{Quota, Usage, charge};
-use memchr::{memchr, memmem};
+use api::quota::{self, Footprint};
+use api::resource::{Resource, Subresource};
+use charge::Usage;
+use ledger::Refusal;
 use serde_json::Value;
 use std::sync::Arc;
+
+/// What a write costs the quotas of its namespace.
+#[derive(Debug)]
+pub struct Bill {
+    pub namespace: String,
+    pub usage: Usage,
+    /// The changes to the quotas with their preconditions, over the tree of the decision.
+    pub charges: PendingTxn,
+}
+
+#[cfg(test)]
+impl Bill {
+    /// Returns the bill for a new Secret.
+    pub fn for_a_secret(tree: &store::mvcc::Tree, namespace: &str) -> Self {
+        let resource = Arc::clone(api::resource::of::<api::core::v1::Secret>());
+        let usage =
+            Usage { new: Footprint::of_others(&resource, 1), resource, old: None, pod: None, is_reported: false };
+        let charges = Ledger::of(tree, namespace).charge(&usage).unwrap();
+        Self { namespace: namespace.to_owned(), usage, charges }
+    }
+}
 
 /// Charges a write to the quotas of its namespace.
 ///
@@ -42,22 +63,23 @@ pub fn check(request: &AdmissionRequest<'_>, change: Change<'_>, txn: &mut Pendi
     if !may_use(&target.resource, target.subresource, change.old.is_none()) {
         return Ok(());
     }
-    txn.expect_nothing_newer(keys::collection(quotas(), &target.namespace), tree.revision());
-    let stored = list::objects(tree, quotas(), &target.namespace);
-    if stored.is_empty() {
+    let mut ledger = Ledger::of(tree, &target.namespace);
+    let usage = if ledger.is_empty() { None } else { measure(request, change.old, new)? };
+    let Some(usage) = usage else {
+        ledger.expect_nothing_newer(txn);
         return Ok(());
-    }
-    let Some(usage) = measure(request, change.old, new)? else { return Ok(()) };
-    let read: Vec<Quota> = stored.iter().map(Stored::read).collect::<Result<_, _>>()?;
-    let charges = charge(&read, &usage).map_err(|why| {
-        mark::sometimes!("write refused by a quota");
-        Status::forbidden(&target.resource, &target.name, &why)
+    };
+    let charges = ledger.charge(&usage).map_err(|refusal| match refusal {
+        Refusal::Unreadable(status) => status,
+        Refusal::NotAllowed(why) => {
+            mark::sometimes!("write refused by a quota");
+            Status::forbidden(&target.resource, &target.name, &why)
+        }
     })?;
-    for (place, used) in charges {
-        let key = keys::object(quotas(), &target.namespace, &read[place].metadata.name);
-        txn.expect(key.clone(), stored[place].revision);
-        txn.put(key, with_usage(&stored[place], &used)?);
-        txn.take_turns(&target.namespace);
+    if ledger.is_charged() {
+        txn.set_bill(Bill { namespace: target.namespace.clone(), usage, charges });
+    } else {
+        txn.append(charges);
     }
     Ok(())
 }
@@ -113,57 +135,4 @@ fn measure(request: &AdmissionRequest<'_>, old: Option<&Stored>, new: &Stored) -
 fn has_deadline(pod: &Stored) -> Result<bool, Status> {
     let spec = pod.pick(&["spec.activeDeadlineSeconds"])?;
     Ok(spec.pointer("/spec/activeDeadlineSeconds").is_some_and(Value::is_number))
-}
-
-/// Returns a quota with another usage in its status, for the store.
-fn with_usage(quota: &Stored, used: &Amounts) -> Result<Bytes, Status> {
-    /// Only the status has a field of this name that is an object, and in a string the quotes would be escaped.
-    const USED: &[u8] = br#""used":{"#;
-    let used = quota::texts(used);
-    let stored = quota.value();
-    let found = memmem::find(&stored[..=quota.json()?.len()], USED).map(|at| at + USED.len() - 1);
-    // Neither resources nor quantities contain braces.
-    if let Some((from, length)) = found.and_then(|from| Some((from, memchr(b'}', &stored[from..])?))) {
-        let mut out = Vec::with_capacity(stored.len() + 16);
-        out.extend_from_slice(&stored[..from]);
-        write(&used, &mut out);
-        out.extend_from_slice(&stored[from + length + 1..]);
-        return Ok(out.into());
-    }
-    let mut object = quota.decode()?;
-    if let Some(status) = map_at(&mut object, "status") {
-        status.insert("used".to_owned(), serde_json::to_value(used).map_err(Status::internal)?);
-    }
-    Ok(quota.replaced(&object))
-}
-
-fn quotas() -> &'static Arc<Resource> {
-    resource::of::<ResourceQuota>()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::storage::stored::encode;
-    use api::Quantity;
-    use serde_json::json;
-
-    #[test]
-    fn only_the_usage_changes_however_the_quota_is_stored() {
-        let quota = json!({
-            "metadata": {"name": "q", "annotations": {"note": "not this: \"used\":{}", "used": "{}"}},
-            "spec": {"hard": {"pods": "3"}},
-            "status": {"hard": {"pods": "3"}, "used": {"pods": "1", "cpu": "500m"}},
-        });
-        let mut expected = quota.clone();
-        expected["status"]["used"] = json!({"cpu": "1500m", "pods": "2"});
-        let used = Amounts::from(
-            [("cpu", "1500m"), ("pods", "2")].map(|(name, amount)| (name.to_owned(), Quantity::parse(amount).unwrap())),
-        );
-        let usual = encode(quotas(), &quota);
-        let spaced = [&usual[..1], &serde_json::to_vec_pretty(&quota).unwrap()].concat().into();
-        for stored in [usual, spaced] {
-            assert_eq!(with_usage(&Stored::new(quotas(), stored, 7), &used).unwrap(), encode(quotas(), &expected));
-        }
-    }
 }
