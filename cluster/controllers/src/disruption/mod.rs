@@ -8,8 +8,9 @@
 //!
 //! **Invariant:** a write of the status never undoes an eviction's decrement. It succeeds only for the version that was
 //! read, and after a conflict everything is computed again from the newer version; upstream once wrote the old result
-//! over it (kubernetes#82149). An evicted pod is listed in `disruptedPods` and does not count as healthy until its
-//! deletion is seen or two minutes have passed (`an_evicted_pod_does_not_count_before_its_deletion_is_seen`).
+//! over it (kubernetes#82149). An evicted pod is listed in `disruptedPods` and does not count as healthy until the
+//! cache of pods is as new as the budget, and its deletion is seen or two minutes have passed
+//! (`an_evicted_pod_does_not_count_before_its_deletion_is_seen`).
 
 mod expected;
 #[cfg(test)]
@@ -142,6 +143,13 @@ fn disrupted(
         let pod = view.pods.iter().find(|pod| pod.name() == name);
         let left = timeout - now.duration_since(since.0);
         match pod {
+            // An old cache may lack the pod, or have an earlier one of its name. The time proves nothing: clocks differ.
+            _ if !view.knows_all => {
+                mark::sometimes!("a budget knows an evicted pod before the pod is seen");
+                plan.requeue(CATCH_UP);
+                kept.insert(name.clone(), since.clone());
+            }
+            None => {}
             Some(pod) if pod.is_terminating() => {}
             Some(pod) if !left.is_positive() => {
                 mark::sometimes!("an evicted pod was not deleted");
@@ -155,13 +163,6 @@ fn disrupted(
             // The clock that wrote the time may have been ahead, so never wait longer than the timeout.
             Some(_) => {
                 plan.requeue(Duration::try_from(left).unwrap_or(Duration::ZERO).min(DELETION_TIMEOUT));
-                kept.insert(name.clone(), since.clone());
-            }
-            None if view.knows_all || !left.is_positive() => {}
-            // The pod may be missing only because the cache is behind. Once it appears, it must not count as healthy.
-            None => {
-                mark::sometimes!("a budget knows an evicted pod before the pod is seen");
-                plan.requeue(CATCH_UP);
                 kept.insert(name.clone(), since.clone());
             }
         }

@@ -195,6 +195,20 @@ fn an_evicted_pod_that_is_not_known_yet_stays_evicted() {
 }
 
 #[test]
+fn an_old_cache_ends_no_eviction_whatever_it_shows_and_the_clock_says() {
+    let mut namesake = pod("r1");
+    namesake.metadata.deletion_timestamp = Some(Time(at(0)));
+    for (mut cached, second) in [(pod("r1"), 3_600), (namesake, 20)] {
+        cached.metadata.resource_version = Some("6".to_owned());
+        let mut caches = Caches::new().with(evicted()).with(cached);
+        caches.store_mut::<Pod>().seen(6);
+        let plan = reconcile(&caches, &Key::new("default", "budget"), now(second));
+        expect![[r#"healthy 0/1 of 1, allowed 0, InsufficientPods "", disrupted ["r1"]"#]]
+            .assert_eq(&show(&written(&plan).unwrap()));
+    }
+}
+
+#[test]
 fn a_status_is_an_update_of_the_version_that_was_read() {
     let plan = reconcile(&caches(budget("min 1"), "r1", 1), &Key::new("default", "budget"), now(0));
     assert_eq!(written(&plan).unwrap().resource_version(), "7");
