@@ -7,7 +7,9 @@
 //!
 //! The time of tolerating a taint starts with its `timeAdded`, so that a restart does not extend it; upstream starts
 //! when its own process saw the taint. For a pod that was bound later, the time starts with the binding. Otherwise a
-//! controller that creates pods with tolerations would see each of them evicted as soon as it is bound.
+//! controller that creates pods with tolerations would see each of them evicted as soon as it is bound. Both times come from
+//! the clocks of others, which may be ahead, so the time starts at the latest when this controller sees the pod under the
+//! taint.
 //!
 //! **Invariant:** a pod is deleted only if the taint exists in the caches used for the decision, and only with the UID
 //! seen (`the_delete_names_the_pod_that_was_seen`).
@@ -24,8 +26,8 @@ use std::time::Duration;
 /// Interval between checks of a waiting pod, since the wall clock may jump before the deadline.
 const LOOK_AGAIN: Duration = Duration::from_secs(60);
 
-/// The controller. It remembers which pods wait, so that it can report a cancelled eviction, and since when, for taints
-/// without a time. It may lose both.
+/// The controller. It remembers which pods wait, so that it can report a cancelled eviction, and since when. It may
+/// lose both.
 #[derive(Default)]
 pub struct TaintEviction {
     waiting: BTreeMap<Key, Waiting>,
@@ -33,7 +35,8 @@ pub struct TaintEviction {
 
 struct Waiting {
     uid: String,
-    since: Timestamp,
+    /// The node's NoExecute taints, each with the monotonic time at which the pod was first seen under it.
+    seen: Vec<(Taint, Duration)>,
 }
 
 /// The time at which a pod is evicted.
@@ -72,8 +75,11 @@ impl Controller for TaintEviction {
             return Plan::nothing();
         };
         let known = self.waiting.get(key).filter(|waiting| waiting.uid == pod.uid());
-        let since = known.map_or(now.wall, |waiting| waiting.since);
-        let deadline = if pod::is_active(pod) { deadline(pod, taints::of(node), since) } else { Deadline::Never };
+        let seen = first_seen(node, known, now.monotonic);
+        let by_wall =
+            |seen: &Duration| now.wall.saturating_sub(now.monotonic.saturating_sub(*seen)).unwrap_or(now.wall);
+        let taints = seen.iter().map(|(taint, seen)| (taint, by_wall(seen)));
+        let deadline = if pod::is_active(pod) { deadline(pod, taints) } else { Deadline::Never };
         let mut plan = plan(pod, deadline, now.wall);
         match deadline {
             Deadline::Never => {
@@ -84,11 +90,18 @@ impl Controller for TaintEviction {
                 }
             }
             Deadline::At(_) | Deadline::Now => {
-                self.waiting.insert(key.clone(), Waiting { uid: pod.uid().to_owned(), since });
+                self.waiting.insert(key.clone(), Waiting { uid: pod.uid().to_owned(), seen });
             }
         }
         plan
     }
+}
+
+/// Returns the node's NoExecute taints, each with the monotonic time since which the pod is known to be under it.
+fn first_seen(node: &Node, known: Option<&Waiting>, now: Duration) -> Vec<(Taint, Duration)> {
+    let before = |taint: &Taint| known?.seen.iter().find(|(seen, _)| seen == taint).cloned();
+    let evicting = taints::of(node).iter().filter(|taint| taint.effect == NO_EXECUTE);
+    evicting.map(|taint| before(taint).unwrap_or_else(|| (taint.clone(), now))).collect()
 }
 
 /// Returns whether the node has a NoExecute taint.
@@ -105,19 +118,20 @@ fn pods_of_tainted(caches: &Caches, node: &Node) -> Vec<Key> {
     here.map(|pod| Key::of(&**pod)).collect()
 }
 
-/// Returns the time at which a pod is evicted from a node with these taints. `since` replaces a missing `timeAdded`.
-pub fn deadline(pod: &Pod, taints: &[Taint], since: Timestamp) -> Deadline {
+/// Returns the time at which a pod is evicted by these NoExecute taints. Each comes with the time at which the pod was
+/// first seen under it.
+pub fn deadline<'a>(pod: &Pod, taints: impl IntoIterator<Item = (&'a Taint, Timestamp)>) -> Deadline {
     let tolerations = pod.spec.as_ref().and_then(|spec| spec.tolerations.as_deref()).unwrap_or_default();
     let bound = pod::condition(pod, "PodScheduled").filter(|condition| condition.status == "True");
     let bound = bound.and_then(|condition| condition.last_transition_time.as_ref()).map(|time| time.0);
     let mut first: Option<Timestamp> = None;
-    for taint in taints.iter().filter(|taint| taint.effect == NO_EXECUTE) {
+    for (taint, seen) in taints {
         let Some(toleration) = tolerations.iter().find(|toleration| tolerates(toleration, taint)) else {
             return Deadline::Now;
         };
         let Some(seconds) = toleration.toleration_seconds else { continue };
-        let added = taint.time_added.as_ref().map_or(since, |time| time.0);
-        let from = bound.map_or(added, |bound| added.max(bound));
+        let added = taint.time_added.as_ref().map_or(seen, |time| time.0);
+        let from = bound.map_or(added, |bound| added.max(bound)).min(seen);
         let end = from.saturating_add(SignedDuration::from_secs(seconds.max(0))).unwrap_or(Timestamp::MAX);
         first = Some(first.map_or(end, |first| first.min(end)));
     }
@@ -209,7 +223,7 @@ mod tests {
 
     fn check(taints: &str, tolerations: &str, expect: Expect) {
         let taints: Vec<Taint> = taints.split_whitespace().map(a_taint).collect();
-        let text = match deadline(&a_pod(tolerations), &taints, at(7)) {
+        let text = match deadline(&a_pod(tolerations), taints.iter().map(|taint| (taint, at(1_000)))) {
             Deadline::Never => "never".to_owned(),
             Deadline::At(end) => end.as_second().to_string(),
             Deadline::Now => "now".to_owned(),
@@ -227,7 +241,8 @@ mod tests {
         check("a@100", "b:10", expect!["now"]);
         check("a@100 b@100", "a:300", expect!["now"]);
         check("a@100", "a:-5", expect!["100"]);
-        check("a", "a:10", expect!["17"]);
+        check("a", "a:10", expect!["1010"]);
+        check("a@5000", "a:10", expect!["1010"]);
         check("", "", expect!["never"]);
     }
 
@@ -241,7 +256,9 @@ mod tests {
             ..PodCondition::default()
         };
         pod.status = Some(PodStatus { conditions: Some(vec![bound]), ..PodStatus::default() });
-        assert_eq!(deadline(&pod, &[a_taint("a@100")], at(0)), Deadline::At(at(510)));
+        assert_eq!(deadline(&pod, [(&a_taint("a@100"), at(600))]), Deadline::At(at(510)));
+        // The clock of the server that bound it was ahead.
+        assert_eq!(deadline(&pod, [(&a_taint("a@100"), at(200))]), Deadline::At(at(210)));
     }
 
     fn log(plan: &Plan) -> String {
@@ -271,6 +288,18 @@ mod tests {
         expect![""].assert_eq(&log(&controller.reconcile(&fake.caches, &key, now(401))));
         let pod = fake.caches.get::<Pod>("default", "p").unwrap();
         assert_eq!(pod::condition(pod, "DisruptionTarget").unwrap().reason.as_deref(), Some("DeletionByTaintManager"));
+    }
+
+    #[test]
+    fn each_taint_without_a_time_counts_from_when_it_was_seen_however_the_clock_is_set() {
+        let mut fake = Fake::new();
+        fake.put(a_node("a"));
+        fake.put(a_pod("a:50 b:10"));
+        let (mut controller, key) = (TaintEviction::default(), Key::new("default", "p"));
+        controller.reconcile(&fake.caches, &key, Now { wall: at(9_000), ..now(100) });
+        expect!["again in 30s"].assert_eq(&log(&controller.reconcile(&fake.caches, &key, now(120))));
+        fake.put(a_node("a b"));
+        expect!["again in 10s"].assert_eq(&log(&controller.reconcile(&fake.caches, &key, now(125))));
     }
 
     #[test]
