@@ -17,7 +17,7 @@ const WORD_NS: Ns = 20 * SECOND_NS;
 /// Judges each time that an agent is down or its runtime does not answer, for less than [`DETECTION_NS`]. From
 /// [`CONVERGE_NS`] before until [`CONVERGE_NS`] after, the node must have no fault that ends containers. Then:
 /// - The node's running containers continue: none ends, and no second instance starts, until [`CONVERGE_NS`] after.
-///   Pods that are being deleted or were changed are excluded.
+///   Pods that are being deleted or were changed are excluded, and an init container may complete.
 /// - No pod on the node ceases to be ready, if only the agent was down, the Node is the same all the time, the node has
 ///   no other fault, and the agent is back in time for the node's next heartbeat. As long as the node stays ready, only
 ///   its agent can change this, so faults elsewhere do not matter.
@@ -159,7 +159,9 @@ fn containers(
     for sight in world.record.cluster.sights.iter().filter(|sight| times.contains(&sight.at_ns())) {
         let (container, what) = match sight {
             ClusterEvent::Exited { container, code } => {
-                if running.remove(container.id.as_str()).is_none() {
+                let life = lives.get(container.pod_uid.as_str());
+                let has_completed = *code == 0 && life.is_some_and(|life| ends_by_itself(world, life, container));
+                if running.remove(container.id.as_str()).is_none() || has_completed {
                     continue;
                 }
                 (container, format!("ended with {code}"))
@@ -187,6 +189,15 @@ fn containers(
         let text = format!("{}, and container {name} ({id}) of {}, pod {pod_uid}, {what}", outage.says(), life.key);
         findings.violated(*at_ns, text);
     }
+}
+
+/// Returns whether a container is an init container other than a sidecar, and was sent no signal.
+fn ends_by_itself(world: &World<'_>, life: &PodLife<'_>, ended: &Container) -> bool {
+    let mut init = life.born().pod.spec.iter().flat_map(|spec| spec.init_containers.iter().flatten());
+    let signals =
+        |sight: &ClusterEvent| matches!(sight, ClusterEvent::Signalled { container, .. } if container.id == ended.id);
+    init.any(|it| it.name == ended.name && it.restart_policy.is_none())
+        && !world.record.cluster.sights.iter().any(signals)
 }
 
 /// Returns whether a pod has to continue unchanged: it is not being deleted and has the same containers as before the
@@ -301,6 +312,23 @@ mod tests {
         put_node(&mut lost, false);
         put_pod(&mut lost, false);
         lost.passes(check, Guarantee::C35, 1);
+    }
+
+    #[test]
+    fn an_init_container_may_complete_but_not_be_stopped() {
+        let restarted = || {
+            let mut builder = ClusterHistoryBuilder::new();
+            let spec = r#""nodeName":"n1","initContainers":[{"name":"init"},{"name":"side","restartPolicy":"Always"}]"#;
+            builder.put("core/pods/default/a", &pod("a", "ua", spec, r#""phase":"Pending""#));
+            builder.agent(0, true).starts(0, "ua", "init", "c1").starts(0, "ua", "side", "c2");
+            builder.at(200).agent(0, false).at(203).agent(0, true);
+            builder.strike(Kind::NodeKill, 200, 203).nodes = vec![0];
+            builder
+        };
+        restarted().exits(0, "ua", "init", "c1", 0).passes(check, Guarantee::C35, 4);
+        restarted().exits(0, "ua", "init", "c1", 1).flags(check, "ended with 1");
+        restarted().signals(0, "ua", "init", "c1", false).exits(0, "ua", "init", "c1", 0).flags(check, "ended with 0");
+        restarted().exits(0, "ua", "side", "c2", 0).flags(check, "ended with 0");
     }
 
     #[test]

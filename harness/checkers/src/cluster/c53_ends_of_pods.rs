@@ -2,11 +2,15 @@
 //! on that.
 
 use super::World;
-use super::facts::{NODES, PodLife, Timeline, grace_ns, is_active, pod_lives, pod_node, pod_phase};
-use super::runs::{Runs, instances, runs};
+use super::facts::{NODES, PodLife, SECOND_NS, Timeline, grace_ns, is_active, pod_lives, pod_node, pod_phase};
+use super::runs::{Run, Runs, instances, runs};
 use super::workloads::users_name;
 use crate::findings::Findings;
+use faults::{Kind, Ns};
 use record::{Answer, FORCE_DELETE, Guarantee, Verdict};
+
+/// Longest time after a fault of its disk until a hollow runtime writes again.
+const SAVE_AGAIN_NS: Ns = 10 * SECOND_NS;
 
 /// Compares the end of each pod with the ends of its containers:
 /// - A pod is Succeeded only if the last instance of each of its containers has exited with 0.
@@ -36,12 +40,21 @@ fn success(world: &World<'_>, life: &PodLife<'_>, runs: &Runs<'_>, findings: &mu
             Some(run) => match run.code {
                 Some(0) => continue,
                 Some(code) => format!("had exited with {code}"),
+                None if may_have_ended_unseen(world, run) => continue,
                 None => "had gone down with its node".to_owned(),
             },
         };
         let text = format!("{} ({}) succeeded although its container {} {what}", life.key, life.uid, container.name);
         findings.violated(succeeded.at_ns, text);
     }
+}
+
+/// Returns whether a container may have exited before its node went down. A hollow runtime tells of an exit only when it
+/// knows that it is on disk, and a write that fails may get there anyway.
+fn may_have_ended_unseen(world: &World<'_>, run: &Run<'_>) -> bool {
+    let mut strikes =
+        world.strikes_on_node(run.container.node, run.until_ns.saturating_sub(SAVE_AGAIN_NS), run.until_ns);
+    strikes.any(|strike| strike.kind == Kind::NodeDisk)
 }
 
 /// Returns whether somebody may have removed the pod without waiting for its node's agent.
@@ -112,6 +125,17 @@ mod tests {
         ClusterHistoryBuilder::new().put(POD, &succeeded).flags(check, "main had never run");
         running().put(POD, &succeeded).flags(check, "main still ran");
         running().exits(0, "uid-a", "main", "c1", 3).put(POD, &succeeded).flags(check, "main had exited with 3");
+    }
+
+    #[test]
+    fn a_container_that_went_down_with_its_node_has_succeeded_only_if_a_faulty_disk_hid_that() {
+        let mut history = running();
+        history.at(30).saw(record::ClusterEvent::NodeDown { at_ns: seconds(30), node: 0, wiped: false });
+        history.at(50).put(POD, &in_phase("Succeeded"));
+        history.strike(Kind::NodeDisk, 10, 15).nodes = vec![0];
+        history.flags(check, "main had gone down with its node");
+        history.strike(Kind::NodeDisk, 20, 25).nodes = vec![0];
+        history.passes(check, Guarantee::C53, 1);
     }
 
     #[test]
