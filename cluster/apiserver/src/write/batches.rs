@@ -146,7 +146,7 @@ mod tests {
             let (store, batches) = (store_with_quota().await, Batches::default());
             let turns: Vec<_> = batches.0.iter().map(|queue| queue.turn.try_lock().unwrap()).collect();
             let commits = join_all(creations(&*store, 4).into_iter().map(|write| batches.commit(&store, write)));
-            let (outcomes, ()) = futures::join!(commits, async { drop(turns) });
+            let (outcomes, ()) = futures::future::join(commits, async { drop(turns) }).await;
             assert_eq!(outcomes, [Ok(Some(3)), Ok(Some(4)), Ok(Some(5)), Ok(None)]);
             let (tree, quotas) = (store.latest(), resource::of::<ResourceQuota>());
             let quota = Stored::of(quotas, tree.get(&keys::object(quotas, "a", "q")).unwrap());
