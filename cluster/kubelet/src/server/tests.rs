@@ -97,6 +97,7 @@ fn with_server<F: Future<Output = ()>>(number: u32, test: impl FnOnce(SocketAddr
         };
         let id = hollow.create_container(&container, &sandbox).await.unwrap();
         hollow.start_container(&id).await.unwrap();
+        wait_until_listening(SocketAddr::new(hollow.listing().sandboxes[0].ips[0], WEB)).await;
         let listener = listen(SocketAddr::new(ip, 0)).await.unwrap();
         let address = listener.local_addr().unwrap();
         let pods = Arc::new(OnePod { hollow: hollow.clone(), id });
@@ -106,6 +107,16 @@ fn with_server<F: Future<Output = ()>>(number: u32, test: impl FnOnce(SocketAddr
         test(address, hollow).await;
         rt::fs::remove_dir_all(&path).await.unwrap();
     });
+}
+
+/// A container opens its ports some time after it has started.
+async fn wait_until_listening(address: SocketAddr) {
+    let tries = async {
+        while TcpStream::connect(&address.to_string()).await.is_err() {
+            rt::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    rt::time::timeout(Duration::from_secs(30), tries).await.expect("the container listens");
 }
 
 async fn connect(address: SocketAddr, request: &str, headers: &str) -> TcpStream {
