@@ -142,7 +142,8 @@ fn missing(world: &World<'_>, life: &PodLife<'_>, runs: &Runs<'_>, troubles: &Tr
         for (from_ns, until_ns) in
             absences(instances(runs, life.uid, &container.name), &preparing, policy, (bound.at_ns, until_ns))
         {
-            let calm_ns = troubles.longest_calm_ns(Some(node), from_ns, until_ns);
+            let calm_ns =
+                troubles.longest_calm_ns(Some(node), from_ns.max(driver_answers_ns(world, bound.pod)), until_ns);
             findings.took(calm_ns);
             if calm_ns > CONVERGE_NS {
                 let (from_s, until_s) = (from_ns / SECOND_NS, until_ns / SECOND_NS);
@@ -205,6 +206,15 @@ fn without((from_ns, until_ns): (Ns, Ns), (begun_ns, over_ns): (Ns, Ns)) -> [(Ns
     [(from_ns, until_ns.min(begun_ns)), (from_ns.max(over_ns), until_ns)]
 }
 
+/// Returns the time from which a pod's volumes can be mounted and unmounted. The driver of disks loses calls until the faults
+/// end, and no strike records that.
+fn driver_answers_ns(world: &World<'_>, pod: &Pod) -> Ns {
+    let mut volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
+    let may_have_disk =
+        !world.record.cluster.volumes.is_empty() && volumes.any(|it| it.persistent_volume_claim.is_some());
+    if may_have_disk { world.record.healed_ns } else { 0 }
+}
+
 /// Judges how long a pod was terminating after its grace period.
 fn terminating(
     world: &World<'_>,
@@ -224,7 +234,8 @@ fn terminating(
     let extra_ns = if has_node || node.is_empty() { 0 } else { COLLECTION_NS };
     let from_ns = free.at_ns.max(deleted.at_ns + deletion_grace_ns(last.pod).unwrap_or(0)) + extra_ns;
     let until_ns = life.until_ns(world);
-    let calm_ns = troubles.longest_calm_ns(world.node_of(last.pod), from_ns, until_ns);
+    let calm_ns =
+        troubles.longest_calm_ns(world.node_of(last.pod), from_ns.max(driver_answers_ns(world, last.pod)), until_ns);
     findings.took(calm_ns);
     if calm_ns > CONVERGE_NS {
         let text = format!(
@@ -323,6 +334,20 @@ mod tests {
         let mut history = running();
         history.at(20).starts(0, "uid-a", "web", "c2").flags(check, "was started as c2 on n1 while c1 still ran on n1");
         running().at(20).starts(1, "uid-a", "web", "c2").flags(check, "on n2 ran although");
+    }
+
+    #[test]
+    fn a_pod_with_a_disk_is_judged_from_the_end_of_the_faults() {
+        let gone_at = |second| {
+            let mut history = ClusterHistoryBuilder::new();
+            let spec = r#""nodeName":"n1","volumes":[{"name":"v","persistentVolumeClaim":{"claimName":"c"}}]"#;
+            let text = pod("a", "uid-a", spec, "").replace(r#""uid":"uid-a""#, &format!(r#""uid":"uid-a"{DELETED}"#));
+            history.put("core/nodes/n1", r#"{"metadata":{"name":"n1"}}"#).volume(0, record::VolumeChange::Attached);
+            history.at(10).put(KEY, &text).at(second).delete(KEY);
+            history
+        };
+        gone_at(150).passes(check, Guarantee::C48, 1);
+        gone_at(170).flags(check, "was still terminating at 170 s");
     }
 
     #[test]
