@@ -1,7 +1,7 @@
 //! A cluster of one process for a single use: `seaworthy up` in a folder of its own.
 
 use crate::containerd;
-use crate::place::NODE_SETTINGS;
+use crate::place::{NO_REGISTRY, NODE_SETTINGS};
 use crate::ports;
 use crate::process::{Error, LOOK_EVERY, Process, Program};
 use crate::runtime::Runtime;
@@ -44,7 +44,7 @@ impl FreshCluster {
         let folder = std::path::absolute(folder).map_err(Error::machine("the working folder is gone"))?;
         let port = ports::for_a_cluster(1).map_err(Error::machine("no port on 127.0.0.1"))?[0];
         let mut words: Vec<OsString> = vec!["up".into(), "--data-dir".into(), folder.join("data").into()];
-        let number = std::process::id();
+        let (number, mut program) = (std::process::id(), program.clone());
         let (runtime, own) = match nodes {
             Nodes::Hollow(nodes) => {
                 // Linux accepts packets for all of 127.0.0.0/8 on loopback.
@@ -54,6 +54,7 @@ impl FreshCluster {
                 (Runtime::Hollow, own.to_vec())
             }
             Nodes::Containerd(images) => {
+                program.before.extend(["env", NO_REGISTRY].map(OsString::from));
                 words.extend(["--image-archive".into(), images.into()]);
                 words.extend(["--root-dir".into(), folder.join("kubelet").into()]);
                 words.extend(NODE_SETTINGS.iter().flat_map(|setting| ["--node-setting".into(), setting.into()]));
@@ -69,8 +70,8 @@ impl FreshCluster {
             }
         };
         words.extend(own.into_iter().flat_map(|(flag, value)| [flag.into(), value.into()]));
-        let process = Process::new(program, "up", &words, &folder);
-        let mut cluster = Self { program: program.path.clone(), folder, runtime, process };
+        let process = Process::new(&program, "up", &words, &folder);
+        let mut cluster = Self { program: program.path, folder, runtime, process };
         if let Err(error) = cluster.wait_ready() {
             cluster.end();
             // Its folder is kept for its logs.

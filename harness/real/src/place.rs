@@ -40,9 +40,9 @@ pub(crate) const NODE_SETTINGS: [&str; 5] = [
     "imageGCHighThresholdPercent=100",
 ];
 
-/// Proxy through which containerd reaches registries. Nothing listens there, so no trial asks a registry for missing
-/// images.
-const NO_REGISTRY: &str = "HTTPS_PROXY=http://127.0.0.1:9";
+/// Proxy through which containerd reaches registries. Nothing listens there, so no trial or test asks a registry for
+/// missing images.
+pub(crate) const NO_REGISTRY: &str = "HTTPS_PROXY=http://127.0.0.1:9";
 
 impl Place {
     /// Plans a cluster of `servers` servers, on loopback if there is no network. Creates `folder`, which must be new or

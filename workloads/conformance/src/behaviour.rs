@@ -37,6 +37,11 @@ pub enum Needs {
 }
 
 impl Behaviour {
+    /// Returns whether the test fails on a cluster of one node, as upstream's does.
+    pub fn needs_two_nodes(&self) -> bool {
+        self.name.starts_with("Daemon set should rollback")
+    }
+
     /// Returns whether the test starts programs such as kubectl, and thus cannot run in the simulator.
     pub fn needs_programs(&self) -> bool {
         self.source.starts_with("kubectl/")

@@ -14,8 +14,8 @@ pub const AGNHOST_BEFORE: &str = "registry.k8s.io/e2e-test-images/agnhost:2.55";
 pub const NGINX: &str = "registry.k8s.io/e2e-test-images/nginx:1.14-4";
 /// Image of a shell and its commands.
 pub const BUSYBOX: &str = "registry.k8s.io/e2e-test-images/busybox:1.37.0-1";
-/// Image that nobody can pull.
-pub const MISSING: &str = "hollow/missing";
+/// Image that nobody can pull. Without a tag its container would get the pull policy `Always`, and keep it for later images.
+pub const MISSING: &str = "hollow/missing:1";
 
 /// Returns a pod with one container that runs until it is stopped.
 pub fn pod(name: &str, labels: &Value) -> Value {

@@ -87,7 +87,9 @@ fn run(arguments: &Arguments) -> anyhow::Result<bool> {
         chosen.iter().for_each(|behaviour| println!("{}", line(behaviour)));
         return Ok(true);
     }
-    let (chosen, beyond): (Vec<_>, Vec<_>) = chosen.into_iter().partition(|behaviour| behaviour.needs <= most);
+    let has_one_node = arguments.kubeconfig.is_none() && !is_hollow;
+    let can_run = |it: &&Behaviour| it.needs <= most && !(has_one_node && it.needs_two_nodes());
+    let (chosen, beyond): (Vec<_>, Vec<_>) = chosen.into_iter().partition(can_run);
     let cluster;
     let (kubeconfig, mut variables) = if let Some(file) = &arguments.kubeconfig {
         (file.clone(), Vec::new())
@@ -99,7 +101,7 @@ fn run(arguments: &Arguments) -> anyhow::Result<bool> {
     let api = real::client_config(&kubeconfig)?;
     variables.push(("KUBECONFIG", kubeconfig));
     let reports = rt::task::block_on(test(api, programs(variables), &chosen, arguments.parallel.into()));
-    Ok(summary(&reports, beyond.len()))
+    Ok(summary(&reports, beyond.len(), if has_one_node { "two nodes" } else { "real containers" }))
 }
 
 fn is_in_focus(behaviour: &Behaviour, focus: &[String]) -> bool {
@@ -150,15 +152,15 @@ async fn test(api: ClientConfig, programs: Programs, chosen: &[&'static Behaviou
     .await
 }
 
-/// Prints the totals, and returns whether no test failed.
-fn summary(reports: &[Report], beyond: usize) -> bool {
+/// Prints the totals, with the number of tests that need what the cluster is `lacking`. Returns whether no test failed.
+fn summary(reports: &[Report], beyond: usize, lacking: &str) -> bool {
     let count = |is: fn(&Verdict) -> bool| reports.iter().filter(|report| is(&report.verdict)).count();
     let passed = count(|verdict| matches!(verdict, Verdict::Passed));
     let failed = count(|verdict| matches!(verdict, Verdict::Failed(_)));
     let missing = count(|verdict| matches!(verdict, Verdict::NotWritten));
     let beyond = match beyond {
         0 => String::new(),
-        beyond => format!(", {beyond} need real containers"),
+        beyond => format!(", {beyond} need {lacking}"),
     };
     println!("\n{passed} passed, {failed} failed, {missing} not written yet{beyond}");
     failed == 0
