@@ -7,7 +7,7 @@ use api::core::v1::{Namespace, Pod};
 use api::networking::v1::NetworkPolicy;
 use client::{Change, Client, Following, Informers, Subscription};
 use rt::net::Filter;
-use rt::task::AbortOnDrop;
+use rt::task::{AbortOnDrop, BoxFuture};
 use rt::time::{Instant, sleep_until, timeout};
 use std::fmt;
 use std::net::IpAddr;
@@ -34,6 +34,17 @@ pub struct PolicyConfig {
     pub dns: Vec<IpAddr>,
     /// The kernel that applies the rules.
     pub host: Arc<dyn HostFilter>,
+    /// Finds the pods that already run. An earlier process may have ended before it reported their addresses.
+    pub running: BoxFuture<'static, Vec<RunningPod>>,
+}
+
+/// A pod whose sandbox is ready, according to the container runtime.
+#[derive(Debug)]
+pub struct RunningPod {
+    pub namespace: String,
+    pub name: String,
+    pub uid: String,
+    pub addresses: Vec<IpAddr>,
 }
 
 /// Handle to the policies of a node. The task behind it ends with its last clone; the rules in the kernel stay.
@@ -66,7 +77,7 @@ pub fn start(config: PolicyConfig, client: Client) -> Policies {
         wanted: Filter::default(),
         applied: None,
     };
-    let _task = Arc::new(rt::task::spawn("policy", follower.run(waiting)).abort_on_drop());
+    let _task = Arc::new(rt::task::spawn("policy", follower.run(config.running, waiting)).abort_on_drop());
     Policies { following, starts, _task }
 }
 
@@ -117,7 +128,8 @@ struct Follower {
 }
 
 impl Follower {
-    async fn run(mut self, mut starts: mpsc::Receiver<Start>) {
+    async fn run(mut self, running: BoxFuture<'static, Vec<RunningPod>>, mut starts: mpsc::Receiver<Start>) {
+        let mut running = running.await;
         // Until everything was listed once, connections go on by the rules that are there.
         self.following.synced().await;
         let mut subscription = self.following.subscribe();
@@ -142,6 +154,7 @@ impl Follower {
                 self.follows_pods = true;
                 self.take(&pending(&mut subscription).await);
             }
+            self.adopt(std::mem::take(&mut running));
             self.compile();
             self.answer_protected();
             let is_current = self.applied.as_ref() == Some(&self.wanted);
@@ -174,6 +187,18 @@ impl Follower {
                 self.compiler.set_pod(&pod);
             } else if let Some(pod) = change.old::<Pod>() {
                 self.compiler.remove_pod(&pod);
+            }
+        }
+    }
+
+    /// Keeps the rules of pods that run, whether or not the API has their addresses.
+    fn adopt(&mut self, running: Vec<RunningPod>) {
+        if !self.follows_pods {
+            return;
+        }
+        for RunningPod { namespace, name, uid, addresses } in running {
+            if let Some(pod) = self.following.caches().get::<Pod>(&namespace, &name).filter(|pod| pod.uid() == uid) {
+                self.compiler.start_pod(pod, &addresses);
             }
         }
     }

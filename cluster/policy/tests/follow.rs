@@ -7,7 +7,7 @@ mod common;
 
 use api::core::v1::Pod;
 use common::{Api, until};
-use policy::{HostFilter, Policies, PolicyConfig};
+use policy::{HostFilter, Policies, PolicyConfig, RunningPod};
 use rt::net::Filter;
 use rt::task::{BoxFuture, block_on};
 use rt::time::timeout;
@@ -57,8 +57,12 @@ impl Kernel {
 }
 
 async fn start(api: &Api) -> (Policies, Arc<Kernel>) {
-    let kernel = Arc::new(Kernel::default());
-    let config = PolicyConfig { node: "n".to_owned(), dns: Vec::new(), host: kernel.clone() };
+    start_with(api, Vec::new()).await
+}
+
+async fn start_with(api: &Api, running: Vec<RunningPod>) -> (Policies, Arc<Kernel>) {
+    let (kernel, running) = (Arc::new(Kernel::default()), Box::pin(std::future::ready(running)));
+    let config = PolicyConfig { node: "n".to_owned(), dns: Vec::new(), host: kernel.clone(), running };
     let policies = policy::start(config, api.client());
     until("the first filter", || kernel.state().1 == 1).await;
     (policies, kernel)
@@ -94,6 +98,23 @@ fn a_policy_that_is_older_than_a_pod_counts_even_if_it_arrives_later() {
         api.release();
         assert_eq!(protected.await, Ok(()));
         assert_eq!(kernel.state(), (vec!["10.1.0.2".to_owned()], 2));
+    });
+}
+
+#[test]
+fn a_new_process_protects_pods_whose_addresses_were_never_reported() {
+    block_on(async {
+        let api = Api::start().await;
+        create_policy(&api, "a", "web");
+        let uid = create_pod(&api, "web").metadata.uid.unwrap();
+        let running = |uid: &str, last| RunningPod {
+            namespace: "default".to_owned(),
+            name: "web".to_owned(),
+            uid: uid.to_owned(),
+            addresses: ip(last).to_vec(),
+        };
+        let (_policies, kernel) = start_with(&api, vec![running(&uid, 2), running("of-a-namesake", 3)]).await;
+        assert_eq!(kernel.state(), (vec!["10.1.0.2".to_owned()], 1));
     });
 }
 

@@ -151,19 +151,22 @@ impl Agent {
                 kubelet_config.containers.api_server = Some((services.at(1).to_string(), API_PORT));
                 kubelet_config.containers.cluster_dns = vec![IpAddr::V4(services.dns())];
                 kubelet_config.containers.cluster_domain.clone_from(&config.domain);
-                let started = NodeNetwork::start(&config, client).await;
+                let started = NodeNetwork::start(&config, runtime.clone(), client).await;
                 kubelet_config.guard = Some(started.guard.clone());
                 network = Some(started);
                 runtime
             }
             None => {
                 kubelet_config.drivers.clone_from(&config.drivers);
-                if config.serves_services {
-                    kubelet_config.guard = Some(network::guard_simulated(&config.node, client("network-policies")));
-                }
                 let hollow = HollowConfig::new(&config.node, config.ip, &config.data_dir);
                 let hollow = Hollow::open(hollow, config.programs.clone(), config.faults.clone()).await;
-                Arc::new(hollow.map_err(|error| AgentError::Hollow { path: config.data_dir.clone(), error })?)
+                let hollow =
+                    Arc::new(hollow.map_err(|error| AgentError::Hollow { path: config.data_dir.clone(), error })?);
+                if config.serves_services {
+                    kubelet_config.guard =
+                        Some(network::guard_simulated(&config.node, hollow.clone(), client("network-policies")));
+                }
+                hollow
             }
         };
         let kubelet = kubelet::Agent::start(kubelet_config, client_with(&config.tls, "kubelet"), runtime).await?;

@@ -14,16 +14,22 @@ use crate::gateway::{self, Gateway, GatewayConfig};
 use api::core::v1::Pod;
 use client::Client;
 use cri::containerd::ContainerdConfig;
-use kubelet::PodGuard;
-use kubelet::runtime::BoxFuture;
+use kubelet::runtime::{BoxFuture, PodId, Sandbox};
+use kubelet::{ContainerRuntime, PodGuard};
 use linux::Linux;
 use podnet::{PodNetwork, PodNetworkConfig, PodNetworkView};
-use policy::{HostFilter, Policies, PolicyConfig, SimulatedHost};
+use policy::{HostFilter, Policies, PolicyConfig, RunningPod, SimulatedHost};
 use proxy::{ProxyConfig, ProxyView};
 use rt::task::AbortOnDrop;
+use rt::time::{sleep, timeout};
 use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
+
+/// Time for which the container runtime may take to list its sandboxes, and the pause before the next try.
+const LIST_LIMIT: Duration = Duration::from_secs(10);
+const LIST_AGAIN: Duration = Duration::from_secs(1);
 
 /// The tasks of a node's network. Dropping them leaves everything in the kernel as it is.
 pub(crate) struct NodeNetwork {
@@ -51,14 +57,33 @@ impl Names {
 
 /// Starts to enforce NetworkPolicies on a node with a simulated network. Returns what keeps its pods from starting too
 /// early.
-pub(crate) fn guard_simulated(node: &str, client: Client) -> Arc<dyn PodGuard> {
-    let policies = PolicyConfig { node: node.to_owned(), dns: Vec::new(), host: Arc::new(SimulatedHost) };
+pub(crate) fn guard_simulated(node: &str, containers: Arc<dyn ContainerRuntime>, client: Client) -> Arc<dyn PodGuard> {
+    let running = Box::pin(running_pods(containers));
+    let policies = PolicyConfig { node: node.to_owned(), dns: Vec::new(), host: Arc::new(SimulatedHost), running };
     Arc::new(Guard { policies: Some(policy::start(policies, client)), services: Arc::default(), view: Arc::default() })
+}
+
+/// Returns the pods that have addresses of their own, as soon as the runtime answers.
+async fn running_pods(containers: Arc<dyn ContainerRuntime>) -> Vec<RunningPod> {
+    let running = |Sandbox { pod: PodId { uid, namespace, name }, ips, ready, .. }| {
+        (ready && !ips.is_empty()).then_some(RunningPod { namespace, name, uid, addresses: ips })
+    };
+    loop {
+        match timeout(LIST_LIMIT, containers.list(None)).await {
+            Ok(Ok(listing)) => return listing.sandboxes.into_iter().filter_map(running).collect(),
+            // The node agent reports the trouble of its runtime.
+            Ok(Err(_)) | Err(_) => sleep(LIST_AGAIN).await,
+        }
+    }
 }
 
 impl NodeNetwork {
     /// Starts the network of a node. `client` makes a client for a component.
-    pub(crate) async fn start(config: &AgentConfig, client: impl Fn(&str) -> Client) -> NodeNetwork {
+    pub(crate) async fn start(
+        config: &AgentConfig,
+        containers: Arc<dyn ContainerRuntime>,
+        client: impl Fn(&str) -> Client,
+    ) -> NodeNetwork {
         let (linux, names, runtime) = (Linux::real(), Names::of(&config.data_dir), &config.runtime);
         let dns = IpAddr::V4(runtime.services.dns());
         let mut tasks = Vec::new();
@@ -82,7 +107,8 @@ impl NodeNetwork {
             }
             None
         } else {
-            let policies = PolicyConfig { node: config.node.clone(), dns: vec![dns], host: Arc::new(filter) };
+            let running = Box::pin(running_pods(containers));
+            let policies = PolicyConfig { node: config.node.clone(), dns: vec![dns], host: Arc::new(filter), running };
             Some(policy::start(policies, client("network-policies")))
         };
 
