@@ -80,7 +80,7 @@ pub(super) struct Charge<'a> {
     pub(super) used: List<'a>,
 }
 
-/// What a write asks of one resource of a quota.
+/// The amount that a write requests of one resource, with the quota's usage and limit.
 struct Request<'a> {
     name: &'a str,
     requested: Quantity,

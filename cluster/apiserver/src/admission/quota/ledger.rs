@@ -26,7 +26,7 @@ pub struct Ledger {
 struct Entry {
     key: Bytes,
     quota: Stored,
-    /// Whether an earlier write changes it. Its next revision is not known, so later writes expect its value.
+    /// True if an earlier write changes it. Its next revision is not known, so later writes expect its value.
     is_charged: bool,
 }
 

@@ -32,7 +32,7 @@ use ledger::Refusal;
 use serde_json::Value;
 use std::sync::Arc;
 
-/// What a write costs the quotas of its namespace.
+/// The charges of a write to the quotas of its namespace.
 #[derive(Debug)]
 pub struct Bill {
     pub namespace: String,
