@@ -10,6 +10,7 @@
 //! **Invariant:** a response that was decided over a tree that may lag is sent only once a transaction has confirmed it
 //! (`a_lagging_server_refuses_nothing_wrongly`).
 
+use crate::admission::quota;
 use crate::answer::facts::FactsCache;
 use crate::answer::hub::Hub;
 use crate::answer::usage::Usage;
@@ -32,6 +33,7 @@ use rt::lock;
 use rt::random::Random;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::time::Duration;
 use store::mvcc::Tree;
 use store::{ClientError, RefusedKind};
 use tokio::sync::watch;
@@ -42,6 +44,10 @@ const ATTEMPTS: usize = 6;
 
 /// Number of times that a request starts over because others keep changing what it does not mean a version of.
 const ROUNDS: usize = 20;
+
+/// Pauses of a write that waits for the first count of a quota. The count usually takes milliseconds, and a chart that creates
+/// a quota and then its objects must not fail in between.
+const QUOTA_PAUSES_MS: [u64; 5] = [10, 40, 150, 600, 1200];
 
 /// Maximum size of a transaction's puts: the store's limit, less the overhead around them.
 const MAX_PUT_BYTES: usize = store::MAX_REQUEST_BYTES - 16 * 1024;
@@ -244,6 +250,7 @@ impl Core {
         let mut tree = self.store.latest();
         let mut current = false;
         let mut attempts = 0;
+        let mut pauses = QUOTA_PAUSES_MS.iter().copied().map(Duration::from_millis);
         while attempts < ATTEMPTS {
             let guarded = decide(tree.clone()).await.and_then(|decision| guard(decision, fence, &tree, about));
             match guarded {
@@ -264,7 +271,13 @@ impl Core {
                     mark::sometimes!("write decided again because another was faster");
                 }
                 Ok(Decision::Keep(given)) if current => return Ok(Some((given, tree.revision()))),
-                Err(refused) if current => return Err(refused),
+                Err(refused) if current => {
+                    let Some(pause) = pauses.next().filter(|_| quota::awaits_count(&refused)) else {
+                        return Err(refused);
+                    };
+                    mark::sometimes!("write waits for the first count of a quota");
+                    rt::time::sleep(pause).await;
+                }
                 Ok(Decision::Keep(_)) | Err(_) => {}
             }
             tree = self.store.tree().await.map_err(status)?;

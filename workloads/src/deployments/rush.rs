@@ -45,13 +45,17 @@ fn pod(name: &str) -> ApiWrite {
     ask("create", Method::POST, "pods", name, Some(body))
 }
 
-/// Creates the namespace and its quota, and changes the quota until the faults end.
+/// Creates the namespace and its quota, and changes the quota or creates it again until the faults end.
 pub(super) async fn administrator(setting: Setting, api: Client) {
     let mut random = stream(setting.seed, "rush", u32::MAX);
     insist(&setting, &api, &ApiWrite::namespace(NAMESPACE)).await;
     insist(&setting, &api, &quota(random.range(ALLOWED), false)).await;
     while pauses(&setting, 10 * random.range(RUSH_MS)).await {
         perform(&setting, &api, &quota(random.range(ALLOWED), true)).await;
+        if random.chance(500) {
+            perform(&setting, &api, &ask("delete", Method::DELETE, "resourcequotas", "pods", None)).await;
+            insist(&setting, &api, &quota(random.range(ALLOWED), false)).await;
+        }
     }
 }
 

@@ -75,6 +75,21 @@ fn a_quota_limits_once_its_usage_is_known() {
 }
 
 #[test]
+fn a_write_waits_for_the_first_count_of_a_quota() {
+    block_on(async {
+        let api = Api::new().await;
+        limit(&api, "q", json!({"pods": "1"}), json!({})).await;
+        let count = async {
+            rt::time::sleep(std::time::Duration::from_millis(20)).await;
+            api.call("PATCH", &format!("{QUOTAS}/q/status"), r#"{"status":{"used":{"pods":"0"}}}"#).await
+        };
+        let (created, counted) = tokio::join!(create(&api, "x"), count);
+        assert_eq!((created.code, counted.code), (201, 200));
+        assert!(brief(&create(&api, "y").await).contains("exceeded quota"));
+    });
+}
+
+#[test]
 fn changes_are_charged_by_their_difference() {
     block_on(async {
         let api = Api::new().await;

@@ -2,9 +2,10 @@
 //!
 //! ```text
 //! created ──────▶ charged by admission, in the object's own transaction
-//! deleted, ended ─┐
-//! limits changed ─┼─▶ recount ──▶ status.hard, status.used
-//! five minutes ───┘
+//! new resource ─▶ status.hard ─┐ admission holds writes back until the resource is counted
+//! deleted, ended ──────────────┤
+//! limits changed ──────────────┼─▶ recount ──▶ status.hard, status.used
+//! five minutes ────────────────┘
 //! ```
 //!
 //! Only what can free something leads to a recount: if every new object did, a burst of them would cost the square of its
@@ -12,8 +13,8 @@
 //!
 //! **Invariant:** a recount never loses a charge. It counts objects from caches that are at least as new as the quota, so
 //! that they hold everything that the quota had been charged for, and it is written only if the quota has not been
-//! charged since (`a_recount_waits_for_what_is_charged_already`). Objects that were created before a limit took effect may be missing
-//! in its first count. No more of them can follow then, and a second count, which the first one causes, has them all.
+//! charged since (`a_recount_waits_for_what_is_charged_already`). A resource is counted only after its limit is in the status,
+//! because until then admission lets objects pass without a charge (`a_new_resource_is_limited_before_it_is_counted`).
 
 #[cfg(test)]
 mod tests;
@@ -79,6 +80,11 @@ fn is_enforced(quota: &ResourceQuota) -> bool {
     quota.status.as_ref().is_some_and(|status| status.used.is_some()) && quota::enforced(quota) == hard
 }
 
+/// Returns whether admission knows a limit for a resource.
+fn is_in_status(quota: &ResourceQuota, name: &str) -> bool {
+    quota.status.as_ref().and_then(|status| status.hard.as_ref()).is_some_and(|hard| hard.contains_key(name))
+}
+
 /// Returns the quotas of a namespace that limit a kind.
 fn limiting(caches: &Caches, resource: &Resource, namespace: &str) -> Vec<Key> {
     let quotas = caches.list::<ResourceQuota>(namespace);
@@ -128,6 +134,9 @@ fn is_gone(caches: &Caches, resource: &Resource, metadata: &ObjectMeta) -> bool 
 
 fn reconcile(caches: &Caches, key: &Key, now: Now) -> Plan {
     let Some(quota) = caches.get::<ResourceQuota>(&key.namespace, &key.name) else { return Plan::nothing() };
+    if limited(quota).any(|name| !is_in_status(quota, name)) {
+        return plan(quota, &Amounts::new());
+    }
     let kinds: Vec<&Arc<Resource>> =
         caches.resources().filter(|kind| limited(quota).any(|name| quota::tracks(kind, name))).collect();
     let version = quota.resource_version().parse().unwrap_or(i64::MAX);
@@ -181,13 +190,14 @@ fn count(caches: &Caches, quota: &ResourceQuota, kinds: &[&Arc<Resource>], now: 
     used
 }
 
-/// Plans the status of a quota. What was not counted, because the cluster lacks the kind, stays as it is.
+/// Plans the status of a quota. The usage of a resource that was not counted stays as it is, unless it has never been
+/// enforced and so cannot be trusted.
 fn plan(quota: &ResourceQuota, counted: &Amounts) -> Plan {
     let hard = quota.spec.as_ref().and_then(|spec| spec.hard.clone()).unwrap_or_default();
     let before = quota::parse(quota.status.as_ref().and_then(|status| status.used.as_ref()));
     let mut used = before.clone();
     used.extend(counted.clone());
-    used.retain(|name, _| hard.contains_key(name));
+    used.retain(|name, _| hard.contains_key(name) && is_in_status(quota, name));
     if is_enforced(quota) && used == before {
         return Plan::nothing();
     }

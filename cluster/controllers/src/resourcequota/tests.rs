@@ -58,6 +58,23 @@ fn a_quota_shows_what_exists() {
 }
 
 #[test]
+fn a_new_resource_is_limited_before_it_is_counted() {
+    let mut fake = Fake::new();
+    let next_status = |fake: &mut Fake| {
+        fake.perform(&look(&fake.caches, fake.now)).unwrap();
+        fake.caches.get::<ResourceQuota>("a", "q").unwrap().status.clone()
+    };
+    fake.put(quota(&[("pods", "2")]));
+    fake.put(pod("x"));
+    assert_eq!(json!(next_status(&mut fake)), json!({"hard": {"pods": "2"}, "used": {}}));
+    let status = next_status(&mut fake);
+    assert_eq!(json!(status), json!({"hard": {"pods": "2"}, "used": {"pods": "1"}}));
+    fake.put(ResourceQuota { status, ..quota(&[("pods", "3"), ("cpu", "1")]) });
+    assert_eq!(json!(next_status(&mut fake)), json!({"hard": {"cpu": "1", "pods": "3"}, "used": {"pods": "1"}}));
+    check(&mut fake, expect!["cpu=500m pods=1"]);
+}
+
+#[test]
 fn a_recount_waits_for_what_is_charged_already() {
     let mut fake = Fake::new();
     fake.put(quota(&[("pods", "9")]));

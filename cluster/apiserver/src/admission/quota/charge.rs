@@ -9,6 +9,9 @@ use std::borrow::{Borrow, Cow};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+/// Upstream's words for a quota that limits a resource whose usage has not been counted.
+pub(super) const UNCOUNTED: &str = "status unknown for quota";
+
 /// The parts of a ResourceQuota on which a charge depends. Each write in a namespace reads all of its quotas, so texts are
 /// borrowed, and only the quantities that the write changes are parsed.
 #[derive(Deserialize)]
@@ -144,7 +147,7 @@ fn limits(quota: &Quota<'_>, usage: &Usage) -> Result<bool, String> {
     if limited().any(|name| !status.used.contains_key(name)) {
         mark::sometimes!("write refused because the usage of a quota is unknown");
         let limited: Vec<&str> = limited().collect();
-        return Err(format!("status unknown for quota: {name}, resources: {}", limited.join(",")));
+        return Err(format!("{UNCOUNTED}: {name}, resources: {}", limited.join(",")));
     }
     Ok(true)
 }

@@ -84,6 +84,11 @@ pub fn check(request: &AdmissionRequest<'_>, change: Change<'_>, txn: &mut Pendi
     Ok(())
 }
 
+/// Returns whether a write was refused only because the controller has not counted a new quota yet.
+pub fn awaits_count(refusal: &Status) -> bool {
+    refusal.code == 403 && refusal.message.contains(charge::UNCOUNTED)
+}
+
 /// Returns whether a write can increase what its object uses.
 fn may_use(resource: &Resource, subresource: Option<Subresource>, is_new: bool) -> bool {
     let is_measured = match (resource.names(), subresource) {
