@@ -8,6 +8,7 @@
 
 use crate::Config;
 use crate::issuer::SignToken;
+use crate::lag;
 use api::core::v1::{Secret, ServiceAccount};
 use api::{ByteString, ObjectExt};
 use client::{Caches, Controller, Key, Now, Plan, Watch, Write};
@@ -53,12 +54,10 @@ impl Controller for Tokens {
             return Plan { writes: accounts.filter_map(|it| without(it, &key.name)).collect(), ..Plan::nothing() };
         };
         let account = caches.get::<ServiceAccount>(&key.namespace, account_of(secret));
-        let version = secret.resource_version().parse().unwrap_or(0);
-        if account.is_none() && caches.revision(ServiceAccount::resource()) < version {
-            // Both may have been created together.
-            let mut plan = Plan::nothing();
-            plan.wait("waiting for the cache of service accounts");
-            plan.needs = vec![(Arc::clone(ServiceAccount::resource()), version)];
+        // Both may have been created together.
+        if account.is_none()
+            && let Some(plan) = lag::catch_up::<ServiceAccount>(caches, &secret.metadata)
+        {
             return plan;
         }
         plan(secret, account.map(|account| &**account), &self.root_ca, &**sign)

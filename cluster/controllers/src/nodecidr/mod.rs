@@ -11,7 +11,7 @@
 //!
 //! **Invariant:** no two nodes hold the same block (`blocks_are_unique_across_deletions_and_new_leaders`).
 
-use crate::{Config, pod};
+use crate::{Config, lag, pod};
 use api::core::v1::{Node, NodeSpec, Pod};
 use api::{ObjectExt, ObjectMeta};
 use client::{Caches, Controller, Key, Now, Plan, Watch, Write};
@@ -158,6 +158,10 @@ impl Controller for NodeCidr {
         }
         if node.is_terminating() {
             return Plan::nothing();
+        }
+        // A pod that holds the block of a deleted node may be too new for the cache.
+        if let Some(plan) = lag::catch_up::<Pod>(caches, &node.metadata) {
+            return plan;
         }
         self.release(caches);
         let given = self.held.get(&key.name).and_then(|blocks| blocks.first().copied());
@@ -318,6 +322,19 @@ mod tests {
         fake.put(a_node("d", None));
         settle(&mut fake, &mut second);
         expect!["b=10.244.1.0/24 c=10.244.2.0/24 d=10.244.0.0/24"].assert_eq(&show(&fake));
+    }
+
+    #[test]
+    fn a_node_gets_no_block_while_the_cache_of_pods_is_older() {
+        let mut caches = Caches::new();
+        let mut node = a_node("b", None);
+        node.metadata.resource_version = Some("7".to_owned());
+        caches.store_mut::<Node>().put(std::sync::Arc::new(node));
+        let plan = |caches: &Caches| controller("10.244.0.0/16", 24).reconcile(caches, &Key::new("", "b"), now());
+        caches.store_mut::<Pod>().seen(6);
+        assert!(plan(&caches).is_empty() && !plan(&caches).needs.is_empty());
+        caches.store_mut::<Pod>().seen(7);
+        assert!(!plan(&caches).is_empty());
     }
 
     #[test]
