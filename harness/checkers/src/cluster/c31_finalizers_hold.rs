@@ -21,7 +21,7 @@ const LASTING: [&str; 4] = ["default", "kube-node-lease", "kube-public", "kube-s
 ///   finalizers of both;
 /// - if a user held the object, and no user was lifting a finalizer at the time;
 /// - if the garbage collector held the object for a dependent that still blocks or is not orphaned yet, and that did so
-///   already before the object's last version. A user who deletes the object a second time may change the policy for
+///   already before the object's last version. A user who deletes the object while it is being deleted may change the policy for
 ///   its dependents, and is assumed to have done so.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C31);
@@ -101,10 +101,7 @@ fn removal(
         let text = format!("{key} was removed at revision {revision} while it had the finalizers {holders:?}{asked}");
         findings.violated(commit.at_ns, text);
     } else if let Some(dependent) = dependent(timeline, places, commit, old, &holders) {
-        let history = timeline.history(key).iter().rev().filter(|other| other.revision < revision);
-        let born_ns = history.into_iter().find(|other| other.creates()).map_or(0, |born| born.since_ns);
-        // The user's first request is the one that marked the object for deletion.
-        if world.asked_by_users(&["delete"], &users_name(key), born_ns, commit.at_ns) > 1 {
+        if is_deleted_again(world, timeline, commit) {
             return;
         }
         let text = format!(
@@ -112,6 +109,16 @@ fn removal(
         );
         findings.violated(commit.at_ns, text);
     }
+}
+
+/// Returns whether a user deleted an object that was already being deleted, by a user or by a controller.
+fn is_deleted_again(world: &World<'_>, timeline: &Timeline<'_>, removal: &Commit) -> bool {
+    let earlier = || timeline.history(&removal.key).iter().rev().filter(|other| other.revision < removal.revision);
+    let born_ns = earlier().find(|other| other.creates()).map_or(0, |born| born.since_ns);
+    let is_marked = |other: &&&Commit| other.new.as_deref().is_some_and(|new| is_going(new.metadata()));
+    let marked_ns = earlier().take_while(is_marked).last().map_or(removal.at_ns, |first| first.at_ns);
+    let asked = |until_ns| world.asked_by_users(&["delete"], &users_name(&removal.key), born_ns, until_ns);
+    asked(removal.at_ns) > asked(marked_ns).min(1)
 }
 
 /// Returns a dependent for which a finalizer of the garbage collector still has to keep the object.
@@ -254,18 +261,21 @@ mod tests {
     fn a_user_who_deletes_again_is_believed_to_have_changed_the_policy() {
         let mut builder = ClusterHistoryBuilder::new();
         builder.put("core/secrets/default/d", &owned(true));
-        builder.put("core/configmaps/default/x", &held(r#""foregroundDeletion""#)).at(9);
+        builder.at(5).put("core/configmaps/default/x", &held(r#""foregroundDeletion""#)).at(9);
         builder.delete("core/configmaps/default/x");
-        let write = |what: &str| UserWrite {
-            invoked_ns: seconds(8),
-            completed_ns: seconds(9),
+        let write = |what: &str, at_s| UserWrite {
+            invoked_ns: seconds(at_s),
+            completed_ns: seconds(at_s + 1),
             what: what.into(),
             object: "configmaps default/x".into(),
             outcome: Answer::Ok { resource_version: 0 },
         };
-        builder.record.cluster.writes = vec![write("delete"), write("scale")];
+        builder.record.cluster.writes = vec![write("delete", 4), write("scale", 8)];
         builder.flags(check, "and the dependent");
-        builder.record.cluster.writes = vec![write("delete"), write("delete")];
+        builder.record.cluster.writes = vec![write("delete", 4), write("delete", 4)];
+        builder.passes(check, Guarantee::C31, 1);
+        // A controller was the first to delete it, as it does with a Job whose time to live is over.
+        builder.record.cluster.writes = vec![write("delete", 8)];
         builder.passes(check, Guarantee::C31, 1);
     }
 
