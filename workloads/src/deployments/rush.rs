@@ -6,6 +6,7 @@ use super::user::{insist, pauses, perform};
 use crate::random::stream;
 use client::{Client, JSON, Method};
 use futures::future::join_all;
+use rt::random::Random;
 use serde_json::{Value, json};
 
 /// The namespace with a quota. No app is in it, because an app is expected to get its pods.
@@ -45,14 +46,22 @@ fn pod(name: &str) -> ApiWrite {
     ask("create", Method::POST, "pods", name, Some(body))
 }
 
+/// Returns the source of the pauses between rushes, which is the same for everybody.
+fn pace(setting: &Setting) -> Random {
+    stream(setting.seed, "rush pace", 0)
+}
+
 /// Creates the namespace and its quota, and changes the quota or creates it again until the faults end.
 pub(super) async fn administrator(setting: Setting, api: Client) {
     let mut random = stream(setting.seed, "rush", u32::MAX);
     insist(&setting, &api, &ApiWrite::namespace(NAMESPACE)).await;
     insist(&setting, &api, &quota(random.range(ALLOWED), false)).await;
-    while pauses(&setting, 10 * random.range(RUSH_MS)).await {
-        perform(&setting, &api, &quota(random.range(ALLOWED), true)).await;
-        if random.chance(500) {
+    // At the users' pace, so that pods are created while a new quota is counted.
+    let mut pace = pace(&setting);
+    while pauses(&setting, pace.range(RUSH_MS)).await {
+        if random.chance(100) {
+            perform(&setting, &api, &quota(random.range(ALLOWED), true)).await;
+        } else if random.chance(150) {
             perform(&setting, &api, &ask("delete", Method::DELETE, "resourcequotas", "pods", None)).await;
             insist(&setting, &api, &quota(random.range(ALLOWED), false)).await;
         }
@@ -71,7 +80,7 @@ pub(super) async fn rush(setting: Setting, host: u32, api: Client) {
 
 /// Creates and deletes pods until the faults end, one by one or all at once. All users begin at the same times.
 async fn compete(setting: Setting, user: u32, api: Client) {
-    let (mut pace, mut random) = (stream(setting.seed, "rush pace", 0), stream(setting.seed, "rush", user));
+    let (mut pace, mut random) = (pace(&setting), stream(setting.seed, "rush", user));
     while pauses(&setting, pace.range(RUSH_MS)).await {
         let write = |number| {
             let name = format!("rush-{user}-{number}");

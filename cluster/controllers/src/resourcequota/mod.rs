@@ -135,7 +135,9 @@ fn is_gone(caches: &Caches, resource: &Resource, metadata: &ObjectMeta) -> bool 
 fn reconcile(caches: &Caches, key: &Key, now: Now) -> Plan {
     let Some(quota) = caches.get::<ResourceQuota>(&key.namespace, &key.name) else { return Plan::nothing() };
     if limited(quota).any(|name| !is_in_status(quota, name)) {
-        return plan(quota, &Amounts::new());
+        let mut plan = plan(quota, &Amounts::new());
+        plan.requeue(Duration::ZERO);
+        return plan;
     }
     let kinds: Vec<&Arc<Resource>> =
         caches.resources().filter(|kind| limited(quota).any(|name| quota::tracks(kind, name))).collect();

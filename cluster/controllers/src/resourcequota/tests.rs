@@ -70,6 +70,7 @@ fn a_new_resource_is_limited_before_it_is_counted() {
     let status = next_status(&mut fake);
     assert_eq!(json!(status), json!({"hard": {"pods": "2"}, "used": {"pods": "1"}}));
     fake.put(ResourceQuota { status, ..quota(&[("pods", "3"), ("cpu", "1")]) });
+    assert_eq!(look(&fake.caches, fake.now).requeue_after, Some(Duration::ZERO), "writes wait for the count");
     assert_eq!(json!(next_status(&mut fake)), json!({"hard": {"cpu": "1", "pods": "3"}, "used": {"pods": "1"}}));
     check(&mut fake, expect!["cpu=500m pods=1"]);
 }
