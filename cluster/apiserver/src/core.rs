@@ -38,8 +38,7 @@ use store::mvcc::Tree;
 use store::{ClientError, RefusedKind};
 use tokio::sync::watch;
 
-/// Number of transactions that a request tries before it fails because others are always faster: one, and as many
-/// retries as upstream makes for patches.
+/// Number of transactions that a request tries in one round. An eviction has only one round, because its client retries.
 const ATTEMPTS: usize = 6;
 
 /// Number of times that a request starts over because others keep changing what it does not mean a version of.
@@ -206,24 +205,12 @@ impl Core {
     /// Decides a request and carries the decision out. Returns the decision's result, and the revision that it belongs
     /// to. `decide` waits only for webhooks and the authorizer, and is called again for each newer tree.
     ///
+    /// `decide` refuses a request for an outdated version. Other conflicts are retried for many rounds, because the client has
+    /// not caused them: quotas or webhooks have changed, or the object of a patch that names no version.
+    ///
     /// # Errors
     /// The refusal by `decide` over a current tree; 409 if others are always faster; errors of the store.
     pub async fn transact<T, F: Future<Output = Result<Decision<T>, Status>>>(
-        &self,
-        fence: Option<&Fence>,
-        about: (&Resource, &str),
-        decide: impl FnMut(Tree) -> F,
-    ) -> Result<(T, i64), Status> {
-        let done = self.try_transact(fence, about, decide).await?;
-        done.ok_or_else(|| Status::conflict(about.0, about.1, MODIFIED))
-    }
-
-    /// Does the same as [`transact`](Self::transact), but tries for longer: for requests that do not mean a certain version, such
-    /// as creates in a namespace whose quotas are in demand.
-    ///
-    /// # Errors
-    /// Those of [`transact`](Self::transact).
-    pub async fn insist<T, F: Future<Output = Result<Decision<T>, Status>>>(
         &self,
         fence: Option<&Fence>,
         about: (&Resource, &str),
@@ -237,7 +224,7 @@ impl Core {
         Err(Status::conflict(about.0, about.1, MODIFIED))
     }
 
-    /// Does the same as [`transact`](Self::transact), but returns `None` if others are always faster.
+    /// Does the same as [`transact`](Self::transact), but gives up sooner, and returns `None` if others are faster.
     ///
     /// # Errors
     /// The refusal by `decide` over a current tree; errors of the store.

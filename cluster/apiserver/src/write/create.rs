@@ -111,7 +111,7 @@ impl Core {
         let creation = Creation { object: &object, name, owners: Owners::Changed { sent: sent.as_ref() }, lease };
         let decide =
             |tree| async move { Attempt { core: self, tree: &tree, target, caller, dry_run }.create(creation).await };
-        let ((value, warnings), revision) = self.insist(caller.fence, (resource, &target.name), decide).await?;
+        let ((value, warnings), revision) = self.transact(caller.fence, (resource, &target.name), decide).await?;
         Ok((Stored::new(resource, value, if dry_run { 0 } else { revision }), warnings))
     }
 

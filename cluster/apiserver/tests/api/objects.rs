@@ -526,14 +526,11 @@ fn patches_of_many_at_once_all_apply() {
         for n in 0..8 {
             let api = api.clone();
             tasks.push(rt::task::spawn("patch", async move {
-                let mut refused = 0;
                 for m in 0..10 {
                     let patch = format!(r#"{{"data":{{"k{n}-{m}":"x"}}}}"#);
-                    while api.call("PATCH", &format!("{path}/c"), &patch).await.code == 409 {
-                        refused += 1;
-                    }
+                    let patched = api.call("PATCH", &format!("{path}/c"), &patch).await;
+                    assert_eq!(patched.code, 200, "a patch without a version has no conflict");
                 }
-                refused
             }));
         }
         for task in tasks {
