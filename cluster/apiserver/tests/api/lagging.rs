@@ -5,7 +5,7 @@ use crate::custom::{BOATS, DEFINITION, boat, definition, establish};
 use crate::webhooks::{MAPS, denying, register};
 use apiserver::{BoxFuture, MemoryStore, Store};
 use serde_json::json;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use store::mvcc::Tree;
 use store::{ClientError, Format, TxnRequest, TxnResponse};
@@ -16,6 +16,8 @@ struct Lagging {
     local: Mutex<Tree>,
     /// Response to all writes, which are then not carried out.
     answer: Mutex<Option<Result<TxnResponse, ClientError>>>,
+    /// Number of the next writes whose preconditions fail.
+    lost_races: AtomicU32,
     /// Whether nothing is heard from the other members.
     is_cut_off: AtomicBool,
     format: Format,
@@ -28,6 +30,7 @@ impl Lagging {
             store: Arc::clone(&current.store),
             local,
             answer: Mutex::default(),
+            lost_races: AtomicU32::default(),
             is_cut_off: AtomicBool::default(),
             format: Format::LATEST,
         }
@@ -45,6 +48,9 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl Store for Lagging {
     fn txn(&self, txn: TxnRequest) -> BoxFuture<'_, Result<TxnResponse, ClientError>> {
+        if self.lost_races.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok() {
+            return Box::pin(async { Ok(TxnResponse::default()) });
+        }
         match lock(&self.answer).clone() {
             Some(answer) => Box::pin(async move { answer }),
             None => self.store.txn(txn),
@@ -90,6 +96,19 @@ fn a_lagging_server_applies_the_current_policy_of_a_namespace() {
         let mut pod = made.body;
         pod["spec"]["containers"][0]["image"] = "other".into();
         assert_eq!(behind.call("PUT", "/api/v1/namespaces/a/pods/p", &pod.to_string()).await.code, 403);
+    });
+}
+
+#[test]
+fn a_patch_without_a_version_outlasts_many_conflicts() {
+    rt::task::block_on(async {
+        let lagging = Arc::new(Lagging::over(&Api::new().await));
+        let api = Api::over(lagging.clone());
+        for (lost_races, code) in [(50, 200), (u32::MAX, 409)] {
+            lagging.lost_races.store(lost_races, Ordering::Relaxed);
+            let patch = json!({"metadata": {"labels": {"code": code.to_string()}}}).to_string();
+            assert_eq!(api.call("PATCH", "/api/v1/namespaces/a", &patch).await.code, code);
+        }
     });
 }
 
