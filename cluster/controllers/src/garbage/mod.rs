@@ -16,19 +16,16 @@
 
 mod graph;
 
+use crate::lag;
 use api::ObjectMeta;
 use api::meta::v1::OwnerReference;
 use api::resource::Resource;
 use client::{Caches, Key, Now, Plan, Propagation, Row, Watch, Write};
 use graph::{FOREGROUND, Item, ORPHAN, Owner};
 use std::sync::Arc;
-use std::time::Duration;
 
 /// The garbage collector. It has a key for each object that may need attention.
 pub const ROW: Row = Row { name: "garbage-collector-controller", watches, reconcile };
-
-/// Delay before the next look if a cache stays behind although it was asked to catch up.
-const CATCH_UP: Duration = Duration::from_secs(2);
 
 /// Limit on dependents that a plan orphans: a plan is a list in memory, and the next one follows at once.
 const ORPHANS_PER_PLAN: usize = 100;
@@ -136,11 +133,7 @@ fn release(caches: &Caches, item: Item<'_>, finalizer: &str) -> Plan {
     let behind = graph::behind(caches, item);
     if !behind.is_empty() {
         mark::sometimes!("a finalizer waits for caches to catch up");
-        let mut plan = Plan::nothing();
-        plan.wait("waiting for the caches of dependents");
-        plan.needs = behind.into_iter().map(|resource| (resource, item.revision())).collect();
-        plan.requeue(CATCH_UP);
-        return plan;
+        return lag::wait_for(behind, item.revision());
     }
     let rest = item.metadata.finalizers.iter().flatten().filter(|held| *held != finalizer).cloned().collect();
     let patch = ObjectMeta { finalizers: Some(rest), ..precondition(item) };
@@ -169,13 +162,9 @@ fn judge(caches: &Caches, item: Item<'_>) -> Plan {
     }
     if any(&[Owner::Unsure]) {
         mark::sometimes!("an owner is not known well enough to be absent");
-        plan.wait("waiting for the cache of an owner");
         let unsure = owners.iter().filter(|(_, owner)| *owner == Owner::Unsure);
-        plan.needs = unsure
-            .filter_map(|(owner, _)| Some((Arc::clone(graph::resource_of(caches, owner)?), item.revision())))
-            .collect();
-        plan.requeue(CATCH_UP);
-        return plan;
+        let kinds = unsure.filter_map(|(owner, _)| graph::resource_of(caches, owner)).cloned();
+        return lag::wait_for(kinds, item.revision());
     }
     if any(&[Owner::Solid, Owner::Foreign]) {
         if any(&[Owner::Absent, Owner::Waiting]) {

@@ -6,6 +6,7 @@ use api::apps::v1::{Deployment, ReplicaSet};
 use api::core::v1::{ConfigMap, Node, Pod};
 use api::{ObjectExt, Timestamp};
 use expect_test::{Expect, expect};
+use std::time::Duration;
 
 const DEPLOYMENT: &str = "d";
 const REPLICA_SET: &str = "r";

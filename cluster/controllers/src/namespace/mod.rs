@@ -14,6 +14,7 @@
 
 mod conditions;
 
+use crate::lag;
 use api::core::v1::{Namespace, Pod};
 use api::resource::Resource;
 use api::{ObjectExt, ObjectMeta, Timestamp};
@@ -27,8 +28,6 @@ pub const ROW: Row = Row { name: "namespace-controller", watches, reconcile };
 
 /// This controller's finalizer in the spec of a namespace.
 const FINALIZER: &str = "kubernetes";
-/// Delay before the next look if caches stay behind although they were asked to catch up.
-const CATCH_UP: Duration = Duration::from_secs(2);
 /// Limit on deletes per plan: a plan is a list in memory, and the next one follows at once.
 const DELETES_PER_PLAN: usize = 100;
 /// Delay before the next look at objects that others' finalizers hold. Upstream's estimate.
@@ -121,20 +120,16 @@ fn grace_left(caches: &Caches, namespace: &str, now: Timestamp) -> Duration {
         Duration::try_from(end.duration_since(now)).unwrap_or_default()
     };
     let longest = caches.metadata_in(Pod::resource(), namespace).map(left).max().unwrap_or_default();
-    longest.min(FINALIZERS) + CATCH_UP
+    longest.min(FINALIZERS) + lag::RETRY
 }
 
 /// Finalizes the namespace if it is known to be empty.
 fn finish(caches: &Caches, namespace: &Namespace) -> Plan {
     let version = namespace.resource_version().parse().unwrap_or(i64::MAX);
     let behind = caches.behind(version, |resource| resource.namespaced);
-    if let Some(first) = behind.first() {
+    if !behind.is_empty() {
         mark::sometimes!("an empty namespace waits for caches to catch up");
-        let mut plan = Plan::nothing();
-        plan.wait(format!("waiting for the cache of {}", first.plural));
-        plan.needs = behind.into_iter().map(|resource| (resource, version)).collect();
-        plan.requeue(CATCH_UP);
-        return plan;
+        return lag::wait_for(behind, version);
     }
     let mut finalized = namespace.clone();
     let finalizers = finalized.spec.get_or_insert_default().finalizers.get_or_insert_default();

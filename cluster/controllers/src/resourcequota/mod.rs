@@ -19,6 +19,7 @@
 #[cfg(test)]
 mod tests;
 
+use crate::lag;
 use api::core::v1::{PersistentVolumeClaim, Pod, ResourceQuota, ResourceQuotaStatus, Service};
 use api::k8s_openapi::api::resource::v1::ResourceClaim;
 use api::quota::{self, Amounts, Footprint, pods};
@@ -37,9 +38,6 @@ const RECOUNT: Duration = Duration::from_secs(300);
 
 /// Delay before the next look for a kind that a quota limits and the cluster does not have. Upstream looks as often.
 const UNKNOWN_KIND: Duration = Duration::from_secs(30);
-
-/// Delay before the next look if caches stay behind although they were asked to catch up.
-const CATCH_UP: Duration = Duration::from_secs(2);
 
 fn watches() -> Vec<Watch> {
     // Every quota is counted once in each term, because nobody did that before the election.
@@ -143,13 +141,9 @@ fn reconcile(caches: &Caches, key: &Key, now: Now) -> Plan {
         caches.resources().filter(|kind| limited(quota).any(|name| quota::tracks(kind, name))).collect();
     let version = quota.resource_version().parse().unwrap_or(i64::MAX);
     let behind: Vec<&Arc<Resource>> = kinds.iter().copied().filter(|kind| caches.revision(kind) < version).collect();
-    if let Some(first) = behind.first() {
+    if !behind.is_empty() {
         mark::sometimes!("recount of a quota waits for caches to catch up");
-        let mut plan = Plan::nothing();
-        plan.wait(format!("waiting for the cache of {}", first.plural));
-        plan.needs = behind.into_iter().map(|kind| (Arc::clone(kind), version)).collect();
-        plan.requeue(CATCH_UP);
-        return plan;
+        return lag::wait_for(behind.into_iter().cloned(), version);
     }
     let mut plan = plan(quota, &count(caches, quota, &kinds, now.wall));
     plan.requeue(RECOUNT);
