@@ -38,11 +38,8 @@ use store::mvcc::Tree;
 use store::{ClientError, RefusedKind};
 use tokio::sync::watch;
 
-/// Number of transactions that a request tries in one round. An eviction has only one round, because its client retries.
-const ATTEMPTS: usize = 6;
-
-/// Number of times that a request starts over because others keep changing what it does not mean a version of.
-const ROUNDS: usize = 20;
+/// Number of transactions that a request tries while others keep changing what it names no version of.
+const ATTEMPTS: usize = 120;
 
 /// Pauses of a write that waits for the first count of a quota. The count usually takes milliseconds, and a chart that creates
 /// a quota and then its objects must not fail in between.
@@ -205,7 +202,7 @@ impl Core {
     /// Decides a request and carries the decision out. Returns the decision's result, and the revision that it belongs
     /// to. `decide` waits only for webhooks and the authorizer, and is called again for each newer tree.
     ///
-    /// `decide` refuses a request for an outdated version. Other conflicts are retried for many rounds, because the client has
+    /// `decide` refuses a request for an outdated version. Other conflicts are retried many times, because the client has
     /// not caused them: quotas or webhooks have changed, or the object of a patch that names no version.
     ///
     /// # Errors
@@ -214,22 +211,20 @@ impl Core {
         &self,
         fence: Option<&Fence>,
         about: (&Resource, &str),
-        mut decide: impl FnMut(Tree) -> F,
+        decide: impl FnMut(Tree) -> F,
     ) -> Result<(T, i64), Status> {
-        for _ in 0..ROUNDS {
-            if let Some(done) = self.try_transact(fence, about, &mut decide).await? {
-                return Ok(done);
-            }
-        }
-        Err(Status::conflict(about.0, about.1, MODIFIED))
+        let done = self.try_transact(ATTEMPTS, fence, about, decide).await?;
+        done.ok_or_else(|| Status::conflict(about.0, about.1, MODIFIED))
     }
 
-    /// Does the same as [`transact`](Self::transact), but gives up sooner, and returns `None` if others are faster.
+    /// Does the same as [`transact`](Self::transact), but returns `None` once others were faster in `max_attempts`
+    /// transactions.
     ///
     /// # Errors
     /// The refusal by `decide` over a current tree; errors of the store.
     pub async fn try_transact<T, F: Future<Output = Result<Decision<T>, Status>>>(
         &self,
+        max_attempts: usize,
         fence: Option<&Fence>,
         about: (&Resource, &str),
         mut decide: impl FnMut(Tree) -> F,
@@ -238,7 +233,7 @@ impl Core {
         let mut current = false;
         let mut attempts = 0;
         let mut pauses = QUOTA_PAUSES_MS.iter().copied().map(Duration::from_millis);
-        while attempts < ATTEMPTS {
+        while attempts < max_attempts {
             let guarded = decide(tree.clone()).await.and_then(|decision| guard(decision, fence, &tree, about));
             match guarded {
                 Ok(Decision::Write(change, given)) => {

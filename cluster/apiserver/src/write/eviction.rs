@@ -38,6 +38,9 @@ use store::mvcc::Tree;
 /// Maximum number of pods that a budget lists as disrupted, the same as upstream's.
 const MAX_DISRUPTED: usize = 2_000;
 
+/// Number of transactions that an eviction tries: few, because its client retries.
+const ATTEMPTS: usize = 6;
+
 const VIOLATES: &str = "Cannot evict pod as it would violate the pod's disruption budget.";
 
 /// The decision on an eviction.
@@ -185,7 +188,7 @@ impl Core {
         let dry_run = dry_run | delete_options(eviction)?.dry_run;
         let decide =
             |tree| async move { Attempt { core: self, tree: &tree, target, caller, dry_run }.evict(eviction).await };
-        let evicted = self.try_transact(caller.fence, (&target.resource, &target.name), decide).await?;
+        let evicted = self.try_transact(ATTEMPTS, caller.fence, (&target.resource, &target.name), decide).await?;
         // This is not a conflict, as in upstream: `kubectl drain` retries after 429, but fails at 409.
         let why = "Cannot evict pod now: its disruption budgets keep changing.";
         evicted.map(|_| ()).ok_or_else(|| Status::too_many_requests(why, 10))
