@@ -30,7 +30,7 @@ const AFTERMATH_NS: Ns = 60 * SECOND_NS;
 /// - There are none while all nodes of all zones are down, or while a small zone is partly down, once the controller
 ///   knows it.
 /// - Otherwise there is at most one per zone and interval. Writes may be delayed and so come closer together, and each
-///   new leader may start with a taint at once.
+///   new leader may start with a taint at once. So may a zone that has lost all its nodes: upstream forgets it too.
 ///
 /// The state of a zone is taken from its nodes in the store. Every taint is a test, and so is every period in which a
 /// node waits for a taint that it must not get. Intervals are not judged while clocks of members run at a wrong rate.
@@ -41,7 +41,16 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     let never = restraints.iter().filter(|restraint| restraint.pace == TaintRate::Never);
     findings.tested(never.filter(|restraint| restraint.waiting).filter(held).count() as u64);
     let mut given: BTreeMap<String, Vec<Ns>> = BTreeMap::new();
+    let mut zones: BTreeMap<&str, String> = BTreeMap::new();
     for commit in &world.commits {
+        match commit.nodes() {
+            (_, Some(node)) => drop(zones.insert(&commit.key, zone_of(node))),
+            (Some(_), None) => {
+                zones.remove(&*commit.key);
+                given.retain(|zone, _| zones.values().any(|left| left == zone));
+            }
+            (None, None) => {}
+        }
         let (Some(old), Some(new)) = commit.nodes() else { continue };
         if is_tainted(old) || !is_tainted(new) {
             continue;
@@ -267,6 +276,22 @@ mod tests {
         taint(&mut history, 10, "a", 0);
         taint(&mut history, 17, "a", 1);
         history.flags(check, "/registry/core/nodes/an1 was tainted for eviction at revision 9: 2 nodes of its zone in 7000 ms, but at most 1 may be");
+    }
+
+    #[test]
+    fn a_zone_starts_anew_once_it_has_had_no_node() {
+        let registered_again = |nodes| {
+            let mut history = ClusterHistoryBuilder::new();
+            zone(&mut history, "a", nodes, 1);
+            zone(&mut history, "b", 1, 0);
+            taint(&mut history, 10, "a", 0);
+            history.at(12).delete("core/nodes/an0");
+            node(&mut history, "an0", "a", false, false);
+            taint(&mut history, 14, "a", 0);
+            history
+        };
+        registered_again(1).passes(check, Guarantee::C33, 2);
+        registered_again(2).flags(check, "2 nodes of its zone in 4000 ms");
     }
 
     #[test]
