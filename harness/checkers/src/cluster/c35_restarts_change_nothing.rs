@@ -2,8 +2,8 @@
 //! alone changes no readiness either.
 
 use super::facts::{
-    DETECTION_NS, NODES, PodLife, SECOND_NS, Timeline, is_active, is_ready, node_is_ready, node_name, pod_lives,
-    pod_node,
+    DETECTION_NS, NODES, PodLife, SECOND_NS, Timeline, condition, is_active, is_ready, is_terminating, node_is_ready,
+    node_name, pod_lives, pod_node,
 };
 use super::{Commit, Pod, World};
 use crate::findings::Findings;
@@ -211,9 +211,14 @@ fn stays(life: &PodLife<'_>, outage: &Outage, known_ns: Ns) -> bool {
     let versions = || life.versions.iter().filter(|version| version.at_ns <= known_ns);
     let before = versions().take_while(|version| version.at_ns <= outage.down_ns).last();
     let containers = |pod: &Pod| pod.spec.as_ref().map(|spec| spec.containers.clone());
+    // A final phase alone is no excuse, because the agent that ends the containers reports it too.
+    let is_disrupted =
+        |pod: &Pod| is_terminating(pod) || (!is_active(pod) && condition(pod, "DisruptionTarget").is_some());
     life.gone.is_none_or(|(gone_ns, _)| gone_ns > known_ns)
-        && versions().all(|version| is_active(version.pod) && restarts(version.pod))
-        && before.is_some_and(|before| versions().all(|version| containers(version.pod) == containers(before.pod)))
+        && versions().all(|version| !is_disrupted(version.pod) && restarts(version.pod))
+        && before.is_some_and(|before| {
+            is_active(before.pod) && versions().all(|version| containers(version.pod) == containers(before.pod))
+        })
 }
 
 fn node_readiness(outage: &Outage, timeline: &Timeline<'_>, findings: &mut Findings) {
@@ -312,6 +317,19 @@ mod tests {
         put_node(&mut lost, false);
         put_pod(&mut lost, false);
         lost.passes(check, Guarantee::C35, 1);
+    }
+
+    #[test]
+    fn a_pod_that_the_agent_calls_failed_must_keep_running_unless_it_was_disrupted() {
+        let failed = |conditions: &str| {
+            let mut builder = builder();
+            let status = format!(r#""phase":"Failed","conditions":[{{"type":"Ready","status":"True"}}{conditions}]"#);
+            builder.at(204).put("core/pods/default/a", &pod("a", "ua", r#""nodeName":"n1""#, &status));
+            builder.exits(0, "ua", "web", "c1", 143);
+            builder
+        };
+        failed("").flags(check, "ended with 143");
+        failed(r#",{"type":"DisruptionTarget","status":"True"}"#).passes(check, Guarantee::C35, 3);
     }
 
     #[test]
