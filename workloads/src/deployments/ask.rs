@@ -16,8 +16,8 @@ const STRATEGIC: &str = "application/strategic-merge-patch+json";
 /// An image that does not exist. The nodes of a trial must not be able to pull it.
 pub const MISSING_IMAGE: &str = "hollow/missing";
 
-/// `progressDeadlineSeconds` of Deployments: short enough that a trial sees stuck rollouts fail.
-const PROGRESS_DEADLINE_S: u32 = 60;
+/// `progressDeadlineSeconds` of Deployments, by turns. With the shorter one, even a `squall` lasts until C21 judges a stuck rollout.
+const PROGRESS_DEADLINES_S: [u32; 2] = [20, 60];
 
 /// `minReadySeconds` of every fourth app.
 const MIN_READY_S: u32 = 1;
@@ -61,6 +61,7 @@ fn collection(resource: &str, namespace: &str) -> String {
         "cronjobs" | "jobs" => "/apis/batch/v1",
         "horizontalpodautoscalers" => "/apis/autoscaling/v2",
         "poddisruptionbudgets" => "/apis/policy/v1",
+        "endpointslices" => "/apis/discovery.k8s.io/v1",
         "networkpolicies" => "/apis/networking.k8s.io/v1",
         "priorityclasses" => "/apis/scheduling.k8s.io/v1",
         _ => "/api/v1",
@@ -163,7 +164,7 @@ fn outside_name(app: u32) -> String {
 
 /// Returns the subsets of these Endpoints: the address for this version of the app, and the next one as not ready. They
 /// are from a range for documentation, so nobody uses them.
-fn outside(version: u32) -> Value {
+pub(super) fn outside(version: u32) -> Value {
     let address = |version: u32| json!([{"ip": format!("192.0.2.{}", version % 250 + 1)}]);
     json!([{
         "addresses": address(version),
@@ -187,7 +188,7 @@ impl ApiWrite {
             "apiVersion": "apps/v1", "kind": "Deployment", "metadata": metadata,
             "spec": {
                 "replicas": replicas,
-                "progressDeadlineSeconds": PROGRESS_DEADLINE_S,
+                "progressDeadlineSeconds": PROGRESS_DEADLINES_S[app as usize % PROGRESS_DEADLINES_S.len()],
                 "minReadySeconds": if app % 4 == 3 { MIN_READY_S } else { 0 },
                 "selector": {"matchLabels": labels},
                 "template": {
@@ -266,6 +267,12 @@ impl ApiWrite {
         Self { content_type: STRATEGIC, ..Self::patch_object(what, resource, name, namespace, patch) }
     }
 
+    /// Returns a request that removes one finalizer, and leaves those of others alone.
+    pub(super) fn lift(resource: &str, namespace: &str, name: &str, finalizer: &str) -> Self {
+        let patch = json!({"metadata": {"$deleteFromPrimitiveList/finalizers": [finalizer]}});
+        Self::patch_strategically("lift", resource, namespace, name, patch)
+    }
+
     /// Returns a request that changes a node.
     pub(super) fn patch_node(what: &'static str, node: &str, patch: &Value) -> Self {
         ask(what, format!("nodes {node}"), Method::PATCH, format!("/api/v1/nodes/{node}"), Some(patch.clone()))
@@ -273,7 +280,7 @@ impl ApiWrite {
 
     pub(super) fn patch_object(what: &'static str, resource: &str, name: &str, namespace: &str, patch: Value) -> Self {
         let path = format!("{}/{name}", collection(resource, namespace));
-        ask(what, format!("{resource} {namespace}/{name}"), Method::PATCH, path, Some(patch))
+        ask(what, object(resource, namespace, name), Method::PATCH, path, Some(patch))
     }
 
     pub(super) fn scale(app: u32, replicas: u32) -> Self {

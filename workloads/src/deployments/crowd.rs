@@ -2,7 +2,7 @@
 //! place of others.
 
 use super::Setting;
-use super::ask::ApiWrite;
+use super::ask::{ApiWrite, JobPod};
 use super::user::{insist, pauses, perform};
 use crate::random::stream;
 use client::Client;
@@ -15,13 +15,20 @@ const ACTION_MS: std::ops::Range<u64> = 1_000..5_000;
 /// Pods per node. Each needs a third of a node, and the apps need the rest.
 const PER_NODE: u64 = 5;
 
+/// CPU request that fits a node only if the scheduler has forgotten every large pod.
+const MOST_OF_A_NODE: &str = "3000m";
+
 /// Share of the actions that are deletions, in thousandths: so few that some pods always wait.
 const DELETE_PERMILLE: u32 = 350;
+
+/// Share of the new pods that are deleted again a moment later, in thousandths. Some wait for their victims to end then.
+const REGRET_PERMILLE: u32 = 250;
 
 /// The priority class of every other pod. It is below the default, so only these pods are preempted.
 const SPARE: &str = "spare";
 
-/// Creates and deletes large pods until the faults end. Then deletes them all, so that whatever waits gets its room.
+/// Creates and deletes large pods until the faults end. Then deletes them all, so that whatever waits gets its room,
+/// and asks each node for that room.
 pub(super) async fn crowd(setting: Setting, api: Client) {
     let mut random = stream(setting.seed, "crowd", 0);
     let all = PER_NODE * setting.nodes.len() as u64;
@@ -32,11 +39,21 @@ pub(super) async fn crowd(setting: Setting, api: Client) {
     }
     while pauses(&setting, random.range(ACTION_MS)).await {
         let number = random.below(all.max(1));
-        perform(&setting, &api, &if random.chance(DELETE_PERMILLE) { delete(number) } else { create(number) }).await;
+        let (deletes, regrets) = (random.chance(DELETE_PERMILLE), random.chance(REGRET_PERMILLE));
+        if !deletes {
+            perform(&setting, &api, &create(number)).await;
+        }
+        if deletes || (regrets && pauses(&setting, ACTION_MS.start).await) {
+            perform(&setting, &api, &delete(number)).await;
+        }
     }
     sometimes!("large pods make room at once");
     for number in 0..all {
         insist(&setting, &api, &delete(number)).await;
+    }
+    for node in &setting.nodes {
+        let pod = JobPod { seconds: 1, code: 0, cpu: MOST_OF_A_NODE, node: Some(node) };
+        insist(&setting, &api, &ApiWrite::run_once(&format!("all-of-{node}"), &pod)).await;
     }
 }
 

@@ -1,10 +1,10 @@
 //! The keeper of the nodes, who labels and taints them, and removes some for a while.
 
-use super::Setting;
 use super::ask::ApiWrite;
-use super::user::{RETRY, pauses, perform};
+use super::user::{RETRY, insist, pauses, perform};
+use super::{Setting, patience};
 use crate::random::stream;
-use api::core::v1::{Node, Taint};
+use api::core::v1::{Node, Pod, Taint};
 use api::{ObjectExt, is_node_ready};
 use client::Client;
 use mark::sometimes;
@@ -50,6 +50,29 @@ pub(super) async fn keeper(setting: Setting, api: Client) {
         while !set_taints(&setting, &api, node, PREFIX, &[]).await {
             rt::time::sleep(RETRY).await;
         }
+    }
+}
+
+/// Runs a pod that selects its node by a label, and then removes the label. The pod must keep running.
+pub(super) async fn unlabel_under_pod(setting: Setting, api: Client) {
+    const NAME: &str = "on-ssd";
+    const LABEL: &str = "example.com/disk";
+    let number = stream(setting.seed, "keeper", 1).below(setting.nodes.len().max(1) as u64);
+    let Some(node) = setting.nodes.get(number as usize) else { return };
+    let label =
+        |value: Option<&str>| ApiWrite::patch_node("label", node, &json!({"metadata": {"labels": {LABEL: value}}}));
+    let spec = json!({"nodeSelector": {LABEL: "ssd"}, "containers": [{"name": "main", "image": "hollow/sleep:1"}]});
+    let create = ApiWrite::create_object("pods", "default", NAME, json!({"metadata": {"name": NAME}, "spec": spec}));
+    // The node may not be registered yet.
+    while !matches!(perform(&setting, &api, &label(Some("ssd"))).await, Answer::Ok { .. }) {
+        if !pauses(&setting, ACTION_MS.start).await {
+            return;
+        }
+    }
+    insist(&setting, &api, &create).await;
+    let runs = |pod: &Pod| pod.status.as_ref().is_some_and(|status| status.phase.as_deref() == Some("Running"));
+    if patience::until(&setting, &api, ("default", NAME), runs).await {
+        insist(&setting, &api, &label(None)).await;
     }
 }
 

@@ -140,18 +140,21 @@ type Person = fn(Setting, Client) -> BoxFuture<'static, ()>;
 /// Starts those who do what is a habit of this trial.
 fn people_with_habits(setting: &Setting) -> Vec<JoinHandle<()>> {
     let mut tasks = Vec::new();
-    let people: [(Habit, &'static str, Person); 11] = [
+    let people: [(Habit, &'static str, Person); 14] = [
         (Habit::Maintenance, "operator", |setting, api| Box::pin(maintenance::node_operator(setting, api))),
         (Habit::Maintenance, "operator", |setting, api| Box::pin(maintenance::pod_operator(setting, api))),
         (Habit::Patience, "patient", |setting, api| Box::pin(patience::large_pods(setting, api))),
         (Habit::ReusedNames, "namesakes", |setting, api| Box::pin(namesakes::namesakes(setting, api))),
         (Habit::ChangingNodes, "keeper", |setting, api| Box::pin(keeper::keeper(setting, api))),
+        (Habit::ChangingNodes, "keeper", |setting, api| Box::pin(keeper::unlabel_under_pod(setting, api))),
         (Habit::ReservedNode, "reservation", |setting, api| Box::pin(reservation::reserve(setting, api))),
         (Habit::EditedBudgets, "budgets", |setting, api| Box::pin(budgets::editor(setting, api))),
         (Habit::Evictions, "evictor", |setting, api| Box::pin(budgets::evictor(setting, api))),
         (Habit::OwnedObjects, "owners", |setting, api| Box::pin(owners::operator(setting, api))),
         (Habit::CrowdedNodes, "crowd", |setting, api| Box::pin(crowd::crowd(setting, api))),
         (Habit::ChangingServices, "services", |setting, api| Box::pin(services::change(setting, api))),
+        (Habit::ChangingServices, "services", |setting, api| Box::pin(services::compete_for_port(setting, api))),
+        (Habit::ChangingServices, "services", |setting, api| Box::pin(services::migrate(setting, api))),
     ];
     for (_, name, person) in people.into_iter().filter(|(habit, ..)| setting.has(*habit)) {
         tasks.push(rt::task::spawn(name, person(setting.clone(), setting.client(0))));

@@ -111,10 +111,5 @@ fn dependent(owner: &str, number: u64) -> (&'static str, String) {
 fn lift(owner: &str) -> Vec<ApiWrite> {
     let names =
         std::iter::once(("configmaps", owner.to_owned())).chain((0..DEPENDENTS).map(|number| dependent(owner, number)));
-    // Other finalizers belong to the garbage collector. A patch that lists what it removes leaves them alone.
-    let lift = |(resource, name): (&str, String)| {
-        let patch = json!({"metadata": {"$deleteFromPrimitiveList/finalizers": [FINALIZER]}});
-        ApiWrite::patch_strategically("lift", resource, NAMESPACE, &name, patch)
-    };
-    names.map(lift).collect()
+    names.map(|(resource, name)| ApiWrite::lift(resource, NAMESPACE, &name, FINALIZER)).collect()
 }

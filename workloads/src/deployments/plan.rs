@@ -124,7 +124,7 @@ impl Planner {
     }
 
     /// Returns the actions that clean up the user's apps. Afterwards every app exists and none is paused. Two thirds of
-    /// the broken ones are repaired; the others must be reported as past their progress deadline.
+    /// the broken ones are repaired, and a few others break now; these must be reported as past their progress deadline.
     pub fn tidy(&mut self) -> Vec<Action> {
         let apps = self.apps.clone();
         let mut actions = Vec::new();
@@ -139,6 +139,8 @@ impl Planner {
             }
             if app.broken && self.random.chance(667) {
                 actions.push(Action::Roll { app: app.number, version: app.good, broken: false });
+            } else if self.random.chance(100) {
+                actions.push(Action::Roll { app: app.number, version: app.version + 1, broken: true });
             }
         }
         actions

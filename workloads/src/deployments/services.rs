@@ -1,10 +1,14 @@
-//! A user who applies several Services at once, each through another server.
+//! Users of Services: one applies several at once, each through another server; two want the same node port; and one moves a
+//! Service into the cluster.
 
 use super::Setting;
-use super::ask::ApiWrite;
-use super::user::{insist, pauses, perform};
+use super::ask::{ApiWrite, outside};
+use super::network::SINGLE;
+use super::user::{RETRY, attempt, insist, pauses, perform};
 use crate::random::stream;
-use client::Client;
+use api::ObjectExt;
+use api::discovery::v1::EndpointSlice;
+use client::{Client, ListOptions};
 use futures::future::join_all;
 use record::POD_PORT;
 use rt::random::Random;
@@ -13,6 +17,17 @@ use std::time::Duration;
 
 const NAMESPACE: &str = "default";
 const NAMES: [&str; 2] = ["left", "right"];
+
+/// The Services that want the same node port, the port, and their finalizer.
+const RIVALS: [&str; 2] = ["blue", "green"];
+const NODE_PORT: u16 = 30_010;
+const FINALIZER: &str = "example.com/load-balancer";
+
+/// The Service that moves into the cluster.
+const MIGRATED: &str = "migrated";
+
+/// Selects the slices that are made from pods, and not from Endpoints.
+const OF_CONTROLLER: &str = "endpointslice.kubernetes.io/managed-by=endpointslice-controller.k8s.io";
 
 /// Name of a pod that these Services select and that is never ready.
 const UNREADY: &str = "unready";
@@ -39,11 +54,64 @@ pub(super) async fn change(setting: Setting, api: Client) {
     for write in NAMES.map(create).iter().chain([&unready_pod()]) {
         insist(&setting, &api, write).await;
     }
-    rt::time::sleep(LAST_CHANGE.min(Duration::from_nanos(setting.config.calm_ns / 5))).await;
+    until_last_change(&setting).await;
     // A proxy applies the first change at once, and those that follow it closely together.
     for write in [edits(&mut random), edits(&mut random)].iter().flatten() {
         insist(&setting, &api, write).await;
     }
+}
+
+/// Creates and deletes two Services that want the same node port, until the faults end. A finalizer holds them for a while, as that
+/// of a cloud's load balancer does.
+pub(super) async fn compete_for_port(setting: Setting, api: Client) {
+    let mut random = stream(setting.seed, "services", 1);
+    let lift = |name| ApiWrite::lift("services", NAMESPACE, name, FINALIZER);
+    while pauses(&setting, random.range(ACTION_MS)).await {
+        let name = RIVALS[random.below(2) as usize];
+        let delete = ApiWrite::delete_object("services", NAMESPACE, name, json!({}));
+        perform(&setting, &api, &if random.chance(600) { delete } else { lift(name) }).await;
+        for name in RIVALS {
+            let spec = json!({"type": "NodePort", "selector": {"set": UNREADY}, "ports": [{"port": 80, "nodePort": NODE_PORT}]});
+            let body = json!({"metadata": {"name": name, "finalizers": [FINALIZER]}, "spec": spec});
+            // A port that is taken makes the request invalid.
+            attempt(&setting, &api, &ApiWrite::create_object("services", NAMESPACE, name, body)).await;
+        }
+    }
+    // A creation of unknown outcome may still arrive.
+    rt::time::sleep(RETRY).await;
+    for name in RIVALS {
+        insist(&setting, &api, &lift(name)).await;
+    }
+}
+
+/// Points a Service first at a server outside of the cluster, and later at pods. After the faults, deletes its EndpointSlices.
+pub(super) async fn migrate(setting: Setting, api: Client) {
+    let mut random = stream(setting.seed, "services", 2);
+    let metadata = json!({"name": MIGRATED});
+    let service =
+        json!({"metadata": metadata, "spec": {"ports": [{"name": "http", "port": 80, "targetPort": "http"}]}});
+    let endpoints = json!({"metadata": metadata, "subsets": outside(1)});
+    for (resource, body) in [("services", service), ("endpoints", endpoints)] {
+        insist(&setting, &api, &ApiWrite::create_object(resource, NAMESPACE, MIGRATED, body)).await;
+    }
+    pauses(&setting, random.below(setting.config.faults_ns.max(1)) / 1_000_000).await;
+    let selector = json!({"spec": {"selector": {"app": SINGLE}}});
+    insist(&setting, &api, &ApiWrite::patch_object("change", "services", MIGRATED, NAMESPACE, selector)).await;
+    pauses(&setting, u64::MAX).await;
+    until_last_change(&setting).await;
+    let label_selector = format!("kubernetes.io/service-name={MIGRATED},{OF_CONTROLLER}");
+    let Ok(slices) =
+        api.list::<EndpointSlice>(NAMESPACE, &ListOptions { label_selector, ..ListOptions::default() }).await
+    else {
+        return;
+    };
+    for slice in &slices.items {
+        insist(&setting, &api, &ApiWrite::delete_object("endpointslices", NAMESPACE, slice.name(), json!({}))).await;
+    }
+}
+
+async fn until_last_change(setting: &Setting) {
+    rt::time::sleep(LAST_CHANGE.min(Duration::from_nanos(setting.config.calm_ns / 5))).await;
 }
 
 fn create(name: &str) -> ApiWrite {

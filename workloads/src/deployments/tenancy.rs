@@ -1,14 +1,19 @@
-//! Users who create namespaces, fill them, delete them as they are, and want them again.
+//! Users who create namespaces, fill them, delete them while a colleague still writes there, and want them again.
 
 use super::Setting;
 use super::ask::ApiWrite;
 use super::shape;
 use super::user::{RETRY, insist, pauses, perform};
 use crate::random::stream;
+use api::ObjectExt;
+use api::core::v1::Namespace;
 use client::Client;
+use futures::future::join;
 use mark::sometimes;
 use record::Answer;
+use rt::random::Random;
 use serde_json::{Value, json};
+use std::time::Duration;
 
 /// Time until a namespace is deleted, and until it is wanted again.
 const STAY_MS: std::ops::Range<u64> = 500..12_000;
@@ -17,38 +22,55 @@ const AWAY_MS: std::ops::Range<u64> = 50..4_000;
 /// Number of tenants, each with a namespace.
 pub(super) const TENANTS: u32 = 2;
 
-/// Finalizer of an object that keeps its namespace.
+/// Finalizer that keeps a namespace: on the namespace itself, or on an object in it.
 const FINALIZER: &str = "example.com/keep";
+
+/// Time before the last finalizer of a namespace is lifted. The namespace is mostly empty by then.
+const LAST_LIFT: Duration = Duration::from_secs(10);
 
 /// Creates and deletes a namespace until the faults end. It is deleted then.
 pub(super) async fn tenant(setting: Setting, api: Client, number: u32) {
     let mut random = stream(setting.seed, "tenancy", number);
     let namespace = &format!("short-lived-{number}");
+    let delete = ApiWrite::delete_object("namespaces", "", namespace, json!({}));
+    let late = ApiWrite::create_object("configmaps", namespace, "late", json!({"metadata": {"name": "late"}}));
+    let lift_kept = ApiWrite::lift("configmaps", namespace, "kept", FINALIZER);
+    let lift_own = ApiWrite::lift("namespaces", "", namespace, FINALIZER);
+    let colleague = setting.client(1);
     while pauses(&setting, random.range(AWAY_MS)).await {
-        let mut created = perform(&setting, &api, &ApiWrite::namespace(namespace)).await;
+        let body = json!({"metadata": {"name": namespace, "finalizers": finalizers(&mut random)}});
+        let mut created = perform(&setting, &api, &ApiWrite::create_object("namespaces", "", namespace, body)).await;
         if let Answer::Refused { code: 409, .. } = created {
             sometimes!("user waits for the name of a deleted namespace");
+            if random.chance(400) {
+                perform(&setting, &api, &lift_own).await;
+            }
             continue;
         }
         for (resource, name, body) in contents(namespace, &mut random) {
             created = perform(&setting, &api, &ApiWrite::create_object(resource, namespace, name, body)).await;
         }
         pauses(&setting, random.range(STAY_MS)).await;
-        let deleted = perform(&setting, &api, &ApiWrite::delete_object("namespaces", "", namespace, json!({}))).await;
+        let (deleted, _) = join(perform(&setting, &api, &delete), perform(&setting, &colleague, &late)).await;
         if matches!((created, deleted), (Answer::Ok { .. }, Answer::Ok { .. })) {
             sometimes!("user deletes a namespace that is full");
         }
         pauses(&setting, random.range(AWAY_MS)).await;
-        perform(&setting, &api, &lift(namespace)).await;
+        perform(&setting, &api, &lift_kept).await;
     }
-    insist(&setting, &api, &ApiWrite::delete_object("namespaces", "", namespace, json!({}))).await;
+    // Another request to delete it would make up for a removal that the server has missed.
+    if !api.get::<Namespace>("", namespace).await.is_ok_and(|found| found.is_terminating()) {
+        insist(&setting, &api, &delete).await;
+    }
     // A creation of unknown outcome may still arrive.
     rt::time::sleep(RETRY).await;
-    insist(&setting, &api, &lift(namespace)).await;
+    insist(&setting, &api, &lift_kept).await;
+    rt::time::sleep(LAST_LIFT).await;
+    insist(&setting, &api, &lift_own).await;
 }
 
 /// Returns what a namespace is filled with: resources, names and bodies.
-fn contents(namespace: &str, random: &mut rt::random::Random) -> Vec<(&'static str, &'static str, Value)> {
+fn contents(namespace: &str, random: &mut Random) -> Vec<(&'static str, &'static str, Value)> {
     let metadata = |name: &str| json!({"name": name, "namespace": namespace});
     let labels = json!({"app": "temporary"});
     let pod = json!({"metadata": metadata("pod"), "spec": shape::draw(random)});
@@ -66,10 +88,7 @@ fn contents(namespace: &str, random: &mut rt::random::Random) -> Vec<(&'static s
     });
     let service = json!({"metadata": metadata("web"), "spec": {"selector": labels, "ports": [{"port": 80}]}});
     let budget = json!({"metadata": metadata("web"), "spec": {"minAvailable": 1, "selector": {"matchLabels": labels}}});
-    let mut held = json!({"metadata": metadata("kept")});
-    if random.chance(400) {
-        held["metadata"]["finalizers"] = json!([FINALIZER]);
-    }
+    let held = json!({"metadata": {"name": "kept", "finalizers": finalizers(random)}});
     vec![
         ("configmaps", "kept", held),
         ("pods", "pod", pod),
@@ -79,7 +98,6 @@ fn contents(namespace: &str, random: &mut rt::random::Random) -> Vec<(&'static s
     ]
 }
 
-fn lift(namespace: &str) -> ApiWrite {
-    let patch = json!({"metadata": {"$deleteFromPrimitiveList/finalizers": [FINALIZER]}});
-    ApiWrite::patch_strategically("lift", "configmaps", namespace, "kept", patch)
+fn finalizers(random: &mut Random) -> Value {
+    if random.chance(400) { json!([FINALIZER]) } else { json!([]) }
 }

@@ -39,7 +39,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
 }
 
 fn judge(world: &World<'_>, key: &str, deleted: &Commit, until_ns: Ns, held: &Held<'_>, findings: &mut Findings) {
-    let namespace = key.strip_prefix(NAMESPACES).or_else(|| namespace_of(key)).unwrap_or_default();
+    let namespace = scope(key).unwrap_or_default();
     let held_ns = held.until_ns.get(namespace).copied().unwrap_or(0);
     let grace_ns = held.grace_ns.get(namespace).copied().unwrap_or(0);
     let from_ns = world.quiet_ns.max(deleted.at_ns).max(held_ns);
@@ -56,7 +56,12 @@ fn judge(world: &World<'_>, key: &str, deleted: &Commit, until_ns: Ns, held: &He
     }
 }
 
-/// What may delay deletions in each namespace.
+/// Returns the namespace that an object is, or is in.
+fn scope(key: &str) -> Option<&str> {
+    key.strip_prefix(NAMESPACES).or_else(|| namespace_of(key))
+}
+
+/// The things that may delay deletions in each namespace.
 struct Held<'a> {
     /// Time from which no object has a user's finalizer.
     until_ns: BTreeMap<&'a str, Ns>,
@@ -68,7 +73,7 @@ impl<'a> Held<'a> {
     fn new(world: &World<'_>, timeline: &Timeline<'a>) -> Self {
         let mut held = Self { until_ns: BTreeMap::new(), grace_ns: BTreeMap::new() };
         for (key, history) in timeline.below(REGISTRY) {
-            let Some(namespace) = namespace_of(key) else { continue };
+            let Some(namespace) = scope(key) else { continue };
             let last = history
                 .iter()
                 .rposition(|commit| commit.new.as_deref().is_some_and(|new| has_foreign_finalizer(new.metadata())));
@@ -111,6 +116,18 @@ mod tests {
         history(130, Some(189)).passes(check, Guarantee::C49, 1);
         history(300, Some(340)).passes(check, Guarantee::C49, 1);
         history(570, None).passes(check, Guarantee::C49, 0);
+    }
+
+    #[test]
+    fn a_namespace_may_stay_while_a_finalizer_of_its_own_holds_it() {
+        let mut history = ClusterHistoryBuilder::new();
+        let metadata = r#""name":"n","uid":"uid-n","deletionTimestamp":"2030-01-01T00:00:00Z""#;
+        history
+            .at(120)
+            .put("core/namespaces/n", &format!(r#"{{"metadata":{{{metadata},"finalizers":["example.com/x"]}}}}"#));
+        history.passes(check, Guarantee::C49, 0);
+        history.at(300).put("core/namespaces/n", &format!(r#"{{"metadata":{{{metadata}}}}}"#));
+        history.flags(check, "still being deleted at 600 s");
     }
 
     #[test]

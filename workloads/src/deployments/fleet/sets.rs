@@ -22,11 +22,21 @@ pub(super) fn stateful(random: &mut Random) -> Routine {
     let action = |random: &mut Random| match random.below(10) {
         0..=2 => vec![change("statefulsets", "db", &json!({"replicas": random.below(5)}))],
         3..=6 => vec![change("statefulsets", "db", &with_image("db", draw_image(random)))],
-        7..=8 => vec![ApiWrite::delete_pod(NAMESPACE, &format!("db-{}", random.below(3)))],
+        7 => vec![ApiWrite::delete_pod(NAMESPACE, &format!("db-{}", random.below(3)))],
+        8 => reset_replica(random),
         _ => vec![delete("statefulsets", "db", "Background"), database(random)],
     };
-    let last = vec![change("statefulsets", "db", &with_image("db", IMAGES[0]))];
+    let mut last = vec![change("statefulsets", "db", &with_image("db", IMAGES[0]))];
+    if random.chance(500) {
+        last.extend(reset_replica(random));
+    }
     Routine { first: vec![database(random)], action, pause_ms: 1_000..12_000, last }
+}
+
+/// Returns the requests that make a replica start again without its data.
+fn reset_replica(random: &mut Random) -> Vec<ApiWrite> {
+    let pod = format!("db-{}", random.below(3));
+    vec![delete("persistentvolumeclaims", &format!("data-{pod}"), "Background"), ApiWrite::delete_pod(NAMESPACE, &pod)]
 }
 
 fn database(random: &mut Random) -> ApiWrite {
