@@ -124,7 +124,7 @@ pub fn admit(tree: &Tree, pods: &Arc<Resource>, pod: &mut Value) -> Result<(), S
     }
     // Validation refuses a spec that cannot be read, with the path of the mistake.
     if let Some(mountable) = account.mountable()
-        && let Ok(spec) = serde_json::from_value::<PodSpec>(Value::Object(spec.clone()))
+        && let Ok(spec) = PodSpec::deserialize(&Value::Object(spec.clone()))
     {
         mountable.check(&spec).map_err(|why| forbidden(&why))?;
     }

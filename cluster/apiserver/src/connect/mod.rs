@@ -117,8 +117,7 @@ pub async fn answer(
 
 fn read<T: DeserializeOwned>(tree: &Tree, kind: &str, namespace: &str, name: &str) -> Result<T, Status> {
     let resource = row(kind)?;
-    let stored = object(tree, resource, namespace, name).ok_or_else(|| Status::not_found(resource, name))?;
-    serde_json::from_value(stored.decode()?).map_err(Status::internal)
+    object(tree, resource, namespace, name).ok_or_else(|| Status::not_found(resource, name))?.typed()
 }
 
 fn row(kind: &str) -> Result<&'static Arc<Resource>, Status> {

@@ -74,7 +74,7 @@ fn choose(core: &Core, tree: &Tree, service: &Service, port: &str, without_pod: 
 fn slices(tree: &Tree, namespace: &str, service: &str) -> Result<Vec<EndpointSlice>, Status> {
     let mut slices = Vec::new();
     for stored in list::objects(tree, resource::of::<EndpointSlice>(), namespace) {
-        let slice: EndpointSlice = serde_json::from_value(stored.decode()?).map_err(Status::internal)?;
+        let slice: EndpointSlice = stored.typed()?;
         if slice.labels().get(SERVICE_NAME).is_some_and(|its| its == service) {
             slices.push(slice);
         }

@@ -15,7 +15,7 @@ use api::document::{self, head};
 use api::{Resource, Status};
 use bytes::Bytes;
 use memchr::memchr;
-use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
+use serde::de::{DeserializeOwned, DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_json::{Map, Value};
 use std::borrow::Cow;
 use std::fmt;
@@ -147,6 +147,15 @@ impl Stored {
     /// Those of [`Self::write`], and 500 if the object does not have this type.
     pub fn read<'a, T: serde::Deserialize<'a>>(&'a self) -> Result<T, Status> {
         serde_json::from_slice(self.json()?).map_err(|error| self.unknown(error))
+    }
+
+    /// Deserializes the object, with its version.
+    ///
+    /// # Errors
+    /// Those of [`Self::write`], or the object does not fit the type.
+    pub fn typed<T: DeserializeOwned>(&self) -> Result<T, Status> {
+        // From a reference, as in `api`: for an owned value, serde would generate the code of each type again.
+        T::deserialize(&self.decode()?).map_err(Status::internal)
     }
 
     /// Parses only the fields at these paths, whose names are separated by dots.

@@ -234,7 +234,7 @@ fn delete_options(eviction: &Value) -> Result<DeleteOptions, Status> {
 }
 
 fn budgets_of(tree: &Tree, namespace: &str) -> Result<Vec<PodDisruptionBudget>, Status> {
-    list::objects(tree, budgets(), namespace).iter().map(|budget| read(&budget.decode()?)).collect()
+    list::objects(tree, budgets(), namespace).iter().map(|budget| budget.typed()).collect()
 }
 
 fn read<T: serde::de::DeserializeOwned>(object: &Value) -> Result<T, Status> {

@@ -22,6 +22,7 @@ use readings::{History, Key, Readings, Used};
 use rt::lock;
 use rt::task::AbortOnDrop;
 use rt::time::{Instant, sleep, timeout};
+use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -144,7 +145,7 @@ impl Usage {
 async fn nodes(core: &Core) -> Vec<Node> {
     let everything = Target::collection(resource::of::<Node>(), "");
     let stored = core.selected(&everything, &ListOptions::default()).await.unwrap_or_default();
-    stored.iter().filter_map(|node| serde_json::from_value(node.decode().ok()?).ok()).collect()
+    stored.iter().filter_map(|node| node.typed().ok()).collect()
 }
 
 /// Answers a get or a list of NodeMetrics or PodMetrics.
@@ -164,7 +165,7 @@ pub async fn answer(core: &Arc<Core>, target: &Target, query: &Query) -> Result<
     let used = Measured::of(&core.usage.lock());
     let mut items = Vec::new();
     for stored in selected {
-        let Ok(metadata) = serde_json::from_value::<ObjectMeta>(stored.decode()?["metadata"].take()) else { continue };
+        let Ok(metadata) = ObjectMeta::deserialize(&stored.decode()?["metadata"]) else { continue };
         items.extend(if is_nodes { used.node(metadata) } else { used.pod(metadata) });
     }
     let kind = &*target.resource.kind;
