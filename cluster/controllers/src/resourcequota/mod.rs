@@ -15,6 +15,8 @@
 //! that they hold everything that the quota had been charged for, and it is written only if the quota has not been
 //! charged since (`a_recount_waits_for_what_is_charged_already`). A resource is counted only after its limit is in the status,
 //! because until then admission lets objects pass without a charge (`a_new_resource_is_limited_before_it_is_counted`).
+//! A charge that the controller sees only after the end of its object is taken back then
+//! (`a_charge_that_is_seen_after_its_pod_is_gone_leads_to_a_recount`).
 
 #[cfg(test)]
 mod tests;
@@ -23,10 +25,10 @@ use crate::lag;
 use api::core::v1::{PersistentVolumeClaim, Pod, ResourceQuota, ResourceQuotaStatus, Service};
 use api::k8s_openapi::api::resource::v1::ResourceClaim;
 use api::quota::{self, Amounts, Footprint, pods};
-use api::{ObjectExt, ObjectMeta, Resource, Timestamp};
+use api::{Object, ObjectExt, ObjectMeta, Resource, Timestamp};
 use client::{Caches, Key, Now, Plan, Row, Watch, Write};
 use rt::lock;
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -40,27 +42,57 @@ const RECOUNT: Duration = Duration::from_secs(300);
 const UNKNOWN_KIND: Duration = Duration::from_secs(30);
 
 fn watches() -> Vec<Watch> {
-    // Every quota is counted once in each term, because nobody did that before the election.
-    let known = Mutex::<BTreeSet<Key>>::default();
-    let quotas = move |caches: &Caches, quota: &ResourceQuota| {
-        let key = Key::of(quota);
-        if caches.get::<ResourceQuota>(&key.namespace, &key.name).is_none() {
-            lock(&known).remove(&key);
-            return vec![key];
-        }
-        let is_new = lock(&known).insert(key.clone());
-        if is_new || !is_enforced(quota) { vec![key] } else { Vec::new() }
-    };
+    let recounts = Recounts::default();
+    let [of_quotas, of_pods, of_others] = [(); 3].map(|()| recounts.clone());
     vec![
-        Watch::map::<ResourceQuota>(quotas),
-        Watch::map::<Pod>(freed_by_pod),
-        Watch::map::<Service>(|caches, service| limiting(caches, Service::resource(), service.namespace())),
-        Watch::map::<PersistentVolumeClaim>(|caches, claim| {
-            limiting(caches, PersistentVolumeClaim::resource(), claim.namespace())
+        Watch::map::<ResourceQuota>(move |caches, quota| of_quotas.after_change(caches, quota)),
+        Watch::map::<Pod>(move |caches, pod| of_pods.after_release(caches, Pod::resource(), freed_by_pod(caches, pod))),
+        recounts.on_any_change::<Service>(),
+        recounts.on_any_change::<PersistentVolumeClaim>(),
+        recounts.on_any_change::<ResourceClaim>(),
+        Watch::every(is_only_counted, move |caches, resource, metadata| {
+            of_others.after_release(caches, resource, freed_by_deletion(caches, resource, metadata))
         }),
-        Watch::map::<ResourceClaim>(|caches, claim| limiting(caches, ResourceClaim::resource(), claim.namespace())),
-        Watch::every(is_only_counted, freed_by_deletion),
     ]
+}
+
+/// For each quota seen in this term, the revision at which something was last given back to it, until the cache shows a
+/// newer quota. An older one may lack the charge for what was given back, so a recount that finds it right proves nothing.
+#[derive(Clone, Default)]
+struct Recounts(Arc<Mutex<BTreeMap<Key, Option<i64>>>>);
+
+impl Recounts {
+    /// Returns the key of a changed quota, if it needs a recount.
+    fn after_change(&self, caches: &Caches, quota: &ResourceQuota) -> Vec<Key> {
+        let key = Key::of(quota);
+        let mut released = lock(&self.0);
+        let Some(cached) = caches.get::<ResourceQuota>(&key.namespace, &key.name) else {
+            released.remove(&key);
+            return vec![key];
+        };
+        // Every quota is counted once in each term, because nobody did that before the election.
+        let is_due = released.get(&key) != Some(&None) || !is_enforced(quota);
+        let version = cached.resource_version().parse().unwrap_or(i64::MAX);
+        released.entry(key.clone()).or_default().take_if(|revision| *revision <= version);
+        if is_due { vec![key] } else { Vec::new() }
+    }
+
+    /// Notes that an object of a kind may have given something back to these quotas, and returns them.
+    fn after_release(&self, caches: &Caches, resource: &Resource, quotas: Vec<Key>) -> Vec<Key> {
+        for key in &quotas {
+            let mut released = lock(&self.0);
+            let revision = released.entry(key.clone()).or_default();
+            *revision = Some(caches.revision(resource)).max(*revision);
+        }
+        quotas
+    }
+
+    fn on_any_change<T: Object>(&self) -> Watch {
+        let recounts = self.clone();
+        Watch::map::<T>(move |caches, object| {
+            recounts.after_release(caches, T::resource(), limiting(caches, T::resource(), object.namespace()))
+        })
+    }
 }
 
 /// Returns whether objects of a kind use nothing but their number.
