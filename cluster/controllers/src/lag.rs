@@ -5,7 +5,7 @@ use client::{Caches, Plan};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Delay before the next try if a cache did not catch up when it was asked to.
+/// Delay before the next try if a cache is behind: many times what a watch usually needs.
 pub(crate) const RETRY: Duration = Duration::from_secs(2);
 
 /// Returns a plan that waits for the cache of `T`, or `None` if that has everything up to this version of `object`.

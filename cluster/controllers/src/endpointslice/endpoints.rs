@@ -2,9 +2,8 @@
 //!
 //! Subsets are sorted by ports and then addresses. Upstream sorts them by hash, and clients can rely on neither order.
 
-use super::CATCH_UP;
 use super::endpoint::{self, HEADLESS, TRIGGER_TIME};
-use crate::pod;
+use crate::{lag, pod};
 use api::core::v1::{EndpointAddress, EndpointPort, EndpointSubset, Endpoints, Namespace, Pod, Service};
 use api::service::is_headless;
 use api::{ObjectExt, ObjectMeta};
@@ -55,7 +54,7 @@ fn without_service(left: &Endpoints, known: i64) -> Plan {
         return Plan::write(Write::delete(left).with_version(left.resource_version()));
     }
     let mut plan = Plan::nothing();
-    plan.requeue(CATCH_UP);
+    plan.requeue(lag::RETRY);
     plan
 }
 

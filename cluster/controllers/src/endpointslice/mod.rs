@@ -27,9 +27,6 @@ use api::core::v1::{Namespace, Node, Pod, Service};
 use api::discovery::v1::EndpointSlice;
 use client::{Caches, Key, Now, Plan, Row, Watch};
 
-/// Delay before the next look if a cache is behind: many times what a watch usually needs.
-const CATCH_UP: std::time::Duration = std::time::Duration::from_secs(2);
-
 /// The controller of EndpointSlices.
 pub const SLICES: Row = Row { name: "endpoint-slice-controller", watches: watch_slices, reconcile: reconcile_slices };
 

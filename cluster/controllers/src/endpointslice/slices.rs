@@ -1,11 +1,10 @@
 //! Plans the EndpointSlices of a Service.
 
-use super::CATCH_UP;
 use super::endpoint::{self, HEADLESS, TRIGGER_TIME};
 use super::hints::{self, Zones};
 use super::pack::{self, EndpointKey, Packed};
 use crate::name::Names;
-use crate::pod;
+use crate::{lag, pod};
 use api::core::v1::{Node, Pod, Service};
 use api::discovery::v1::{Endpoint, EndpointPort, EndpointSlice};
 use api::service::is_headless;
@@ -85,7 +84,7 @@ pub(super) fn plan_without_service(slices: &[Arc<EndpointSlice>], known: i64) ->
             plan.writes.push(Write::delete(&**slice).with_version(slice.resource_version()));
         } else {
             mark::sometimes!("a slice was seen before its service");
-            plan.requeue(CATCH_UP);
+            plan.requeue(lag::RETRY);
         }
     }
     plan
@@ -116,7 +115,7 @@ fn desired(view: &ServiceView<'_>, family: &str, plan: &mut Plan) -> BTreeMap<Po
             // Without the node, the zone is unknown. Either the node is not cached yet, or the pod will soon go, too.
             mark::sometimes!("a pod's node is unknown to the slice controller");
             plan.wait(format!("node {} of pod {} is not in the cache yet", pod::node(pod), pod.name()));
-            plan.requeue(CATCH_UP);
+            plan.requeue(lag::RETRY);
             continue;
         }
         let ports = endpoint::endpoint_ports(view.service, pod);

@@ -12,7 +12,7 @@
 //! **Invariant:** every delete names the UID that was judged (`a_pod_of_the_same_name_is_not_taken_for_the_old_one`).
 
 use crate::taints::{self, NO_EXECUTE, NO_SCHEDULE, OUT_OF_SERVICE};
-use crate::{Config, disruption_target, pod};
+use crate::{Config, disruption_target, lag, pod};
 use api::core::v1::{Node, Pod};
 use api::{ObjectExt, is_node_ready};
 use client::{Caches, Controller, Key, Now, Plan, Watch, Write};
@@ -22,8 +22,6 @@ use std::time::Duration;
 
 /// Time for which a node must be missing. If its object was deleted by mistake, the kubelet registers the node again.
 const QUARANTINE: Duration = Duration::from_secs(40);
-/// Delay before the next look if the cache of nodes is behind.
-const CATCH_UP: Duration = Duration::from_secs(2);
 /// Limit on deletes of ended pods per plan: a plan is a list in memory, and the next one follows at once.
 const DELETES_PER_PLAN: usize = 100;
 
@@ -134,7 +132,7 @@ fn plan(pod: &Pod, node: Option<&Node>, missing: Option<Duration>, known: i64, n
             plan.requeue(QUARANTINE - missing);
         } else if pod.resource_version().parse::<i64>().is_ok_and(|version| version > known) {
             plan.wait("waiting for the cache of nodes");
-            plan.requeue(CATCH_UP);
+            plan.requeue(lag::RETRY);
         } else {
             mark::sometimes!("a pod's node is gone");
             plan.writes = force(pod, Some("PodGC: node no longer exists"), now);
