@@ -24,6 +24,13 @@ pub fn is_schedulable(node: &Value) -> bool {
         && taints.iter().all(|taint| taint["effect"] == "PreferNoSchedule")
 }
 
+/// Returns whether a DaemonSet without tolerations of its own comes to have a pod on a node. Taints that stand for
+/// conditions of the node are tolerated or go with their cause.
+pub fn is_open_to_daemons(node: &Value) -> bool {
+    let is_condition = |taint: &Value| taint["key"].as_str().is_some_and(|key| key.starts_with("node.kubernetes.io/"));
+    list(&node["spec"]["taints"]).iter().all(|taint| taint["effect"] == "PreferNoSchedule" || is_condition(taint))
+}
+
 /// Returns the nodes to which any pod can be scheduled, of which there is at least one.
 ///
 /// # Errors

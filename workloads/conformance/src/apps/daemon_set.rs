@@ -47,7 +47,10 @@ pub(super) async fn launch(context: &Context) -> Outcome<Vec<Value>> {
 }
 
 async fn runs_everywhere(context: &Context, wanted: &str) -> Outcome<Vec<Value>> {
-    runs_on(context, &names(&nodes::schedulable(context).await?), wanted).await
+    let mut nodes = context.cluster("v1", "nodes").list("").await?;
+    nodes.retain(nodes::is_open_to_daemons);
+    ensure(!nodes.is_empty(), "all nodes are tainted")?;
+    runs_on(context, &names(&nodes), wanted).await
 }
 
 /// Waits until exactly these nodes have a ready pod of an image, and the status says so.

@@ -96,6 +96,8 @@ pub async fn pods_run(context: &Context, labels: &str, replicas: usize) -> Outco
 /// # Errors
 /// One of them is refused, or has no effect.
 pub async fn has_scale(objects: &Objects<'_>, name: &str) -> Outcome {
+    // The pod may run before its controller has counted it.
+    objects.wait_for(name, "counts its pod", SOON, |object| status(object, "replicas") == 1).await?;
     let mut scale = objects.read(&format!("/{name}/scale")).await?;
     equal("spec.replicas of the scale", &scale["spec"]["replicas"], 1)?;
     equal("status.replicas of the scale", &scale["status"]["replicas"], 1)?;
