@@ -4,7 +4,7 @@
 use super::Setting;
 use super::ask::{ApiWrite, outside};
 use super::network::SINGLE;
-use super::user::{RETRY, attempt, insist, pauses, perform};
+use super::user::{RETRY, attempt, insist, outlast_faults, pauses, perform};
 use crate::random::stream;
 use api::ObjectExt;
 use api::discovery::v1::EndpointSlice;
@@ -97,7 +97,7 @@ pub(super) async fn migrate(setting: Setting, api: Client) {
     pauses(&setting, random.below(setting.config.faults_ns.max(1)) / 1_000_000).await;
     let selector = json!({"spec": {"selector": {"app": SINGLE}}});
     insist(&setting, &api, &ApiWrite::patch_object("change", "services", MIGRATED, NAMESPACE, selector)).await;
-    pauses(&setting, u64::MAX).await;
+    outlast_faults(&setting).await;
     until_last_change(&setting).await;
     let label_selector = format!("kubernetes.io/service-name={MIGRATED},{OF_CONTROLLER}");
     let Ok(slices) =

@@ -171,6 +171,11 @@ fn answer_of_error(error: Error) -> Answer {
     }
 }
 
+/// Waits until the faults end.
+pub(super) async fn outlast_faults(setting: &Setting) {
+    pauses(setting, u64::MAX).await;
+}
+
 /// Waits, but not beyond the end of the faults, because users must then clean up immediately. Returns whether the
 /// faults continue.
 pub(super) async fn pauses(setting: &Setting, ms: u64) -> bool {
