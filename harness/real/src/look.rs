@@ -17,6 +17,7 @@ use record::{Cached, KeyValue, Observation, SAMPLE_NS, WatchEvent};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -46,6 +47,10 @@ pub(crate) struct Samples {
     pub(crate) observations: Vec<Observation>,
     /// The most keys and the longest wait of each queue, by process, component and queue.
     pub(crate) queues: BTreeMap<String, (u64, Ns)>,
+    /// The longest time that may have passed between a change and its observation.
+    pub(crate) longest_delay_ns: Ns,
+    /// The last time at which a server was asked that then had no revision after the last reported one.
+    complete_ns: Ns,
     /// The last revision that was reported.
     revision: i64,
     /// Per member, the last Raft index that it was seen to have applied, and the time at which that index was first
@@ -152,8 +157,9 @@ impl Looks {
     pub(crate) async fn look(&self, server: &Server) -> bool {
         loop {
             let path = format!("/debug/history/{}", self.seen().revision + 1);
+            let asked_ns = self.clock.now_ns();
             let Some(history) = server.ask::<History>(&path).await else { return false };
-            if !self.seen().take(self.clock.now_ns(), server.member, history) {
+            if !self.seen().take(asked_ns..self.clock.now_ns(), server.member, history) {
                 return true;
             }
         }
@@ -189,14 +195,21 @@ impl Looks {
 }
 
 impl Samples {
-    /// Adds a server's response. Returns whether the server has more revisions to show.
-    fn take(&mut self, at_ns: Ns, member: u32, History { store, changes }: History) -> bool {
+    /// Adds a server's response to a request that took the time `asked`. Returns whether the server has more revisions to show.
+    fn take(&mut self, asked: Range<Ns>, member: u32, History { store, changes }: History) -> bool {
+        let at_ns = asked.end;
         let before = self.applied.get(&member).map_or(0, |(applied, _)| *applied);
         let known = self.revision;
         for Changes { revision, events } in changes.into_iter().filter(|changes| changes.revision > known) {
             let events = events.into_iter().map(|changed| changed.event(revision)).collect();
             self.observations.push(Observation::Applied { at_ns, member, revision, events });
             self.revision = revision;
+        }
+        if self.revision > known {
+            self.longest_delay_ns = self.longest_delay_ns.max(at_ns.saturating_sub(self.complete_ns));
+        }
+        if store.revision == self.revision {
+            self.complete_ns = self.complete_ns.max(asked.start);
         }
         if store.applied != before {
             self.applied.insert(member, (store.applied, at_ns));
@@ -257,21 +270,33 @@ mod tests {
     #[test]
     fn the_first_server_to_show_a_revision_tells_it() {
         let mut seen = Samples::default();
-        assert!(!seen.take(5, 0, history(8, 3, 2..=3)));
+        assert!(!seen.take(5..5, 0, history(8, 3, 2..=3)));
         assert_eq!(shapes(&mut seen), ["5 s0 r2", "5 s0 r3", "5 s0 at 8: r3 #255"]);
-        assert!(!seen.take(6, 1, history(9, 4, 3..=4)));
+        assert!(!seen.take(6..6, 1, history(9, 4, 3..=4)));
         assert_eq!(shapes(&mut seen), ["6 s1 r4", "6 s1 at 9: r4 #255"]);
         // Nothing new. A sample of a member that lags behind counts, too.
-        assert!(!seen.take(7, 1, history(9, 4, 4..=4)));
-        assert!(!seen.take(8, 2, history(7, 2, 2..=2)));
+        assert!(!seen.take(7..7, 1, history(9, 4, 4..=4)));
+        assert!(!seen.take(8..8, 2, history(7, 2, 2..=2)));
         assert_eq!(shapes(&mut seen), ["8 s2 at 7: r2 #255"]);
     }
 
     #[test]
     fn what_was_not_told_at_once_is_asked_for() {
         let mut seen = Samples::default();
-        assert!(seen.take(5, 0, history(8, 9, 2..=5)));
-        assert!(!seen.take(5, 0, history(8, 9, 6..=9)));
+        assert!(seen.take(5..5, 0, history(8, 9, 2..=5)));
+        assert!(!seen.take(5..5, 0, history(8, 9, 6..=9)));
         assert_eq!(seen.revision, 9);
+    }
+
+    #[test]
+    fn a_change_is_as_late_as_the_last_request_that_missed_it_is_old() {
+        let mut seen = Samples::default();
+        seen.take(1..2, 0, history(8, 3, 2..=3));
+        seen.take(10..11, 1, history(8, 3, 3..=3));
+        assert_eq!(seen.longest_delay_ns, 2, "nothing changed meanwhile");
+        // A member that lags behind proves nothing.
+        seen.take(20..21, 2, history(7, 2, 2..=2));
+        seen.take(22..30, 0, history(9, 4, 4..=4));
+        assert_eq!(seen.longest_delay_ns, 20);
     }
 }

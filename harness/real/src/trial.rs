@@ -62,9 +62,12 @@ const SECOND: Ns = 1_000_000_000;
 /// Quiet time after the faults: longer than convergence may take, with time to observe it.
 const CALM_NS: Ns = 110 * SECOND;
 
-/// Tolerance for delays of observations and actions. On a machine that compiles at the same time, a process may wait
+/// Least tolerance for delays of observations and actions. On a machine that compiles at the same time, a process may wait
 /// for tenths of a second.
 pub const SLACK_NS: Ns = SECOND;
+
+/// Largest tolerance, however late changes were seen: with more, checkers would excuse real failures.
+const MOST_SLACK_NS: Ns = 10 * SECOND;
 
 /// The guarantees that cannot be checked here, with the reasons.
 pub const NOT_JUDGED: [(&[Guarantee], &str); 2] = [
@@ -302,7 +305,7 @@ fn record(order: &Order, struck: Struck, heard: Observed, seen: Samples, asked: 
         marks,
         healed_ns: order.config.faults_ns,
         ended_ns,
-        slack_ns: SLACK_NS,
+        slack_ns: seen.longest_delay_ns.clamp(SLACK_NS, MOST_SLACK_NS),
         log_hash: 0,
         checkpoints: Vec::new(),
         panics: heard.panics,

@@ -81,10 +81,15 @@ pub fn real(arguments: &Real, minutes: u32, program: PathBuf) -> anyhow::Result<
         Runtime::Containerd => format!(" --runtime {}", runtime.name()),
     };
     let repeat = format!("cargo trial real --minutes {minutes}{with} --seed {}", arguments.seed);
+    run::print(&summary, arguments.json);
+    if record.slack_ns > real::SLACK_NS {
+        let seconds = Duration::from_nanos(record.slack_ns).as_secs_f64();
+        say(&format!("this machine was busy: checkers allowed {seconds:.1} s between a change and its observation"));
+    }
+    // After the long table, so that the end of a log shows it.
     if let Some(line) = reports::failure_line(&record, &repeat) {
         say(&line);
     }
-    run::print(&summary, arguments.json);
 
     let simulated = simulated(&order)?;
     say(&compare(&record.verdicts, &simulated.record.verdicts));
