@@ -60,6 +60,18 @@ jobs:
           if-no-files-found: warn
           retention-days: 30
 
+  determinism:
+    runs-on: ubuntu-latest
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v4
+      - name: Toolchain
+        run: rustup toolchain install stable --profile minimal && rustup default stable
+      - name: The debug and the optimised build
+        run: |
+          cargo trial determinism --scenario store --seeds 5
+          cargo trial determinism --scenario squall --seeds 3
+
   operators:
     runs-on: ubuntu-latest
     timeout-minutes: 60

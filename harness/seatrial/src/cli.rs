@@ -254,6 +254,9 @@ pub struct Determinism {
     /// First seed
     #[arg(long, value_name = "S", default_value_t = 1)]
     pub seed: u64,
+    /// Compare two processes of the optimised build, which saves compiling the debug build
+    #[arg(long)]
+    pub optimised_only: bool,
     #[command(flatten)]
     pub setting: Setting,
 }

@@ -1,5 +1,5 @@
-//! `determinism`: runs each seed in the dev and in the trial build, as separate processes, and compares the logs byte
-//! by byte.
+//! `determinism`: runs each seed in the dev and in the trial build, or twice in the trial build, as separate processes,
+//! and compares the logs byte by byte.
 
 use crate::cargo::{self, Profile};
 use crate::cli::{Determinism, Setting};
@@ -23,9 +23,11 @@ pub fn determinism(arguments: &Determinism) -> anyhow::Result<Exit> {
     }
     let root = cargo::root()?;
     let target = root.join("target/seatrial");
-    eprintln!("building seatrial with the profiles dev and trial");
+    let (profile, [first, second]) =
+        if arguments.optimised_only { (Profile::Trial, ["first", "second"]) } else { (Profile::Dev, ["dev", "trial"]) };
+    eprintln!("building seatrial");
     let builds =
-        [cargo::build_seatrial(&root, Profile::Dev, &target)?, cargo::build_seatrial(&root, Profile::Trial, &target)?];
+        [cargo::build_seatrial(&root, profile, &target)?, cargo::build_seatrial(&root, Profile::Trial, &target)?];
     let hashes = [cargo::build_hash(&builds[0])?, cargo::build_hash(&builds[1])?];
     if hashes[0] != hashes[1] {
         bail!("the sources changed between the two builds; run the command again");
@@ -36,7 +38,7 @@ pub fn determinism(arguments: &Determinism) -> anyhow::Result<Exit> {
     let mut bytes = 0;
     let mut progress = Progress::of(arguments.seeds, "seeds");
     for seed in arguments.seed..arguments.seed.saturating_add(arguments.seeds) {
-        let logs = [folder.join(format!("{seed}-dev.log")), folder.join(format!("{seed}-trial.log"))];
+        let logs = [first, second].map(|name| folder.join(format!("{seed}-{name}.log")));
         let contents = run_both(&builds, seed, &arguments.setting, &logs)?;
         bytes += contents[0].len();
         match first_difference(&contents[0], &contents[1], 0) {
@@ -45,7 +47,7 @@ pub fn determinism(arguments: &Determinism) -> anyhow::Result<Exit> {
                 differing += 1;
                 progress.suspend(|| {
                     println!(
-                        "seed {seed}: the logs differ at line {}\n  dev:   {}\n  trial: {}",
+                        "seed {seed}: the logs differ at line {}\n  {first:>6}: {}\n  {second:>6}: {}",
                         difference.line,
                         difference.first_left(),
                         difference.first_right()
@@ -74,8 +76,8 @@ fn run_both(builds: &[PathBuf; 2], seed: u64, setting: &Setting, logs: &[PathBuf
         command.args(setting.arguments());
         command.spawn().with_context(|| format!("cannot run {}", builds[at].display()))
     };
-    let (mut dev, mut trial) = (start(0)?, start(1)?);
-    let statuses = [dev.wait()?, trial.wait()?];
+    let (mut first, mut second) = (start(0)?, start(1)?);
+    let statuses = [first.wait()?, second.wait()?];
     if let Some(status) = statuses.iter().find(|status| !status.success()) {
         bail!("seed {seed} ended without a log ({status}); `cargo trial replay --seed {seed}` shows why");
     }

@@ -1,30 +1,23 @@
 //! Runs all checks of the project: `cargo ci`.
 //!
 //! ```text
-//!            ┌─ simulator:  clippy ─ tests ─ trials ─ determinism ─ emulated machine ──┐
-//! steps() ───┤                                                                         ├─▶ table, "N passed, N failed"
-//!            └─ production: clippy ─ tests ─ real network, processes and containers ───┘
+//!            ┌─ production: build ─ tests ─ real network ─ emulated machine ─ real containers ──┐
+//! steps() ───┤                                                                                  ├─▶ table
+//!            └─ simulator:  build ─ real processes and partitions ─ tests ─ trials ─────────────┘
 //! ```
 //!
-//! Each step is a cargo command. The two lanes run in parallel, because each leaves processors idle: crates that wait for each
-//! other are compiled one by one, and tests of real processes mostly wait. They have different target directories, so neither
-//! waits for the other's builds.
+//! Each step is a cargo command. The two lanes run in parallel and have different target directories. The checks of the
+//! production lane mostly wait, so its build goes first, and the simulator's builds take the processors that it leaves idle.
 //!
-//! The steps produce three sets of artifacts, each built once: the production build in `target`, and the simulator's
-//! trial and dev builds in `target/seatrial`. Clippy shares only the build scripts with them. The simulator's tests use
-//! the dev build, which the determinism check needs anyway: an optimised build takes longer to compile than it saves
-//! when the tests run. Programs share the artifacts of tests only if both need the same features of each dependency
-//! (`trials_compile_nothing_again_that_tests_have_compiled`).
-//!
-//! The first check, with nothing built yet, compiles without incremental compilation, which would take a quarter of the
-//! time. If the environment variable `CI` is set, trials are compiled with fewer optimisations ([`TRIALS_IN_CI`]): the
-//! few that run here take less time than the optimisations.
+//! Most of the time goes into compiling, so each lane compiles each crate once, with [`quick::PROFILES`] and [`COMPILER`]:
+//! lints, tests, trials and the archive share the artifacts. They can only if all need the same features of each dependency
+//! (`programs_compile_nothing_again_that_tests_have_compiled`).
 //!
 //! The checks with real containers, real partitions and an emulated machine need root and some programs. Without these they
 //! are skipped, or fail if the environment variable `CI` is set.
 
 use crate::machine::{self, Program};
-use crate::{FLAGS, cargo, guest, root};
+use crate::{FLAGS, cargo, guest, idle_cargo, quick, root};
 use anyhow::bail;
 use std::fs::File;
 use std::path::Path;
@@ -55,12 +48,8 @@ const NETWORK: [Program; 2] = [("ip", "iproute2"), ("nft", "nftables")];
 const CONTAINERS: [Program; 4] =
     [("containerd", "containerd"), ("runc", "runc"), ("iptables", "iptables"), ("busybox", "busybox-static")];
 
-/// Changes to the profile `trial` of Cargo.toml in CI. They take a third off its compile time and make trials half as fast.
-const TRIALS_IN_CI: [(&str, &str); 3] = [
-    ("CARGO_PROFILE_TRIAL_OPT_LEVEL", "1"),
-    ("CARGO_PROFILE_TRIAL_CODEGEN_UNITS", "8"),
-    ("CARGO_PROFILE_TRIAL_DEBUG", "0"),
-];
+/// The script that compiles the crates of the workspace, and lints them on the way.
+const COMPILER: &str = "harness/xtask/rustc.sh";
 
 /// A step of the check.
 struct Step {
@@ -70,6 +59,16 @@ struct Step {
     /// Programs without which the step is skipped. A step that has some also needs root.
     needs: &'static [Program],
     lane: Lane,
+    /// True if it runs only when it is asked for by name.
+    on_request: bool,
+    /// True if it gets only processors that are idle otherwise.
+    yields: bool,
+}
+
+impl Step {
+    fn new(lane: Lane, name: &'static str, cargo: &[&str]) -> Self {
+        Self { name, cargo: owned(cargo), needs: &[], lane, on_request: false, yields: false }
+    }
 }
 
 /// A row of steps that run one after the other, beside those of the other lane.
@@ -84,10 +83,7 @@ enum Lane {
 /// # Errors
 /// Fails if no step matches, or if the toolchain lacks a component that cannot be added.
 pub fn check(only: &[String], list: bool) -> anyhow::Result<bool> {
-    let mut steps = steps();
-    if !only.is_empty() {
-        steps.retain(|step| only.iter().any(|name| step.name.contains(name.as_str())));
-    }
+    let steps = selected(only);
     if steps.is_empty() {
         bail!("no step matches {}; `cargo ci --list` lists them", only.join(" or "));
     }
@@ -101,19 +97,26 @@ pub fn check(only: &[String], list: bool) -> anyhow::Result<bool> {
     let root = root()?;
     ensure_component(&root, "rustfmt", "fmt")?;
     ensure_component(&root, "clippy", "clippy")?;
-    let first = is_first(&root);
     let begun = Instant::now();
-    let results = run_lanes(&root, &steps, first);
+    let results = run_lanes(&root, &steps);
     println!("\n{}", table(&results, begun.elapsed()));
     Ok(results.iter().all(|(_, result)| result.outcome != Outcome::Failed))
 }
 
+fn selected(only: &[String]) -> Vec<Step> {
+    let is_named = |step: &Step| only.iter().any(|name| step.name.contains(name.as_str()));
+    steps().into_iter().filter(|step| if only.is_empty() { !step.on_request } else { is_named(step) }).collect()
+}
+
 fn steps() -> Vec<Step> {
-    let step = |lane, name, cargo: &[&str]| Step { name, cargo: owned(cargo), needs: &[], lane };
-    let production = |name, cargo: &[&str]| step(Lane::Production, name, cargo);
-    let simulated = |name, cargo: &[&str]| step(Lane::Simulator, name, cargo);
+    let production = |name, cargo: &[&str]| Step::new(Lane::Production, name, cargo);
+    let simulated = |name, cargo: &[&str]| Step::new(Lane::Simulator, name, cargo);
     let of_simulator =
         |name, command: &str, rest: &[&str]| Step { cargo: simulator(command, rest), ..simulated(name, &[]) };
+    let determinism = |name, scenario, seeds| {
+        simulated(name, &["trial", "determinism", "--optimised-only", "--scenario", scenario, "--seeds", seeds])
+    };
+    let lints = ["--all-targets", "--", "-D", "warnings"];
     let machine = ["run", "--quiet", "--package", "xtask", "--", "guest", "--quickly"];
     let cut_network = ["trial", "real", "--minutes", REAL_PARTITIONS];
     let struck_nodes = ["trial", "real", "--minutes", REAL_MINUTES, "--runtime", "containerd"];
@@ -121,22 +124,25 @@ fn steps() -> Vec<Step> {
     let network = ["test", "--test", "network"];
     vec![
         production("format", &["fmt", "--all", "--check"]),
-        production("clippy, production", &["clippy", "--all-targets", "--", "-D", "warnings"]),
+        // The builds have the same lints.
+        Step { on_request: true, ..production("clippy, production", &[&["clippy"], &lints[..]].concat()) },
+        production("build, production", &["build", "--all-targets"]),
         production("tests, production", &["test", "--no-fail-fast"]),
         Step { needs: &CONTAINERS, ..production("real network", &network) },
-        production("real processes", &["trial", "real", "--kills", REAL_KILLS]),
+        Step { needs: &guest::PROGRAMS, ..production("real machine", &machine) },
         Step { needs: &CONTAINERS, ..production("real containers", &struck_nodes) },
-        Step { needs: &NETWORK, ..production("real partitions", &cut_network) },
-        of_simulator("clippy, simulator", "clippy", &["--all-targets", "--", "-D", "warnings"]),
+        Step { on_request: true, ..of_simulator("clippy, simulator", "clippy", &lints) },
+        Step { yields: true, ..of_simulator("build, testbed", "build", &["--bin", "seatrial"]) },
+        simulated("real processes", &["trial", "real", "--kills", REAL_KILLS]),
+        Step { needs: &NETWORK, ..simulated("real partitions", &cut_network) },
+        Step { yields: true, ..of_simulator("build, simulator", "build", &["--all-targets"]) },
         of_simulator("tests, simulator", "test", &["--no-fail-fast"]),
         simulated("trials of the store", &["trial", "run", "--scenario", "store", "--seeds", "30"]),
         simulated("trials, orchestrator", &["trial", "run", "--scenario", "squall", "--seeds", "20"]),
         simulated("conformance, simulated", &["trial", "run", "--scenario", "conformance", "--seeds", "1"]),
-        simulated("determinism", &["trial", "determinism", "--scenario", "store", "--seeds", "2"]),
-        simulated("determinism, orch.", &["trial", "determinism", "--scenario", "squall", "--seeds", "1"]),
+        determinism("determinism", "store", "2"),
+        determinism("determinism, orch.", "squall", "1"),
         simulated("mutants apply", &["mutants", "--check"]),
-        // Its archive is a third build, and the emulator computes for minutes: here both lanes end at about the same time.
-        Step { needs: &guest::PROGRAMS, ..simulated("real machine", &machine) },
     ]
 }
 
@@ -144,9 +150,9 @@ fn owned(parts: &[&str]) -> Vec<String> {
     parts.iter().map(|part| String::from(*part)).collect()
 }
 
-/// Returns the arguments of a cargo command on the crates of the simulator, in its dev build.
+/// Returns the arguments of a cargo command on the crates of the simulator, with the profile of trials.
 fn simulator(command: &str, rest: &[&str]) -> Vec<String> {
-    let mut parts = vec![command];
+    let mut parts = vec![command, "--profile", "trial"];
     parts.extend(SIMULATOR);
     for name in SIMULATED {
         parts.extend(["-p", name]);
@@ -178,12 +184,6 @@ fn ensure_component(root: &Path, component: &str, subcommand: &str) -> anyhow::R
     }
 }
 
-/// Returns whether no crate of the workspace except this one was built for tests yet.
-fn is_first(root: &Path) -> bool {
-    let Ok(built) = std::fs::read_dir(root.join("target/debug/deps")) else { return true };
-    !built.flatten().any(|file| file.file_name().to_string_lossy().starts_with("libseaworthy-"))
-}
-
 /// The result of a step.
 struct StepResult {
     outcome: Outcome,
@@ -209,7 +209,7 @@ impl Outcome {
 
 /// Runs both lanes in parallel. While they run, it shows only the output of the simulator's steps, if there are any; that of the
 /// others follows.
-fn run_lanes<'a>(root: &Path, steps: &'a [Step], first: bool) -> Vec<(&'a str, StepResult)> {
+fn run_lanes<'a>(root: &Path, steps: &'a [Step]) -> Vec<(&'a str, StepResult)> {
     let shown = if steps.iter().any(|step| step.lane == Lane::Simulator) { Lane::Simulator } else { Lane::Production };
     let log = |step: &Step| root.join("target").join(format!("ci-{}.log", step.name.replace([' ', ','], "-")));
     let others = || steps.iter().filter(|step| step.lane != shown);
@@ -217,12 +217,16 @@ fn run_lanes<'a>(root: &Path, steps: &'a [Step], first: bool) -> Vec<(&'a str, S
         println!("{} runs beside the steps shown here; its output goes to {}", step.name, log(step).display());
     }
     thread::scope(|scope| {
-        let run_others = || others().map(|step| (step.name, run(root, step, first, Some(&log(step))))).collect();
+        let run_others = || others().map(|step| (step.name, run(root, step, Some(&log(step))))).collect();
         let beside = scope.spawn(run_others);
         let of_shown = steps.iter().filter(|step| step.lane == shown);
-        let shown: Vec<_> = of_shown.map(|step| (step.name, run(root, step, first, None))).collect();
-        let mut results: Vec<_> = beside.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
-        for step in others() {
+        let shown: Vec<_> = of_shown.map(|step| (step.name, run(root, step, None))).collect();
+        let mut results: Vec<(&str, StepResult)> =
+            beside.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+        // Those that failed come last, so that the end of a log shows why.
+        let has_failed =
+            |step: &&Step| results.iter().any(|(name, it)| *name == step.name && it.outcome == Outcome::Failed);
+        for step in others().filter(|step| !has_failed(step)).chain(others().filter(has_failed)) {
             println!("\n== output of {}:\n{}", step.name, std::fs::read_to_string(log(step)).unwrap_or_default());
         }
         results.extend(shown);
@@ -230,10 +234,10 @@ fn run_lanes<'a>(root: &Path, steps: &'a [Step], first: bool) -> Vec<(&'a str, S
     })
 }
 
-fn run(root: &Path, step: &Step, first: bool, log: Option<&Path>) -> StepResult {
+fn run(root: &Path, step: &Step, log: Option<&Path>) -> StepResult {
     println!("\n== {} (cargo {})", step.name, step.cargo.join(" "));
     let begun = Instant::now();
-    let outcome = outcome(root, step, first, log).unwrap_or_else(|error| {
+    let outcome = outcome(root, step, log).unwrap_or_else(|error| {
         println!("cannot run {}: {error}", step.name);
         Outcome::Failed
     });
@@ -242,7 +246,7 @@ fn run(root: &Path, step: &Step, first: bool, log: Option<&Path>) -> StepResult 
     StepResult { outcome, took }
 }
 
-fn outcome(root: &Path, step: &Step, first: bool, log: Option<&Path>) -> std::io::Result<Outcome> {
+fn outcome(root: &Path, step: &Step, log: Option<&Path>) -> std::io::Result<Outcome> {
     if !step.needs.is_empty()
         && std::env::var_os("CI").is_none()
         && let Some(why) = machine::lacks(step.needs)
@@ -250,13 +254,8 @@ fn outcome(root: &Path, step: &Step, first: bool, log: Option<&Path>) -> std::io
         println!("skipped: {why}");
         return Ok(Outcome::Skipped);
     }
-    let mut command = cargo(root);
-    if first {
-        command.env("CARGO_INCREMENTAL", "0");
-    }
-    if std::env::var_os("CI").is_some() {
-        command.envs(TRIALS_IN_CI);
-    }
+    let mut command = if step.yields { idle_cargo(root) } else { cargo(root) };
+    command.envs(quick::PROFILES).env("RUSTC_WORKSPACE_WRAPPER", root.join(COMPILER));
     if let Some(log) = log {
         let log = File::create(log)?;
         command.stdout(log.try_clone()?).stderr(log);
@@ -303,21 +302,28 @@ mod tests {
 
     #[test]
     fn both_lanes_run_and_each_step_has_its_result() {
-        let step = |name, argument, lane| Step { name, cargo: owned(&[argument]), needs: &[], lane };
+        let step = |name, argument, lane| Step::new(lane, name, &[argument]);
         let steps = [
             step("test, a", "--version", Lane::Production),
             step("test b", "--wrong", Lane::Production),
-            step("c", "--version", Lane::Simulator),
+            Step { yields: true, ..step("c", "--version", Lane::Simulator) },
         ];
         let root = root().expect("a workspace");
         let outcomes = |steps: &[Step]| -> Vec<_> {
-            run_lanes(&root, steps, false).iter().map(|(name, it)| format!("{name}: {}", it.outcome.name())).collect()
+            run_lanes(&root, steps).iter().map(|(name, it)| format!("{name}: {}", it.outcome.name())).collect()
         };
         assert_eq!(outcomes(&steps), ["test, a: passed", "test b: FAILED", "c: passed"]);
         for name in ["ci-test--a.log", "ci-test-b.log"] {
             std::fs::remove_file(root.join("target").join(name)).expect("it has a log");
         }
         assert_eq!(outcomes(&steps[1..2]), ["test b: FAILED"], "the only lane is shown");
+    }
+
+    #[test]
+    fn clippy_alone_runs_only_on_request() {
+        let names = |only: &[&str]| selected(&owned(only)).iter().map(|step| step.name).collect::<Vec<_>>();
+        assert_eq!(names(&["format", "clippy"]), ["format", "clippy, production", "clippy, simulator"]);
+        assert_eq!(names(&[]).len(), steps().len() - 2);
     }
 
     /// Returns the packages that a build compiles, each with its features.
@@ -330,11 +336,16 @@ mod tests {
     }
 
     #[test]
-    fn trials_compile_nothing_again_that_tests_have_compiled() {
+    fn programs_compile_nothing_again_that_tests_have_compiled() {
         let root = root().expect("a workspace");
         let flags = &SIMULATOR[2..];
         let simulated: Vec<&str> = SIMULATED.iter().flat_map(|name| ["--package", name]).collect();
-        for (program, flags, tested) in [(&[][..], &[][..], &[][..]), (&["--package", "seatrial"], flags, &simulated)] {
+        let builds = [
+            (&[][..], &[][..], &[][..]),
+            (&["--package", "seaworthy"], &[], &[]),
+            (&["--package", "seatrial"], flags, &simulated),
+        ];
+        for (program, flags, tested) in builds {
             let of_programs = compiled(&root, &[&["--edges", "normal,build"], flags, program].concat());
             let of_tests = compiled(&root, &[&["--edges", "normal,build,dev"], flags, tested].concat());
             let again: Vec<_> = of_programs.difference(&of_tests).collect();

@@ -7,7 +7,7 @@
 //! The same commit gives the same bytes with the same tools, wherever it is built: paths in it are relative, and every
 //! file has the commit's date.
 
-use crate::cargo;
+use crate::{cargo, quick};
 use anyhow::{Context, bail};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -30,9 +30,7 @@ const COMPLETIONS: [(&str, &str); 3] = [
 /// Fails if the program cannot be built, depends on libraries, or cannot be packed.
 pub fn make(root: &Path, quickly: bool) -> anyhow::Result<PathBuf> {
     let arch = std::env::consts::ARCH;
-    let target = target(arch);
-    println!("building for {target}");
-    let program = build(root, &target, quickly)?;
+    let program = if quickly { build_quickly(root)? } else { build(root, &target(arch))? };
     if needs_libraries(&fs::read(&program)?)? {
         bail!("{} is not statically linked", program.display());
     }
@@ -61,7 +59,8 @@ fn target(arch: &str) -> String {
     if installed && compiles { musl } else { format!("{arch}-unknown-linux-gnu") }
 }
 
-fn build(root: &Path, target: &str, quickly: bool) -> anyhow::Result<PathBuf> {
+fn build(root: &Path, target: &str) -> anyhow::Result<PathBuf> {
+    println!("building for {target}");
     let mut flags = vec!["-C".to_owned(), "target-feature=+crt-static".to_owned()];
     flags.push(format!("--remap-path-prefix={}=.", root.display()));
     if let Some(home) =
@@ -75,11 +74,20 @@ fn build(root: &Path, target: &str, quickly: bool) -> anyhow::Result<PathBuf> {
     // for backtraces; line numbers would be three quarters of the archive.
     command.args(["--config", &format!("target.{target}.rustflags={flags:?}")]);
     command.args(["--config", "profile.release.strip=\"debuginfo\""]);
-    if quickly {
-        command.args(["--config", "profile.release.opt-level=1", "--config", "profile.release.debug=false"]);
-    }
     run(&mut command)?;
     Ok(root.join("target").join(target).join("release/seaworthy"))
+}
+
+/// Builds the program from the libraries that the tests of `cargo ci` use. Only its own crate has to know that it is static.
+fn build_quickly(root: &Path) -> anyhow::Result<PathBuf> {
+    // Not in cargo's usual place, where tests may be using a program that can load libraries.
+    let program = root.join("target/dist/seaworthy-quick");
+    fs::create_dir_all(root.join("target/dist"))?;
+    let mut command = cargo(root);
+    command.envs(quick::PROFILES).args(["rustc", "--locked", "--package", "seaworthy", "--bin", "seaworthy", "--"]);
+    command.args(["-C", "target-feature=+crt-static", "--emit"]).arg(format!("link={}", program.display()));
+    run(&mut command)?;
+    Ok(program)
 }
 
 /// Copies the files to where they are installed below a prefix.

@@ -6,9 +6,11 @@ mod dist;
 mod first_boot;
 mod guest;
 mod machine;
+mod quick;
 
 use anyhow::Context;
 use clap::{Parser, Subcommand};
+use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
@@ -106,7 +108,21 @@ fn root() -> anyhow::Result<PathBuf> {
 }
 
 fn cargo(root: &Path) -> Command {
-    let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    in_workspace(Command::new(cargo_program()), root)
+}
+
+/// Returns a cargo command with the lowest priority.
+fn idle_cargo(root: &Path) -> Command {
+    let mut nice = Command::new("nice");
+    nice.args(["-n", "19"]).arg(cargo_program());
+    in_workspace(nice, root)
+}
+
+fn cargo_program() -> OsString {
+    std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into())
+}
+
+fn in_workspace(mut command: Command, root: &Path) -> Command {
     command.current_dir(root);
     let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
     for name in names.filter(|name| FLAGS.contains(&&**name) || PACKAGE.iter().any(|it| name.starts_with(it))) {
