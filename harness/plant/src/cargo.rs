@@ -100,6 +100,7 @@ fn cargo() -> Command {
     }
     // `cargo run` describes this package to us. The build script of ring watches these variables, so it would be compiled
     // again, and with it the whole product.
+    command.env_remove("OUT_DIR");
     for (name, _) in std::env::vars_os() {
         if ["CARGO_PKG_", "CARGO_MANIFEST_"].iter().any(|own| name.to_string_lossy().starts_with(own)) {
             command.env_remove(name);
@@ -152,6 +153,13 @@ fn program(message: &str, name: &str) -> Option<PathBuf> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn builds_do_not_inherit_the_description_of_this_package() {
+        for variable in ["CARGO_PKG_NAME", "CARGO_MANIFEST_DIR", "OUT_DIR"] {
+            assert!(cargo().get_envs().any(|(name, value)| name == variable && value.is_none()), "{variable}");
+        }
+    }
 
     #[test]
     fn the_program_is_found_among_cargos_messages() {
