@@ -1,9 +1,9 @@
 //! Runs all checks of the project: `cargo ci`.
 //!
 //! ```text
-//!            ┌─ production: build ─ tests ─ real network ─ emulated machine ─ real containers ──┐
-//! steps() ───┤                                                                                  ├─▶ table
-//!            └─ simulator:  build ─ real processes and partitions ─ tests ─ trials ─────────────┘
+//!            ┌─ production: build ─ tests ─ real network ─ emulated machine ─ trials of real processes ─┐
+//! steps() ───┤                                                                                          ├─▶ table
+//!            └─ simulator:  build ─ tests ─ trials ─ determinism ───────────────────────────────────────┘
 //! ```
 //!
 //! Each step is a cargo command. The two lanes run in parallel and have different target directories. The checks of the
@@ -131,10 +131,11 @@ fn steps() -> Vec<Step> {
         Step { needs: &CONTAINERS, ..production("real network", &network) },
         Step { needs: &guest::PROGRAMS, ..production("real machine", &machine) },
         Step { needs: &CONTAINERS, ..production("real containers", &struck_nodes) },
+        production("real processes", &["trial", "real", "--kills", REAL_KILLS]),
+        Step { needs: &NETWORK, ..production("real partitions", &cut_network) },
         Step { on_request: true, ..of_simulator("clippy, simulator", "clippy", &lints) },
+        // Before the tests, because the trials of real processes wait for it.
         Step { yields: true, ..of_simulator("build, testbed", "build", &["--bin", "seatrial"]) },
-        simulated("real processes", &["trial", "real", "--kills", REAL_KILLS]),
-        Step { needs: &NETWORK, ..simulated("real partitions", &cut_network) },
         Step { yields: true, ..of_simulator("build, simulator", "build", &["--all-targets"]) },
         of_simulator("tests, simulator", "test", &["--no-fail-fast"]),
         simulated("trials of the store", &["trial", "run", "--scenario", "store", "--seeds", "30"]),
