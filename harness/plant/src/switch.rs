@@ -1,7 +1,7 @@
-//! Compiles many bugs into one program, of which each process has at most one.
+//! Compiles many bugs into one program, of which each process has those that its environment names.
 //!
 //! ```text
-//! fn vote(&mut self) {            fn vote(&mut self) { match crate::planted::bug() {
+//! fn vote(&mut self) {            fn vote(&mut self) { match crate::planted::bug(&["vote-not-persisted"]) {
 //!     self.write(term);      ->       "vote-not-persisted" => { crate::planted::reached(); self.answer() }
 //!     self.answer()                   _ => { self.write(term); self.answer() }
 //! }                               } }
@@ -21,7 +21,7 @@ use std::ops::Range;
 use syn::spanned::Spanned;
 use syn::visit::{self, Visit};
 
-/// Environment variable that names the bug of a process.
+/// Environment variable that names the bugs of a process, with commas between them. Of those in one block, the first counts.
 pub const BUG: &str = "SEATRIAL_BUG";
 
 /// Environment variable with the path of a file that a process creates when it comes to its bug.
@@ -31,12 +31,12 @@ pub const REACHED: &str = "SEATRIAL_BUG_REACHED";
 const MARK: &str = "// planted: ";
 
 /// Begins a choice.
-const MATCH: &str = "match crate::planted::bug() {";
+const MATCH: &str = "match crate::planted::bug(";
 
 /// Stands above the last arm.
 const ORIGINAL: &str = "// as it was";
 
-/// Returns the module that says which bug a process has. Each crate with bugs ends with it.
+/// Returns the module that says which bugs a process has. Each crate with bugs ends with it.
 pub fn module() -> String {
     format!(
         r#"
@@ -44,11 +44,12 @@ pub fn module() -> String {
 mod planted {{
     use std::sync::{{LazyLock, Once}};
 
-    static BUG: LazyLock<String> = LazyLock::new(|| std::env::var("{BUG}").unwrap_or_default());
+    static BUGS: LazyLock<Vec<String>> =
+        LazyLock::new(|| std::env::var("{BUG}").map_or(Vec::new(), |all| all.split(',').map(Into::into).collect()));
     static REACHED: Once = Once::new();
 
-    pub(crate) fn bug() -> &'static str {{
-        &BUG
+    pub(crate) fn bug(here: &[&str]) -> &'static str {{
+        BUGS.iter().map(String::as_str).find(|bug| here.contains(bug)).unwrap_or_default()
     }}
 
     pub(crate) fn reached() {{
@@ -89,7 +90,7 @@ pub fn plant(original: &str, bugs: &[(&str, Vec<Edit>)]) -> Result<String, Strin
 /// arm it belongs, or all that share a block with the original.
 pub fn bugs_at(planted: &str, line: usize) -> Vec<&str> {
     let above: Vec<&str> = planted.lines().take(line).collect();
-    let mut marks = above.iter().rev().take_while(|line| !line.ends_with(MATCH)).filter_map(|line| match *line {
+    let mut marks = above.iter().rev().take_while(|line| !line.contains(MATCH)).filter_map(|line| match *line {
         ORIGINAL => Some(None),
         line => line.strip_prefix(MARK).map(Some),
     });
@@ -109,7 +110,7 @@ fn render(original: &str, range: Range<usize>, arms: &[(Range<usize>, Arms<'_>)]
         let inner = others.partition_point(|(other, _)| other.start < block.end);
         text += &original[at..block.start];
         // Writing to a string does not fail.
-        let _ = writeln!(text, " {MATCH}");
+        let _ = writeln!(text, " {MATCH}&{:?}) {{", here.keys());
         for (name, edits) in here {
             let body = edited(original, block, edits);
             let _ = writeln!(text, "{MARK}{name}\n{name:?} => {{ crate::planted::reached(); {body}\n}}");
@@ -243,7 +244,7 @@ mod tests {
     fn each_bug_has_an_arm_beside_the_original() {
         let text = planted(&[("six", &[("5", "6")]), ("nine", &[("{ 5 }", "{ 9 }")])]).expect("they can be planted");
         let inner = squeezed(text.split("fn inner").nth(1).expect("it is there"));
-        let expected = "() -> u32 { match crate::planted::bug() { \
+        let expected = "() -> u32 { match crate::planted::bug(&[\"nine\", \"six\"]) { \
                         // planted: nine \"nine\" => { crate::planted::reached(); 9 } \
                         // planted: six \"six\" => { crate::planted::reached(); 6 } \
                         // as it was _ => { 5 } } }";
@@ -257,7 +258,10 @@ mod tests {
         let text = squeezed(&text.expect("they can be planted"));
         let (outer, rest) = text.split_once("// as it was").expect("an outer block");
         assert!(outer.contains("let é = 2; if it { return inner(); }"), "{outer}");
-        assert!(rest.contains("let é = 1; if it { match crate::planted::bug() { // planted: inner"), "{rest}");
+        assert!(
+            rest.contains("let é = 1; if it { match crate::planted::bug(&[\"inner\"]) { // planted: inner"),
+            "{rest}"
+        );
     }
 
     #[test]
@@ -265,7 +269,7 @@ mod tests {
         let text = planted(&[("both", &[("let é = 1", "let e = 1"), ("return inner()", "return e")])]);
         let text = squeezed(&text.expect("it can be planted"));
         assert!(text.contains("let e = 1; if it { return e; }"), "{text}");
-        assert_eq!(text.matches("\"both\"").count(), 1);
+        assert_eq!(text.matches("\"both\" =>").count(), 1);
     }
 
     #[test]
