@@ -13,6 +13,7 @@
 //! **Invariant:** a process performs a controller's writes only while it believes that it leads (the client of the term
 //! ensures that), and marks each of them before and after (`mark::effect`).
 
+use crate::audit::{Overlooked, overlooked};
 use crate::barrier::{Barrier, Failure, Seen};
 use crate::changes::Change;
 use crate::client::Client;
@@ -57,12 +58,14 @@ pub struct DriverConfig {
     pub host: String,
     /// Handle for observing and stopping the driver.
     pub view: Arc<DriverHandle>,
+    /// Creates the controllers anew for an audit, in the same order. By default there are none, and audits find nothing.
+    pub auditors: Arc<dyn Fn() -> Vec<Box<dyn Controller>> + Send + Sync>,
 }
 
 impl DriverConfig {
     /// Creates a configuration with a new handle.
     pub fn new(lease: LeaseConfig, host: &str) -> Self {
-        Self { lease, host: host.to_owned(), view: Arc::default() }
+        Self { lease, host: host.to_owned(), view: Arc::default(), auditors: Arc::new(Vec::new) }
     }
 }
 
@@ -147,11 +150,17 @@ async fn lead(term: Term, config: &DriverConfig, controllers: &[Shared], clock: 
     let following = informers.start();
     let works: Vec<_> = parts.iter().map(|(name, _, _, work)| (*name, work.clone())).collect();
     let fence = term.fence.clone();
-    config.view.publish(following.clone(), move |following| {
+    let (audited, auditors) = (works.clone(), config.auditors.clone());
+    let view = move |following: &Following| {
         let now = clock.now().monotonic;
         let controllers = works.iter().map(|(name, work)| QueueView::of(name, &lock(work), now)).collect();
         DriverView { leading: Some(fence.clone()), informers: following.view(), controllers }
-    });
+    };
+    let audit = move |following: &Following| {
+        let pairs = auditors().into_iter().zip(&audited);
+        pairs.flat_map(|(mut fresh, (_, work))| lock(work).audit(&mut *fresh, following, clock)).collect()
+    };
+    config.view.publish(following.clone(), view, audit);
     following.synced().await;
     let recorder = Recorder::new(term.client.clone(), "", &config.host);
     let mut definitions = following.subscribe_to(&[CustomResourceDefinition::resource()]);
@@ -185,6 +194,17 @@ async fn any_ended(tasks: &mut [AbortOnDrop<()>]) {
 struct Work {
     queue: Queue,
     waiting: BTreeMap<Key, Vec<Waiting>>,
+    /// Number of the subscription that feeds the queue, once there is one.
+    subscription: Option<u64>,
+}
+
+impl Work {
+    fn audit(&self, fresh: &mut dyn Controller, following: &Following, clock: Clock) -> Vec<Overlooked> {
+        if !self.subscription.is_some_and(|number| following.has_delivered(number)) {
+            return Vec::new();
+        }
+        overlooked(fresh, &following.caches(), &self.queue, clock.now())
+    }
 }
 
 /// Task that runs one controller for one term.
@@ -214,6 +234,7 @@ impl Worker {
         let watches = Arc::clone(&self.watches);
         let wants = move |resource: &Resource| watches.iter().any(|watch| !watch.is_lookup() && watch.covers(resource));
         let mut subscription = self.following.subscribe_where(wants);
+        lock(&self.work).subscription = Some(subscription.number);
         let (sender, mut settled) = mpsc::channel::<Settled>(IN_FLIGHT);
         let mut performing: BTreeMap<Key, AbortOnDrop<()>> = BTreeMap::new();
         loop {

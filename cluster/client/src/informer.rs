@@ -274,6 +274,11 @@ impl Following {
         Subscription { following: self.clone(), number, notify }
     }
 
+    /// Returns whether the subscription with this number has taken all changes.
+    pub(crate) fn has_delivered(&self, subscription: u64) -> bool {
+        !self.shared.known().has_pending(subscription)
+    }
+
     /// Waits until the cache of a kind is complete up to `revision`. Returns at once if the kind is not followed.
     pub async fn seen(&self, resource: &Resource, revision: i64) {
         let wait = self.shared.known().wait_revision(resource, revision);
@@ -338,7 +343,7 @@ impl Following {
 /// A stream of changes.
 pub struct Subscription {
     following: Following,
-    number: u64,
+    pub(crate) number: u64,
     notify: Arc<Notify>,
 }
 

@@ -240,6 +240,10 @@ impl Known {
         self.subscribers.remove(&number);
     }
 
+    pub(crate) fn has_pending(&self, number: u64) -> bool {
+        self.subscribers.get(&number).is_none_or(|subscriber| !subscriber.pending.is_empty())
+    }
+
     pub(crate) fn take(&mut self, number: u64) -> Vec<Change> {
         let subscriber = self.subscribers.get_mut(&number).filter(|subscriber| !subscriber.pending.is_empty());
         subscriber.map(|subscriber| subscriber.pending.take()).unwrap_or_default()

@@ -7,6 +7,7 @@
 //!      └──────────────────────── driver: performs the writes, in order, one by one ◀────────────┘
 //! ```
 
+pub mod audit;
 pub mod backoff;
 mod barrier;
 pub mod cache;

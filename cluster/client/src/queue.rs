@@ -134,6 +134,17 @@ impl Queue {
         self.due.first().map(|(due, _)| *due)
     }
 
+    /// Returns the time at which `key` is due, if it is queued.
+    pub(crate) fn due(&self, key: &Key) -> Option<Duration> {
+        self.keys.get(key)?.due
+    }
+
+    /// Returns whether `key` is in progress, is due, or waits for its backoff.
+    pub(crate) fn is_busy_with(&self, key: &Key, now: Duration) -> bool {
+        let Some(item) = self.keys.get(key) else { return false };
+        item.running || item.due.is_some_and(|due| due <= now || item.failures > 0)
+    }
+
     /// Returns the number of keys in progress.
     pub(crate) fn running(&self) -> usize {
         self.running

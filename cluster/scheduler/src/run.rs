@@ -100,12 +100,13 @@ async fn lead(term: Term, config: &SchedulerConfig) {
     let following = informers.start();
     let core = Arc::new(Mutex::new(Scheduler::new(config.profiles.clone())));
     let clock = Clock::new();
-    let (fence, state) = (term.fence.clone(), core.clone());
-    config.handle.publish(following.clone(), move |following| SchedulerView {
+    let (fence, state, audited) = (term.fence.clone(), core.clone(), core.clone());
+    let view = move |following: &Following| SchedulerView {
         leading: Some(fence.clone()),
         informers: following.view(),
         summary: lock(&state).summary(clock.now().monotonic),
-    });
+    };
+    config.handle.publish(following.clone(), view, move |_| lock(&audited).overlooked());
     let recorder = Recorder::new(term.client.clone(), DEFAULT_SCHEDULER, &config.host);
     let performer = Performer { client: term.client, recorder };
     following.synced().await;
@@ -147,28 +148,26 @@ impl Loop {
                 (core.is_ready() && self.jobs.len() < MAX_JOBS, core.next_deadline())
             };
             tokio::select! {
-                           biased;
-                           Some(finished) = self.finished.recv() => {
-                               if self.finish(&finished).is_err() {
-                                   sometimes!("scheduler finds a newer epoch");
-                                   return;
-                               }
-                           }
-                           changes = subscription.next() => {
-                               if !follows_csi && changes.iter().any(needs_csi) {
-                                   follows_csi = true;
-                                   let needed = Kinds::built_in().stored().filter(|it| describes_drivers(it) || it.is::<VolumeAttachment>());
-            needed.for_each(|resource| following.follow_kind(resource));
-                                   following.synced().await;
-                               }
-                               let now = self.clock.now().monotonic;
-                               apply(&mut lock(&self.core), &changes, following, now);
-                           }
-                           () = std::future::ready(()), if ready => {}
-                           () = wait_until(self.clock, deadline), if !ready => {
-                               lock(&self.core).advance(self.clock.now().monotonic);
-                           }
-                       }
+                biased;
+                Some(finished) = self.finished.recv() => {
+                    if self.finish(&finished).is_err() {
+                        sometimes!("scheduler finds a newer epoch");
+                        return;
+                    }
+                }
+                changes = subscription.next() => {
+                    if !follows_csi && changes.iter().any(needs_csi) {
+                        follows_csi = true;
+                        follow_csi(following).await;
+                    }
+                    let now = self.clock.now().monotonic;
+                    apply(&mut lock(&self.core), &changes, following, now);
+                }
+                () = std::future::ready(()), if ready => {}
+                () = wait_until(self.clock, deadline), if !ready => {
+                    lock(&self.core).advance(self.clock.now().monotonic);
+                }
+            }
             // Lets the tasks that bind pods run, even during a burst of new pods.
             rt::task::yield_now().await;
         }
@@ -256,6 +255,13 @@ fn needs_csi(change: &Change) -> bool {
     let built_in = [NO_PROVISIONER, NFS_PROVISIONER, local_path::DRIVER];
     change.new::<PersistentVolume>().is_some_and(|volume| api::csi::source(&volume).is_some())
         || change.new::<StorageClass>().is_some_and(|class| !built_in.contains(&class.provisioner.as_str()))
+}
+
+/// Starts to follow the kinds of CSI, and waits until they are listed.
+async fn follow_csi(following: &Following) {
+    let needed = Kinds::built_in().stored().filter(|it| describes_drivers(it) || it.is::<VolumeAttachment>());
+    needed.for_each(|resource| following.follow_kind(resource));
+    following.synced().await;
 }
 
 fn describes_drivers(resource: &Resource) -> bool {

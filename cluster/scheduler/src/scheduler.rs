@@ -9,6 +9,8 @@
 //! **Invariant:** a pod to be scheduled is in the queue or assumed until it is observed as bound or deleted (same
 //! test).
 
+mod audit;
+
 use crate::cache::Cache;
 use crate::events::{self, ClusterEvent};
 use crate::nominated::Nominated;

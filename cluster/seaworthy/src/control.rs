@@ -6,6 +6,7 @@ use api::ObjectExt;
 use apiserver::{
     AllowAll, ApiServer, Attributes, Authenticator, Authorizer, ClusterAuthorizer, StartError, Store, TokenConfig, User,
 };
+use client::audit::Overlooked;
 use client::{Caches, Client, ClientConfig, DriverConfig, DriverHandle, LeaseConfig};
 use controllers::issuer::{MayCreate, SignToken};
 use rt::task::AbortOnDrop;
@@ -157,11 +158,13 @@ impl Control {
         if config.sole {
             api.bootstrapped().await;
         }
-        let driver = DriverConfig::new(config.lease(CONTROLLERS), &config.name);
+        let mut driver = DriverConfig::new(config.lease(CONTROLLERS), &config.name);
         let handle = driver.view.clone();
         let mut settings = config.controllers.clone();
         settings.issuer.may_create = Some(may_create(asked));
         settings.issuer.sign_token = Some(sign_token(config.api.tokens.clone()));
+        let audited = settings.clone();
+        driver.auditors = Arc::new(move || controllers::all(&audited));
         let client = config.client(CONTROLLERS);
         let controllers = rt::task::supervise("controllers", move || {
             client::run_controllers(driver.clone(), client.clone(), controllers::all(&settings))
@@ -189,6 +192,11 @@ impl Control {
 
     pub(crate) fn components(&self) -> BTreeMap<&'static str, ComponentView> {
         self.components.view()
+    }
+
+    pub(crate) fn audit(&self) -> Option<Vec<Overlooked>> {
+        let Components { controllers, scheduler } = &self.components;
+        [controllers.audit(), scheduler.audit()].into_iter().flatten().reduce(|all, more| [all, more].concat())
     }
 
     /// Returns the number of answered requests, by verb, resource and code.

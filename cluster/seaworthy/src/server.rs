@@ -69,6 +69,11 @@ impl Server {
         self.control.as_ref().map(Control::components).unwrap_or_default()
     }
 
+    /// Returns the work that the controllers and the scheduler have overlooked, or `None` if neither leads here.
+    pub fn audit(&self) -> Option<Vec<client::audit::Overlooked>> {
+        self.control.as_ref()?.audit()
+    }
+
     /// Returns the number of requests that the API server has answered, by verb, resource and code.
     pub fn requests(&self) -> BTreeMap<(String, String, u16), u64> {
         self.control.as_ref().map(Control::requests).unwrap_or_default()

@@ -7,6 +7,7 @@
 //! ```
 
 use super::{Elector, LeaseConfig, Term};
+use crate::audit::Overlooked;
 use crate::client::Client;
 use crate::informer::Following;
 use rt::lock;
@@ -27,7 +28,10 @@ pub struct LeaderHandle<V> {
 struct Session<V> {
     following: Following,
     view: Box<dyn Fn(&Following) -> V + Send>,
+    audit: Box<Audit>,
 }
+
+type Audit = dyn Fn(&Following) -> Vec<Overlooked> + Send;
 
 impl<V: Default> LeaderHandle<V> {
     /// Returns a snapshot of the work.
@@ -42,15 +46,25 @@ impl<V> LeaderHandle<V> {
         lock(&self.session).as_ref().map(|session| session.following.clone())
     }
 
+    /// Returns the work that the leader has overlooked, or `None` if this process does not lead.
+    pub fn audit(&self) -> Option<Vec<Overlooked>> {
+        lock(&self.session).as_ref().map(|session| (session.audit)(&session.following))
+    }
+
     /// Stops the work. [`Self::run`] then releases the Lease and returns.
     pub fn stop(&self) {
         self.stopped.store(true, Ordering::SeqCst);
         self.stop.notify_waiters();
     }
 
-    /// Makes the current term observable until it ends: its informers, and the snapshots that `view` takes.
-    pub fn publish(&self, following: Following, view: impl Fn(&Following) -> V + Send + 'static) {
-        *lock(&self.session) = Some(Session { following, view: Box::new(view) });
+    /// Makes the current term observable until it ends: its informers, the snapshots that `view` takes, and audits.
+    pub fn publish(
+        &self,
+        following: Following,
+        view: impl Fn(&Following) -> V + Send + 'static,
+        audit: impl Fn(&Following) -> Vec<Overlooked> + Send + 'static,
+    ) {
+        *lock(&self.session) = Some(Session { following, view: Box::new(view), audit: Box::new(audit) });
     }
 
     /// Calls `lead` whenever this process becomes the leader, and polls the future that it returns until it completes

@@ -1,0 +1,93 @@
+//! Finds work that a leader has overlooked: what a newly elected one would do at once with the same caches.
+//!
+//! Components act on changes alone and never resync, so a change that wakes nobody is lost until the next one. Trials ask for
+//! audits; a production server makes none.
+
+use crate::cache::Caches;
+use crate::clock::Now;
+use crate::controller::{Controller, Key};
+use crate::queue::Queue;
+use crate::write::{Verb, Write};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// Work that a component has not queued.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Overlooked {
+    /// Name of the controller or scheduler.
+    pub component: &'static str,
+    pub key: String,
+    /// The first thing to do, such as `delete pods default/a`.
+    pub work: String,
+    /// Time until a timer brings up the key anyway, if one does.
+    pub due_in: Option<Duration>,
+}
+
+/// Returns the keys for which `fresh`, a controller without any state, plans a write although `queue` is not about to hand
+/// them out. All changes in `caches` must have reached the queue.
+pub(crate) fn overlooked(fresh: &mut dyn Controller, caches: &Caches, queue: &Queue, now: Now) -> Vec<Overlooked> {
+    let mut keys: BTreeSet<Key> = BTreeSet::new();
+    for watch in fresh.watches().iter().filter(|watch| !watch.is_lookup()) {
+        for resource in caches.resources().filter(|resource| watch.covers(resource)) {
+            keys.extend(caches.held(resource).flat_map(|object| watch.keys(caches, resource, &**object)));
+        }
+    }
+    keys.retain(|key| !queue.is_busy_with(key, now.monotonic));
+    let found = keys.into_iter().filter_map(|key| {
+        let work = describe(fresh.reconcile(caches, &key, now).writes.first()?);
+        let due_in = queue.due(&key).map(|due| due.saturating_sub(now.monotonic));
+        Some(Overlooked { component: fresh.name(), key: key.to_string(), work, due_in })
+    });
+    found.collect()
+}
+
+fn describe(write: &Write) -> String {
+    let (verb, body) = match &write.verb {
+        Verb::Create { .. } | Verb::CreateSubresource { .. } => ("create", ""),
+        Verb::Update { .. } => ("update", ""),
+        Verb::Patch { body, .. } => ("patch", &**body),
+        Verb::Delete { .. } => ("delete", ""),
+    };
+    let object = Key::new(&write.namespace, &write.name);
+    format!("{verb} {} {object} {body}", write.resource.plural).trim_end().to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::queue::Outcome;
+    use crate::{Plan, Row, Watch};
+    use api::core::v1::Pod;
+    use api::{ObjectMeta, Timestamp};
+
+    fn deletes_pods(caches: &Caches, key: &Key, _: Now) -> Plan {
+        caches
+            .get::<Pod>(&key.namespace, &key.name)
+            .map_or_else(Plan::nothing, |pod| Plan::write(Write::delete(&**pod)))
+    }
+
+    /// Audits a controller that has a pod to delete, after its last reconciliation had this outcome.
+    fn audit(outcome: Option<Outcome>) -> Vec<(String, Option<Duration>)> {
+        let metadata =
+            ObjectMeta { name: Some("a".into()), namespace: Some("default".into()), ..ObjectMeta::default() };
+        let caches = Caches::new().with(Pod { metadata, ..Pod::default() });
+        let (mut queue, key) = (Queue::default(), Key::new("default", "a"));
+        queue.add(key.clone(), Duration::ZERO);
+        if let Some(outcome) = outcome {
+            queue.pop(Duration::ZERO);
+            queue.done(&key, outcome, Duration::ZERO);
+        }
+        let mut row = Row { name: "deleter", watches: || vec![Watch::own::<Pod>()], reconcile: deletes_pods };
+        let now = Now { wall: Timestamp::UNIX_EPOCH, monotonic: Duration::ZERO };
+        overlooked(&mut row, &caches, &queue, now).into_iter().map(|it| (it.work, it.due_in)).collect()
+    }
+
+    #[test]
+    fn work_is_overlooked_unless_its_key_is_due_or_in_backoff() {
+        let (work, minute) = ("delete pods default/a".to_owned(), Some(Duration::from_secs(60)));
+        assert_eq!(audit(Some(Outcome::Done(None))), [(work.clone(), None)]);
+        assert_eq!(audit(Some(Outcome::Done(minute))), [(work, minute)]);
+        assert_eq!(audit(Some(Outcome::Failed)), []);
+        assert_eq!(audit(None), []);
+    }
+}
