@@ -1,6 +1,7 @@
 //! Controllers: the kinds that each one watches, the keys that a change affects, and the plan for a key.
 
 use crate::cache::Caches;
+use crate::changes::Change;
 use crate::clock::Now;
 use crate::held::{Held, typed};
 use crate::informer::Informers;
@@ -92,10 +93,14 @@ impl Controller for Row {
 /// Function that returns the keys that an object affects.
 type Keys = dyn Fn(&Caches, &Arc<Resource>, &dyn Held) -> Vec<Key> + Send + Sync;
 
+/// Function that returns whether a change can affect any key.
+type Filter = dyn Fn(&Change) -> bool + Send + Sync;
+
 /// A kind that a controller watches, or all kinds.
 pub struct Watch {
     watched: Watched,
     keys: Box<Keys>,
+    filter: Option<Box<Filter>>,
     /// True if changes of the kind affect no key.
     only_looked_up: bool,
 }
@@ -125,7 +130,7 @@ impl Watch {
             keys(caches, typed::<T>(object).expect("an informer hands out objects of its own kind"))
         };
         let watched = Watched::Kind(Arc::clone(T::resource()), Informers::follow::<T>);
-        Self { watched, keys: Box::new(keys), only_looked_up: false }
+        Self { watched, keys: Box::new(keys), filter: None, only_looked_up: false }
     }
 
     /// Watches the metadata of all kinds for which `matches` returns true, also of those that are added while the
@@ -137,12 +142,21 @@ impl Watch {
         let keys = move |caches: &Caches, resource: &Arc<Resource>, object: &dyn Held| {
             keys(caches, resource, object.metadata())
         };
-        Self { watched: Watched::Every(matches), keys: Box::new(keys), only_looked_up: false }
+        Self { watched: Watched::Every(matches), keys: Box::new(keys), filter: None, only_looked_up: false }
     }
 
     /// Keeps objects of `T` in the caches for lookups. Their changes affect no key.
     pub fn lookup<T: Object>() -> Self {
         Self { only_looked_up: true, ..Self::map::<T>(|_, _| Vec::new()) }
+    }
+
+    /// Ignores the updates of `T` for which `differs` returns false. Additions and removals always count.
+    pub fn if_changed<T: Object>(self, differs: fn(&T, &T) -> bool) -> Self {
+        let filter = move |change: &Change| match (change.old::<T>(), change.new::<T>()) {
+            (Some(old), Some(new)) => differs(&old, &new),
+            _ => true,
+        };
+        Self { filter: Some(Box::new(filter)), ..self }
     }
 
     /// Returns whether it was created by [`Watch::lookup`].
@@ -166,6 +180,11 @@ impl Watch {
         }
     }
 
+    /// Returns whether a change can affect any key.
+    pub(crate) fn wants(&self, change: &Change) -> bool {
+        self.covers(&change.resource) && self.filter.as_ref().is_none_or(|filter| filter(change))
+    }
+
     /// Returns the keys that an object of a kind affects.
     pub(crate) fn keys(&self, caches: &Caches, resource: &Arc<Resource>, object: &dyn Held) -> Vec<Key> {
         (self.keys)(caches, resource, object)
@@ -178,4 +197,26 @@ fn owner_key(metadata: &ObjectMeta, kind: &str, api_version: &str) -> Vec<Key> {
     let owner = owner.filter(|owner| owner.kind == kind && owner.api_version == api_version);
     let key = |owner: &OwnerReference| Key::new(metadata.namespace.as_deref().unwrap_or_default(), &owner.name);
     owner.map(key).into_iter().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::changes::{Pending, State};
+    use api::core::v1::Node;
+
+    #[test]
+    fn a_filtered_watch_wants_additions_removals_and_the_updates_that_differ() {
+        let node = |generation: i64| -> State {
+            let metadata = ObjectMeta { generation: Some(generation), ..ObjectMeta::default() };
+            Some(Arc::new(Arc::new(Node { metadata, ..Node::default() })))
+        };
+        let watch = Watch::own::<Node>().if_changed::<Node>(|old, new| old.metadata != new.metadata);
+        let wanted = [(None, node(1)), (node(1), node(1)), (node(1), node(2)), (node(2), None)].map(|(old, new)| {
+            let mut pending = Pending::default();
+            pending.push(Node::resource(), &("".into(), "n".into()), old, new);
+            watch.wants(&pending.take()[0])
+        });
+        assert_eq!(wanted, [true, false, true, true]);
+    }
 }

@@ -263,7 +263,7 @@ impl Worker {
         let now = self.clock.now().monotonic;
         let mut work = lock(&self.work);
         for change in changes {
-            for watch in self.watches.iter().filter(|watch| watch.covers(&change.resource)) {
+            for watch in self.watches.iter().filter(|watch| watch.wants(change)) {
                 for object in change.states() {
                     let keys = watch.keys(&caches, &change.resource, object);
                     keys.into_iter().for_each(|key| work.queue.add(key, now));

@@ -1,6 +1,6 @@
 //! The parts that Endpoints and EndpointSlices share: addresses, ports and conditions of a pod for a Service.
 
-use super::hints::{self, ZONE};
+use super::hints;
 use crate::pod;
 use api::core::v1::{ContainerPort, Node, ObjectReference, Pod, Service, ServicePort};
 use api::discovery::v1::{Endpoint, EndpointConditions, EndpointPort};
@@ -123,7 +123,7 @@ pub(super) fn endpoint(service: &Service, pod: &Pod, node: Option<&Node>, family
     let terminating = pod.is_terminating();
     // Never true while the pod terminates. A proxy that falls back to terminating pods looks at `serving`.
     let ready = publishes_unready(service) || (serving && !terminating);
-    let zone = node.and_then(|node| node.labels().get(ZONE)).filter(|zone| !zone.is_empty()).cloned();
+    let zone = node.and_then(hints::zone).cloned();
     let node_name = some(pod::node(pod));
     Some(Endpoint {
         addresses,

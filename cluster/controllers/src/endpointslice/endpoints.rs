@@ -4,7 +4,7 @@
 
 use super::endpoint::{self, HEADLESS, TRIGGER_TIME};
 use crate::{lag, pod};
-use api::core::v1::{EndpointAddress, EndpointPort, EndpointSubset, Endpoints, Namespace, Pod, Service};
+use api::core::v1::{EndpointAddress, EndpointPort, EndpointSubset, Endpoints, Pod, Service};
 use api::service::is_headless;
 use api::{ObjectExt, ObjectMeta};
 use client::{Caches, Key, Now, Plan, Watch, Write};
@@ -27,7 +27,7 @@ pub(super) fn watches() -> Vec<Watch> {
         Watch::map::<Pod>(super::services_of),
         Watch::map::<Endpoints>(move |_, endpoints| ours(endpoints)),
         // The cache is needed only for lookups.
-        Watch::lookup::<Namespace>(),
+        super::watch_namespaces(),
     ]
 }
 

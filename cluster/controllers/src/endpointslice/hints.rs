@@ -21,6 +21,11 @@ const MOST_OVERLOAD: f64 = 0.2;
 /// Each zone's part of the cluster's CPUs. The parts add up to 1.
 pub(super) type Zones = BTreeMap<String, f64>;
 
+/// Returns the zone of a node, if it has one.
+pub(super) fn zone(node: &Node) -> Option<&String> {
+    node.labels().get(ZONE).filter(|zone| !zone.is_empty())
+}
+
 /// Returns whether a Service asks for endpoints in proportion to its zones.
 pub(super) fn is_proportional(service: &Service) -> bool {
     let annotations = service.annotations();
@@ -59,7 +64,7 @@ pub(super) fn zones<'a>(nodes: impl Iterator<Item = &'a Node>) -> Result<Zones, 
     for node in nodes.filter(is_worker).filter(|node| is_node_ready(node)) {
         let allocatable = node.status.as_ref().and_then(|status| status.allocatable.as_ref()?.get("cpu"));
         let milli = allocatable.and_then(|cpu| Quantity::parse(&cpu.0).ok()).map_or(0, |cpu| cpu.milli_value());
-        match node.labels().get(ZONE).filter(|zone| !zone.is_empty() && milli > 0) {
+        match zone(node).filter(|_| milli > 0) {
             Some(zone) => *zones.entry(zone.clone()).or_default() += milli as f64,
             None => {
                 return Err(format!(

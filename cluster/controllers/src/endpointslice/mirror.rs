@@ -6,7 +6,7 @@ use super::endpoint::TRIGGER_TIME;
 use super::slices::{self, MANAGED_BY, PortSet, SERVICE_NAME, port_set};
 use super::{endpoint, is_closing};
 use crate::name::Names;
-use api::core::v1::{EndpointAddress, Endpoints, Namespace, Service};
+use api::core::v1::{EndpointAddress, Endpoints, Service};
 use api::discovery::v1::{Endpoint, EndpointConditions, EndpointPort, EndpointSlice};
 use api::{ObjectExt, ObjectMeta};
 use client::{Caches, Key, Now, Plan, Watch, Write};
@@ -39,7 +39,7 @@ pub(super) fn watches() -> Vec<Watch> {
             service.map(|service| Key::new(slice.namespace(), service)).into_iter().collect()
         }),
         // The cache is needed only for lookups.
-        Watch::lookup::<Namespace>(),
+        super::watch_namespaces(),
     ]
 }
 

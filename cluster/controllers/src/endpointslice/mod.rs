@@ -47,13 +47,23 @@ fn watch_slices() -> Vec<Watch> {
         Watch::own::<Service>(),
         Watch::map::<Pod>(services_of),
         Watch::map::<EndpointSlice>(move |_, slice| owner(slice)),
-        // Reconciles again the Services of pods whose node was not known yet.
+        Watch::map::<Node>(services_on).if_changed::<Node>(|old, new| hints::zone(old) != hints::zone(new)),
+        // The shares of the zones depend on the readiness and size of every node.
         Watch::map::<Node>(|caches, _| {
             let services = caches.all::<Service>().filter(|service| hints::is_proportional(service));
             services.map(|service| Key::of(&**service)).collect()
         }),
-        Watch::lookup::<Namespace>(),
+        watch_namespaces(),
     ]
+}
+
+/// Watches the namespaces of Services. A Service in a namespace that was created anew can reach the caches before its namespace does.
+fn watch_namespaces() -> Watch {
+    Watch::map::<Namespace>(services_in).if_changed::<Namespace>(|_, _| false)
+}
+
+fn services_in(caches: &Caches, namespace: &Namespace) -> Vec<Key> {
+    caches.list::<Service>(namespace.name()).map(|service| Key::of(&**service)).collect()
 }
 
 /// Returns whether nothing new can be created for a Service, because it or its namespace is being deleted.
@@ -66,6 +76,12 @@ fn is_closing(caches: &Caches, service: &Service) -> bool {
 fn services_of(caches: &Caches, pod: &Pod) -> Vec<Key> {
     let services = caches.list::<Service>(pod.namespace());
     services.filter(|service| endpoint::selects(service, pod)).map(|service| Key::of(&**service)).collect()
+}
+
+/// Returns the keys of the Services that have endpoints on a node. An endpoint names its node's zone, and goes with its node.
+fn services_on(caches: &Caches, node: &Node) -> Vec<Key> {
+    let here = caches.all::<Pod>().filter(|pod| crate::pod::node(pod) == node.name());
+    here.flat_map(|pod| services_of(caches, pod)).collect()
 }
 
 fn reconcile_slices(caches: &Caches, key: &Key, _now: Now) -> Plan {

@@ -450,3 +450,30 @@ fn a_service_may_have_its_endpoints_divided_among_zones() {
     settle(&mut fake);
     assert_eq!(zone(&fake), "z2 z2 z1 z1");
 }
+
+#[test]
+fn a_removed_node_wakes_the_services_of_its_pods_which_drop_them() {
+    let mut fake = world(service(|_| ()), "r");
+    settle(&mut fake);
+    fake.remove::<Node>("", "n");
+    let woken = |name| services_on(&fake.caches, &Node { metadata: metadata("", name), ..Node::default() });
+    assert_eq!((woken("n"), woken("other")), (vec![Key::new("default", "web")], Vec::new()));
+    settle(&mut fake);
+    assert_eq!(show(&fake), "[] ");
+}
+
+#[test]
+fn a_namespace_that_is_created_anew_wakes_its_services() {
+    let mut fake = world(service(|_| ()), "r");
+    let namespace = || Namespace { metadata: metadata("", "default"), ..Namespace::default() };
+    let mut old = namespace();
+    old.metadata.deletion_timestamp = Some(Time(now().wall));
+    fake.put(old);
+    settle(&mut fake);
+    assert_eq!(show(&fake), "");
+
+    let new = fake.put(namespace());
+    assert_eq!(services_in(&fake.caches, &new), [Key::new("default", "web")]);
+    settle(&mut fake);
+    assert_eq!(show(&fake), "[http:8080] 1=rs");
+}
