@@ -15,6 +15,7 @@
 
 use crate::audit::{Overlooked, overlooked};
 use crate::barrier::{Barrier, Failure, Seen};
+use crate::cache::Caches;
 use crate::changes::Change;
 use crate::client::Client;
 use crate::clock::Clock;
@@ -26,7 +27,7 @@ use crate::informer::{Following, FollowingView};
 use crate::leader::{LeaderHandle, LeaseConfig, Term};
 use crate::plan::{Answers, Plan, Waiting};
 use crate::queue::{Outcome, Queue};
-use crate::write::Write;
+use crate::write::{Verb, Write};
 use api::definition::CustomResourceDefinition;
 use api::{ObjectExt, Resource, Status};
 use mark::sometimes;
@@ -375,6 +376,11 @@ async fn perform(
     if !settled.stale {
         barrier.wait(&seen).await;
     }
+    // An informer that lists anew reports no change for an object that came and went in between.
+    if whole && plan.writes.iter().any(|write| has_vanished(write, &following.caches())) {
+        sometimes!("a created object is gone before its plan ends");
+        settled.outcome = Outcome::Again;
+    }
     // After a refused write, the key is reconciled again later anyway.
     if whole && !plan.needs.is_empty() && timeout(CATCH_UP, following.catch_up(&plan.needs)).await.is_ok() {
         settled.outcome = Outcome::Again;
@@ -388,6 +394,13 @@ async fn perform(
     }
     // The worker may already be gone.
     let _ = sender.send(settled).await;
+}
+
+/// Returns whether a write has created an object of a followed kind that the caches lack.
+fn has_vanished(write: &Write, caches: &Caches) -> bool {
+    matches!(write.verb, Verb::Create { .. })
+        && caches.resources().any(|followed| followed.names() == write.resource.names())
+        && caches.metadata_of(&write.resource, &write.namespace, &write.name).is_none()
 }
 
 /// Returns the outcome of a plan whose writes have all succeeded.

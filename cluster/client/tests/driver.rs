@@ -180,6 +180,23 @@ fn a_key_waits_until_its_writes_are_in_the_cache() {
     });
 }
 
+#[test]
+fn an_object_that_is_deleted_before_the_cache_sees_it_is_created_again() {
+    block_on(async {
+        let api = Api::start().await;
+        let (handle, _driver) = start(&api, "host-1", vec![row()]);
+        until("informers", || handle.following().is_some()).await;
+        handle.following().unwrap().synced().await;
+        api.state().held_back = Some("pods".to_owned());
+        api.write("POST", SETS, &set(1));
+        until("a pod", || pods(&api) == 1).await;
+        api.write("DELETE", &format!("{PODS}/web-0"), &json!({}));
+        api.cut_watches(true);
+        api.release();
+        until("the pod again", || pods(&api) == 1).await;
+    });
+}
+
 /// Controller that collects the messages of its refused writes.
 struct Remembering(Arc<Mutex<Vec<String>>>);
 

@@ -1,6 +1,6 @@
 //! A small API server for tests, over real sockets: objects in memory, lists, watches, preconditions and fences, and
 //! faults that each affect one request.
-#![expect(dead_code, reason = "each test file uses a part of it")]
+#![allow(dead_code, reason = "each test file uses a part of it")]
 #![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
 
 use bytes::Bytes;
