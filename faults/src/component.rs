@@ -51,6 +51,7 @@ pub enum Informer {
     ControllersStatefulSets,
     ControllersDaemonSets,
     ControllersClaims,
+    AgentNodes,
 }
 
 impl Component {
@@ -78,7 +79,7 @@ impl Component {
     ];
 
     /// Components of nodes.
-    pub const OF_NODES: [Component; 9] = [
+    pub const OF_NODES: [Component; 10] = [
         Component::Pods,
         Component::Statuses,
         Component::NodeLease,
@@ -86,6 +87,7 @@ impl Component {
         Component::Proxy,
         Component::Informers,
         Component::Informer(Informer::AgentPods),
+        Component::Informer(Informer::AgentNodes),
         Component::Informer(Informer::ProxyServices),
         Component::Informer(Informer::ProxyEndpointSlices),
     ];

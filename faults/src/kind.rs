@@ -281,7 +281,7 @@ kinds! {
     /// News of pods that come late to all controllers, schedulers or agents, or from all agents.
     PodsLag = 68: "pods-lag", Api, Nodes, OnlyA, Never, false,
         Draw::pods_lag, FaultAction::Slow { component: Component::Informer(_) | Component::Statuses, .. },
-    /// News of one other kind, such as nodes or ReplicaSets, that come late to all controllers or schedulers.
+    /// News of one other kind, such as nodes or ReplicaSets, that come late to all controllers, schedulers or agents.
     KindLag = 69: "kind-lag", Api, Nodes, OnlyA, Never, false,
         Draw::kind_lag,
         FaultAction::Slow { component: Component::Informer(_), .. } | FaultAction::Hang { component: Component::Informer(_), .. },

@@ -70,7 +70,8 @@ impl Draw {
             6 => (Informer::ControllersNamespaces, Target::Controllers),
             7 | 8 => (Informer::SchedulerPods, Target::Scheduler),
             9 => (Informer::SchedulerNodes, Target::Scheduler),
-            10 | 11 => (Informer::AgentPods, self.nodes()),
+            10 => (Informer::AgentPods, self.nodes()),
+            11 => (Informer::AgentNodes, self.nodes()),
             12 => (Informer::ProxyServices, self.nodes()),
             13 => (Informer::ProxyEndpointSlices, self.nodes()),
             _ => (self.informer_of_workload(), Target::Controllers),
@@ -94,12 +95,13 @@ impl Draw {
 
     /// Slows or stops the informers of another kind, so that pods are newer than their owners or nodes.
     pub(crate) fn kind_lag(&mut self) {
-        let informer = match self.between(0, 6) {
+        let informer = match self.between(0, 7) {
             0 | 1 => Informer::ControllersReplicaSets,
             2 => Informer::ControllersDeployments,
             3 => Informer::ControllersNodes,
             4 => Informer::ControllersServices,
-            _ => Informer::SchedulerNodes,
+            5 | 6 => Informer::SchedulerNodes,
+            _ => Informer::AgentNodes,
         };
         self.lag_of(informer);
     }
@@ -120,7 +122,9 @@ impl Draw {
     }
 
     fn lag_of(&mut self, informer: Informer) {
-        let (target, component) = (self.all_members(), Component::Informer(informer));
+        let component = Component::Informer(informer);
+        let is_of_nodes = Component::OF_NODES.contains(&component);
+        let target = if is_of_nodes { Target::Nodes((0..self.hosts.nodes).collect()) } else { self.all_members() };
         if self.chance(400) {
             let for_ns = self.between(2 * SECOND, LAG_NS);
             return self.at_any_time_or_last(for_ns, FaultAction::Hang { target, component });

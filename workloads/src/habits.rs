@@ -63,6 +63,8 @@ impl<'a> Habits<'a> {
             Habit::BatchJobs => ("habit batch jobs", 300),
             Habit::Autoscaling => ("habit autoscaling", 300),
             Habit::Configuration => ("habit configuration", 250),
+            Habit::Affinities => ("habit affinities", 200),
+            Habit::EditedPods => ("habit edited pods", 200),
             Habit::IdleCluster => ("habit idle cluster", 120),
             Habit::SharedLeases => ("habit shared leases", 500),
             Habit::RepeatedWrites => ("habit repeated writes", 500),

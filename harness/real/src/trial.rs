@@ -70,12 +70,14 @@ pub const SLACK_NS: Ns = SECOND;
 const MOST_SLACK_NS: Ns = 10 * SECOND;
 
 /// The guarantees that cannot be checked here, with the reasons.
-pub const NOT_JUDGED: [(&[Guarantee], &str); 2] = [
+pub const NOT_JUDGED: [(&[Guarantee], &str); 4] = [
     (
         &[Guarantee::C1, Guarantee::C2, Guarantee::C6, Guarantee::C7, Guarantee::C9, Guarantee::C10, Guarantee::C12],
         "the stores of servers have no clients of their own; `cargo trial real --kills` judges them",
     ),
     (&[Guarantee::C40], "there is no twin without faults to compare with"),
+    (&[Guarantee::C66], "a production server makes no audits"),
+    (&[Guarantee::C68, Guarantee::C69], "the starts and ends of containers are not observed exactly enough"),
 ];
 
 /// Returns the configuration of a trial with this many minutes of faults.

@@ -60,6 +60,29 @@ pub struct ClusterHistory {
     /// Samples of the ConfigMaps and Secrets that containers saw, in order of time.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub readings: Vec<Reading>,
+    /// Audits of the leading controllers and schedulers, in order of time.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub audits: Vec<Audit>,
+}
+
+/// A comparison of a member's controllers and scheduler with new ones that have the same caches.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Audit {
+    pub at_ns: Ns,
+    pub member: u32,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub overlooked: Vec<Overlooked>,
+}
+
+/// Work that a new component would do at once, and that the running one has not queued.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Overlooked {
+    pub component: String,
+    pub key: String,
+    /// The first thing to do.
+    pub work: String,
+    /// Time until a timer brings up the key anyway, if one does.
+    pub due_in_ns: Option<Ns>,
 }
 
 /// The end of a node's rule for an address of a Service.

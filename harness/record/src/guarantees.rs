@@ -96,6 +96,14 @@ guarantees! {
     C63 Cluster Liveness(CONVERGE_NS) "Filters between pods come to equal the policies.";
     C64 Cluster Safety "Containers see whole, recent ConfigMaps and Secrets.";
     C65 Cluster Liveness(REFRESH_NS) "The files of pods come to match the API.";
+    C66 Cluster Safety "No controller or scheduler overlooks work.";
+    C67 Cluster Liveness(CONVERGE_NS) "The status of a workload comes to count its pods.";
+    C68 Cluster Liveness(CONVERGE_NS) "The status of a pod comes to show its containers.";
+    C69 Cluster Safety "Containers start in order, and are stopped for a reason.";
+    C70 Cluster Safety "Pods are bound and preempted as their rules allow.";
+    C71 Cluster Safety "A Job keeps its limits, and ends for a reason.";
+    C72 Cluster Safety "Only users change specs, and no counter goes back.";
+    C73 Cluster Safety "The answer to a write is not older than the request.";
 }
 
 /// Longest election timeout of the store's members.

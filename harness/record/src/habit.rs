@@ -68,4 +68,8 @@ pub enum Habit {
     PagedLists,
     /// Pods read ConfigMaps and Secrets that change, go and come late. The nodes have files, mounts and cgroups.
     Configuration,
+    /// Pods attract and repel each other, spread over zones, and compete for host ports, while their labels change.
+    Affinities,
+    /// Running pods get new images, sizes, deadlines and ephemeral containers. Some crash, start slowly or fail their probes.
+    EditedPods,
 }

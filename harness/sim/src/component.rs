@@ -29,6 +29,7 @@ pub(crate) fn task_of(component: Component) -> &'static str {
             Informer::SchedulerPods => "informer kube-scheduler/pods",
             Informer::SchedulerNodes => "informer kube-scheduler/nodes",
             Informer::AgentPods => "informer kubelet/pods",
+            Informer::AgentNodes => "informer kubelet/nodes",
             Informer::ProxyServices => "informer kube-proxy/services",
             Informer::ProxyEndpointSlices => "informer kube-proxy/endpointslices",
         },

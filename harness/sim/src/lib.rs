@@ -23,6 +23,7 @@ compile_error!(
 );
 
 mod archive;
+mod audits;
 mod component;
 mod credentials;
 mod crowd;

@@ -47,6 +47,7 @@ impl Listener {
         let member = number(&self.members);
         let mut observer = rt::lock(&self.observer);
         match event.metadata().target() {
+            _ if observer.auditing => {}
             mark::MARK => {
                 let mut text = Text::default();
                 event.record(&mut text);

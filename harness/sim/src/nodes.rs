@@ -67,6 +67,7 @@ pub(crate) struct Nodes {
     /// Number of requests that each member's API server had answered at the last count.
     counted: Mutex<Vec<u64>>,
     pub(crate) rules: Mutex<kernels::Rules>,
+    pub(crate) audits: Mutex<Vec<record::Audit>>,
     pub(crate) credentials: Credentials,
 }
 
@@ -96,6 +97,7 @@ impl Nodes {
             requests: Mutex::default(),
             queues: Mutex::default(),
             rules: Mutex::default(),
+            audits: Mutex::default(),
             counted: Mutex::new(vec![0; config.members as usize]),
             credentials: Credentials::of(users),
             ids,

@@ -38,6 +38,8 @@ pub(crate) struct Observer {
     elected: Vec<BTreeMap<String, i64>>,
     /// True once the trial is over. Events while its processes are dropped do not count.
     closed: bool,
+    /// True during an audit, whose decisions are never carried out. Their marks do not count.
+    pub(crate) auditing: bool,
 }
 
 /// The data of an observer when the trial is over.
@@ -74,6 +76,7 @@ impl Observer {
             containers: vec![BTreeMap::new(); nodes as usize],
             elected: vec![BTreeMap::new(); members as usize],
             closed: false,
+            auditing: false,
         }
     }
 

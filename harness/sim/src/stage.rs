@@ -461,6 +461,7 @@ impl Stage {
             }
             if at_ns.is_multiple_of(SECOND) {
                 self.count_requests();
+                self.audit(at_ns);
                 self.sample_files();
                 self.checkpoint();
             }
@@ -511,6 +512,7 @@ impl Stage {
                 tests,
                 exchanges,
                 removed_rules: std::mem::take(&mut lock(&self.nodes.rules).removed),
+                audits: std::mem::take(&mut lock(&self.nodes.audits)),
                 readings: self.nodes.files.as_ref().map(|files| files.readings()).unwrap_or_default(),
                 volumes: self.nodes.disks.as_ref().map(|disks| disks.events()).unwrap_or_default(),
             },

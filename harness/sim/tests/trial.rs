@@ -202,7 +202,9 @@ fn where_it_works(component: Component) -> Target {
         Component::Scheduler | Component::Informer(Informer::SchedulerPods | Informer::SchedulerNodes) => {
             Target::Scheduler
         }
-        Component::Informer(Informer::AgentPods | Informer::ProxyServices | Informer::ProxyEndpointSlices)
+        Component::Informer(
+            Informer::AgentPods | Informer::AgentNodes | Informer::ProxyServices | Informer::ProxyEndpointSlices,
+        )
         | Component::Pods
         | Component::Statuses
         | Component::NodeLease

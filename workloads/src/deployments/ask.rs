@@ -190,6 +190,7 @@ impl ApiWrite {
                 "replicas": replicas,
                 "progressDeadlineSeconds": PROGRESS_DEADLINES_S[app as usize % PROGRESS_DEADLINES_S.len()],
                 "minReadySeconds": if app % 4 == 3 { MIN_READY_S } else { 0 },
+                "revisionHistoryLimit": if app.is_multiple_of(2) { 10 } else { 1 },
                 "selector": {"matchLabels": labels},
                 "template": {
                     "metadata": {"labels": labels},
@@ -265,6 +266,11 @@ impl ApiWrite {
         patch: Value,
     ) -> Self {
         Self { content_type: STRATEGIC, ..Self::patch_object(what, resource, name, namespace, patch) }
+    }
+
+    /// Returns the same request for a subresource of its object.
+    pub(super) fn of_subresource(self, subresource: &str) -> Self {
+        Self { path: format!("{}/{subresource}", self.path), ..self }
     }
 
     /// Returns a request that removes one finalizer, and leaves those of others alone.

@@ -23,12 +23,20 @@ pub(super) const SINGLE: &str = "single";
 /// Number of single pods.
 const SINGLES: u32 = 3;
 
+/// Number of pods that run once at the start. Two of them are deleted at the end.
+const FINISHED: usize = 4;
+
 /// Values of the label `side` of the single pods. Their Service leads to those in front.
 const SIDES: [&str; 2] = ["front", "back"];
 
 /// The policies that exist at times, by namespace and name. The first is about the single pods, and the others about any.
 /// There are few, because what two policies forbid hides what a third one should.
 const POLICIES: [(&str, &str); 3] = [("default", "first"), ("team-a", "first"), ("default", "second")];
+
+/// Numbers of the ingress rules that a policy can have, and of those that select peers by labels. These depend on every pod's
+/// address, so the last policy has one.
+const ALL_RULES: std::ops::Range<u64> = 0..14;
+const SELECTING_RULES: std::ops::Range<u64> = 8..12;
 
 /// An action of the operator.
 #[derive(Clone, Debug, PartialEq)]
@@ -114,7 +122,7 @@ impl Planner {
                 None => Action::Create { pod, side },
             })
             .collect();
-        last.extend([self.policy(2), self.relabel_namespace()]);
+        last.extend([self.policy_among(2, SELECTING_RULES), self.relabel_namespace()]);
         last
     }
 
@@ -125,6 +133,10 @@ impl Planner {
 
     /// Draws a policy about pods of its namespace: all, those of an app, or the single ones of a side.
     fn policy(&mut self, number: usize) -> Action {
+        self.policy_among(number, ALL_RULES)
+    }
+
+    fn policy_among(&mut self, number: usize, rules: std::ops::Range<u64>) -> Action {
         let (namespace, _) = POLICIES[number];
         let here: Vec<u32> = self.apps.iter().copied().filter(|app| namespace_of(*app) == namespace).collect();
         let app = (!here.is_empty()).then(|| here[self.random.below(here.len() as u64) as usize]);
@@ -137,7 +149,7 @@ impl Planner {
             _ => on_side.clone(),
         };
         let caller = client_address(0);
-        let ingress = match self.random.below(14) {
+        let ingress = match self.random.range(rules) {
             0..=3 => json!([]),
             4 => json!([{"from": [{"podSelector": {"matchLabels": {"app": SINGLE}}}]}]),
             5 => json!([{"from": [{"ipBlock": {"cidr": "10.0.0.0/16", "except": [format!("{caller}/32")]}}]}]),
@@ -206,6 +218,10 @@ pub(super) async fn operator(setting: Setting, api: Client) {
     let has_policies = setting.has(Habit::NetworkPolicies);
     let is_wanted =
         |action: &Action| has_policies || !matches!(action, Action::Policy { .. } | Action::DeletePolicy { .. });
+    let finished = if has_policies { 0..FINISHED } else { 0..0 };
+    for number in finished.clone() {
+        perform(&setting, &api, &create_finished(number)).await;
+    }
     let (mut actions, mut pause_ms) = (planner.first(), random.range(FIRST_MS));
     while pauses(&setting, pause_ms).await {
         for action in actions.into_iter().filter(is_wanted) {
@@ -217,6 +233,17 @@ pub(super) async fn operator(setting: Setting, api: Client) {
     for action in planner.last().into_iter().filter(is_wanted) {
         insist(&setting, &api, &planner.ask(&action)).await;
     }
+    for number in finished.take(SIDES.len()) {
+        insist(&setting, &api, &ApiWrite::delete_pod("default", &format!("finished-{number}"))).await;
+    }
+}
+
+/// Returns a request that creates a pod which ends soon. Its status keeps an address that another pod can get.
+fn create_finished(number: usize) -> ApiWrite {
+    let name = format!("finished-{number}");
+    let metadata = json!({"name": name, "labels": {"side": SIDES[number % SIDES.len()]}});
+    let spec = json!({"restartPolicy": "Never", "containers": [{"name": "main", "image": "hollow/job:1"}]});
+    ApiWrite::create_object("pods", "default", &name, json!({"metadata": metadata, "spec": spec}))
 }
 
 #[cfg(test)]

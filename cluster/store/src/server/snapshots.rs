@@ -114,6 +114,7 @@ impl Snapshots {
 
     /// Records that a leader's snapshot was received and is durable.
     pub fn received(&mut self, meta: SnapshotMeta, state: StateMachine) {
+        mark::sometimes!("snapshot received");
         self.received = Some((meta, state));
     }
 

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Checks that in the quiet phase, no pod waits for longer than [`CONVERGE_NS`] while it fits on a node all the time.
 ///
 /// If the node is filled by other pods, is cordoned or becomes unready, the time starts anew when the pod fits again.
-/// Only pods are judged whose scheduling depends on resources, node labels and tolerations alone. A pod that has waited
+/// Pods whose scheduling depends on volumes or on the labels of namespaces are not judged. A pod that has waited
 /// for less than the limit at the end of the trial is not judged.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C18);
@@ -37,7 +37,10 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
             }
         }
         if quiet && !touched.is_empty() {
-            waiting.values_mut().for_each(|pod| pod.look(&places, &touched, commit.at_ns));
+            // A pod on one node can attract or repel pods in its whole zone.
+            waiting
+                .values_mut()
+                .for_each(|pod| pod.look(&places, &places.nodes().chain(touched.clone()).collect(), commit.at_ns));
         }
     }
     let ended_ns = world.record.ended_ns;
@@ -174,7 +177,11 @@ mod tests {
             (r#""taints":[{"key":"k","effect":"NoSchedule"}]"#, true, ""),
             ("", true, r#""nodeSelector":{"disk":"n2"},"#),
             ("", true, r#""schedulingGates":[{"name":"g"}],"#),
-            ("", true, r#""affinity":{"nodeAffinity":{}},"#),
+            (
+                "",
+                true,
+                r#""affinity":{"podAffinity":{"requiredDuringSchedulingIgnoredDuringExecution":[{"topologyKey":"k"}]}},"#,
+            ),
         ] {
             let mut history = ClusterHistoryBuilder::new();
             node(&mut history, "n1", ready, spec);

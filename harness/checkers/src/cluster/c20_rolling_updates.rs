@@ -1,6 +1,6 @@
-//! C20: a rolling update keeps enough pods available, and its ReplicaSets never ask for too many.
+//! C20: a rolling update keeps enough pods available, and its ReplicaSets never ask for too many. With `Recreate`, old pods end first.
 
-use super::facts::{SECOND_NS, controller_uid, is_active, is_ready};
+use super::facts::{SECOND_NS, controller_uid, is_active, is_ready, is_terminal, is_terminating};
 use super::workloads::{Bounds, controller_of, is_going, set_size, uid_of};
 use super::{Commit, Deployment, Object, ReplicaSet, World};
 use crate::findings::Findings;
@@ -32,6 +32,9 @@ const COUNTED_NS: Ns = 30 * SECOND_NS;
 /// judged.
 ///
 /// Pods that are lost after a step do not count against it.
+///
+/// **Recreate.** A ReplicaSet gets its first pods only when the terminating pods of the others have ended. Proportional scaling
+/// is excepted here, too.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C20);
     let mut apps: BTreeMap<&str, App> = BTreeMap::new();
@@ -84,9 +87,16 @@ impl App {
 
     /// Returns the required number of available pods, if a step can only belong to a rollout.
     fn least(&self) -> Option<i64> {
-        let specs = self.rolling()?;
-        let one_size = specs.iter().all(|(_, bounds)| bounds.replicas == specs[0].1.replicas && !bounds.paused);
-        specs.iter().filter(|_| one_size).map(|(_, bounds)| bounds.least()).min()
+        self.rolling()?.iter().filter(|_| !self.may_scale()).map(|(_, bounds)| bounds.least()).min()
+    }
+
+    /// Returns whether a step can only belong to a rollout with the strategy `Recreate`.
+    fn recreates(&self) -> bool {
+        !self.specs.is_empty() && !self.may_scale() && self.specs.iter().all(|(_, bounds)| !bounds.rolling)
+    }
+
+    fn may_scale(&self) -> bool {
+        self.specs.iter().any(|(_, bounds)| bounds.replicas != self.specs[0].1.replicas || bounds.paused)
     }
 }
 
@@ -103,6 +113,8 @@ struct Set<'a> {
     said: i64,
     /// Times, each with the number of ready pods from then on. Only recent ones are kept.
     ready: VecDeque<(Ns, i64)>,
+    /// Number of pods that are being deleted and have not ended.
+    terminating: i64,
 }
 
 impl Set<'_> {
@@ -159,6 +171,13 @@ fn step<'a>(
                 findings.violated(commit.at_ns, text);
             }
         }
+        if app.recreates() && before == 0 {
+            findings.tested(1);
+            if let Some(old) = of(sets, deployment).find(|other| other.key != &**key && other.terminating > 0) {
+                let text = format!("{key} was scaled up at revision {revision} while pods of {} still ran", old.key);
+                findings.violated(commit.at_ns, text);
+            }
+        }
         if let (Some(least), Some((version, available)), true) = (app.least(), read, after < before) {
             let others = of(sets, deployment).filter(|other| other.key != &**key);
             let others: i64 = others.map(|other| other.size.min(other.available_since(version))).sum();
@@ -183,6 +202,10 @@ fn of<'b, 'a>(sets: &'b BTreeMap<&'a str, Set<'a>>, deployment: &'b str) -> impl
 fn pods_change<'a>(commit: &'a Commit, sets: &mut BTreeMap<&'a str, Set<'a>>) {
     let (old, new) = commit.pods();
     for (pod, times) in [(old, -1), (new, 1)] {
+        let ending = pod.filter(|pod| is_terminating(pod) && !is_terminal(pod));
+        if let Some(set) = ending.and_then(controller_uid).and_then(|set| sets.get_mut(set)) {
+            set.terminating += times;
+        }
         let counts = pod.filter(|pod| is_active(pod) && is_ready(pod));
         let Some(set) = counts.and_then(controller_uid).and_then(|set| sets.get_mut(set)) else { continue };
         let ready = set.ready.back().map_or(0, |(_, count)| *count);
@@ -199,6 +222,7 @@ fn pods_change<'a>(commit: &'a Commit, sets: &mut BTreeMap<&'a str, Set<'a>>) {
 mod tests {
     use super::*;
     use crate::cluster::history_builder::ClusterHistoryBuilder;
+    use serde_json::json;
 
     /// Stores a Deployment with maxSurge 1 and maxUnavailable 0.
     fn deployment(history: &mut ClusterHistoryBuilder, replicas: u32, generation: u32, observed: u32, more: &str) {
@@ -248,6 +272,22 @@ mod tests {
         set(&mut history, "old", 3, 4);
         set(&mut history, "new", 2, 1);
         history.passes(check, Guarantee::C20, 4);
+    }
+
+    #[test]
+    fn recreate_waits_until_the_old_pods_have_ended() {
+        let recreated_beside = |phase: &str| {
+            let mut history = ClusterHistoryBuilder::new();
+            let spec = json!({"replicas": 1, "strategy": {"type": "Recreate"}, "selector": {}, "template": {}});
+            history.object("apps/deployments", "d", None, json!({"metadata": {"uid": "uid-d"}, "spec": spec}));
+            set(&mut history, "old", 0, 0);
+            let pod = json!({"metadata": {"deletionTimestamp": "2025-01-01T00:00:00Z"}, "status": {"phase": phase}});
+            history.object("core/pods", "a", Some("apps/ReplicaSet/uid-old"), pod);
+            set(&mut history, "new", 1, 0);
+            history
+        };
+        recreated_beside("Succeeded").passes(check, Guarantee::C20, 1);
+        recreated_beside("Running").flags(check, "replicasets/default/old still ran");
     }
 
     #[test]

@@ -1,20 +1,28 @@
-//! C27: a bound claim keeps its volume, and shares it with no other claim.
+//! C27: a bound claim keeps its volume, and shares it with no other claim. A pod keeps its claim.
 
 use super::excerpts::{CLAIMS, VOLUMES};
-use super::facts::Timeline;
-use super::{Object, World};
+use super::facts::{PodLife, Timeline, is_terminal, pod_lives, pod_node};
+use super::workloads::is_going;
+use super::{Commit, Object, Pod, World};
 use crate::findings::Findings;
 use record::{Guarantee, Verdict};
 use std::collections::BTreeMap;
 
 /// Checks after each change of a claim or volume that the volume of every bound claim exists, names that claim, and is not
 /// released. A volume names one claim, so no two claims can pass with the same volume.
+///
+/// Checks for each removal of a claim that no pod runs that was bound with it before its deletion began.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C27);
     let timeline = Timeline::new(world);
+    let lives = pod_lives(&timeline);
     let mut bound: BTreeMap<&str, (&str, String)> = BTreeMap::new();
     for commit in world.commits.iter().filter(|it| it.key.starts_with(CLAIMS) || it.key.starts_with(VOLUMES)) {
         bound.remove(&*commit.key);
+        if let Some(pod) = user_of_removed_claim(commit, &timeline, &lives) {
+            let text = format!("{} was removed at revision {} while {pod} used it", commit.key, commit.revision);
+            findings.violated(commit.at_ns, text);
+        }
         if let Some(claim) = commit.excerpt(CLAIMS)
             && let (Some(spec), Some(annotations)) = (&claim.spec, &claim.metadata.annotations)
             && annotations.contains_key("pv.kubernetes.io/bind-completed")
@@ -40,6 +48,21 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         }
     }
     findings.verdict()
+}
+
+/// Returns the key of a pod for which the claim that `commit` removes had to be kept.
+fn user_of_removed_claim<'a>(commit: &Commit, timeline: &Timeline<'_>, lives: &[PodLife<'a>]) -> Option<&'a str> {
+    let claim = commit.old.as_deref()?.excerpt().filter(|_| commit.removes() && commit.key.starts_with(CLAIMS))?;
+    let marks = |it: &&&Commit| it.excerpt(CLAIMS).is_some_and(|it| it.uid() == claim.uid() && is_going(&it.metadata));
+    let deleted = timeline.history(&commit.key).iter().find(marks)?.revision;
+    let uses = |pod: &Pod| {
+        let volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
+        let mut claims = volumes.filter_map(|volume| volume.persistent_volume_claim.as_ref());
+        let is_placed = pod.namespace() == claim.namespace() && !pod_node(pod).is_empty();
+        is_placed && !is_terminal(pod) && claims.any(|it| it.claim_name == claim.name())
+    };
+    let user = lives.iter().find(|life| [deleted, commit.revision].iter().all(|at| life.at(*at).is_some_and(uses)));
+    user.map(|life| life.key)
 }
 
 #[cfg(test)]
@@ -71,5 +94,21 @@ mod tests {
         bound(&["a"], "Bound").delete(VOLUME).flags(check, "does not exist");
         bound(&["a", "b"], "Bound").flags(check, "does not name it");
         bound(&["a"], "Released").flags(check, "is released");
+    }
+
+    #[test]
+    fn a_claim_stays_until_its_pod_has_ended() {
+        let removed_under = |phase: &str| {
+            let mut history = ClusterHistoryBuilder::new();
+            let spec =
+                json!({"nodeName": "n1", "volumes": [{"name": "v", "persistentVolumeClaim": {"claimName": "a"}}]});
+            history.object("core/pods", "p", None, json!({"spec": spec, "status": {"phase": phase}}));
+            let deleted = json!({"metadata": {"deletionTimestamp": "2025-01-01T00:00:00Z"}});
+            history.object("core/persistentvolumeclaims", "a", None, deleted);
+            history.delete("core/persistentvolumeclaims/default/a");
+            history
+        };
+        removed_under("Succeeded").passes(check, Guarantee::C27, 0);
+        removed_under("Running").flags(check, "pods/default/p used it");
     }
 }

@@ -1,12 +1,15 @@
 //! C28: pod IPs, cluster IPs, pod CIDRs and node ports are unique among live holders, and a CIDR is not reused before
-//! its old machine is known to be dead.
+//! its old machine is known to be dead. A cluster IP is free again when its Service lets go of it.
 
-use super::facts::{contains, is_terminal, node_number, pod_node};
+use super::facts::{Timeline, contains, is_terminal, node_number, pod_node};
 use super::{Node, Object, Pod, Service, World};
 use crate::findings::Findings;
 use faults::Ns;
 use record::{Guarantee, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
+
+/// Registry prefix of the objects that reserve cluster IPs.
+const IP_ADDRESSES: &str = "/registry/networking.k8s.io/ipaddresses/";
 
 /// Checks that an object that receives one of these is its only holder at that revision.
 ///
@@ -16,12 +19,18 @@ use std::collections::{BTreeMap, BTreeSet};
 /// name, against all other nodes.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C28);
-    let mut holders = Holders::default();
+    let (timeline, mut holders) = (Timeline::new(world), Holders::default());
     for commit in &world.commits {
         let key: &str = &commit.key;
         let same = matches!((&commit.old, &commit.new), (Some(old), Some(new)) if old.uid() == new.uid());
         let holds = |object: &Option<std::rc::Rc<Object>>| object.as_deref().map(held).unwrap_or_default();
         let (before, after) = (holds(&commit.old), holds(&commit.new));
+        for ip in before.difference(&after).filter_map(|what| what.strip_prefix("cluster IP ")) {
+            if timeline.at_revision(&format!("{IP_ADDRESSES}{ip}"), commit.revision).is_some() {
+                let text = format!("{key} let go of {ip} at revision {}, but it stays reserved", commit.revision);
+                findings.violated(commit.at_ns, text);
+            }
+        }
         holders.release(key, if same { before.difference(&after).cloned().collect() } else { before.clone() });
         for what in after.iter().filter(|what| !same || !before.contains(*what)) {
             findings.tested(1);
@@ -181,6 +190,13 @@ mod tests {
         history.delete("core/services/default/a").put("core/services/default/c", &service("10.96.0.1", 30000, "TCP"));
         history.delete("core/nodes/n1").put("core/nodes/n1", &node("10.244.0.0/24"));
         history.passes(check, Guarantee::C28, 11);
+    }
+
+    #[test]
+    fn a_cluster_ip_that_outlasts_its_service_is_flagged() {
+        let mut history = history();
+        history.put("networking.k8s.io/ipaddresses/10.96.0.1", "{}").delete("core/services/default/a");
+        history.flags(check, "let go of 10.96.0.1");
     }
 
     #[test]

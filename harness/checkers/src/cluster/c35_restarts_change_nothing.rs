@@ -14,10 +14,13 @@ use std::collections::BTreeMap;
 /// Largest age of a node's last heartbeat when its agent goes down, and largest delay of the first one when it is back.
 const WORD_NS: Ns = 20 * SECOND_NS;
 
+/// Images of hollow nodes whose programs fail without a fault.
+const FAULTY_IMAGES: [&str; 3] = ["hollow/crash", "hollow/fail", "hollow/hang"];
+
 /// Judges each time that an agent is down or its runtime does not answer, for less than [`DETECTION_NS`]. From
 /// [`CONVERGE_NS`] before until [`CONVERGE_NS`] after, the node must have no fault that ends containers. Then:
 /// - The node's running containers continue: none ends, and no second instance starts, until [`CONVERGE_NS`] after.
-///   Pods that are being deleted or were changed are excluded, and an init container may complete.
+///   Pods that are being deleted or were changed, or are made to end, are excluded. An init container may complete.
 /// - No pod on the node ceases to be ready, if only the agent was down, the Node is the same all the time, the node has
 ///   no other fault, and the agent is back in time for the node's next heartbeat. As long as the node stays ready, only
 ///   its agent can change this, so faults elsewhere do not matter.
@@ -194,23 +197,31 @@ fn containers(
     }
 }
 
-/// Returns whether a container is an init container other than a sidecar, and was sent no signal.
+/// Returns whether a container is an ephemeral one, or an init container other than a sidecar, and was sent no signal.
 fn ends_by_itself(world: &World<'_>, life: &PodLife<'_>, ended: &Container) -> bool {
-    let mut init = life.born().pod.spec.iter().flat_map(|spec| spec.init_containers.iter().flatten());
+    let Some(spec) = life.born().pod.spec.as_deref() else { return false };
+    let sidecars = spec.init_containers.iter().flatten().filter(|it| it.restart_policy.is_some());
     let signals =
         |sight: &ClusterEvent| matches!(sight, ClusterEvent::Signalled { container, .. } if container.id == ended.id);
-    init.any(|it| it.name == ended.name && it.restart_policy.is_none())
+    spec.containers.iter().chain(sidecars).all(|it| it.name != ended.name)
         && !world.record.cluster.sights.iter().any(signals)
+}
+
+/// Returns whether a pod is made to run for ever, and to stay ready.
+fn is_steady(pod: &Pod) -> bool {
+    let Some(spec) = pod.spec.as_deref() else { return true };
+    let all = spec.containers.iter().chain(spec.init_containers.iter().flatten());
+    let mut images = all.filter_map(|it| it.image.as_deref());
+    spec.restart_policy.as_deref().is_none_or(|policy| policy == "Always")
+        && spec.active_deadline_seconds.is_none()
+        && spec.readiness_gates.is_none()
+        && !images.any(|image| FAULTY_IMAGES.iter().any(|faulty| image.starts_with(faulty)))
 }
 
 /// Returns whether a pod has to continue unchanged: it is not being deleted and has the same containers as before the
 /// outage, as far as observed until `known_ns`. That is slightly later than the event, because the agent may know of a
 /// change before the harness observes it.
 fn stays(life: &PodLife<'_>, outage: &Outage, known_ns: Ns) -> bool {
-    let restarts = |pod: &Pod| {
-        let policy = pod.spec.as_ref().and_then(|spec| spec.restart_policy.as_deref()).unwrap_or("Always");
-        policy == "Always"
-    };
     let versions = || life.versions.iter().filter(|version| version.at_ns <= known_ns);
     let before = versions().take_while(|version| version.at_ns <= outage.down_ns).last();
     let containers = |pod: &Pod| pod.spec.as_ref().map(|spec| spec.containers.clone());
@@ -218,7 +229,7 @@ fn stays(life: &PodLife<'_>, outage: &Outage, known_ns: Ns) -> bool {
     let is_disrupted =
         |pod: &Pod| is_terminating(pod) || (!is_active(pod) && condition(pod, "DisruptionTarget").is_some());
     life.gone.is_none_or(|(gone_ns, _)| gone_ns > known_ns)
-        && versions().all(|version| !is_disrupted(version.pod) && restarts(version.pod))
+        && versions().all(|version| !is_disrupted(version.pod) && is_steady(version.pod))
         && before.is_some_and(|before| {
             is_active(before.pod) && versions().all(|version| containers(version.pod) == containers(before.pod))
         })

@@ -1,8 +1,12 @@
-//! C51: a node comes to be registered and ready if its agent runs, and unready if it does not.
+//! C51: a node comes to be registered and ready if its agent runs, and unready if it does not. The pods of a silent node
+//! come to be unready.
 
-use super::facts::{DETECTION_NS, NODES, SECOND_NS, Timeline, node_is_ready, node_name};
+use super::facts::{
+    DETECTION_NS, NODES, PodLife, SECOND_NS, Timeline, is_ready, node_condition, node_is_ready, node_name, pod_lives,
+    pod_node,
+};
 use super::troubles::Troubles;
-use super::{Commit, World};
+use super::{Commit, Node, World};
 use crate::findings::Findings;
 use faults::Ns;
 use record::{CONVERGE_NS, ClusterEvent, Guarantee, Verdict};
@@ -12,10 +16,15 @@ use record::{CONVERGE_NS, ClusterEvent, Guarantee, Verdict};
 ///   or the control plane. An agent does not register a node again that a user removes.
 /// - While it does not run, its node is not ready for longer than the time to detect that, plus [`CONVERGE_NS`] in which
 ///   nothing strikes the control plane.
+/// - While a node is silent, no pod on it stays ready for longer than that either. A new leader has to detect the silence again.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C51);
     let (timeline, troubles) = (Timeline::new(world), Troubles::new(world));
+    let lives = pod_lives(&timeline);
     for node in 0..world.cluster.nodes {
+        for silence in silences(world, &timeline, &node_name(node)) {
+            ready_pods(&lives, &node_name(node), silence, &troubles, &mut findings);
+        }
         let history = timeline.history(&format!("{NODES}{}", node_name(node)));
         for (from_ns, until_ns, up) in runs(world, node) {
             findings.tested(1);
@@ -37,6 +46,45 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         }
     }
     findings.verdict()
+}
+
+/// Returns the times from each moment at which a node's readiness became unknown until its next sign of life, or its removal.
+fn silences(world: &World<'_>, timeline: &Timeline<'_>, node: &str) -> Vec<(Ns, Ns)> {
+    let is_unknown =
+        |node: Option<&Node>| node.and_then(|it| node_condition(it, "Ready")).is_some_and(|it| it.status == "Unknown");
+    let history = timeline.history(&format!("{NODES}{node}"));
+    let renewals = timeline.history(&format!("/registry/coordination.k8s.io/leases/kube-node-lease/{node}"));
+    let starts = history.iter().filter(|it| !is_unknown(it.nodes().0) && is_unknown(it.nodes().1));
+    let silence = |start: &&Commit| {
+        let signs = history.iter().filter(|it| !is_unknown(it.nodes().1)).chain(renewals);
+        let next_ns = signs.filter(|it| it.revision > start.revision).map(|it| it.at_ns).min();
+        (start.at_ns, next_ns.unwrap_or(world.record.ended_ns))
+    };
+    starts.map(silence).collect()
+}
+
+fn ready_pods(
+    lives: &[PodLife<'_>],
+    node: &str,
+    (from_ns, until_ns): (Ns, Ns),
+    troubles: &Troubles,
+    findings: &mut Findings,
+) {
+    for life in lives {
+        let (before, after) = life.versions.split_at(life.versions.partition_point(|it| it.at_ns <= from_ns));
+        if !before.last().is_some_and(|it| pod_node(it.pod) == node && is_ready(it.pod)) {
+            continue;
+        }
+        let unready_ns = after.iter().find(|it| !is_ready(it.pod)).map(|it| it.at_ns).or(life.gone.map(|gone| gone.0));
+        let over_ns = unready_ns.map_or(until_ns, |at_ns| at_ns.min(until_ns));
+        if troubles.longest_calm_ns(None, from_ns, over_ns) > DETECTION_NS + CONVERGE_NS {
+            let (from_s, over_s) = (from_ns / SECOND_NS, over_ns / SECOND_NS);
+            findings.violated(
+                over_ns,
+                format!("{} was ready while {node} was silent, from {from_s} s to {over_s} s", life.key),
+            );
+        }
+    }
 }
 
 /// Returns the times from each start or end of an agent to the next, and whether it ran.
@@ -84,6 +132,7 @@ fn states(history: &[&Commit], from_ns: Ns, until_ns: Ns) -> Vec<(NodeState, Ns,
 mod tests {
     use super::*;
     use crate::cluster::history_builder::ClusterHistoryBuilder;
+    use serde_json::json;
 
     const NODE: &str = "core/nodes/n1";
 
@@ -123,5 +172,14 @@ mod tests {
         history.at(100).delete(NODE).passes(check, Guarantee::C51, 1);
         history.at(300).agent(0, false).at(301).agent(0, true);
         history.flags(check, "n1 was not registered although its agent ran, from 301 s to 600 s");
+    }
+
+    #[test]
+    fn a_pod_of_a_silent_node_comes_to_be_unready() {
+        let pod = |ready: &str| json!({"spec": {"nodeName": "n1"}, "status": {"conditions": [{"type": "Ready", "status": ready}]}});
+        let mut history = history();
+        history.object("core/pods", "p", None, pod("True")).at(200).agent(0, false).at(245).put(NODE, &node(false));
+        history.flags(check, "was ready while n1 was silent, from 245 s to 600 s");
+        history.at(250).object("core/pods", "p", None, pod("False")).passes(check, Guarantee::C51, 2);
     }
 }

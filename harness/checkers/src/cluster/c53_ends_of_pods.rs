@@ -15,6 +15,7 @@ const SAVE_AGAIN_NS: Ns = 10 * SECOND_NS;
 /// Compares the end of each pod with the ends of its containers:
 /// - A pod is Succeeded only if the last instance of each of its containers has exited with 0.
 /// - A pod leaves the store only when none of its containers runs, unless a user has forced that, or its node was removed.
+/// - With the same exceptions, a pod is Failed only when none of its containers runs.
 /// - With the same exceptions, a pod that is bound and has not ended leaves the store only after it was terminating.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C53);
@@ -22,7 +23,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     for life in pod_lives(&timeline) {
         success(world, &life, &runs, &mut findings);
         if !is_forced(world, &life, &timeline) {
-            removal(world, &life, &runs, &mut findings);
+            last_containers(world, &life, &runs, &mut findings);
             termination(&life, &mut findings);
         }
     }
@@ -78,16 +79,20 @@ fn termination(life: &PodLife<'_>, findings: &mut Findings) {
     }
 }
 
-fn removal(world: &World<'_>, life: &PodLife<'_>, runs: &Runs<'_>, findings: &mut Findings) {
-    let (Some((gone_ns, revision)), Some(spec)) = (life.gone, &life.last().pod.spec) else { return };
-    let containers = spec.containers.iter().chain(spec.init_containers.iter().flatten());
-    let all = containers.flat_map(|container| instances(runs, life.uid, &container.name));
-    for run in all.filter(|run| run.from_ns <= gone_ns) {
-        findings.tested(1);
-        if run.until_ns > gone_ns + world.record.slack_ns {
-            let (key, uid, name) = (life.key, life.uid, &run.container.name);
-            let text = format!("{key} ({uid}) was removed at revision {revision} while its container {name} still ran");
-            findings.violated(gone_ns, text);
+/// Checks that no container runs when its pod becomes Failed, and when it is removed.
+fn last_containers(world: &World<'_>, life: &PodLife<'_>, runs: &Runs<'_>, findings: &mut Findings) {
+    let Some(spec) = &life.last().pod.spec else { return };
+    let failed = life.first(|pod| pod_phase(pod) == "Failed").map(|it| ((it.at_ns, it.revision), "failed"));
+    for ((end_ns, revision), end) in failed.into_iter().chain(life.gone.map(|gone| (gone, "was removed"))) {
+        let containers = spec.containers.iter().chain(spec.init_containers.iter().flatten());
+        let all = containers.flat_map(|container| instances(runs, life.uid, &container.name));
+        for run in all.filter(|run| run.from_ns <= end_ns) {
+            findings.tested(1);
+            if run.until_ns > end_ns + world.record.slack_ns {
+                let (key, uid, name) = (life.key, life.uid, &run.container.name);
+                let text = format!("{key} ({uid}) {end} at revision {revision} while its container {name} still ran");
+                findings.violated(end_ns, text);
+            }
         }
     }
 }
@@ -125,6 +130,11 @@ mod tests {
         ClusterHistoryBuilder::new().put(POD, &succeeded).flags(check, "main had never run");
         running().put(POD, &succeeded).flags(check, "main still ran");
         running().exits(0, "uid-a", "main", "c1", 3).put(POD, &succeeded).flags(check, "main had exited with 3");
+    }
+
+    #[test]
+    fn a_failure_before_the_end_of_a_container_is_flagged() {
+        running().put(POD, &in_phase("Failed")).flags(check, "failed at revision 3 while its container main still ran");
     }
 
     #[test]

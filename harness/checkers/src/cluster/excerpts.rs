@@ -45,6 +45,10 @@ pub(crate) struct Spec {
     pub(crate) update_strategy: DaemonSetUpdateStrategy,
     pub(crate) min_ready_seconds: i64,
     pub(crate) suspend: bool,
+    pub(crate) parallelism: usize,
+    pub(crate) completions: Option<usize>,
+    pub(crate) backoff_limit: usize,
+    pub(crate) pod_replacement_policy: String,
     pub(crate) concurrency_policy: String,
     pub(crate) scale_target_ref: CrossVersionObjectReference,
     pub(crate) min_replicas: i64,
@@ -59,13 +63,28 @@ pub(crate) struct Spec {
 pub(crate) struct Status {
     pub(crate) observed_generation: i64,
     pub(crate) phase: String,
+    pub(crate) replicas: i64,
+    pub(crate) ready_replicas: i64,
+    pub(crate) updated_replicas: i64,
+    pub(crate) current_number_scheduled: i64,
+    pub(crate) number_misscheduled: i64,
+    /// A number in a Job, and a list in a CronJob.
+    pub(crate) active: serde_json::Value,
+    pub(crate) ready: i64,
     pub(crate) succeeded: usize,
+    pub(crate) failed: usize,
     conditions: Vec<JobCondition>,
 }
 
 impl Parts<Excerpt> {
     pub(crate) fn has_condition(&self, type_: &str) -> bool {
-        self.status.iter().flat_map(|status| &status.conditions).any(|it| it.type_ == type_ && it.status == "True")
+        self.reason(type_).is_some()
+    }
+
+    /// Returns the reason of a condition that is true.
+    pub(crate) fn reason(&self, type_: &str) -> Option<&str> {
+        let found = self.status.as_ref()?.conditions.iter().find(|it| it.type_ == type_ && it.status == "True")?;
+        Some(found.reason.as_deref().unwrap_or_default())
     }
 
     /// Returns whether it is a Job that has finished.

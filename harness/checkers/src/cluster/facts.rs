@@ -410,6 +410,12 @@ impl<'a> PodLife<'a> {
         self.versions.iter().copied().find(|version| is(version.pod))
     }
 
+    /// Returns the pod at a revision, if it existed then.
+    pub(crate) fn at(&self, revision: i64) -> Option<&'a Pod> {
+        let count = self.versions.partition_point(|version| version.revision <= revision);
+        self.versions[..count].last().map(|it| it.pod).filter(|_| self.gone.is_none_or(|(_, gone)| gone > revision))
+    }
+
     /// Returns the first version.
     pub(crate) fn born(&self) -> Version<'a> {
         self.versions[0]

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! Record -> World { commits: typed objects changed by each revision; sights, calls, writes, faults, quiet_ns }
-//!        -> c8 .. c61 -> Verdict
+//!        -> c8 .. c73 -> Verdict
 //! ```
 //!
 //! Objects are taken from the store, revision by revision, and containers from the harness's own observations. The
@@ -68,7 +68,16 @@ mod c62_rules_of_services;
 mod c63_filters_converge;
 mod c64_configuration;
 mod c65_files_of_pods;
+mod c66_overlooked_work;
+mod c67_statuses_of_workloads;
+mod c68_statuses_of_pods;
+mod c69_order_of_containers;
+mod c70_placement;
+mod c71_limits_of_jobs;
+mod c72_changes_of_objects;
+mod c73_answers_to_writes;
 mod c8_caches_converge;
+mod constraints;
 mod documents;
 mod excerpts;
 mod facts;
@@ -133,9 +142,12 @@ impl World<'_> {
     }
 }
 
-/// Guarantees that excuse what users asked for. They are not judged in trials of conformance tests, which do not record that.
-const EXCUSED_BY_USERS: [Guarantee; 7] =
-    [Guarantee::C13, Guarantee::C25, Guarantee::C29, Guarantee::C31, Guarantee::C42, Guarantee::C53, Guarantee::C55];
+/// Guarantees that depend on what users ask for. They are not judged in trials of conformance tests, which do not record that,
+/// and which write statuses and bindings themselves.
+const EXCUSED_BY_USERS: [Guarantee; 14] = {
+    use Guarantee::*;
+    [C13, C25, C29, C31, C42, C53, C55, C66, C67, C68, C69, C70, C71, C72]
+};
 
 /// Judges a trial by all guarantees of an orchestrator. Returns nothing for a trial without one.
 pub(crate) fn judge(record: &Record, log: &Log<'_>) -> Vec<Verdict> {
@@ -196,6 +208,14 @@ pub(crate) fn judge(record: &Record, log: &Log<'_>) -> Vec<Verdict> {
         c63_filters_converge::check,
         c64_configuration::check,
         c65_files_of_pods::check,
+        c66_overlooked_work::check,
+        c67_statuses_of_workloads::check,
+        c68_statuses_of_pods::check,
+        c69_order_of_containers::check,
+        c70_placement::check,
+        c71_limits_of_jobs::check,
+        c72_changes_of_objects::check,
+        c73_answers_to_writes::check,
     ];
     let verdicts = checks.iter().map(|check| check(&world));
     if record.config.tests.is_none() {

@@ -155,17 +155,44 @@ impl Parted for networking::NetworkPolicy {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct PodStatus {
     pub(crate) phase: Option<String>,
+    pub(crate) reason: Option<String>,
     pub(crate) nominated_node_name: Option<String>,
     /// Addresses from `podIPs` and `podIP`.
     pub(crate) ips: Vec<String>,
     pub(crate) conditions: Vec<Rc<core::PodCondition>>,
     /// Reasons for which containers wait, including init containers.
     pub(crate) waiting: Vec<String>,
+    pub(crate) containers: Vec<Rc<ContainerStatus>>,
+}
+
+/// The parts of a container's status that checkers examine.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct ContainerStatus {
+    pub(crate) name: String,
+    /// The runtime's id, without its scheme.
+    pub(crate) id: String,
+    pub(crate) is_running: bool,
+    pub(crate) exit_code: Option<i32>,
+    pub(crate) restarts: usize,
+}
+
+impl ContainerStatus {
+    fn of(status: &core::ContainerStatus) -> Self {
+        let (state, id) = (status.state.as_ref(), status.container_id.as_deref().unwrap_or_default());
+        Self {
+            name: status.name.clone(),
+            id: id.split_once("://").map_or(id, |(_, id)| id).to_owned(),
+            is_running: state.is_some_and(|state| state.running.is_some()),
+            exit_code: state.and_then(|state| Some(state.terminated.as_ref()?.exit_code)),
+            restarts: status.restart_count.try_into().unwrap_or(0),
+        }
+    }
 }
 
 impl Part for PodStatus {
     fn share(&mut self, before: &Self) {
         share_each(&mut self.conditions, &before.conditions);
+        share_each(&mut self.containers, &before.containers);
     }
 }
 
@@ -177,13 +204,15 @@ impl Parted for core::Pod {
         let status = self.status.map(|status| {
             let mut ips: Vec<String> = status.pod_ips.into_iter().flatten().map(|ip| ip.ip).collect();
             ips.extend(status.pod_ip.filter(|ip| !ips.contains(ip)));
-            let containers = status.init_container_statuses.into_iter().chain(status.container_statuses).flatten();
+            let containers = || status.init_container_statuses.iter().chain(&status.container_statuses).flatten();
             PodStatus {
                 phase: status.phase,
+                reason: status.reason,
                 nominated_node_name: status.nominated_node_name,
                 ips,
                 conditions: status.conditions.into_iter().flatten().map(Rc::new).collect(),
-                waiting: containers.filter_map(|container| container.state?.waiting?.reason).collect(),
+                waiting: containers().filter_map(|it| it.state.as_ref()?.waiting.as_ref()?.reason.clone()).collect(),
+                containers: containers().map(ContainerStatus::of).map(Rc::new).collect(),
             }
         });
         (self.metadata, self.spec, status)
@@ -289,14 +318,16 @@ pub(crate) struct Quota {
     pub(crate) namespace: String,
     /// The limit in the status, which admission enforces.
     pub(crate) pods: Option<usize>,
+    pub(crate) used_pods: Option<i64>,
 }
 
 impl Quota {
     fn parse(json: &str) -> Option<Self> {
         let core::ResourceQuota { metadata, status, .. } = serde_json::from_slice(json.as_bytes()).ok()?;
+        let used_pods = status.as_ref().and_then(|status| status.used.as_ref()?.get("pods")?.0.parse().ok());
         let pods = status.and_then(|status| status.hard?.get("pods")?.0.parse().ok());
         let namespace = metadata.namespace.clone().unwrap_or_default();
-        Some(Self { metadata: Rc::new(unmanaged(metadata)), namespace, pods })
+        Some(Self { metadata: Rc::new(unmanaged(metadata)), namespace, pods, used_pods })
     }
 }
 

@@ -1,17 +1,19 @@
 //! Tracks the nodes and the pods bound to them, commit by commit, to tell on which nodes a pod would fit.
 
+use super::constraints::{admits, attractions, conflict, selects, share_domain, spreads};
 use super::facts::{
-    Amounts, NO_EXECUTE, NO_SCHEDULE, allocatable, is_cordoned, is_terminal, node_is_ready, pod_node, requests, taints,
-    tolerates, tolerations,
+    Amounts, allocatable, is_active, is_cordoned, is_terminal, node_is_ready, node_label, pod_node, requests,
 };
+use super::workloads::is_going;
 use super::{Commit, Node, Pod};
+use api::core::v1::{PodAffinityTerm, TopologySpreadConstraint};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The existing nodes by name, and for each node the requests of the pods that are bound or nominated to it, by key.
+/// The existing nodes by name, and for each node the pods that are bound or nominated to it with their requests, by key.
 #[derive(Default)]
 pub(crate) struct NodeRequests<'a> {
     nodes: BTreeMap<&'a str, &'a Node>,
-    bound: BTreeMap<&'a str, BTreeMap<&'a str, Amounts>>,
+    bound: BTreeMap<&'a str, BTreeMap<&'a str, (&'a Pod, Amounts)>>,
 }
 
 impl<'a> NodeRequests<'a> {
@@ -34,7 +36,7 @@ impl<'a> NodeRequests<'a> {
             touched.insert(node);
         }
         if let Some((node, pod)) = new.and_then(|pod| Some((claimed(pod)?, pod))) {
-            self.bound.entry(node).or_default().insert(&commit.key, requests(pod));
+            self.bound.entry(node).or_default().insert(&commit.key, (pod, requests(pod)));
             touched.insert(node);
         }
         touched
@@ -45,27 +47,42 @@ impl<'a> NodeRequests<'a> {
         self.nodes.keys().copied()
     }
 
-    /// Returns whether the pod could run on the node in its current state: the node is ready and not cordoned, matches
-    /// the pod's selector, has only taints that the pod tolerates, and has enough free resources.
+    /// Returns whether the pod could run on the node in its current state: the node is ready and not cordoned, admits the pod
+    /// and has enough free resources, and the pod may run beside the others.
     pub(crate) fn fits(&self, pod: &Pod, name: &str) -> bool {
-        let Some(node) = self.nodes.get(name).filter(|node| node_is_ready(node) && !is_cordoned(node)) else {
-            return false;
-        };
-        let keeps_away = |effect: &str| matches!(effect, NO_SCHEDULE | NO_EXECUTE);
-        let mut hostile = taints(node).iter().filter(|taint| keeps_away(&taint.effect));
-        if node.metadata.deletion_timestamp.is_some()
-            || hostile.any(|taint| !tolerations(pod).iter().any(|toleration| tolerates(toleration, taint)))
-        {
-            return false;
-        }
-        let labels = node.metadata.labels.clone().unwrap_or_default();
-        let selector = pod.spec.as_ref().and_then(|spec| spec.node_selector.as_ref());
-        if !selector.into_iter().flatten().all(|(key, value)| labels.get(key) == Some(value)) {
-            return false;
-        }
+        let is_open = |node: &&&Node| node_is_ready(node) && !is_cordoned(node) && !is_going(&node.metadata);
+        let Some(node) = self.nodes.get(name).filter(is_open).filter(|node| admits(node, pod)) else { return false };
         let mut sum = requests(pod);
-        self.bound.get(name).into_iter().flat_map(BTreeMap::values).for_each(|amounts| sum.add(amounts));
-        sum.beyond(&allocatable(node)).is_none()
+        self.bound.get(name).into_iter().flat_map(BTreeMap::values).for_each(|(_, amounts)| sum.add(amounts));
+        sum.beyond(&allocatable(node)).is_none() && self.suits_others(pod, node)
+    }
+
+    /// Returns the pods on existing nodes, with their nodes.
+    fn placed(&self) -> impl Iterator<Item = (&'a Pod, &'a Node)> {
+        let known = self.bound.iter().filter_map(|(name, pods)| Some((*self.nodes.get(name)?, pods)));
+        known.flat_map(|(node, pods)| pods.values().map(move |(pod, _)| (*pod, node)))
+    }
+
+    /// Returns whether the rules between pods hold, whether or not the nominated ones come.
+    fn suits_others(&self, pod: &Pod, node: &Node) -> bool {
+        let bound = || self.placed().filter(|(other, _)| !pod_node(other).is_empty() && is_active(other));
+        let has_company = |term: &PodAffinityTerm| {
+            bound().any(|(other, at)| {
+                selects(term.label_selector.as_ref(), pod, other) && share_domain(&term.topology_key, node, at)
+            })
+        };
+        let is_even = |spread: &TopologySpreadConstraint| {
+            let key = &spread.topology_key;
+            let counts = |(other, at): &(&Pod, &Node), near: &Node| {
+                selects(spread.label_selector.as_ref(), pod, other) && share_domain(key, near, at)
+            };
+            let domains = self.nodes.values().filter(|it| node_label(it, key).is_some());
+            let least = domains.map(|near| bound().filter(|it| counts(it, near)).count()).min().unwrap_or(0);
+            self.placed().filter(|it| counts(it, node)).count() < least + usize::try_from(spread.max_skew).unwrap_or(0)
+        };
+        self.placed().all(|other| conflict((pod, node), other).is_none())
+            && attractions(pod).iter().all(has_company)
+            && spreads(pod).all(is_even)
     }
 }
 
@@ -82,7 +99,6 @@ fn claimed(pod: &Pod) -> Option<&str> {
 /// Returns whether [`NodeRequests::fits`] covers everything that a scheduler has to consider for the pod.
 pub(crate) fn is_simple(pod: &Pod) -> bool {
     let Some(spec) = &pod.spec else { return false };
-    let has_ports = spec.containers.iter().flat_map(|container| container.ports.iter().flatten());
     let scheduler = spec.scheduler_name.as_deref().unwrap_or_default();
     let claims = spec
         .volumes
@@ -90,10 +106,8 @@ pub(crate) fn is_simple(pod: &Pod) -> bool {
         .flatten()
         .any(|volume| volume.persistent_volume_claim.is_some() || volume.ephemeral.is_some());
     matches!(scheduler, "" | "default-scheduler")
-        && spec.affinity.is_none()
-        && spec.topology_spread_constraints.as_ref().is_none_or(Vec::is_empty)
+        && attractions(pod).iter().all(|term| term.namespace_selector.is_none())
         && spec.resource_claims.as_ref().is_none_or(Vec::is_empty)
         && spec.scheduling_gates.as_ref().is_none_or(Vec::is_empty)
         && !claims
-        && !has_ports.into_iter().any(|port| port.host_port.is_some_and(|number| number > 0))
 }

@@ -11,6 +11,7 @@ pub(super) fn routine(random: &mut Random) -> Routine {
     let cron = json!({
         "schedule": "* * * * *",
         "concurrencyPolicy": one_of(random, &["Allow", "Forbid", "Replace"]),
+        "startingDeadlineSeconds": random.chance(400).then_some(10),
         "successfulJobsHistoryLimit": random.below(2),
         // Two long pods, one after the other, outlast the next tick.
         "jobTemplate": {"spec": {"completions": 2, "template": template(one_of(random, &[200, 200, 35_000]), 0)}},
@@ -23,18 +24,19 @@ pub(super) fn routine(random: &mut Random) -> Routine {
 fn action(random: &mut Random) -> Vec<ApiWrite> {
     let name = one_of(random, &JOBS);
     let deletion = |random: &mut Random| delete("jobs", name, one_of(random, &["Background", "Foreground"]));
-    match random.below(12) {
+    match random.below(13) {
         0..=5 => vec![create("jobs", name, &job(random))],
         6..=8 => vec![change("jobs", name, &json!({"suspend": random.chance(400), "parallelism": random.range(1..4)}))],
         9 => vec![deletion(random)],
         10 => vec![ApiWrite::delete_pods(NAMESPACE, "job-name", name)],
+        11 => vec![change("cronjobs", "tick", &json!({"suspend": random.chance(400)}))],
         _ => vec![ApiWrite::delete_pods(NAMESPACE, "job-name", name), deletion(random)],
     }
 }
 
 fn job(random: &mut Random) -> Value {
     let is_indexed = random.chance(400);
-    json!({
+    let mut job = json!({
         "completions": random.range(1..5),
         "parallelism": random.range(1..4),
         "completionMode": if is_indexed { "Indexed" } else { "NonIndexed" },
@@ -43,8 +45,19 @@ fn job(random: &mut Random) -> Value {
         "podReplacementPolicy": one_of(random, &["Failed", "TerminatingOrFailed"]),
         "activeDeadlineSeconds": random.chance(150).then_some(8),
         "ttlSecondsAfterFinished": random.chance(600).then_some(2),
-        "template": template(random.range(100..6_000), u8::from(random.chance(200))),
-    })
+        "template": template(random.range(100..6_000), u8::from(random.chance(300))),
+    });
+    match random.below(5) {
+        0 if !is_indexed => job["template"]["spec"]["restartPolicy"] = "OnFailure".into(),
+        1 => {
+            let on_code = json!({"action": one_of(random, &["FailJob", "Count"]), "onExitCodes": {"operator": "In", "values": [1]}});
+            let on_disruption = json!({"action": "Ignore", "onPodConditions": [{"type": "DisruptionTarget"}]});
+            job["podFailurePolicy"] = json!({"rules": [on_disruption, on_code]});
+            job["podReplacementPolicy"] = "Failed".into();
+        }
+        _ => {}
+    }
+    job
 }
 
 fn template(run_ms: u64, code: u8) -> Value {

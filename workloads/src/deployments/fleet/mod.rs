@@ -1,7 +1,9 @@
 //! The owners of workloads other than Deployments. Each is a [`Routine`], and one loop follows them all.
 
+mod affinities;
 mod batch;
 mod configuration;
+mod edits;
 mod sets;
 mod volumes;
 
@@ -49,6 +51,8 @@ pub(super) fn owners(setting: &Setting) -> Vec<JoinHandle<()>> {
         (Habit::Disks, sets::on_disks()),
         (Habit::Orphans, sets::orphaning()),
         (Habit::Configuration, configuration::routine(random)),
+        (Habit::Affinities, affinities::routine(random)),
+        (Habit::EditedPods, edits::routine(random)),
     ];
     let is_on = |habit: Habit| setting.has(habit) && (habit != Habit::Disks || setting.has_disks);
     let chosen = (1..).zip(routines).filter(|(_, (habit, _))| is_on(*habit));
@@ -74,6 +78,19 @@ async fn follow(setting: Setting, number: u32, routine: Routine) {
 
 fn create(resource: &str, name: &str, spec: &Value) -> ApiWrite {
     ApiWrite::create_object(resource, NAMESPACE, name, json!({"metadata": {"name": name}, "spec": spec}))
+}
+
+fn create_pod(name: &str, labels: &Value, spec: &Value) -> ApiWrite {
+    ApiWrite::create_object(
+        "pods",
+        NAMESPACE,
+        name,
+        json!({"metadata": {"name": name, "labels": labels}, "spec": spec}),
+    )
+}
+
+fn relabel_pod(name: &str, labels: &Value) -> ApiWrite {
+    ApiWrite::patch_object("relabel", "pods", name, NAMESPACE, json!({"metadata": {"labels": labels}}))
 }
 
 fn change(resource: &str, name: &str, spec: &Value) -> ApiWrite {

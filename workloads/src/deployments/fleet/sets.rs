@@ -1,7 +1,9 @@
 //! StatefulSets, a DaemonSet, a ReplicaSet and an autoscaler.
 
 use super::super::ask::{ApiWrite, MISSING_IMAGE};
-use super::{DISK_DRIVER, NAMESPACE, QUEUE_LENGTH, Routine, change, create, delete, one_of, volumes};
+use super::{
+    DISK_DRIVER, NAMESPACE, QUEUE_LENGTH, Routine, change, create, create_pod, delete, one_of, relabel_pod, volumes,
+};
 use rt::random::Random;
 use serde_json::{Value, json};
 
@@ -19,14 +21,18 @@ fn draw_image(random: &mut Random) -> &'static str {
 }
 
 pub(super) fn stateful(random: &mut Random) -> Routine {
-    let action = |random: &mut Random| match random.below(10) {
+    fn partition(ordinal: u64) -> ApiWrite {
+        change("statefulsets", "db", &json!({"updateStrategy": {"rollingUpdate": {"partition": ordinal}}}))
+    }
+    let action = |random: &mut Random| match random.below(12) {
         0..=2 => vec![change("statefulsets", "db", &json!({"replicas": random.below(5)}))],
         3..=6 => vec![change("statefulsets", "db", &with_image("db", draw_image(random)))],
-        7 => vec![ApiWrite::delete_pod(NAMESPACE, &format!("db-{}", random.below(3)))],
-        8 => reset_replica(random),
+        7..=8 => vec![ApiWrite::delete_pod(NAMESPACE, &format!("db-{}", random.below(3)))],
+        9 => reset_replica(random),
+        10 => vec![partition(random.below(3))],
         _ => vec![delete("statefulsets", "db", "Background"), database(random)],
     };
-    let mut last = vec![change("statefulsets", "db", &with_image("db", IMAGES[0]))];
+    let mut last = vec![change("statefulsets", "db", &with_image("db", IMAGES[0])), partition(0)];
     if random.chance(500) {
         last.extend(reset_replica(random));
     }
@@ -42,6 +48,8 @@ fn reset_replica(random: &mut Random) -> Vec<ApiWrite> {
 fn database(random: &mut Random) -> ApiWrite {
     let mut spec = with_image("db", IMAGES[0]);
     spec["replicas"] = 3.into();
+    spec["minReadySeconds"] = one_of(random, &[0, 0, 2]).into();
+    spec["revisionHistoryLimit"] = one_of(random, &[0, 10]).into();
     spec["podManagementPolicy"] = one_of(random, &["OrderedReady", "OrderedReady", "Parallel"]).into();
     if random.chance(700) {
         spec["volumeClaimTemplates"] = json!([{"metadata": {"name": "data"}, "spec": volumes::claim("local-path")}]);
@@ -52,7 +60,8 @@ fn database(random: &mut Random) -> ApiWrite {
     create("statefulsets", "db", &spec)
 }
 
-/// Returns the routine of a StatefulSet whose pods are replaced often, so that their disks move.
+/// Returns the routine of a StatefulSet whose pods are replaced often, so that their disks move. Another disk serves two pods that
+/// run once on different nodes, and stay after their end.
 pub(super) fn on_disks() -> Routine {
     let class = json!({"metadata": {"name": "disks"}, "provisioner": DISK_DRIVER});
     let mut spec = with_image("vault", IMAGES[0]);
@@ -68,9 +77,21 @@ pub(super) fn on_disks() -> Routine {
             _ => change("statefulsets", "vault", &json!({"replicas": random.range(1..3)})),
         }]
     };
-    let first =
-        vec![ApiWrite::create_object("storageclasses", "", "disks", class), create("statefulsets", "vault", &spec)];
-    Routine { first, action, pause_ms: 300..9_000, last: Vec::new() }
+    let first = vec![
+        ApiWrite::create_object("storageclasses", "", "disks", class),
+        create("statefulsets", "vault", &spec),
+        create("persistentvolumeclaims", "archive", &volumes::claim("disks")),
+        backup("n1"),
+    ];
+    Routine { first, action, pause_ms: 300..9_000, last: vec![backup("n2")] }
+}
+
+fn backup(node: &str) -> ApiWrite {
+    let container =
+        json!({"name": "main", "image": "hollow/job:1", "volumeMounts": [{"name": "data", "mountPath": "/data"}]});
+    let volume = json!({"name": "data", "persistentVolumeClaim": {"claimName": "archive"}});
+    let spec = json!({"restartPolicy": "Never", "nodeSelector": {"kubernetes.io/hostname": node}, "containers": [container], "volumes": [volume]});
+    create_pod(&format!("backup-{node}"), &json!({"app": "backup"}), &spec)
 }
 
 /// Returns the routine of a ReplicaSet that is deleted without its pods. The next one adopts them, and one that was made by hand.
@@ -84,6 +105,11 @@ pub(super) fn orphaning() -> Routine {
         if random.chance(500) {
             return vec![set()];
         }
+        if random.chance(300) {
+            // The set releases the pod, or adopts it again.
+            let labels = json!({"set": one_of(random, &["nomads", "settlers"])});
+            return vec![relabel_pod(&format!("nomad-{}", random.below(4)), &labels)];
+        }
         let deletion = delete("replicasets", "nomads", one_of(random, &["Orphan", "Orphan", "Background"]));
         let name = format!("nomad-{}", random.below(4));
         let mut pod = with_image("nomads", IMAGES[0])["template"].take();
@@ -96,6 +122,8 @@ pub(super) fn orphaning() -> Routine {
 pub(super) fn daemons(random: &mut Random) -> Routine {
     let (mut spec, surge) = (with_image("logs", IMAGES[0]), random.below(2));
     spec["updateStrategy"] = json!({"rollingUpdate": {"maxSurge": surge, "maxUnavailable": 1 - surge}});
+    spec["minReadySeconds"] = one_of(random, &[0, 0, 2]).into();
+    spec["revisionHistoryLimit"] = one_of(random, &[0, 10]).into();
     let action = |random: &mut Random| {
         let mut spec = with_image("logs", draw_image(random));
         spec["template"]["spec"]["nodeSelector"] = json!(random.chance(250).then(|| json!({"example.com/rack": "a"})));

@@ -1,12 +1,15 @@
-//! Claims that compete for the volumes of an administrator.
+//! Claims that compete for the volumes of an administrator, and a claim that is deleted while its pod runs.
 
 use super::super::ask::ApiWrite;
-use super::{Routine, create, delete, one_of};
+use super::{NAMESPACE, Routine, create, create_pod, delete, one_of};
 use rt::random::Random;
 use serde_json::{Value, json};
 
 const CLAIMS: [&str; 2] = ["first", "second"];
 const VOLUMES: [&str; 2] = ["disk-a", "disk-b"];
+
+/// Name of the claim that is deleted before its pod, and of that pod.
+const BRIEF: &str = "brief";
 
 /// Returns the spec of a claim.
 pub(super) fn claim(class: &str) -> Value {
@@ -15,18 +18,37 @@ pub(super) fn claim(class: &str) -> Value {
 
 pub(super) fn routine() -> Routine {
     // A deleted volume stays as long as its claim does.
-    let last = CLAIMS.map(|name| delete("persistentvolumeclaims", name, "Background")).into();
-    Routine { first: Vec::new(), action, pause_ms: 1_000..8_000, last }
+    let claims = CLAIMS.map(|name| delete("persistentvolumeclaims", name, "Background"));
+    Routine {
+        first: Vec::new(),
+        action,
+        pause_ms: 1_000..8_000,
+        last: claims.into_iter().chain(delete_brief()).collect(),
+    }
 }
 
 fn action(random: &mut Random) -> Vec<ApiWrite> {
     let name = one_of(random, &VOLUMES);
     if random.chance(500) {
         let volume = ApiWrite::delete_object("persistentvolumes", "", name, json!({}));
-        return vec![volume, delete("persistentvolumeclaims", one_of(random, &CLAIMS), "Background")];
+        let claim = delete("persistentvolumeclaims", one_of(random, &CLAIMS), "Background");
+        return [volume, claim].into_iter().chain(delete_brief()).collect();
     }
     let spec = json!({"accessModes": ["ReadWriteOnce"], "capacity": {"storage": "1Gi"}, "hostPath": {"path": format!("/mnt/{name}")}});
     let volume =
         ApiWrite::create_object("persistentvolumes", "", name, json!({"metadata": {"name": name}, "spec": spec}));
-    CLAIMS.iter().map(|name| create("persistentvolumeclaims", name, &claim(""))).chain([volume]).collect()
+    let claims = CLAIMS.iter().map(|name| create("persistentvolumeclaims", name, &claim("")));
+    claims.chain([volume]).chain(create_brief()).collect()
+}
+
+fn create_brief() -> [ApiWrite; 2] {
+    let container =
+        json!({"name": "main", "image": "hollow/web:1", "env": [{"name": "HOLLOW_DRAIN_MS", "value": "1500"}]});
+    let volume = json!({"name": "data", "persistentVolumeClaim": {"claimName": BRIEF}});
+    let spec = json!({"terminationGracePeriodSeconds": 3, "containers": [container], "volumes": [volume]});
+    [create("persistentvolumeclaims", BRIEF, &claim("local-path")), create_pod(BRIEF, &json!({"app": BRIEF}), &spec)]
+}
+
+fn delete_brief() -> [ApiWrite; 2] {
+    [delete("persistentvolumeclaims", BRIEF, "Background"), ApiWrite::delete_pod(NAMESPACE, BRIEF)]
 }

@@ -1,0 +1,144 @@
+//! C68: the status of a pod comes to show what its containers really do.
+
+use super::facts::{NODES, PodLife, SECOND_NS, Timeline, is_active, is_ready, node_is_ready, pod_lives, pod_node};
+use super::objects::ContainerStatus;
+use super::runs::{Run, Runs, instances, runs};
+use super::troubles::Troubles;
+use super::{Object, Pod, World};
+use crate::findings::Findings;
+use api::core::v1::Container;
+use faults::Ns;
+use record::{CONVERGE_NS, Guarantee, Verdict};
+
+/// Time after the start or end of a container until its pod's status shows it. It includes a few periods of probes.
+const REPORT_NS: Ns = 30 * SECOND_NS;
+
+/// Compares each pod that is active at the end of a trial with its containers, if its node is ready and has been left in peace
+/// for [`CONVERGE_NS`]:
+/// - A container is shown as running, with its id, exactly if it runs. An exit code is the one that it exited with.
+/// - The restart count is at least the number of restarts, unless the node lost its disk.
+/// - The pod is not ready while a container does not run. It is ready if all run, and none has a probe.
+/// - A pod whose containers have ended for good is not active any more.
+pub(crate) fn check(world: &World<'_>) -> Verdict {
+    let mut findings = Findings::of(Guarantee::C68);
+    let (timeline, runs, troubles, ended_ns) =
+        (Timeline::new(world), runs(world), Troubles::new(world), world.record.ended_ns);
+    for life in pod_lives(&timeline).iter().filter(|life| life.gone.is_none() && is_active(life.last().pod)) {
+        let pod = life.last().pod;
+        let Some(node) = world.node_of(pod) else { continue };
+        let is_up =
+            timeline.at_end(&format!("{NODES}{}", pod_node(pod))).and_then(Object::node).is_some_and(node_is_ready);
+        let calm_ns = troubles.longest_calm_ns(Some(node), ended_ns.saturating_sub(CONVERGE_NS), ended_ns);
+        if !is_up || calm_ns < CONVERGE_NS {
+            continue;
+        }
+        let keeps_count = !world.lost_disk(node, life.born().at_ns, ended_ns);
+        let Some(wrong) = differences(life, &runs, ended_ns, keeps_count) else { continue };
+        findings.tested(1);
+        wrong.into_iter().for_each(|what| findings.violated(ended_ns, format!("{} ({}) {what}", life.key, life.uid)));
+    }
+    findings.verdict()
+}
+
+/// Returns what is wrong with a pod's status, or `None` if a container has just started or ended.
+fn differences<'a>(life: &'a PodLife<'a>, runs: &'a Runs<'a>, ended_ns: Ns, keeps_count: bool) -> Option<Vec<String>> {
+    let pod = life.last().pod;
+    let (spec, status) = (pod.spec.as_ref()?, pod.status.as_ref()?);
+    let runs_now = |run: &Run<'_>| run.until_ns >= ended_ns;
+    let mut wrong = Vec::new();
+    for container in spec.containers.iter().chain(spec.init_containers.iter().flatten()) {
+        let all = instances(runs, life.uid, &container.name);
+        let Some(last) = all.last() else { continue };
+        if (if runs_now(last) { last.from_ns } else { last.until_ns }) + REPORT_NS > ended_ns {
+            return None;
+        }
+        let shown = status.containers.iter().find(|shown| shown.name == container.name);
+        let restarts = if keeps_count { all.len() - 1 } else { 0 };
+        let what = difference(shown.map(|shown| &**shown), last, runs_now(last), restarts);
+        wrong.extend(what.map(|what| format!("shows container {} {what}", container.name)));
+    }
+    let last = |container: &'a Container| instances(runs, life.uid, &container.name).last();
+    let sidecars = spec.init_containers.iter().flatten().filter(|it| it.restart_policy.is_some());
+    let all_run = spec.containers.iter().chain(sidecars).all(|it| last(it).is_some_and(runs_now));
+    if is_ready(pod) != all_run && (is_ready(pod) || !has_conditions_for_readiness(pod)) {
+        wrong.push(
+            if all_run { "is not ready although it runs" } else { "is ready although it does not run" }.to_owned(),
+        );
+    }
+    let is_over = |run: &Run<'_>| match spec.restart_policy.as_deref() {
+        Some("Never") => !runs_now(run),
+        Some("OnFailure") => run.code == Some(0),
+        _ => false,
+    };
+    if spec.containers.iter().all(|it| last(it).is_some_and(is_over)) {
+        wrong.push("is active although its containers have ended for good".to_owned());
+    }
+    Some(wrong)
+}
+
+/// Returns how the status of a container differs from its last instance.
+fn difference(shown: Option<&ContainerStatus>, last: &Run<'_>, runs: bool, restarts: usize) -> Option<String> {
+    let Some(shown) = shown else { return Some("not at all".to_owned()) };
+    let is_this = shown.id == last.container.id;
+    if shown.is_running != runs || (runs && !is_this) {
+        let (said, truth) =
+            (if shown.is_running { "running" } else { "not running" }, if runs { "runs" } else { "ended" });
+        return Some(format!("as {said} ({}), but {} {truth}", shown.id, last.container.id));
+    }
+    if let (Some(said), Some(code), true) = (shown.exit_code, last.code, is_this)
+        && said != code
+    {
+        return Some(format!("with exit code {said} instead of {code}"));
+    }
+    (shown.restarts < restarts).then(|| format!("with {} restarts instead of {restarts}", shown.restarts))
+}
+
+fn has_conditions_for_readiness(pod: &Pod) -> bool {
+    let Some(spec) = &pod.spec else { return false };
+    let mut containers = spec.containers.iter().chain(spec.init_containers.iter().flatten());
+    spec.readiness_gates.is_some() || containers.any(|it| it.readiness_probe.is_some() || it.startup_probe.is_some())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::history_builder::ClusterHistoryBuilder;
+    use serde_json::{Value, json};
+
+    /// Returns a history in which the container `c1` of a pod with this policy has started.
+    fn history(policy: &str, ready: &str, state: &Value) -> ClusterHistoryBuilder {
+        let mut history = ClusterHistoryBuilder::new();
+        let is_ready = |status: &str| json!([{"type": "Ready", "status": status}]);
+        history.put("core/nodes/n1", &json!({"metadata": {}, "status": {"conditions": is_ready("True")}}).to_string());
+        let shown = json!([{"name": "main", "containerID": "hollow://c1", "state": state}]);
+        let pod = json!({
+            "spec": {"nodeName": "n1", "restartPolicy": policy, "containers": [{"name": "main"}]},
+            "status": {"phase": "Running", "conditions": is_ready(ready), "containerStatuses": shown},
+        });
+        history.object("core/pods", "p", None, pod).starts(0, "p", "main", "c1");
+        history
+    }
+
+    #[test]
+    fn a_running_container_is_shown_with_its_id_and_makes_its_pod_ready() {
+        let running = json!({"running": {}});
+        history("Always", "True", &running).passes(check, Guarantee::C68, 1);
+        history("Always", "False", &running).flags(check, "is not ready although it runs");
+        let mut restarted = history("Always", "True", &running);
+        restarted.at(5).exits(0, "p", "main", "c1", 1).starts(0, "p", "main", "c2");
+        restarted.flags(check, "as running (c1), but c2 runs");
+    }
+
+    #[test]
+    fn an_exit_is_shown_with_its_code_and_may_end_the_pod() {
+        let exited = |policy, ready, code| {
+            let mut history = history(policy, ready, &json!({"terminated": {"exitCode": 1}}));
+            history.at(5).exits(0, "p", "main", "c1", code);
+            history
+        };
+        exited("Always", "False", 1).passes(check, Guarantee::C68, 1);
+        exited("Always", "False", 2).flags(check, "with exit code 1 instead of 2");
+        exited("Always", "True", 1).flags(check, "is ready although it does not run");
+        exited("Never", "False", 1).flags(check, "have ended for good");
+    }
+}

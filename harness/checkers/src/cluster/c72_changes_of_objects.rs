@@ -1,0 +1,165 @@
+//! C72: what users have written changes only when they write, and what only grows never goes back.
+//!
+//! A component that writes from a stale copy of an object breaks one of the two.
+
+use super::facts::{is_cordoned, taints};
+use super::workloads::{is_foreign, is_going, users_name};
+use super::{Commit, Node, Object, Pod, World};
+use crate::findings::Findings;
+use api::ObjectMeta;
+use record::{Answer, Guarantee, Verdict};
+
+/// Prefix of the labels and taints that users give to nodes.
+const USERS_PREFIX: &str = "example.com/";
+
+/// Checks each update of an object.
+pub(crate) fn check(world: &World<'_>) -> Verdict {
+    let mut findings = Findings::of(Guarantee::C72);
+    for commit in &world.commits {
+        let (Some(old), Some(new)) = (commit.old.as_deref(), commit.new.as_deref()) else { continue };
+        findings.tested(1);
+        let is_edited = is_edited(&commit.key, old, new);
+        let wrong = if is_edited && !is_asked_for(world, commit) {
+            Some("changed what only users write, and no user asked for that")
+        } else if is_edited && old.node().is_none() && new.metadata().generation <= old.metadata().generation {
+            Some("has a new spec, but no new generation")
+        } else {
+            wrong_metadata(old.metadata(), new.metadata()).or_else(|| wrong_status(old, new))
+        };
+        if let Some(what) = wrong {
+            findings.violated(commit.at_ns, format!("{} at revision {} {what}", commit.key, commit.revision));
+        }
+    }
+    findings.verdict()
+}
+
+/// Returns whether an update changes a part that no component writes.
+fn is_edited(key: &str, old: &Object, new: &Object) -> bool {
+    match (old, new) {
+        (Object::Deployment(old), Object::Deployment(new)) => old.spec != new.spec,
+        (Object::Budget(old), Object::Budget(new)) => old.spec != new.spec,
+        (Object::Node(old), Object::Node(new)) => written_by_users(old) != written_by_users(new),
+        // Autoscalers set the size, and controllers bind claims and volumes.
+        (Object::Excerpt(old), Object::Excerpt(new)) if key.contains("/apps/") || key.contains("/batch/") => {
+            old.spec.as_ref().zip(new.spec.as_ref()).is_some_and(|(old, new)| {
+                (&old.template, old.suspend, old.parallelism) != (&new.template, new.suspend, new.parallelism)
+            })
+        }
+        _ => false,
+    }
+}
+
+fn written_by_users(node: &Node) -> impl PartialEq {
+    let labels: Vec<_> = node.labels().iter().filter(|(key, _)| key.starts_with(USERS_PREFIX)).collect();
+    let taints = taints(node).iter().filter(|taint| taint.key.starts_with(USERS_PREFIX));
+    (is_cordoned(node), labels, taints.map(|taint| (&taint.key, &taint.effect)).collect::<Vec<_>>())
+}
+
+/// Returns whether a user's request was answered with this revision, or may have taken effect without an answer.
+fn is_asked_for(world: &World<'_>, commit: &Commit) -> bool {
+    let object = users_name(&commit.key);
+    let mut writes =
+        world.record.cluster.writes.iter().filter(|it| it.object == object && it.invoked_ns <= commit.at_ns);
+    writes.any(|write| match write.outcome {
+        // If the client sent it twice, the answer to the second attempt may have a later revision.
+        Answer::Ok { resource_version } => resource_version >= commit.revision,
+        Answer::Refused { .. } => false,
+        Answer::Unknown { .. } => true,
+    })
+}
+
+fn wrong_metadata(old: &ObjectMeta, new: &ObjectMeta) -> Option<&'static str> {
+    let is_added =
+        |finalizer: &String| is_foreign(finalizer) && !old.finalizers.iter().flatten().any(|it| it == finalizer);
+    if (&old.uid, &old.creation_timestamp) != (&new.uid, &new.creation_timestamp) {
+        Some("has another UID or time of creation")
+    } else if new.generation < old.generation {
+        Some("has a lower generation")
+    } else if is_going(old) && !is_going(new) {
+        Some("is no longer being deleted")
+    } else if is_going(old) && new.deletion_grace_period_seconds > old.deletion_grace_period_seconds {
+        Some("has a longer grace period")
+    } else {
+        (is_going(old) && new.finalizers.iter().flatten().any(is_added))
+            .then_some("got a finalizer during its deletion")
+    }
+}
+
+fn wrong_status(old: &Object, new: &Object) -> Option<&'static str> {
+    let (before, after) = (observed_generation(old), observed_generation(new));
+    if after < before || after > new.metadata().generation.unwrap_or(0) {
+        return Some("has an observed generation that is lower than before, or beyond its generation");
+    }
+    match (old, new) {
+        (Object::Pod(old), Object::Pod(new)) => has_fewer_restarts(old, new).then_some("has a lower restart count"),
+        (Object::Excerpt(old), Object::Excerpt(new)) => {
+            let failed = [old, new].map(|job| job.status.as_ref().map_or(0, |status| status.failed));
+            let is_reopened = ["Complete", "Failed"].iter().any(|it| old.has_condition(it) && !new.has_condition(it));
+            (failed[1] < failed[0] || is_reopened).then_some("has forgotten a failure or its end")
+        }
+        _ => None,
+    }
+}
+
+fn observed_generation(object: &Object) -> i64 {
+    let observed = match object {
+        Object::Deployment(it) => it.status.as_ref().and_then(|status| status.observed_generation),
+        Object::ReplicaSet(it) => it.status.as_ref().and_then(|status| status.observed_generation),
+        Object::Budget(it) => it.status.as_ref().and_then(|status| status.observed_generation),
+        Object::Excerpt(it) => it.status.as_ref().map(|status| status.observed_generation),
+        _ => None,
+    };
+    observed.unwrap_or(0)
+}
+
+fn has_fewer_restarts(old: &Pod, new: &Pod) -> bool {
+    let (Some(old), Some(new)) = (&old.status, &new.status) else { return false };
+    new.containers
+        .iter()
+        .any(|after| old.containers.iter().any(|it| it.name == after.name && it.restarts > after.restarts))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::history_builder::ClusterHistoryBuilder;
+    use record::UserWrite;
+    use serde_json::{Value, json};
+
+    fn updated(resource: &str, old: Value, new: Value) -> ClusterHistoryBuilder {
+        let mut history = ClusterHistoryBuilder::new();
+        history.object(resource, "a", None, old).object(resource, "a", None, new);
+        history
+    }
+
+    #[test]
+    fn a_spec_changes_only_at_a_users_request_and_with_its_generation() {
+        let job = |generation: u32, suspend: bool| json!({"metadata": {"generation": generation}, "spec": {"suspend": suspend}});
+        let asked = |generation| {
+            let mut history = updated("batch/jobs", job(1, true), job(generation, false));
+            let (what, object, outcome) =
+                ("change".into(), "jobs default/a".into(), Answer::Ok { resource_version: 3 });
+            history.record.cluster.writes.push(UserWrite { invoked_ns: 0, completed_ns: 1, what, object, outcome });
+            history
+        };
+        asked(2).passes(check, Guarantee::C72, 1);
+        asked(1).flags(check, "no new generation");
+        updated("batch/jobs", job(1, true), job(2, false)).flags(check, "no user asked");
+    }
+
+    #[test]
+    fn nothing_goes_back() {
+        let deleted = json!({"metadata": {"deletionTimestamp": "2025-01-01T00:00:00Z"}});
+        let restarted = |times: u32| json!({"status": {"containerStatuses": [{"name": "c", "restartCount": times}]}});
+        let observed = |it: u32| json!({"metadata": {"generation": 2}, "status": {"observedGeneration": it}});
+        for (resource, old, new, words) in [
+            ("core/pods", deleted, json!({}), "no longer being deleted"),
+            ("core/pods", restarted(2), restarted(1), "lower restart count"),
+            ("apps/daemonsets", observed(2), observed(1), "observed generation"),
+            ("batch/jobs", json!({"status": {"failed": 1}}), json!({"status": {}}), "forgotten a failure"),
+        ] {
+            updated(resource, new.clone(), old.clone()).passes(check, Guarantee::C72, 1);
+            updated(resource, old, new).flags(check, words);
+        }
+    }
+}

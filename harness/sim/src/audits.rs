@@ -1,0 +1,33 @@
+//! Asks the leading controllers and schedulers for work that they have overlooked (C66).
+
+use crate::stage::Stage;
+use faults::Ns;
+use record::{Audit, Overlooked};
+use rt::lock;
+
+/// Interval between audits. Overlooked work shows until the next change of its object, and users make one every few seconds.
+const AUDIT_EVERY_NS: Ns = 7_000_000_000;
+
+impl Stage {
+    /// Audits the members that run, if that is due at this whole second.
+    pub(crate) fn audit(&self, at_ns: Ns) {
+        // Conformance tests write the statuses of objects themselves.
+        if !at_ns.is_multiple_of(AUDIT_EVERY_NS) || self.config.tests.is_some() {
+            return;
+        }
+        for (member, (running, host)) in (0..).zip(self.running.iter().zip(&self.members)) {
+            let Some(server) = lock(running).clone() else { continue };
+            lock(&self.observer).auditing = true;
+            let found = self.world.look_as(*host, || server.audit()).flatten();
+            lock(&self.observer).auditing = false;
+            let Some(found) = found else { continue };
+            let overlooked = found.into_iter().map(|it| Overlooked {
+                component: it.component.to_owned(),
+                key: it.key,
+                work: it.work,
+                due_in_ns: it.due_in.map(|due_in| due_in.as_nanos().try_into().unwrap_or(Ns::MAX)),
+            });
+            lock(&self.nodes.audits).push(Audit { at_ns, member, overlooked: overlooked.collect() });
+        }
+    }
+}

@@ -1,0 +1,82 @@
+//! Pods with rules about each other: affinity, anti-affinity, topology spread constraints and host ports.
+
+use super::super::ask::ApiWrite;
+use super::{NAMESPACE, Routine, change, create, create_pod, one_of, relabel_pod};
+use rt::random::Random;
+use serde_json::{Value, json};
+
+/// Number of single pods: more than there are nodes, so that some wait.
+const PODS: u64 = 8;
+
+/// So few that pods often meet others of their team.
+const TEAMS: [&str; 2] = ["red", "green"];
+const TOPOLOGIES: [&str; 2] = ["kubernetes.io/hostname", "topology.kubernetes.io/zone"];
+const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
+
+/// Label of the namespace, by which some terms select it.
+const OPEN: &str = "example.com/open";
+
+pub(super) fn routine(random: &mut Random) -> Routine {
+    let labels = json!({"team": "yellow"});
+    let mut pod = plain();
+    let rule = one_of(random, &[spread, repel]);
+    rule(&mut pod, "yellow", one_of(random, &TOPOLOGIES));
+    let set = json!({"replicas": 3, "selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": pod}});
+    Routine { first: vec![create("replicasets", "yellow", &set)], action, pause_ms: 200..3_000, last: Vec::new() }
+}
+
+fn action(random: &mut Random) -> Vec<ApiWrite> {
+    let name = format!("choosy-{}", random.below(PODS));
+    let labels = json!({"team": one_of(random, &TEAMS)});
+    vec![match random.below(20) {
+        0..=9 => create_pod(&name, &labels, &draw(random)),
+        10..=13 => ApiWrite::delete_pod(NAMESPACE, &name),
+        14..=16 => relabel_pod(&name, &labels),
+        17 => ApiWrite::label_namespace(NAMESPACE, OPEN, one_of(random, &["yes", "no"])),
+        _ => change("replicasets", "yellow", &json!({"replicas": random.below(6)})),
+    }]
+}
+
+fn plain() -> Value {
+    // A pod that is terminating counts for some rules and not for others.
+    let container =
+        json!({"name": "main", "image": "hollow/web:1", "env": [{"name": "HOLLOW_DRAIN_MS", "value": "2000"}]});
+    json!({"terminationGracePeriodSeconds": 3, "containers": [container]})
+}
+
+fn draw(random: &mut Random) -> Value {
+    let (mut spec, team, topology) = (plain(), one_of(random, &TEAMS), one_of(random, &TOPOLOGIES));
+    match random.below(10) {
+        0..=1 => repel(&mut spec, team, topology),
+        2..=3 => {
+            let mut term = term(team, topology);
+            term["namespaceSelector"] = json!(random.chance(300).then(|| json!({"matchLabels": {OPEN: "yes"}})));
+            spec["affinity"]["podAffinity"][REQUIRED] = json!([term]);
+        }
+        4..=6 => spread(&mut spec, team, topology),
+        7 => {
+            let rack =
+                json!({"key": "example.com/rack", "operator": one_of(random, &["In", "NotIn"]), "values": ["a"]});
+            spec["affinity"]["nodeAffinity"][REQUIRED] = json!({"nodeSelectorTerms": [{"matchExpressions": [rack]}]});
+        }
+        _ => {}
+    }
+    if random.chance(400) {
+        spec["containers"][0]["ports"] = json!([{"containerPort": 8080, "hostPort": 9_010}]);
+    }
+    spec
+}
+
+fn term(team: &str, topology: &str) -> Value {
+    json!({"topologyKey": topology, "labelSelector": {"matchLabels": {"team": team}}})
+}
+
+fn repel(spec: &mut Value, team: &str, topology: &str) {
+    spec["affinity"]["podAntiAffinity"][REQUIRED] = json!([term(team, topology)]);
+}
+
+fn spread(spec: &mut Value, team: &str, topology: &str) {
+    let mut constraint = term(team, topology);
+    (constraint["maxSkew"], constraint["whenUnsatisfiable"]) = (1.into(), "DoNotSchedule".into());
+    spec["topologySpreadConstraints"] = json!([constraint]);
+}
