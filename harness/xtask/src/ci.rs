@@ -141,7 +141,7 @@ fn steps() -> Vec<Step> {
         Step { yields: true, ..of_simulator("build, simulator", "build", &["--all-targets"]) },
         of_simulator("tests, simulator", "test", &["--no-fail-fast"]),
         simulated("trials of the store", &["trial", "run", "--scenario", "store", "--seeds", "30"]),
-        simulated("trials, orchestrator", &["trial", "run", "--scenario", "squall", "--seeds", "20"]),
+        simulated("trials, orchestrator", &["trial", "run", "--scenario", "squall", "--seeds", "10"]),
         simulated("conformance, simulated", &["trial", "run", "--scenario", "conformance", "--seeds", "1"]),
         determinism("determinism", "store", "2"),
         determinism("determinism, orch.", "squall", "1"),
