@@ -36,11 +36,10 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
                 }
             }
         }
-        if quiet && !touched.is_empty() {
+        if quiet && !touched.is_empty() && !waiting.is_empty() {
             // A pod on one node can attract or repel pods in its whole zone.
-            waiting
-                .values_mut()
-                .for_each(|pod| pod.look(&places, &places.nodes().chain(touched.clone()).collect(), commit.at_ns));
+            let names: BTreeSet<&str> = places.nodes().chain(touched).collect();
+            waiting.values_mut().for_each(|pod| pod.look(&places, &names, commit.at_ns));
         }
     }
     let ended_ns = world.record.ended_ns;

@@ -46,7 +46,7 @@ struct Job<'a> {
     successes: BTreeSet<&'a str>,
     /// UIDs of pods that failed, or were deleted before they ended.
     failures: BTreeSet<&'a str>,
-    /// Whether a container has failed in a pod that restarts it.
+    /// True if its pods restart failed containers. These restarts count towards the backoff limit.
     has_restarts: bool,
 }
 
