@@ -5,6 +5,7 @@
 
 use crate::codec::{self, Codec};
 use crate::held::{Erased, Held, typed};
+use api::core::v1::Pod;
 use api::definition::CustomResourceDefinition;
 use api::resource::{KindKey, Kinds, Resource};
 use api::{Object, ObjectExt, ObjectMeta};
@@ -105,8 +106,36 @@ pub(crate) struct Objects {
     objects: OrdMap<Id, Erased>,
     /// Ids of objects by the UID of each of their owners, controlling or not. The empty UID has the objects without a
     /// controller.
-    owned: OrdMap<Arc<str>, OrdSet<Id>>,
+    owned: Index,
+    /// Ids of pods by the name of the node that they are bound to.
+    bound: Index,
     revision: i64,
+}
+
+/// Ids of objects by a value of theirs.
+#[derive(Clone, Default)]
+struct Index(OrdMap<Arc<str>, OrdSet<Id>>);
+
+impl Index {
+    fn insert<'a>(&mut self, values: impl IntoIterator<Item = &'a str>, id: &Id) {
+        for value in values {
+            self.0.entry(value.into()).or_default().insert(id.clone());
+        }
+    }
+
+    fn remove<'a>(&mut self, values: impl IntoIterator<Item = &'a str>, id: &Id) {
+        for value in values {
+            let Some(ids) = self.0.get_mut(value) else { continue };
+            ids.remove(id);
+            if ids.is_empty() {
+                self.0.remove(value);
+            }
+        }
+    }
+
+    fn get(&self, value: &str) -> Option<&OrdSet<Id>> {
+        self.0.get(value)
+    }
 }
 
 impl Objects {
@@ -118,11 +147,14 @@ impl Objects {
         let same = old.as_ref().is_some_and(|old| old.owners() == object.owners());
         if !same {
             if let Some(old) = &old {
-                self.disown(&**old, &id);
+                self.owned.remove(owner_uids(&**old), &id);
             }
-            for uid in owner_uids(&*object) {
-                self.owned.entry(uid.into()).or_default().insert(id.clone());
-            }
+            self.owned.insert(owner_uids(&*object), &id);
+        }
+        let (old_node, node) = (old.as_deref().and_then(node_of), node_of(&*object));
+        if old_node != node {
+            self.bound.remove(old_node, &id);
+            self.bound.insert(node, &id);
         }
         old
     }
@@ -130,23 +162,14 @@ impl Objects {
     /// Removes an object and returns it.
     pub(crate) fn remove(&mut self, id: &Id) -> Option<Erased> {
         let old = self.objects.remove(id)?;
-        self.disown(&*old, id);
+        self.owned.remove(owner_uids(&*old), id);
+        self.bound.remove(node_of(&*old), id);
         Some(old)
     }
 
     /// Records that the store is complete up to `revision`.
     pub(crate) fn seen(&mut self, revision: i64) {
         self.revision = self.revision.max(revision);
-    }
-
-    fn disown(&mut self, object: &dyn Held, id: &Id) {
-        for uid in owner_uids(object) {
-            let Some(ids) = self.owned.get_mut(uid) else { continue };
-            ids.remove(id);
-            if ids.is_empty() {
-                self.owned.remove(uid);
-            }
-        }
     }
 
     fn get(&self, namespace: &str, name: &str) -> Option<&Erased> {
@@ -165,8 +188,15 @@ impl Objects {
     }
 
     fn owned(&self, owner_uid: &str) -> Iter<'_> {
-        let ids = self.owned.get(owner_uid).into_iter().flatten();
-        Box::new(ids.filter_map(|id| self.objects.get(id)))
+        self.with_ids(self.owned.get(owner_uid))
+    }
+
+    fn bound(&self, node: &str) -> Iter<'_> {
+        self.with_ids(self.bound.get(node))
+    }
+
+    fn with_ids<'a>(&'a self, ids: Option<&'a OrdSet<Id>>) -> Iter<'a> {
+        Box::new(ids.into_iter().flatten().filter_map(|id| self.objects.get(id)))
     }
 
     fn controlled(&self, owner_uid: &str) -> Iter<'_> {
@@ -226,6 +256,11 @@ impl Caches {
     /// Returns the objects of a kind whose controller has this UID, in order of namespace and name.
     pub fn controlled<T: Object>(&self, owner_uid: &str) -> impl Iterator<Item = &Arc<T>> {
         self.some_of(&kind_of::<T>(), Objects::controlled, owner_uid).map(own_type)
+    }
+
+    /// Returns the pods that are bound to a node, in order of namespace and name.
+    pub fn pods_on(&self, node: &str) -> impl Iterator<Item = &Arc<Pod>> {
+        self.some_of(&kind_of::<Pod>(), Objects::bound, node).map(own_type)
     }
 
     /// Returns the metadata of all objects of every kind that have an owner with this UID, controlling or not, in order
@@ -361,6 +396,11 @@ fn own_type<T: Object>(held: &Erased) -> &Arc<T> {
     typed(&**held).expect("a kind is kept under its own type")
 }
 
+/// Returns the node of a bound pod, and `None` for any other object.
+fn node_of(object: &dyn Held) -> Option<&str> {
+    typed::<Pod>(object)?.spec.as_ref()?.node_name.as_deref().filter(|node| !node.is_empty())
+}
+
 /// Returns the UIDs of the owners, and an empty one if none of them is the controller.
 fn owner_uids(object: &dyn Held) -> impl Iterator<Item = &str> {
     let uncontrolled = object.controller().is_none().then_some("");
@@ -413,4 +453,25 @@ impl Ord for dyn Names + '_ {
 
 fn id_of(namespace: &str, name: &str) -> Id {
     (namespace.into(), name.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn pods_are_found_by_their_current_node() {
+        let pod = |name: &str, node: &str| -> Pod {
+            let spec = json!({"nodeName": node, "containers": []});
+            serde_json::from_value(json!({"metadata": {"namespace": "a", "name": name}, "spec": spec})).unwrap()
+        };
+        let on = |caches: &Caches, node| caches.pods_on(node).map(|pod| pod.name().to_owned()).collect::<Vec<_>>();
+        let before = Caches::new().with(pod("waits", "")).with(pod("moves", "n1")).with(pod("goes", "n1"));
+        let mut after = before.clone().with(pod("waits", "n2")).with(pod("moves", "n2"));
+        after.store_mut::<Pod>().remove("a", "goes");
+        assert_eq!([on(&before, "n1"), on(&after, "n2")], [["goes", "moves"], ["moves", "waits"]]);
+        assert!(on(&before, "").is_empty() && on(&after, "n1").is_empty());
+        assert_eq!(after.store_mut::<Pod>().objects.bound.0.len(), 1, "a node without pods is forgotten");
+    }
 }

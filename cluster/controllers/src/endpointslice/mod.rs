@@ -80,8 +80,7 @@ fn services_of(caches: &Caches, pod: &Pod) -> Vec<Key> {
 
 /// Returns the keys of the Services that have endpoints on a node. An endpoint names its node's zone, and goes with its node.
 fn services_on(caches: &Caches, node: &Node) -> Vec<Key> {
-    let here = caches.all::<Pod>().filter(|pod| crate::pod::node(pod) == node.name());
-    here.flat_map(|pod| services_of(caches, pod)).collect()
+    caches.pods_on(node.name()).flat_map(|pod| services_of(caches, pod)).collect()
 }
 
 fn reconcile_slices(caches: &Caches, key: &Key, _now: Now) -> Plan {

@@ -11,7 +11,7 @@
 //!
 //! **Invariant:** no two nodes hold the same block (`blocks_are_unique_across_deletions_and_new_leaders`).
 
-use crate::{Config, lag, pod};
+use crate::{Config, lag};
 use api::core::v1::{Node, NodeSpec, Pod};
 use api::{ObjectExt, ObjectMeta};
 use client::{Caches, Controller, Key, Now, Plan, Watch, Write};
@@ -184,12 +184,7 @@ impl Controller for NodeCidr {
 impl NodeCidr {
     /// Forgets the blocks of deleted nodes that have no pods left.
     fn release(&mut self, caches: &Caches) {
-        let is_gone = |name: &String| caches.get::<Node>("", name).is_none();
-        if !self.held.keys().any(is_gone) {
-            return;
-        }
-        let with_pods: BTreeSet<&str> = caches.all::<Pod>().map(|pod| pod::node(pod)).collect();
-        self.held.retain(|name, _| !is_gone(name) || with_pods.contains(name.as_str()));
+        self.held.retain(|name, _| caches.get::<Node>("", name).is_some() || caches.pods_on(name).next().is_some());
     }
 }
 

@@ -223,7 +223,7 @@ impl NodeLifecycle {
         if !unready || health.pods_marked {
             return;
         }
-        let here = caches.all::<Pod>().filter(|pod| pod::node(pod) == node.name() && pod::is_ready(pod));
+        let here = caches.pods_on(node.name()).filter(|pod| pod::is_ready(pod));
         let before = plan.writes.len();
         for pod in here {
             plan.writes.push(Write::update_status(&unready_pod(pod, now)));

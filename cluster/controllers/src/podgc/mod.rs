@@ -16,7 +16,7 @@ use crate::{Config, disruption_target, lag, pod};
 use api::core::v1::{Node, Pod};
 use api::{ObjectExt, is_node_ready};
 use client::{Caches, Controller, Key, Now, Plan, Watch, Write};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -90,7 +90,7 @@ fn keys_of_node(caches: &Caches, node: &Node) -> Vec<Key> {
     if !gone && !is_out_of_service(node) {
         return Vec::new();
     }
-    let here = caches.all::<Pod>().filter(|pod| pod::node(pod) == node.name() && (gone || pod.is_terminating()));
+    let here = caches.pods_on(node.name()).filter(|pod| gone || pod.is_terminating());
     here.map(|pod| Key::of(&**pod)).collect()
 }
 
@@ -107,8 +107,7 @@ impl PodGc {
         }
         if !self.missing.contains_key(node) {
             // Forgets missing nodes that have no pods left.
-            let with_pods: BTreeSet<&str> = caches.all::<Pod>().map(|pod| pod::node(pod)).collect();
-            self.missing.retain(|name, _| with_pods.contains(name.as_str()));
+            self.missing.retain(|name, _| caches.pods_on(name).next().is_some());
             self.missing.insert(node.to_owned(), now);
         }
         self.missing.get(node).map(|since| now.saturating_sub(*since))

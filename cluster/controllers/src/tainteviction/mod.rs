@@ -114,7 +114,7 @@ fn pods_of_tainted(caches: &Caches, node: &Node) -> Vec<Key> {
     if !evicts(node) {
         return Vec::new();
     }
-    let here = caches.all::<Pod>().filter(|pod| pod::node(pod) == node.name() && pod::is_active(pod));
+    let here = caches.pods_on(node.name()).filter(|pod| pod::is_active(pod));
     here.map(|pod| Key::of(&**pod)).collect()
 }
 
