@@ -11,6 +11,10 @@ pub const EXTENSIONS_NAMESPACE: &str = "extensions";
 /// Name of the ConfigMap for which appliers compete.
 pub const CONTESTED_MAP: &str = "contested";
 
+/// The managers that compete for the replicas of a ReplicaSet. Each writes its own index: the first in an apply, the second
+/// through the subresource `scale`.
+pub const SCALERS: [&str; 2] = ["helm", "autoscaler"];
+
 /// The label by which webhooks select ConfigMaps.
 pub const REVIEWED_LABEL: &str = "reviewed";
 
@@ -43,6 +47,12 @@ pub struct Exchange {
 pub enum Exchanged {
     /// A manager sent a write of [`CONTESTED_MAP`].
     Managed(ManagedWrite),
+    /// The API answered with the ReplicaSet for which [`SCALERS`] compete.
+    Scaled {
+        replicas: u64,
+        /// The managers of `spec.replicas`.
+        owners: BTreeSet<String>,
+    },
     /// The API answered with a boat.
     Boat {
         /// The version in the path of the request.

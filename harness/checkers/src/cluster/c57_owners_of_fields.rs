@@ -4,13 +4,35 @@
 use super::World;
 use super::documents::{data, map_name};
 use crate::findings::Findings;
-use record::{CONTESTED_MAP, Exchanged, Guarantee, ManagedWrite, MapData, MapOwners, Verdict, WriteMode};
+use record::{CONTESTED_MAP, Exchanged, Guarantee, ManagedWrite, MapData, MapOwners, SCALERS, Verdict, WriteMode};
 use std::collections::BTreeMap;
+
+pub(crate) fn check(world: &World<'_>) -> Verdict {
+    let mut findings = Findings::of(Guarantee::C57);
+    contested_map(world, &mut findings);
+    contested_replicas(world, &mut findings);
+    findings.verdict()
+}
+
+/// Checks that the replicas belong to the one manager that writes their value.
+fn contested_replicas(world: &World<'_>, findings: &mut Findings) {
+    for exchange in &world.record.cluster.exchanges {
+        let Exchanged::Scaled { replicas, owners } = &exchange.content else { continue };
+        let writer = (0..).zip(SCALERS).find(|(value, _)| value == replicas).map(|(_, manager)| manager);
+        findings.tested(1);
+        if writer.is_none() || !owners.iter().eq(writer) {
+            let text = format!(
+                "managedFields names the owners {owners:?} of {replicas} replicas that {} wrote",
+                writer.unwrap_or("nobody")
+            );
+            findings.violated(exchange.at_ns, text);
+        }
+    }
+}
 
 /// Replays the writes of the contested ConfigMap in the order of the store, and compares each result with the stored data and
 /// with the owners in the answer. Stops at the first difference, because all later ones follow from it.
-pub(crate) fn check(world: &World<'_>) -> Verdict {
-    let mut findings = Findings::of(Guarantee::C57);
+fn contested_map(world: &World<'_>, findings: &mut Findings) {
     let mut sent: BTreeMap<(&str, &str), &ManagedWrite> = BTreeMap::new();
     for exchange in &world.record.cluster.exchanges {
         if let Exchanged::Managed(write) = &exchange.content
@@ -31,7 +53,6 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
             break;
         }
     }
-    findings.verdict()
 }
 
 /// The ConfigMap as the rules of server-side apply have it.
@@ -118,6 +139,20 @@ mod tests {
             (MergePatch, "z=2 b=", "x=3 y=2 z=2 a=1", "x=x y=y z=z a=z"),
         ])
         .passes(check, Guarantee::C57, 7);
+    }
+
+    #[test]
+    fn replicas_belong_to_the_manager_that_wrote_them() {
+        let answered = |replicas, owners: &[&str]| {
+            let mut history = ClusterHistoryBuilder::new();
+            history.exchanged(Exchanged::Scaled { replicas, owners: owners.iter().map(|it| (*it).into()).collect() });
+            history
+        };
+        answered(0, &["helm"]).passes(check, Guarantee::C57, 1);
+        answered(1, &["autoscaler"]).passes(check, Guarantee::C57, 1);
+        answered(1, &["helm"]).flags(check, "of 1 replicas that autoscaler wrote");
+        answered(1, &["autoscaler", "helm"]).flags(check, "of 1 replicas that autoscaler wrote");
+        answered(2, &[]).flags(check, "that nobody wrote");
     }
 
     #[test]

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! appliers ──┐
+//! scalers ───┤
 //! kinds ─────┼─▶ a random API server for each request ─▶ webhooks, on the first client host
 //! admission ─┤
 //! pages ─────┘
@@ -11,6 +12,7 @@ mod admission;
 mod appliers;
 mod kinds;
 mod pages;
+mod scalers;
 mod webhooks;
 
 use super::ask::{ApiWrite, JSON, MERGE};
@@ -34,6 +36,7 @@ pub(super) fn start(setting: &Setting) -> Vec<JoinHandle<()>> {
     if setting.has(Habit::CompetingAppliers) {
         let managers = (0..).zip(appliers::MANAGERS);
         tasks.extend(managers.map(|(number, name)| spawn("applier", appliers::manage(actor("applier", number), name))));
+        tasks.push(spawn("scaler", scalers::compete(actor("scaler", 0))));
     }
     if setting.has(Habit::CustomKinds) {
         tasks.push(spawn("definer", kinds::define(actor("definer", 0))));

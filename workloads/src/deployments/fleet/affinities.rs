@@ -1,7 +1,7 @@
 //! Pods with rules about each other: affinity, anti-affinity, topology spread constraints and host ports.
 
 use super::super::ask::ApiWrite;
-use super::{NAMESPACE, Routine, change, create, create_pod, one_of, relabel_pod};
+use super::{NAMESPACE, Routine, change, create, create_pod, draining, one_of, relabel_pod};
 use rt::random::Random;
 use serde_json::{Value, json};
 
@@ -39,8 +39,7 @@ fn action(random: &mut Random) -> Vec<ApiWrite> {
 
 fn plain() -> Value {
     // A pod that is terminating counts for some rules and not for others.
-    let container =
-        json!({"name": "main", "image": "hollow/web:1", "env": [{"name": "HOLLOW_DRAIN_MS", "value": "2000"}]});
+    let container = draining("hollow/web:1");
     json!({"terminationGracePeriodSeconds": 3, "containers": [container]})
 }
 

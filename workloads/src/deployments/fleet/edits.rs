@@ -1,7 +1,7 @@
 //! Pods that are edited while they run, pods that misbehave by themselves, and a Deployment that is recreated at each edit.
 
 use super::super::ask::ApiWrite;
-use super::{NAMESPACE, Routine, change, create, create_pod, one_of};
+use super::{NAMESPACE, Routine, change, create, create_pod, draining, one_of};
 use rt::random::Random;
 use serde_json::{Value, json};
 
@@ -42,7 +42,7 @@ fn action(random: &mut Random) -> Vec<ApiWrite> {
 
 fn recreated(image: &str) -> Value {
     let labels = json!({"app": "recreated"});
-    let container = json!({"name": "main", "image": image, "env": [{"name": "HOLLOW_DRAIN_MS", "value": "1500"}]});
+    let container = draining(image);
     let template = json!({"metadata": {"labels": labels}, "spec": {"terminationGracePeriodSeconds": 3, "containers": [container]}});
     json!({"strategy": {"type": "Recreate"}, "selector": {"matchLabels": labels}, "template": template})
 }

@@ -53,6 +53,7 @@ pub(super) fn owners(setting: &Setting) -> Vec<JoinHandle<()>> {
         (Habit::Configuration, configuration::routine(random)),
         (Habit::Affinities, affinities::routine(random)),
         (Habit::EditedPods, edits::routine(random)),
+        (Habit::StatefulSets, sets::before_its_class()),
     ];
     let is_on = |habit: Habit| setting.has(habit) && (habit != Habit::Disks || setting.has_disks);
     let chosen = (1..).zip(routines).filter(|(_, (habit, _))| is_on(*habit));
@@ -74,6 +75,11 @@ async fn follow(setting: Setting, number: u32, routine: Routine) {
     for write in &routine.last {
         insist(&setting, &api, write).await;
     }
+}
+
+/// Returns a container that takes a while to end, so that a hasty replacement overlaps it.
+fn draining(image: &str) -> Value {
+    json!({"name": "main", "image": image, "env": [{"name": "HOLLOW_DRAIN_MS", "value": "1500"}]})
 }
 
 fn create(resource: &str, name: &str, spec: &Value) -> ApiWrite {

@@ -2,16 +2,18 @@
 
 use super::super::ask::{ApiWrite, MISSING_IMAGE};
 use super::{
-    DISK_DRIVER, NAMESPACE, QUEUE_LENGTH, Routine, change, create, create_pod, delete, one_of, relabel_pod, volumes,
+    DISK_DRIVER, NAMESPACE, QUEUE_LENGTH, Routine, change, create, create_pod, delete, draining, one_of, relabel_pod,
+    volumes,
 };
+use api::volume::local_path;
 use rt::random::Random;
 use serde_json::{Value, json};
 
 const IMAGES: [&str; 3] = ["hollow/web:1", "hollow/web:2", "hollow/web:3"];
 
-/// Returns the part of a spec that sets the image. Its pods take a while to end, so that a hasty replacement overlaps them.
+/// Returns the part of a spec that sets the image.
 fn with_image(name: &str, image: &str) -> Value {
-    let container = json!({"name": "main", "image": image, "env": [{"name": "HOLLOW_DRAIN_MS", "value": "1500"}]});
+    let container = draining(image);
     let pod = json!({"terminationGracePeriodSeconds": 3, "containers": [container]});
     json!({"selector": {"matchLabels": {"set": name}}, "template": {"metadata": {"labels": {"set": name}}, "spec": pod}})
 }
@@ -58,6 +60,20 @@ fn database(random: &mut Random) -> ApiWrite {
         }
     }
     create("statefulsets", "db", &spec)
+}
+
+/// Returns the routine of a StatefulSet whose storage class comes last. Until then its pod is pending, and its owner deletes its
+/// claim in the hope that a new one does better.
+pub(super) fn before_its_class() -> Routine {
+    let mut spec = with_image("early", IMAGES[0]);
+    spec["volumeClaimTemplates"] = json!([{"metadata": {"name": "data"}, "spec": volumes::claim("late")}]);
+    let class = json!({"metadata": {"name": "late"}, "provisioner": local_path::DRIVER, "volumeBindingMode": "WaitForFirstConsumer"});
+    Routine {
+        first: vec![create("statefulsets", "early", &spec)],
+        action: |_| vec![delete("persistentvolumeclaims", "data-early-0", "Background")],
+        pause_ms: 10_000..90_000,
+        last: vec![ApiWrite::create_object("storageclasses", "", "late", class)],
+    }
 }
 
 /// Returns the routine of a StatefulSet whose pods are replaced often, so that their disks move. Another disk serves two pods that

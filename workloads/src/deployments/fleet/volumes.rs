@@ -1,7 +1,7 @@
 //! Claims that compete for the volumes of an administrator, and a claim that is deleted while its pod runs.
 
 use super::super::ask::ApiWrite;
-use super::{NAMESPACE, Routine, create, create_pod, delete, one_of};
+use super::{NAMESPACE, Routine, create, create_pod, delete, draining, one_of};
 use rt::random::Random;
 use serde_json::{Value, json};
 
@@ -42,8 +42,7 @@ fn action(random: &mut Random) -> Vec<ApiWrite> {
 }
 
 fn create_brief() -> [ApiWrite; 2] {
-    let container =
-        json!({"name": "main", "image": "hollow/web:1", "env": [{"name": "HOLLOW_DRAIN_MS", "value": "1500"}]});
+    let container = draining("hollow/web:1");
     let volume = json!({"name": "data", "persistentVolumeClaim": {"claimName": BRIEF}});
     let spec = json!({"terminationGracePeriodSeconds": 3, "containers": [container], "volumes": [volume]});
     [create("persistentvolumeclaims", BRIEF, &claim("local-path")), create_pod(BRIEF, &json!({"app": BRIEF}), &spec)]
