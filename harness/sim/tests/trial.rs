@@ -233,15 +233,15 @@ fn every_component_and_every_moment_can_be_struck_alone() {
         .map(|(id, what)| Fault { id, kind: Kind::ComponentHang, when: at(id.into()), for_ns: 6 * SECOND, what })
         .collect();
     let struck = faults.len();
-    let calm_s = 18 + 2 * struck as u64;
+    let healed_s = 18 + 2 * struck as u64;
     for of in [Actor::ControlPlane, Actor::Scheduler, Actor::Agent, Actor::Proxy] {
         for before in [true, false] {
-            let when = Trigger::Effect { from: calm_s * SECOND, nth: 1, index: 0, before, of };
+            let when = Trigger::Effect { from: healed_s * SECOND, nth: 1, index: 0, before, of };
             let what = FaultAction::Kill { target: Target::Marked };
             faults.push(Fault { id: faults.len() as u32, kind: Kind::CrashPoint, when, for_ns: SECOND / 2, what });
         }
     }
-    let config = Config { freeze_minority_permille: 0, ..shorter("squall", calm_s + 24, 20) };
+    let config = Config { freeze_minority_permille: 0, ..shorter("squall", healed_s + 24, 20) };
     let record = run(Trial { schedule: Schedule { faults }, twin: false, ..trial(config, 9) }).record;
     assert_eq!(record.panics, []);
     let fault = |id: u32| &record.schedule.faults[id as usize];

@@ -2,7 +2,7 @@
 
 use super::World;
 use super::c53_ends_of_pods::is_forced;
-use super::facts::{PodLife, Timeline, pod_lives};
+use super::facts::PodLife;
 use super::runs::{instances, runs};
 use super::workloads::owners_of;
 use crate::findings::Findings;
@@ -12,7 +12,7 @@ use record::{Guarantee, Verdict};
 /// forced its deletion or removed its node.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C13);
-    let (timeline, runs) = (Timeline::new(world), runs(world));
+    let (timeline, runs) = (&world.timeline, runs(world));
     let span = |life: &PodLife<'_>| {
         let containers = life.born().pod.spec.iter().flat_map(|spec| &spec.containers);
         let spans =
@@ -20,11 +20,10 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         spans.reduce(|all, one| (all.0.min(one.0), all.1.max(one.1)))
     };
     let is_stateful =
-        |life: &PodLife<'_>| owners_of(&life.born().pod.metadata).iter().any(|it| it.kind == "StatefulSet");
-    let ran: Vec<_> =
-        pod_lives(&timeline).into_iter().filter(is_stateful).filter_map(|life| Some((span(&life)?, life))).collect();
+        |life: &&PodLife<'_>| owners_of(&life.born().pod.metadata).iter().any(|it| it.kind == "StatefulSet");
+    let ran: Vec<_> = world.lives.iter().filter(is_stateful).filter_map(|life| Some((span(life)?, life))).collect();
     for (((_, ended_ns), old), ((started_ns, _), new)) in ran.iter().zip(ran.iter().skip(1)) {
-        if old.key == new.key && !is_forced(world, old, &timeline) {
+        if old.key == new.key && !is_forced(world, old, timeline) {
             findings.tested(1);
             if *ended_ns > started_ns + world.record.slack_ns {
                 findings

@@ -8,7 +8,7 @@ use record::{Guarantee, Verdict};
 /// Checks that a pod in a final phase stays in this phase as long as its UID exists.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C15);
-    for commit in &world.commits {
+    for commit in world.commits {
         let (Some(old), Some(new)) = commit.pods() else { continue };
         let (before, after) = (pod_phase(old), pod_phase(new));
         if old.metadata.uid != new.metadata.uid || !is_terminal(old) {

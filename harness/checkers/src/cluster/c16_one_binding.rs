@@ -7,7 +7,7 @@ use record::{Guarantee, Verdict};
 /// Checks that a pod with a node keeps it as long as its UID exists.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C16);
-    for commit in &world.commits {
+    for commit in world.commits {
         let (Some(Object::Pod(old)), Some(Object::Pod(new))) = (commit.old.as_deref(), commit.new.as_deref()) else {
             continue;
         };

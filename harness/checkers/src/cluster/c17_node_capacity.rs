@@ -20,7 +20,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut bound: BTreeMap<&str, BTreeMap<&str, Amounts>> = BTreeMap::new();
     let knowledge = Knowledge::new(world, |_| false, std::iter::empty());
     let mut removals: BTreeMap<&str, &Commit> = BTreeMap::new();
-    for commit in &world.commits {
+    for commit in world.commits {
         if let (Some(node), None) = commit.nodes() {
             removals.insert(node.name(), commit);
         }

@@ -18,7 +18,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut places = NodeRequests::default();
     let mut waiting: BTreeMap<&str, Waiting<'_>> = BTreeMap::new();
     let mut quiet = false;
-    for commit in &world.commits {
+    for commit in world.commits {
         if !quiet && commit.at_ns > world.quiet_ns {
             quiet = true;
             let names: BTreeSet<&str> = places.nodes().collect();
@@ -37,9 +37,16 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
             }
         }
         if quiet && !touched.is_empty() && !waiting.is_empty() {
-            // A pod on one node can attract or repel pods in its whole zone.
-            let names: BTreeSet<&str> = places.nodes().chain(touched).collect();
-            waiting.values_mut().for_each(|pod| pod.look(&places, &names, commit.at_ns));
+            let mut all = None;
+            for pod in waiting.values_mut() {
+                // A pod on one node can attract or repel pods in its whole zone.
+                let names = if places.depends_on_others(pod.pod) {
+                    all.get_or_insert_with(|| places.nodes().chain(touched.iter().copied()).collect())
+                } else {
+                    &touched
+                };
+                pod.look(&places, names, commit.at_ns);
+            }
         }
     }
     let ended_ns = world.record.ended_ns;

@@ -45,7 +45,7 @@ fn overshoot(world: &World<'_>, findings: &mut Findings) {
         reported: i64,
     }
     let mut sets: BTreeMap<&str, Set> = BTreeMap::new();
-    for commit in &world.commits {
+    for commit in world.commits {
         if let Some(Object::ReplicaSet(set)) = commit.new.as_deref() {
             let state = sets.entry(uid_of(&set.metadata)).or_default();
             state.wanted = set_size(set);
@@ -134,7 +134,7 @@ impl<'a> Owner<'a> {
 fn settle(world: &World<'_>, findings: &mut Findings) {
     let deployments = deployments_of_sets(world);
     let mut owners: BTreeMap<&str, Owner<'_>> = BTreeMap::new();
-    for commit in &world.commits {
+    for commit in world.commits {
         if let Some(gone) = commit.old.as_deref().filter(|_| commit.removes()) {
             owners.remove(gone.uid());
         }

@@ -1,7 +1,7 @@
 //! The part of C20 about DaemonSets: a rolling update takes no pod that serves while too many nodes have none.
 
 use super::excerpts::{Spec, daemon_node};
-use super::facts::{NODES, PodLife, Timeline, condition, controller_uid, is_active, is_ready, pod_lives, taints};
+use super::facts::{NODES, PodLife, Timeline, condition, controller_uid, is_active, is_ready, taints};
 use super::workloads::{NAMESPACES, images, is_going, owner_key, owners_of, users_name};
 use super::{Commit, Pod, World};
 use crate::findings::Findings;
@@ -12,14 +12,14 @@ use std::collections::{BTreeMap, BTreeSet};
 /// that it created for the set, so it knows of every node that has had no ready pod since then. Nodes that were ever tainted or
 /// removed are left out, because its cache of nodes may be of any age.
 pub(super) fn judge(world: &World<'_>, findings: &mut Findings) {
-    let timeline = Timeline::new(world);
-    let lives = pod_lives(&timeline);
-    for commit in &world.commits {
+    let timeline = &world.timeline;
+    let lives = &world.lives;
+    for commit in world.commits {
         let (Some(old), Some(new)) = commit.pods() else { continue };
         if !is_active(old) || !is_going(&new.metadata) || condition(new, "DisruptionTarget").is_some() {
             continue;
         }
-        let Some(limit) = limit_of_update(&timeline, commit, old) else { continue };
+        let Some(limit) = limit_of_update(timeline, commit, old) else { continue };
         if world.asked_by_users(&["delete", "evict"], &users_name(&commit.key), 0, commit.at_ns) > 0 {
             continue;
         }
@@ -35,7 +35,7 @@ pub(super) fn judge(world: &World<'_>, findings: &mut Findings) {
             let versions = life.versions[first..].iter().take_while(|it| it.revision < commit.revision);
             nodes.entry(daemon_node(life.born().pod)).or_default().extend(versions.map(|it| is_ready(it.pod)));
         }
-        nodes.retain(|node, _| is_steady(&timeline, node, commit.revision));
+        nodes.retain(|node, _| is_steady(timeline, node, commit.revision));
         let is_alone =
             siblings.iter().all(|life| life.uid == old.uid() || daemon_node(life.born().pod) != daemon_node(old));
         if !is_alone || nodes.get(daemon_node(old)).is_none_or(|ready| ready.contains(&false)) {

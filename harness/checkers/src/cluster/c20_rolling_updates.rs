@@ -39,7 +39,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C20);
     let mut apps: BTreeMap<&str, App> = BTreeMap::new();
     let mut sets: BTreeMap<&str, Set<'_>> = BTreeMap::new();
-    for commit in &world.commits {
+    for commit in world.commits {
         if let Some(gone) = commit.old.as_deref().filter(|_| commit.removes()) {
             apps.remove(gone.uid());
             if let Some(set) = sets.get_mut(gone.uid()) {

@@ -28,7 +28,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C21);
     let deployments = deployments_of_sets(world);
     let mut rollouts = last_specs(world);
-    for commit in &world.commits {
+    for commit in world.commits {
         match commit.new.as_deref() {
             Some(Object::Deployment(deployment)) => {
                 let Some(rollout) = rollouts.get_mut(uid_of(&deployment.metadata)) else { continue };
@@ -138,7 +138,7 @@ impl Rollout<'_> {
 /// change.
 fn last_specs<'a>(world: &'a World<'_>) -> BTreeMap<&'a str, Rollout<'a>> {
     let mut last: BTreeMap<&str, Rollout<'a>> = BTreeMap::new();
-    for commit in &world.commits {
+    for commit in world.commits {
         if let Some(gone) = commit.old.as_deref().filter(|_| commit.removes()) {
             last.remove(gone.uid());
         }

@@ -22,7 +22,7 @@ struct Successes<'a> {
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C22);
     let mut jobs: BTreeMap<&str, Successes<'_>> = BTreeMap::new();
-    for commit in &world.commits {
+    for commit in world.commits {
         if let Some(pod) = commit.pods().1.filter(|pod| pod_phase(pod) == "Succeeded")
             && let Some(successes) = controller_uid(pod).and_then(|job| jobs.get_mut(job))
         {

@@ -2,7 +2,6 @@
 
 use super::World;
 use super::excerpts::JOBS;
-use super::facts::Timeline;
 use super::workloads::controller_of;
 use crate::findings::Findings;
 use record::{Guarantee, Verdict};
@@ -11,9 +10,9 @@ use std::collections::BTreeSet;
 /// Checks each creation of a Job's pod and of a CronJob's Job. With the policy `Forbid`, the other Jobs must have finished.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C23);
-    let timeline = Timeline::new(world);
+    let timeline = &world.timeline;
     let mut ticks = BTreeSet::new();
-    for commit in &world.commits {
+    for commit in world.commits {
         if let Some(job) = timeline.creator(commit, "Job") {
             findings.tested(1);
             if job.is_finished() {

@@ -2,7 +2,7 @@
 
 use super::World;
 use super::excerpts::daemon_node;
-use super::facts::{Timeline, controller_uid, is_active};
+use super::facts::{controller_uid, is_active};
 use crate::findings::Findings;
 use api::IntOrString;
 use record::{Guarantee, Verdict};
@@ -11,9 +11,9 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Counts the active pods of the same set and node whenever a daemon's pod is created.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C24);
-    let timeline = Timeline::new(world);
+    let timeline = &world.timeline;
     let mut active: BTreeMap<(Option<&str>, &str), BTreeSet<&str>> = BTreeMap::new();
-    for commit in &world.commits {
+    for commit in world.commits {
         let (old, new) = commit.pods();
         if let Some(old) =
             old.filter(|old| !new.is_some_and(|new| is_active(new) && controller_uid(new) == controller_uid(old)))

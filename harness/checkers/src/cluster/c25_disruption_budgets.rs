@@ -33,20 +33,20 @@ const CONTROLLER: &str = "disruption-controller";
 /// - Enough pods were ready in the store for such an eviction, by the budget's spec: see [`budget_specs`].
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C25);
-    let timeline = Timeline::new(world);
+    let timeline = &world.timeline;
     // The time at which each budget listed each pod as disrupted, and the writes of each budget's status.
     let mut noted: BTreeMap<(&str, String), Ns> = BTreeMap::new();
     let mut written: BTreeMap<&str, Vec<Written<'_>>> = BTreeMap::new();
-    for commit in &world.commits {
+    for commit in world.commits {
         if let (Some(Object::Budget(old)), Some(Object::Budget(new))) = (commit.old.as_deref(), commit.new.as_deref())
             && old.uid() == new.uid()
         {
             additions(commit, old, new, &mut noted, &mut findings);
-            removals(world, commit, (old, new), &timeline, &noted, &mut findings);
+            removals(world, commit, (old, new), timeline, &noted, &mut findings);
             written.entry(&commit.key).or_default().extend(Written::of(world, commit, old, new));
         }
         if let (Some(old), Some(new)) = commit.pods() {
-            condemned(world, commit, (old, new), &timeline, &mut findings);
+            condemned(world, commit, (old, new), timeline, &mut findings);
         }
     }
     for (key, begun) in begun(world) {

@@ -18,7 +18,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     if events.is_empty() {
         return findings.verdict();
     }
-    let (timeline, runs) = (Timeline::new(world), runs(world));
+    let (timeline, runs) = (&world.timeline, runs(world));
     let mut attached: BTreeSet<(&str, u32)> = BTreeSet::new();
     let mut staged: BTreeSet<(&str, u32)> = BTreeSet::new();
     let mut writers: BTreeMap<(&str, u32), BTreeSet<&str>> = BTreeMap::new();
@@ -36,7 +36,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
                 let user = pods.into_iter().find(|pod| is_running(&runs, pod, at_ns));
                 let used = user.map(|pod| format!("a container of the pod {pod} ran"));
                 let used = used.or_else(|| staged.contains(&(volume, event.node)).then(|| "it was mounted".to_owned()));
-                let used = used.filter(|_| !may_force(world, &timeline, event));
+                let used = used.filter(|_| !may_force(world, timeline, event));
                 used.map(|used| format!("was detached from {node} while {used}"))
             }
             VolumeChange::Staged => {

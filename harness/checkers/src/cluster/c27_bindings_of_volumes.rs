@@ -1,7 +1,7 @@
 //! C27: a bound claim keeps its volume, and shares it with no other claim. A pod keeps its claim.
 
 use super::excerpts::{CLAIMS, VOLUMES};
-use super::facts::{PodLife, Timeline, is_terminal, pod_lives, pod_node};
+use super::facts::{PodLife, Timeline, is_terminal, pod_node};
 use super::workloads::is_going;
 use super::{Commit, Object, Pod, World};
 use crate::findings::Findings;
@@ -14,12 +14,12 @@ use std::collections::BTreeMap;
 /// Checks for each removal of a claim that no pod runs that was bound with it before its deletion began.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C27);
-    let timeline = Timeline::new(world);
-    let lives = pod_lives(&timeline);
+    let timeline = &world.timeline;
+    let lives = &world.lives;
     let mut bound: BTreeMap<&str, (&str, String)> = BTreeMap::new();
     for commit in world.commits.iter().filter(|it| it.key.starts_with(CLAIMS) || it.key.starts_with(VOLUMES)) {
         bound.remove(&*commit.key);
-        if let Some(pod) = user_of_removed_claim(commit, &timeline, &lives) {
+        if let Some(pod) = user_of_removed_claim(commit, timeline, lives) {
             let text = format!("{} was removed at revision {} while {pod} used it", commit.key, commit.revision);
             findings.violated(commit.at_ns, text);
         }

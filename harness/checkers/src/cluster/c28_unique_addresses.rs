@@ -1,7 +1,7 @@
 //! C28: pod IPs, cluster IPs, pod CIDRs and node ports are unique among live holders, and a CIDR is not reused before
 //! its old machine is known to be dead. A cluster IP is free again when its Service lets go of it.
 
-use super::facts::{Timeline, contains, is_terminal, node_number, pod_node};
+use super::facts::{contains, is_terminal, node_number, pod_node};
 use super::{Node, Object, Pod, Service, World};
 use crate::findings::Findings;
 use faults::Ns;
@@ -19,8 +19,8 @@ const IP_ADDRESSES: &str = "/registry/networking.k8s.io/ipaddresses/";
 /// name, against all other nodes.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C28);
-    let (timeline, mut holders) = (Timeline::new(world), Holders::default());
-    for commit in &world.commits {
+    let (timeline, mut holders) = (&world.timeline, Holders::default());
+    for commit in world.commits {
         let key: &str = &commit.key;
         let same = matches!((&commit.old, &commit.new), (Some(old), Some(new)) if old.uid() == new.uid());
         let holds = |object: &Option<std::rc::Rc<Object>>| object.as_deref().map(held).unwrap_or_default();

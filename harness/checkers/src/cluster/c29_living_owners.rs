@@ -31,13 +31,13 @@ const EFFECT_NS: Ns = 5 * SECOND_NS;
 /// A second deletion of an owner may replace the policy `Orphan` of the first, so the dependents of such an owner may go.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C29);
-    let timeline = Timeline::new(world);
+    let timeline = &world.timeline;
     let effects = effects(world);
-    for commit in &world.commits {
-        adoption(&timeline, commit, &mut findings);
+    for commit in world.commits {
+        adoption(timeline, commit, &mut findings);
         let Some(old) = commit.old.as_deref() else { continue };
         let deletes = commit.removes() || commit.new.as_deref().is_some_and(|new| is_going(new.metadata()));
-        if !deletes || is_going(old.metadata()) || !is_collected(&timeline, commit, &effects, world.sample_ns()) {
+        if !deletes || is_going(old.metadata()) || !is_collected(timeline, commit, &effects, world.sample_ns()) {
             continue;
         }
         let by_user = world.asked_by_users(&["delete", "evict"], &users_name(&commit.key), 0, commit.at_ns);
@@ -47,7 +47,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         findings.tested(1);
         let seen_with_it = world.commits.partition_point(|other| other.at_ns <= commit.at_ns);
         let seen = world.commits[..seen_with_it].last().map_or(commit.revision, |last| last.revision);
-        let living = |revision| living_owner(&timeline, &commit.key, old.metadata(), revision);
+        let living = |revision| living_owner(timeline, &commit.key, old.metadata(), revision);
         if let Some(owner) = living(commit.revision).filter(|_| living(seen).is_some()) {
             let text = format!(
                 "{} ({}) was garbage-collected at revision {} although its owner {owner} exists",
@@ -56,7 +56,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
                 commit.revision
             );
             findings.violated(commit.at_ns, text);
-        } else if let Some(owner) = orphaning(&timeline, commit, old.metadata())
+        } else if let Some(owner) = orphaning(timeline, commit, old.metadata())
             && world.asked_by_users(&["delete"], &users_name(&owner.key), owner.since_ns, commit.at_ns) <= 1
         {
             let (key, revision) = (&commit.key, commit.revision);

@@ -2,7 +2,6 @@
 //! a finalizer.
 
 use super::World;
-use super::facts::Timeline;
 use super::workloads::{is_going, owner_key, owners_of};
 use crate::findings::Findings;
 use api::ObjectMeta;
@@ -18,7 +17,7 @@ use std::collections::BTreeMap;
 /// mistake. Neither counts as missing.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C30);
-    let timeline = Timeline::new(world);
+    let timeline = &world.timeline;
     let ends = ends(world);
     for (key, history) in timeline.below(super::objects::REGISTRY) {
         // Time since when the object has these owners.
@@ -70,7 +69,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
 /// Returns the time at which each UID was gone, or `None` while it exists.
 fn ends<'a>(world: &'a World<'_>) -> BTreeMap<&'a str, Option<Ns>> {
     let mut ends = BTreeMap::new();
-    for commit in &world.commits {
+    for commit in world.commits {
         if let Some(old) = commit.old.as_deref().filter(|_| commit.removes()) {
             ends.insert(old.uid(), Some(commit.at_ns));
         }

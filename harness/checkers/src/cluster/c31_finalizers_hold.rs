@@ -25,14 +25,14 @@ const LASTING: [&str; 4] = ["default", "kube-node-lease", "kube-public", "kube-s
 ///   its dependents, and is assumed to have done so.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C31);
-    let timeline = Timeline::new(world);
+    let timeline = &world.timeline;
     let mut places = ExistingObjects::default();
-    for commit in &world.commits {
+    for commit in world.commits {
         if commit.removes() {
-            removal(world, &timeline, &places, commit, &mut findings);
+            removal(world, timeline, &places, commit, &mut findings);
         }
         if commit.creates() {
-            creation(&timeline, commit, &mut findings);
+            creation(timeline, commit, &mut findings);
         }
         places.apply(commit);
     }

@@ -33,7 +33,7 @@ pub(super) const SERVICE_NAME: &str = "kubernetes.io/service-name";
 /// If there is a twin, each Service must have as many ready endpoints as in the twin.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C32);
-    let timeline = Timeline::new(world);
+    let timeline = &world.timeline;
     // Addresses that nodes may redirect, and the time of their last change.
     let (mut addresses, mut changed_ns) = (BTreeSet::new(), world.quiet_ns);
     for (key, history) in timeline.below(SERVICES) {
@@ -41,11 +41,11 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         let Some(Object::Service(service)) = timeline.at_end(key) else { continue };
         let Some(spec) = &service.spec else { continue };
         addresses.extend(self::addresses(spec).map(|at| at.to_string()));
-        if is_judged(&timeline, key, service, spec) {
+        if is_judged(timeline, key, service, spec) {
             if selects(spec) {
-                ExpectedEndpoints::new(world, &timeline, key, service, spec).judge(world, &timeline, &mut findings);
+                ExpectedEndpoints::new(world, timeline, key, service, spec).judge(world, timeline, &mut findings);
             } else {
-                mirrors::judge(world, &timeline, key, &mut findings);
+                mirrors::judge(world, timeline, key, &mut findings);
             }
         }
     }
@@ -57,7 +57,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
             }
         }
     }
-    twin::compare_services(world, &timeline, &mut findings);
+    twin::compare_services(world, timeline, &mut findings);
     findings.verdict()
 }
 

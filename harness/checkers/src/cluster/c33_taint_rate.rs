@@ -42,7 +42,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     findings.tested(never.filter(|restraint| restraint.waiting).filter(held).count() as u64);
     let mut given: BTreeMap<String, Vec<Ns>> = BTreeMap::new();
     let mut zones: BTreeMap<&str, String> = BTreeMap::new();
-    for commit in &world.commits {
+    for commit in world.commits {
         match commit.nodes() {
             (_, Some(node)) => drop(zones.insert(&commit.key, zone_of(node))),
             (Some(_), None) => {
@@ -134,7 +134,7 @@ pub(crate) fn restraints(world: &World<'_>) -> Vec<SlowdownPeriod> {
     let mut nodes: BTreeMap<&str, &Node> = BTreeMap::new();
     let mut open: BTreeMap<String, SlowdownPeriod> = BTreeMap::new();
     let mut over: Vec<SlowdownPeriod> = Vec::new();
-    for commit in &world.commits {
+    for commit in world.commits {
         match commit.nodes() {
             (None, None) => continue,
             (_, Some(node)) => drop(nodes.insert(&commit.key, node)),

@@ -2,8 +2,8 @@
 //! and only the pod with this UID.
 
 use super::facts::{
-    NO_EXECUTE, NODES, PodLife, SECOND_NS, Timeline, Version, condition, is_active, pod_lives, pod_node, skew_ns,
-    taints, tolerates, tolerations,
+    NO_EXECUTE, NODES, PodLife, SECOND_NS, Timeline, Version, condition, is_active, pod_node, skew_ns, taints,
+    tolerates, tolerations,
 };
 use super::{Pod, World};
 use crate::findings::Findings;
@@ -32,10 +32,10 @@ const AFTERMATH_NS: Ns = 60 * SECOND_NS;
 /// stored. The condition that marks the eviction is on the pod itself, so each UID is judged separately.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C34);
-    let timeline = Timeline::new(world);
-    for life in pod_lives(&timeline) {
-        too_early(world, &life, &timeline, &mut findings);
-        too_late(world, &life, &timeline, &mut findings);
+    let timeline = &world.timeline;
+    for life in &world.lives {
+        too_early(world, life, timeline, &mut findings);
+        too_late(world, life, timeline, &mut findings);
     }
     findings.verdict()
 }
@@ -268,7 +268,7 @@ mod tests {
             history
         };
         let flagged = |history: &ClusterHistoryBuilder| {
-            history.verdict(check).violations.iter().any(|it| it.text.contains("default/b"))
+            history.read(check).violations.iter().any(|it| it.text.contains("default/b"))
         };
         assert!(flagged(&condemned_at(55)));
         assert!(!flagged(&condemned_at(59)));

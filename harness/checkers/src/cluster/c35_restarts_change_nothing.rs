@@ -3,7 +3,7 @@
 
 use super::facts::{
     DETECTION_NS, NODES, PodLife, SECOND_NS, Timeline, condition, is_active, is_ready, is_terminating, node_is_ready,
-    node_name, pod_lives, pod_node,
+    node_name, pod_node,
 };
 use super::{Commit, Pod, World};
 use crate::findings::Findings;
@@ -29,8 +29,8 @@ const FAULTY_IMAGES: [&str; 3] = ["hollow/crash", "hollow/fail", "hollow/hang"];
 /// Each container that ran is a test of the first point. For the others, each outage is at most one test.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C35);
-    let timeline = Timeline::new(world);
-    let lives = pod_lives(&timeline);
+    let timeline = &world.timeline;
+    let lives = &world.lives;
     let by_uid: BTreeMap<&str, &PodLife<'_>> = lives.iter().map(|life| (life.uid, life)).collect();
     for outage in outages(world) {
         let (from_ns, until_ns) = (outage.down_ns.saturating_sub(CONVERGE_NS), outage.judged_until_ns());
@@ -49,17 +49,17 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         if !is_agent_alone || outage.up_ns - outage.down_ns + WORD_NS > DETECTION_NS {
             continue;
         }
-        if is_registered_anew(&timeline, outage.node, from_ns, until_ns) {
+        if is_registered_anew(timeline, outage.node, from_ns, until_ns) {
             continue;
         }
         let alone = world.strikes_between(from_ns, until_ns).count() <= 1;
         if alone {
             findings.tested(1);
-            node_readiness(&outage, &timeline, &mut findings);
+            node_readiness(&outage, timeline, &mut findings);
         }
-        if alone || stays_ready(&timeline, outage.node, from_ns, until_ns) {
+        if alone || stays_ready(timeline, outage.node, from_ns, until_ns) {
             findings.tested(1);
-            pod_readiness(&outage, &lives, world.sample_ns(), &mut findings);
+            pod_readiness(&outage, lives, world.sample_ns(), &mut findings);
         }
     }
     findings.verdict()

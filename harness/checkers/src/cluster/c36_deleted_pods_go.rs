@@ -1,6 +1,6 @@
 //! C36: a deleted pod without finalizers is gone in time, once its node is back or removed.
 
-use super::facts::{NODES, PodLife, SECOND_NS, Timeline, deletion_grace_ns, is_terminating, pod_lives, pod_node};
+use super::facts::{NODES, PodLife, SECOND_NS, deletion_grace_ns, is_terminating, pod_node};
 use super::workloads::JOB_TRACKING;
 use super::{Pod, World};
 use crate::findings::Findings;
@@ -16,9 +16,9 @@ const COLLECTION_NS: Ns = 60 * SECOND_NS;
 /// collector does, and has another minute.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C36);
-    let timeline = Timeline::new(world);
-    for life in pod_lives(&timeline) {
-        let Some(since_ns) = free_since(&life) else { continue };
+    let timeline = &world.timeline;
+    for life in &world.lives {
+        let Some(since_ns) = free_since(life) else { continue };
         let last = life.last().pod;
         let from_ns = since_ns.max(world.quiet_ns);
         let until_ns = life.until_ns(world);

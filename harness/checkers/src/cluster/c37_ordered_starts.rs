@@ -1,7 +1,7 @@
 //! C37: a StatefulSet with the policy `OrderedReady` creates a pod only after those of lower ordinals were ready.
 
 use super::World;
-use super::facts::{Timeline, is_ready};
+use super::facts::is_ready;
 use crate::findings::Findings;
 use record::{Guarantee, Verdict};
 
@@ -9,7 +9,7 @@ use record::{Guarantee, Verdict};
 /// without the controller's knowledge. The ordinals of trials start at 0.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C37);
-    let timeline = Timeline::new(world);
+    let timeline = &world.timeline;
     for commit in world.commits.iter().filter(|commit| commit.pods().1.is_some()) {
         let spec = timeline.creator(commit, "StatefulSet").and_then(|set| set.spec.as_ref());
         let ordered = spec.filter(|spec| spec.pod_management_policy == "OrderedReady");

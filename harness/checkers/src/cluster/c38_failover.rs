@@ -4,7 +4,7 @@
 use super::c33_taint_rate::{INTERVAL_NS, is_tainted, restraints, zone_of};
 use super::facts::{
     CONTROLLERS, DETECTION_NS, NO_EXECUTE, NODES, PodLife, SCHEDULER, SECOND_NS, Timeline, controller_uid, is_active,
-    is_ready, node_name, pod_lives, pod_node, skew_ns, tolerates, tolerations,
+    is_ready, node_name, pod_node, skew_ns, tolerates, tolerations,
 };
 use super::places::{NodeRequests, is_simple};
 use super::{Object, Pod, ReplicaSet, World};
@@ -46,22 +46,22 @@ const PASSING_NS: Ns = 5 * SECOND_NS;
 /// faults struck or some of their pods elsewhere were deleted, or if a pod fits on no node.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C38);
-    let timeline = Timeline::new(world);
-    let lives = pod_lives(&timeline);
+    let timeline = &world.timeline;
+    let lives = &world.lives;
     let mut by_owner: BTreeMap<&str, Vec<&PodLife<'_>>> = BTreeMap::new();
-    for life in &lives {
+    for life in lives {
         if let Some(owner) = controller_uid(life.born().pod) {
             by_owner.entry(owner).or_default().push(life);
         }
     }
     let mut restrained = restraints(world);
     restrained.retain(|restraint| restraint.until_ns - restraint.from_ns > PASSING_NS);
-    for lost in lost(world, &timeline) {
+    for lost in lost(world, timeline) {
         let mut by_tolerated: BTreeMap<Ns, TimedLoss<'_>> = BTreeMap::new();
         for (uid, pods) in &by_owner {
             let Some(tolerated_ns) = tolerated(pods, &lost) else { continue };
             let loss = by_tolerated.entry(tolerated_ns).or_insert_with(|| TimedLoss {
-                late_ns: lost.line_ns + late_ns(world, &timeline, &lost, tolerated_ns),
+                late_ns: lost.line_ns + late_ns(world, timeline, &lost, tolerated_ns),
                 tolerated_ns,
                 lost: &lost,
             });
@@ -71,7 +71,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
             if !alone || loss.deadline_ns() > world.record.ended_ns || lost.until_ns < loss.evicted_ns() {
                 continue;
             }
-            let Some(wanted) = wanted(&timeline, pods, uid, loss) else { continue };
+            let Some(wanted) = wanted(timeline, pods, uid, loss) else { continue };
             judge(world, &Owner { pods, wanted }, loss, &mut findings);
         }
     }
@@ -377,7 +377,7 @@ mod tests {
         history.at(410);
         pod(&mut history, "p3", "n3", true);
         history.passes(check, Guarantee::C38, 1);
-        assert_eq!(history.verdict(check).largest_ns, Some(seconds(360)));
+        assert_eq!(history.read(check).largest_ns, Some(seconds(360)));
     }
 
     #[test]
@@ -388,7 +388,7 @@ mod tests {
         short.flags(check, "n1 was lost at 50 s, and 130 s later ReplicaSet s has 1 of 2 ready pods on other nodes");
         pod(&mut short, "p3", "n3", true);
         short.passes(check, Guarantee::C38, 1);
-        assert_eq!(short.verdict(check).largest_ns, Some(seconds(405)), "125 s, of 130 instead of 410");
+        assert_eq!(short.read(check).largest_ns, Some(seconds(405)), "125 s, of 130 instead of 410");
         short.record.strikes[0].until_ns = seconds(134);
         short.passes(check, Guarantee::C38, 0);
     }
@@ -445,7 +445,7 @@ mod tests {
         history.at(110).elected(1, "kube-system/kube-controller-manager", 1, true).at(500);
         pod(&mut history, "p3", "n3", true);
         history.passes(check, Guarantee::C38, 1);
-        assert_eq!(history.verdict(check).largest_ns, Some(seconds(375)));
+        assert_eq!(history.read(check).largest_ns, Some(seconds(375)));
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! C39: a container gets SIGTERM, then up to its grace period, before it gets SIGKILL.
 
-use super::facts::{PodLife, SECOND_NS, Timeline, deletion_grace_ns, grace_ns, pod_lives};
+use super::facts::{PodLife, SECOND_NS, deletion_grace_ns, grace_ns};
 use super::{Pod, World};
 use crate::findings::Findings;
 use faults::{Kind, Ns};
@@ -23,8 +23,7 @@ const SLACK_NS: Ns = 50_000_000;
 /// node's clock was wrong between the signals. A container that ends by a crash or a power failure was not killed.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C39);
-    let timeline = Timeline::new(world);
-    let lives = pod_lives(&timeline);
+    let lives = &world.lives;
     let lives: BTreeMap<&str, &PodLife<'_>> = lives.iter().map(|life| (life.uid, life)).collect();
     let mut signalled: BTreeMap<&str, Signals<'_>> = BTreeMap::new();
     for sight in &world.record.cluster.sights {

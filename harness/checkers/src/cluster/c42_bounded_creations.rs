@@ -22,7 +22,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C42);
     let mut sets: BTreeMap<&str, Demand<'_>> = BTreeMap::new();
     let mut tested: BTreeSet<&str> = BTreeSet::new();
-    for commit in &world.commits {
+    for commit in world.commits {
         if let Some(Object::ReplicaSet(set)) = commit.new.as_deref() {
             let demand = sets.entry(uid_of(&set.metadata)).or_default();
             let wanted = set_size(set);

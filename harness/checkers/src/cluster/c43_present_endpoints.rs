@@ -1,7 +1,7 @@
 //! C43: a connection to a Service reaches an endpoint that the Service had a short time ago, or still has.
 
 use super::c32_endpoints_converge::{SERVICE_NAME, is_ready_endpoint};
-use super::facts::{Timeline, node_number, pod_lives, pod_node};
+use super::facts::{Timeline, node_number, pod_node};
 use super::knowledge::Knowledge;
 use super::objects::Slice;
 use super::{Object, World};
@@ -23,9 +23,9 @@ const SLICES: &str = "/registry/discovery.k8s.io/endpointslices/";
 /// had an endpoint before that it must not lead to any more.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C43);
-    let timeline = Timeline::new(world);
-    let services = slices_of_services(&timeline);
-    let lives = pod_lives(&timeline);
+    let timeline = &world.timeline;
+    let services = slices_of_services(timeline);
+    let lives = &world.lives;
     let nodes: BTreeMap<&str, Option<u32>> =
         lives.iter().map(|life| (life.uid, node_number(pod_node(life.last().pod)))).collect();
     let hosts = 0..world.record.config.client_hosts;

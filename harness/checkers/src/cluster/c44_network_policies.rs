@@ -1,6 +1,6 @@
 //! C44: no connection comes about that NetworkPolicies forbid, not even for a moment.
 
-use super::facts::{PodLife, Timeline, node_number, pod_lives, pod_node};
+use super::facts::{PodLife, Timeline, node_number, pod_node};
 use super::knowledge::Knowledge;
 use super::policies::{POLICIES, Peer, is_forbidden};
 use super::{NetworkPolicy, Object, Pod, World};
@@ -20,8 +20,8 @@ use std::net::IpAddr;
 /// A forbidden call to a pod that runs is a test, whether or not it is answered.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C44);
-    let timeline = Timeline::new(world);
-    let lives = pod_lives(&timeline);
+    let timeline = &world.timeline;
+    let lives = &world.lives;
     let lives: BTreeMap<&str, &PodLife<'_>> = lives.iter().map(|life| (life.uid, life)).collect();
     let (nodes, running) = (knowledge_of_nodes(world), Running::new(world));
     for call in &world.record.cluster.calls {
@@ -35,7 +35,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         };
         let (known, last) = world.revisions(node.known_ns(call.invoked_ns), call.completed_ns);
         let first = known.max(life.born().revision);
-        let forbidden = Rules { timeline: &timeline, life, client: client_address(call.client) }.forbid(first, last);
+        let forbidden = Rules { timeline, life, client: client_address(call.client) }.forbid(first, last);
         if !forbidden || (call.answer.is_err() && !running.during(uid, call)) {
             continue;
         }

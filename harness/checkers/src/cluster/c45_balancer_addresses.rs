@@ -1,7 +1,7 @@
 //! C45: in the quiet phase, the status of a Service of type LoadBalancer comes to list the addresses of the nodes that
 //! are ready.
 
-use super::facts::{NODES, Timeline, node_is_ready};
+use super::facts::{NODES, node_is_ready};
 use super::workloads::{SERVICES, Settling, is_going};
 use super::{Commit, Node, Object, Service, World};
 use crate::findings::Findings;
@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 /// With `externalTrafficPolicy: Local`, the addresses depend on the endpoints too, and are not judged.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C45);
-    let timeline = Timeline::new(world);
+    let timeline = &world.timeline;
     let (mut ready, mut changed_ns) = (BTreeSet::new(), 0);
     for (key, history) in timeline.below(NODES) {
         ready.extend(timeline.at_end(key).and_then(Object::node).and_then(address));

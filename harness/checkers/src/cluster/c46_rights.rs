@@ -20,7 +20,7 @@ const LAG_NS: Ns = 10 * SECOND_NS;
 /// - A guest who was refused must have lacked the right at some time from the question to the answer.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C46);
-    let timeline = Timeline::new(world);
+    let timeline = &world.timeline;
     for call in &world.record.cluster.calls {
         let Callee::Api { guest, namespace, member } = &call.to else { continue };
         let strikes = world.record.strikes.iter().filter(|strike| {
@@ -33,7 +33,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         let from_ns = if call.answer.is_ok() { since_ns.saturating_sub(LAG_NS) } else { call.invoked_ns };
         let (first, last) = world.revisions(from_ns, call.completed_ns);
         let first = first.max(acknowledged(world, from_ns));
-        let rights = Rights { timeline: &timeline, guest, namespace };
+        let rights = Rights { timeline, guest, namespace };
         let wrong = match call.answer {
             Ok(_) => !rights.over(first, last).any(|may| may),
             Err(_) => rights.over(first, last).all(|may| may),

@@ -13,7 +13,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C47);
     let mut pods: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     let mut limits: BTreeMap<&str, usize> = BTreeMap::new();
-    for commit in &world.commits {
+    for commit in world.commits {
         match (commit.old.as_deref(), commit.new.as_deref()) {
             (old, Some(Object::Pod(pod))) => {
                 let there = pods.entry(pod.namespace()).or_default();

@@ -1,8 +1,8 @@
 //! C48: what really runs comes to be what the API says should run, for every pod, those that are gone included.
 
 use super::facts::{
-    NODES, PodLife, SECOND_NS, Timeline, Version, deletion_grace_ns, grace_ns, is_active, is_terminating, node_name,
-    pod_lives, pod_node,
+    NODES, PodLife, SECOND_NS, Timeline, Version, deletion_grace_ns, grace_ns, is_active, is_sidecar, is_terminating,
+    node_name, pod_node,
 };
 use super::runs::{Run, Runs, instances, runs};
 use super::troubles::Troubles;
@@ -31,8 +31,8 @@ const FIRST_BACKOFF_NS: Ns = 10 * SECOND_NS;
 /// the control plane, during the faults and after them. Each container and each deletion is a test.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C48);
-    let timeline = Timeline::new(world);
-    let lives = pod_lives(&timeline);
+    let timeline = &world.timeline;
+    let lives = &world.lives;
     let by_uid: BTreeMap<&str, &PodLife<'_>> = lives.iter().map(|life| (life.uid, life)).collect();
     let troubles = Troubles::new(world);
     let runs = runs(world);
@@ -43,9 +43,9 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     for instances in runs.values() {
         twice(instances, &mut findings);
     }
-    for life in &lives {
+    for life in lives {
         missing(world, life, &runs, &troubles, &mut findings);
-        terminating(world, life, &timeline, &troubles, &mut findings);
+        terminating(world, life, timeline, &troubles, &mut findings);
     }
     findings.verdict()
 }
@@ -131,11 +131,11 @@ fn missing(world: &World<'_>, life: &PodLife<'_>, runs: &Runs<'_>, troubles: &Tr
     // The pod's other containers wait for these.
     let preparing: Vec<&Run<'_>> = initial
         .clone()
-        .filter(|container| container.restart_policy.as_deref() != Some("Always"))
+        .filter(|container| !is_sidecar(container))
         .flat_map(|container| instances(runs, life.uid, &container.name))
         .collect();
     let policy = spec.restart_policy.as_deref().unwrap_or("Always");
-    let sidecars = initial.filter(|container| container.restart_policy.as_deref() == Some("Always"));
+    let sidecars = initial.filter(|container| is_sidecar(container));
     let wanted = spec.containers.iter().map(|container| (container, policy)).chain(sidecars.map(|it| (it, "Always")));
     for (container, policy) in wanted {
         findings.tested(1);

@@ -1,7 +1,7 @@
 //! C49: what is being deleted goes away in time, whatever its kind.
 
 use super::excerpts::CLAIMS;
-use super::facts::{SECOND_NS, Timeline, deletion_grace_ns, grace_ns, is_active, pod_lives};
+use super::facts::{SECOND_NS, Timeline, deletion_grace_ns, grace_ns, is_active};
 use super::objects::REGISTRY;
 use super::workloads::{NAMESPACES, has_foreign_finalizer, is_going, namespace_of};
 use super::{Commit, World};
@@ -18,8 +18,8 @@ use std::collections::BTreeMap;
 /// judges the pods themselves.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C49);
-    let timeline = Timeline::new(world);
-    let held = Held::new(world, &timeline);
+    let timeline = &world.timeline;
+    let held = Held::new(world, timeline);
     for (key, history) in timeline.below(REGISTRY) {
         let mut deleted: Option<&Commit> = None;
         for commit in history {
@@ -90,7 +90,7 @@ impl<'a> Held<'a> {
                 *longest_ns = grace_ns(pod).max(deletion_grace_ns(pod).unwrap_or(0)).max(*longest_ns);
             }
         }
-        for life in pod_lives(timeline) {
+        for life in &world.lives {
             let born = life.born();
             let until_ns = life.first(|pod| !is_active(pod)).map_or(life.until_ns(world), |version| version.at_ns);
             let volumes = born.pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());

@@ -2,8 +2,7 @@
 //! come to be unready.
 
 use super::facts::{
-    DETECTION_NS, NODES, PodLife, SECOND_NS, Timeline, is_ready, node_condition, node_is_ready, node_name, pod_lives,
-    pod_node,
+    DETECTION_NS, NODES, PodLife, SECOND_NS, Timeline, is_ready, node_condition, node_is_ready, node_name, pod_node,
 };
 use super::troubles::Troubles;
 use super::{Commit, Node, World};
@@ -19,11 +18,11 @@ use record::{CONVERGE_NS, ClusterEvent, Guarantee, Verdict};
 /// - While a node is silent, no pod on it stays ready for longer than that either. A new leader has to detect the silence again.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C51);
-    let (timeline, troubles) = (Timeline::new(world), Troubles::new(world));
-    let lives = pod_lives(&timeline);
+    let (timeline, troubles) = (&world.timeline, Troubles::new(world));
+    let lives = &world.lives;
     for node in 0..world.cluster.nodes {
-        for silence in silences(world, &timeline, &node_name(node)) {
-            ready_pods(&lives, &node_name(node), silence, &troubles, &mut findings);
+        for silence in silences(world, timeline, &node_name(node)) {
+            ready_pods(lives, &node_name(node), silence, &troubles, &mut findings);
         }
         let history = timeline.history(&format!("{NODES}{}", node_name(node)));
         for (from_ns, until_ns, up) in runs(world, node) {

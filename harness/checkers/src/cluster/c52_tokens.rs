@@ -20,7 +20,7 @@ const LEEWAY_NS: Ns = TOKEN_LEEWAY_SECONDS as Ns * SECOND_NS;
 ///   grace period.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C52);
-    let timeline = Timeline::new(world);
+    let timeline = &world.timeline;
     for call in &world.record.cluster.calls {
         let Callee::Known { token, member } = &call.to else { continue };
         let mut strikes = world.strikes_between(call.invoked_ns.saturating_sub(LAG_NS), call.completed_ns);
@@ -31,7 +31,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         let skews = [token.asked_ns, token.received_ns, call.completed_ns].map(|at_ns| skew_ns(world.record, at_ns));
         let skew_ns = SECOND_NS.saturating_add(skews.into_iter().fold(0, Ns::saturating_add));
         let life_ns = Ns::from(token.seconds) * SECOND_NS;
-        let end = End::of(&timeline, token);
+        let end = End::of(timeline, token);
         let wrong = if call.answer.is_ok() {
             let by_time_ns = (token.received_ns + life_ns + LEEWAY_NS).saturating_add(skew_ns);
             let with_object_ns = end.gone_ns.map_or(Ns::MAX, |(_, at_ns)| at_ns + LAG_NS);

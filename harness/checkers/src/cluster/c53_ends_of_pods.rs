@@ -2,7 +2,7 @@
 //! on that.
 
 use super::World;
-use super::facts::{NODES, PodLife, SECOND_NS, Timeline, grace_ns, is_active, pod_lives, pod_node, pod_phase};
+use super::facts::{NODES, PodLife, SECOND_NS, Timeline, grace_ns, is_active, pod_node, pod_phase};
 use super::runs::{Run, Runs, instances, runs};
 use super::workloads::users_name;
 use crate::findings::Findings;
@@ -19,12 +19,12 @@ const SAVE_AGAIN_NS: Ns = 10 * SECOND_NS;
 /// - With the same exceptions, a pod that is bound and has not ended leaves the store only after it was terminating.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C53);
-    let (timeline, runs) = (Timeline::new(world), runs(world));
-    for life in pod_lives(&timeline) {
-        success(world, &life, &runs, &mut findings);
-        if !is_forced(world, &life, &timeline) {
-            last_containers(world, &life, &runs, &mut findings);
-            termination(&life, &mut findings);
+    let (timeline, runs) = (&world.timeline, runs(world));
+    for life in &world.lives {
+        success(world, life, &runs, &mut findings);
+        if !is_forced(world, life, timeline) {
+            last_containers(world, life, &runs, &mut findings);
+            termination(life, &mut findings);
         }
     }
     findings.verdict()

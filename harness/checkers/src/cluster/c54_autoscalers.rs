@@ -2,7 +2,7 @@
 
 use super::World;
 use super::excerpts::STATEFUL_SETS;
-use super::facts::{SECOND_NS, Timeline, is_of_clocks};
+use super::facts::{SECOND_NS, is_of_clocks};
 use crate::findings::Findings;
 use record::{Guarantee, Verdict};
 
@@ -14,7 +14,7 @@ const LATENCY_S: u64 = 10;
 /// the bounds or the window.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C54);
-    let timeline = Timeline::new(world);
+    let timeline = &world.timeline;
     for autoscaler in world.commits.iter().filter(|commit| commit.creates()).filter_map(|it| it.excerpt(AUTOSCALERS)) {
         let Some(spec) = &autoscaler.spec else { continue };
         let window_s =

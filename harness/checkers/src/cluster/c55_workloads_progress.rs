@@ -2,7 +2,7 @@
 
 use super::excerpts::{DAEMON_SETS, Excerpt, JOBS, STATEFUL_SETS, Spec, daemon_node};
 use super::facts::{
-    NODES, PODS, Timeline, controller_uid, is_active, is_cordoned, is_ready, node_is_ready, pod_phase, skew_ns, taints,
+    NODES, PODS, controller_uid, is_active, is_cordoned, is_ready, node_is_ready, pod_phase, skew_ns, taints,
 };
 use super::objects::Parts;
 use super::workloads::{can_run, images, images_exist};
@@ -19,7 +19,7 @@ const LONG_BACKOFF: usize = 4;
 /// Workloads that wait for a back-off are not judged either.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C55);
-    let (timeline, ended_ns) = (Timeline::new(world), world.record.ended_ns);
+    let (timeline, ended_ns) = (&world.timeline, world.record.ended_ns);
     let last = |prefix| timeline.below(prefix).filter_map(|(key, _)| timeline.at_end(key));
     let nodes: Vec<&Node> = last(NODES)
         .filter_map(|it| it.node())

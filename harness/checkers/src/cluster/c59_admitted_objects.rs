@@ -19,7 +19,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     }
     let boats = format!("{DEFINITIONS}boats.{CUSTOM_GROUP}");
     let (mut webhooks, mut maximum) = (BTreeMap::new(), None);
-    for commit in &world.commits {
+    for commit in world.commits {
         let (key, revision, (old, new)) = (&*commit.key, commit.revision, commit.documents());
         if key.starts_with(ADMISSION) {
             webhooks.insert(key, new.map(binding_paths).unwrap_or_default());

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C60);
     let mut state = State::default();
-    for commit in &world.commits {
+    for commit in world.commits {
         let Some(judged) = state.apply(commit) else { continue };
         findings.tested(1);
         if let Err(why) = judged {

@@ -8,12 +8,11 @@ use record::{Exchanged, Guarantee, ListEnd, PagedList, Verdict};
 /// Compares each list that needed a continue token with the objects that the store had at the revision of its first page.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C61);
-    let mut timeline = None;
     for exchange in &world.record.cluster.exchanges {
         let Exchanged::Paged(list) = &exchange.content else { continue };
         let Some(first) = list.pages.first() else { continue };
         findings.tested(u64::from(list.pages.len() > 1 || matches!(list.end, ListEnd::Refused(_))));
-        if let Err(why) = judge(timeline.get_or_insert_with(|| Timeline::new(world)), list, first.revision) {
+        if let Err(why) = judge(&world.timeline, list, first.revision) {
             findings
                 .violated(exchange.at_ns, format!("a list of {} at revision {} {why}", list.prefix, first.revision));
         }

@@ -12,7 +12,7 @@ use std::net::SocketAddr;
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C62);
     let mut first_given_up: BTreeMap<SocketAddr, &Commit> = BTreeMap::new();
-    for commit in &world.commits {
+    for commit in world.commits {
         let kept = addresses(commit.new.as_deref());
         for address in addresses(commit.old.as_deref()).into_iter().filter(|address| !kept.contains(address)) {
             first_given_up.entry(address).or_insert(commit);

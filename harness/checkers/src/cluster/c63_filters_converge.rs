@@ -17,8 +17,8 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     if end.probed.is_empty() || ended_ns < world.quiet_ns + CONVERGE_NS {
         return findings.verdict();
     }
-    let timeline = Timeline::new(world);
-    let (pods, unlabelled) = (settled_pods(world, &timeline), BTreeMap::new());
+    let timeline = &world.timeline;
+    let (pods, unlabelled) = (settled_pods(world, timeline), BTreeMap::new());
     for (to, pod) in &pods {
         let prefix = format!("{POLICIES}{}/", pod.namespace());
         let policies = timeline.below(&prefix).filter_map(|(key, _)| match timeline.at_end(key) {

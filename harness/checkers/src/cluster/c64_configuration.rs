@@ -3,7 +3,7 @@
 
 use super::World;
 use super::documents::{data, source_key};
-use super::facts::{Timeline, pod_lives};
+use super::facts::Timeline;
 use crate::findings::Findings;
 use api::ByteString;
 use faults::Ns;
@@ -31,9 +31,9 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     if world.record.cluster.readings.is_empty() {
         return findings.verdict();
     }
-    let timeline = Timeline::new(world);
-    let born: BTreeMap<&str, i64> = pod_lives(&timeline).iter().map(|life| (life.uid, life.born().revision)).collect();
-    let versions = BTreeMap::from(Source::ALL.map(|source| (source, versions(world, &timeline, source))));
+    let timeline = &world.timeline;
+    let born: BTreeMap<&str, i64> = world.lives.iter().map(|life| (life.uid, life.born().revision)).collect();
+    let versions = BTreeMap::from(Source::ALL.map(|source| (source, versions(world, timeline, source))));
     let mut last = BTreeMap::new();
     for Reading { at_ns, pod_uid, source, is_environment, data } in &world.record.cluster.readings {
         findings.tested(1);

@@ -3,7 +3,7 @@
 
 use super::World;
 use super::c64_configuration::versions;
-use super::facts::{SECOND_NS, Timeline, node_name, pod_lives};
+use super::facts::{SECOND_NS, Timeline, node_name};
 use super::runs::runs;
 use super::troubles::Troubles;
 use crate::findings::Findings;
@@ -13,9 +13,9 @@ use record::{Guarantee, READER, REFRESH_NS, Source, Verdict};
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C65);
     if !world.record.cluster.end.pod_folders.is_empty() {
-        let (timeline, troubles) = (Timeline::new(world), Troubles::new(world));
-        stale_volumes(world, &timeline, &troubles, &mut findings);
-        leftovers(world, &timeline, &troubles, &mut findings);
+        let (timeline, troubles) = (&world.timeline, Troubles::new(world));
+        stale_volumes(world, timeline, &troubles, &mut findings);
+        leftovers(world, &troubles, &mut findings);
     }
     findings.verdict()
 }
@@ -45,9 +45,9 @@ fn stale_volumes(world: &World<'_>, timeline: &Timeline<'_>, troubles: &Troubles
 }
 
 /// Judges the pods that are gone by what the nodes have at the end.
-fn leftovers(world: &World<'_>, timeline: &Timeline<'_>, troubles: &Troubles, findings: &mut Findings) {
+fn leftovers(world: &World<'_>, troubles: &Troubles, findings: &mut Findings) {
     let ended_ns = world.record.ended_ns;
-    for life in pod_lives(timeline) {
+    for life in &world.lives {
         let Some(((gone_ns, _), node)) = life.gone.zip(world.node_of(life.last().pod)) else { continue };
         let Some(folders) = world.record.cluster.end.pod_folders.get(&node) else { continue };
         findings.tested(1);

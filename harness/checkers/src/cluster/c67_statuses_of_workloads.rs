@@ -1,7 +1,7 @@
 //! C67: the status of a workload, a disruption budget or a quota comes to count the pods that exist.
 
 use super::excerpts::{DAEMON_SETS, Excerpt, JOBS, STATEFUL_SETS, daemon_node};
-use super::facts::{PODS, SECOND_NS, Timeline, controller_uid, is_active, is_ready, is_terminal, largest_skew_ns};
+use super::facts::{PODS, SECOND_NS, controller_uid, is_active, is_ready, is_terminal, largest_skew_ns};
 use super::objects::{Parts, Quota, REGISTRY};
 use super::workloads::{controller_of, images, is_going};
 use super::{Budget, Deployment, Object, Pod, ReplicaSet, World};
@@ -22,7 +22,7 @@ type Count = (&'static str, i64, i64);
 /// objects that are being deleted, and namespaces whose pods have just changed.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C67);
-    let (timeline, ended_ns) = (Timeline::new(world), world.record.ended_ns);
+    let (timeline, ended_ns) = (&world.timeline, world.record.ended_ns);
     if ended_ns < world.quiet_ns + CONVERGE_NS {
         return findings.verdict();
     }

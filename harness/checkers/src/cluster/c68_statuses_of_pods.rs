@@ -1,6 +1,6 @@
 //! C68: the status of a pod comes to show what its containers really do.
 
-use super::facts::{NODES, PodLife, SECOND_NS, Timeline, is_active, is_ready, node_is_ready, pod_lives, pod_node};
+use super::facts::{NODES, PodLife, SECOND_NS, is_active, is_ready, node_is_ready, pod_node};
 use super::objects::ContainerStatus;
 use super::runs::{Run, Runs, instances, runs};
 use super::troubles::Troubles;
@@ -22,8 +22,8 @@ const REPORT_NS: Ns = 30 * SECOND_NS;
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C68);
     let (timeline, runs, troubles, ended_ns) =
-        (Timeline::new(world), runs(world), Troubles::new(world), world.record.ended_ns);
-    for life in pod_lives(&timeline).iter().filter(|life| life.gone.is_none() && is_active(life.last().pod)) {
+        (&world.timeline, runs(world), Troubles::new(world), world.record.ended_ns);
+    for life in world.lives.iter().filter(|life| life.gone.is_none() && is_active(life.last().pod)) {
         let pod = life.last().pod;
         let Some(node) = world.node_of(pod) else { continue };
         let is_up =

@@ -1,7 +1,7 @@
 //! C69: the containers of a pod start and stop in order, and none is stopped without a reason.
 
 use super::World;
-use super::facts::{PodLife, SECOND_NS, Timeline, deletion_grace_ns, grace_ns, is_active, is_terminating, pod_lives};
+use super::facts::{PodLife, SECOND_NS, deletion_grace_ns, grace_ns, is_active, is_sidecar, is_terminating};
 use super::runs::{Run, Runs, instances, runs};
 use crate::findings::Findings;
 use api::core::v1::{Container, PodSpec};
@@ -21,7 +21,7 @@ const BACKOFF_NS: Ns = 8 * SECOND_NS;
 /// - A sidecar gets it only when the regular containers have ended, or the grace period has.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C69);
-    let (timeline, runs) = (Timeline::new(world), runs(world));
+    let runs = runs(world);
     let mut signalled: BTreeMap<&str, Ns> = BTreeMap::new();
     let mut losses: Vec<(u32, Ns)> = Vec::new();
     for sight in &world.record.cluster.sights {
@@ -33,7 +33,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
             _ => {}
         }
     }
-    for life in &pod_lives(&timeline) {
+    for life in &world.lives {
         let Some(spec) = life.born().pod.spec.as_deref() else { continue };
         let pod = Containers { world, life, spec, runs: &runs, losses: &losses };
         for container in pod.all() {
@@ -62,10 +62,6 @@ struct Containers<'a> {
     runs: &'a Runs<'a>,
     /// The times at which nodes lost their containers.
     losses: &'a [(u32, Ns)],
-}
-
-fn is_sidecar(container: &Container) -> bool {
-    container.restart_policy.as_deref() == Some("Always")
 }
 
 impl<'a> Containers<'a> {

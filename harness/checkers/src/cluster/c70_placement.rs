@@ -7,7 +7,7 @@
 use super::constraints::{admits, attractions, conflict, is_choosy, selects, share_domain, spreads};
 use super::facts::{
     NODES, PodLife, Timeline, Version, condition, is_active, is_cordoned, is_terminal, is_terminating, node_label,
-    pod_lives, pod_node, tolerations,
+    pod_node, tolerations,
 };
 use super::knowledge::Knowledge;
 use super::{Node, Object, Pod, World};
@@ -20,14 +20,14 @@ use std::collections::BTreeMap;
 /// refusal by a node that its labels or taints spoke against the pod.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C70);
-    let timeline = Timeline::new(world);
-    let lives = pod_lives(&timeline);
+    let timeline = &world.timeline;
+    let lives = &world.lives;
     let knowledge = Knowledge::new(world, |_| false, std::iter::empty());
     let choosy: Vec<&PodLife<'_>> = lives.iter().filter(|life| is_choosy(life.born().pod)).collect();
     let all: Vec<&PodLife<'_>> = lives.iter().collect();
-    for life in &lives {
-        preemption(life, &lives, &mut findings);
-        refusal(life, &timeline, &mut findings);
+    for life in lives {
+        preemption(life, lives, &mut findings);
+        refusal(life, timeline, &mut findings);
         let born = life.born();
         let Some(bound) = life.first(is_bound).filter(|_| !is_bound(born.pod)) else { continue };
         // The decision may be as old as the pod, if the binding waited for volumes.
@@ -36,7 +36,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         let decided_ns = if has_claims { born.at_ns } else { bound.at_ns };
         let (known, _) = world.revisions(knowledge.known_ns(decided_ns.saturating_sub(world.sample_ns())), 0);
         let others = if is_choosy(born.pod) { &all } else { &choosy };
-        let binding = Binding { life, bound, known, timeline: &timeline, others };
+        let binding = Binding { life, bound, known, timeline, others };
         findings.tested(1);
         if let Some(why) = binding.obstacle() {
             let (key, node, revision) = (life.key, pod_node(bound.pod), bound.revision);

@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C71);
     let mut jobs: BTreeMap<&str, Job<'_>> = BTreeMap::new();
-    for commit in &world.commits {
+    for commit in world.commits {
         let (old, new) = commit.pods();
         let wrong = if let Some(object) = commit.excerpt(JOBS) {
             let job = jobs.entry(object.uid()).or_insert_with(|| Job::new(object));

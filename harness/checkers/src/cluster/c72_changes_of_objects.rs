@@ -15,7 +15,7 @@ const USERS_PREFIX: &str = "example.com/";
 /// Checks each update of an object.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C72);
-    for commit in &world.commits {
+    for commit in world.commits {
         let (Some(old), Some(new)) = (commit.old.as_deref(), commit.new.as_deref()) else { continue };
         findings.tested(1);
         let is_edited = is_edited(&commit.key, old, new);

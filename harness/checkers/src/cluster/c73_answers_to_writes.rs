@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C73);
     let mut changes: BTreeMap<String, Vec<(Ns, i64)>> = BTreeMap::new();
-    for commit in &world.commits {
+    for commit in world.commits {
         changes.entry(users_name(&commit.key)).or_default().push((commit.at_ns, commit.revision));
     }
     for write in &world.record.cluster.writes {

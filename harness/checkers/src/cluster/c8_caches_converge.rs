@@ -18,9 +18,9 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     if world.record.ended_ns < world.quiet_ns.saturating_add(CONVERGE_NS) {
         return findings.verdict();
     }
-    let timeline = Timeline::new(world);
+    let timeline = &world.timeline;
     for (process, cached) in world.record.cluster.end.caches.iter().filter(|(process, _)| !world.is_frozen(process)) {
-        compare(world, &timeline, process, cached, &mut findings);
+        compare(world, timeline, process, cached, &mut findings);
     }
     findings.verdict()
 }

@@ -42,7 +42,8 @@ pub(crate) fn attractions(pod: &Pod) -> &[PodAffinityTerm] {
     terms().unwrap_or_default()
 }
 
-fn repulsions(pod: &Pod) -> &[PodAffinityTerm] {
+/// Returns the terms of a pod's required anti-affinity.
+pub(crate) fn repulsions(pod: &Pod) -> &[PodAffinityTerm] {
     let terms =
         || affinity(pod)?.pod_anti_affinity.as_ref()?.required_during_scheduling_ignored_during_execution.as_deref();
     terms().unwrap_or_default()

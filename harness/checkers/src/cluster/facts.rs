@@ -3,7 +3,7 @@
 
 use super::{Commit, Node, Object, Pod, World};
 use crate::log::Log;
-use api::core::v1::{NodeCondition, PodCondition, ResourceRequirements, Taint, Toleration};
+use api::core::v1::{Container, NodeCondition, PodCondition, ResourceRequirements, Taint, Toleration};
 use api::{Quantity, QuantityText};
 use faults::{FaultAction, Kind, Ns, Scope};
 use record::{ClusterEvent, Record, Strike, WatchEvent};
@@ -110,6 +110,11 @@ pub(crate) fn controller_uid(pod: &Pod) -> Option<&str> {
     owners.iter().find(|owner| owner.controller == Some(true)).map(|owner| owner.uid.as_str())
 }
 
+/// Returns whether an init container keeps running beside the other containers.
+pub(crate) fn is_sidecar(container: &Container) -> bool {
+    container.restart_policy.as_deref() == Some("Always")
+}
+
 /// Returns the grace period in the pod's spec.
 pub(crate) fn grace_ns(pod: &Pod) -> Ns {
     let seconds = pod.spec.as_ref().and_then(|spec| spec.termination_grace_period_seconds).unwrap_or(30);
@@ -168,7 +173,7 @@ pub(crate) fn requests(pod: &Pod) -> Amounts {
     let (mut sidecars, mut starting) = (Amounts::default(), Amounts::default());
     for container in spec.init_containers.iter().flatten() {
         let asked = of(&container.resources);
-        if container.restart_policy.as_deref() == Some("Always") {
+        if is_sidecar(container) {
             sidecars.add(&asked);
             starting.raise(&sidecars);
         } else {
@@ -344,9 +349,9 @@ pub(crate) struct Timeline<'a> {
 }
 
 impl<'a> Timeline<'a> {
-    pub(crate) fn new(world: &'a World<'_>) -> Self {
+    pub(crate) fn new(commits: &'a [Commit]) -> Self {
         let mut histories: BTreeMap<&'a str, Vec<&'a Commit>> = BTreeMap::new();
-        for commit in &world.commits {
+        for commit in commits {
             histories.entry(&commit.key).or_default().push(commit);
         }
         Self { histories }

@@ -195,23 +195,23 @@ impl ClusterHistoryBuilder {
         self.saw(ClusterEvent::Exited { container, code })
     }
 
+    /// Calls `read` with the world of this history.
     #[track_caller]
-    pub(crate) fn verdict(&self, check: fn(&World<'_>) -> Verdict) -> Verdict {
-        let log = Log::new(&self.record);
-        check(&World::new(&self.record, &log).expect("the history is of a cluster"))
+    pub(crate) fn read<T>(&self, read: impl FnOnce(&World<'_>) -> T) -> T {
+        World::with(&self.record, &Log::new(&self.record), read).expect("the history is of a cluster")
     }
 
     /// Asserts that the checker finds no violation, and that the guarantee was tested this many times.
     #[track_caller]
     pub(crate) fn passes(&self, check: fn(&World<'_>) -> Verdict, guarantee: Guarantee, tested: u64) {
-        let verdict = self.verdict(check);
+        let verdict = self.read(check);
         assert_eq!((verdict.guarantee, verdict.violations, verdict.tested), (guarantee, vec![], tested));
     }
 
     /// Asserts that the checker finds a violation with a text that contains `words`.
     #[track_caller]
     pub(crate) fn flags(&self, check: fn(&World<'_>) -> Verdict, words: &str) {
-        let violations = self.verdict(check).violations;
+        let violations = self.read(check).violations;
         assert!(violations.iter().any(|v| v.text.contains(words)), "{words:?} is not said: {violations:#?}");
     }
 }

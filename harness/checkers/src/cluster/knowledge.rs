@@ -74,7 +74,6 @@ mod tests {
     use super::*;
     use crate::cluster::history_builder::ClusterHistoryBuilder;
     use crate::history_builder::seconds;
-    use crate::log::Log;
     use record::Kind;
 
     #[test]
@@ -82,9 +81,8 @@ mod tests {
         let mut history = ClusterHistoryBuilder::new();
         history.strike(Kind::PartitionOne, 100, 120).members = vec![0];
         history.strike(Kind::NodeLink, 300, 310).nodes = vec![1];
-        let log = Log::new(&history.record);
-        let world = World::new(&history.record, &log).expect("the history is of a cluster");
-        let of_node = |node| Knowledge::new(&world, move |strike| strike.nodes.contains(&node), std::iter::empty());
+        let of_node =
+            |node| history.read(|world| Knowledge::new(world, |it| it.nodes.contains(&node), std::iter::empty()));
         let known = |node, at_s| of_node(node).known_ns(seconds(at_s)) / SECOND_NS;
         let told: Vec<u64> = [19, 30, 100, 179, 180, 290, 330, 371].map(|at_s| known(1, at_s)).to_vec();
         assert_eq!(told, [0, 25, 95, 95, 175, 285, 295, 366]);

@@ -97,6 +97,7 @@ pub(crate) use objects::{Budget, Commit, Deployment, Lease, NetworkPolicy, Node,
 pub use twin::{effective_writes_of, twin_of};
 
 use crate::log::Log;
+use facts::{PodLife, Timeline};
 use faults::Ns;
 use record::{Cluster, Guarantee, Record, SAMPLE_NS, Verdict};
 use std::collections::BTreeSet;
@@ -107,7 +108,11 @@ pub(crate) struct World<'a> {
     pub(crate) cluster: &'a Cluster,
     /// All changes below `/registry/`, in order of revision. A revision that changes several keys gives several
     /// commits.
-    pub(crate) commits: Vec<Commit>,
+    pub(crate) commits: &'a [Commit],
+    /// The same changes, by key.
+    pub(crate) timeline: Timeline<'a>,
+    /// The lives of all pods, by key and then in order of time.
+    pub(crate) lives: Vec<PodLife<'a>>,
     /// All changes of fences, in order of revision.
     pub(crate) fences: Vec<facts::FenceCommit<'a>>,
     /// Start of the quiet phase: afterwards no fault is active except frozen members, and users write nothing.
@@ -116,19 +121,18 @@ pub(crate) struct World<'a> {
     frozen: BTreeSet<u32>,
 }
 
-impl<'a> World<'a> {
-    /// Returns `None` for a trial without an orchestrator.
-    pub(crate) fn new(record: &'a Record, log: &Log<'a>) -> Option<Self> {
+impl World<'_> {
+    /// Calls `read` with the world of a trial. Returns `None` for a trial without an orchestrator.
+    pub(crate) fn with<T>(record: &Record, log: &Log<'_>, read: impl FnOnce(&World<'_>) -> T) -> Option<T> {
         let cluster = record.config.cluster.as_ref()?;
         let written_ns = record.cluster.writes.iter().map(|write| write.completed_ns).max().unwrap_or(0);
         let quiet_ns = record.last_healed_ns().max(written_ns);
-        let commits = objects::commits(log, SAMPLE_NS + record.slack_ns);
-        let frozen = record.frozen_members();
-        Some(Self { record, cluster, commits, fences: facts::fences(log), quiet_ns, frozen })
+        let commits = &objects::commits(log, SAMPLE_NS + record.slack_ns);
+        let timeline = Timeline::new(commits);
+        let (lives, fences, frozen) = (facts::pod_lives(&timeline), facts::fences(log), record.frozen_members());
+        Some(read(&World { record, cluster, commits, timeline, lives, fences, quiet_ns, frozen }))
     }
-}
 
-impl World<'_> {
     /// Returns the longest time until a change in the store is observed.
     pub(crate) fn sample_ns(&self) -> Ns {
         SAMPLE_NS + self.record.slack_ns
@@ -151,7 +155,10 @@ const EXCUSED_BY_USERS: [Guarantee; 14] = {
 
 /// Judges a trial by all guarantees of an orchestrator. Returns nothing for a trial without one.
 pub(crate) fn judge(record: &Record, log: &Log<'_>) -> Vec<Verdict> {
-    let Some(world) = World::new(record, log) else { return vec![] };
+    World::with(record, log, verdicts).unwrap_or_default()
+}
+
+fn verdicts(world: &World<'_>) -> Vec<Verdict> {
     let checks = [
         c8_caches_converge::check,
         c11_deposed_leaders_are_refused::check,
@@ -217,10 +224,10 @@ pub(crate) fn judge(record: &Record, log: &Log<'_>) -> Vec<Verdict> {
         c72_changes_of_objects::check,
         c73_answers_to_writes::check,
     ];
-    let verdicts = checks.iter().map(|check| check(&world));
-    if record.config.tests.is_none() {
+    let verdicts = checks.iter().map(|check| check(world));
+    if world.record.config.tests.is_none() {
         return verdicts.collect();
     }
     let verdicts = verdicts.filter(|verdict| !EXCUSED_BY_USERS.contains(&verdict.guarantee));
-    verdicts.chain([c50_conformance::check(&world)]).collect()
+    verdicts.chain([c50_conformance::check(world)]).collect()
 }

@@ -1,6 +1,6 @@
 //! Tracks the nodes and the pods bound to them, commit by commit, to tell on which nodes a pod would fit.
 
-use super::constraints::{admits, attractions, conflict, selects, share_domain, spreads};
+use super::constraints::{admits, attractions, conflict, is_choosy, repulsions, selects, share_domain, spreads};
 use super::facts::{
     Amounts, allocatable, is_active, is_cordoned, is_terminal, node_is_ready, node_label, pod_node, requests,
 };
@@ -14,6 +14,8 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(crate) struct NodeRequests<'a> {
     nodes: BTreeMap<&'a str, &'a Node>,
     bound: BTreeMap<&'a str, BTreeMap<&'a str, (&'a Pod, Amounts)>>,
+    /// Namespaces in which a pod with an anti-affinity has ever taken up a node.
+    repelling: BTreeSet<&'a str>,
 }
 
 impl<'a> NodeRequests<'a> {
@@ -37,6 +39,7 @@ impl<'a> NodeRequests<'a> {
         }
         if let Some((node, pod)) = new.and_then(|pod| Some((claimed(pod)?, pod))) {
             self.bound.entry(node).or_default().insert(&commit.key, (pod, requests(pod)));
+            self.repelling.extend((!repulsions(pod).is_empty()).then(|| pod.namespace()));
             touched.insert(node);
         }
         touched
@@ -54,7 +57,12 @@ impl<'a> NodeRequests<'a> {
         let Some(node) = self.nodes.get(name).filter(is_open).filter(|node| admits(node, pod)) else { return false };
         let mut sum = requests(pod);
         self.bound.get(name).into_iter().flat_map(BTreeMap::values).for_each(|(_, amounts)| sum.add(amounts));
-        sum.beyond(&allocatable(node)).is_none() && self.suits_others(pod, node)
+        sum.beyond(&allocatable(node)).is_none() && (!self.depends_on_others(pod) || self.suits_others(pod, node))
+    }
+
+    /// Returns whether other pods can keep this one off a node that has room for it.
+    pub(crate) fn depends_on_others(&self, pod: &Pod) -> bool {
+        is_choosy(pod) || self.repelling.contains(pod.namespace())
     }
 
     /// Returns the pods on existing nodes, with their nodes.

@@ -62,7 +62,6 @@ mod tests {
     use super::*;
     use crate::cluster::history_builder::ClusterHistoryBuilder;
     use crate::history_builder::seconds;
-    use crate::log::Log;
     use record::Kind;
 
     #[test]
@@ -71,9 +70,7 @@ mod tests {
         history.strike(Kind::PartitionOne, 100, 120).members = vec![0];
         history.strike(Kind::NodeLink, 150, 200).nodes = vec![1];
         history.at(220).agent(0, false).at(230).agent(0, true);
-        let log = Log::new(&history.record);
-        let world = World::new(&history.record, &log).expect("the history is of a cluster");
-        let troubles = Troubles::new(&world);
+        let troubles = history.read(Troubles::new);
         let calm_s =
             |node, from_s, until_s| troubles.longest_calm_ns(node, seconds(from_s), seconds(until_s)) / seconds(1);
         assert_eq!([calm_s(None, 90, 300), calm_s(Some(0), 90, 300), calm_s(Some(1), 90, 300)], [180, 100, 100]);

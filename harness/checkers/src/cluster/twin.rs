@@ -35,7 +35,7 @@ const OWN_SERVICE: &str = "/registry/core/services/default/kubernetes";
 fn effective_writes(world: &World<'_>) -> Vec<EffectiveWrite> {
     let deleted = world.commits.iter().filter(|commit| commit.removes()).map(|commit| &*commit.key);
     let deleted: BTreeSet<&str> = deleted.filter_map(|key| key.strip_prefix(NAMESPACES)).collect();
-    let timeline = Timeline::new(world);
+    let timeline = &world.timeline;
     let lasts = |commit: &&Commit| {
         let namespace = commit.key.strip_prefix(NAMESPACES).or_else(|| namespace_of(&commit.key));
         let (old, new) = commit.pods();
@@ -145,7 +145,7 @@ fn twin(world: &World<'_>) -> Twin {
     Twin {
         requests: world.record.cluster.requests.clone(),
         complete: world.record.cluster.writes.iter().all(|write| took_effect(&write.outcome)),
-        end: arrival(&Timeline::new(world)),
+        end: arrival(&world.timeline),
     }
 }
 
@@ -230,7 +230,7 @@ fn comparable<'a>(world: &'a World<'_>, timeline: &Timeline<'_>) -> Option<(&'a 
 /// the twin, and each namespace must be empty in both trials or in neither. Skips a Deployment if some of its pods are
 /// not ready in either trial, because the other checks of C19 know what it may wait for.
 pub(crate) fn compare_deployments(world: &World<'_>, findings: &mut Findings) {
-    let Some((twin, here)) = comparable(world, &Timeline::new(world)) else { return };
+    let Some((twin, here)) = comparable(world, &world.timeline) else { return };
     let names = twin.deployments.keys().chain(here.deployments.keys());
     for name in names.collect::<BTreeSet<_>>() {
         let (there, here) = (twin.deployments.get(name), here.deployments.get(name));
@@ -282,12 +282,12 @@ fn all_ready(pods: &BTreeMap<String, (u64, u64)>) -> bool {
 
 /// Returns the user writes of a record that took effect, or nothing for a trial without an orchestrator.
 pub fn effective_writes_of(record: &Record) -> Vec<EffectiveWrite> {
-    World::new(record, &crate::log::Log::new(record)).map(|world| effective_writes(&world)).unwrap_or_default()
+    World::with(record, &crate::log::Log::new(record), effective_writes).unwrap_or_default()
 }
 
 /// Returns the result of a twin from its record. Empty for a trial without an orchestrator.
 pub fn twin_of(record: &Record) -> Twin {
-    World::new(record, &crate::log::Log::new(record)).map(|world| twin(&world)).unwrap_or_default()
+    World::with(record, &crate::log::Log::new(record), twin).unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -334,7 +334,7 @@ mod tests {
         let mut without = ClusterHistoryBuilder::new();
         without.record = history.record.clone();
         without.record.cluster.twin = None;
-        history.verdict(check).tested - without.verdict(check).tested
+        history.read(check).tested - without.read(check).tested
     }
 
     #[test]
@@ -342,8 +342,8 @@ mod tests {
         let same = history(|_| {});
         // C19 tests the Deployment and its namespace, and C32 tests the Service.
         assert_eq!((tested(c19_replicas_settle::check, &same), tested(c32_endpoints_converge::check, &same)), (2, 1));
-        assert_eq!(same.verdict(c32_endpoints_converge::check).guarantee, Guarantee::C32);
-        assert!(same.verdict(c32_endpoints_converge::check).violations.is_empty());
+        assert_eq!(same.read(c32_endpoints_converge::check).guarantee, Guarantee::C32);
+        assert!(same.read(c32_endpoints_converge::check).violations.is_empty());
     }
 
     #[test]

@@ -183,7 +183,7 @@ pub(crate) fn images_exist(spec: Option<&PodSpec>) -> bool {
 /// Returns the UID of each ReplicaSet's Deployment, by the UID of the ReplicaSet, according to its first version.
 pub(crate) fn deployments_of_sets<'a>(world: &'a World<'_>) -> BTreeMap<&'a str, &'a str> {
     let mut of = BTreeMap::new();
-    for commit in &world.commits {
+    for commit in world.commits {
         let Some(Object::ReplicaSet(set)) = commit.new.as_deref() else { continue };
         if let Some(deployment) = controller_of(&set.metadata) {
             of.entry(uid_of(&set.metadata)).or_insert(deployment);
