@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Chooses how far each crate is optimised during `cargo ci`. Cargo passes the compiler and its arguments.
+# Chooses how far each crate is linted and optimised during `cargo ci`. Cargo passes the compiler and its arguments.
 
 # Tests take far longer to optimise than to run. Cargo's profiles treat a package and its tests alike.
 PLAIN=(-C opt-level=0 -C debug-assertions=off)
@@ -11,6 +11,12 @@ LIGHT=(
 	-C 'passes=cgscc(inline,function(sroa,early-cse,simplifycfg)),globaldce,forceattrs'
 	-C 'llvm-args=-inline-threshold=45 -inlinehint-threshold=150 -force-attribute=optnone'
 )
+
+# The production build lints the libraries that are the same in both builds.
+case " $* " in
+*" --test "* | *" cluster/rt/"* | *" harness/sim/"* | *" harness/seatrial/"*) ;;
+*"clippy-driver "*" --cfg madsim "*) shift ;;
+esac
 
 case " $* " in
 *" -C opt-level=1 "*) ;;

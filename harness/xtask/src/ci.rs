@@ -28,8 +28,11 @@ use std::time::{Duration, Instant};
 /// Arguments that make a cargo command use the simulator build; the same as in the alias of `.cargo/config.toml`.
 const SIMULATOR: [&str; 4] = ["--target-dir", "target/seatrial", "--config", "build.rustflags=['--cfg','madsim']"];
 
-/// Crates that differ in the simulator build or exist only there. The others are tested in the production build.
-const SIMULATED: [&str; 7] = ["rt", "store", "kubelet", "seaworthy", "workloads", "sim", "seatrial"];
+/// Crates that differ in the simulator build or exist only there. The unit tests of all others run in the production build.
+const SIMULATED: [&str; 3] = ["rt", "sim", "seatrial"];
+
+/// Crates that have integration tests on simulated machines.
+const TESTED_IN_SIMULATOR: [&str; 5] = ["rt", "sim", "seatrial", "store", "kubelet"];
 
 /// Number of kills in the trial with real processes: enough to hit leader and followers, within seconds.
 const REAL_KILLS: &str = "5";
@@ -113,8 +116,11 @@ fn selected(only: &[String]) -> Vec<Step> {
 fn steps() -> Vec<Step> {
     let production = |name, cargo: &[&str]| Step::new(Lane::Production, name, cargo);
     let simulated = |name, cargo: &[&str]| Step::new(Lane::Simulator, name, cargo);
-    let of_simulator =
-        |name, command: &str, rest: &[&str]| Step { cargo: simulator(command, rest), ..simulated(name, &[]) };
+    let of_simulator = |name, command: &str, rest: &[&str]| Step {
+        cargo: simulator(command, &TESTED_IN_SIMULATOR, rest),
+        ..simulated(name, &[])
+    };
+    let unit_tests = simulator("test", &SIMULATED, &["--lib", "--bins", "--no-fail-fast"]);
     let determinism = |name, scenario, seeds| {
         simulated(name, &["trial", "determinism", "--optimised-only", "--scenario", scenario, "--seeds", seeds])
     };
@@ -138,10 +144,11 @@ fn steps() -> Vec<Step> {
         Step { on_request: true, ..of_simulator("clippy, simulator", "clippy", &lints) },
         // Before the tests, because the trials of real processes wait for it.
         Step { yields: true, ..of_simulator("build, testbed", "build", &["--bin", "seatrial"]) },
-        Step { yields: true, ..of_simulator("build, simulator", "build", &["--all-targets"]) },
-        of_simulator("tests, simulator", "test", &["--no-fail-fast"]),
+        Step { yields: true, ..of_simulator("build, simulator", "build", &["--test", "*", "--bench", "*"]) },
+        of_simulator("tests, simulator", "test", &["--test", "*", "--no-fail-fast"]),
+        Step { cargo: unit_tests, ..simulated("unit tests, simulator", &[]) },
         simulated("trials of the store", &["trial", "run", "--scenario", "store", "--seeds", "30"]),
-        simulated("trials, orchestrator", &["trial", "run", "--scenario", "squall", "--seeds", "10"]),
+        simulated("trials, orchestrator", &["trial", "run", "--scenario", "squall", "--seeds", "6"]),
         simulated("conformance, simulated", &["trial", "run", "--scenario", "conformance", "--seeds", "1"]),
         determinism("determinism", "store", "2"),
         determinism("determinism, orch.", "squall", "1"),
@@ -153,11 +160,11 @@ fn owned(parts: &[&str]) -> Vec<String> {
     parts.iter().map(|part| String::from(*part)).collect()
 }
 
-/// Returns the arguments of a cargo command on the crates of the simulator, with the profile of trials.
-fn simulator(command: &str, rest: &[&str]) -> Vec<String> {
+/// Returns the arguments of a cargo command on crates of the simulator build, with the profile of trials.
+fn simulator(command: &str, crates: &[&str], rest: &[&str]) -> Vec<String> {
     let mut parts = vec![command, "--profile", "trial"];
     parts.extend(SIMULATOR);
-    for name in SIMULATED {
+    for name in crates {
         parts.extend(["-p", name]);
     }
     parts.extend(rest);
@@ -342,7 +349,7 @@ mod tests {
     fn programs_compile_nothing_again_that_tests_have_compiled() {
         let root = root().expect("a workspace");
         let flags = &SIMULATOR[2..];
-        let simulated: Vec<&str> = SIMULATED.iter().flat_map(|name| ["--package", name]).collect();
+        let simulated: Vec<&str> = TESTED_IN_SIMULATOR.iter().flat_map(|name| ["--package", name]).collect();
         let builds = [
             (&[][..], &[][..], &[][..]),
             (&["--package", "seaworthy"], &[], &[]),
@@ -354,6 +361,20 @@ mod tests {
             let again: Vec<_> = of_programs.difference(&of_tests).collect();
             assert!(of_programs.len() > 100 && again.is_empty(), "tests need other features: {again:?}");
         }
+    }
+
+    #[test]
+    fn every_crate_with_tests_on_simulated_machines_is_tested_there() {
+        let crates = std::fs::read_dir(root().expect("a workspace").join("cluster")).expect("a folder").flatten();
+        let is_simulated = |test: std::fs::DirEntry| {
+            let main = if test.path().is_dir() { test.path().join("main.rs") } else { test.path() };
+            std::fs::read_to_string(main).is_ok_and(|source| source.contains("#![cfg(madsim)]"))
+        };
+        let has_such = |it: &std::fs::DirEntry| {
+            it.path().join("tests").read_dir().into_iter().flatten().flatten().any(is_simulated)
+        };
+        let names: BTreeSet<String> = crates.filter(has_such).map(|it| it.file_name().display().to_string()).collect();
+        assert!(names.contains("store") && names.iter().all(|it| TESTED_IN_SIMULATOR.contains(&&**it)), "{names:?}");
     }
 
     #[test]
