@@ -344,7 +344,8 @@ impl<'a> DecisionBuilder<'a> {
                 self.stop(container, left, message(container));
             }
         } else {
-            let turn = sidecars.last().filter(|_| others.is_empty());
+            // A container whose start is under way may run already.
+            let turn = sidecars.last().filter(|_| others.is_empty() && !self.is_busy());
             for container in sidecars.iter().filter(|it| turn.is_none_or(|turn| turn.id != it.id)) {
                 self.pre_stop(container, left);
             }

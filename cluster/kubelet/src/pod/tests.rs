@@ -723,6 +723,19 @@ fn ephemeral_containers_start_once_and_count_for_nothing() {
 }
 
 #[test]
+fn sidecars_wait_for_a_container_whose_start_is_not_answered_yet() {
+    let mut life = DecisionBuilder::new("Always: s.x a");
+    life.settle();
+    let starting = life.listing.containers.pop().unwrap();
+    life.facts.busy = Some(starting.name.clone());
+    life.word("delete");
+    assert_eq!(life.settle(), [""; 0]);
+    life.listing.containers.push(starting);
+    life.facts.busy = None;
+    assert_eq!(life.settle(), ["stop a 30s"]);
+}
+
+#[test]
 fn hooks_of_sidecars_run_while_others_end() {
     check(
         "Always: s.x+p s.y+p a",
