@@ -413,7 +413,14 @@ impl Stage {
                 lock(&self.withheld).remove(&(host, fault)).into_iter().for_each(|withheld| world.deliver(withheld));
             }
             Action::PowerOff(host) => {
-                host.node().into_iter().for_each(|node| lock(&self.nodes.rules).forget(node));
+                if let Some(node) = host.node() {
+                    lock(&self.nodes.rules).forget(node);
+                    // The exit of a running agent reports the loss. The containers of a dead one are lost all the same.
+                    if world.is_powered(id(host)) && !world.is_running(id(host)) {
+                        let at_ns = world.now_ns();
+                        lock(&self.observer).saw(ClusterEvent::NodeDown { at_ns, node, wiped: false });
+                    }
+                }
                 world.power_off(id(host));
             }
             Action::Start(host) => {

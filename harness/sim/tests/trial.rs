@@ -266,3 +266,18 @@ fn an_orchestrator_holds_and_its_log_repeats() {
     assert!(history.sights.iter().any(|sight| matches!(sight, ClusterEvent::Started(_))), "containers ran");
     assert!(history.calls.iter().any(|call| call.answer.is_ok()), "Services were called");
 }
+
+#[test]
+fn a_node_that_loses_its_power_while_its_agent_is_dead_is_seen_to_lose_its_containers() {
+    let target = || Target::Node(0);
+    let fault =
+        |id, kind, at_s: u64, what| Fault { id, kind, when: Trigger::At(at_s * SECOND), for_ns: 3 * SECOND, what };
+    let faults = vec![
+        fault(0, Kind::NodeKill, 5, FaultAction::Kill { target: target() }),
+        fault(1, Kind::NodePowerLoss, 6, FaultAction::PowerLoss { target: target() }),
+    ];
+    let config = Config { freeze_minority_permille: 0, ..shorter("squall", 10, 1) };
+    let record = run(Trial { schedule: Schedule { faults }, twin: false, ..trial(config, 9) }).record;
+    let losses = record.cluster.sights.iter().filter(|sight| matches!(sight, ClusterEvent::NodeDown { node: 0, .. }));
+    assert_eq!(losses.count(), 1);
+}
