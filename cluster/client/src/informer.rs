@@ -199,7 +199,7 @@ impl Following {
         let kinds = caches.served_kinds();
         for gone in caches.resources().filter(|it| kinds.find(&it.group, &it.kind) != Some(it)) {
             informers.remove(&gone.key());
-            self.shared.known().remove(&gone.key());
+            self.shared.known().remove(gone);
         }
         for resource in kinds.stored().filter(|it| self.shared.filters.iter().any(|matches| matches(it))) {
             informers.entry(resource.key()).or_insert_with(|| self.add(resource));

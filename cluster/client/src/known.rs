@@ -83,10 +83,16 @@ impl Known {
         self.kinds.insert(key, Kind { codec, tally: Tally::default(), complete: false, revisions, leaving });
     }
 
-    /// Stops following a kind, and wakes those who wait for it.
-    pub(crate) fn remove(&mut self, kind: &KindKey) {
-        self.caches.forget(kind);
-        self.kinds.remove(kind);
+    /// Stops following a kind, and wakes those who wait for it. Subscribers see its objects go: if the kind is followed again,
+    /// the first list cannot tell them what was deleted in between.
+    pub(crate) fn remove(&mut self, resource: &Arc<Resource>) {
+        let held: Vec<Id> = self.caches.held(resource).map(|object| id_of(&**object)).collect();
+        for id in held {
+            sometimes!("a kind is dropped while its cache has objects");
+            self.change(resource, &id, None);
+        }
+        self.caches.forget(&resource.key());
+        self.kinds.remove(&resource.key());
     }
 
     pub(crate) fn caches(&self) -> Caches {
@@ -380,8 +386,8 @@ mod tests {
         map(parts[0], parts[1].parse().expect("a version is a number"), parts[2])
     }
 
-    /// Checks a sequence of steps, one per line: `list 5 a:3:u b:4:v`, `put a:7:u`, `delete a:8:u`, `mark 9`. Each
-    /// expected line has the changes that a subscriber receives, and the state after the step.
+    /// Checks a sequence of steps, one per line: `list 5 a:3:u b:4:v`, `put a:7:u`, `delete a:8:u`, `mark 9`,
+    /// `follow again`. Each expected line has the changes that a subscriber receives, and the state after the step.
     fn check(steps: &str, expected: Expect) {
         let mut known = new(0);
         let number = known.subscribe(Box::new(|_| true), Arc::new(Notify::new()));
@@ -396,6 +402,10 @@ mod tests {
                     if let Err(behind) = replaced {
                         told.push_str(&format!("{behind:?} "));
                     }
+                }
+                ("follow", "again") => {
+                    known.remove(resource());
+                    known.add(codec::of::<ConfigMap>());
                 }
                 ("put", text) => put(&mut known, object(text)),
                 ("delete", text) => delete(&mut known, &object(text)),
@@ -422,6 +432,20 @@ mod tests {
                 [configmaps /c none -> 8] at 8, from 7
                 [configmaps /b 4 -> none] at 9, from 8
                 [] at 12, from 12
+            "#]],
+        );
+    }
+
+    #[test]
+    fn objects_of_a_dropped_kind_are_reported_as_gone() {
+        check(
+            "list 5 a:3:u b:4:v
+             follow again
+             list 9 b:4:v",
+            expect![[r#"
+                [configmaps /a none -> 3, configmaps /b none -> 4] at 5, from 5
+                [configmaps /a 3 -> none, configmaps /b 4 -> none] at 0, from -1
+                [configmaps /b none -> 4] at 9, from 9
             "#]],
         );
     }
