@@ -69,7 +69,7 @@ pub(super) enum Owner {
     Waiting,
     /// The owner is not in the cache, but the cache may be older than the reference.
     Unsure,
-    /// The owner's kind is not served here, so nothing is known about it.
+    /// The owner's kind is not served here or has not been listed yet, so nothing is known about it.
     Foreign,
     /// The owner is in a place from which it cannot own the dependent: in another namespace, or in one while the
     /// dependent is cluster-scoped.

@@ -6,7 +6,6 @@ use api::apps::v1::{Deployment, ReplicaSet};
 use api::core::v1::{ConfigMap, Node, Pod};
 use api::{ObjectExt, Timestamp};
 use expect_test::{Expect, expect};
-use std::time::Duration;
 
 const DEPLOYMENT: &str = "d";
 const REPLICA_SET: &str = "r";
@@ -224,6 +223,13 @@ fn owners_in_the_wrong_namespace_delete_nothing_and_are_said() {
 #[test]
 fn owners_of_kinds_that_are_not_served_are_believed() {
     check("p1 < x1\np2 < x1 r1", expect!["patch pods default/p2"]);
+}
+
+#[test]
+fn an_owner_of_an_unlisted_kind_is_looked_for_again() {
+    let fake = world("d1\np1 < x1\np2 < d1");
+    let delay = |name| reconcile(&fake.caches, &Key::new("default", &format!("/Pod/{name}")), now()).requeue_after;
+    assert_eq!([delay("p1"), delay("p2")], [Some(UNKNOWN_KIND), None]);
 }
 
 #[test]
