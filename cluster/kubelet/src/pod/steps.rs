@@ -4,7 +4,7 @@ use super::actions::{Step, Stop, Wanted};
 use super::life::{DecisionBuilder, State};
 use super::record::{ContainerRecord, FailureKind, Hook, Resize, SANDBOX, VOLUMES, Volumes, is_running};
 use super::spec::{self, Kind, Named};
-use crate::runtime::{Container, Exit, Sandbox};
+use crate::runtime::{Container, ContainerState, Exit, Sandbox};
 use mark::sometimes;
 use std::time::Duration;
 
@@ -344,8 +344,13 @@ impl<'a> DecisionBuilder<'a> {
                 self.stop(container, left, message(container));
             }
         } else {
-            // A container whose start is under way may run already.
-            let turn = sidecars.last().filter(|_| others.is_empty() && !self.is_busy());
+            // A container may run already if its start is under way, and may run yet if its start got no answer.
+            let is_created = |container: &&Container| container.state == ContainerState::Created;
+            let unanswered = self.view.listing.containers.iter().find(is_created).filter(|_| !sidecars.is_empty());
+            if !self.is_busy() {
+                self.step = unanswered.map(|container| Step::RemoveContainer { id: container.id.clone() });
+            }
+            let turn = sidecars.last().filter(|_| others.is_empty() && !self.is_busy() && unanswered.is_none());
             for container in sidecars.iter().filter(|it| turn.is_none_or(|turn| turn.id != it.id)) {
                 self.pre_stop(container, left);
             }
