@@ -19,7 +19,7 @@ use mark::sometimes;
 use proxy::{ProxyConfig, ProxyView};
 use record::{Cached, ClusterEvent, Config, EffectiveWrite, EndState, Habit};
 use rt::lock;
-use rt::sim::{Exit, ExitReason, HostId, World};
+use rt::sim::{Exit, HostId, World};
 use seaworthy::{Access, Agent, AgentConfig, ControlConfig};
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -240,11 +240,7 @@ impl Stage {
 
     pub(crate) fn agent_exited(&self, node: u32, exit: &Exit) {
         *lock(&self.nodes.agents[node as usize]) = None;
-        let mut observer = lock(&self.observer);
-        observer.saw(ClusterEvent::Agent { at_ns: exit.at_ns, node, up: false });
-        if exit.reason == ExitReason::PoweredOff {
-            observer.saw(ClusterEvent::NodeDown { at_ns: exit.at_ns, node, wiped: false });
-        }
+        lock(&self.observer).saw(ClusterEvent::Agent { at_ns: exit.at_ns, node, up: false });
     }
 
     /// Sets the faults of a node's containers.

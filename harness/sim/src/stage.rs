@@ -415,8 +415,7 @@ impl Stage {
             Action::PowerOff(host) => {
                 if let Some(node) = host.node() {
                     lock(&self.nodes.rules).forget(node);
-                    // The exit of a running agent reports the loss. The containers of a dead one are lost all the same.
-                    if world.is_powered(id(host)) && !world.is_running(id(host)) {
+                    if world.is_powered(id(host)) {
                         let at_ns = world.now_ns();
                         lock(&self.observer).saw(ClusterEvent::NodeDown { at_ns, node, wiped: false });
                     }
