@@ -49,6 +49,7 @@ pub use request::fairness::{Flow, Level, LevelView};
 pub use request::handler::handle;
 pub use request::request_metrics::{BUCKETS_MS, Durations, RequestKind};
 pub use request::server::{ApiServer, StartError, background};
+pub use storage::keys::object as object_key;
 pub use storage::memory::MemoryStore;
 pub use storage::store::{BoxFuture, Store};
 pub use view::ApiServerView;

@@ -7,8 +7,11 @@ use crate::cache::Caches;
 use crate::clock::Now;
 use crate::controller::{Controller, Key};
 use crate::queue::Queue;
+use crate::wire::revision_of;
 use crate::write::{Verb, Write};
+use api::Resource;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Work that a component has not queued.
@@ -19,8 +22,28 @@ pub struct Overlooked {
     pub key: String,
     /// The first thing to do, such as `delete pods default/a`.
     pub work: String,
+    /// The object that the work would write, if it is a controller's.
+    pub target: Option<Target>,
     /// Time until a timer brings up the key anyway, if one does.
     pub due_in: Option<Duration>,
+}
+
+/// An object to write, and how much the caches know of it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Target {
+    pub resource: Arc<Resource>,
+    pub key: Key,
+    /// Revision up to which the caches have the object's changes.
+    pub known: i64,
+}
+
+impl Target {
+    fn of(write: &Write, caches: &Caches) -> Self {
+        let cached = caches.metadata_of(&write.resource, &write.namespace, &write.name);
+        let version = cached.and_then(|metadata| metadata.resource_version.as_deref());
+        let known = version.map_or_else(|| caches.revision(&write.resource), revision_of);
+        Self { resource: Arc::clone(&write.resource), key: Key::new(&write.namespace, &write.name), known }
+    }
 }
 
 /// Returns the keys for which `fresh`, a controller without any state, plans a write although `queue` is not about to hand
@@ -34,9 +57,10 @@ pub(crate) fn overlooked(fresh: &mut dyn Controller, caches: &Caches, queue: &Qu
     }
     keys.retain(|key| !queue.is_busy_with(key, now.monotonic));
     let found = keys.into_iter().filter_map(|key| {
-        let work = describe(fresh.reconcile(caches, &key, now).writes.first()?);
+        let write = fresh.reconcile(caches, &key, now).writes.into_iter().next()?;
+        let (work, target) = (describe(&write), Some(Target::of(&write, caches)));
         let due_in = queue.due(&key).map(|due| due.saturating_sub(now.monotonic));
-        Some(Overlooked { component: fresh.name(), key: key.to_string(), work, due_in })
+        Some(Overlooked { component: fresh.name(), key: key.to_string(), work, target, due_in })
     });
     found.collect()
 }

@@ -81,6 +81,9 @@ pub struct Overlooked {
     pub key: String,
     /// The first thing to do.
     pub work: String,
+    /// Key in the store of the object to write, and the revision up to which the component knows its changes.
+    #[serde(default)]
+    pub target: Option<(String, i64)>,
     /// Time until a timer brings up the key anyway, if one does.
     pub due_in_ns: Option<Ns>,
 }

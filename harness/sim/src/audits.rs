@@ -25,6 +25,10 @@ impl Stage {
                 component: it.component.to_owned(),
                 key: it.key,
                 work: it.work,
+                target: it.target.map(|target| {
+                    let key = apiserver::object_key(&target.resource, &target.key.namespace, &target.key.name);
+                    (String::from_utf8_lossy(&key).into_owned(), target.known)
+                }),
                 due_in_ns: it.due_in.map(|due_in| due_in.as_nanos().try_into().unwrap_or(Ns::MAX)),
             });
             lock(&self.nodes.audits).push(Audit { at_ns, member, overlooked: overlooked.collect() });

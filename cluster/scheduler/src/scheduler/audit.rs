@@ -28,6 +28,7 @@ impl Scheduler {
                 component: "scheduler",
                 key: pod.key(),
                 work: format!("bind it to {node}"),
+                target: None,
                 due_in: None,
             })
         });

@@ -4,7 +4,6 @@
 
 use super::World;
 use super::facts::{SECOND_NS, is_of_clocks};
-use super::knowledge::Knowledge;
 use crate::findings::Findings;
 use faults::Ns;
 use record::{Guarantee, Overlooked, Verdict};
@@ -16,12 +15,11 @@ const LATE_NS: Ns = 15 * SECOND_NS;
 /// because a step of the wall clock changes what is due and wakes nobody.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C66);
-    let knowledge = Knowledge::new(world, |_| false, std::iter::empty());
     let has_true_clocks =
         |at_ns| world.strikes_between(0, at_ns).all(|it| it.members.is_empty() || !is_of_clocks(it.kind));
     for audit in world.record.cluster.audits.iter().filter(|audit| has_true_clocks(audit.at_ns)) {
         findings.tested(1);
-        for found in audit.overlooked.iter().filter(|found| !may_lack_a_charge(world, &knowledge, found, audit.at_ns)) {
+        for found in audit.overlooked.iter().filter(|found| !is_outdated(world, found, audit.at_ns)) {
             let timer = match found.due_in_ns {
                 None => "has not queued it".to_owned(),
                 Some(ns) if ns <= LATE_NS => continue,
@@ -34,23 +32,23 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     findings.verdict()
 }
 
-/// Returns whether the work is about a quota whose last change the leader may not know yet. An object and its charge reach the
-/// caches separately. In between, a recount finds a difference, and its write would conflict with the charge.
-fn may_lack_a_charge(world: &World<'_>, knowledge: &Knowledge, found: &Overlooked, at_ns: Ns) -> bool {
-    let unknown = knowledge.known_ns(at_ns)..=at_ns + world.sample_ns();
-    let changes = world.timeline.history(&format!("/registry/core/resourcequotas/{}", found.key));
-    found.component == "resourcequota-controller" && changes.iter().any(|commit| unknown.contains(&commit.at_ns))
+/// Returns whether the object to write has a change that the leader does not know yet. The write would conflict, and the change
+/// may still wake the leader. A pod and its quota's charge, for example, reach the caches separately.
+fn is_outdated(world: &World<'_>, found: &Overlooked, at_ns: Ns) -> bool {
+    let Some((key, known)) = &found.target else { return false };
+    world.timeline.history(key).iter().any(|commit| commit.revision > *known && commit.since_ns <= at_ns)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::cluster::history_builder::ClusterHistoryBuilder;
-    use record::{Audit, Kind};
+    use record::Audit;
 
     fn found(due_in_s: Option<u64>) -> ClusterHistoryBuilder {
         let (component, key, work) = ("job-controller".into(), "default/j".into(), "create pods default/j-1".into());
-        let overlooked = vec![Overlooked { component, key, work, due_in_ns: due_in_s.map(|s| s * SECOND_NS) }];
+        let due_in_ns = due_in_s.map(|s| s * SECOND_NS);
+        let overlooked = vec![Overlooked { component, key, work, target: None, due_in_ns }];
         let mut history = ClusterHistoryBuilder::new();
         history.record.cluster.audits.push(Audit { at_ns: SECOND_NS, member: 0, overlooked });
         history
@@ -64,18 +62,17 @@ mod tests {
     }
 
     #[test]
-    fn a_quota_is_not_judged_until_its_charge_must_be_known() {
-        let audited_at = |at_s| {
+    fn a_write_that_would_conflict_is_no_work() {
+        let audited = |at_s, known| {
             let mut history = found(None);
             let audit = &mut history.record.cluster.audits[0];
-            (audit.at_ns, audit.overlooked[0].component) = (at_s * SECOND_NS, "resourcequota-controller".into());
-            history.at(20).put("core/resourcequotas/default/j", r#"{"metadata":{"name":"j"}}"#);
+            audit.at_ns = at_s * SECOND_NS;
+            audit.overlooked[0].target = Some(("/registry/core/resourcequotas/default/q".into(), known));
+            history.at(20).put("core/resourcequotas/default/q", r#"{"metadata":{"name":"q"}}"#);
             history
         };
-        audited_at(20).passes(check, Guarantee::C66, 1);
-        let mut later = audited_at(30);
-        later.flags(check, "has not queued it");
-        later.strike(Kind::EventsWithheld, 15, 40).members = vec![0];
-        later.passes(check, Guarantee::C66, 1);
+        audited(30, 0).passes(check, Guarantee::C66, 1);
+        audited(30, i64::MAX).flags(check, "has not queued it");
+        audited(10, 0).flags(check, "has not queued it");
     }
 }
