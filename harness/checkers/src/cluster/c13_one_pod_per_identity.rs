@@ -3,7 +3,7 @@
 use super::World;
 use super::c53_ends_of_pods::is_forced;
 use super::facts::PodLife;
-use super::runs::{instances, runs};
+use super::runs::instances;
 use super::workloads::owners_of;
 use crate::findings::Findings;
 use record::{Guarantee, Verdict};
@@ -12,11 +12,11 @@ use record::{Guarantee, Verdict};
 /// forced its deletion or removed its node.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C13);
-    let (timeline, runs) = (&world.timeline, runs(world));
+    let timeline = &world.timeline;
     let span = |life: &PodLife<'_>| {
         let containers = life.born().pod.spec.iter().flat_map(|spec| &spec.containers);
         let spans =
-            containers.flat_map(|it| instances(&runs, life.uid, &it.name)).map(|run| (run.from_ns, run.until_ns));
+            containers.flat_map(|it| instances(&world.runs, life.uid, &it.name)).map(|run| (run.from_ns, run.until_ns));
         spans.reduce(|all, one| (all.0.min(one.0), all.1.max(one.1)))
     };
     let is_stateful =

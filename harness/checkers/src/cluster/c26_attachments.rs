@@ -2,7 +2,7 @@
 
 use super::World;
 use super::facts::{NODES, SECOND_NS, Timeline, node_is_ready, node_name, taints};
-use super::runs::{Runs, runs};
+use super::runs::Runs;
 use crate::findings::Findings;
 use faults::Ns;
 use record::{Guarantee, Verdict, VolumeChange, VolumeEvent};
@@ -18,7 +18,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     if events.is_empty() {
         return findings.verdict();
     }
-    let (timeline, runs) = (&world.timeline, runs(world));
+    let timeline = &world.timeline;
     let mut attached: BTreeSet<(&str, u32)> = BTreeSet::new();
     let mut staged: BTreeSet<(&str, u32)> = BTreeSet::new();
     let mut writers: BTreeMap<(&str, u32), BTreeSet<&str>> = BTreeMap::new();
@@ -33,7 +33,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
             VolumeChange::Detached => {
                 attached.remove(&(volume, event.node));
                 let pods = writers.remove(&(volume, event.node)).unwrap_or_default();
-                let user = pods.into_iter().find(|pod| is_running(&runs, pod, at_ns));
+                let user = pods.into_iter().find(|pod| is_running(&world.runs, pod, at_ns));
                 let used = user.map(|pod| format!("a container of the pod {pod} ran"));
                 let used = used.or_else(|| staged.contains(&(volume, event.node)).then(|| "it was mounted".to_owned()));
                 let used = used.filter(|_| !may_force(world, timeline, event));
@@ -47,7 +47,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
                 staged.remove(&(volume, event.node));
                 continue;
             }
-            VolumeChange::Unmounted { pod_uid } => is_running(&runs, pod_uid, at_ns)
+            VolumeChange::Unmounted { pod_uid } => is_running(&world.runs, pod_uid, at_ns)
                 .then(|| format!("was unmounted on {node} while a container of the pod {pod_uid} ran")),
             VolumeChange::Written { pod_uid, .. } => {
                 writers.entry((volume, event.node)).or_default().insert(pod_uid);

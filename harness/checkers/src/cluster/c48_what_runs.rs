@@ -4,8 +4,7 @@ use super::facts::{
     NODES, PodLife, SECOND_NS, Timeline, Version, deletion_grace_ns, grace_ns, is_active, is_sidecar, is_terminating,
     node_name, pod_node,
 };
-use super::runs::{Run, Runs, instances, runs};
-use super::troubles::Troubles;
+use super::runs::{Run, instances};
 use super::workloads::{BACKOFF_NS, has_foreign_finalizer, images_exist};
 use super::{Pod, World};
 use crate::findings::Findings;
@@ -34,30 +33,22 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     let timeline = &world.timeline;
     let lives = &world.lives;
     let by_uid: BTreeMap<&str, &PodLife<'_>> = lives.iter().map(|life| (life.uid, life)).collect();
-    let troubles = Troubles::new(world);
-    let runs = runs(world);
-    for run in runs.values().flatten() {
+    for run in world.runs.values().flatten() {
         findings.tested(1);
-        leftover(world, run, by_uid.get(run.container.pod_uid.as_str()).copied(), &troubles, &mut findings);
+        leftover(world, run, by_uid.get(run.container.pod_uid.as_str()).copied(), &mut findings);
     }
-    for instances in runs.values() {
+    for instances in world.runs.values() {
         twice(instances, &mut findings);
     }
     for life in lives {
-        missing(world, life, &runs, &troubles, &mut findings);
-        terminating(world, life, timeline, &troubles, &mut findings);
+        missing(world, life, &mut findings);
+        terminating(world, life, timeline, &mut findings);
     }
     findings.verdict()
 }
 
 /// Judges an instance of a container by whether its pod still had to run.
-fn leftover(
-    world: &World<'_>,
-    run: &Run<'_>,
-    life: Option<&PodLife<'_>>,
-    troubles: &Troubles,
-    findings: &mut Findings,
-) {
+fn leftover(world: &World<'_>, run: &Run<'_>, life: Option<&PodLife<'_>>, findings: &mut Findings) {
     let Container { node, pod_uid, name, id, .. } = run.container;
     let said = || format!("container {name} ({id}) of pod {pod_uid} on {}", node_name(*node));
     let (over_ns, why) = match life {
@@ -73,7 +64,7 @@ fn leftover(
             (over.0, format!("{}, which {}", life.key, over.1))
         }
     };
-    let calm_ns = troubles.longest_calm_ns(Some(*node), over_ns.max(run.from_ns), run.until_ns);
+    let calm_ns = world.troubles.longest_calm_ns(Some(*node), over_ns.max(run.from_ns), run.until_ns);
     findings.took(calm_ns);
     if calm_ns > CONVERGE_NS {
         let (over_s, until_s) = (over_ns / SECOND_NS, run.until_ns / SECOND_NS);
@@ -120,7 +111,7 @@ fn twice(instances: &[Run<'_>], findings: &mut Findings) {
 }
 
 /// Judges the containers that a pod should have, from its binding until it has ended or is being deleted.
-fn missing(world: &World<'_>, life: &PodLife<'_>, runs: &Runs<'_>, troubles: &Troubles, findings: &mut Findings) {
+fn missing(world: &World<'_>, life: &PodLife<'_>, findings: &mut Findings) {
     let Some(bound) = life.first(|pod| !pod_node(pod).is_empty()) else { return };
     let Some((spec, node)) = bound.pod.spec.as_ref().zip(world.node_of(bound.pod)) else { return };
     if !images_exist(Some(spec)) {
@@ -132,7 +123,7 @@ fn missing(world: &World<'_>, life: &PodLife<'_>, runs: &Runs<'_>, troubles: &Tr
     let preparing: Vec<&Run<'_>> = initial
         .clone()
         .filter(|container| !is_sidecar(container))
-        .flat_map(|container| instances(runs, life.uid, &container.name))
+        .flat_map(|container| instances(&world.runs, life.uid, &container.name))
         .collect();
     let policy = spec.restart_policy.as_deref().unwrap_or("Always");
     let sidecars = initial.filter(|container| is_sidecar(container));
@@ -140,10 +131,10 @@ fn missing(world: &World<'_>, life: &PodLife<'_>, runs: &Runs<'_>, troubles: &Tr
     for (container, policy) in wanted {
         findings.tested(1);
         for (from_ns, until_ns) in
-            absences(instances(runs, life.uid, &container.name), &preparing, policy, (bound.at_ns, until_ns))
+            absences(instances(&world.runs, life.uid, &container.name), &preparing, policy, (bound.at_ns, until_ns))
         {
             let calm_ns =
-                troubles.longest_calm_ns(Some(node), from_ns.max(driver_answers_ns(world, bound.pod)), until_ns);
+                world.troubles.longest_calm_ns(Some(node), from_ns.max(driver_answers_ns(world, bound.pod)), until_ns);
             findings.took(calm_ns);
             if calm_ns > CONVERGE_NS {
                 let (from_s, until_s) = (from_ns / SECOND_NS, until_ns / SECOND_NS);
@@ -216,13 +207,7 @@ fn driver_answers_ns(world: &World<'_>, pod: &Pod) -> Ns {
 }
 
 /// Judges how long a pod was terminating after its grace period.
-fn terminating(
-    world: &World<'_>,
-    life: &PodLife<'_>,
-    timeline: &Timeline<'_>,
-    troubles: &Troubles,
-    findings: &mut Findings,
-) {
+fn terminating(world: &World<'_>, life: &PodLife<'_>, timeline: &Timeline<'_>, findings: &mut Findings) {
     let Some(deleted) = life.first(is_terminating) else { return };
     let is_free = |pod: &Pod| is_terminating(pod) && !has_foreign_finalizer(&pod.metadata);
     let free = life.versions.iter().rev().take_while(|it| is_free(it.pod)).last();
@@ -234,8 +219,11 @@ fn terminating(
     let extra_ns = if has_node || node.is_empty() { 0 } else { COLLECTION_NS };
     let from_ns = free.at_ns.max(deleted.at_ns + deletion_grace_ns(last.pod).unwrap_or(0)) + extra_ns;
     let until_ns = life.until_ns(world);
-    let calm_ns =
-        troubles.longest_calm_ns(world.node_of(last.pod), from_ns.max(driver_answers_ns(world, last.pod)), until_ns);
+    let calm_ns = world.troubles.longest_calm_ns(
+        world.node_of(last.pod),
+        from_ns.max(driver_answers_ns(world, last.pod)),
+        until_ns,
+    );
     findings.took(calm_ns);
     if calm_ns > CONVERGE_NS {
         let text = format!(

@@ -2,9 +2,8 @@
 //! come to be unready.
 
 use super::facts::{
-    DETECTION_NS, NODES, PodLife, SECOND_NS, Timeline, is_ready, node_condition, node_is_ready, node_name, pod_node,
+    DETECTION_NS, NODES, SECOND_NS, Timeline, is_ready, node_condition, node_is_ready, node_name, pod_node,
 };
-use super::troubles::Troubles;
 use super::{Commit, Node, World};
 use crate::findings::Findings;
 use faults::Ns;
@@ -18,14 +17,13 @@ use record::{CONVERGE_NS, ClusterEvent, Guarantee, Verdict};
 /// - While a node is silent, no pod on it stays ready for longer than that either. A new leader has to detect the silence again.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C51);
-    let (timeline, troubles) = (&world.timeline, Troubles::new(world));
-    let lives = &world.lives;
+    let timeline = &world.timeline;
     for node in 0..world.cluster.nodes {
         for silence in silences(world, timeline, &node_name(node)) {
-            ready_pods(lives, &node_name(node), silence, &troubles, &mut findings);
+            ready_pods(world, &node_name(node), silence, &mut findings);
         }
         let history = timeline.history(&format!("{NODES}{}", node_name(node)));
-        for (from_ns, until_ns, up) in runs(world, node) {
+        for (from_ns, until_ns, up) in agent_periods(world, node) {
             findings.tested(1);
             for (state, since_ns, over_ns) in states(history, from_ns, until_ns) {
                 let (of, extra_ns, wrong) = match (up, state) {
@@ -35,7 +33,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
                     (true, NodeState::Ready | NodeState::Removed)
                     | (false, NodeState::Unready | NodeState::Missing | NodeState::Removed) => continue,
                 };
-                let calm_ns = troubles.longest_calm_ns(of, since_ns, over_ns).saturating_sub(extra_ns);
+                let calm_ns = world.troubles.longest_calm_ns(of, since_ns, over_ns).saturating_sub(extra_ns);
                 findings.took(calm_ns);
                 if calm_ns > CONVERGE_NS {
                     let (since_s, over_s) = (since_ns / SECOND_NS, over_ns / SECOND_NS);
@@ -62,21 +60,15 @@ fn silences(world: &World<'_>, timeline: &Timeline<'_>, node: &str) -> Vec<(Ns, 
     starts.map(silence).collect()
 }
 
-fn ready_pods(
-    lives: &[PodLife<'_>],
-    node: &str,
-    (from_ns, until_ns): (Ns, Ns),
-    troubles: &Troubles,
-    findings: &mut Findings,
-) {
-    for life in lives {
+fn ready_pods(world: &World<'_>, node: &str, (from_ns, until_ns): (Ns, Ns), findings: &mut Findings) {
+    for life in &world.lives {
         let (before, after) = life.versions.split_at(life.versions.partition_point(|it| it.at_ns <= from_ns));
         if !before.last().is_some_and(|it| pod_node(it.pod) == node && is_ready(it.pod)) {
             continue;
         }
         let unready_ns = after.iter().find(|it| !is_ready(it.pod)).map(|it| it.at_ns).or(life.gone.map(|gone| gone.0));
         let over_ns = unready_ns.map_or(until_ns, |at_ns| at_ns.min(until_ns));
-        if troubles.longest_calm_ns(None, from_ns, over_ns) > DETECTION_NS + CONVERGE_NS {
+        if world.troubles.longest_calm_ns(None, from_ns, over_ns) > DETECTION_NS + CONVERGE_NS {
             let (from_s, over_s) = (from_ns / SECOND_NS, over_ns / SECOND_NS);
             findings.violated(
                 over_ns,
@@ -87,7 +79,7 @@ fn ready_pods(
 }
 
 /// Returns the times from each start or end of an agent to the next, and whether it ran.
-fn runs(world: &World<'_>, of: u32) -> Vec<(Ns, Ns, bool)> {
+fn agent_periods(world: &World<'_>, of: u32) -> Vec<(Ns, Ns, bool)> {
     let turns = world.record.cluster.sights.iter().filter_map(|sight| match sight {
         ClusterEvent::Agent { at_ns, node, up } if *node == of => Some((*at_ns, *up)),
         _ => None,

@@ -3,7 +3,7 @@
 
 use super::World;
 use super::facts::{NODES, PodLife, SECOND_NS, Timeline, grace_ns, is_active, pod_node, pod_phase};
-use super::runs::{Run, Runs, instances, runs};
+use super::runs::{Run, instances};
 use super::workloads::users_name;
 use crate::findings::Findings;
 use faults::{Kind, Ns};
@@ -19,23 +19,23 @@ const SAVE_AGAIN_NS: Ns = 10 * SECOND_NS;
 /// - With the same exceptions, a pod that is bound and has not ended leaves the store only after it was terminating.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C53);
-    let (timeline, runs) = (&world.timeline, runs(world));
+    let timeline = &world.timeline;
     for life in &world.lives {
-        success(world, life, &runs, &mut findings);
+        success(world, life, &mut findings);
         if !is_forced(world, life, timeline) {
-            last_containers(world, life, &runs, &mut findings);
+            last_containers(world, life, &mut findings);
             termination(life, &mut findings);
         }
     }
     findings.verdict()
 }
 
-fn success(world: &World<'_>, life: &PodLife<'_>, runs: &Runs<'_>, findings: &mut Findings) {
+fn success(world: &World<'_>, life: &PodLife<'_>, findings: &mut Findings) {
     let Some(succeeded) = life.first(|pod| pod_phase(pod) == "Succeeded") else { return };
     findings.tested(1);
     let by_ns = succeeded.at_ns + world.record.slack_ns;
     for container in succeeded.pod.spec.iter().flat_map(|spec| &spec.containers) {
-        let what = match instances(runs, life.uid, &container.name).iter().rfind(|run| run.from_ns <= by_ns) {
+        let what = match instances(&world.runs, life.uid, &container.name).iter().rfind(|run| run.from_ns <= by_ns) {
             None => "had never run".to_owned(),
             Some(run) if run.until_ns > by_ns => "still ran".to_owned(),
             Some(run) => match run.code {
@@ -80,12 +80,12 @@ fn termination(life: &PodLife<'_>, findings: &mut Findings) {
 }
 
 /// Checks that no container runs when its pod becomes Failed, and when it is removed.
-fn last_containers(world: &World<'_>, life: &PodLife<'_>, runs: &Runs<'_>, findings: &mut Findings) {
+fn last_containers(world: &World<'_>, life: &PodLife<'_>, findings: &mut Findings) {
     let Some(spec) = &life.last().pod.spec else { return };
     let failed = life.first(|pod| pod_phase(pod) == "Failed").map(|it| ((it.at_ns, it.revision), "failed"));
     for ((end_ns, revision), end) in failed.into_iter().chain(life.gone.map(|gone| (gone, "was removed"))) {
         let containers = spec.containers.iter().chain(spec.init_containers.iter().flatten());
-        let all = containers.flat_map(|container| instances(runs, life.uid, &container.name));
+        let all = containers.flat_map(|container| instances(&world.runs, life.uid, &container.name));
         for run in all.filter(|run| run.from_ns <= end_ns) {
             findings.tested(1);
             if run.until_ns > end_ns + world.record.slack_ns {

@@ -4,8 +4,6 @@
 use super::World;
 use super::c64_configuration::versions;
 use super::facts::{SECOND_NS, Timeline, node_name};
-use super::runs::runs;
-use super::troubles::Troubles;
 use crate::findings::Findings;
 use record::{Guarantee, READER, REFRESH_NS, Source, Verdict};
 
@@ -13,25 +11,24 @@ use record::{Guarantee, READER, REFRESH_NS, Source, Verdict};
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C65);
     if !world.record.cluster.end.pod_folders.is_empty() {
-        let (timeline, troubles) = (&world.timeline, Troubles::new(world));
-        stale_volumes(world, timeline, &troubles, &mut findings);
-        leftovers(world, &troubles, &mut findings);
+        let timeline = &world.timeline;
+        stale_volumes(world, timeline, &mut findings);
+        leftovers(world, &mut findings);
     }
     findings.verdict()
 }
 
 /// Judges how long each running reader lacked each version of a source that was edited. An immutable one is never updated.
-fn stale_volumes(world: &World<'_>, timeline: &Timeline<'_>, troubles: &Troubles, findings: &mut Findings) {
-    let runs = runs(world);
+fn stale_volumes(world: &World<'_>, timeline: &Timeline<'_>, findings: &mut Findings) {
     for source in [Source::Settings, Source::Password] {
         let versions = versions(world, timeline, source);
         let readings = world.record.cluster.readings.iter().filter(|it| it.source == source && !it.is_environment);
-        for run in runs.values().flatten().filter(|run| run.container.name == READER) {
+        for run in world.runs.values().flatten().filter(|run| run.container.name == READER) {
             let (uid, node) = (&run.container.pod_uid, run.container.node);
             for version in versions.iter().filter(|it| it.from_ns < run.until_ns && it.until_ns > run.from_ns) {
                 let arrival = readings.clone().find(|it| it.pod_uid == *uid && it.data == version.data);
                 let until_ns = version.until_ns.min(run.until_ns).min(arrival.map_or(u64::MAX, |it| it.at_ns));
-                let calm_ns = troubles.longest_calm_ns(Some(node), version.from_ns.max(run.from_ns), until_ns);
+                let calm_ns = world.troubles.longest_calm_ns(Some(node), version.from_ns.max(run.from_ns), until_ns);
                 findings.tested(1);
                 findings.took(calm_ns);
                 if calm_ns > REFRESH_NS {
@@ -45,13 +42,13 @@ fn stale_volumes(world: &World<'_>, timeline: &Timeline<'_>, troubles: &Troubles
 }
 
 /// Judges the pods that are gone by what the nodes have at the end.
-fn leftovers(world: &World<'_>, troubles: &Troubles, findings: &mut Findings) {
+fn leftovers(world: &World<'_>, findings: &mut Findings) {
     let ended_ns = world.record.ended_ns;
     for life in &world.lives {
         let Some(((gone_ns, _), node)) = life.gone.zip(world.node_of(life.last().pod)) else { continue };
         let Some(folders) = world.record.cluster.end.pod_folders.get(&node) else { continue };
         findings.tested(1);
-        if folders.contains(life.uid) && troubles.longest_calm_ns(Some(node), gone_ns, ended_ns) > REFRESH_NS {
+        if folders.contains(life.uid) && world.troubles.longest_calm_ns(Some(node), gone_ns, ended_ns) > REFRESH_NS {
             let (node, gone_s) = (node_name(node), gone_ns / SECOND_NS);
             let text = format!("{node} still has files of {} ({}), which is gone since {gone_s} s", life.key, life.uid);
             findings.violated(ended_ns, text);

@@ -2,8 +2,7 @@
 
 use super::facts::{NODES, PodLife, SECOND_NS, is_active, is_ready, node_is_ready, pod_node};
 use super::objects::ContainerStatus;
-use super::runs::{Run, Runs, instances, runs};
-use super::troubles::Troubles;
+use super::runs::{Run, Runs, instances};
 use super::{Object, Pod, World};
 use crate::findings::Findings;
 use api::core::v1::Container;
@@ -21,19 +20,18 @@ const REPORT_NS: Ns = 30 * SECOND_NS;
 /// - A pod whose containers have ended for good is not active any more.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C68);
-    let (timeline, runs, troubles, ended_ns) =
-        (&world.timeline, runs(world), Troubles::new(world), world.record.ended_ns);
+    let (timeline, ended_ns) = (&world.timeline, world.record.ended_ns);
     for life in world.lives.iter().filter(|life| life.gone.is_none() && is_active(life.last().pod)) {
         let pod = life.last().pod;
         let Some(node) = world.node_of(pod) else { continue };
         let is_up =
             timeline.at_end(&format!("{NODES}{}", pod_node(pod))).and_then(Object::node).is_some_and(node_is_ready);
-        let calm_ns = troubles.longest_calm_ns(Some(node), ended_ns.saturating_sub(CONVERGE_NS), ended_ns);
+        let calm_ns = world.troubles.longest_calm_ns(Some(node), ended_ns.saturating_sub(CONVERGE_NS), ended_ns);
         if !is_up || calm_ns < CONVERGE_NS {
             continue;
         }
         let keeps_count = !world.lost_disk(node, life.born().at_ns, ended_ns);
-        let Some(wrong) = differences(life, &runs, ended_ns, keeps_count) else { continue };
+        let Some(wrong) = differences(life, &world.runs, ended_ns, keeps_count) else { continue };
         findings.tested(1);
         wrong.into_iter().for_each(|what| findings.violated(ended_ns, format!("{} ({}) {what}", life.key, life.uid)));
     }

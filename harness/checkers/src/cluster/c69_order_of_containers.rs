@@ -2,7 +2,7 @@
 
 use super::World;
 use super::facts::{PodLife, SECOND_NS, deletion_grace_ns, grace_ns, is_active, is_sidecar, is_terminating};
-use super::runs::{Run, Runs, instances, runs};
+use super::runs::{Run, instances};
 use crate::findings::Findings;
 use api::core::v1::{Container, PodSpec};
 use faults::{Kind, Ns};
@@ -21,7 +21,6 @@ const BACKOFF_NS: Ns = 8 * SECOND_NS;
 /// - A sidecar gets it only when the regular containers have ended, or the grace period has.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C69);
-    let runs = runs(world);
     let mut signalled: BTreeMap<&str, Ns> = BTreeMap::new();
     let mut losses: Vec<(u32, Ns)> = Vec::new();
     for sight in &world.record.cluster.sights {
@@ -35,7 +34,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     }
     for life in &world.lives {
         let Some(spec) = life.born().pod.spec.as_deref() else { continue };
-        let pod = Containers { world, life, spec, runs: &runs, losses: &losses };
+        let pod = Containers { world, life, spec, losses: &losses };
         for container in pod.all() {
             for run in pod.instances(container) {
                 findings.tested(1);
@@ -59,7 +58,6 @@ struct Containers<'a> {
     life: &'a PodLife<'a>,
     /// The first version of its spec.
     spec: &'a PodSpec,
-    runs: &'a Runs<'a>,
     /// The times at which nodes lost their containers.
     losses: &'a [(u32, Ns)],
 }
@@ -74,7 +72,7 @@ impl<'a> Containers<'a> {
     }
 
     fn instances(&self, container: &'a Container) -> &'a [Run<'a>] {
-        instances(self.runs, self.life.uid, &container.name)
+        instances(&self.world.runs, self.life.uid, &container.name)
     }
 
     fn wrong_start(&self, container: &'a Container, run: &Run<'_>) -> Option<String> {

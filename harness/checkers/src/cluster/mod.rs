@@ -113,6 +113,9 @@ pub(crate) struct World<'a> {
     pub(crate) timeline: Timeline<'a>,
     /// The lives of all pods, by key and then in order of time.
     pub(crate) lives: Vec<PodLife<'a>>,
+    /// The containers that really ran.
+    pub(crate) runs: runs::Runs<'a>,
+    pub(crate) troubles: troubles::Troubles,
     /// All changes of fences, in order of revision.
     pub(crate) fences: Vec<facts::FenceCommit<'a>>,
     /// Start of the quiet phase: afterwards no fault is active except frozen members, and users write nothing.
@@ -130,7 +133,8 @@ impl World<'_> {
         let commits = &objects::commits(log, SAMPLE_NS + record.slack_ns);
         let timeline = Timeline::new(commits);
         let (lives, fences, frozen) = (facts::pod_lives(&timeline), facts::fences(log), record.frozen_members());
-        Some(read(&World { record, cluster, commits, timeline, lives, fences, quiet_ns, frozen }))
+        let (runs, troubles) = (runs::runs(record), troubles::Troubles::new(record, cluster.nodes));
+        Some(read(&World { record, cluster, commits, timeline, lives, runs, troubles, fences, quiet_ns, frozen }))
     }
 
     /// Returns the longest time until a change in the store is observed.

@@ -1,8 +1,7 @@
 //! The containers that really ran, as the harness observed them.
 
-use super::World;
 use faults::Ns;
-use record::{ClusterEvent, Container};
+use record::{ClusterEvent, Container, Record};
 use std::collections::BTreeMap;
 
 /// One instance of a container, from its start to its end.
@@ -19,13 +18,13 @@ pub(crate) struct Run<'a> {
 pub(crate) type Runs<'a> = BTreeMap<(&'a str, &'a str), Vec<Run<'a>>>;
 
 /// Collects the instances of all containers of a trial.
-pub(crate) fn runs<'a>(world: &World<'a>) -> Runs<'a> {
+pub(crate) fn runs<'a>(record: &'a Record) -> Runs<'a> {
     let mut running: BTreeMap<(u32, &str), Run<'a>> = BTreeMap::new();
     let mut over: Vec<Run<'a>> = Vec::new();
-    for sight in &world.record.cluster.sights {
+    for sight in &record.cluster.sights {
         match sight {
             ClusterEvent::Started(container) => {
-                let run = Run { container, from_ns: container.at_ns, until_ns: world.record.ended_ns, code: None };
+                let run = Run { container, from_ns: container.at_ns, until_ns: record.ended_ns, code: None };
                 running.entry((container.node, &container.id)).or_insert(run);
             }
             ClusterEvent::Exited { container, code } => {

@@ -1,8 +1,7 @@
 //! When a node or the control plane has trouble, so that nothing can be expected of it.
 
-use super::World;
 use faults::Ns;
-use record::ClusterEvent;
+use record::{ClusterEvent, Record};
 use std::collections::BTreeMap;
 
 /// The times at which something strikes a node or the control plane, by node, in order. `None` stands for the control
@@ -10,19 +9,19 @@ use std::collections::BTreeMap;
 pub(crate) struct Troubles(BTreeMap<Option<u32>, Vec<(Ns, Ns)>>);
 
 impl Troubles {
-    pub(crate) fn new(world: &World<'_>) -> Self {
-        let ended_ns = world.record.ended_ns;
+    pub(crate) fn new(record: &Record, nodes: u32) -> Self {
+        let ended_ns = record.ended_ns;
         let of = |node: Option<u32>| {
-            let strikes = world.record.strikes.iter();
+            let strikes = record.strikes.iter();
             let strikes =
                 strikes.filter(|it| !it.members.is_empty() || node.is_some_and(|node| it.nodes.contains(&node)));
             // The other members have to do without a frozen minority.
             let strikes = strikes.map(|it| (it.from_ns, if it.is_frozen(ended_ns) { it.from_ns } else { it.until_ns }));
-            let mut troubles: Vec<(Ns, Ns)> = strikes.chain(outages(world, node)).collect();
+            let mut troubles: Vec<(Ns, Ns)> = strikes.chain(outages(record, node)).collect();
             troubles.sort_unstable();
             (node, troubles)
         };
-        Self((0..world.cluster.nodes).map(Some).chain([None]).map(of).collect())
+        Self((0..nodes).map(Some).chain([None]).map(of).collect())
     }
 
     /// Returns the longest time without trouble in this interval.
@@ -40,15 +39,15 @@ impl Troubles {
 }
 
 /// Returns the times at which a node's agent was down.
-fn outages(world: &World<'_>, of: Option<u32>) -> Vec<(Ns, Ns)> {
+fn outages(record: &Record, of: Option<u32>) -> Vec<(Ns, Ns)> {
     let mut outages: Vec<(Ns, Ns)> = Vec::new();
-    for sight in &world.record.cluster.sights {
+    for sight in &record.cluster.sights {
         let ClusterEvent::Agent { at_ns, node, up } = sight else { continue };
         if Some(*node) != of {
             continue;
         }
         match (up, outages.last_mut()) {
-            (false, _) => outages.push((*at_ns, world.record.ended_ns)),
+            (false, _) => outages.push((*at_ns, record.ended_ns)),
             (true, Some(last)) => last.1 = *at_ns,
             // The agent joins late.
             (true, None) => outages.push((0, *at_ns)),
@@ -70,7 +69,7 @@ mod tests {
         history.strike(Kind::PartitionOne, 100, 120).members = vec![0];
         history.strike(Kind::NodeLink, 150, 200).nodes = vec![1];
         history.at(220).agent(0, false).at(230).agent(0, true);
-        let troubles = history.read(Troubles::new);
+        let troubles = Troubles::new(&history.record, 3);
         let calm_s =
             |node, from_s, until_s| troubles.longest_calm_ns(node, seconds(from_s), seconds(until_s)) / seconds(1);
         assert_eq!([calm_s(None, 90, 300), calm_s(Some(0), 90, 300), calm_s(Some(1), 90, 300)], [180, 100, 100]);
