@@ -23,7 +23,8 @@ const PROBE_PERIOD_S: i64 = 10;
 /// its ReplicaSets are as many as it wants, all ready and with the images of its template. The time limit is extended
 /// by the interval of the readiness probes and by `minReadySeconds` for each round of the rolling update. Crashed containers and pods that fit
 /// on no node are excused as in C19. If the template cannot run, the rollout is also over when the status says so. For
-/// that, the limit is extended by the progress deadline and by the possible skew of clocks.
+/// that, the limit is extended by the progress deadline and by the possible skew of clocks. As in Kubernetes, a rollout
+/// that has completed at zero replicas stays complete when the Deployment is scaled up, and has no deadline any more.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C21);
     let deployments = deployments_of_sets(world);
@@ -62,6 +63,8 @@ enum RolloutState {
     Complete,
     /// The status reports that there was no progress for too long.
     Exceeded,
+    /// The rollout completed without any pods, and the Deployment has only been scaled since.
+    ScaledFromZero,
 }
 
 struct Rollout<'a> {
@@ -69,6 +72,8 @@ struct Rollout<'a> {
     spec: &'a DeploymentSpec,
     generation: i64,
     runs: bool,
+    /// True if this or an earlier spec had no replicas.
+    was_empty: bool,
     told: RolloutState,
     pods: Pods,
     /// Ready active pods with the images of the last template.
@@ -85,11 +90,13 @@ impl Rollout<'_> {
         let wanted = deployment_size(self.spec);
         let all = |count: Option<i32>| i64::from(count.unwrap_or(0)) == wanted;
         let progressing = status.conditions.iter().flatten().find(|condition| condition.type_ == "Progressing");
-        if all(status.replicas) && all(status.updated_replicas) && all(status.available_replicas) {
+        let is_updated = all(status.replicas) && all(status.updated_replicas);
+        let reason = progressing.and_then(|progressing| progressing.reason.as_deref());
+        if is_updated && all(status.available_replicas) {
             RolloutState::Complete
-        } else if progressing.is_some_and(|progressing| {
-            progressing.status == "False" && progressing.reason.as_deref() == Some("ProgressDeadlineExceeded")
-        }) {
+        } else if is_updated && self.was_empty && reason == Some("NewReplicaSetAvailable") {
+            RolloutState::ScaledFromZero
+        } else if reason == Some("ProgressDeadlineExceeded") && progressing.is_some_and(|it| it.status == "False") {
             RolloutState::Exceeded
         } else {
             RolloutState::Underway
@@ -101,7 +108,7 @@ impl Rollout<'_> {
         let over = match self.told {
             RolloutState::Underway => false,
             RolloutState::Complete => self.pods.active == wanted && self.updated == wanted,
-            RolloutState::Exceeded => !self.runs,
+            RolloutState::Exceeded | RolloutState::ScaledFromZero => !self.runs,
         };
         self.settling.is(at_ns, over);
     }
@@ -138,12 +145,16 @@ impl Rollout<'_> {
 /// change.
 fn last_specs<'a>(world: &'a World<'_>) -> BTreeMap<&'a str, Rollout<'a>> {
     let mut last: BTreeMap<&str, Rollout<'a>> = BTreeMap::new();
+    let mut emptied: BTreeSet<&str> = BTreeSet::new();
     for commit in world.commits {
         if let Some(gone) = commit.old.as_deref().filter(|_| commit.removes()) {
             last.remove(gone.uid());
         }
         let Some(Object::Deployment(deployment)) = commit.new.as_deref() else { continue };
         let uid = uid_of(&deployment.metadata);
+        if deployment.spec.as_deref().is_some_and(|spec| deployment_size(spec) == 0) {
+            emptied.insert(uid);
+        }
         let Some(spec) =
             deployment.spec.as_deref().filter(|spec| !is_going(&deployment.metadata) && spec.paused != Some(true))
         else {
@@ -157,8 +168,8 @@ fn last_specs<'a>(world: &'a World<'_>) -> BTreeMap<&'a str, Rollout<'a>> {
         settling.not_before(commit.at_ns);
         let generation = deployment.metadata.generation.unwrap_or(0);
         let (runs, told) = (can_run(Some(&spec.template)), RolloutState::Underway);
-        let (key, pods, updated) = (&*commit.key, Pods::default(), 0);
-        last.insert(uid, Rollout { key, spec, generation, runs, told, pods, updated, settling });
+        let (key, pods, updated, was_empty) = (&*commit.key, Pods::default(), 0, emptied.contains(uid));
+        last.insert(uid, Rollout { key, spec, generation, runs, was_empty, told, pods, updated, settling });
     }
     last
 }
@@ -267,6 +278,22 @@ mod tests {
         report(200).passes(check, Guarantee::C21, 1);
         report(201).flags(check, "converged only at 201000000000 ns, expected from 140000000000 ns on");
         history("hollow/missing:2").flags(check, "not converged by 600000000000 ns");
+    }
+
+    #[test]
+    fn a_rollout_that_completed_at_zero_replicas_has_no_deadline() {
+        let scaled_from = |replicas: u32| {
+            let mut history = history("hollow/missing:2");
+            let spec = format!(r#""replicas":{replicas},"selector":{{}},"template":{{}}"#);
+            history
+                .put("apps/deployments/default/d", &format!(r#"{{"metadata":{{"uid":"uid-d"}},"spec":{{{spec}}}}}"#));
+            let condition = r#"{"type":"Progressing","status":"True","reason":"NewReplicaSetAvailable"}"#;
+            let status = format!(r#""replicas":1,"updatedReplicas":1,"conditions":[{condition}]"#);
+            deployment(&mut history, "hollow/missing:2", "", 2, &status);
+            history
+        };
+        scaled_from(0).passes(check, Guarantee::C21, 1);
+        scaled_from(2).flags(check, "status: Underway");
     }
 
     #[test]
