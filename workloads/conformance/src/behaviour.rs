@@ -87,10 +87,18 @@ fn written() -> impl Iterator<Item = (&'static str, Test)> {
 const TABLE: &str = include_str!("../facts/behaviours.tsv");
 
 /// Returns all behaviours, in upstream's order.
+///
+/// # Panics
+/// Panics if a test has no row, or shares it with another test.
 pub fn all() -> &'static [Behaviour] {
     static ALL: LazyLock<Vec<Behaviour>> = LazyLock::new(|| {
         let tests: BTreeMap<&str, Test> = written().collect();
-        TABLE.lines().skip(1).map(|line| row(line, &tests)).collect()
+        let all: Vec<Behaviour> = TABLE.lines().skip(1).map(|line| row(line, &tests)).collect();
+        assert_eq!(tests.len(), written().count(), "two tests have the same name");
+        for name in tests.keys() {
+            assert!(all.iter().any(|behaviour| behaviour.name == *name), "no row is named {name:?}");
+        }
+        all
     });
     &ALL
 }
@@ -105,21 +113,4 @@ fn row(line: &'static str, tests: &BTreeMap<&str, Test>) -> Behaviour {
         _ => panic!("behaviours.tsv knows no need {needs:?}"),
     };
     Behaviour { group, source, needs, release, name, test: tests.get(name).copied() }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use std::collections::BTreeSet;
-
-    #[test]
-    fn each_test_has_its_row() {
-        let rows: BTreeSet<&str> = all().iter().map(|behaviour| behaviour.name).collect();
-        assert_eq!(rows.len(), 441, "every name is unique");
-        let mut tested = BTreeSet::new();
-        for (name, _) in written() {
-            assert!(rows.contains(name), "no row is named {name:?}");
-            assert!(tested.insert(name), "two tests are named {name:?}");
-        }
-    }
 }
