@@ -37,7 +37,7 @@ use cli::{Mutants, Policy};
 use mirror::Mirror;
 use patch::{Edit, Patch};
 use record::Backend;
-use search::Search;
+use search::{Pending, Search};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -271,7 +271,7 @@ fn try_all(
         boards.insert(*method, Board::open(&board_of(root, *method), &sources)?);
     }
     let mut rows: Rows = methods.iter().map(|method| (*method, Vec::new())).collect();
-    let mut pending: Vec<(&Patch, String, SearchMethod)> = Vec::new();
+    let mut pending: Vec<Pending<'_>> = Vec::new();
     let called = |name: &str, method: SearchMethod| match methods {
         [_] => name.to_owned(),
         _ => format!("{name}, {}", method.name()),
@@ -296,23 +296,22 @@ fn try_all(
     }
     log.line(&format!("building one program with {} mutants", all.len()));
     let program = build(root, &mirror, all)?;
-    let mut search = Search::new(root, &program.path, setting);
-    for (at, (patch, hash, method)) in pending.iter().enumerate() {
-        let row = match program.broken.get(&patch.name) {
-            Some(why) => {
-                log.line(why);
-                Row::broken(patch, hash, setting.effort, why.clone())
-            }
-            None => search.run(patch, hash, *method)?,
-        };
-        let (name, result) = (called(&row.name, *method), row.result());
-        let place = format!("{}/{}", at + 1, pending.len());
-        log.line(&format!("{place} {name}: {result} ({} trials, {:.1} CPU s)", row.trials, row.cpu_s));
-        if let Some(board) = boards.get_mut(method) {
-            board.add(row.clone())?;
+    program.broken.values().for_each(|why| log.line(why));
+    let (count, mut finished) = (pending.len(), 0);
+    let mut done = |method: SearchMethod, row: Row| {
+        finished += 1;
+        let (name, result) = (called(&row.name, method), row.result());
+        log.line(&format!("{finished}/{count} {name}: {result} ({} trials, {:.1} CPU s)", row.trials, row.cpu_s));
+        rows.entry(method).or_default().push(row.clone());
+        boards.get_mut(&method).map_or(Ok(()), |board| board.add(row))
+    };
+    for (patch, hash, method) in &pending {
+        if let Some(why) = program.broken.get(&patch.name) {
+            done(*method, Row::broken(patch, hash, setting.effort, why.clone()))?;
         }
-        rows.entry(*method).or_default().push(row);
     }
+    pending.retain(|(patch, ..)| !program.broken.contains_key(&patch.name));
+    Search::new(root, &program.path, setting, pending.len()).run_all(&pending, done)?;
     rows.values_mut().for_each(|rows| rows.sort_by(|a, b| a.name.cmp(&b.name)));
     Ok(rows)
 }

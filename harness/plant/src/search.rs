@@ -10,33 +10,60 @@ use crate::{RunSummary, SearchLimits, SearchMethod, SearchSetting, switch, trial
 use anyhow::Context;
 use record::Case;
 use std::collections::BTreeMap;
-use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Mutex, PoisonError, mpsc};
+use std::{fs, iter, thread};
 
 /// Maximum number of smaller trials for shrinking one. The largest reductions need only a few dozen.
 const SHRINK_TRIES: u32 = 120;
+
+/// A search to do: a patch, its hash, and the method.
+pub type Pending<'a> = (&'a Patch, String, SearchMethod);
 
 /// Trials of one program.
 pub struct Search<'a> {
     root: &'a Path,
     program: &'a Path,
     setting: SearchSetting,
+    /// Number of searches that run at once, and of workers for each.
+    shares: (usize, usize),
     /// Hashes of the logs without any bug, by method, scenario and seed.
-    originals: BTreeMap<(SearchMethod, String), BTreeMap<u64, u64>>,
+    originals: Mutex<BTreeMap<(SearchMethod, String), BTreeMap<u64, u64>>>,
 }
 
 impl<'a> Search<'a> {
-    /// Creates the searches of a board.
-    pub fn new(root: &'a Path, program: &'a Path, setting: SearchSetting) -> Self {
-        Self { root, program, setting, originals: BTreeMap::new() }
+    /// Creates the searches of a board that has `count` to do.
+    pub fn new(root: &'a Path, program: &'a Path, setting: SearchSetting, count: usize) -> Self {
+        Self { root, program, setting, shares: shares(cli::jobs(setting.jobs), count), originals: Mutex::default() }
+    }
+
+    /// Does the searches side by side, and passes each result to `done` as it comes.
+    ///
+    /// # Errors
+    /// Fails if the program cannot be run or writes no result, or if `done` fails. Searches that have begun end first.
+    pub fn run_all(
+        &self,
+        pending: &[Pending<'_>],
+        mut done: impl FnMut(SearchMethod, Row) -> anyhow::Result<()>,
+    ) -> anyhow::Result<()> {
+        let next = AtomicUsize::new(0);
+        thread::scope(|scope| {
+            let (sender, results) = mpsc::sync_channel(0);
+            for _ in 0..self.shares.0 {
+                let sender = sender.clone();
+                let taken = iter::from_fn(|| pending.get(next.fetch_add(1, Ordering::Relaxed)));
+                let mut rows = taken.map(|(patch, hash, method)| (*method, self.run(patch, hash, *method)));
+                scope.spawn(move || rows.try_for_each(|row| sender.send(row).ok()));
+            }
+            drop(sender);
+            results.into_iter().try_for_each(|(method, row)| done(method, row?))
+        })
     }
 
     /// Searches for a mutant with one method.
-    ///
-    /// # Errors
-    /// Fails if the program cannot be run, or writes no result.
-    pub fn run(&mut self, patch: &Patch, hash: &str, method: SearchMethod) -> anyhow::Result<Row> {
+    fn run(&self, patch: &Patch, hash: &str, method: SearchMethod) -> anyhow::Result<Row> {
         let folder = trials_of(self.root, method).join(&patch.name);
         let reached = folder.join("reached");
         // A file of an earlier search would say that this one reached the bug.
@@ -61,9 +88,10 @@ impl<'a> Search<'a> {
     }
 
     /// Returns the seeds whose log differs from that without any bug.
-    fn changed(&mut self, patch: &Patch, method: SearchMethod, logs: &BTreeMap<u64, u64>) -> anyhow::Result<Vec<u64>> {
-        let key = (method, patch.scenario.clone());
-        let mut originals = self.originals.remove(&key).unwrap_or_default();
+    fn changed(&self, patch: &Patch, method: SearchMethod, logs: &BTreeMap<u64, u64>) -> anyhow::Result<Vec<u64>> {
+        // Held throughout, so that no trial runs twice and only one run writes to the folder.
+        let mut all = self.originals.lock().unwrap_or_else(PoisonError::into_inner);
+        let originals = all.entry((method, patch.scenario.clone())).or_default();
         let first = originals.last_key_value().map_or(1, |(last, _)| last + 1);
         let last = logs.last_key_value().map_or(0, |(last, _)| *last);
         if first <= last {
@@ -73,9 +101,7 @@ impl<'a> Search<'a> {
             originals.extend(finish(command, &folder)?.logs);
         }
         let differs = |seed: &u64| originals.get(seed) != logs.get(seed);
-        let changed = logs.keys().copied().filter(differs).collect();
-        self.originals.insert(key, originals);
-        Ok(changed)
+        Ok(logs.keys().copied().filter(differs).collect())
     }
 
     /// Returns the command for trials whose results go to `folder`.
@@ -84,7 +110,7 @@ impl<'a> Search<'a> {
         // The scenario may be a file in the checkout.
         command.current_dir(self.root).args(["run", "--scenario", scenario]);
         command.args(["--policy", method.policy.name(), "--backend", method.backend.name()]);
-        command.args(["--jobs", &cli::jobs(self.setting.jobs).to_string()]).arg("--out").arg(folder);
+        command.args(["--jobs", &self.shares.1.to_string()]).arg("--out").arg(folder);
         command
     }
 
@@ -99,14 +125,7 @@ impl<'a> Search<'a> {
         let mut command = Command::new(self.program);
         command.env(switch::BUG, &patch.name);
         command.arg("shrink").arg(&record).arg("--out").arg(&small);
-        command.args([
-            "--guarantee",
-            what,
-            "--tries",
-            &SHRINK_TRIES.to_string(),
-            "--jobs",
-            &cli::jobs(self.setting.jobs).to_string(),
-        ]);
+        command.args(["--guarantee", what, "--tries", &SHRINK_TRIES.to_string(), "--jobs", &self.shares.1.to_string()]);
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         let status = command.status().with_context(|| format!("cannot run {}", self.program.display()))?;
         if !status.success() {
@@ -115,6 +134,13 @@ impl<'a> Search<'a> {
         let case = Case::read(&small).with_context(|| format!("{} did not write a trial", self.program.display()))?;
         Ok(Some(case.faults.len()))
     }
+}
+
+/// Divides `jobs` workers among `count` searches: returns how many run at once, and the workers of each. Most bugs show in their
+/// first trial, which makes a second worker's trial useless, so a search gets several only if there are too few searches.
+fn shares(jobs: usize, count: usize) -> (usize, usize) {
+    let at_once = count.clamp(1, jobs);
+    (at_once, jobs / at_once)
 }
 
 /// Runs the trials of `command`, and returns their short result.
@@ -127,4 +153,14 @@ fn finish(mut command: Command, folder: &Path) -> anyhow::Result<RunSummary> {
     // The next run must not find this result.
     fs::remove_file(&brief).with_context(|| format!("cannot remove {}", brief.display()))?;
     serde_json::from_slice(&text).with_context(|| format!("cannot read {}", brief.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_search_gets_several_workers_only_if_there_are_few_searches() {
+        assert_eq!([179, 8, 3, 1, 0].map(|count| shares(8, count)), [(8, 1), (8, 1), (3, 2), (1, 8), (1, 8)]);
+    }
 }

@@ -125,6 +125,10 @@ impl Workspace {
     fn board(&self, words: &[&str]) -> (Option<i32>, String, Vec<String>) {
         let mut command = Command::new(env!("CARGO_BIN_EXE_plant"));
         command.args(words).current_dir(&self.0).env("CARGO", self.0.join("cargo"));
+        // One search at a time gives the runs an order.
+        if !words.contains(&"--jobs") {
+            command.args(["--jobs", "1"]);
+        }
         let output = command.env("HELPER", std::env::current_exe().unwrap()).output().unwrap();
         let mut done = Vec::new();
         for name in ["builds", "runs"] {
@@ -149,7 +153,8 @@ fn all_mutants_cost_one_build_and_are_run_within_their_budget_and_judged() {
     workspace.mutant("early", "C1, C2");
     workspace.mutant("late", "C1");
     workspace.mutant("nothing", "none");
-    let (code, printed, done) = workspace.board(&["--json", "--budget", "77", "--shrink"]);
+    let (code, printed, mut done) = workspace.board(&["--json", "--budget", "77", "--shrink", "--jobs", "2"]);
+    done.sort();
     assert_eq!(code, Some(0), "{printed}");
     assert_eq!(done, ["build", "says-early 77", "says-late 77", "says-nothing 77"]);
     let all: serde_json::Value = serde_json::Deserializer::from_str(&printed).into_iter().next().unwrap().unwrap();
@@ -172,7 +177,7 @@ fn all_mutants_cost_one_build_and_are_run_within_their_budget_and_judged() {
     let source = fs::read_to_string(workspace.0.join("cluster/x/src/lib.rs")).unwrap();
     assert!(source.contains("sound") && !source.contains("early"), "the checkout has no bug: {source}");
     let log = fs::read_to_string(workspace.0.join("target/mutants/board.log")).unwrap();
-    assert!(log.contains("2/3 says-late: found by C7, not as expected (30 trials, 1.5 CPU s)\n"), "{log}");
+    assert!(log.contains("/3 says-late: found by C7, not as expected (30 trials, 1.5 CPU s)\n"), "{log}");
 }
 
 #[test]
