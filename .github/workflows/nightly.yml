@@ -71,6 +71,8 @@ jobs:
         run: |
           cargo trial determinism --scenario store --seeds 5
           cargo trial determinism --scenario squall --seeds 3
+      - name: Examples in the documentation
+        run: cargo test --doc
 
   operators:
     runs-on: ubuntu-latest

@@ -12,6 +12,9 @@ LIGHT=(
 	-C 'llvm-args=-inline-threshold=45 -inlinehint-threshold=150 -force-attribute=optnone'
 )
 
+# The compiler's allocator takes a tenth of the page faults with huge pages.
+export MALLOC_CONF=thp:always,metadata_thp:always
+
 # The production build lints the libraries that are the same in both builds.
 case " $* " in
 *" --test "* | *" cluster/rt/"* | *" harness/sim/"* | *" harness/seatrial/"*) ;;

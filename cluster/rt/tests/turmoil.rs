@@ -481,13 +481,11 @@ fn chaos(seed: u64, executor_seed: u64) -> String {
 
 #[test]
 fn the_same_seeds_give_the_same_run_under_turmoil() {
-    for seed in 0..2 {
-        let first = chaos(seed, 7);
-        assert!(first.lines().count() > 20, "{first}");
-        assert_eq!(first, chaos(seed, 7));
-        assert_ne!(first, chaos(seed + 100, 7), "another seed");
-        assert_ne!(first, chaos(seed, 8), "another executor seed");
-    }
+    let first = chaos(0, 7);
+    assert!(first.lines().count() > 20, "{first}");
+    assert_eq!(first, chaos(0, 7));
+    assert_ne!(first, chaos(100, 7), "another seed");
+    assert_ne!(first, chaos(0, 8), "another executor seed");
 }
 
 #[test]

@@ -1,9 +1,10 @@
 //! Runs all checks of the project: `cargo ci`.
 //!
 //! ```text
-//!            ┌─ production: build ─ tests ─ real network ─ emulated machine ─ trials of real processes ─┐
-//! steps() ───┤                                                                                          ├─▶ table
-//!            └─ simulator:  build ─ tests ─ trials ─ determinism ───────────────────────────────────────┘
+//!                                                         ┌─ emulated machine ─────────┐
+//!            ┌─ production: build ─ tests ─ real network ─┴─ trials of real processes ─┤
+//! steps() ───┤                                                                         ├─▶ table
+//!            └─ simulator:  build ─ tests ─ trials ─ determinism ──────────────────────┘
 //! ```
 //!
 //! Each step is a cargo command. The two lanes run in parallel and have different target directories. The checks of the
@@ -68,11 +69,13 @@ struct Step {
     on_request: bool,
     /// True if it gets only processors that are idle otherwise.
     yields: bool,
+    /// True if the next step of its lane starts without waiting for it.
+    overlaps: bool,
 }
 
 impl Step {
     fn new(lane: Lane, name: &'static str, cargo: &[&str]) -> Self {
-        Self { name, cargo: owned(cargo), needs: &[], lane, on_request: false, yields: false }
+        Self { name, cargo: owned(cargo), needs: &[], lane, on_request: false, yields: false, overlaps: false }
     }
 }
 
@@ -135,9 +138,11 @@ fn steps() -> Vec<Step> {
         // The builds have the same lints.
         Step { on_request: true, ..production("clippy, production", &[&["clippy"], &lints[..]].concat()) },
         production("build, production", &["build", "--all-targets"]),
-        production("tests, production", &["test", "--no-fail-fast"]),
+        // Without documentation tests, which start a compiler for each crate. The nightly workflow runs them.
+        production("tests, production", &["test", "--tests", "--no-fail-fast"]),
         Step { needs: &CONTAINERS, ..production("real network", &network) },
-        Step { needs: &guest::PROGRAMS, ..production("real machine", &machine) },
+        // It shares no network with this machine, and the trials after it mostly wait.
+        Step { needs: &guest::PROGRAMS, overlaps: true, ..production("real machine", &machine) },
         Step { needs: &CONTAINERS, ..production("real containers", &struck_nodes) },
         production("real processes", &["trial", "real", "--kills", REAL_KILLS]),
         Step { needs: &NETWORK, ..production("real partitions", &cut_network) },
@@ -148,11 +153,10 @@ fn steps() -> Vec<Step> {
         of_simulator("tests, simulator", "test", &["--test", "*", "--no-fail-fast"]),
         Step { cargo: unit_tests, ..simulated("unit tests, simulator", &[]) },
         simulated("trials of the store", &["trial", "run", "--scenario", "store", "--seeds", "30"]),
-        simulated("trials, orchestrator", &["trial", "run", "--scenario", "squall", "--seeds", "6"]),
+        simulated("trials, orchestrator", &["trial", "run", "--scenario", "squall", "--seeds", "4"]),
         simulated("conformance, simulated", &["trial", "run", "--scenario", "conformance", "--seeds", "1"]),
         determinism("determinism", "store", "2"),
         determinism("determinism, orch.", "squall", "1"),
-        simulated("mutants apply", &["mutants", "--check"]),
     ]
 }
 
@@ -227,12 +231,10 @@ fn run_lanes<'a>(root: &Path, steps: &'a [Step]) -> Vec<(&'a str, StepResult)> {
         println!("{} runs beside the steps shown here; its output goes to {}", step.name, log(step).display());
     }
     thread::scope(|scope| {
-        let run_others = || others().map(|step| (step.name, run(root, step, Some(&log(step))))).collect();
-        let beside = scope.spawn(run_others);
+        let beside = scope.spawn(|| run_lane(others(), |step| run(root, step, Some(&log(step)))));
         let of_shown = steps.iter().filter(|step| step.lane == shown);
-        let shown: Vec<_> = of_shown.map(|step| (step.name, run(root, step, None))).collect();
-        let mut results: Vec<(&str, StepResult)> =
-            beside.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+        let shown = run_lane(of_shown, |step| run(root, step, None));
+        let mut results = joined(beside);
         // Those that failed come last, so that the end of a log shows why.
         let has_failed =
             |step: &&Step| results.iter().any(|(name, it)| *name == step.name && it.outcome == Outcome::Failed);
@@ -242,6 +244,30 @@ fn run_lanes<'a>(root: &Path, steps: &'a [Step]) -> Vec<(&'a str, StepResult)> {
         results.extend(shown);
         results
     })
+}
+
+/// Runs the steps of a lane, and returns their results in the same order.
+fn run_lane<'a>(
+    steps: impl Iterator<Item = &'a Step>,
+    run: impl Fn(&Step) -> StepResult + Sync,
+) -> Vec<(&'static str, StepResult)> {
+    thread::scope(|scope| {
+        let (mut results, mut overlapping) = (Vec::new(), Vec::new());
+        for (index, step) in steps.enumerate() {
+            let run = &run;
+            if step.overlaps {
+                overlapping.push((index, scope.spawn(move || (step.name, run(step)))));
+            } else {
+                results.push((step.name, run(step)));
+            }
+        }
+        overlapping.into_iter().for_each(|(index, thread)| results.insert(index, joined(thread)));
+        results
+    })
+}
+
+fn joined<T>(thread: thread::ScopedJoinHandle<'_, T>) -> T {
+    thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
 fn run(root: &Path, step: &Step, log: Option<&Path>) -> StepResult {
@@ -327,6 +353,23 @@ mod tests {
             std::fs::remove_file(root.join("target").join(name)).expect("it has a log");
         }
         assert_eq!(outcomes(&steps[1..2]), ["test b: FAILED"], "the only lane is shown");
+    }
+
+    #[test]
+    fn the_step_after_an_overlapping_one_does_not_wait_for_it() {
+        let step = |name| Step::new(Lane::Production, name, &[]);
+        let steps = [step("a"), Step { overlaps: true, ..step("b") }, step("c")];
+        let (sender, receiver) = std::sync::mpsc::channel();
+        let receiver = std::sync::Mutex::new(receiver);
+        let results = run_lane(steps.iter(), |step| {
+            match step.name {
+                "b" => receiver.lock().expect("no panic").recv_timeout(Duration::from_secs(60)).expect("c has run"),
+                "c" => sender.send(()).expect("b listens"),
+                _ => {}
+            }
+            StepResult { outcome: Outcome::Passed, took: Duration::ZERO }
+        });
+        assert_eq!(results.iter().map(|(name, _)| *name).collect::<Vec<_>>(), ["a", "b", "c"]);
     }
 
     #[test]

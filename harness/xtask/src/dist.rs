@@ -42,7 +42,7 @@ pub fn make(root: &Path, quickly: bool) -> anyhow::Result<PathBuf> {
         Ok(()) | Err(_) => fill(root, &tree, &program)?,
     }
     let archive = dist.join(format!("{name}.tar.gz"));
-    pack(root, &tree, &archive)?;
+    pack(root, &tree, &archive, if quickly { 1 } else { 9 })?;
     println!("{}: {:.1} MB", archive.display(), megabytes(&archive)?);
     println!("{}: {:.1} MB", tree.join("bin/seaworthy").display(), megabytes(&program)?);
     Ok(archive)
@@ -127,13 +127,13 @@ fn write(to: &Path, bytes: &[u8]) -> anyhow::Result<()> {
     fs::write(to, bytes).with_context(|| format!("cannot write {}", to.display()))
 }
 
-fn pack(root: &Path, tree: &Path, archive: &Path) -> anyhow::Result<()> {
+fn pack(root: &Path, tree: &Path, archive: &Path, gzip_level: u8) -> anyhow::Result<()> {
     let mut command = Command::new("tar");
     command.arg("--directory").arg(tree.parent().unwrap_or(tree));
     command.args(["--sort=name", "--owner=0", "--group=0", "--numeric-owner", "--mode=go+rX,go-w"]);
     command.arg(format!("--mtime=@{}", date(root)));
     // Without `-n`, gzip would store the time of packing.
-    command.args(["--use-compress-program", "gzip -n9", "--create", "--file"]).arg(archive);
+    command.args(["--use-compress-program", &format!("gzip -n{gzip_level}"), "--create", "--file"]).arg(archive);
     command.arg(tree.file_name().unwrap_or_default());
     run(&mut command)
 }
