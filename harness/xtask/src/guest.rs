@@ -24,7 +24,7 @@ const SOURCES: &str = "harness/guest";
 /// is created again.
 const RECIPE: &str = "disk.sh";
 /// The machine. A busy host takes three times as long as an idle one.
-const SIZE: Size = Size { processors: 2, memory_mib: 2048, limit_s: 900 };
+const SIZE: Size = Size { processors: 2, memory_mib: 2048, limit_s: 1200 };
 /// Name on the second disk of the script that the machine runs.
 const TEST: &str = "test.sh";
 /// Size of the second disk. The archive and kubectl fill a third of it.
