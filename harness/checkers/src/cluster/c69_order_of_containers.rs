@@ -100,8 +100,11 @@ impl<'a> Containers<'a> {
         }
         let [.., _, last] = own[..] else { return None };
         let has_true_clock = self.world.strikes_on_node(node, 0, run.from_ns).all(|it| it.kind != Kind::NodeClock);
+        // A hollow runtime reports an end when it is on disk, but the backoff counts from the end itself.
+        let mut strikes = self.world.strikes_on_node(node, last.from_ns, last.until_ns);
+        let is_end_exact = strikes.all(|it| it.kind != Kind::NodeDisk);
         let (ran_ns, waited_ns) = (last.until_ns - last.from_ns, run.from_ns.saturating_sub(last.until_ns));
-        (has_true_clock && ran_ns < 60 * SECOND_NS && waited_ns < BACKOFF_NS).then(|| {
+        (has_true_clock && is_end_exact && ran_ns < 60 * SECOND_NS && waited_ns < BACKOFF_NS).then(|| {
             format!("started {} ms after its end number {}, without a backoff", waited_ns / 1_000_000, own.len())
         })
     }
@@ -194,6 +197,9 @@ mod tests {
         };
         restarted_at(21).passes(check, Guarantee::C69, 5);
         restarted_at(12).flags(check, "without a backoff");
+        let mut reported_late = restarted_at(12);
+        reported_late.strike(Kind::NodeDisk, 5, 11).nodes = vec![0];
+        reported_late.passes(check, Guarantee::C69, 5);
     }
 
     #[test]
