@@ -12,6 +12,7 @@ use api::resource::Resource;
 use api::{Object, ObjectExt, ObjectMeta, Status};
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The subject of a reconciliation: usually an object of the controller's own kind, which may have been deleted.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -103,6 +104,8 @@ pub struct Watch {
     filter: Option<Box<Filter>>,
     /// True if changes of the kind affect no key.
     only_looked_up: bool,
+    /// Time between a change and the reconciliation of its keys.
+    pub(crate) delay: Duration,
 }
 
 enum Watched {
@@ -129,8 +132,7 @@ impl Watch {
         let keys = move |caches: &Caches, _: &Arc<Resource>, object: &dyn Held| -> Vec<Key> {
             keys(caches, typed::<T>(object).expect("an informer hands out objects of its own kind"))
         };
-        let watched = Watched::Kind(Arc::clone(T::resource()), Informers::follow::<T>);
-        Self { watched, keys: Box::new(keys), filter: None, only_looked_up: false }
+        Self::new(Watched::Kind(Arc::clone(T::resource()), Informers::follow::<T>), Box::new(keys))
     }
 
     /// Watches the metadata of all kinds for which `matches` returns true, also of those that are added while the
@@ -142,7 +144,11 @@ impl Watch {
         let keys = move |caches: &Caches, resource: &Arc<Resource>, object: &dyn Held| {
             keys(caches, resource, object.metadata())
         };
-        Self { watched: Watched::Every(matches), keys: Box::new(keys), filter: None, only_looked_up: false }
+        Self::new(Watched::Every(matches), Box::new(keys))
+    }
+
+    fn new(watched: Watched, keys: Box<Keys>) -> Self {
+        Self { watched, keys, filter: None, only_looked_up: false, delay: Duration::ZERO }
     }
 
     /// Keeps objects of `T` in the caches for lookups. Their changes affect no key.
@@ -157,6 +163,11 @@ impl Watch {
             _ => true,
         };
         Self { filter: Some(Box::new(filter)), ..self }
+    }
+
+    /// Reconciles the affected keys only after `delay`, so that a burst of changes costs one reconciliation.
+    pub fn after(self, delay: Duration) -> Self {
+        Self { delay, ..self }
     }
 
     /// Returns whether it was created by [`Watch::lookup`].

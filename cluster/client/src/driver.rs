@@ -267,7 +267,7 @@ impl Worker {
             for watch in self.watches.iter().filter(|watch| watch.wants(change)) {
                 for object in change.states() {
                     let keys = watch.keys(&caches, &change.resource, object);
-                    keys.into_iter().for_each(|key| work.queue.add(key, now));
+                    keys.into_iter().for_each(|key| work.queue.add(key, now + watch.delay));
                 }
             }
         }

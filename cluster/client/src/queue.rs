@@ -63,13 +63,8 @@ impl Item {
 }
 
 impl Queue {
-    /// Adds `key`, due now.
-    pub(crate) fn add(&mut self, key: Key, now: Duration) {
-        self.add_at(key, now);
-    }
-
     /// Adds `key`, due at `at`, or earlier if it already was.
-    fn add_at(&mut self, key: Key, at: Duration) {
+    pub(crate) fn add(&mut self, key: Key, at: Duration) {
         let item = self.keys.entry(key.clone()).or_default();
         if item.due.is_some_and(|due| due <= at) {
             return;
@@ -125,7 +120,7 @@ impl Queue {
             return;
         }
         for at in added.into_iter().chain(next) {
-            self.add_at(key.clone(), at);
+            self.add(key.clone(), at);
         }
     }
 

@@ -115,6 +115,27 @@ fn converges_and_records_events() {
 }
 
 #[test]
+fn a_delayed_watch_holds_its_keys_until_another_watch_wants_them() {
+    fn watches() -> Vec<Watch> {
+        let scaled = Watch::own::<ReplicaSet>().if_changed::<ReplicaSet>(|old, new| old.spec != new.spec);
+        vec![scaled, Watch::own::<ReplicaSet>().after(Duration::from_secs(3600))]
+    }
+    block_on(async {
+        let api = Api::start().await;
+        api.write("POST", SETS, &set(0));
+        let (handle, _driver) =
+            start(&api, "host-1", vec![Box::new(Row { name: "set-controller", watches, reconcile })]);
+        scale(&api, 1);
+        until("one pod", || pods(&api) == 1).await;
+        until("nothing to do", || is_idle(&handle)).await;
+        api.write("PATCH", &format!("{SETS}/web"), &json!({"metadata": {"labels": {"a": "b"}}}));
+        until("a delayed key", || handle.view().controllers[0].delayed == 1).await;
+        scale(&api, 2);
+        until("two pods", || pods(&api) == 2).await;
+    });
+}
+
+#[test]
 fn a_create_whose_answer_is_lost_makes_one_object() {
     block_on(async {
         let api = Api::start().await;

@@ -8,6 +8,9 @@ use std::time::Duration;
 /// Delay before the next try if a cache is behind: many times what a watch usually needs.
 pub(crate) const RETRY: Duration = Duration::from_secs(2);
 
+/// Delay before the next look for something rare that no watch of the controller reports. C66 allows no longer one.
+pub(crate) const POLL: Duration = Duration::from_secs(15);
+
 /// Returns a plan that waits for the cache of `T`, or `None` if that has everything up to this version of `object`.
 pub(crate) fn catch_up<T: Object>(caches: &Caches, object: &ObjectMeta) -> Option<Plan> {
     let revision: i64 = object.resource_version.as_ref()?.parse().ok()?;

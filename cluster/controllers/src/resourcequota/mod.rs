@@ -5,18 +5,17 @@
 //! new resource ─▶ status.hard ─┐ admission holds writes back until the resource is counted
 //! deleted, ended ──────────────┤
 //! limits changed ──────────────┼─▶ recount ──▶ status.hard, status.used
+//! charged, 2 s later ──────────┤
 //! five minutes ────────────────┘
 //! ```
-//!
-//! Only what can free something leads to a recount: if every new object did, a burst of them would cost the square of its
-//! size.
 //!
 //! **Invariant:** a recount never loses a charge. It counts objects from caches that are at least as new as the quota, so
 //! that they hold everything that the quota had been charged for, and it is written only if the quota has not been
 //! charged since (`a_recount_waits_for_what_is_charged_already`). A resource is counted only after its limit is in the status,
 //! because until then admission lets objects pass without a charge (`a_new_resource_is_limited_before_it_is_counted`).
-//! A charge that the controller sees only after the end of its object is taken back then
-//! (`a_charge_that_is_seen_after_its_pod_is_gone_leads_to_a_recount`).
+//!
+//! **Invariant:** every change of a quota is followed by a recount. The cached quota may lack charges, so a recount that finds
+//! it right proves nothing about its next version (the mutant `charge-leads-to-no-recount`).
 
 #[cfg(test)]
 mod tests;
@@ -27,9 +26,7 @@ use api::k8s_openapi::api::resource::v1::ResourceClaim;
 use api::quota::{self, Amounts, Footprint, pods};
 use api::{Object, ObjectExt, ObjectMeta, Resource, Timestamp};
 use client::{Caches, Key, Now, Plan, Row, Watch, Write};
-use rt::lock;
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The controller. Its keys are quotas.
@@ -38,61 +35,23 @@ pub const ROW: Row = Row { name: "resourcequota-controller", watches, reconcile 
 /// Time between full recounts; upstream's `--resource-quota-sync-period`.
 const RECOUNT: Duration = Duration::from_secs(300);
 
-/// Delay before the next look for a kind that a quota limits and the cluster does not have. Upstream looks as often.
-const UNKNOWN_KIND: Duration = Duration::from_secs(30);
+/// Time between a charge and its recount. If each charge had its own, a burst of new objects would cost the square of its size.
+const AFTER_CHARGE: Duration = Duration::from_secs(2);
 
 fn watches() -> Vec<Watch> {
-    let recounts = Recounts::default();
-    let [of_quotas, of_pods, of_others] = [(); 3].map(|()| recounts.clone());
     vec![
-        Watch::map::<ResourceQuota>(move |caches, quota| of_quotas.after_change(caches, quota)),
-        Watch::map::<Pod>(move |caches, pod| of_pods.after_release(caches, Pod::resource(), freed_by_pod(caches, pod))),
-        recounts.on_any_change::<Service>(),
-        recounts.on_any_change::<PersistentVolumeClaim>(),
-        recounts.on_any_change::<ResourceClaim>(),
-        Watch::every(is_only_counted, move |caches, resource, metadata| {
-            of_others.after_release(caches, resource, freed_by_deletion(caches, resource, metadata))
-        }),
+        Watch::own::<ResourceQuota>().if_changed::<ResourceQuota>(|_, quota| !is_enforced(quota)),
+        Watch::own::<ResourceQuota>().after(AFTER_CHARGE),
+        Watch::map::<Pod>(freed_by_pod),
+        on_any_change::<Service>(),
+        on_any_change::<PersistentVolumeClaim>(),
+        on_any_change::<ResourceClaim>(),
+        Watch::every(is_only_counted, freed_by_deletion),
     ]
 }
 
-/// For each quota seen in this term, the revision at which something was last given back to it, until the cache shows a
-/// newer quota. An older one may lack the charge for what was given back, so a recount that finds it right proves nothing.
-#[derive(Clone, Default)]
-struct Recounts(Arc<Mutex<BTreeMap<Key, Option<i64>>>>);
-
-impl Recounts {
-    /// Returns the key of a changed quota, if it needs a recount.
-    fn after_change(&self, caches: &Caches, quota: &ResourceQuota) -> Vec<Key> {
-        let key = Key::of(quota);
-        let mut released = lock(&self.0);
-        let Some(cached) = caches.get::<ResourceQuota>(&key.namespace, &key.name) else {
-            released.remove(&key);
-            return vec![key];
-        };
-        // Every quota is counted once in each term, because nobody did that before the election.
-        let is_due = released.get(&key) != Some(&None) || !is_enforced(quota);
-        let version = cached.resource_version().parse().unwrap_or(i64::MAX);
-        released.entry(key.clone()).or_default().take_if(|revision| *revision <= version);
-        if is_due { vec![key] } else { Vec::new() }
-    }
-
-    /// Notes that an object of a kind may have given something back to these quotas, and returns them.
-    fn after_release(&self, caches: &Caches, resource: &Resource, quotas: Vec<Key>) -> Vec<Key> {
-        for key in &quotas {
-            let mut released = lock(&self.0);
-            let revision = released.entry(key.clone()).or_default();
-            *revision = Some(caches.revision(resource)).max(*revision);
-        }
-        quotas
-    }
-
-    fn on_any_change<T: Object>(&self) -> Watch {
-        let recounts = self.clone();
-        Watch::map::<T>(move |caches, object| {
-            recounts.after_release(caches, T::resource(), limiting(caches, T::resource(), object.namespace()))
-        })
-    }
+fn on_any_change<T: Object>() -> Watch {
+    Watch::map::<T>(|caches, object| limiting(caches, T::resource(), object.namespace()))
 }
 
 /// Returns whether objects of a kind use nothing but their number.
@@ -180,7 +139,7 @@ fn reconcile(caches: &Caches, key: &Key, now: Now) -> Plan {
     let mut plan = plan(quota, &count(caches, quota, &kinds, now.wall));
     plan.requeue(RECOUNT);
     if limited(quota).any(|name| name.starts_with("count/") && !kinds.iter().any(|kind| quota::tracks(kind, name))) {
-        plan.requeue(UNKNOWN_KIND);
+        plan.requeue(lag::POLL);
     }
     if let Some(end) =
         caches.list::<Pod>(&key.namespace).filter_map(|pod| pods::ends(pod)).filter(|end| *end >= now.wall).min()

@@ -128,28 +128,3 @@ fn only_what_can_free_something_leads_to_a_recount() {
     fake.put(pod("x"));
     assert_eq!(keys(&fake, &running), 1);
 }
-
-#[test]
-fn a_charge_that_is_seen_after_its_pod_is_gone_leads_to_a_recount() {
-    let mut fake = Fake::new();
-    fake.put(quota(&[("pods", "9")]));
-    fake.settle(look);
-    let recounts = Recounts::default();
-    let counted = ResourceQuota::clone(fake.caches.get::<ResourceQuota>("a", "q").unwrap());
-    let is_recounted_at = |fake: &mut Fake, version: i64| {
-        let mut quota = counted.clone();
-        quota.metadata.resource_version = Some(version.to_string());
-        fake.caches.store_mut::<ResourceQuota>().put(Arc::new(quota.clone()));
-        !recounts.after_change(&fake.caches, &quota).is_empty()
-    };
-    let start = fake.revision;
-    assert!(is_recounted_at(&mut fake, start), "it is new in this term");
-    assert!(!is_recounted_at(&mut fake, start), "nothing was given back");
-    let gone = fake.put(pod("x"));
-    fake.remove::<Pod>("a", "x");
-    recounts.after_release(&fake.caches, Pod::resource(), freed_by_pod(&fake.caches, &gone));
-    let removed = fake.revision;
-    assert!(is_recounted_at(&mut fake, removed - 1), "this is the charge for the pod");
-    assert!(is_recounted_at(&mut fake, removed + 1), "a new list may have skipped an older charge");
-    assert!(!is_recounted_at(&mut fake, removed + 2));
-}
