@@ -23,16 +23,12 @@ use api::resource::Resource;
 use client::{Caches, Key, Now, Plan, Propagation, Row, Watch, Write};
 use graph::{FOREGROUND, Item, ORPHAN, Owner};
 use std::sync::Arc;
-use std::time::Duration;
 
 /// The garbage collector. It has a key for each object that may need attention.
 pub const ROW: Row = Row { name: "garbage-collector-controller", watches, reconcile };
 
 /// Limit on dependents that a plan orphans: a plan is a list in memory, and the next one follows at once.
 const ORPHANS_PER_PLAN: usize = 100;
-/// Delay before the next look at an object whose owner's kind has not been listed. If the owner is deleted before the first
-/// list, no change reports it.
-const UNKNOWN_KIND: Duration = Duration::from_secs(15);
 
 fn watches() -> Vec<Watch> {
     vec![Watch::every(may_own, |caches, resource, metadata| concerned(caches, Item { resource, metadata }))]
@@ -171,7 +167,8 @@ fn judge(caches: &Caches, item: Item<'_>) -> Plan {
         return lag::wait_for(kinds, item.revision());
     }
     if any(&[Owner::Foreign]) {
-        plan.requeue(UNKNOWN_KIND);
+        // If an owner is deleted before the first list of its kind, no change reports it.
+        plan.requeue(lag::POLL);
     }
     if any(&[Owner::Solid, Owner::Foreign]) {
         if any(&[Owner::Absent, Owner::Waiting]) {

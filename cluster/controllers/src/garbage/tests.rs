@@ -6,6 +6,7 @@ use api::apps::v1::{Deployment, ReplicaSet};
 use api::core::v1::{ConfigMap, Node, Pod};
 use api::{ObjectExt, Timestamp};
 use expect_test::{Expect, expect};
+use std::time::Duration;
 
 const DEPLOYMENT: &str = "d";
 const REPLICA_SET: &str = "r";
@@ -229,7 +230,7 @@ fn owners_of_kinds_that_are_not_served_are_believed() {
 fn an_owner_of_an_unlisted_kind_is_looked_for_again() {
     let fake = world("d1\np1 < x1\np2 < d1");
     let delay = |name| reconcile(&fake.caches, &Key::new("default", &format!("/Pod/{name}")), now()).requeue_after;
-    assert_eq!([delay("p1"), delay("p2")], [Some(UNKNOWN_KIND), None]);
+    assert_eq!([delay("p1"), delay("p2")], [Some(lag::POLL), None]);
 }
 
 #[test]

@@ -18,10 +18,6 @@ use client::{Caches, Controller, Key, Now, Plan, Watch, Write};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr};
-use std::time::Duration;
-
-/// Delay before a node asks again if no block is free. Blocks only become free by deletions, which are rare.
-const NO_BLOCK: Duration = Duration::from_secs(30);
 
 /// A range of IPv4 addresses, divided into blocks of equal size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -173,7 +169,7 @@ impl Controller for NodeCidr {
             let mut plan = Plan::nothing();
             plan.note(&**node, "CIDRNotAvailable", format!("Node {} status is now: CIDRNotAvailable", key.name));
             plan.wait("no pod CIDR is available");
-            plan.requeue(NO_BLOCK);
+            plan.requeue(lag::POLL);
             return plan;
         };
         self.held.insert(key.name.clone(), BTreeSet::from([block]));
@@ -236,6 +232,7 @@ mod tests {
     use api::Timestamp;
     use api::core::v1::{PodSpec, PodStatus};
     use expect_test::expect;
+    use std::time::Duration;
 
     fn now() -> Now {
         Now { wall: Timestamp::UNIX_EPOCH, monotonic: Duration::ZERO }
@@ -359,7 +356,7 @@ mod tests {
         settle(&mut fake, &mut controller);
         expect!["a=10.244.0.0/24 b=-"].assert_eq(&show(&fake));
         let plan = controller.reconcile(&fake.caches, &Key::new("", "b"), now());
-        assert_eq!(plan.requeue_after, Some(NO_BLOCK));
+        assert_eq!(plan.requeue_after, Some(lag::POLL));
         assert_eq!(plan.notes[0].reason, "CIDRNotAvailable");
     }
 

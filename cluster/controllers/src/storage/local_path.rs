@@ -2,6 +2,7 @@
 
 use super::{PROVISIONED_BY, volumes};
 use crate::fields::{annotate, patch_metadata};
+use crate::lag;
 use api::core::v1::{
     CSIPersistentVolumeSource, Node, PersistentVolume, PersistentVolumeClaim, PersistentVolumeSpec, VolumeNodeAffinity,
 };
@@ -12,10 +13,6 @@ use api::volume::nodes_of;
 use api::{ObjectExt, ObjectMeta};
 use client::plan::reference;
 use client::{Caches, Plan, Write};
-use std::time::Duration;
-
-/// Interval between checks whether the node of a released volume has registered again.
-pub(super) const NODE_CHECK: Duration = Duration::from_secs(20);
 
 /// Returns the volume for a claim.
 ///
@@ -75,7 +72,8 @@ pub(super) fn delete(caches: &Caches, volume: &PersistentVolume) -> Plan {
             "VolumeFailedDelete",
             "its node does not exist; if it will not come back, delete this volume",
         );
-        plan.requeue(NODE_CHECK);
+        // The node may register again.
+        plan.requeue(lag::POLL);
         return plan;
     };
     match node.annotations().get(&key).map(String::as_str) {

@@ -5,6 +5,7 @@
 
 use super::{local_path, volumes};
 use crate::fields::{annotate, patch_metadata};
+use crate::lag;
 use api::core::v1::{NFSVolumeSource, Node, PersistentVolume, PersistentVolumeClaim, PersistentVolumeSpec};
 use api::storage::v1::StorageClass;
 use api::volume::NFS_PROVISIONER;
@@ -64,6 +65,6 @@ pub(super) fn delete(caches: &Caches, volume: &PersistentVolume) -> Plan {
         // The empty patch fails if the volume has changed, for example to be retained.
         plan.writes = vec![patch_metadata(volume, ObjectMeta::default()), patch_metadata(&**node, request)];
     }
-    plan.requeue(local_path::NODE_CHECK);
+    plan.requeue(lag::POLL);
     plan
 }
