@@ -18,20 +18,20 @@ const DEPLOYMENTS: &str = "/registry/apps/deployments/";
 /// The disruption controller may have decided with any state of the pods, and any state of their owners, since the last
 /// one that it knew for certain. The eviction is wrong if every one of them forbids it, less the evictions since. The spec
 /// is the one at the eviction, because a budget whose newest spec has not been considered allows none.
-pub(crate) fn breach(world: &World<'_>, timeline: &Timeline<'_>, commit: &Commit, budget: &Budget) -> Option<String> {
+pub(crate) fn breach(world: &World<'_>, commit: &Commit, budget: &Budget) -> Option<String> {
     let knowledge = Knowledge::new(world, |_| false, std::iter::empty());
     let (known, _) = world.revisions(knowledge.known_ns(commit.since_ns), commit.at_ns);
     let namespace = budget.namespace();
     let of = |prefix: &str| format!("{prefix}{namespace}/");
     let (pods, sets, deployments) = (of(PODS), of(SETS), of(DEPLOYMENTS));
     let times = |prefixes: &[&String]| {
-        let keys = prefixes.iter().flat_map(|prefix| timeline.below(prefix)).flat_map(|(_, history)| history);
+        let keys = prefixes.iter().flat_map(|prefix| world.timeline.below(prefix)).flat_map(|(_, history)| history);
         let changes = keys.map(|commit| commit.revision).filter(|it| (known + 1..commit.revision).contains(it));
         changes.chain([known]).collect::<std::collections::BTreeSet<i64>>()
     };
-    let healthy = |revision| healthy_at(timeline, &pods, budget, revision, commit.revision);
+    let healthy = |revision| healthy_at(&world.timeline, &pods, budget, revision, commit.revision);
     let most = times(&[&pods]).into_iter().map(healthy).max()?;
-    let wanted = |revision| demanded(timeline, &pods, budget, revision);
+    let wanted = |revision| demanded(&world.timeline, &pods, budget, revision);
     let least = times(&[&pods, &sets, &deployments]).into_iter().filter_map(wanted).min();
     match least {
         Some(least) if most > least => None,

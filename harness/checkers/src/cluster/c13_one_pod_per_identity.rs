@@ -12,7 +12,6 @@ use record::{Guarantee, Verdict};
 /// forced its deletion or removed its node.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C13);
-    let timeline = &world.timeline;
     let span = |life: &PodLife<'_>| {
         let containers = life.born().pod.spec.iter().flat_map(|spec| &spec.containers);
         let spans =
@@ -23,7 +22,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         |life: &&PodLife<'_>| owners_of(&life.born().pod.metadata).iter().any(|it| it.kind == "StatefulSet");
     let ran: Vec<_> = world.lives.iter().filter(is_stateful).filter_map(|life| Some((span(life)?, life))).collect();
     for (((_, ended_ns), old), ((started_ns, _), new)) in ran.iter().zip(ran.iter().skip(1)) {
-        if old.key == new.key && !is_forced(world, old, timeline) {
+        if old.key == new.key && !is_forced(world, old) {
             findings.tested(1);
             if *ended_ns > started_ns + world.record.slack_ns {
                 findings

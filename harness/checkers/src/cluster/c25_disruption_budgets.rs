@@ -209,7 +209,7 @@ fn condemned(
             );
             findings.violated(commit.at_ns, text);
         }
-        if let Some(why) = budget_specs::breach(world, timeline, commit, budget) {
+        if let Some(why) = budget_specs::breach(world, commit, budget) {
             let text =
                 format!("{} was evicted at revision {} although {key} forbids it: {why}", commit.key, commit.revision);
             findings.violated(commit.at_ns, text);

@@ -1,7 +1,7 @@
 //! C26: a volume is attached to one node at a time, and stays mounted and attached while containers use it.
 
 use super::World;
-use super::facts::{NODES, SECOND_NS, Timeline, node_is_ready, node_name, taints};
+use super::facts::{NODES, SECOND_NS, node_is_ready, node_name, taints};
 use super::runs::Runs;
 use crate::findings::Findings;
 use faults::Ns;
@@ -18,7 +18,6 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     if events.is_empty() {
         return findings.verdict();
     }
-    let timeline = &world.timeline;
     let mut attached: BTreeSet<(&str, u32)> = BTreeSet::new();
     let mut staged: BTreeSet<(&str, u32)> = BTreeSet::new();
     let mut writers: BTreeMap<(&str, u32), BTreeSet<&str>> = BTreeMap::new();
@@ -36,7 +35,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
                 let user = pods.into_iter().find(|pod| is_running(&world.runs, pod, at_ns));
                 let used = user.map(|pod| format!("a container of the pod {pod} ran"));
                 let used = used.or_else(|| staged.contains(&(volume, event.node)).then(|| "it was mounted".to_owned()));
-                let used = used.filter(|_| !may_force(world, timeline, event));
+                let used = used.filter(|_| !may_force(world, event));
                 used.map(|used| format!("was detached from {node} while {used}"))
             }
             VolumeChange::Staged => {
@@ -69,8 +68,8 @@ fn is_running(runs: &Runs<'_>, pod_uid: &str, at_ns: Ns) -> bool {
 
 /// Returns whether the node was ever declared out of service, or was away or not ready so late that a volume may have been
 /// unwanted for long enough.
-fn may_force(world: &World<'_>, timeline: &Timeline<'_>, event: &VolumeEvent) -> bool {
-    let history = timeline.history(&format!("{NODES}{}", node_name(event.node)));
+fn may_force(world: &World<'_>, event: &VolumeEvent) -> bool {
+    let history = world.timeline.history(&format!("{NODES}{}", node_name(event.node)));
     let mut before = history.iter().filter(|commit| commit.at_ns <= event.at_ns + world.sample_ns());
     before.any(|commit| match commit.nodes().1 {
         Some(node) if taints(node).iter().any(|taint| taint.key == "node.kubernetes.io/out-of-service") => true,

@@ -101,7 +101,7 @@ fn removal(
         let text = format!("{key} was removed at revision {revision} while it had the finalizers {holders:?}{asked}");
         findings.violated(commit.at_ns, text);
     } else if let Some(dependent) = dependent(timeline, places, commit, old, &holders) {
-        if is_deleted_again(world, timeline, commit) {
+        if is_deleted_again(world, commit) {
             return;
         }
         let text = format!(
@@ -112,8 +112,9 @@ fn removal(
 }
 
 /// Returns whether a user deleted an object that was already being deleted, by a user or by a controller.
-fn is_deleted_again(world: &World<'_>, timeline: &Timeline<'_>, removal: &Commit) -> bool {
-    let earlier = || timeline.history(&removal.key).iter().rev().filter(|other| other.revision < removal.revision);
+fn is_deleted_again(world: &World<'_>, removal: &Commit) -> bool {
+    let earlier =
+        || world.timeline.history(&removal.key).iter().rev().filter(|other| other.revision < removal.revision);
     let born_ns = earlier().find(|other| other.creates()).map_or(0, |born| born.since_ns);
     let is_marked = |other: &&&Commit| other.new.as_deref().is_some_and(|new| is_going(new.metadata()));
     let marked_ns = earlier().take_while(is_marked).last().map_or(removal.at_ns, |first| first.at_ns);

@@ -43,9 +43,9 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         addresses.extend(self::addresses(spec).map(|at| at.to_string()));
         if is_judged(timeline, key, service, spec) {
             if selects(spec) {
-                ExpectedEndpoints::new(world, timeline, key, service, spec).judge(world, timeline, &mut findings);
+                ExpectedEndpoints::new(world, key, service, spec).judge(world, &mut findings);
             } else {
-                mirrors::judge(world, timeline, key, &mut findings);
+                mirrors::judge(world, key, &mut findings);
             }
         }
     }
@@ -57,7 +57,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
             }
         }
     }
-    twin::compare_services(world, timeline, &mut findings);
+    twin::compare_services(world, &mut findings);
     findings.verdict()
 }
 
@@ -96,19 +96,13 @@ struct ExpectedEndpoints<'a> {
 }
 
 impl<'a> ExpectedEndpoints<'a> {
-    fn new(
-        world: &World<'_>,
-        timeline: &Timeline<'a>,
-        key: &'a str,
-        service: &'a Service,
-        spec: &'a ServiceSpec,
-    ) -> Self {
-        let of_service = timeline.history(key).iter().filter(|commit| changes_spec(commit));
+    fn new(world: &World<'a>, key: &'a str, service: &'a Service, spec: &'a ServiceSpec) -> Self {
+        let of_service = world.timeline.history(key).iter().filter(|commit| changes_spec(commit));
         let last_ns = of_service.map(|commit| commit.at_ns).max().unwrap_or(0).max(world.quiet_ns);
         let mut judged = Self { key, spec, pods: Vec::new(), ready_since_ns: last_ns, since_ns: last_ns };
         let namespace = service.metadata.namespace.as_deref().or(namespace_of(key)).unwrap_or_default();
         let prefix = format!("/registry/core/pods/{namespace}/");
-        for (_, history) in timeline.below(&prefix) {
+        for (_, history) in world.timeline.below(&prefix) {
             for commit in history {
                 let (old, new) = commit.pods();
                 let of = |pod: Option<&Pod>| pod.and_then(|pod| Some((addresses_of(pod), serves(spec, pod)?)));
@@ -130,10 +124,10 @@ impl<'a> ExpectedEndpoints<'a> {
         judged
     }
 
-    fn judge(&self, world: &World<'_>, timeline: &Timeline<'_>, findings: &mut Findings) {
+    fn judge(&self, world: &World<'_>, findings: &mut Findings) {
         let ready = self.pods.iter().filter(|(_, serves)| *serves == ServingState::Ready);
         let ready: BTreeSet<IpAddr> = ready.flat_map(|(pod, _)| addresses_of(pod)).collect();
-        let (settling, published) = published(timeline, self.key, &ready, self.ready_since_ns);
+        let (settling, published) = published(&world.timeline, self.key, &ready, self.ready_since_ns);
         let says = || {
             format!("{}: its EndpointSlices have {published:?} as ready, and its ready pods are {ready:?}", self.key)
         };
@@ -143,7 +137,7 @@ impl<'a> ExpectedEndpoints<'a> {
         let over = world.record.ended_ns.saturating_sub(since_ns) > CONVERGE_NS;
         for node in 0..world.cluster.nodes {
             let Some(table) = world.record.cluster.end.proxies.get(&node) else { continue };
-            let wrong = self.wrong(timeline, node, table);
+            let wrong = self.wrong(&world.timeline, node, table);
             if wrong.is_none() || over {
                 findings.tested(1);
             }

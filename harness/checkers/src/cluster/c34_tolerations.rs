@@ -32,10 +32,9 @@ const AFTERMATH_NS: Ns = 60 * SECOND_NS;
 /// stored. The condition that marks the eviction is on the pod itself, so each UID is judged separately.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C34);
-    let timeline = &world.timeline;
     for life in &world.lives {
-        too_early(world, life, timeline, &mut findings);
-        too_late(world, life, timeline, &mut findings);
+        too_early(world, life, &mut findings);
+        too_late(world, life, &mut findings);
     }
     findings.verdict()
 }
@@ -88,14 +87,14 @@ fn meant_ns(pod: &Pod, taint: &Taint) -> Ns {
     u64::try_from(condemned.0.duration_since(added.0).as_nanos()).unwrap_or(0)
 }
 
-fn too_early(world: &World<'_>, life: &PodLife<'_>, timeline: &Timeline<'_>, findings: &mut Findings) {
+fn too_early(world: &World<'_>, life: &PodLife<'_>, findings: &mut Findings) {
     let Some(Version { at_ns, revision, pod }) = life.first(is_condemned) else { return };
     let node = pod_node(pod);
     let slack_ns = ROUNDING_NS.saturating_add(skew_ns(world.record, at_ns));
     // The controller's view may be as old as the start of the first recent fault.
     let near = world.strikes_between(at_ns.saturating_sub(AFTERMATH_NS), at_ns);
     let behind_ns = BEHIND_NS + near.map(|strike| at_ns.saturating_sub(strike.from_ns)).max().unwrap_or(0);
-    let all = standing(timeline, node, world.record.ended_ns);
+    let all = standing(&world.timeline, node, world.record.ended_ns);
     let over = |standing: &&TaintPeriod<'_>| {
         let Some(tolerated_ns) = tolerated_ns(pod, standing.taint) else { return false };
         // The taint may have taken a while to be stored. `timeAdded` is the intended time.
@@ -123,14 +122,14 @@ fn too_early(world: &World<'_>, life: &PodLife<'_>, timeline: &Timeline<'_>, fin
     }
 }
 
-fn too_late(world: &World<'_>, life: &PodLife<'_>, timeline: &Timeline<'_>, findings: &mut Findings) {
+fn too_late(world: &World<'_>, life: &PodLife<'_>, findings: &mut Findings) {
     let Some(bound) = life.first(|pod| !pod_node(pod).is_empty()) else { return };
     let going_ns = life.first(|pod| !is_active(pod)).map_or(life.until_ns(world), |version| version.at_ns);
     let ended_ns = world.record.ended_ns;
     let skew_ns = skew_ns(world.record, ended_ns);
     let mut worst: Option<(Ns, &str)> = None;
     let mut tested = false;
-    let all = standing(timeline, pod_node(bound.pod), ended_ns);
+    let all = standing(&world.timeline, pod_node(bound.pod), ended_ns);
     for standing in &all {
         let Some(tolerated_ns) = tolerated_ns(bound.pod, standing.taint) else { continue };
         let ends_ns = standing.from_ns.max(bound.at_ns).saturating_add(tolerated_ns).saturating_add(skew_ns);

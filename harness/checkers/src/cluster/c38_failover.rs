@@ -56,12 +56,12 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     }
     let mut restrained = restraints(world);
     restrained.retain(|restraint| restraint.until_ns - restraint.from_ns > PASSING_NS);
-    for lost in lost(world, timeline) {
+    for lost in lost(world) {
         let mut by_tolerated: BTreeMap<Ns, TimedLoss<'_>> = BTreeMap::new();
         for (uid, pods) in &by_owner {
             let Some(tolerated_ns) = tolerated(pods, &lost) else { continue };
             let loss = by_tolerated.entry(tolerated_ns).or_insert_with(|| TimedLoss {
-                late_ns: lost.line_ns + late_ns(world, timeline, &lost, tolerated_ns),
+                late_ns: lost.line_ns + late_ns(world, &lost, tolerated_ns),
                 tolerated_ns,
                 lost: &lost,
             });
@@ -120,7 +120,7 @@ fn time_ns(tolerated_ns: Ns) -> Ns {
     FAILOVER_NS - DEFAULT_NS + tolerated_ns
 }
 
-fn lost<'a>(world: &World<'a>, timeline: &Timeline<'_>) -> Vec<LostNode<'a>> {
+fn lost<'a>(world: &World<'a>) -> Vec<LostNode<'a>> {
     let mut lost = Vec::new();
     for strike in &world.record.strikes {
         let loses = matches!(
@@ -131,7 +131,7 @@ fn lost<'a>(world: &World<'a>, timeline: &Timeline<'_>) -> Vec<LostNode<'a>> {
             continue;
         }
         let zone = |number: &u32| {
-            let node = timeline.at_time(&format!("{NODES}{}", node_name(*number)), strike.from_ns);
+            let node = world.timeline.at_time(&format!("{NODES}{}", node_name(*number)), strike.from_ns);
             node.and_then(Object::node).map(zone_of)
         };
         for number in &strike.nodes {
@@ -152,10 +152,10 @@ fn lost<'a>(world: &World<'a>, timeline: &Timeline<'_>) -> Vec<LostNode<'a>> {
 }
 
 /// Returns the time for which components that handle the loss may have been delayed.
-fn late_ns(world: &World<'_>, timeline: &Timeline<'_>, lost: &LostNode<'_>, tolerated_ns: Ns) -> Ns {
+fn late_ns(world: &World<'_>, lost: &LostNode<'_>, tolerated_ns: Ns) -> Ns {
     let from_ns = lost.from_ns;
     let until_ns = from_ns + time_ns(tolerated_ns) + lost.line_ns;
-    let tainted = timeline.history(&format!("{NODES}{}", lost.node)).iter().filter(|commit| {
+    let tainted = world.timeline.history(&format!("{NODES}{}", lost.node)).iter().filter(|commit| {
         let (old, new) = commit.nodes();
         let comes = new.is_some_and(is_tainted) && !old.is_some_and(is_tainted);
         comes && (from_ns..=until_ns).contains(&commit.at_ns)

@@ -1,8 +1,8 @@
 //! C48: what really runs comes to be what the API says should run, for every pod, those that are gone included.
 
 use super::facts::{
-    NODES, PodLife, SECOND_NS, Timeline, Version, deletion_grace_ns, grace_ns, is_active, is_sidecar, is_terminating,
-    node_name, pod_node,
+    NODES, PodLife, SECOND_NS, Version, deletion_grace_ns, grace_ns, is_active, is_sidecar, is_terminating, node_name,
+    pod_node,
 };
 use super::runs::{Run, instances};
 use super::workloads::{BACKOFF_NS, has_foreign_finalizer, images_exist};
@@ -30,7 +30,6 @@ const FIRST_BACKOFF_NS: Ns = 10 * SECOND_NS;
 /// the control plane, during the faults and after them. Each container and each deletion is a test.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C48);
-    let timeline = &world.timeline;
     let lives = &world.lives;
     let by_uid: BTreeMap<&str, &PodLife<'_>> = lives.iter().map(|life| (life.uid, life)).collect();
     for run in world.runs.values().flatten() {
@@ -42,7 +41,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     }
     for life in lives {
         missing(world, life, &mut findings);
-        terminating(world, life, timeline, &mut findings);
+        terminating(world, life, &mut findings);
     }
     findings.verdict()
 }
@@ -207,7 +206,7 @@ fn driver_answers_ns(world: &World<'_>, pod: &Pod) -> Ns {
 }
 
 /// Judges how long a pod was terminating after its grace period.
-fn terminating(world: &World<'_>, life: &PodLife<'_>, timeline: &Timeline<'_>, findings: &mut Findings) {
+fn terminating(world: &World<'_>, life: &PodLife<'_>, findings: &mut Findings) {
     let Some(deleted) = life.first(is_terminating) else { return };
     let is_free = |pod: &Pod| is_terminating(pod) && !has_foreign_finalizer(&pod.metadata);
     let free = life.versions.iter().rev().take_while(|it| is_free(it.pod)).last();
@@ -215,7 +214,7 @@ fn terminating(world: &World<'_>, life: &PodLife<'_>, timeline: &Timeline<'_>, f
     findings.tested(1);
     let last: Version<'_> = life.last();
     let node = pod_node(last.pod);
-    let has_node = timeline.at_time(&format!("{NODES}{node}"), free.at_ns).is_some();
+    let has_node = world.timeline.at_time(&format!("{NODES}{node}"), free.at_ns).is_some();
     let extra_ns = if has_node || node.is_empty() { 0 } else { COLLECTION_NS };
     let from_ns = free.at_ns.max(deleted.at_ns + deletion_grace_ns(last.pod).unwrap_or(0)) + extra_ns;
     let until_ns = life.until_ns(world);

@@ -1,7 +1,7 @@
 //! C49: what is being deleted goes away in time, whatever its kind.
 
 use super::excerpts::CLAIMS;
-use super::facts::{SECOND_NS, Timeline, deletion_grace_ns, grace_ns, is_active};
+use super::facts::{SECOND_NS, deletion_grace_ns, grace_ns, is_active};
 use super::objects::REGISTRY;
 use super::workloads::{NAMESPACES, has_foreign_finalizer, is_going, namespace_of};
 use super::{Commit, World};
@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C49);
     let timeline = &world.timeline;
-    let held = Held::new(world, timeline);
+    let held = Held::new(world);
     for (key, history) in timeline.below(REGISTRY) {
         let mut deleted: Option<&Commit> = None;
         for commit in history {
@@ -73,9 +73,9 @@ struct Held<'a> {
 }
 
 impl<'a> Held<'a> {
-    fn new(world: &World<'_>, timeline: &Timeline<'a>) -> Self {
+    fn new(world: &World<'a>) -> Self {
         let mut held = Self { until_ns: BTreeMap::new(), grace_ns: BTreeMap::new(), users: BTreeMap::new() };
-        for (key, history) in timeline.below(REGISTRY) {
+        for (key, history) in world.timeline.below(REGISTRY) {
             let Some(namespace) = scope(key) else { continue };
             let last = history
                 .iter()

@@ -1,9 +1,7 @@
 //! C51: a node comes to be registered and ready if its agent runs, and unready if it does not. The pods of a silent node
 //! come to be unready.
 
-use super::facts::{
-    DETECTION_NS, NODES, SECOND_NS, Timeline, is_ready, node_condition, node_is_ready, node_name, pod_node,
-};
+use super::facts::{DETECTION_NS, NODES, SECOND_NS, is_ready, node_condition, node_is_ready, node_name, pod_node};
 use super::{Commit, Node, World};
 use crate::findings::Findings;
 use faults::Ns;
@@ -19,7 +17,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C51);
     let timeline = &world.timeline;
     for node in 0..world.cluster.nodes {
-        for silence in silences(world, timeline, &node_name(node)) {
+        for silence in silences(world, &node_name(node)) {
             ready_pods(world, &node_name(node), silence, &mut findings);
         }
         let history = timeline.history(&format!("{NODES}{}", node_name(node)));
@@ -46,11 +44,11 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
 }
 
 /// Returns the times from each moment at which a node's readiness became unknown until its next sign of life, or its removal.
-fn silences(world: &World<'_>, timeline: &Timeline<'_>, node: &str) -> Vec<(Ns, Ns)> {
+fn silences(world: &World<'_>, node: &str) -> Vec<(Ns, Ns)> {
     let is_unknown =
         |node: Option<&Node>| node.and_then(|it| node_condition(it, "Ready")).is_some_and(|it| it.status == "Unknown");
-    let history = timeline.history(&format!("{NODES}{node}"));
-    let renewals = timeline.history(&format!("/registry/coordination.k8s.io/leases/kube-node-lease/{node}"));
+    let history = world.timeline.history(&format!("{NODES}{node}"));
+    let renewals = world.timeline.history(&format!("/registry/coordination.k8s.io/leases/kube-node-lease/{node}"));
     let starts = history.iter().filter(|it| !is_unknown(it.nodes().0) && is_unknown(it.nodes().1));
     let silence = |start: &&Commit| {
         let signs = history.iter().filter(|it| !is_unknown(it.nodes().1)).chain(renewals);

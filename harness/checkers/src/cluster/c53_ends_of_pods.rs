@@ -2,7 +2,7 @@
 //! on that.
 
 use super::World;
-use super::facts::{NODES, PodLife, SECOND_NS, Timeline, grace_ns, is_active, pod_node, pod_phase};
+use super::facts::{NODES, PodLife, SECOND_NS, grace_ns, is_active, pod_node, pod_phase};
 use super::runs::{Run, instances};
 use super::workloads::users_name;
 use crate::findings::Findings;
@@ -19,10 +19,9 @@ const SAVE_AGAIN_NS: Ns = 10 * SECOND_NS;
 /// - With the same exceptions, a pod that is bound and has not ended leaves the store only after it was terminating.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C53);
-    let timeline = &world.timeline;
     for life in &world.lives {
         success(world, life, &mut findings);
-        if !is_forced(world, life, timeline) {
+        if !is_forced(world, life) {
             last_containers(world, life, &mut findings);
             termination(life, &mut findings);
         }
@@ -59,13 +58,13 @@ fn may_have_ended_unseen(world: &World<'_>, run: &Run<'_>) -> bool {
 }
 
 /// Returns whether somebody may have removed the pod without waiting for its node's agent.
-pub(super) fn is_forced(world: &World<'_>, life: &PodLife<'_>, timeline: &Timeline<'_>) -> bool {
+pub(super) fn is_forced(world: &World<'_>, life: &PodLife<'_>) -> bool {
     let (pod, until_ns) = (life.last().pod, life.until_ns(world));
     // A user who creates a pod after the answer to a deletion is safe from that deletion, however soon.
     let created = Answer::Ok { resource_version: life.born().revision };
     let creation = world.record.cluster.writes.iter().find(|write| write.what == "create" && write.outcome == created);
     let born_ns = creation.map_or(life.born().at_ns.saturating_sub(world.sample_ns()), |write| write.invoked_ns + 1);
-    let node = timeline.history(&format!("{NODES}{}", pod_node(pod)));
+    let node = world.timeline.history(&format!("{NODES}{}", pod_node(pod)));
     grace_ns(pod) == 0
         || world.asked_by_users(&[FORCE_DELETE], &users_name(life.key), born_ns, until_ns) > 0
         || node.iter().any(|commit| commit.new.is_none() && commit.at_ns <= until_ns)

@@ -1,6 +1,6 @@
 //! C63: the filters of nodes come to refuse exactly those connections between pods that NetworkPolicies forbid.
 
-use super::facts::{PODS, Timeline, is_terminating, pod_phase};
+use super::facts::{PODS, is_terminating, pod_phase};
 use super::policies::{POLICIES, Peer, is_forbidden};
 use super::workloads::NAMESPACES;
 use super::{NetworkPolicy, Object, Pod, World};
@@ -18,7 +18,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         return findings.verdict();
     }
     let timeline = &world.timeline;
-    let (pods, unlabelled) = (settled_pods(world, timeline), BTreeMap::new());
+    let (pods, unlabelled) = (settled_pods(world), BTreeMap::new());
     for (to, pod) in &pods {
         let prefix = format!("{POLICIES}{}/", pod.namespace());
         let policies = timeline.below(&prefix).filter_map(|(key, _)| match timeline.at_end(key) {
@@ -43,8 +43,8 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
 }
 
 /// Returns the probed pods that run and have not changed for long, with their addresses.
-fn settled_pods<'a>(world: &World<'_>, timeline: &Timeline<'a>) -> Vec<(IpAddr, &'a Pod)> {
-    let last = timeline.below(PODS).filter_map(|(_, history)| history.last().copied());
+fn settled_pods<'a>(world: &World<'a>) -> Vec<(IpAddr, &'a Pod)> {
+    let last = world.timeline.below(PODS).filter_map(|(_, history)| history.last().copied());
     let settled = last.filter(|commit| commit.at_ns + CONVERGE_NS <= world.record.ended_ns);
     let running =
         settled.filter_map(|it| it.pods().1).filter(|pod| pod_phase(pod) == "Running" && !is_terminating(pod));

@@ -3,7 +3,6 @@
 
 use super::World;
 use super::documents::{data, source_key};
-use super::facts::Timeline;
 use crate::findings::Findings;
 use api::ByteString;
 use faults::Ns;
@@ -31,9 +30,8 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     if world.record.cluster.readings.is_empty() {
         return findings.verdict();
     }
-    let timeline = &world.timeline;
     let born: BTreeMap<&str, i64> = world.lives.iter().map(|life| (life.uid, life.born().revision)).collect();
-    let versions = BTreeMap::from(Source::ALL.map(|source| (source, versions(world, timeline, source))));
+    let versions = BTreeMap::from(Source::ALL.map(|source| (source, versions(world, source))));
     let mut last = BTreeMap::new();
     for Reading { at_ns, pod_uid, source, is_environment, data } in &world.record.cluster.readings {
         findings.tested(1);
@@ -56,8 +54,8 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
 }
 
 /// Returns the versions of a source, in order.
-pub(super) fn versions(world: &World<'_>, timeline: &Timeline<'_>, source: Source) -> Vec<SourceVersion> {
-    let history = timeline.history(&source_key(source));
+pub(super) fn versions(world: &World<'_>, source: Source) -> Vec<SourceVersion> {
+    let history = world.timeline.history(&source_key(source));
     let version = |index: usize| {
         let (commit, next) = (history[index], history.get(index + 1));
         let object = commit.documents().1?;

@@ -3,7 +3,7 @@
 
 use super::World;
 use super::c64_configuration::versions;
-use super::facts::{SECOND_NS, Timeline, node_name};
+use super::facts::{SECOND_NS, node_name};
 use crate::findings::Findings;
 use record::{Guarantee, READER, REFRESH_NS, Source, Verdict};
 
@@ -11,17 +11,16 @@ use record::{Guarantee, READER, REFRESH_NS, Source, Verdict};
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C65);
     if !world.record.cluster.end.pod_folders.is_empty() {
-        let timeline = &world.timeline;
-        stale_volumes(world, timeline, &mut findings);
+        stale_volumes(world, &mut findings);
         leftovers(world, &mut findings);
     }
     findings.verdict()
 }
 
 /// Judges how long each running reader lacked each version of a source that was edited. An immutable one is never updated.
-fn stale_volumes(world: &World<'_>, timeline: &Timeline<'_>, findings: &mut Findings) {
+fn stale_volumes(world: &World<'_>, findings: &mut Findings) {
     for source in [Source::Settings, Source::Password] {
-        let versions = versions(world, timeline, source);
+        let versions = versions(world, source);
         let readings = world.record.cluster.readings.iter().filter(|it| it.source == source && !it.is_environment);
         for run in world.runs.values().flatten().filter(|run| run.container.name == READER) {
             let (uid, node) = (&run.container.pod_uid, run.container.node);

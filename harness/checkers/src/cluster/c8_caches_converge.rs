@@ -1,6 +1,6 @@
 //! C8: the cache of each informer becomes equal to the store.
 
-use super::facts::{SECOND_NS, Timeline};
+use super::facts::SECOND_NS;
 use super::{Commit, World};
 use crate::findings::Findings;
 use faults::Ns;
@@ -18,18 +18,17 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     if world.record.ended_ns < world.quiet_ns.saturating_add(CONVERGE_NS) {
         return findings.verdict();
     }
-    let timeline = &world.timeline;
     for (process, cached) in world.record.cluster.end.caches.iter().filter(|(process, _)| !world.is_frozen(process)) {
-        compare(world, timeline, process, cached, &mut findings);
+        compare(world, process, cached, &mut findings);
     }
     findings.verdict()
 }
 
-fn compare(world: &World<'_>, timeline: &Timeline<'_>, process: &str, cached: &Cached, findings: &mut Findings) {
+fn compare(world: &World<'_>, process: &str, cached: &Cached, findings: &mut Findings) {
     let ended_ns = world.record.ended_ns;
     let mut left: BTreeMap<&str, i64> = cached.objects.iter().map(|(key, version)| (key.as_str(), *version)).collect();
     for prefix in &cached.prefixes {
-        for (key, history) in timeline.below(prefix) {
+        for (key, history) in world.timeline.below(prefix) {
             let known = left.remove(key);
             if known.is_none() && history.last().is_none_or(|last| last.new.is_none()) {
                 continue;

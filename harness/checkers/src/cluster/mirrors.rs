@@ -1,7 +1,6 @@
 //! A part of C32: the Endpoints that users write for a Service without a selector are mirrored to its EndpointSlices.
 
 use super::c32_endpoints_converge::published;
-use super::facts::Timeline;
 use super::workloads::is_going;
 use super::{Object, World};
 use crate::findings::Findings;
@@ -12,15 +11,15 @@ const SERVICES: &str = "/registry/core/services/";
 
 /// Judges the time until the slices have exactly the ready addresses of the Endpoints. It counts from the start of the
 /// quiet phase, or from the last change of the Service or its Endpoints if that is later.
-pub(crate) fn judge(world: &World<'_>, timeline: &Timeline<'_>, service: &str, findings: &mut Findings) {
+pub(crate) fn judge(world: &World<'_>, service: &str, findings: &mut Findings) {
     let key = service.replacen(SERVICES, ENDPOINTS, 1);
-    let Some(Object::Endpoints(endpoints)) = timeline.at_end(&key) else { return };
+    let Some(Object::Endpoints(endpoints)) = world.timeline.at_end(&key) else { return };
     if is_going(&endpoints.metadata) {
         return;
     }
-    let changes = timeline.history(&key).iter().chain(timeline.history(service));
+    let changes = world.timeline.history(&key).iter().chain(world.timeline.history(service));
     let last_ns = changes.map(|commit| commit.at_ns).max().unwrap_or(0).max(world.quiet_ns);
-    let (settling, published) = published(timeline, service, &endpoints.ready, last_ns);
+    let (settling, published) = published(&world.timeline, service, &endpoints.ready, last_ns);
     let says = || {
         format!("{service}: its EndpointSlices have {published:?} as ready, and its Endpoints {:?}", endpoints.ready)
     };

@@ -220,17 +220,17 @@ fn deployment_of(pod: &Pod) -> Option<String> {
 
 /// Returns the final states of the twin and of the struck trial. `None` if there is no twin in which all writes took
 /// effect, or if the struck trial had too little time after the start of its quiet phase.
-fn comparable<'a>(world: &'a World<'_>, timeline: &Timeline<'_>) -> Option<(&'a FinalObjects, FinalObjects)> {
+fn comparable<'a>(world: &'a World<'_>) -> Option<(&'a FinalObjects, FinalObjects)> {
     let twin = world.record.cluster.twin.as_ref().filter(|twin| twin.complete)?;
     let over = world.record.ended_ns.saturating_sub(world.quiet_ns) > CONVERGE_NS;
-    over.then(|| (&twin.end, arrival(timeline)))
+    over.then(|| (&twin.end, arrival(&world.timeline)))
 }
 
 /// Compares the Deployments and namespaces for C19. Each Deployment must have as many pods of the same template as in
 /// the twin, and each namespace must be empty in both trials or in neither. Skips a Deployment if some of its pods are
 /// not ready in either trial, because the other checks of C19 know what it may wait for.
 pub(crate) fn compare_deployments(world: &World<'_>, findings: &mut Findings) {
-    let Some((twin, here)) = comparable(world, &world.timeline) else { return };
+    let Some((twin, here)) = comparable(world) else { return };
     let names = twin.deployments.keys().chain(here.deployments.keys());
     for name in names.collect::<BTreeSet<_>>() {
         let (there, here) = (twin.deployments.get(name), here.deployments.get(name));
@@ -258,8 +258,8 @@ pub(crate) fn compare_deployments(world: &World<'_>, findings: &mut Findings) {
 
 /// Compares the Services for C32. Each must have as many ready endpoints as in the twin, if its Deployment has all of
 /// its pods in both trials.
-pub(crate) fn compare_services(world: &World<'_>, timeline: &Timeline<'_>, findings: &mut Findings) {
-    let Some((twin, here)) = comparable(world, timeline) else { return };
+pub(crate) fn compare_services(world: &World<'_>, findings: &mut Findings) {
+    let Some((twin, here)) = comparable(world) else { return };
     for (name, endpoints) in &here.services {
         // An app's Service has the same name as its Deployment.
         let (Some(there), true) = (twin.services.get(name), same_pods(twin, &here, name)) else { continue };
