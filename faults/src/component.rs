@@ -52,11 +52,12 @@ pub enum Informer {
     ControllersDaemonSets,
     ControllersClaims,
     AgentNodes,
+    ControllersQuotas,
 }
 
 impl Component {
     /// Components of members that run a control plane.
-    pub const OF_MEMBERS: [Component; 19] = [
+    pub const OF_MEMBERS: [Component; 20] = [
         Component::Store,
         Component::ApiNews,
         Component::ApiServer,
@@ -74,6 +75,7 @@ impl Component {
         Component::Informer(Informer::ControllersStatefulSets),
         Component::Informer(Informer::ControllersDaemonSets),
         Component::Informer(Informer::ControllersClaims),
+        Component::Informer(Informer::ControllersQuotas),
         Component::Informer(Informer::SchedulerPods),
         Component::Informer(Informer::SchedulerNodes),
     ];

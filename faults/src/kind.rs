@@ -285,7 +285,7 @@ kinds! {
     KindLag = 69: "kind-lag", Api, Nodes, OnlyA, Never, false,
         Draw::kind_lag,
         FaultAction::Slow { component: Component::Informer(_), .. } | FaultAction::Hang { component: Component::Informer(_), .. },
-    /// The same for Jobs, StatefulSets, DaemonSets or claims.
+    /// The same for Jobs, StatefulSets, DaemonSets, claims or quotas.
     WorkloadLag = 70: "workload-lag", Api, Nodes, OnlyA, Never, false,
         Draw::workload_lag,
         FaultAction::Slow { component: Component::Informer(_), .. } | FaultAction::Hang { component: Component::Informer(_), .. },

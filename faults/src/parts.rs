@@ -106,18 +106,19 @@ impl Draw {
         self.lag_of(informer);
     }
 
-    /// Slows or stops the informers of workloads other than Deployments, or of their claims.
+    /// Slows or stops the informers of workloads other than Deployments, or of their claims and quotas.
     pub(crate) fn workload_lag(&mut self) {
         let informer = self.informer_of_workload();
         self.lag_of(informer);
     }
 
     fn informer_of_workload(&mut self) -> Informer {
-        match self.between(0, 3) {
+        match self.between(0, 4) {
             0 => Informer::ControllersJobs,
             1 => Informer::ControllersStatefulSets,
             2 => Informer::ControllersDaemonSets,
-            _ => Informer::ControllersClaims,
+            3 => Informer::ControllersClaims,
+            _ => Informer::ControllersQuotas,
         }
     }
 

@@ -26,6 +26,7 @@ pub(crate) fn task_of(component: Component) -> &'static str {
             Informer::ControllersStatefulSets => "informer kube-controller-manager/statefulsets",
             Informer::ControllersDaemonSets => "informer kube-controller-manager/daemonsets",
             Informer::ControllersClaims => "informer kube-controller-manager/persistentvolumeclaims",
+            Informer::ControllersQuotas => "informer kube-controller-manager/resourcequotas",
             Informer::SchedulerPods => "informer kube-scheduler/pods",
             Informer::SchedulerNodes => "informer kube-scheduler/nodes",
             Informer::AgentPods => "informer kubelet/pods",
