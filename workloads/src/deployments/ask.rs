@@ -465,4 +465,10 @@ impl ApiWrite {
         let path = format!("{}?labelSelector={label}%3D{value}", collection("pods", namespace));
         ask("delete", format!("pods {namespace}/{label}={value}"), Method::DELETE, path, None)
     }
+
+    /// Returns a request that deletes the pods with a label on one node.
+    pub(super) fn delete_pods_on(node: &str, namespace: &str, label: &str, value: &str) -> Self {
+        let all = Self::delete_pods(namespace, label, value);
+        Self { path: format!("{}&fieldSelector=spec.nodeName%3D{node}", all.path), ..all }
+    }
 }

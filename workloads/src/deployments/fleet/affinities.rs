@@ -28,11 +28,12 @@ pub(super) fn routine(random: &mut Random) -> Routine {
 fn action(random: &mut Random) -> Vec<ApiWrite> {
     let name = format!("choosy-{}", random.below(PODS));
     let labels = json!({"team": one_of(random, &TEAMS)});
-    vec![match random.below(20) {
+    vec![match random.below(23) {
         0..=9 => create_pod(&name, &labels, &draw(random)),
         10..=13 => ApiWrite::delete_pod(NAMESPACE, &name),
         14..=16 => relabel_pod(&name, &labels),
         17 => ApiWrite::label_namespace(NAMESPACE, OPEN, one_of(random, &["yes", "no"])),
+        18..=20 => ApiWrite::delete_pods_on(one_of(random, &["n1", "n2", "n3"]), NAMESPACE, "team", "yellow"),
         _ => change("replicasets", "yellow", &json!({"replicas": random.below(6)})),
     }]
 }
