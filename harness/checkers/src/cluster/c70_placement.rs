@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 
 /// Checks each binding against the node's labels, taints and cordon, against host ports, required affinity and anti-affinity,
 /// and against topology spread constraints. Checks for each preemption that a pod of higher priority was waiting, and for each
-/// refusal by a node that its labels or taints spoke against the pod.
+/// refusal by a node that its labels or taints spoke against the pod. A pod for which preemption cannot help holds no room.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C70);
     let timeline = &world.timeline;
@@ -27,6 +27,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     let all: Vec<&PodLife<'_>> = lives.iter().collect();
     for life in lives {
         preemption(life, lives, &mut findings);
+        nomination(life, &mut findings);
         refusal(life, timeline, &mut findings);
         let born = life.born();
         let Some(bound) = life.first(is_bound).filter(|_| !is_bound(born.pod)) else { continue };
@@ -70,6 +71,21 @@ fn preemption(victim: &PodLife<'_>, lives: &[PodLife<'_>], findings: &mut Findin
     {
         findings
             .violated(preempted.at_ns, format!("{} was preempted although no pod that may do that waited", victim.key));
+    }
+}
+
+/// The room of a nominated pod is closed to pods of lower priority, so the report that no node can be freed ends the nomination.
+fn nomination(life: &PodLife<'_>, findings: &mut Findings) {
+    let node =
+        |pod: &Pod| pod.status.as_ref().and_then(|it| it.nominated_node_name.clone()).filter(|it| !it.is_empty());
+    let is_hopeless = |pod: &Pod| {
+        let report = condition(pod, "PodScheduled").and_then(|it| it.message.as_deref());
+        report.is_some_and(|it| it.contains("preemption: 0/"))
+    };
+    findings.tested(u64::from(life.first(|pod| node(pod).is_some()).is_some()));
+    if let Some(held) = life.first(|pod| node(pod).is_some() && is_hopeless(pod)) {
+        let (key, node) = (life.key, node(held.pod).unwrap_or_default());
+        findings.violated(held.at_ns, format!("{key} stays nominated to {node} although preemption cannot help it"));
     }
 }
 
@@ -253,6 +269,24 @@ mod tests {
         bound(&[(&port, "n1"), (&port, "n1")]).flags(check, "a host port forbids it beside p0");
         bound(&[(&toward("red", "podAntiAffinity"), "n1"), (&plain, "n1")]).flags(check, "an anti-affinity");
         bound(&[(&plain, "n1"), (&toward("blue", "podAffinity"), "n1")]).flags(check, "no pod that it needs");
+    }
+
+    #[test]
+    fn a_nomination_ends_when_preemption_cannot_help() {
+        let nominated = |message: &str| {
+            let conditions = json!([{"type": "PodScheduled", "status": "False", "message": message}]);
+            let mut history = bound(&[]);
+            history.object(
+                "core/pods",
+                "p",
+                None,
+                json!({"status": {"nominatedNodeName": "n1", "conditions": conditions}}),
+            );
+            history
+        };
+        nominated("0/2 nodes are available: 2 Insufficient cpu.").passes(check, Guarantee::C70, 1);
+        nominated("0/2 nodes are available. preemption: 0/2 nodes are available.")
+            .flags(check, "stays nominated to n1");
     }
 
     #[test]
