@@ -66,12 +66,15 @@ pub struct ClusterHistory {
 }
 
 /// A comparison of a member's controllers and scheduler with new ones that have the same caches.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Audit {
     pub at_ns: Ns,
     pub member: u32,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub overlooked: Vec<Overlooked>,
+    /// For each component that leads, the resource whose cache is oldest, and the revision of that cache.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub oldest_caches: BTreeMap<String, (String, i64)>,
 }
 
 /// Work that a new component would do at once, and that the running one has not queued.

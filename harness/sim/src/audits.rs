@@ -1,6 +1,7 @@
-//! Asks the leading controllers and schedulers for work that they have overlooked (C66).
+//! Asks the leading controllers and schedulers for work that they have overlooked (C66), and for the age of their caches (C11).
 
 use crate::stage::Stage;
+use client::Caches;
 use faults::Ns;
 use record::{Audit, Overlooked};
 use rt::lock;
@@ -31,7 +32,16 @@ impl Stage {
                 }),
                 due_in_ns: it.due_in.map(|due_in| due_in.as_nanos().try_into().unwrap_or(Ns::MAX)),
             });
-            lock(&self.nodes.audits).push(Audit { at_ns, member, overlooked: overlooked.collect() });
+            let components = self.world.look_as(*host, || server.components()).unwrap_or_default();
+            let oldest = components.into_iter().filter_map(|(name, it)| Some((name.to_owned(), oldest(&it.caches)?)));
+            let audit = Audit { at_ns, member, overlooked: overlooked.collect(), oldest_caches: oldest.collect() };
+            lock(&self.nodes.audits).push(audit);
         }
     }
+}
+
+/// Returns the listed resource whose cache has the lowest revision, and that revision.
+fn oldest(caches: &Caches) -> Option<(String, i64)> {
+    let listed = caches.resources().map(|it| (it, caches.revision(it))).filter(|(_, revision)| *revision > 0);
+    listed.min_by_key(|(_, revision)| *revision).map(|(resource, revision)| (resource.plural.to_string(), revision))
 }

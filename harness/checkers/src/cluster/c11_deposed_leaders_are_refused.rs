@@ -1,9 +1,9 @@
 //! C11: the API server refuses a write with an older epoch than the newest one granted, so a group of controllers has
 //! only one effective leader.
 
-use super::{Lease, Object, World};
+use super::{Commit, Lease, Object, World};
 use crate::findings::Findings;
-use record::{ClusterEvent, Guarantee, Verdict};
+use record::{Audit, ClusterEvent, Guarantee, Verdict};
 use std::collections::BTreeMap;
 
 /// Registry prefix of the control plane's Leases.
@@ -12,7 +12,8 @@ const LEASES: &str = "/registry/coordination.k8s.io/leases/kube-system/";
 /// Checks that epochs order all writes by the leaders of a Lease:
 /// - the Lease's `leaseTransitions` never decreases, and an epoch has only one holder;
 /// - no two members are elected in the same epoch;
-/// - the fence, the highest epoch that has written, is a number that only increases.
+/// - the fence, the highest epoch that has written, is a number that only increases;
+/// - a leader's caches are not older than its epoch, so they hold all writes of earlier leaders.
 ///
 /// A write carries its epoch to the API server, which compares it with the fence in the write's own transaction. The
 /// store keeps no trace of an epoch that equals the fence, so only increasing fences can be checked here. If a deposed
@@ -23,6 +24,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     leases(world, &mut findings);
     elections(world, &mut findings);
     fences(world, &mut findings);
+    caches(world, &mut findings);
     findings.verdict()
 }
 
@@ -99,6 +101,31 @@ fn fences(world: &World<'_>, findings: &mut Findings) {
     }
 }
 
+fn caches(world: &World<'_>, findings: &mut Findings) {
+    for audit in &world.record.cluster.audits {
+        for (component, (resource, cached)) in &audit.oldest_caches {
+            let Some(elected) = election_revision(world, audit, component) else { continue };
+            findings.tested(1);
+            if *cached < elected {
+                let leader = format!("{component} on s{}", audit.member + 1);
+                let text =
+                    format!("{leader} was elected at revision {elected}, but caches {resource} of revision {cached}");
+                findings.violated(audit.at_ns, text);
+            }
+        }
+    }
+}
+
+/// Returns the revision at which the epoch of an audited component began.
+fn election_revision(world: &World<'_>, audit: &Audit, component: &str) -> Option<i64> {
+    let epoch = world.record.cluster.sights.iter().rev().find_map(|sight| {
+        let ClusterEvent::Elected { at_ns, member, lease, epoch, leads: true } = sight else { return None };
+        (*at_ns <= audit.at_ns && *member == audit.member && lease.ends_with(component)).then_some(*epoch)
+    })?;
+    let has_epoch = |commit: &&&Commit| matches!(commit.new.as_deref(), Some(Object::Lease(it)) if i64::from(holding(it).1) == epoch);
+    Some(world.timeline.history(&format!("{LEASES}{component}")).iter().find(has_epoch)?.revision)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -136,6 +163,18 @@ mod tests {
     fn epochs_that_rise_pass() {
         // Two changes of the holder, two elections, two changes of the fence.
         history().passes(check, Guarantee::C11, 6);
+    }
+
+    #[test]
+    fn the_caches_of_a_leader_are_not_older_than_its_epoch() {
+        let audited = |revision| {
+            let mut history = history();
+            let oldest_caches = [("kube-scheduler".to_owned(), ("pods".to_owned(), revision))].into();
+            history.record.cluster.audits.push(Audit { at_ns: u64::MAX, member: 1, oldest_caches, ..Audit::default() });
+            history
+        };
+        audited(6).passes(check, Guarantee::C11, 7);
+        audited(5).flags(check, "on s2 was elected at revision 6, but caches pods of revision 5");
     }
 
     #[test]

@@ -50,7 +50,7 @@ mod tests {
         let due_in_ns = due_in_s.map(|s| s * SECOND_NS);
         let overlooked = vec![Overlooked { component, key, work, target: None, due_in_ns }];
         let mut history = ClusterHistoryBuilder::new();
-        history.record.cluster.audits.push(Audit { at_ns: SECOND_NS, member: 0, overlooked });
+        history.record.cluster.audits.push(Audit { at_ns: SECOND_NS, overlooked, ..Audit::default() });
         history
     }
 
