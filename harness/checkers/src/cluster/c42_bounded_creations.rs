@@ -4,7 +4,7 @@ use super::facts::{condition, controller_uid};
 use super::workloads::{set_of, set_size, uid_of, users_name};
 use super::{Commit, Object, Pod, World};
 use crate::findings::Findings;
-use record::{Guarantee, Verdict};
+use record::{FORCE_DELETE, Guarantee, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Checks at each creation of a pod for a ReplicaSet that the pods created for it so far are at most its first size,
@@ -79,8 +79,17 @@ fn is_lost(world: &World<'_>, commit: &Commit, old: Option<&Pod>, new: Option<&P
     !deleted
         || is_disrupted(old)
         || new.is_some_and(is_disrupted)
-        || asked(&["delete", "evict"], &name)
+        || asked(&["delete", "evict", FORCE_DELETE], &name)
+        || is_deleted_by_label(world, commit, old)
         || asked(&["delete"], &format!("namespaces {}", name.split([' ', '/']).nth(1).unwrap_or_default()))
+}
+
+/// Returns whether a user has asked to delete all pods with one of this pod's labels. A request that fails may still delete some.
+fn is_deleted_by_label(world: &World<'_>, commit: &Commit, pod: &Pod) -> bool {
+    pod.labels().iter().any(|(key, value)| {
+        let object = format!("pods {}/{key}={value}", pod.namespace());
+        world.record.cluster.writes.iter().any(|write| write.object == object && write.invoked_ns <= commit.at_ns)
+    })
 }
 
 #[cfg(test)]
@@ -103,6 +112,16 @@ mod tests {
         history.put(&format!("core/pods/default/{name}"), &json);
     }
 
+    fn asks(history: &mut ClusterHistoryBuilder, what: &str, object: &str) {
+        history.record.cluster.writes.push(UserWrite {
+            invoked_ns: seconds(1),
+            completed_ns: seconds(2),
+            what: what.into(),
+            object: object.into(),
+            outcome: Answer::Ok { resource_version: 0 },
+        });
+    }
+
     /// The size is set to 2, 1 and 3. Three pods are lost: one fails, one is disrupted, and a user deletes one.
     fn history() -> ClusterHistoryBuilder {
         let mut history = ClusterHistoryBuilder::new();
@@ -121,13 +140,7 @@ mod tests {
         pod(&mut history, "c", r#","deletionTimestamp":"2025-01-01T00:00:00Z""#, target);
         pod(&mut history, "f", "", "");
         history.delete("core/pods/default/c");
-        history.record.cluster.writes.push(UserWrite {
-            invoked_ns: seconds(1),
-            completed_ns: seconds(2),
-            what: "delete".into(),
-            object: "pods default/d".into(),
-            outcome: Answer::Ok { resource_version: 0 },
-        });
+        asks(&mut history, "delete", "pods default/d");
         history.delete("core/pods/default/d");
         pod(&mut history, "g", "", "");
         history
@@ -148,21 +161,18 @@ mod tests {
     }
 
     #[test]
-    fn what_goes_with_its_namespace_is_lost() {
-        let mut history = ClusterHistoryBuilder::new();
-        sized(&mut history, 1);
-        pod(&mut history, "a", "", "");
-        history.record.cluster.writes.push(UserWrite {
-            invoked_ns: seconds(1),
-            completed_ns: seconds(2),
-            what: "delete".into(),
-            object: "namespaces default".into(),
-            outcome: Answer::Ok { resource_version: 0 },
-        });
-        history.delete("core/pods/default/a");
-        // A controller that has not heard of the deletion yet, in a namespace that somebody has created again.
-        pod(&mut history, "b", "", "");
-        history.passes(check, Guarantee::C42, 1);
+    fn a_pod_is_lost_if_a_user_deletes_it_by_force_by_label_or_with_its_namespace() {
+        for (what, object) in
+            [(FORCE_DELETE, "pods default/a"), ("delete", "pods default/team=red"), ("delete", "namespaces default")]
+        {
+            let mut history = ClusterHistoryBuilder::new();
+            sized(&mut history, 1);
+            pod(&mut history, "a", r#","namespace":"default","labels":{"team":"red"}"#, "");
+            asks(&mut history, what, object);
+            history.delete("core/pods/default/a");
+            pod(&mut history, "b", "", "");
+            history.passes(check, Guarantee::C42, 1);
+        }
     }
 
     #[test]
