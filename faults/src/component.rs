@@ -53,11 +53,18 @@ pub enum Informer {
     ControllersClaims,
     AgentNodes,
     ControllersQuotas,
+    ControllersEndpointSlices,
+    ControllersBudgets,
+    ControllersVolumes,
+    ControllersAttachments,
+    ControllersCronJobs,
+    ControllersRevisions,
+    ControllersConfigMaps,
 }
 
 impl Component {
     /// Components of members that run a control plane.
-    pub const OF_MEMBERS: [Component; 20] = [
+    pub const OF_MEMBERS: [Component; 27] = [
         Component::Store,
         Component::ApiNews,
         Component::ApiServer,
@@ -76,6 +83,13 @@ impl Component {
         Component::Informer(Informer::ControllersDaemonSets),
         Component::Informer(Informer::ControllersClaims),
         Component::Informer(Informer::ControllersQuotas),
+        Component::Informer(Informer::ControllersEndpointSlices),
+        Component::Informer(Informer::ControllersBudgets),
+        Component::Informer(Informer::ControllersVolumes),
+        Component::Informer(Informer::ControllersAttachments),
+        Component::Informer(Informer::ControllersCronJobs),
+        Component::Informer(Informer::ControllersRevisions),
+        Component::Informer(Informer::ControllersConfigMaps),
         Component::Informer(Informer::SchedulerPods),
         Component::Informer(Informer::SchedulerNodes),
     ];

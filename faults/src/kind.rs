@@ -289,6 +289,9 @@ kinds! {
     WorkloadLag = 70: "workload-lag", Api, Nodes, OnlyA, Never, false,
         Draw::workload_lag,
         FaultAction::Slow { component: Component::Informer(_), .. } | FaultAction::Hang { component: Component::Informer(_), .. },
+    /// Several caches of the control plane lag at once, each by another time.
+    CacheSkew = 71: "cache-skew", Api, Nodes, OnlyA, Never, false,
+        Draw::cache_skew, FaultAction::Slow { component: Component::Informer(_), .. },
     Restart = 35: "restart", Process, Members, Neither, Signals, false,
         Draw::restart, FaultAction::Restart { .. },
     NodeRestart = 36: "node-restart", Process, Nodes, Neither, Signals, false,

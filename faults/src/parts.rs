@@ -112,6 +112,18 @@ impl Draw {
         self.lag_of(informer);
     }
 
+    /// Slows about a quarter of the control plane's informers, so that any two kinds can disagree, in either direction.
+    pub(crate) fn cache_skew(&mut self) {
+        let for_ns = LAG_NS.min(self.faults_ns / 2);
+        let at = self.time_for(for_ns);
+        for component in Component::OF_MEMBERS.into_iter().filter(|it| matches!(it, Component::Informer(_))) {
+            if self.chance(250) {
+                let (target, delay_ns) = (self.all_members(), self.between(50 * MS, 2 * SECOND));
+                self.push(Trigger::At(at), for_ns, FaultAction::Slow { target, component, delay_ns });
+            }
+        }
+    }
+
     fn informer_of_workload(&mut self) -> Informer {
         match self.between(0, 4) {
             0 => Informer::ControllersJobs,

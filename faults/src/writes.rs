@@ -25,6 +25,8 @@ pub enum WrittenResource {
     Deployments,
     EndpointSlices,
     Nodes,
+    /// Every resource but Leases.
+    Any,
 }
 
 /// The effect of a failed write, and the response to its client.
@@ -36,21 +38,28 @@ pub enum WriteFailure {
     Lost,
     /// It has its effect, and the client gets a timeout.
     Unanswered,
+    /// It is held up on its way to the store, so that others overtake it, and is then answered as usual.
+    Slow,
+    /// The client gets a timeout, and the write has its effect after that.
+    Late,
 }
 
 impl Draw {
     pub(crate) fn api_writes(&mut self) {
-        let resource = match self.between(0, 9) {
+        let resource = match self.between(0, 17) {
             0..=5 => WrittenResource::Pods,
             6 => WrittenResource::ReplicaSets,
             7 => WrittenResource::Deployments,
             8 => WrittenResource::EndpointSlices,
-            _ => WrittenResource::Nodes,
+            9 => WrittenResource::Nodes,
+            _ => WrittenResource::Any,
         };
-        let failure = match self.between(0, 4) {
+        let failure = match self.between(0, 8) {
             0..=1 => WriteFailure::Refused,
             2..=3 => WriteFailure::Lost,
-            _ => WriteFailure::Unanswered,
+            4..=5 => WriteFailure::Unanswered,
+            6..=7 => WriteFailure::Slow,
+            _ => WriteFailure::Late,
         };
         let permille = if self.chance(300) { 1000 } else { self.between(300, 800) as u32 };
         let writes = FailingWrites { resource, failure, permille };

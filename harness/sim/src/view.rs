@@ -8,10 +8,14 @@ use rt::lock;
 use rt::random::Random;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 use store::mvcc::Tree;
 use store::server::Local;
 use store::{ClientError, RefusedKind, TxnRequest, TxnResponse};
 use tokio::sync::watch;
+
+/// Longest delay of a slow or late write: less than users wait for a request of unknown outcome before they clean up.
+const LONGEST_DELAY: Duration = Duration::from_millis(800);
 
 /// The fault of a member's view. Shared by all its processes.
 #[derive(Clone, Debug)]
@@ -59,11 +63,18 @@ impl Store for View {
     fn txn(&self, txn: TxnRequest) -> BoxFuture<'_, Result<TxnResponse, ClientError>> {
         let failure = self.fault.writes.draw(&txn, &mut lock(&self.random));
         let Some(failure) = failure else { return Store::txn(&self.local, txn) };
+        let (local, delay) = (self.local.clone(), lock(&self.random).jitter(LONGEST_DELAY));
+        let delayed = move |txn| async move {
+            rt::time::sleep(delay).await;
+            Store::txn(&local, txn).await
+        };
         Box::pin(async move {
             match failure {
                 WriteFailure::Refused => return Err(ClientError::Refused(RefusedKind::NoSpace)),
                 WriteFailure::Lost => {}
                 WriteFailure::Unanswered => drop(Store::txn(&self.local, txn).await?),
+                WriteFailure::Slow => return delayed(txn).await,
+                WriteFailure::Late => drop(rt::task::spawn("late-write", delayed(txn))),
             }
             Err(ClientError::Unknown("the store did not answer".to_owned()))
         })

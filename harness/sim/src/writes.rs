@@ -50,10 +50,12 @@ fn changes(txn: &TxnRequest, resource: WrittenResource) -> bool {
         WrittenResource::Deployments => b"/registry/apps/deployments/",
         WrittenResource::EndpointSlices => b"/registry/discovery.k8s.io/endpointslices/",
         WrittenResource::Nodes => b"/registry/core/nodes/",
+        WrittenResource::Any => b"/registry/",
     };
+    let is_struck = |key: &[u8]| key.starts_with(prefix) && !key.starts_with(b"/registry/coordination.k8s.io/leases/");
     txn.success.iter().any(|operation| match operation {
-        RequestOp::Put(put) => put.key.starts_with(prefix),
-        RequestOp::DeleteRange(delete) => delete.key.starts_with(prefix),
+        RequestOp::Put(put) => is_struck(&put.key),
+        RequestOp::DeleteRange(delete) => is_struck(&delete.key),
         RequestOp::Range(_) => false,
     })
 }
