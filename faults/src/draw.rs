@@ -72,6 +72,15 @@ impl Swarm {
         self
     }
 
+    /// Makes these kinds likely, also in quiet trials, and makes more trials quiet, so that other kinds hide them less often.
+    #[must_use]
+    pub fn favouring(mut self, kinds: impl IntoIterator<Item = Kind>) -> Self {
+        self.own_permille = kinds.into_iter().map(|kind| (kind, FAVOURED_PERMILLE)).collect();
+        self.kinds.retain(|kind| !self.own_permille.contains_key(kind));
+        self.kinds.extend(self.own_permille.keys());
+        Self { quiet_permille: FAVOURING_QUIET_PERMILLE, ..self }
+    }
+
     /// Returns the probability that a trial with this number of members enables `kind`. With an even number, quiet
     /// trials are for partitions in which each half still hears the other through one member.
     fn on_permille(&self, kind: Kind, quiet: bool, members: u32) -> u32 {
@@ -132,6 +141,10 @@ const EVEN_BRIDGE_PERMILLE: u32 = 800;
 /// stop everything else, and it has scenarios of its own.
 const FAMILY_PERMILLE: u64 = 600;
 const STORE_FAMILY_PERMILLE: u64 = 400;
+
+/// Probability that a trial enables a favoured kind, and that such a trial is quiet, in thousandths.
+const FAVOURED_PERMILLE: u32 = 420;
+const FAVOURING_QUIET_PERMILLE: u32 = 650;
 
 /// Ids of a kind's faults start at `kind * IDS_PER_KIND`, so that they do not depend on the draws of other kinds.
 const IDS_PER_KIND: u32 = 1000;

@@ -453,6 +453,7 @@ pub(crate) mod tests {
                 rules: None,
                 tests: None,
                 habits: None,
+                themed: false,
             },
             seed,
             executor_seed: 0,

@@ -1,7 +1,8 @@
 //! Chooses the habits of a trial. Each trial has a random subset of them, so that one does not hide another, unless its
-//! scenario names them.
+//! scenario names them. A [`Theme`] makes some likely and the others rare.
 
 use crate::random::stream;
+use crate::themes::Theme;
 use record::{Config, Habit};
 
 /// The habits of a trial.
@@ -15,6 +16,10 @@ pub struct Habits<'a> {
 const LATE_PERMILLE: u32 = 400;
 const LATE_MS: std::ops::Range<u64> = 2_000..45_000;
 
+/// Probability of a habit that a trial's theme often has, and of one that it does not name, in thousandths.
+const OFTEN_PERMILLE: u32 = 450;
+const OFF_THEME_PERMILLE: u32 = 25;
+
 impl<'a> Habits<'a> {
     /// Returns the habits of the trial with this configuration and seed.
     pub fn of(config: &'a Config, seed: u64) -> Self {
@@ -27,6 +32,10 @@ impl<'a> Habits<'a> {
             return named.contains(&habit);
         }
         let (name, permille) = self.odds(habit);
+        if let Some(theme) = Theme::of(self.config, self.seed).filter(|_| !habit.is_of_store()) {
+            let permille = if theme.often.contains(&habit) { OFTEN_PERMILLE } else { OFF_THEME_PERMILLE };
+            return theme.always.contains(&habit) || stream(self.seed, name, 0).chance(permille);
+        }
         let is_busy = !matches!(
             habit,
             Habit::IdleCluster
@@ -77,7 +86,15 @@ impl<'a> Habits<'a> {
             Habit::CustomKinds => ("habit custom kinds", extensions),
             Habit::Webhooks => ("habit webhooks", extensions),
             Habit::PagedLists => ("habit paged lists", extensions),
+            Habit::Watchers => ("habit watchers", extensions),
+            Habit::ConditionalWrites => ("habit conditional writes", extensions),
+            Habit::Meddling => ("habit meddling", 200),
         }
+    }
+
+    /// Returns whether users keep changing their Deployments.
+    pub(crate) fn has_rollouts(self) -> bool {
+        Theme::of(self.config, self.seed).is_none_or(|theme| theme.has_rollouts)
     }
 
     /// Returns the time after which a node joins the cluster, in milliseconds.

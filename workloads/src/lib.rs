@@ -13,5 +13,6 @@ pub mod habits;
 mod random;
 mod recorder;
 pub mod store;
+pub mod themes;
 
 pub use recorder::{Ns, OpenWatch, PendingOperation, RecordedHistory, Recorder, RecorderEvent};

@@ -77,6 +77,7 @@ pub fn empty() -> Record {
             rules: None,
             tests: None,
             habits: None,
+            themed: false,
         },
         seed: 0,
         executor_seed: 0,

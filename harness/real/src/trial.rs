@@ -98,6 +98,7 @@ pub fn config(minutes: u32, runtime: Runtime) -> Config {
         rules: None,
         tests: None,
         habits: None,
+        themed: false,
     }
 }
 

@@ -152,6 +152,7 @@ mod tests {
                 rules: None,
                 tests: None,
                 habits: None,
+                themed: false,
             },
             faults: vec![
                 fault(1, Kind::Kill, Trigger::At(9), FaultAction::Kill { target: Target::Leader }),

@@ -1,6 +1,7 @@
 //! Observations of the clients that extend the API: appliers, users of a custom kind, webhooks, and readers of long lists.
 //! Also the names on which these clients and their checkers agree.
 
+use crate::{ApiRead, ApiWatch};
 use faults::Ns;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -70,6 +71,16 @@ pub enum Exchanged {
     },
     /// A client read a list page by page.
     Paged(PagedList),
+    /// A client read objects, and asked for their current state or for one that is not older than a revision.
+    Read(ApiRead),
+    /// A client's watch ended.
+    Watched(ApiWatch),
+    /// A client is about to delete one of the [`COUNTERS`](crate::COUNTERS) on a condition.
+    Deletes {
+        uid: String,
+        /// The `resourceVersion` that the object must have, or `None` if any will do.
+        revision: Option<i64>,
+    },
 }
 
 /// A write of [`CONTESTED_MAP`].

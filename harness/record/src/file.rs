@@ -154,6 +154,7 @@ mod tests {
                 rules: None,
                 tests: None,
                 habits: None,
+                themed: false,
             },
             seed: u64::MAX,
             executor_seed: 7,

@@ -104,6 +104,8 @@ guarantees! {
     C71 Cluster Safety "A Job keeps its limits, and ends for a reason.";
     C72 Cluster Safety "Only users change specs, and no counter goes back.";
     C73 Cluster Safety "The answer to a write is not older than the request.";
+    C74 Cluster Safety "Reads and watches of the API show the store's history.";
+    C75 Cluster Safety "Preconditions hold, and no patch is lost.";
 }
 
 /// Longest election timeout of the store's members.

@@ -72,4 +72,17 @@ pub enum Habit {
     Affinities,
     /// Running pods get new images, sizes, deadlines and ephemeral containers. Some crash, start slowly or fail their probes.
     EditedPods,
+    /// Clients get, list and watch objects by labels and fields, and resume each watch at another server.
+    Watchers,
+    /// Clients update and delete the same objects on the condition that they are still as they were read.
+    ConditionalWrites,
+    /// Users delete what controllers have made, some of it by force or while a finalizer holds it.
+    Meddling,
+}
+
+impl Habit {
+    /// Returns whether it is a habit of the store's own clients, which needs no orchestrator.
+    pub fn is_of_store(self) -> bool {
+        matches!(self, Self::SharedLeases | Self::RepeatedWrites | Self::SharedConnections)
+    }
 }

@@ -23,6 +23,7 @@ mod guarantees;
 mod habit;
 mod history;
 mod operator;
+mod reads;
 mod scenario;
 mod twin;
 mod value;
@@ -40,6 +41,7 @@ pub use guarantees::{
 pub use habit::Habit;
 pub use history::*;
 pub use operator::{OperatorOrders, StrikeKind};
+pub use reads::*;
 pub use scenario::{Base, ScenarioError, read_scenario};
 pub use twin::*;
 pub use value::{Unpacker, Value, object_json, pack};
@@ -140,6 +142,9 @@ pub struct Config {
     /// The habits of every trial, if the scenario names them. Otherwise each trial draws its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub habits: Option<BTreeSet<Habit>>,
+    /// True if each trial concentrates its habits and faults on one part of the product, unless `habits` names them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub themed: bool,
 }
 
 /// The simulator that runs a trial's hosts.

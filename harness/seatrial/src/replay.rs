@@ -7,6 +7,7 @@ use anyhow::Context;
 use record::{Case, Record};
 use reports::Summary;
 use std::path::{Path, PathBuf};
+use workloads::themes::Theme;
 
 /// Runs the trial again, prints the result, and writes the whole log and, if requested, the timeline.
 ///
@@ -32,6 +33,9 @@ pub fn replay(arguments: &Replay) -> anyhow::Result<Exit> {
         println!("{line}");
     }
     verdicts(&record).iter().for_each(|line| println!("{line}"));
+    if let Some(theme) = Theme::of(&config, seed) {
+        println!("theme: {}", theme.name);
+    }
     println!("full log: {}", path.display());
     if let Some(path) = &arguments.html {
         record::write_whole(path, reports::trial_page(&record, &repeat).as_bytes())

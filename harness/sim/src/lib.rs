@@ -49,6 +49,7 @@ use record::{Backend, Cluster, Config, EffectiveWrite, FaultRules, Record};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use workloads::themes::Theme;
 
 pub use archive::Archives;
 pub use rt::sim::{DiskLies, TaskCost};
@@ -168,7 +169,11 @@ fn schedule(config: &Config, seed: u64) -> Schedule {
     let own;
     let (swarm, strikes): (&Swarm, &[Fault]) = match &config.rules {
         None => {
-            own = if is_short(config) { swarm(config).narrowed(seed) } else { swarm(config) };
+            let usual = if is_short(config) { swarm(config).narrowed(seed) } else { swarm(config) };
+            own = match Theme::of(config, seed) {
+                Some(theme) => usual.favouring(theme.faults()),
+                None => usual,
+            };
             (&own, &[])
         }
         Some(FaultRules { swarm, strikes }) => (swarm, strikes),
@@ -243,7 +248,7 @@ pub const SCENARIOS: [(&str, &str); 9] = [
         "an orchestrator of 3 + 10 hosts with 100 pods: Deployments and Services under all kinds of faults",
     ),
     ("harbour", "the same, to which nothing happens"),
-    ("squall", "a small one of 3 + 4 hosts with 16 pods, in three minutes: what takes longer is not seen"),
+    ("squall", "a small one of 3 + 4 hosts, in three minutes; each seed concentrates on one part of the product"),
     ("conformance", "a small one to which nothing happens: all of Kubernetes' conformance tests that it can run"),
     ("conformance-storm", "the same under faults that spare containers: some of the tests, others for each seed"),
 ];
@@ -266,6 +271,7 @@ pub fn scenario(name: &str) -> Option<Config> {
         rules: None,
         tests: None,
         habits: None,
+        themed: false,
     };
     match name {
         "store" => Some(Config { freeze_minority_permille: FREEZE_PERMILLE, ..store }),
@@ -291,6 +297,7 @@ fn squall(store: Config) -> Config {
         client_hosts: 1,
         faults_ns: 70 * SECOND,
         calm_ns: 110 * SECOND,
+        themed: true,
         rate: 4,
         keys: 20,
         cluster: Some(cluster),

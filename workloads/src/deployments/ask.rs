@@ -54,9 +54,9 @@ fn ask(what: &'static str, object: String, method: Method, path: String, body: O
 
 /// Returns the API path of a collection in a namespace, or in none if that is empty. Supports the resources that users
 /// write.
-fn collection(resource: &str, namespace: &str) -> String {
+pub(super) fn collection(resource: &str, namespace: &str) -> String {
     let group = match resource {
-        "deployments" | "daemonsets" | "replicasets" | "statefulsets" => "/apis/apps/v1",
+        "controllerrevisions" | "deployments" | "daemonsets" | "replicasets" | "statefulsets" => "/apis/apps/v1",
         "storageclasses" => "/apis/storage.k8s.io/v1",
         "cronjobs" | "jobs" => "/apis/batch/v1",
         "horizontalpodautoscalers" => "/apis/autoscaling/v2",

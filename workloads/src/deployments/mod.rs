@@ -22,6 +22,7 @@ mod fleet;
 mod guests;
 mod keeper;
 mod maintenance;
+mod meddling;
 mod namesakes;
 mod network;
 mod owners;
@@ -140,9 +141,10 @@ type Person = fn(Setting, Client) -> BoxFuture<'static, ()>;
 /// Starts those who do what is a habit of this trial.
 fn people_with_habits(setting: &Setting) -> Vec<JoinHandle<()>> {
     let mut tasks = Vec::new();
-    let people: [(Habit, &'static str, Person); 14] = [
+    let people: [(Habit, &'static str, Person); 15] = [
         (Habit::Maintenance, "operator", |setting, api| Box::pin(maintenance::node_operator(setting, api))),
         (Habit::Maintenance, "operator", |setting, api| Box::pin(maintenance::pod_operator(setting, api))),
+        (Habit::Meddling, "meddler", |setting, api| Box::pin(meddling::meddle(setting, api))),
         (Habit::Patience, "patient", |setting, api| Box::pin(patience::large_pods(setting, api))),
         (Habit::ReusedNames, "namesakes", |setting, api| Box::pin(namesakes::namesakes(setting, api))),
         (Habit::ChangingNodes, "keeper", |setting, api| Box::pin(keeper::keeper(setting, api))),

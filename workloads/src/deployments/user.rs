@@ -4,6 +4,7 @@ use super::Setting;
 use super::ask::ApiWrite;
 use super::patience;
 use super::plan::{Action, Planner, namespaces};
+use crate::habits::Habits;
 use crate::random::stream;
 use client::{Client, Error};
 use http::Method;
@@ -20,6 +21,10 @@ const RESCALES: std::ops::Range<u64> = 1..5;
 /// Pause of a user who wants a deleted app back at once.
 const AT_ONCE_MS: std::ops::Range<u64> = 1..100;
 
+/// In a trial without rollouts: the largest size of an app, and how many times slower its user is. That leaves about one change.
+const RESTING_REPLICAS: u32 = 2;
+const RESTING_TIMES: u64 = 12;
+
 /// Delay before a request is repeated that must succeed before the trial continues.
 pub(super) const RETRY: Duration = Duration::from_secs(1);
 
@@ -27,7 +32,11 @@ pub(super) const RETRY: Duration = Duration::from_secs(1);
 pub(super) async fn user(setting: Setting, number: u32, api: Client) {
     let users = setting.users();
     let mine = (0..setting.cluster.apps).filter(|app| app % users == number);
-    let most = (setting.cluster.pods / setting.cluster.apps.max(1)).max(1);
+    let has_rollouts = Habits::of(&setting.config, setting.seed).has_rollouts();
+    let (most, slowness) = match has_rollouts {
+        true => (setting.cluster.pods / setting.cluster.apps.max(1), 1),
+        false => (RESTING_REPLICAS, RESTING_TIMES),
+    };
     let mut planner = Planner::new(mine, most, stream(setting.seed, "user", number));
     let mut pace = stream(setting.seed, "user pace", number);
     if number == 0 {
@@ -44,7 +53,7 @@ pub(super) async fn user(setting: Setting, number: u32, api: Client) {
         let pause_ms = match action {
             Action::Create { .. } if has_deleted && reuses => pace.range(AT_ONCE_MS),
             Action::Create { .. } => pace.range(50..500),
-            _ => setting.pause_ms(interval_ms / 2 + pace.below(interval_ms)),
+            _ => slowness * setting.pause_ms(interval_ms / 2 + pace.below(interval_ms)),
         };
         if !pauses(&setting, pause_ms).await {
             break;

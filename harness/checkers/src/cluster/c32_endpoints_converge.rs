@@ -132,6 +132,9 @@ impl<'a> ExpectedEndpoints<'a> {
             format!("{}: its EndpointSlices have {published:?} as ready, and its ready pods are {ready:?}", self.key)
         };
         settling.judge(world, 0, findings, says);
+        if self.since_ns + CONVERGE_NS < world.record.ended_ns {
+            self.judge_endpoints(world, &ready, findings);
+        }
         // A proxy cannot know earlier.
         let since_ns = self.since_ns.max(settling.settled_ns().unwrap_or(0));
         let over = world.record.ended_ns.saturating_sub(since_ns) > CONVERGE_NS;
@@ -144,6 +147,19 @@ impl<'a> ExpectedEndpoints<'a> {
             if let Some(text) = wrong.filter(|_| over) {
                 findings.violated(world.record.ended_ns, text);
             }
+        }
+    }
+
+    /// Checks the Endpoints of the Service, which older clients read instead of its slices.
+    fn judge_endpoints(&self, world: &World<'_>, ready: &BTreeSet<IpAddr>, findings: &mut Findings) {
+        let key = self.key.replacen(SERVICES, "/registry/core/endpoints/", 1);
+        let Some(last) = world.timeline.history(&key).last() else { return };
+        let found = match last.new.as_deref() {
+            Some(Object::Endpoints(endpoints)) => Some(&endpoints.ready),
+            _ => None,
+        };
+        if found != Some(ready) {
+            findings.violated(world.record.ended_ns, format!("{key} has {found:?} as ready instead of {ready:?}"));
         }
     }
 
@@ -418,5 +434,18 @@ mod tests {
         builder.at(545);
         pod(&mut builder, "b", "10.1.0.3", true, "");
         builder.passes(check, Guarantee::C32, 0);
+    }
+
+    #[test]
+    fn the_endpoints_of_older_clients_have_the_ready_pods_too() {
+        let mut builder = builder();
+        let key = "core/endpoints/default/w";
+        builder.put(key, r#"{"metadata":{},"subsets":[{"addresses":[{"ip":"10.1.0.2"}]}]}"#).passes(
+            check,
+            Guarantee::C32,
+            3,
+        );
+        builder.put(key, r#"{"metadata":{}}"#).flags(check, "has Some({}) as ready");
+        builder.delete(key).flags(check, "has None as ready");
     }
 }

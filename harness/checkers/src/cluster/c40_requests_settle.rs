@@ -1,6 +1,7 @@
 //! C40: in the quiet phase, the rate of API requests settles to at most twice that of the twin without faults.
 
 use super::World;
+use super::objects::REGISTRY;
 use crate::findings::Findings;
 use record::{CONVERGE_NS, Guarantee, Twin, Verdict};
 
@@ -14,14 +15,18 @@ const STEP_S: usize = 5;
 /// work happens in the same window.
 const ALLOWANCE: u64 = 5;
 
+/// Most writes of one object in a window. A whole rollout of a large Deployment, delayed by a back-off, needs fewer.
+const MOST_REWRITES: usize = 100;
+
 const SECOND_NS: u64 = 1_000_000_000;
 
 /// Checks in each window, from [`CONVERGE_NS`] after the start of the quiet phase, that the API servers answer at most
-/// twice as many requests as the twin's in the same window. Only trials with a twin are judged.
+/// twice as many requests as the twin's in the same window. Only trials with a twin have their rates judged.
 ///
 /// The reported time is that from the start of the quiet phase to the end of the last window above the limit.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C40);
+    judge_rewrites(world, &mut findings);
     let history = &world.record.cluster;
     let Some(Twin { requests: twin, .. }) = &history.twin else { return findings.verdict() };
     let windows = history.requests.windows(WINDOW_S).zip(twin.windows(WINDOW_S)).enumerate().step_by(STEP_S);
@@ -48,6 +53,18 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         }
     }
     findings.verdict()
+}
+
+/// Checks that no object is rewritten again and again at the end. The twin would do the same, so rates do not show that.
+fn judge_rewrites(world: &World<'_>, findings: &mut Findings) {
+    let ended_ns = world.record.ended_ns;
+    let from_ns = ended_ns.saturating_sub(WINDOW_S as u64 * SECOND_NS).max(world.quiet_ns + CONVERGE_NS);
+    for (key, history) in world.timeline.below(REGISTRY) {
+        let writes = history.iter().rev().take_while(|commit| commit.at_ns > from_ns).count();
+        if writes > MOST_REWRITES && world.record.config.tests.is_none() {
+            findings.violated(ended_ns, format!("{key} was written {writes} times in the last {WINDOW_S} s"));
+        }
+    }
 }
 
 fn rate(requests: &[u64]) -> u64 {
@@ -82,5 +99,14 @@ mod tests {
         let mut builder = builder(|_| 400);
         builder.record.cluster.twin = None;
         builder.passes(check, Guarantee::C40, 0);
+    }
+
+    #[test]
+    fn an_object_that_is_rewritten_without_end_is_flagged() {
+        let mut builder = builder(|_| 50);
+        for _ in 0..=MOST_REWRITES {
+            builder.at(590).put("core/secrets/default/a", "{}");
+        }
+        builder.flags(check, "was written 101 times");
     }
 }

@@ -1,18 +1,26 @@
-//! C55: a StatefulSet, DaemonSet or Job does not stand still short of its goal.
+//! C55: a StatefulSet, DaemonSet, Job or CronJob does not stand still short of its goal.
 
-use super::excerpts::{DAEMON_SETS, Excerpt, JOBS, STATEFUL_SETS, Spec, daemon_node};
+use super::excerpts::{CRON_JOBS, DAEMON_SETS, Excerpt, JOBS, STATEFUL_SETS, Spec, daemon_node};
 use super::facts::{
-    NODES, PODS, controller_uid, is_active, is_cordoned, is_ready, node_is_ready, pod_phase, skew_ns, taints,
+    NODES, PODS, SECOND_NS, controller_uid, is_active, is_cordoned, is_ready, largest_skew_ns, node_is_ready,
+    pod_phase, skew_ns, taints,
 };
 use super::objects::Parts;
-use super::workloads::{can_run, images, images_exist};
+use super::workloads::{can_run, controller_of, images, images_exist, is_going};
 use super::{Node, Pod, World};
 use crate::findings::Findings;
+use faults::Ns;
 use record::{CONVERGE_NS, Guarantee, Verdict};
 use std::collections::BTreeSet;
 
 /// Number of failed pods from which a Job's back-off is longer than [`CONVERGE_NS`].
 const LONG_BACKOFF: usize = 4;
+
+/// Time in which a CronJob of a trial has a tick and starts its Job.
+const TICK_NS: Ns = 65 * SECOND_NS;
+
+/// Time after the faults until a controller leads and has its caches. An earlier tick may miss its starting deadline.
+const ELECTED_NS: Ns = 40 * SECOND_NS;
 
 /// Checks at the end of a trial that each workload has reached its goal, or has gained or lost a pod within the last
 /// [`CONVERGE_NS`]. Nothing is judged unless all nodes are ready and untainted, because another one rightly holds up its pods and volumes.
@@ -20,6 +28,9 @@ const LONG_BACKOFF: usize = 4;
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C55);
     let (timeline, ended_ns) = (&world.timeline, world.record.ended_ns);
+    if ended_ns >= world.quiet_ns + CONVERGE_NS && largest_skew_ns(world.record) == 0 {
+        judge_timers(world, &mut findings);
+    }
     let last = |prefix| timeline.below(prefix).filter_map(|(key, _)| timeline.at_end(key));
     let nodes: Vec<&Node> = last(NODES)
         .filter_map(|it| it.node())
@@ -58,6 +69,34 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         }
     }
     findings.verdict()
+}
+
+/// Checks that no Job has outlived its time to live, and that each CronJob that is not suspended has had an unfinished Job
+/// since its last tick.
+fn judge_timers(world: &World<'_>, findings: &mut Findings) {
+    let ended_ns = world.record.ended_ns;
+    let last = |prefix| {
+        let commits = world.timeline.below(prefix).filter_map(|(_, history)| history.last());
+        commits.filter_map(move |commit| Some((commit, commit.excerpt(prefix).filter(|it| !is_going(&it.metadata))?)))
+    };
+    for (commit, job) in last(JOBS).filter(|(_, job)| job.is_finished()) {
+        let ttl_seconds = job.spec.as_ref().and_then(|spec| spec.ttl_seconds_after_finished);
+        if ttl_seconds.is_some_and(|seconds| commit.at_ns + seconds * SECOND_NS + CONVERGE_NS < ended_ns) {
+            findings.violated(ended_ns, format!("{} has outlived its time to live", commit.key));
+        }
+    }
+    let is_busy = |cron: &str| {
+        let is_running = |job: &Parts<Excerpt>| controller_of(&job.metadata) == Some(cron) && !job.is_finished();
+        let recent = world.commits.iter().rev().take_while(|commit| commit.at_ns + TICK_NS > ended_ns);
+        let before = recent.filter_map(|commit| commit.old.as_deref()?.excerpt());
+        before.chain(last(JOBS).map(|(_, job)| job)).any(is_running)
+    };
+    for (commit, cron) in last(CRON_JOBS).filter(|(_, cron)| cron.spec.as_ref().is_some_and(|spec| !spec.suspend)) {
+        findings.tested(1);
+        if world.quiet_ns + TICK_NS + ELECTED_NS <= ended_ns && !is_busy(cron.uid()) {
+            findings.violated(ended_ns, format!("{} has missed its last tick", commit.key));
+        }
+    }
 }
 
 fn is_backing_off(pod: &Pod) -> bool {
@@ -113,5 +152,25 @@ mod tests {
         ends("apps/StatefulSet", 2, "v2", 5).flags(check, "stands still");
         ends("apps/DaemonSet", 0, "v1", 5).flags(check, "stands still");
         ends("batch/Job", 0, "v2", 5).flags(check, "stands still");
+    }
+
+    #[test]
+    fn a_cron_job_keeps_ticking_and_a_finished_job_expires() {
+        let finishes = |at_s, ttl_seconds: Option<u32>| {
+            let mut history = ClusterHistoryBuilder::new();
+            let (owner, mut job) = (Some("batch/CronJob/c"), json!({"spec": {"ttlSecondsAfterFinished": ttl_seconds}}));
+            history.object("batch/cronjobs", "c", None, json!({"spec": {}})).object(
+                "batch/jobs",
+                "j",
+                owner,
+                job.clone(),
+            );
+            job["status"] = json!({"conditions": [{"type": "Complete", "status": "True"}]});
+            history.at(at_s).object("batch/jobs", "j", owner, job);
+            history
+        };
+        finishes(550, Some(2)).passes(check, Guarantee::C55, 1);
+        finishes(500, None).flags(check, "has missed its last tick");
+        finishes(500, Some(2)).flags(check, "has outlived its time to live");
     }
 }

@@ -24,12 +24,11 @@ fn judge(timeline: &Timeline<'_>, list: &PagedList, revision: i64) -> Result<(),
     if let Some(page) = list.pages.iter().find(|page| page.revision != revision) {
         return Err(format!("has a page of revision {}", page.revision));
     }
-    let mut stored = timeline.below(&list.prefix).filter_map(|(key, history)| {
-        let commit = history.iter().rfind(|commit| commit.revision <= revision)?;
-        let labels = commit.new.as_ref()?.metadata().labels.as_ref();
-        let is_selected = list.label.as_ref().is_none_or(|label| labels.is_some_and(|all| all.contains_key(label)));
-        is_selected.then_some((&key[list.prefix.len()..], commit.revision))
+    let stored = timeline.list(&list.prefix, revision, |object| {
+        let labels = object.metadata().labels.as_ref();
+        list.label.as_ref().is_none_or(|label| labels.is_some_and(|all| all.contains_key(label)))
     });
+    let mut stored = stored.iter().map(|(name, version)| (name, *version));
     for (name, version) in list.pages.iter().flat_map(|page| &page.items) {
         let expected = stored.next();
         if expected != Some((name, *version)) {

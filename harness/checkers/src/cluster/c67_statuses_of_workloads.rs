@@ -125,6 +125,7 @@ impl End<'_> {
                 generation,
                 ("replicas", status.replicas, count(&pods, |_| true)),
                 ("readyReplicas", status.ready_replicas, count(&pods, is_ready)),
+                self.available(status.available_replicas, &pods),
                 ("updatedReplicas", status.updated_replicas, count(&pods, is_of(&spec.template))),
             ]);
         }
@@ -135,7 +136,11 @@ impl End<'_> {
         }
         key.starts_with(JOBS).then(|| {
             let active = status.active.as_i64().unwrap_or(0);
-            vec![("active", active, count(&pods, is_active)), ("ready", status.ready, count(&pods, serves))]
+            vec![
+                ("active", active, count(&pods, is_active)),
+                ("ready", status.ready, count(&pods, serves)),
+                ("terminating", status.terminating, count(&pods, |pod| !is_active(pod) && !is_terminal(pod))),
+            ]
         })
     }
 

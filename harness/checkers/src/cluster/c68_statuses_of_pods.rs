@@ -1,6 +1,8 @@
 //! C68: the status of a pod comes to show what its containers really do.
 
-use super::facts::{NODES, PodLife, SECOND_NS, is_active, is_ready, node_is_ready, pod_node};
+use super::facts::{
+    NODES, PodLife, SECOND_NS, condition, hangs, is_active, is_ready, largest_skew_ns, node_is_ready, pod_node,
+};
 use super::objects::ContainerStatus;
 use super::runs::{Run, Runs, instances};
 use super::{Object, Pod, World};
@@ -16,11 +18,19 @@ const REPORT_NS: Ns = 30 * SECOND_NS;
 /// for [`CONVERGE_NS`]:
 /// - A container is shown as running, with its id, exactly if it runs. An exit code is the one that it exited with.
 /// - The restart count is at least the number of restarts, unless the node lost its disk.
-/// - The pod is not ready while a container does not run. It is ready if all run, and none has a probe.
-/// - A pod whose containers have ended for good is not active any more.
+/// - The pod is not ready while a container does not run or a readiness gate is closed. Otherwise it is, unless it has a probe.
+/// - A pod whose containers have ended for good, or whose deadline has long passed, is not active any more.
+/// - A container that never answers its liveness probe does not keep running.
+///
+/// A pod whose container never passes its readiness probe is ready at no time.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C68);
     let (timeline, ended_ns) = (&world.timeline, world.record.ended_ns);
+    for life in world.lives.iter().filter(|life| is_never_ready(life.born().pod)) {
+        if let Some(ready) = life.first(is_ready) {
+            findings.violated(ready.at_ns, format!("{} is ready although no probe has succeeded", life.key));
+        }
+    }
     for life in world.lives.iter().filter(|life| life.gone.is_none() && is_active(life.last().pod)) {
         let pod = life.last().pod;
         let Some(node) = world.node_of(pod) else { continue };
@@ -30,12 +40,37 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         if !is_up || calm_ns < CONVERGE_NS {
             continue;
         }
+        if let Some(what) = overdue(world, life).filter(|_| largest_skew_ns(world.record) == 0) {
+            findings.violated(ended_ns, format!("{} ({}) {what}", life.key, life.uid));
+        }
         let keeps_count = !world.lost_disk(node, life.born().at_ns, ended_ns);
         let Some(wrong) = differences(life, &world.runs, ended_ns, keeps_count) else { continue };
         findings.tested(1);
         wrong.into_iter().for_each(|what| findings.violated(ended_ns, format!("{} ({}) {what}", life.key, life.uid)));
     }
     findings.verdict()
+}
+
+fn is_never_ready(pod: &Pod) -> bool {
+    let probed = pod.spec.iter().flat_map(|spec| &spec.containers).filter(|it| it.readiness_probe.is_some());
+    let mut variables = probed.flat_map(|container| container.env.iter().flatten());
+    variables.any(|it| it.name == "HOLLOW_READY" && it.value.as_deref() == Some("never"))
+}
+
+/// Returns why the agent should have ended an active pod, or one of its containers, [`CONVERGE_NS`] before the end.
+fn overdue(world: &World<'_>, life: &PodLife<'_>) -> Option<&'static str> {
+    let (spec, ended_ns) = (life.last().pod.spec.as_ref()?, world.record.ended_ns);
+    let main = spec.containers.first()?;
+    let runs = instances(&world.runs, life.uid, &main.name);
+    let (first, last) = (runs.first()?, runs.last()?);
+    let is_long_ago = |at_ns: Ns| at_ns.max(world.quiet_ns) + CONVERGE_NS < ended_ns;
+    let deadline_ns = spec.active_deadline_seconds.map(|seconds| first.from_ns + seconds.unsigned_abs() * SECOND_NS);
+    if deadline_ns.is_some_and(is_long_ago) {
+        return Some("is active long after its deadline");
+    }
+    let has_survived = last.until_ns >= ended_ns && is_long_ago(last.from_ns);
+    (hangs(main) && main.liveness_probe.is_some() && has_survived)
+        .then_some("keeps a container that fails its liveness probe")
 }
 
 /// Returns what is wrong with a pod's status, or `None` if a container has just started or ended.
@@ -58,7 +93,10 @@ fn differences<'a>(life: &'a PodLife<'a>, runs: &'a Runs<'a>, ended_ns: Ns, keep
     let last = |container: &'a Container| instances(runs, life.uid, &container.name).last();
     let sidecars = spec.init_containers.iter().flatten().filter(|it| it.restart_policy.is_some());
     let all_run = spec.containers.iter().chain(sidecars).all(|it| last(it).is_some_and(runs_now));
-    if is_ready(pod) != all_run && (is_ready(pod) || !has_conditions_for_readiness(pod)) {
+    let mut gates = spec.readiness_gates.iter().flatten();
+    if gates.any(|gate| condition(pod, &gate.condition_type).is_none_or(|it| it.status != "True")) {
+        wrong.extend(is_ready(pod).then(|| "is ready although a readiness gate is closed".to_owned()));
+    } else if is_ready(pod) != all_run && (is_ready(pod) || !has_probes_for_readiness(pod)) {
         wrong.push(
             if all_run { "is not ready although it runs" } else { "is ready although it does not run" }.to_owned(),
         );
@@ -91,10 +129,10 @@ fn difference(shown: Option<&ContainerStatus>, last: &Run<'_>, runs: bool, resta
     (shown.restarts < restarts).then(|| format!("with {} restarts instead of {restarts}", shown.restarts))
 }
 
-fn has_conditions_for_readiness(pod: &Pod) -> bool {
+fn has_probes_for_readiness(pod: &Pod) -> bool {
     let Some(spec) = &pod.spec else { return false };
     let mut containers = spec.containers.iter().chain(spec.init_containers.iter().flatten());
-    spec.readiness_gates.is_some() || containers.any(|it| it.readiness_probe.is_some() || it.startup_probe.is_some())
+    containers.any(|it| it.readiness_probe.is_some() || it.startup_probe.is_some())
 }
 
 #[cfg(test)]
@@ -105,12 +143,17 @@ mod tests {
 
     /// Returns a history in which the container `c1` of a pod with this policy has started.
     fn history(policy: &str, ready: &str, state: &Value) -> ClusterHistoryBuilder {
+        with_spec(json!({"restartPolicy": policy, "containers": [{"name": "main"}]}), ready, state)
+    }
+
+    fn with_spec(mut spec: Value, ready: &str, state: &Value) -> ClusterHistoryBuilder {
+        spec["nodeName"] = "n1".into();
         let mut history = ClusterHistoryBuilder::new();
         let is_ready = |status: &str| json!([{"type": "Ready", "status": status}]);
         history.put("core/nodes/n1", &json!({"metadata": {}, "status": {"conditions": is_ready("True")}}).to_string());
         let shown = json!([{"name": "main", "containerID": "hollow://c1", "state": state}]);
         let pod = json!({
-            "spec": {"nodeName": "n1", "restartPolicy": policy, "containers": [{"name": "main"}]},
+            "spec": spec,
             "status": {"phase": "Running", "conditions": is_ready(ready), "containerStatuses": shown},
         });
         history.object("core/pods", "p", None, pod).starts(0, "p", "main", "c1");
@@ -138,5 +181,21 @@ mod tests {
         exited("Always", "False", 2).flags(check, "with exit code 1 instead of 2");
         exited("Always", "True", 1).flags(check, "is ready although it does not run");
         exited("Never", "False", 1).flags(check, "have ended for good");
+    }
+
+    #[test]
+    fn gates_probes_and_deadlines_have_their_effect() {
+        let running = |spec, ready| with_spec(spec, ready, &json!({"running": {}}));
+        let gated = json!({"containers": [{"name": "main"}], "readinessGates": [{"conditionType": "a"}]});
+        running(gated.clone(), "False").passes(check, Guarantee::C68, 1);
+        running(gated, "True").flags(check, "a readiness gate is closed");
+        let deadline = |seconds: u32| json!({"containers": [{"name": "main"}], "activeDeadlineSeconds": seconds});
+        running(deadline(590), "True").passes(check, Guarantee::C68, 1);
+        running(deadline(20), "True").flags(check, "long after its deadline");
+        let hung = json!({"name": "main", "image": "hollow/hang:1", "livenessProbe": {}});
+        running(json!({"containers": [hung]}), "True").flags(check, "fails its liveness probe");
+        let unready =
+            json!({"name": "main", "env": [{"name": "HOLLOW_READY", "value": "never"}], "readinessProbe": {}});
+        running(json!({"containers": [unready]}), "True").flags(check, "no probe has succeeded");
     }
 }

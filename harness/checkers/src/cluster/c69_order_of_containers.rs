@@ -1,7 +1,7 @@
 //! C69: the containers of a pod start and stop in order, and none is stopped without a reason.
 
 use super::World;
-use super::facts::{PodLife, SECOND_NS, deletion_grace_ns, grace_ns, is_active, is_sidecar, is_terminating};
+use super::facts::{PodLife, SECOND_NS, deletion_grace_ns, grace_ns, hangs, is_active, is_sidecar, is_terminating};
 use super::runs::{Run, instances};
 use crate::findings::Findings;
 use api::core::v1::{Container, PodSpec};
@@ -147,9 +147,8 @@ impl<'a> Containers<'a> {
     fn may_be_unhealthy(&self, container: &Container, run: &Run<'_>, at_ns: Ns) -> bool {
         let has_hook = container.lifecycle.as_ref().is_some_and(|hooks| hooks.post_start.is_some());
         let is_checked = has_hook || container.liveness_probe.is_some() || container.startup_probe.is_some();
-        let hangs = container.image.as_deref().is_some_and(|image| image.starts_with("hollow/hang"));
         let mut strikes = self.world.strikes_on_node(run.container.node, run.from_ns, at_ns);
-        is_checked && (hangs || strikes.any(|it| !matches!(it.kind, Kind::NodeKill | Kind::NodeRestart)))
+        is_checked && (hangs(container) || strikes.any(|it| !matches!(it.kind, Kind::NodeKill | Kind::NodeRestart)))
     }
 }
 

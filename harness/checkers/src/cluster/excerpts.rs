@@ -26,6 +26,7 @@ pub(crate) const RESOURCES: [&str; 7] = [
 pub(crate) const STATEFUL_SETS: &str = "/registry/apps/statefulsets/";
 pub(crate) const DAEMON_SETS: &str = "/registry/apps/daemonsets/";
 pub(crate) const JOBS: &str = "/registry/batch/jobs/";
+pub(crate) const CRON_JOBS: &str = "/registry/batch/cronjobs/";
 pub(crate) const CLAIMS: &str = "/registry/core/persistentvolumeclaims/";
 pub(crate) const VOLUMES: &str = "/registry/core/persistentvolumes/";
 
@@ -49,6 +50,7 @@ pub(crate) struct Spec {
     pub(crate) completions: Option<usize>,
     pub(crate) backoff_limit: usize,
     pub(crate) pod_replacement_policy: String,
+    pub(crate) ttl_seconds_after_finished: Option<u64>,
     pub(crate) concurrency_policy: String,
     pub(crate) scale_target_ref: CrossVersionObjectReference,
     pub(crate) min_replicas: i64,
@@ -65,12 +67,14 @@ pub(crate) struct Status {
     pub(crate) phase: String,
     pub(crate) replicas: i64,
     pub(crate) ready_replicas: i64,
+    pub(crate) available_replicas: i64,
     pub(crate) updated_replicas: i64,
     pub(crate) current_number_scheduled: i64,
     pub(crate) number_misscheduled: i64,
     /// A number in a Job, and a list in a CronJob.
     pub(crate) active: serde_json::Value,
     pub(crate) ready: i64,
+    pub(crate) terminating: i64,
     pub(crate) succeeded: usize,
     pub(crate) failed: usize,
     conditions: Vec<JobCondition>,

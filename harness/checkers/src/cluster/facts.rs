@@ -115,6 +115,11 @@ pub(crate) fn is_sidecar(container: &Container) -> bool {
     container.restart_policy.as_deref() == Some("Always")
 }
 
+/// Returns whether a hollow container is made never to answer.
+pub(crate) fn hangs(container: &Container) -> bool {
+    container.image.as_deref().is_some_and(|image| image.starts_with("hollow/hang"))
+}
+
 /// Returns the grace period in the pod's spec.
 pub(crate) fn grace_ns(pod: &Pod) -> Ns {
     let seconds = pod.spec.as_ref().and_then(|spec| spec.termination_grace_period_seconds).unwrap_or(30);
@@ -372,6 +377,15 @@ impl<'a> Timeline<'a> {
     pub(crate) fn at_revision(&self, key: &str, revision: i64) -> Option<&'a Object> {
         let history = self.history(key);
         last(history, history.partition_point(|commit| commit.revision <= revision))
+    }
+
+    /// Returns what a list at `revision` shows of each selected object: its key without the prefix, and its last change.
+    pub(crate) fn list(&self, prefix: &str, revision: i64, selects: impl Fn(&Object) -> bool) -> Vec<(String, i64)> {
+        let item = |(key, history): (&str, &[&Commit])| {
+            let commit = history.iter().rfind(|commit| commit.revision <= revision)?;
+            selects(commit.new.as_ref()?).then(|| (key[prefix.len()..].to_owned(), commit.revision))
+        };
+        self.below(prefix).filter_map(item).collect()
     }
 
     /// Returns the object that was last seen to be stored at a key by `at_ns`.

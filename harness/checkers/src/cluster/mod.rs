@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! Record -> World { commits: typed objects changed by each revision; sights, calls, writes, faults, quiet_ns }
-//!        -> c8 .. c73 -> Verdict
+//!        -> c8 .. c75 -> Verdict
 //! ```
 //!
 //! Objects are taken from the store, revision by revision, and containers from the harness's own observations. The
@@ -76,6 +76,8 @@ mod c70_placement;
 mod c71_limits_of_jobs;
 mod c72_changes_of_objects;
 mod c73_answers_to_writes;
+mod c74_reads_and_watches;
+mod c75_conditional_writes;
 mod c8_caches_converge;
 mod constraints;
 mod documents;
@@ -227,6 +229,8 @@ fn verdicts(world: &World<'_>) -> Vec<Verdict> {
         c71_limits_of_jobs::check,
         c72_changes_of_objects::check,
         c73_answers_to_writes::check,
+        c74_reads_and_watches::check,
+        c75_conditional_writes::check,
     ];
     let verdicts = checks.iter().map(|check| check(world));
     if world.record.config.tests.is_none() {

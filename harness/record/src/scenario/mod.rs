@@ -225,6 +225,8 @@ impl File {
                 Err(wrong(number, text))
             });
         };
+        // A theme would override these.
+        config.themed &= [apps, pods, writes_per_ks, extensions_permille].iter().all(|number| number.is_none());
         set("nodes", nodes, NODES, |n| cluster.nodes = n)?;
         cluster.zones = cluster.zones.min(cluster.nodes);
         set("zones", zones, 1..=cluster.nodes, |n| cluster.zones = n)?;
@@ -256,8 +258,7 @@ impl Workload {
                 let text = "`habits` and `extensions_permille` exclude each other; allowed is one of them".to_owned();
                 return Err(wrong(habits, text));
             }
-            let of_store = [Habit::SharedLeases, Habit::RepeatedWrites, Habit::SharedConnections];
-            if config.cluster.is_none() && habits.get_ref().iter().any(|habit| !of_store.contains(habit)) {
+            if config.cluster.is_none() && habits.get_ref().iter().any(|habit| !habit.is_of_store()) {
                 let text = "`habits` has one that needs an orchestrator, and `base` has none; allowed are shared-leases, \
                             repeated-writes, shared-connections";
                 return Err(wrong(habits, text.to_owned()));

@@ -5,14 +5,18 @@
 //! scalers ───┤
 //! kinds ─────┼─▶ a random API server for each request ─▶ webhooks, on the first client host
 //! admission ─┤
+//! counters ──┤
+//! watchers ──┤
 //! pages ─────┘
 //! ```
 
 mod admission;
 mod appliers;
+mod counters;
 mod kinds;
 mod pages;
 mod scalers;
+mod watchers;
 mod webhooks;
 
 use super::ask::{ApiWrite, JSON, MERGE};
@@ -21,7 +25,7 @@ use super::{REQUEST_TIMEOUT, Setting};
 use crate::random::stream;
 use client::{Client, ClientConfig};
 use http::Method;
-use record::{Answer, Habit};
+use record::{Answer, Habit, ListPage};
 use rt::random::Random;
 use rt::task::{JoinHandle, spawn};
 use serde_json::Value;
@@ -53,6 +57,13 @@ pub(super) fn start(setting: &Setting) -> Vec<JoinHandle<()>> {
     }
     if setting.has(Habit::PagedLists) {
         tasks.push(spawn("pager", pages::read(actor("pager", 0))));
+    }
+    if setting.has(Habit::Watchers) {
+        tasks
+            .extend((0..watchers::WATCHERS).map(|number| spawn("watcher", watchers::follow(actor("watcher", number)))));
+    }
+    if setting.has(Habit::ConditionalWrites) {
+        tasks.extend((0..counters::WRITERS).map(|number| spawn("counter", counters::write(actor("counter", number)))));
     }
     tasks
 }
@@ -149,6 +160,21 @@ impl Collection {
             body: body.to_string(),
         }
     }
+}
+
+/// Returns the revision of a list and its objects.
+fn page(list: &Value) -> ListPage {
+    ListPage { revision: revision(list), items: items(&list["items"]).iter().map(identify).collect() }
+}
+
+/// Returns `namespace/name` and the revision of an object.
+fn identify(object: &Value) -> (String, i64) {
+    let metadata = &object["metadata"];
+    (format!("{}/{}", text(&metadata["namespace"]), text(&metadata["name"])), revision(object))
+}
+
+fn revision(object: &Value) -> i64 {
+    text(&object["metadata"]["resourceVersion"]).parse().unwrap_or(0)
 }
 
 /// Returns the items of a JSON array, or none for any other value.

@@ -1,8 +1,7 @@
 //! A client that reads lists page by page, each page from another server, and so slowly that some are compacted meanwhile.
 
-use super::{Actor, items, text};
+use super::{Actor, page, text};
 use record::{Exchanged, ListEnd, ListPage, PagedList};
-use serde_json::Value;
 use std::ops::Range;
 
 /// Collections that change all the time: the API path, the registry prefix, and a label to select by.
@@ -49,13 +48,4 @@ async fn follow(actor: &mut Actor, query: &str, pages: &mut Vec<ListPage>) -> Li
             return ListEnd::Abandoned;
         }
     }
-}
-
-fn page(list: &Value) -> ListPage {
-    let revision = |object: &Value| text(&object["metadata"]["resourceVersion"]).parse().unwrap_or(0);
-    let item = |object: &Value| {
-        let metadata = &object["metadata"];
-        (format!("{}/{}", text(&metadata["namespace"]), text(&metadata["name"])), revision(object))
-    };
-    ListPage { revision: revision(list), items: items(&list["items"]).iter().map(item).collect() }
 }

@@ -1,7 +1,7 @@
 //! Jobs and a CronJob.
 
 use super::super::ask::ApiWrite;
-use super::{NAMESPACE, Routine, change, create, delete, one_of};
+use super::{NAMESPACE, POLICIES, Routine, change, create, delete, one_of};
 use rt::random::Random;
 use serde_json::{Value, json};
 
@@ -17,13 +17,13 @@ pub(super) fn routine(random: &mut Random) -> Routine {
         "jobTemplate": {"spec": {"completions": 2, "template": template(one_of(random, &[200, 200, 35_000]), 0)}},
     });
     let resumed = JOBS.iter().map(|name| change("jobs", name, &json!({"suspend": false})));
-    let last = resumed.chain([delete("cronjobs", "tick", "Background")]).collect();
-    Routine { first: vec![create("cronjobs", "tick", &cron)], action, pause_ms: 1_000..8_000, last }
+    let last = resumed.chain(random.chance(400).then(|| delete("cronjobs", "tick", "Background"))).collect();
+    Routine { first: vec![create("cronjobs", "tick", &cron)], action, pause_ms: 500..5_000, last }
 }
 
 fn action(random: &mut Random) -> Vec<ApiWrite> {
     let name = one_of(random, &JOBS);
-    let deletion = |random: &mut Random| delete("jobs", name, one_of(random, &["Background", "Foreground"]));
+    let deletion = |random: &mut Random| delete("jobs", name, one_of(random, &POLICIES));
     match random.below(13) {
         0..=5 => vec![create("jobs", name, &job(random))],
         6..=8 => vec![change("jobs", name, &json!({"suspend": random.chance(400), "parallelism": random.range(1..4)}))],

@@ -58,7 +58,7 @@ fn draw_pod(name: &str, random: &mut Random) -> ApiWrite {
         "env": variable("HOLLOW_DRAIN_MS", "1500"),
     });
     let mut spec = json!({"terminationGracePeriodSeconds": 3});
-    match random.below(8) {
+    match random.below(9) {
         0 => main["image"] = "hollow/crash:1".into(),
         1 => (main["image"], main["livenessProbe"]) = ("hollow/hang:1".into(), probe(2)),
         // Only the startup probe keeps the liveness probe from ending it, also after it has exited by itself.
@@ -83,6 +83,10 @@ fn draw_pod(name: &str, random: &mut Random) -> ApiWrite {
         6 => {
             let claim = json!({"volumeClaimTemplate": {"spec": super::volumes::claim("local-path")}});
             spec["volumes"] = json!([{"name": "scratch", "ephemeral": claim}]);
+        }
+        7 => {
+            main["env"] = variable("HOLLOW_READY", "never");
+            main["readinessProbe"] = json!({"httpGet": {"path": "/readyz", "port": 8080}, "periodSeconds": 5});
         }
         _ => {}
     }

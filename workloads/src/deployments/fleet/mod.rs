@@ -4,6 +4,7 @@ mod affinities;
 mod batch;
 mod configuration;
 mod edits;
+mod fronts;
 mod sets;
 mod volumes;
 
@@ -27,6 +28,9 @@ pub const DISK_DRIVER: &str = "disks.example.com";
 
 /// Share of owners who stop before the faults do, in thousandths. No later change of theirs repairs what a fault has left.
 const STOPS_EARLY_PERMILLE: u32 = 300;
+
+/// The ways to delete an owner.
+const POLICIES: [&str; 3] = ["Background", "Foreground", "Orphan"];
 
 /// The requests of an owner.
 struct Routine {
@@ -54,6 +58,7 @@ pub(super) fn owners(setting: &Setting) -> Vec<JoinHandle<()>> {
         (Habit::Affinities, affinities::routine(random)),
         (Habit::EditedPods, edits::routine(random)),
         (Habit::StatefulSets, sets::before_its_class()),
+        (Habit::ChangingServices, fronts::routine(random)),
     ];
     let is_on = |habit: Habit| setting.has(habit) && (habit != Habit::Disks || setting.has_disks);
     let chosen = (1..).zip(routines).filter(|(_, (habit, _))| is_on(*habit));

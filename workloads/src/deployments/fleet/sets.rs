@@ -2,8 +2,8 @@
 
 use super::super::ask::{ApiWrite, MISSING_IMAGE};
 use super::{
-    DISK_DRIVER, NAMESPACE, QUEUE_LENGTH, Routine, change, create, create_pod, delete, draining, one_of, relabel_pod,
-    volumes,
+    DISK_DRIVER, NAMESPACE, POLICIES, QUEUE_LENGTH, Routine, change, create, create_pod, delete, draining, one_of,
+    relabel_pod, volumes,
 };
 use api::volume::local_path;
 use rt::random::Random;
@@ -26,19 +26,20 @@ pub(super) fn stateful(random: &mut Random) -> Routine {
     fn partition(ordinal: u64) -> ApiWrite {
         change("statefulsets", "db", &json!({"updateStrategy": {"rollingUpdate": {"partition": ordinal}}}))
     }
-    let action = |random: &mut Random| match random.below(12) {
+    let action = |random: &mut Random| match random.below(14) {
         0..=2 => vec![change("statefulsets", "db", &json!({"replicas": random.below(5)}))],
         3..=6 => vec![change("statefulsets", "db", &with_image("db", draw_image(random)))],
         7..=8 => vec![ApiWrite::delete_pod(NAMESPACE, &format!("db-{}", random.below(3)))],
         9 => reset_replica(random),
         10 => vec![partition(random.below(3))],
-        _ => vec![delete("statefulsets", "db", "Background"), database(random)],
+        11 => vec![delete("statefulsets", "db", one_of(random, &POLICIES)), database(random)],
+        _ => vec![database(random)],
     };
     let mut last = vec![change("statefulsets", "db", &with_image("db", IMAGES[0])), partition(0)];
     if random.chance(500) {
         last.extend(reset_replica(random));
     }
-    Routine { first: vec![database(random)], action, pause_ms: 1_000..12_000, last }
+    Routine { first: vec![database(random)], action, pause_ms: 500..9_000, last }
 }
 
 /// Returns the requests that make a replica start again without its data.
@@ -135,18 +136,25 @@ pub(super) fn orphaning() -> Routine {
     Routine { first: vec![set()], action, pause_ms: 500..5_000, last: vec![set()] }
 }
 
-pub(super) fn daemons(random: &mut Random) -> Routine {
+fn daemon_set(random: &mut Random) -> ApiWrite {
     let (mut spec, surge) = (with_image("logs", IMAGES[0]), random.below(2));
     spec["updateStrategy"] = json!({"rollingUpdate": {"maxSurge": surge, "maxUnavailable": 1 - surge}});
     spec["minReadySeconds"] = one_of(random, &[0, 0, 2]).into();
     spec["revisionHistoryLimit"] = one_of(random, &[0, 10]).into();
+    create("daemonsets", "logs", &spec)
+}
+
+pub(super) fn daemons(random: &mut Random) -> Routine {
     let action = |random: &mut Random| {
+        if random.chance(120) {
+            return vec![delete("daemonsets", "logs", one_of(random, &POLICIES)), daemon_set(random)];
+        }
         let mut spec = with_image("logs", draw_image(random));
         spec["template"]["spec"]["nodeSelector"] = json!(random.chance(250).then(|| json!({"example.com/rack": "a"})));
         vec![change("daemonsets", "logs", &spec)]
     };
-    let last = vec![change("daemonsets", "logs", &with_image("logs", IMAGES[0]))];
-    Routine { first: vec![create("daemonsets", "logs", &spec)], action, pause_ms: 3_000..25_000, last }
+    let last = vec![daemon_set(random), change("daemonsets", "logs", &with_image("logs", IMAGES[0]))];
+    Routine { first: vec![daemon_set(random)], action, pause_ms: 1_000..20_000, last }
 }
 
 pub(super) fn autoscaled(random: &mut Random) -> Routine {

@@ -1,0 +1,132 @@
+//! Clients that list and watch as informers do, but with selectors, slowly at times, and at another server for each request.
+
+use super::{Actor, counters, identify, page, revision};
+use mark::sometimes;
+use record::{
+    ApiChange, ApiEvent, ApiRead, ApiWatch, COUNTERS, Exchanged, Freshness, ListPage, ObjectFilter, Selection,
+};
+use serde::Deserialize;
+use serde_json::Value;
+use std::ops::Range;
+use std::time::Duration;
+
+pub(super) const WATCHERS: u32 = 3;
+
+/// Time between two requests.
+const PAUSE_MS: Range<u64> = 1..1_500;
+
+/// Duration of a watch, and the silence after which its client leaves.
+const WATCH_SECONDS: Range<u64> = 1..6;
+const SILENCE: Duration = Duration::from_secs(WATCH_SECONDS.end);
+
+/// The objects that a client follows, and the path and query that ask for them.
+struct Subject {
+    selection: Selection,
+    query: String,
+}
+
+/// Follows one selection after the other until the faults end.
+pub(super) async fn follow(mut actor: Actor) {
+    let mut known = 0;
+    while actor.pauses(PAUSE_MS).await {
+        let subject = draw(&mut actor);
+        let listed = match actor.random.chance(300) {
+            true => stream_list(&mut actor, &subject).await,
+            false => list(&mut actor, &subject, known).await,
+        };
+        let Some(listed) = listed else { continue };
+        known = listed;
+        while actor.random.chance(700) && actor.pauses(PAUSE_MS).await {
+            // Some clients come back with a version from long ago.
+            let after = if actor.random.chance(200) { known - actor.random.below(200) as i64 } else { known }.max(1);
+            let events = receive(&mut actor, &subject, &format!("resourceVersion={after}")).await;
+            known = record_watch(&actor, &subject, after, events);
+        }
+    }
+}
+
+fn draw(actor: &mut Actor) -> Subject {
+    let random = &mut actor.random;
+    let (resource, filter) = match random.below(8) {
+        0 => ("configmaps", ObjectFilter::All),
+        1..=2 => ("configmaps", ObjectFilter::Label(counters::LABEL.into(), counters::draw_colour(random).into())),
+        3 => ("configmaps", ObjectFilter::Name(counters::draw_name(random))),
+        4 => ("pods", ObjectFilter::Label("side".into(), "front".into())),
+        5 => ("pods", ObjectFilter::Phase("Running".into())),
+        _ => {
+            ("pods", ObjectFilter::Node(actor.setting.nodes.get(random.below(5) as usize).cloned().unwrap_or_default()))
+        }
+    };
+    let selector = match &filter {
+        ObjectFilter::All => "labelSelector=".to_owned(),
+        ObjectFilter::Label(key, value) => format!("labelSelector={key}%3D{value}"),
+        ObjectFilter::Name(name) => format!("fieldSelector=metadata.name%3D{name}"),
+        ObjectFilter::Node(node) => format!("fieldSelector=spec.nodeName%3D{node}"),
+        ObjectFilter::Phase(phase) => format!("fieldSelector=status.phase%3D{phase}"),
+    };
+    // All objects of that name are in this namespace, and a server may treat such a request as one for a single key.
+    let scope = if matches!(filter, ObjectFilter::Name(_)) { format!("/namespaces/{COUNTERS}") } else { String::new() };
+    let selection = Selection { prefix: format!("/registry/core/{resource}/"), filter };
+    Subject { selection, query: format!("/api/v1{scope}/{resource}?{selector}") }
+}
+
+/// Lists the objects, and returns the revision of the list.
+async fn list(actor: &mut Actor, subject: &Subject, known: i64) -> Option<i64> {
+    let at = |rule: &str| format!("&resourceVersion={known}&resourceVersionMatch={rule}");
+    let (freshness, parameters) = match actor.random.below(4) {
+        0 if known > 0 => (Freshness::Exact(known), at("Exact")),
+        1 => (Freshness::NotOlderThan(known), at("NotOlderThan")),
+        _ => (Freshness::Current(actor.setting.recorder.now_ns()), String::new()),
+    };
+    let (200, list) = actor.get(&format!("{}{parameters}", subject.query)).await? else { return None };
+    record_read(actor, subject, freshness, page(&list));
+    Some(revision(&list))
+}
+
+/// Gets the objects as the initial events of a watch, and returns the revision that the watch has reached.
+async fn stream_list(actor: &mut Actor, subject: &Subject) -> Option<i64> {
+    let freshness = Freshness::Current(actor.setting.recorder.now_ns());
+    let mut events = receive(actor, subject, "sendInitialEvents=true&resourceVersionMatch=NotOlderThan").await;
+    let end = events.iter().position(|event| event.change == ApiChange::Bookmark)?;
+    sometimes!("client gets a list as the initial events of a watch");
+    let revision = events[end].revision;
+    let items = events.drain(..end).map(|event| (event.name, event.revision)).collect();
+    record_read(actor, subject, freshness, ListPage { revision, items });
+    Some(record_watch(actor, subject, revision, events))
+}
+
+/// Returns the events of a watch, up to its end or its first error.
+async fn receive(actor: &mut Actor, subject: &Subject, start: &str) -> Vec<ApiEvent> {
+    #[derive(Deserialize)]
+    struct Line {
+        r#type: ApiChange,
+        object: Value,
+    }
+    let (seconds, is_slow) = (actor.random.range(WATCH_SECONDS), actor.random.chance(200));
+    let path = format!("{}&watch=true&allowWatchBookmarks=true&timeoutSeconds={seconds}&{start}", subject.query);
+    let mut events = Vec::new();
+    let Ok(mut lines) = actor.server().lines(&path, SILENCE).await else { return events };
+    while let Some(Ok(line)) = lines.next_line().await
+        && let Ok(Line { r#type: change, object }) = serde_json::from_slice(&line)
+    {
+        let (name, revision) = identify(&object);
+        events.push(ApiEvent { change, name, revision });
+        if is_slow && !actor.pauses(1..300).await {
+            break;
+        }
+    }
+    events
+}
+
+fn record_read(actor: &Actor, subject: &Subject, freshness: Freshness, found: ListPage) {
+    let read = ApiRead { selection: subject.selection.clone(), freshness, found };
+    actor.setting.recorder.exchanged(Exchanged::Read(read));
+}
+
+/// Records a watch, and returns the revision that it has reached.
+fn record_watch(actor: &Actor, subject: &Subject, after: i64, events: Vec<ApiEvent>) -> i64 {
+    let reached = events.last().map_or(after, |event| event.revision);
+    let watch = ApiWatch { selection: subject.selection.clone(), after, events };
+    actor.setting.recorder.exchanged(Exchanged::Watched(watch));
+    reached
+}

@@ -1,0 +1,166 @@
+//! Themes: the habits and faults that concern one part of the product.
+//!
+//! Most bugs need two habits and a fault at once. Drawn independently from dozens, they seldom meet, and everything else that is on
+//! costs time and wakes whoever forgot something. So a short trial has a theme, and only now and then a habit or fault of another.
+//!
+//! **Invariant:** consecutive seeds go through all themes (`consecutive_seeds_go_through_all_themes`).
+
+use record::{Config, Habit, Kind};
+
+/// The habits and faults that concern one part of the product.
+#[derive(Debug)]
+pub struct Theme {
+    pub name: &'static str,
+    /// True if users keep changing their Deployments, which costs as much as ten habits. Otherwise these are small and mostly at rest.
+    pub(crate) has_rollouts: bool,
+    /// The habits of every trial.
+    pub(crate) always: &'static [Habit],
+    /// The habits of about half of the trials.
+    pub(crate) often: &'static [Habit],
+    /// The kinds of faults that strike more often than others, in groups.
+    faults: &'static [&'static [Kind]],
+}
+
+impl Theme {
+    /// Returns the theme of a trial, if its scenario has themes.
+    pub fn of(config: &Config, seed: u64) -> Option<&'static Self> {
+        (config.themed && config.habits.is_none()).then(|| Self::of_seed(seed))
+    }
+
+    fn of_seed(seed: u64) -> &'static Self {
+        &THEMES[(seed % THEMES.len() as u64) as usize]
+    }
+
+    /// Returns the kinds of faults that strike more often than others.
+    pub fn faults(&self) -> impl Iterator<Item = Kind> {
+        self.faults.iter().copied().flatten().copied()
+    }
+}
+
+const CONTROLLERS: &[Kind] = &[Kind::ApiWrites, Kind::PodsLag, Kind::CacheSkew, Kind::CrashPoint];
+const SCHEDULER: &[Kind] = &[Kind::ApiWrites, Kind::PodsLag, Kind::CacheSkew, Kind::SchedulerCrashPoint];
+const AGENTS: &[Kind] = &[Kind::NodeKill, Kind::NodePowerLoss, Kind::NodeCrashPoint];
+const CONTAINERS: &[Kind] = &[Kind::ContainerCrash, Kind::ContainerRuntime, Kind::ContainerSlow];
+const SERVERS: &[Kind] = &[Kind::ApiStale, Kind::ApiLag, Kind::ApiWrites, Kind::PartitionOne];
+const WATCHES: &[Kind] = &[Kind::WatchCut, Kind::EventsWithheld, Kind::ApiWatches, Kind::Informers];
+
+/// Their number is prime, so that each also meets what every nth seed has, such as a twin.
+static THEMES: [Theme; 13] = {
+    use Habit::*;
+    [
+        Theme {
+            name: "rollouts",
+            has_rollouts: true,
+            always: &[],
+            often: &[Patience, Rescaling, Maintenance, Meddling],
+            faults: &[CONTROLLERS, &[Kind::KindLag, Kind::ResponseDrop]],
+        },
+        Theme {
+            name: "jobs",
+            has_rollouts: false,
+            always: &[BatchJobs],
+            often: &[Maintenance, Meddling, Autoscaling, Orphans],
+            faults: &[CONTROLLERS, &[Kind::WorkloadLag, Kind::NodePowerLoss]],
+        },
+        Theme {
+            name: "pods",
+            has_rollouts: false,
+            always: &[EditedPods, ReusedNames],
+            often: &[Configuration, BatchJobs],
+            faults: &[AGENTS, CONTAINERS, &[Kind::ApiWrites, Kind::NodeStatus]],
+        },
+        Theme {
+            name: "reads",
+            has_rollouts: false,
+            always: &[Watchers, ConditionalWrites],
+            often: &[PagedLists, ReusedNames, ChangingRights, Quotas],
+            faults: &[SERVERS, WATCHES, &[Kind::Kill]],
+        },
+        Theme {
+            name: "scheduling",
+            has_rollouts: false,
+            always: &[Affinities, CrowdedNodes],
+            often: &[ChangingNodes, LateNodes, Patience],
+            faults: &[SCHEDULER, &[Kind::KindLag]],
+        },
+        Theme {
+            name: "storage",
+            has_rollouts: false,
+            always: &[StatefulSets],
+            often: &[Disks, Maintenance, Meddling, ChangingNodes],
+            faults: &[CONTROLLERS, AGENTS, &[Kind::WorkloadLag]],
+        },
+        Theme {
+            name: "network",
+            has_rollouts: false,
+            always: &[NetworkPolicies, ChangingServices],
+            often: &[Meddling, Maintenance, ChangingNodes],
+            faults: &[CONTROLLERS, &[Kind::NodeKill, Kind::NodeProxy, Kind::ProxyCrashPoint, Kind::NodeLost]],
+        },
+        Theme {
+            name: "deletions",
+            has_rollouts: false,
+            always: &[OwnedObjects],
+            often: &[FullNamespaces, Orphans, Quotas, ReusedNames],
+            faults: &[CONTROLLERS, &[Kind::ApiStale, Kind::EventsWithheld]],
+        },
+        Theme {
+            name: "nodes",
+            has_rollouts: false,
+            always: &[DaemonSets, ChangingNodes],
+            often: &[LateNodes, Meddling, CrowdedNodes],
+            faults: &[CONTROLLERS, &[Kind::KindLag, Kind::NodeKill, Kind::Scheduler]],
+        },
+        Theme {
+            name: "extensions",
+            has_rollouts: false,
+            always: &[CustomKinds],
+            often: &[CompetingAppliers, Webhooks, ChangingRights],
+            faults: &[SERVERS, &[Kind::CrashPoint]],
+        },
+        Theme {
+            name: "evictions",
+            has_rollouts: false,
+            always: &[Evictions],
+            often: &[ReservedNode, EditedBudgets, Maintenance],
+            faults: &[CONTROLLERS, &[Kind::ContainerSick, Kind::ApiStale]],
+        },
+        Theme {
+            name: "outages",
+            has_rollouts: false,
+            always: &[],
+            often: &[IdleCluster, DaemonSets, Disks, EditedPods, Configuration],
+            faults: &[&[
+                Kind::NodeLost,
+                Kind::NodePartition,
+                Kind::NodePause,
+                Kind::NodeDisk,
+                Kind::NodeKill,
+                Kind::ApiWrites,
+            ]],
+        },
+        Theme {
+            name: "failovers",
+            has_rollouts: true,
+            always: &[Patience],
+            often: &[ReusedNames, Maintenance],
+            faults: &[SERVERS, WATCHES, &[Kind::Kill, Kind::Pause, Kind::Election]],
+        },
+    ]
+};
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeSet;
+
+    #[test]
+    fn consecutive_seeds_go_through_all_themes() {
+        // Every sixth trial has a twin.
+        for step in [1, 6] {
+            let seeds = (100..).step_by(step).take(THEMES.len());
+            let names: BTreeSet<&str> = seeds.map(|seed| Theme::of_seed(seed).name).collect();
+            assert_eq!(names.len(), THEMES.len());
+        }
+    }
+}
