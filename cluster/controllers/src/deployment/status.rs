@@ -1,7 +1,7 @@
 //! The status of a Deployment: counts, conditions, and the progress of its rollout. Upstream's `progress.go`.
 
 use super::Rollout;
-use super::sets::Set;
+use super::sets::{REVISION, Set};
 use crate::replicaset::Replicated;
 use api::apps::v1::{Deployment, DeploymentCondition, DeploymentStatus, ReplicaSetCondition};
 use api::object::seconds;
@@ -48,11 +48,17 @@ impl Rollout<'_> {
         }
     }
 
-    /// Records that the new ReplicaSet already existed, if there is no condition Progressing yet.
+    /// Records that the new ReplicaSet already existed, if the condition Progressing is missing or reports the end of an
+    /// earlier rollout. That is so after a rollback, and if the status could not be written when the ReplicaSet was created.
     pub(super) fn note_found(&mut self) {
-        let Some(name) = self.new.as_ref().map(|new| new.set.name().to_owned()) else { return };
-        if self.wanted.deadline_s.is_some() && find(&self.status, PROGRESSING).is_none() {
-            self.progress("True", FOUND_SET, format!("Found new replica set {name:?}"));
+        let Some(new) = &self.new else { return };
+        // The Deployment gets the revision of a rollout only after its first status.
+        let revisions = self.deployment.annotations().get(REVISION).zip(new.set.annotations().get(REVISION));
+        let has_begun_anew = revisions.is_some_and(|(reported, current)| reported != current);
+        let is_unreported = find(&self.status, PROGRESSING)
+            .is_none_or(|progressing| has_begun_anew && progressing.reason.as_deref() == Some(SET_AVAILABLE));
+        if self.wanted.deadline_s.is_some() && is_unreported {
+            self.progress("True", FOUND_SET, format!("Found new replica set {:?}", new.set.name()));
         }
     }
 

@@ -403,6 +403,26 @@ fn a_rollout_that_cannot_work_misses_its_deadline_and_a_rollback_recovers() {
 }
 
 #[test]
+fn a_rollout_has_a_deadline_although_its_first_status_was_lost() {
+    let mut world = World::new(recreate(1));
+    world.settle();
+    world.edit(|spec| spec.template = template("broken"));
+    for _ in 0..10 {
+        let mut plan = world.plan();
+        plan.writes.retain(|write| write.resource.is::<ReplicaSet>());
+        world.model.apply(&plan).unwrap();
+        world.step_sets();
+        world.pods().iter().for_each(|pod| world.step_pod(pod));
+    }
+    world.settle();
+    world.model.now_s += 601;
+    world.settle();
+    world.check(expect![
+        "rev 2 [1:0/0 2:1/0] Available=MinimumReplicasUnavailable Progressing=ProgressDeadlineExceeded"
+    ]);
+}
+
+#[test]
 fn recreate_starts_new_pods_only_when_the_last_old_one_is_gone() {
     let mut world = World::new(recreate(3));
     world.settle();
