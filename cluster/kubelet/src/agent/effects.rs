@@ -121,11 +121,14 @@ pub(super) async fn broken_off(tools: &Tools, uid: &str, step: &Step, error: &Jo
 
 /// Runs one step. Ends when the runtime has listed the pod again.
 pub(super) async fn step(tools: &Tools, work: &Work, step: &Step, cancel: &Notify) -> Outcome {
-    let (key, index) = (format!("{}/{}", work.pod.namespace(), work.pod.name()), place_of(step));
-    mark::effect(COMPONENT, &key, index, true);
+    mark_effect(&work.pod, place_of(step), true);
     let outcome = perform(tools, work, step, cancel).await;
-    mark::effect(COMPONENT, &key, index, false);
+    mark_effect(&work.pod, place_of(step), false);
     outcome
+}
+
+fn mark_effect(pod: &Pod, index: u64, before: bool) {
+    mark::effect(COMPONENT, &format!("{}/{}", pod.namespace(), pod.name()), index, before);
 }
 
 /// Returns 0 for a step with which something begins, and 1 for one that others precede.
@@ -277,6 +280,8 @@ async fn start(tools: &Tools, work: &Work, name: &str, attempt: u32) -> (StepRes
         }
     };
     say(false, "Created", "Container created".to_owned());
+    // The start is a second effect of this step.
+    mark_effect(pod, 1, true);
     let hook = container.lifecycle.as_ref().and_then(|lifecycle| lifecycle.post_start.as_ref()).is_some();
     if let Err(error) = tools.runtime.start_container(&id).await {
         sometimes!("container created and not known to have started");

@@ -412,7 +412,8 @@ impl HollowState {
             inner.state.containers.insert(id.clone(), record);
             Ok(())
         })?;
-        // The container need not be on disk before it starts.
+        // As in a real runtime, the container outlives an agent that dies before it starts it.
+        self.durable().await?;
         Ok(id)
     }
 
