@@ -72,14 +72,14 @@ pub struct Row {
     /// True if any trial came to the planted code.
     #[serde(default)]
     pub reached: bool,
-    /// Seeds whose trials went another way than without the bug, if it was reached and not found.
+    /// The first seeds whose trials went another way than without the bug, if it was reached and not found.
     #[serde(default)]
     pub changed: Vec<u64>,
     /// True if it is a bug that was found at once.
     pub easy: bool,
     /// Number of faults that are left in the failing trial, if it was shrunk.
     pub shrunk_to: Option<usize>,
-    /// The reason why there is no result: the mutant does not build, or the wrong program would have run.
+    /// The reason why there is no result: the mutant does not build, or its scenario fails without it.
     pub broken: Option<String>,
 }
 
@@ -148,10 +148,10 @@ impl Row {
             (None, true, SearchOutcome::No) => "not flagged, as expected".into(),
             (None, true, SearchOutcome::Expected | SearchOutcome::Otherwise) => format!("FLAGGED by {by}"),
             (None, false, SearchOutcome::No) if !self.reached => "NOT FOUND, never reached".into(),
-            (None, false, SearchOutcome::No) => match self.changed.first() {
-                None => "NOT FOUND, reached without any effect".into(),
-                Some(seed) => format!("NOT FOUND, changed {} trials, the first with seed {seed}", self.changed.len()),
-            },
+            (None, false, SearchOutcome::No) if self.changed.is_empty() => {
+                "NOT FOUND, reached without any effect".into()
+            }
+            (None, false, SearchOutcome::No) => format!("NOT FOUND, changed the trials of seeds {:?}", self.changed),
             (None, false, SearchOutcome::Expected) => format!("found by {by}"),
             (None, false, SearchOutcome::Otherwise) => format!("found by {by}, not as expected"),
         }

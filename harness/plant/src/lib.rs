@@ -73,7 +73,7 @@ impl Outcome {
 }
 
 /// The short result of a run of trials.
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct RunSummary {
     /// Number of trials that ran.
     pub trials: u64,
@@ -296,12 +296,12 @@ fn try_all(
     }
     log.line(&format!("building one program with {} mutants", all.len()));
     let program = build(root, &mirror, all)?;
-    program.broken.values().for_each(|why| log.line(why));
     let (count, mut finished) = (pending.len(), 0);
     let mut done = |method: SearchMethod, row: Row| {
         finished += 1;
         let (name, result) = (called(&row.name, method), row.result());
         log.line(&format!("{finished}/{count} {name}: {result} ({} trials, {:.1} CPU s)", row.trials, row.cpu_s));
+        row.broken.iter().for_each(|why| log.line(why));
         rows.entry(method).or_default().push(row.clone());
         boards.get_mut(&method).map_or(Ok(()), |board| board.add(row))
     };

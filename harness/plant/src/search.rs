@@ -1,7 +1,8 @@
 //! Runs the program with all mutants: with one of them, or with none for comparison.
 //!
 //! A bug that no trial found may never have been reached, or may have changed nothing that a guarantee is about. So the
-//! logs of its trials are compared with those of the same seeds without it.
+//! logs of its trials are compared with those of the same seeds without it. And a failure counts as a find only if its seed
+//! holds without the bug, or one false alarm would find every bug of its scenario.
 
 use crate::board::{Row, SearchOutcome};
 use crate::cli;
@@ -19,6 +20,9 @@ use std::{fs, iter, thread};
 /// Maximum number of smaller trials for shrinking one. The largest reductions need only a few dozen.
 const SHRINK_TRIES: u32 = 120;
 
+/// Number of changed trials that are named for a survivor. Finding all of them would cost as much as its search.
+const MOST_CHANGED: usize = 5;
+
 /// A search to do: a patch, its hash, and the method.
 pub type Pending<'a> = (&'a Patch, String, SearchMethod);
 
@@ -29,8 +33,8 @@ pub struct Search<'a> {
     setting: SearchSetting,
     /// Number of searches that run at once, and of workers for each.
     shares: (usize, usize),
-    /// Hashes of the logs without any bug, by method, scenario and seed.
-    originals: Mutex<BTreeMap<(SearchMethod, String), BTreeMap<u64, u64>>>,
+    /// Results of trials without any bug, by method, scenario and seed.
+    originals: Mutex<BTreeMap<(SearchMethod, String, u64), RunSummary>>,
 }
 
 impl<'a> Search<'a> {
@@ -73,6 +77,14 @@ impl<'a> Search<'a> {
         let SearchLimits { seeds, budget_s } = self.setting.effort;
         command.args(["--seeds", &seeds.to_string(), "--budget", &budget_s.to_string()]);
         let summary = finish(command, &folder)?;
+        if let Some(seed) = summary.trial.as_ref().and_then(|trial| trial.parse().ok()) {
+            let failed = self.original(patch, method, seed)?.failed.join(", ");
+            if !failed.is_empty() {
+                let why =
+                    format!("seed {seed} of {} fails without any mutant ({failed}); fix that first", patch.scenario);
+                return Ok(Row::broken(patch, hash, self.setting.effort, why));
+            }
+        }
         let mut row = Row::tried(patch, hash, self.setting.effort, &summary);
         row.reached = reached.is_file();
         if row.is_missed() && row.reached {
@@ -87,21 +99,30 @@ impl<'a> Search<'a> {
         Ok(row)
     }
 
-    /// Returns the seeds whose log differs from that without any bug.
+    /// Returns the first seeds whose log differs from that without any bug.
     fn changed(&self, patch: &Patch, method: SearchMethod, logs: &BTreeMap<u64, u64>) -> anyhow::Result<Vec<u64>> {
-        // Held throughout, so that no trial runs twice and only one run writes to the folder.
-        let mut all = self.originals.lock().unwrap_or_else(PoisonError::into_inner);
-        let originals = all.entry((method, patch.scenario.clone())).or_default();
-        let first = originals.last_key_value().map_or(1, |(last, _)| last + 1);
-        let last = logs.last_key_value().map_or(0, |(last, _)| *last);
-        if first <= last {
-            let folder = trials_of(self.root, method).join("original");
-            let mut command = self.command(&patch.scenario, method, &folder);
-            command.args(["--seed", &first.to_string(), "--seeds", &(last + 1 - first).to_string()]);
-            originals.extend(finish(command, &folder)?.logs);
+        let mut changed = Vec::new();
+        for (seed, log) in logs {
+            if changed.len() < MOST_CHANGED && self.original(patch, method, *seed)?.logs.get(seed) != Some(log) {
+                changed.push(*seed);
+            }
         }
-        let differs = |seed: &u64| originals.get(seed) != logs.get(seed);
-        Ok(logs.keys().copied().filter(differs).collect())
+        Ok(changed)
+    }
+
+    /// Returns the result of a trial of the patch's scenario without any bug.
+    fn original(&self, patch: &Patch, method: SearchMethod, seed: u64) -> anyhow::Result<RunSummary> {
+        let originals = || self.originals.lock().unwrap_or_else(PoisonError::into_inner);
+        let key = (method, patch.scenario.clone(), seed);
+        if let Some(known) = originals().get(&key) {
+            return Ok(known.clone());
+        }
+        let folder = trials_of(self.root, method).join(&patch.name).join("original");
+        let mut command = self.command(&patch.scenario, method, &folder);
+        command.env_remove(switch::BUG).args(["--seed", &seed.to_string(), "--seeds", "1"]);
+        let summary = finish(command, &folder)?;
+        originals().insert(key, summary.clone());
+        Ok(summary)
     }
 
     /// Returns the command for trials whose results go to `folder`.

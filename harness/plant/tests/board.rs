@@ -42,15 +42,16 @@ while [ $# -gt 0 ]; do
 done
 if [ "$word" = shrink ]; then cp "$root/small.toml" "$out"; exit; fi
 echo "${SEATRIAL_BUG:-original} $budget" >> "$root/runs"
-failed= trials=400 log=7
+failed= trial=null trials=400 log=7
+[ -f "$root/unsound" ] && failed='"C1"'
 case $SEATRIAL_BUG in
     says-early) failed='"C1"' trials=3 ;;
     says-late) failed='"C7"' trials=30 ;;
     says-other) log=8 ;;
 esac
 [ "$SEATRIAL_BUG" = says-nothing ] || [ -z "$SEATRIAL_BUG" ] || : > "$SEATRIAL_BUG_REACHED"
-[ -n "$failed" ] && echo '{}' > "$out/3.json"
-echo "{\"trials\": $trials, \"cpu_s\": 1.5, \"failed\": [$failed], \"trial\": \"3\", \"situations\": 9, \"logs\": {\"1\": 5, \"2\": $log}}" > "$brief"
+[ -n "$failed" ] && trial='"3"' && echo '{}' > "$out/3.json"
+echo "{\"trials\": $trials, \"cpu_s\": 1.5, \"failed\": [$failed], \"trial\": $trial, \"situations\": 9, \"logs\": {\"1\": 5, \"2\": $log}}" > "$brief"
 END
 chmod +x "$program"
 echo "{\"reason\": \"compiler-artifact\", \"target\": {\"name\": \"seatrial\"}, \"executable\": \"$program\"}"
@@ -155,8 +156,10 @@ fn all_mutants_cost_one_build_and_are_run_within_their_budget_and_judged() {
     workspace.mutant("nothing", "none");
     let (code, printed, mut done) = workspace.board(&["--json", "--budget", "77", "--shrink", "--jobs", "2"]);
     done.sort();
+    // Both searches may try the same seed without their bugs at once.
+    done.dedup();
     assert_eq!(code, Some(0), "{printed}");
-    assert_eq!(done, ["build", "says-early 77", "says-late 77", "says-nothing 77"]);
+    assert_eq!(done, ["build", "original ", "says-early 77", "says-late 77", "says-nothing 77"]);
     let all: serde_json::Value = serde_json::Deserializer::from_str(&printed).into_iter().next().unwrap().unwrap();
     let facts: Vec<String> = ["found", "easy", "reached", "trials", "cpu_s", "shrunk_to"]
         .iter()
@@ -188,11 +191,15 @@ fn a_board_goes_on_where_it_was_as_long_as_nothing_has_changed() {
     // The board looks as if it had been stopped after the first mutant.
     workspace.board(&["says-early"]);
     let (code, printed, done) = workspace.board(&["--resume"]);
-    assert_eq!((code, done), (Some(0), vec!["build".to_owned(), "says-late 1200".to_owned()]), "{printed}");
+    assert_eq!(
+        (code, done),
+        (Some(0), vec!["build".to_owned(), "says-late 1200".to_owned(), "original ".to_owned()]),
+        "{printed}"
+    );
     assert!(printed.contains("2 of 2 mutants found (1 only by an unexpected guarantee, 1 easily)"), "{printed}");
     assert_eq!(workspace.board(&["--resume"]).2, Vec::<String>::new());
     workspace.mutant("early", "C2");
-    assert_eq!(workspace.board(&["--resume"]).2, ["build", "says-early 1200"], "the patch is another one");
+    assert_eq!(workspace.board(&["--resume"]).2, ["build", "says-early 1200", "original "], "the patch is another one");
     workspace.write("cluster/x/src/more.rs", "");
     assert_eq!(workspace.board(&["--resume"]).2.len(), 3, "the sources are others");
     assert_eq!(workspace.board(&["says-late"]).2.len(), 2, "without --resume everything is run again");
@@ -207,10 +214,20 @@ fn a_bug_that_no_trial_finds_says_whether_it_was_reached_and_what_it_changed() {
     let (code, printed, done) = workspace.board(&[]);
     assert_eq!(code, Some(10), "{printed}");
     // Both that were reached are compared with the same trials.
-    assert_eq!(done, ["build", "says-idle 1200", "original ", "says-nothing 1200", "says-other 1200"]);
-    for expected in ["reached without any effect", "never reached", "changed 1 trials, the first with seed 2"] {
+    assert_eq!(done, ["build", "says-idle 1200", "original ", "original ", "says-nothing 1200", "says-other 1200"]);
+    for expected in ["reached without any effect", "never reached", "changed the trials of seeds [2]"] {
         assert!(printed.contains(&format!("NOT FOUND, {expected}")), "{expected}: {printed}");
     }
+}
+
+#[test]
+fn a_seed_that_also_fails_without_the_bug_finds_nothing() {
+    let workspace = Workspace::new("unsound");
+    workspace.mutant("early", "C1");
+    workspace.write("unsound", "");
+    let (code, printed, _) = workspace.board(&[]);
+    assert_eq!(code, Some(10), "{printed}");
+    assert!(printed.contains("seed 3 of store fails without any mutant (C1)"), "{printed}");
 }
 
 #[test]
@@ -221,7 +238,7 @@ fn what_does_not_compile_is_left_out_and_a_stale_program_is_not_run() {
     let (code, printed, done) = workspace.board(&[]);
     assert_eq!(code, Some(10), "{printed}");
     assert!(printed.contains("no such thing") && printed.contains("1 of 2 mutants found"), "{printed}");
-    assert_eq!(done, ["build", "build", "says-early 1200"]);
+    assert_eq!(done, ["build", "build", "says-early 1200", "original "]);
     workspace.write("stale", "");
     let (code, printed, done) = workspace.board(&["says-early"]);
     assert_eq!((code, done.len()), (Some(1), 2), "{printed}");
