@@ -222,8 +222,11 @@ impl Draw {
         self.kill_at_effect(Actor::Scheduler);
     }
 
+    /// Kills agents several times: they have many kinds of effects, and are back without an election.
     pub(crate) fn node_crash_point(&mut self) {
-        self.kill_at_effect(Actor::Agent);
+        for _ in 0..self.between(1, 5) {
+            self.kill_at_effect(Actor::Agent);
+        }
     }
 
     pub(crate) fn proxy_crash_point(&mut self) {

@@ -113,6 +113,14 @@ mod tests {
 
     /// Returns the seeds below 400 whose trials have a habit.
     fn seeds_with(habit: Habit, extensions_permille: u32, named: Value) -> Vec<u64> {
+        seeds_of(&config(extensions_permille, named), habit)
+    }
+
+    fn seeds_of(config: &Config, habit: Habit) -> Vec<u64> {
+        (0..400).filter(|seed| Habits::of(config, *seed).has(habit)).collect()
+    }
+
+    fn config(extensions_permille: u32, named: Value) -> Config {
         let cluster = json!({
             "nodes": 1, "zones": 1, "apps": 1, "pods": 1, "writes_per_ks": 1, "calls_per_s": 1,
             "extensions_permille": extensions_permille,
@@ -121,8 +129,7 @@ mod tests {
             "scenario": "", "members": 3, "one_more_permille": 0, "client_hosts": 1, "faults_ns": 1, "calm_ns": 1, "rate": 1,
             "keys": 1, "faults": true, "cluster": cluster, "habits": named,
         });
-        let config = serde_json::from_value(config).unwrap();
-        (0..400).filter(|seed| Habits::of(&config, *seed).has(habit)).collect()
+        serde_json::from_value(config).unwrap()
     }
 
     #[test]
@@ -152,5 +159,14 @@ mod tests {
         for habit in [Habit::ReusedNames, Habit::CrowdedNodes] {
             assert!(seeds_with(habit, 0, Value::Null).iter().all(|seed| !idle.contains(seed)), "{habit:?}");
         }
+    }
+
+    #[test]
+    fn a_theme_always_has_its_own_habits_and_seldom_those_of_others() {
+        let config = Config { themed: true, ..config(1000, Value::Null) };
+        let is_own = |seed: &u64| Theme::of(&config, *seed).is_some_and(|theme| theme.name == "reads");
+        let (own, others): (Vec<u64>, Vec<u64>) = seeds_of(&config, Habit::Watchers).into_iter().partition(is_own);
+        assert_eq!(own, (0..400).filter(is_own).collect::<Vec<_>>());
+        assert!((1..25).contains(&others.len()), "{others:?}");
     }
 }

@@ -362,3 +362,12 @@ fn a_narrowed_swarm_has_all_kinds_of_the_store_or_none_and_every_kind_for_some_s
         assert!((60..150).contains(&times), "{}: {times}", kind.name());
     }
 }
+
+#[test]
+fn a_favoured_kind_strikes_often_although_its_family_is_left_out() {
+    let swarm = Swarm { kinds: Vec::new(), ..Swarm::default() }.favouring([Kind::CacheSkew, Kind::CacheSkew]);
+    assert_eq!(swarm.kinds, [Kind::CacheSkew]);
+    let hosts = Hosts { members: 3, client_hosts: 1, nodes: 2, zones: 1 };
+    let struck = (0..200).filter(|seed| !draw(&swarm, *seed, hosts, 70 * SECOND).faults.is_empty()).count();
+    assert!((60..110).contains(&struck), "{struck} of 200");
+}

@@ -7,13 +7,17 @@ use record::{Audit, Overlooked};
 use rt::lock;
 
 /// Interval between audits. Overlooked work shows until the next change of its object, and users make one every few seconds.
-const AUDIT_EVERY_NS: Ns = 7_000_000_000;
+const AUDIT_EVERY_NS: Ns = 3_000_000_000;
+
+/// Interval between audits after the faults, when overlooked work stays so.
+const CALM_AUDIT_EVERY_NS: Ns = 11_000_000_000;
 
 impl Stage {
     /// Audits the members that run, if that is due at this whole second.
     pub(crate) fn audit(&self, at_ns: Ns) {
+        let interval_ns = if at_ns <= self.config.faults_ns { AUDIT_EVERY_NS } else { CALM_AUDIT_EVERY_NS };
         // Conformance tests write the statuses of objects themselves.
-        if !at_ns.is_multiple_of(AUDIT_EVERY_NS) || self.config.tests.is_some() {
+        if !at_ns.is_multiple_of(interval_ns) || self.config.tests.is_some() {
             return;
         }
         for (member, (running, host)) in (0..).zip(self.running.iter().zip(&self.members)) {

@@ -8,7 +8,7 @@ const SECOND: u64 = 1_000_000_000;
 
 fn shorter(name: &str, faults_s: u64, calm_s: u64) -> Config {
     let config = scenario(name).expect("it is listed");
-    Config { faults_ns: faults_s * SECOND, calm_ns: calm_s * SECOND, ..config }
+    Config { faults_ns: faults_s * SECOND, calm_ns: calm_s * SECOND, themed: false, ..config }
 }
 
 /// Panics if the record violates a guarantee.

@@ -153,7 +153,7 @@ fn steps() -> Vec<Step> {
         of_simulator("tests, simulator", "test", &["--test", "*", "--no-fail-fast"]),
         Step { cargo: unit_tests, ..simulated("unit tests, simulator", &[]) },
         simulated("trials of the store", &["trial", "run", "--scenario", "store", "--seeds", "30"]),
-        simulated("trials, orchestrator", &["trial", "run", "--scenario", "squall", "--seeds", "4"]),
+        simulated("trials, orchestrator", &["trial", "run", "--scenario", "squall", "--seeds", "13"]),
         simulated("conformance, simulated", &["trial", "run", "--scenario", "conformance", "--seeds", "1"]),
         determinism("determinism", "store", "2"),
         determinism("determinism, orch.", "squall", "1"),

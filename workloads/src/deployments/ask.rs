@@ -460,6 +460,11 @@ impl ApiWrite {
         ask("delete", format!("pods {namespace}/{pod}"), Method::DELETE, path, None)
     }
 
+    /// Returns a request that removes a pod without a grace period.
+    pub(super) fn force_pod(namespace: &str, pod: &str) -> Self {
+        Self::delete_object("pods", namespace, pod, json!({"gracePeriodSeconds": 0}))
+    }
+
     /// Returns a request that deletes all pods with a label.
     pub(super) fn delete_pods(namespace: &str, label: &str, value: &str) -> Self {
         let path = format!("{}?labelSelector={label}%3D{value}", collection("pods", namespace));

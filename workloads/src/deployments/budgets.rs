@@ -56,6 +56,12 @@ pub(super) async fn evictor(setting: Setting, api: Client) {
     }
     while pauses(&setting, random.range(ROUND_MS)).await {
         let Ok(pods) = api.list::<Pod>(GUARDED, &ListOptions::default()).await else { continue };
+        if random.chance(300) {
+            // The evictions arrive before the controller has considered the change.
+            let patch = json!({"spec": {"minAvailable": if random.chance(400) { 4 } else { 2 }}});
+            perform(&setting, &api, &ApiWrite::patch_object("edit", "poddisruptionbudgets", GUARDED, GUARDED, patch))
+                .await;
+        }
         for pod in pods.items.iter().filter(|pod| !pod.is_terminating()) {
             if pauses(&setting, random.range(EVICTION_MS)).await {
                 perform(&setting, &api, &ApiWrite::evict(GUARDED, pod.name())).await;

@@ -7,13 +7,17 @@ use super::user::{insist, pauses, perform};
 use crate::random::stream;
 use client::Client;
 use mark::sometimes;
+use rt::random::Random;
 use serde_json::json;
 
 /// Time between two actions.
-const ACTION_MS: std::ops::Range<u64> = 1_000..5_000;
+const ACTION_MS: std::ops::Range<u64> = 500..3_500;
 
-/// Pods per node. Each needs a third of a node, and the apps need the rest.
+/// Pods per node. Together they need twice the room that there is.
 const PER_NODE: u64 = 5;
+
+/// CPU requests. They differ, so that room which is too small for one pod, or is kept for it, would do for another.
+const SIZES: [&str; 4] = ["500m", "1100m", "1100m", "2600m"];
 
 /// CPU request that fits a node only if the scheduler has forgotten every large pod.
 const MOST_OF_A_NODE: &str = "3000m";
@@ -35,13 +39,13 @@ pub(super) async fn crowd(setting: Setting, api: Client) {
     let class = json!({"metadata": {"name": SPARE}, "value": -10});
     insist(&setting, &api, &ApiWrite::create_object("priorityclasses", "", SPARE, class)).await;
     for number in 0..all {
-        perform(&setting, &api, &create(number)).await;
+        perform(&setting, &api, &create(number, &mut random)).await;
     }
     while pauses(&setting, random.range(ACTION_MS)).await {
         let number = random.below(all.max(1));
         let (deletes, regrets) = (random.chance(DELETE_PERMILLE), random.chance(REGRET_PERMILLE));
         if !deletes {
-            perform(&setting, &api, &create(number)).await;
+            perform(&setting, &api, &create(number, &mut random)).await;
         }
         if deletes || (regrets && pauses(&setting, ACTION_MS.start).await) {
             perform(&setting, &api, &delete(number)).await;
@@ -66,19 +70,20 @@ fn delete(number: u64) -> ApiWrite {
     ApiWrite::delete_object("pods", "default", name, json!({}))
 }
 
-fn create(number: u64) -> ApiWrite {
+fn create(number: u64, random: &mut Random) -> ApiWrite {
     let name = &pod_name(number);
+    let cpu = SIZES[random.below(SIZES.len() as u64) as usize];
     let container = json!({
         "name": "main",
-        "image": "hollow/sleep:1",
+        "image": if random.chance(200) { "hollow/job:1" } else { "hollow/sleep:1" },
         // So that a pod takes its room for a while after its deletion.
         "lifecycle": {"preStop": {"exec": {"command": ["sleep", "8"]}}},
-        "resources": {"requests": {"cpu": "1100m", "memory": "64Mi"}},
+        "resources": {"requests": {"cpu": cpu, "memory": "64Mi"}},
     });
     let class = number.is_multiple_of(2).then_some(SPARE);
     let body = json!({
         "metadata": {"name": name, "namespace": "default", "labels": {"app": "large"}},
-        "spec": {"terminationGracePeriodSeconds": 10, "priorityClassName": class, "containers": [container]},
+        "spec": {"restartPolicy": "OnFailure", "terminationGracePeriodSeconds": 10, "priorityClassName": class, "containers": [container]},
     });
     ApiWrite::create_object("pods", "default", name, body)
 }

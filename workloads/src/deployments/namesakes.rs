@@ -49,7 +49,7 @@ pub(super) async fn namesakes(setting: Setting, api: Client) {
         while let Answer::Refused { code: 409 | 429.., .. } = perform(&setting, &api, &create).await {
             attempts += 1;
             if random.chance(IMPATIENT_PERMILLE) {
-                let force = ApiWrite::delete_object("pods", namespace, &name, json!({"gracePeriodSeconds": 0}));
+                let force = ApiWrite::force_pod(namespace, &name);
                 perform(&setting, &api, &force).await;
                 continue;
             }

@@ -6,6 +6,7 @@ use super::ask::ApiWrite;
 use super::plan::{app_name, is_left_alone, namespace_of};
 use super::user::{insist, pauses, perform};
 use crate::random::stream;
+use api::core::v1::Pod;
 use client::Client;
 use record::{Answer, Habit, POD_PORT, client_address};
 use rt::random::Random;
@@ -22,9 +23,6 @@ pub(super) const SINGLE: &str = "single";
 
 /// Number of single pods.
 const SINGLES: u32 = 3;
-
-/// Number of pods that run once at the start. Two of them are deleted at the end.
-const FINISHED: usize = 4;
 
 /// Values of the label `side` of the single pods. Their Service leads to those in front.
 const SIDES: [&str; 2] = ["front", "back"];
@@ -218,10 +216,6 @@ pub(super) async fn operator(setting: Setting, api: Client) {
     let has_policies = setting.has(Habit::NetworkPolicies);
     let is_wanted =
         |action: &Action| has_policies || !matches!(action, Action::Policy { .. } | Action::DeletePolicy { .. });
-    let finished = if has_policies { 0..FINISHED } else { 0..0 };
-    for number in finished.clone() {
-        perform(&setting, &api, &create_finished(number)).await;
-    }
     let (mut actions, mut pause_ms) = (planner.first(), random.range(FIRST_MS));
     while pauses(&setting, pause_ms).await {
         for action in actions.into_iter().filter(is_wanted) {
@@ -230,20 +224,35 @@ pub(super) async fn operator(setting: Setting, api: Client) {
         }
         (actions, pause_ms) = (planner.next(), setting.pause_ms(random.range(ACTION_MS)));
     }
+    let singles = if has_policies { 0..SINGLES } else { 0..0 };
+    for single in singles.clone() {
+        create_former_holder(&setting, &api, single).await;
+    }
     for action in planner.last().into_iter().filter(is_wanted) {
         insist(&setting, &api, &planner.ask(&action)).await;
     }
-    for number in finished.take(SIDES.len()) {
-        insist(&setting, &api, &ApiWrite::delete_pod("default", &format!("finished-{number}"))).await;
+    for single in singles.take(1) {
+        insist(&setting, &api, &ApiWrite::delete_pod("default", &former_holder(single))).await;
     }
 }
 
-/// Returns a request that creates a pod which ends soon. Its status keeps an address that another pod can get.
-fn create_finished(number: usize) -> ApiWrite {
-    let name = format!("finished-{number}");
-    let metadata = json!({"name": name, "labels": {"side": SIDES[number % SIDES.len()]}});
-    let spec = json!({"restartPolicy": "Never", "containers": [{"name": "main", "image": "hollow/job:1"}]});
-    ApiWrite::create_object("pods", "default", &name, json!({"metadata": metadata, "spec": spec}))
+/// Creates a pod that has ended, and whose status has the address that a single pod has now. On a node, that takes a few hundred
+/// pods.
+async fn create_former_holder(setting: &Setting, api: &Client, single: u32) {
+    let Ok(holder) = api.get::<Pod>("default", &format!("{SINGLE}-{single}")).await else { return };
+    let Some(address) = holder.status.and_then(|status| status.pod_ip) else { return };
+    let name = &former_holder(single);
+    let containers = json!([{"name": "main", "image": "hollow/job:1"}]);
+    let spec = json!({"schedulingGates": [{"name": "example.com/never"}], "containers": containers});
+    let pod = json!({"metadata": {"name": name}, "spec": spec});
+    insist(setting, api, &ApiWrite::create_object("pods", "default", name, pod)).await;
+    let status = json!({"status": {"phase": "Failed", "podIP": address, "podIPs": [{"ip": address}]}});
+    insist(setting, api, &ApiWrite::patch_object("end", "pods", name, "default", status).of_subresource("status"))
+        .await;
+}
+
+fn former_holder(single: u32) -> String {
+    format!("former-{single}")
 }
 
 #[cfg(test)]

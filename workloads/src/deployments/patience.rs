@@ -58,7 +58,7 @@ pub(super) async fn large_pods(setting: Setting, api: Client) {
     let container = json!({"name": "main", "image": "hollow/sleep:1", "resources": {"requests": {"cpu": "2100m"}}});
     let spec = json!({"nodeSelector": {"kubernetes.io/hostname": node}, "containers": [container]});
     let create = ApiWrite::create_object("pods", "default", NAME, json!({"metadata": {"name": NAME}, "spec": spec}));
-    let delete = ApiWrite::delete_object("pods", "default", NAME, json!({"gracePeriodSeconds": 0}));
+    let delete = ApiWrite::force_pod("default", NAME);
     let is_bound = |pod: &Pod| pod.spec.as_ref().is_some_and(|spec| spec.node_name.is_some());
     loop {
         insist(&setting, &api, &create).await;

@@ -51,7 +51,7 @@ async fn taint(setting: &Setting, api: &Client, node: &str) {
 /// Creates a pod on the node, replaces it by another of the same name, and waits until that is evicted.
 async fn visit(setting: &Setting, api: &Client, node: &str, user: u32) {
     let (mut random, name) = (stream(setting.seed, "reservation", 1 + user), format!("tolerant-{user}"));
-    let delete = ApiWrite::delete_object("pods", "default", &name, json!({"gracePeriodSeconds": 0}));
+    let delete = ApiWrite::force_pod("default", &name);
     loop {
         let toleration = json!({"key": RESERVED, "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": random.range(TOLERATED_S)});
         let spec = json!({

@@ -91,8 +91,11 @@ pub(super) async fn migrate(setting: Setting, api: Client) {
     let service =
         json!({"metadata": metadata, "spec": {"ports": [{"name": "http", "port": 80, "targetPort": "http"}]}});
     let endpoints = json!({"metadata": metadata, "subsets": outside(1)});
-    for (resource, body) in [("services", service), ("endpoints", endpoints)] {
+    let mut objects = [("services", service), ("endpoints", endpoints)];
+    objects.rotate_left(random.below(2) as usize);
+    for (resource, body) in objects {
         insist(&setting, &api, &ApiWrite::create_object(resource, NAMESPACE, MIGRATED, body)).await;
+        pauses(&setting, random.range(ACTION_MS)).await;
     }
     pauses(&setting, random.below(setting.config.faults_ns.max(1)) / 1_000_000).await;
     let selector = json!({"spec": {"selector": {"app": SINGLE}}});

@@ -3,18 +3,19 @@
 //! ```text
 //! run_host --+-- clients: Planner -> perform -> Recorder      until Timeline::clients_until_ns
 //!            +-- prober: a put every half second              until the same
+//!            +-- holders: a lease at each member alone        until the same
 //!            +-- watchers: always resumed, interrupted on purpose until Timeline::watchers_until_ns
 //!            +-- visitors: short watches that start in the past or the future
 //!            +-- readers: read everything from each member alone, from Timeline::reads_from_ns
 //! ```
 //!
-//! The number of a client tells its role: see [`client_count`], [`PROBER`], [`WATCHERS`], [`VISITORS`], [`READERS`].
+//! The number of a client tells its role: see [`client_count`], [`PROBER`], [`HOLDERS`], [`WATCHERS`], [`VISITORS`], [`READERS`].
 
 use crate::habits::Habits;
 use crate::random::stream;
 use crate::recorder::{Ns, Recorder};
 use mark::sometimes;
-use record::{Change, Config, Habit, Outcome, Request};
+use record::{Change, Config, Habit, Outcome, Refusal, Request};
 use rt::task::JoinHandle;
 use std::time::Duration;
 use store::client::{Client, ClientConfig};
@@ -27,6 +28,9 @@ pub use perform::{key_value, member_number, watch_event};
 
 /// The prober's client number.
 pub const PROBER: u32 = 1000;
+/// First client number of those that hold a lease, one per member.
+pub const HOLDERS: u32 = 1500;
+
 /// First client number of the watchers that always resume.
 pub const WATCHERS: u32 = 2000;
 /// First client number of the short watches, each of which is a client of its own.
@@ -46,6 +50,9 @@ const MOST_MISSED: Ns = 10;
 
 /// Interval between probes. Each shows whether a write commits, so outages are known to half a second.
 const PROBE_NS: Ns = 500_000_000;
+
+/// TTL of the leases of holders: shorter than many partitions.
+const HELD_TTL_S: i64 = 3;
 
 /// How many times slower clients and prober are in an idle cluster.
 const IDLE_TIMES: Ns = 8;
@@ -128,6 +135,11 @@ pub async fn run_host(setting: Setting, host: u32) {
     if mine(&PROBER) {
         tasks.push(rt::task::spawn("prober", prober(setting.clone(), until.clients_until_ns)));
     }
+    if setting.has(Habit::SharedLeases) && setting.config.cluster.is_none() {
+        for member in (0..setting.config.members).filter(mine) {
+            tasks.push(rt::task::spawn("holder", holder(setting.clone(), member, until.clients_until_ns)));
+        }
+    }
     let shared = setting.has(Habit::SharedConnections).then(|| watch::members(&setting));
     for number in (0..watch::WATCHER_COUNT).filter(mine) {
         // Clones of a client have the same connections.
@@ -186,6 +198,22 @@ async fn prober(setting: Setting, until_ns: Ns) {
         let under_way = recorder.invoke(PROBER, request.clone());
         recorder.complete(under_way, perform::perform(&store, &request).await);
         due_ns = (due_ns + setting.interval_ns(PROBE_NS)).max(recorder.now_ns());
+    }
+}
+
+/// Keeps a lease alive through one member alone. Other clients leave a deposed leader as soon as a write fails there.
+async fn holder(setting: Setting, member: u32, until_ns: Ns) {
+    let (recorder, client) = (&setting.recorder, HOLDERS + member);
+    let store = connect(vec![setting.endpoints[member as usize].clone()]);
+    let (mut lease, mut is_held) = (plan::first_lease(client), false);
+    while sleep_until(recorder, recorder.now_ns() + SECOND, until_ns).await {
+        lease += i64::from(!is_held);
+        let request =
+            if is_held { Request::LeaseKeepAlive { lease } } else { Request::LeaseGrant { lease, ttl_s: HELD_TTL_S } };
+        let under_way = recorder.invoke(client, request.clone());
+        let outcome = perform::perform(&store, &request).await;
+        is_held = !matches!(outcome, Outcome::Refused { why: Refusal::LeaseNotFound });
+        recorder.complete(under_way, outcome);
     }
 }
 

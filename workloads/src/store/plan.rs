@@ -276,7 +276,7 @@ impl Planner {
 
     fn lease_grant(&mut self) -> Request {
         self.leases_asked += 1;
-        let lease = (i64::from(self.client) + 1) * LEASES_PER_CLIENT + self.leases_asked;
+        let lease = first_lease(self.client) + self.leases_asked;
         let ttl_s = if self.random.chance(LONG_LEASE_PERMILLE) { TTL_S.start..self.longest_ttl_s } else { TTL_S };
         Request::LeaseGrant { lease, ttl_s: self.random.range(ttl_s) as i64 }
     }
@@ -353,7 +353,7 @@ impl Planner {
 
     /// Returns a lease that another client may have, if this one shares leases.
     fn others_lease(&mut self) -> Option<i64> {
-        let own = (i64::from(self.client) + 1) * LEASES_PER_CLIENT;
+        let own = first_lease(self.client);
         let is_other = |lease: &i64| *lease > 0 && !(own..own + LEASES_PER_CLIENT).contains(lease);
         let found = self.seen.iter().map(|seen| seen.lease).rev().find(is_other);
         let found = found.filter(|_| self.shares_leases && self.random.chance(500));
@@ -397,6 +397,11 @@ impl Planner {
         let until = from + 1 + self.random.below(all.div_ceil(4));
         KeyRange { from: key_name(from), until: Some(key_name(until)) }
     }
+}
+
+/// Returns the lowest id of a client's leases.
+pub(super) fn first_lease(client: u32) -> i64 {
+    (i64::from(client) + 1) * LEASES_PER_CLIENT
 }
 
 /// Returns the range of all keys of the workload.

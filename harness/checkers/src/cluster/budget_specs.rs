@@ -30,8 +30,12 @@ pub(crate) fn breach(world: &World<'_>, commit: &Commit, budget: &Budget) -> Opt
         changes.chain([known]).collect::<std::collections::BTreeSet<i64>>()
     };
     let healthy = |revision| healthy_at(&world.timeline, &pods, budget, revision, commit.revision);
-    let most = times(&[&pods]).into_iter().map(healthy).max()?;
     let wanted = |revision| demanded(&world.timeline, &pods, budget, revision);
+    // Nearly every eviction is right by the last state, and going through all others takes a fifth of a standard trial.
+    if wanted(commit.revision - 1).is_some_and(|least| healthy(commit.revision - 1) > least) {
+        return None;
+    }
+    let most = times(&[&pods]).into_iter().map(healthy).max()?;
     let least = times(&[&pods, &sets, &deployments]).into_iter().filter_map(wanted).min();
     match least {
         Some(least) if most > least => None,

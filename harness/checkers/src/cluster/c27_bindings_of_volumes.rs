@@ -23,6 +23,11 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
             let text = format!("{} was removed at revision {} while {pod} used it", commit.key, commit.revision);
             findings.violated(commit.at_ns, text);
         }
+        if let Some(claim) = waiting_claim_of_released_volume(commit, timeline) {
+            let text =
+                format!("{} was released at revision {} while {claim} waited for it", commit.key, commit.revision);
+            findings.violated(commit.at_ns, text);
+        }
         if let Some(claim) = commit.excerpt(CLAIMS)
             && let (Some(spec), Some(annotations)) = (&claim.spec, &claim.metadata.annotations)
             && annotations.contains_key("pv.kubernetes.io/bind-completed")
@@ -48,6 +53,15 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         }
     }
     findings.verdict()
+}
+
+/// Returns the key of the claim for which the volume that `commit` releases is reserved, if that claim exists and has no volume.
+fn waiting_claim_of_released_volume(commit: &Commit, timeline: &Timeline<'_>) -> Option<String> {
+    let volume = commit.excerpt(VOLUMES).filter(|it| it.status.as_ref().is_some_and(|it| it.phase == "Released"))?;
+    let reserved = &volume.spec.as_ref()?.claim_ref;
+    let key = format!("{CLAIMS}{}/{}", reserved.namespace.as_ref()?, reserved.name.as_ref()?);
+    let claim = timeline.at_revision(&key, commit.revision)?.excerpt()?;
+    (claim.metadata.uid == reserved.uid && claim.spec.as_ref()?.volume_name.is_empty()).then_some(key)
 }
 
 /// Returns the key of a pod for which the claim that `commit` removes had to be kept.
@@ -110,5 +124,18 @@ mod tests {
         };
         removed_under("Succeeded").passes(check, Guarantee::C27, 0);
         removed_under("Running").flags(check, "pods/default/p used it");
+    }
+
+    #[test]
+    fn a_volume_is_not_released_before_its_claim_is_bound() {
+        let released = |uid: &str| {
+            let mut history = ClusterHistoryBuilder::new();
+            let spec = json!({"claimRef": {"namespace": "default", "name": "c", "uid": uid}});
+            history.object("core/persistentvolumeclaims", "c", None, json!({"spec": {}}));
+            history.object("core/persistentvolumes", "v", None, json!({"spec": spec, "status": {"phase": "Released"}}));
+            history
+        };
+        released("an earlier claim").passes(check, Guarantee::C27, 0);
+        released("c").flags(check, "waited for it");
     }
 }

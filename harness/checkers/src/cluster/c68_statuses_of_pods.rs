@@ -1,7 +1,7 @@
 //! C68: the status of a pod comes to show what its containers really do.
 
 use super::facts::{
-    NODES, PodLife, SECOND_NS, condition, hangs, is_active, is_ready, largest_skew_ns, node_is_ready, pod_node,
+    NODES, PodLife, SECOND_NS, Version, condition, hangs, is_active, is_ready, largest_skew_ns, node_is_ready, pod_node,
 };
 use super::objects::ContainerStatus;
 use super::runs::{Run, Runs, instances};
@@ -9,7 +9,7 @@ use super::{Object, Pod, World};
 use crate::findings::Findings;
 use api::core::v1::Container;
 use faults::Ns;
-use record::{CONVERGE_NS, Guarantee, Verdict};
+use record::{CONVERGE_NS, Guarantee, Kind, Verdict};
 
 /// Time after the start or end of a container until its pod's status shows it. It includes a few periods of probes.
 const REPORT_NS: Ns = 30 * SECOND_NS;
@@ -22,12 +22,12 @@ const REPORT_NS: Ns = 30 * SECOND_NS;
 /// - A pod whose containers have ended for good, or whose deadline has long passed, is not active any more.
 /// - A container that never answers its liveness probe does not keep running.
 ///
-/// A pod whose container never passes its readiness probe is ready at no time.
+/// At no time is a pod ready before the probes of its containers can have succeeded.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C68);
     let (timeline, ended_ns) = (&world.timeline, world.record.ended_ns);
-    for life in world.lives.iter().filter(|life| is_never_ready(life.born().pod)) {
-        if let Some(ready) = life.first(is_ready) {
+    for life in &world.lives {
+        if let Some(ready) = life.versions.iter().find(|it| is_ready(it.pod) && is_unproven(world, life.uid, it)) {
             findings.violated(ready.at_ns, format!("{} is ready although no probe has succeeded", life.key));
         }
     }
@@ -51,10 +51,24 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     findings.verdict()
 }
 
-fn is_never_ready(pod: &Pod) -> bool {
-    let probed = pod.spec.iter().flat_map(|spec| &spec.containers).filter(|it| it.readiness_probe.is_some());
-    let mut variables = probed.flat_map(|container| container.env.iter().flatten());
-    variables.any(|it| it.name == "HOLLOW_READY" && it.value.as_deref() == Some("never"))
+/// Returns whether a probed container of the pod is made never to be ready, or does not listen yet.
+fn is_unproven(world: &World<'_>, uid: &str, version: &Version<'_>) -> bool {
+    let (Some(spec), Some(status)) = (&version.pod.spec, &version.pod.status) else { return false };
+    spec.containers.iter().any(|container| {
+        let variable = |name| container.env.iter().flatten().find(|it| it.name == name)?.value.as_deref();
+        let is_starting = |start_ms: Ns| {
+            let mut runs = instances(&world.runs, uid, &container.name).iter();
+            let shown = runs.find(|run| status.containers.iter().any(|it| it.id == run.container.id));
+            shown.is_some_and(|run| {
+                let mut strikes = world.strikes_on_node(run.container.node, 0, version.at_ns);
+                version.at_ns + SECOND_NS < run.from_ns + start_ms * 1_000_000
+                    && strikes.all(|it| !matches!(it.kind, Kind::NodeClock | Kind::NodeDisk | Kind::NodePause))
+            })
+        };
+        let start_ms = variable("HOLLOW_START_MS").and_then(|ms| ms.parse().ok());
+        (container.readiness_probe.is_some() && variable("HOLLOW_READY") == Some("never"))
+            || (container.startup_probe.is_some() && start_ms.is_some_and(is_starting))
+    })
 }
 
 /// Returns why the agent should have ended an active pod, or one of its containers, [`CONVERGE_NS`] before the end.
@@ -197,5 +211,7 @@ mod tests {
         let unready =
             json!({"name": "main", "env": [{"name": "HOLLOW_READY", "value": "never"}], "readinessProbe": {}});
         running(json!({"containers": [unready]}), "True").flags(check, "no probe has succeeded");
+        let slow = json!({"name": "main", "env": [{"name": "HOLLOW_START_MS", "value": "7000"}], "startupProbe": {}});
+        running(json!({"containers": [slow]}), "True").flags(check, "no probe has succeeded");
     }
 }

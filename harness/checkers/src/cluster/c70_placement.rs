@@ -6,8 +6,8 @@
 
 use super::constraints::{admits, attractions, conflict, is_choosy, selects, share_domain, spreads};
 use super::facts::{
-    NODES, PodLife, Timeline, Version, condition, is_active, is_cordoned, is_terminal, is_terminating, node_label,
-    pod_node, tolerations,
+    Amounts, NODES, PodLife, Timeline, Version, allocatable, condition, is_active, is_cordoned, is_terminal,
+    is_terminating, node_label, pod_node, requests, tolerations,
 };
 use super::knowledge::Knowledge;
 use super::{Node, Object, Pod, World};
@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 
 /// Checks each binding against the node's labels, taints and cordon, against host ports, required affinity and anti-affinity,
 /// and against topology spread constraints. Checks for each preemption that a pod of higher priority was waiting, and for each
-/// refusal by a node that its labels or taints spoke against the pod. A pod for which preemption cannot help holds no room.
+/// refusal by a node that its labels, taints or room spoke against the pod. A pod for which preemption cannot help holds no room.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C70);
     let timeline = &world.timeline;
@@ -29,6 +29,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         preemption(life, lives, &mut findings);
         nomination(life, &mut findings);
         refusal(life, timeline, &mut findings);
+        refusal_for_room(life, world, &mut findings);
         let born = life.born();
         let Some(bound) = life.first(is_bound).filter(|_| !is_bound(born.pod)) else { continue };
         // The decision may be as old as the pod, if the binding waited for volumes.
@@ -101,6 +102,28 @@ fn refusal(life: &PodLife<'_>, timeline: &Timeline<'_>, findings: &mut Findings)
     findings.tested(1);
     if versions.all(|node| node.and_then(Object::node).is_some_and(|node| admits(node, bound.pod))) {
         findings.violated(refused.at_ns, format!("{} was refused although {key} suited it all the time", life.key));
+    }
+}
+
+/// A node may count every pod whose end it has not reported, because one that was deleted by force can still run.
+fn refusal_for_room(life: &PodLife<'_>, world: &World<'_>, findings: &mut Findings) {
+    let lacks_room = |pod: &Pod| pod.status.iter().flat_map(|it| &it.reason).any(|reason| reason.starts_with("OutOf"));
+    let (Some(bound), Some(refused)) = (life.first(is_bound), life.first(lacks_room)) else { return };
+    let name = pod_node(bound.pod);
+    let history = world.timeline.history(&format!("{NODES}{name}"));
+    // The pods of a removed node are failed by a controller, whether they run or not.
+    let node = history.last().and_then(|it| it.nodes().1).filter(|_| history.iter().all(|it| it.new.is_some()));
+    let Some(node) = node else { return };
+    let mut held = Amounts::default();
+    for other in &world.lives {
+        let has_come = other.first(|pod| pod_node(pod) == name).is_some_and(|it| it.revision <= refused.revision);
+        if has_come && other.first(is_terminal).is_none_or(|it| it.revision > bound.revision) {
+            held.add(&requests(other.last().pod));
+        }
+    }
+    findings.tested(1);
+    if held.beyond(&allocatable(node)).is_none() {
+        findings.violated(refused.at_ns, format!("{} was refused although {name} had room for it", life.key));
     }
 }
 
@@ -338,5 +361,20 @@ mod tests {
         };
         refused_by("n2").passes(check, Guarantee::C70, 1);
         refused_by("n1").flags(check, "suited it all the time");
+    }
+
+    #[test]
+    fn a_pod_that_has_ended_takes_no_room_on_its_node() {
+        let beside = |phase: &str| {
+            let mut history = ClusterHistoryBuilder::new();
+            history.put("core/nodes/n1", r#"{"metadata":{"name":"n1"},"status":{"allocatable":{"pods":"1"}}}"#);
+            for (name, phase, reason) in [("a", phase, ""), ("b", "Pending", ""), ("b", "Failed", "OutOfpods")] {
+                let pod = json!({"spec": {"nodeName": "n1"}, "status": {"phase": phase, "reason": reason}});
+                history.object("core/pods", name, None, pod);
+            }
+            history
+        };
+        beside("Running").passes(check, Guarantee::C70, 1);
+        beside("Succeeded").flags(check, "although n1 had room for it");
     }
 }

@@ -6,7 +6,7 @@ use super::objects::Parts;
 use super::workloads::{JOB_TRACKING, has_finalizer};
 use super::{Pod, World};
 use crate::findings::Findings;
-use record::{Guarantee, Verdict};
+use record::{CONVERGE_NS, Guarantee, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Checks each creation of a Job's pod against parallelism, completions, indexes, the replacement policy and the backoff limit.
@@ -31,6 +31,15 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         findings.tested(1);
         if let Some(what) = wrong {
             findings.violated(commit.at_ns, format!("{} at revision {} {what}", commit.key, commit.revision));
+        }
+    }
+    for (key, _) in world.timeline.below(JOBS) {
+        let job = world.timeline.at_end(key).and_then(|job| jobs.get(job.uid()));
+        if let Some(restarts) = job.and_then(|job| job.excess_restarts(world)) {
+            findings.violated(
+                world.record.ended_ns,
+                format!("{key} goes on after {restarts} restarts, beyond its backoff limit"),
+            );
         }
     }
     findings.verdict()
@@ -100,6 +109,17 @@ impl<'a> Job<'a> {
         Some(format!("was created {beyond}"))
     }
 
+    /// Returns the restarts of the pods that are active at the end, if they have been too many for [`CONVERGE_NS`] without faults.
+    fn excess_restarts(&self, world: &World<'_>) -> Option<usize> {
+        let then_ns = world.record.ended_ns.checked_sub(CONVERGE_NS).filter(|ns| *ns >= world.quiet_ns)?;
+        let active = world.lives.iter().filter(|life| self.pods.get(life.uid).is_some_and(|pod| is_active(pod)));
+        let statuses =
+            active.filter_map(|life| life.versions.iter().rfind(|it| it.at_ns <= then_ns)?.pod.status.as_ref());
+        let restarts = statuses.flat_map(|status| &status.containers).map(|container| container.restarts).sum();
+        let is_managed = self.object.metadata.deletion_timestamp.is_none();
+        (is_managed && restarts > self.object.spec.as_ref()?.backoff_limit).then_some(restarts)
+    }
+
     fn wrong_status(&self) -> Option<String> {
         let (spec, status) = (self.object.spec.as_ref()?, self.object.status.as_ref()?);
         let (failures, has_exceeded) =
@@ -157,5 +177,18 @@ mod tests {
         history(1, 1, &["Failed"], &json!({"failed": 2})).flags(check, "counts 2 failures, but had 1");
         let complete = json!({"succeeded": 1, "conditions": [{"type": "Complete", "status": "True"}]});
         history(1, 2, &["Succeeded"], &complete).flags(check, "is complete after only 1");
+    }
+
+    #[test]
+    fn restarts_of_containers_count_towards_the_backoff_limit() {
+        let restarted = |count: u32| {
+            let mut history = ClusterHistoryBuilder::new();
+            let pod = json!({"status": {"containerStatuses": [{"name": "main", "restartCount": count}]}});
+            history.object("batch/jobs", "j", None, json!({"spec": {"parallelism": 1, "backoffLimit": 2}}));
+            history.object("core/pods", "p", Some("batch/Job/j"), pod);
+            history
+        };
+        restarted(1).passes(check, Guarantee::C71, 2);
+        restarted(3).flags(check, "goes on after 3 restarts");
     }
 }

@@ -3,7 +3,7 @@
 //! A component that writes from a stale copy of an object breaks one of the two.
 
 use super::facts::{is_cordoned, taints};
-use super::workloads::{is_foreign, is_going, users_name};
+use super::workloads::{is_foreign, is_going, namespace_of, owners_of, users_name};
 use super::{Commit, Node, Object, Pod, World};
 use crate::findings::Findings;
 use api::ObjectMeta;
@@ -12,10 +12,18 @@ use record::{Answer, Guarantee, Verdict};
 /// Prefix of the labels and taints that users give to nodes.
 const USERS_PREFIX: &str = "example.com/";
 
-/// Checks each update of an object.
+/// Resources whose objects go by themselves: by eviction, a time to live or a reclaim policy.
+const SHORT_LIVED: [&str; 3] = ["pods", "jobs", "persistentvolumes"];
+
+/// Checks each update and removal of an object.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C72);
     for commit in world.commits {
+        if commit.removes() && is_removal_unwanted(world, commit) {
+            let text =
+                format!("{} was removed at revision {}, and no user asked for that", commit.key, commit.revision);
+            findings.violated(commit.at_ns, text);
+        }
         let (Some(old), Some(new)) = (commit.old.as_deref(), commit.new.as_deref()) else { continue };
         findings.tested(1);
         let is_edited = is_edited(&commit.key, old, new);
@@ -31,6 +39,25 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         }
     }
     findings.verdict()
+}
+
+/// Returns whether a user has created the removed object, it never had an owner, and nobody asked to delete it, its namespace or,
+/// for Endpoints, its Service. Custom objects go with their definition, and are left to C60.
+fn is_removal_unwanted(world: &World<'_>, commit: &Commit) -> bool {
+    let object = users_name(&commit.key);
+    let Some((resource, name)) = object.split_once(' ') else { return false };
+    if SHORT_LIVED.contains(&resource) || commit.key.contains(record::CUSTOM_GROUP) {
+        return false;
+    }
+    let earlier = world.timeline.history(&commit.key).iter().rev().skip_while(|it| it.revision >= commit.revision);
+    let mut unowned = earlier.take_while(|it| it.new.as_ref().is_some_and(|new| owners_of(new.metadata()).is_empty()));
+    let Some(creation) = unowned.find(|it| it.creates()) else { return false };
+    let writes = || world.record.cluster.writes.iter();
+    let created = Answer::Ok { resource_version: creation.revision };
+    let mut causes = vec![object.clone(), format!("namespaces {}", namespace_of(&commit.key).unwrap_or_default())];
+    causes.extend((resource == "endpoints").then(|| format!("services {name}")));
+    writes().any(|it| it.what == "create" && it.object == object && it.outcome == created)
+        && !writes().any(|it| it.what == "delete" && it.invoked_ns <= commit.at_ns && causes.contains(&it.object))
 }
 
 /// Returns whether an update changes a part that no component writes.
@@ -161,5 +188,28 @@ mod tests {
             updated(resource, new.clone(), old.clone()).passes(check, Guarantee::C72, 1);
             updated(resource, old, new).flags(check, words);
         }
+    }
+
+    #[test]
+    fn what_a_user_has_created_stays_until_somebody_deletes_it() {
+        let removed = |deleted: &str| {
+            let mut history = ClusterHistoryBuilder::new();
+            history.object("core/endpoints", "a", None, json!({})).delete("core/endpoints/default/a");
+            for (what, object) in [("create", "endpoints default/a"), ("delete", deleted)] {
+                let (what, object, outcome) = (what.into(), object.into(), Answer::Ok { resource_version: 2 });
+                history.record.cluster.writes.push(record::UserWrite {
+                    invoked_ns: 0,
+                    completed_ns: 0,
+                    what,
+                    object,
+                    outcome,
+                });
+            }
+            history
+        };
+        for cause in ["endpoints default/a", "services default/a", "namespaces default"] {
+            removed(cause).passes(check, Guarantee::C72, 0);
+        }
+        removed("services default/b").flags(check, "was removed at revision 3");
     }
 }

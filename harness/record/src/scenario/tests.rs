@@ -24,7 +24,7 @@ fn bases() -> Vec<Base> {
     };
     let cluster =
         Cluster { nodes: 4, zones: 2, apps: 4, pods: 16, writes_per_ks: 1_000, calls_per_s: 6, extensions_permille: 0 };
-    let squall = Config { scenario: "squall".into(), cluster: Some(cluster), ..store.clone() };
+    let squall = Config { scenario: "squall".into(), cluster: Some(cluster), themed: true, ..store.clone() };
     let calm = Config { scenario: "calm".into(), faults: false, ..store.clone() };
     let all = Swarm { kinds: Kind::all().collect(), ..Swarm::default() };
     vec![(store, Swarm::default()), (squall, all), (calm, Swarm::default())]
@@ -115,6 +115,12 @@ fn everything_that_is_said_is_in_the_configuration() {
     // The record of such a trial is JSON.
     let again: Config = serde_json::from_str(&serde_json::to_string(&config).unwrap()).unwrap();
     assert_eq!(again, config);
+}
+
+#[test]
+fn a_file_that_sizes_its_apps_has_no_themes() {
+    let is_themed = |line: &str| good(&format!("base = \"squall\"\n[workload]\n{line}")).themed;
+    assert_eq!(["rate = 1", "pods = 8", "writes_per_ks = 9"].map(is_themed), [true, false, false]);
 }
 
 #[test]

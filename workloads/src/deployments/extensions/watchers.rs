@@ -37,8 +37,13 @@ pub(super) async fn follow(mut actor: Actor) {
         let Some(listed) = listed else { continue };
         known = listed;
         while actor.random.chance(700) && actor.pauses(PAUSE_MS).await {
-            // Some clients come back with a version from long ago.
-            let after = if actor.random.chance(200) { known - actor.random.below(200) as i64 } else { known }.max(1);
+            // Some clients come back with a version from long ago, or with one that is just too old.
+            let after = match actor.random.below(10) {
+                0 => known - actor.random.below(200) as i64,
+                1..=3 => oldest_revision(&mut actor, known).await - 1,
+                _ => known,
+            };
+            let after = after.max(1);
             let events = receive(&mut actor, &subject, &format!("resourceVersion={after}")).await;
             known = record_watch(&actor, &subject, after, events);
         }
@@ -68,6 +73,20 @@ fn draw(actor: &mut Actor) -> Subject {
     let scope = if matches!(filter, ObjectFilter::Name(_)) { format!("/namespaces/{COUNTERS}") } else { String::new() };
     let selection = Selection { prefix: format!("/registry/core/{resource}/"), filter };
     Subject { selection, query: format!("/api/v1{scope}/{resource}?{selector}") }
+}
+
+/// Searches for the oldest revision up to `known` that is not compacted.
+async fn oldest_revision(actor: &mut Actor, known: i64) -> i64 {
+    let (mut expired, mut kept) = (0, known);
+    while expired + 1 < kept {
+        let middle = i64::midpoint(expired, kept);
+        match actor.get(&format!("/api/v1/podtemplates?resourceVersion={middle}&resourceVersionMatch=Exact")).await {
+            Some((200, _)) => kept = middle,
+            Some((410, _)) => expired = middle,
+            _ => break,
+        }
+    }
+    kept
 }
 
 /// Lists the objects, and returns the revision of the list.

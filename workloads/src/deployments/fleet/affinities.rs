@@ -28,6 +28,11 @@ pub(super) fn routine(random: &mut Random) -> Routine {
 fn action(random: &mut Random) -> Vec<ApiWrite> {
     let name = format!("choosy-{}", random.below(PODS));
     let labels = json!({"team": one_of(random, &TEAMS)});
+    if random.chance(150) {
+        // The scheduler is still busy with the first pod when another has its name.
+        let [first, second] = [(); 2].map(|()| create_pod(&name, &labels, &draw(random)));
+        return vec![ApiWrite::force_pod(NAMESPACE, &name), first, ApiWrite::force_pod(NAMESPACE, &name), second];
+    }
     vec![match random.below(23) {
         0..=9 => create_pod(&name, &labels, &draw(random)),
         10..=13 => ApiWrite::delete_pod(NAMESPACE, &name),
@@ -61,7 +66,11 @@ fn draw(random: &mut Random) -> Value {
         }
         _ => {}
     }
-    if random.chance(400) {
+    // With a choice of nodes, a pod seldom has to wait for another. Spread constraints would see a single domain.
+    if random.chance(600) && spec["topologySpreadConstraints"].is_null() {
+        spec["nodeSelector"] = json!({"kubernetes.io/hostname": one_of(random, &["n1", "n1", "n2"])});
+    }
+    if random.chance(300) {
         spec["containers"][0]["ports"] = json!([{"containerPort": 8080, "hostPort": 9_010}]);
     }
     spec

@@ -45,10 +45,10 @@ fn job(random: &mut Random) -> Value {
         "podReplacementPolicy": one_of(random, &["Failed", "TerminatingOrFailed"]),
         "activeDeadlineSeconds": random.chance(150).then_some(8),
         "ttlSecondsAfterFinished": random.chance(600).then_some(2),
-        "template": template(random.range(100..6_000), u8::from(random.chance(300))),
+        "template": template(random.range(100..6_000), u8::from(random.chance(400))),
     });
     match random.below(5) {
-        0 if !is_indexed => job["template"]["spec"]["restartPolicy"] = "OnFailure".into(),
+        0 | 2 if !is_indexed => job["template"]["spec"]["restartPolicy"] = "OnFailure".into(),
         1 => {
             let on_code = json!({"action": one_of(random, &["FailJob", "Count"]), "onExitCodes": {"operator": "In", "values": [1]}});
             let on_disruption = json!({"action": "Ignore", "onPodConditions": [{"type": "DisruptionTarget"}]});

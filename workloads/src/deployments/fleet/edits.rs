@@ -58,11 +58,11 @@ fn draw_pod(name: &str, random: &mut Random) -> ApiWrite {
         "env": variable("HOLLOW_DRAIN_MS", "1500"),
     });
     let mut spec = json!({"terminationGracePeriodSeconds": 3});
-    match random.below(9) {
+    match random.below(10) {
         0 => main["image"] = "hollow/crash:1".into(),
         1 => (main["image"], main["livenessProbe"]) = ("hollow/hang:1".into(), probe(2)),
         // Only the startup probe keeps the liveness probe from ending it, also after it has exited by itself.
-        2 => {
+        2 | 8 => {
             (main["image"], main["startupProbe"], main["livenessProbe"]) =
                 ("hollow/crash:1".into(), probe(10), probe(2));
             main["env"] =

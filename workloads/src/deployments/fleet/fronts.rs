@@ -20,10 +20,7 @@ fn action(random: &mut Random) -> Vec<ApiWrite> {
     match random.below(12) {
         0..=2 => vec![draw_pod(&pod, random)],
         3 => vec![ApiWrite::delete_pod(NAMESPACE, &pod)],
-        4 => {
-            let force = ApiWrite::delete_object("pods", NAMESPACE, &pod, json!({"gracePeriodSeconds": 0}));
-            vec![force, draw_pod(&pod, random)]
-        }
+        4 => vec![ApiWrite::force_pod(NAMESPACE, &pod), draw_pod(&pod, random)],
         5..=6 => vec![relabel_pod(&pod, &draw_labels(random))],
         7 => vec![delete("services", NAME, "Background"), create("services", NAME, &draw_service(random))],
         8 => vec![delete("endpoints", NAME, "Background")],

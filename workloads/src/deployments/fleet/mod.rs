@@ -59,6 +59,7 @@ pub(super) fn owners(setting: &Setting) -> Vec<JoinHandle<()>> {
         (Habit::EditedPods, edits::routine(random)),
         (Habit::StatefulSets, sets::before_its_class()),
         (Habit::ChangingServices, fronts::routine(random)),
+        (Habit::Disks, volumes::provisioned()),
     ];
     let is_on = |habit: Habit| setting.has(habit) && (habit != Habit::Disks || setting.has_disks);
     let chosen = (1..).zip(routines).filter(|(_, (habit, _))| is_on(*habit));

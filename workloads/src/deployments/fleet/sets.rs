@@ -90,7 +90,7 @@ pub(super) fn on_disks() -> Routine {
         let pod = format!("vault-{}", random.below(2));
         vec![match random.below(10) {
             0..=4 => ApiWrite::delete_pod(NAMESPACE, &pod),
-            5..=8 => ApiWrite::delete_object("pods", NAMESPACE, &pod, json!({"gracePeriodSeconds": 0})),
+            5..=8 => ApiWrite::force_pod(NAMESPACE, &pod),
             _ => change("statefulsets", "vault", &json!({"replicas": random.range(1..3)})),
         }]
     };

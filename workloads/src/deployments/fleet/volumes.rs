@@ -27,6 +27,15 @@ pub(super) fn routine() -> Routine {
     }
 }
 
+/// Returns the routine of a claim that comes and goes, and whose volumes the CSI driver's provisioner makes.
+pub(super) fn provisioned() -> Routine {
+    let action = |random: &mut Random| match random.chance(500) {
+        true => vec![create("persistentvolumeclaims", "spare", &claim("disks"))],
+        false => vec![delete("persistentvolumeclaims", "spare", "Background")],
+    };
+    Routine { first: Vec::new(), action, pause_ms: 1_000..6_000, last: Vec::new() }
+}
+
 fn action(random: &mut Random) -> Vec<ApiWrite> {
     let name = one_of(random, &VOLUMES);
     if random.chance(500) {
