@@ -239,7 +239,12 @@ impl Stage {
                 ExitReason::Ended => {}
                 ExitReason::Panicked(panicked) => lock(&self.observer).panicked(&panic_record(&panicked)),
             }
-            self.world.sleep_ns(RESTART_NS).await;
+            // The end of a fault may start the process earlier, and that one may end at once too.
+            tokio::select! {
+                biased;
+                () = self.until_running(host) => continue,
+                () = self.world.sleep_ns(RESTART_NS) => {}
+            }
             let (down, paused) = {
                 let storm = lock(&self.storm);
                 (storm.is().keeps_down(host), storm.is().pauses(host))
@@ -250,6 +255,12 @@ impl Stage {
                     self.world.pause(id);
                 }
             }
+        }
+    }
+
+    async fn until_running(&self, host: Host) {
+        while !self.world.is_running(self.id(host)) {
+            self.started[&host].notified().await;
         }
     }
 

@@ -281,3 +281,22 @@ fn a_node_that_loses_its_power_while_its_agent_is_dead_is_seen_to_lose_its_conta
     let losses = record.cluster.sights.iter().filter(|sight| matches!(sight, ClusterEvent::NodeDown { node: 0, .. }));
     assert_eq!(losses.count(), 1);
 }
+
+#[test]
+fn every_end_of_a_process_is_seen_also_during_the_wait_for_its_restart() {
+    let target = || Target::Member(0);
+    let what = FaultAction::Disk { target: target(), fault: faults::DiskFault::SyncErrors(1000) };
+    let mut faults =
+        vec![Fault { id: 0, kind: Kind::DiskError, when: Trigger::At(3 * SECOND), for_ns: 6 * SECOND, what }];
+    faults.extend((12..24).map(|id| {
+        let when = Trigger::At(u64::from(id) * SECOND / 3);
+        Fault { id, kind: Kind::Kill, when, for_ns: SECOND / 100, what: FaultAction::Kill { target: target() } }
+    }));
+    let record = run(Trial { schedule: Schedule { faults }, ..trial(shorter("store", 10, 2), 1) }).record;
+    let changes = record.observations.iter().filter_map(|seen| match seen {
+        Observation::Process { member: 0, up, .. } => Some(*up),
+        _ => None,
+    });
+    let changes: Vec<bool> = changes.collect();
+    assert!(changes.len() > 20 && changes.windows(2).all(|pair| pair[0] != pair[1]), "{changes:?}");
+}
