@@ -59,11 +59,12 @@ pub(super) fn owners(setting: &Setting) -> Vec<JoinHandle<()>> {
         (Habit::EditedPods, edits::routine(random)),
         (Habit::StatefulSets, sets::before_its_class()),
         (Habit::ChangingServices, fronts::routine(random)),
-        (Habit::Disks, volumes::provisioned()),
     ];
     let is_on = |habit: Habit| setting.has(habit) && (habit != Habit::Disks || setting.has_disks);
     let chosen = (1..).zip(routines).filter(|(_, (habit, _))| is_on(*habit));
-    chosen.map(|(number, (_, routine))| rt::task::spawn("fleet", follow(setting.clone(), number, routine))).collect()
+    let owners =
+        chosen.map(|(number, (_, routine))| rt::task::spawn("fleet", follow(setting.clone(), number, routine)));
+    owners.chain(is_on(Habit::Disks).then(|| rt::task::spawn("fleet", volumes::restore(setting.clone())))).collect()
 }
 
 async fn follow(setting: Setting, number: u32, routine: Routine) {

@@ -1,7 +1,9 @@
-//! Claims that compete for the volumes of an administrator, and a claim that is deleted while its pod runs.
+//! Claims that compete for the volumes of an administrator, one that is deleted while its pod runs, and one that is restored.
 
 use super::super::ask::ApiWrite;
-use super::{NAMESPACE, Routine, create, create_pod, delete, draining, one_of};
+use super::super::user::{RETRY, attempt_and_read, insist, pauses, perform};
+use super::{NAMESPACE, Routine, Setting, create, create_pod, delete, draining, one_of};
+use crate::random::stream;
 use rt::random::Random;
 use serde_json::{Value, json};
 
@@ -10,6 +12,9 @@ const VOLUMES: [&str; 2] = ["disk-a", "disk-b"];
 
 /// Name of the claim that is deleted before its pod, and of that pod.
 const BRIEF: &str = "brief";
+
+/// Time before a restore, and for which its claim stays.
+const RESTORE_MS: std::ops::Range<u64> = 2_000..9_000;
 
 /// Returns the spec of a claim.
 pub(super) fn claim(class: &str) -> Value {
@@ -27,13 +32,31 @@ pub(super) fn routine() -> Routine {
     }
 }
 
-/// Returns the routine of a claim that comes and goes, and whose volumes the CSI driver's provisioner makes.
-pub(super) fn provisioned() -> Routine {
-    let action = |random: &mut Random| match random.chance(500) {
-        true => vec![create("persistentvolumeclaims", "spare", &claim("disks"))],
-        false => vec![delete("persistentvolumeclaims", "spare", "Background")],
-    };
-    Routine { first: Vec::new(), action, pause_ms: 1_000..6_000, last: Vec::new() }
+/// Creates a claim and at once a volume that is reserved for its UID, as a restore from a backup does. Deletes both later.
+pub(super) async fn restore(setting: Setting) {
+    const NAME: &str = "restored";
+    let (api, mut random) = (setting.client(0), stream(setting.seed, "restore", 0));
+    while pauses(&setting, random.range(RESTORE_MS)).await {
+        let (_, created) =
+            attempt_and_read(&setting, &api, &create("persistentvolumeclaims", NAME, &claim(NAME))).await;
+        if let Some(uid) = created["metadata"]["uid"].as_str() {
+            let reservation = json!({"namespace": NAMESPACE, "name": NAME, "uid": uid});
+            perform(&setting, &api, &create_volume(NAME, json!({"storageClassName": NAME, "claimRef": reservation})))
+                .await;
+        }
+        pauses(&setting, random.range(RESTORE_MS)).await;
+        // A creation of unknown outcome may still arrive.
+        rt::time::sleep(RETRY).await;
+        insist(&setting, &api, &delete("persistentvolumeclaims", NAME, "Background")).await;
+        insist(&setting, &api, &ApiWrite::delete_object("persistentvolumes", "", NAME, json!({}))).await;
+    }
+}
+
+fn create_volume(name: &str, mut spec: Value) -> ApiWrite {
+    spec["accessModes"] = json!(["ReadWriteOnce"]);
+    spec["capacity"] = json!({"storage": "1Gi"});
+    spec["hostPath"] = json!({"path": format!("/mnt/{name}")});
+    ApiWrite::create_object("persistentvolumes", "", name, json!({"metadata": {"name": name}, "spec": spec}))
 }
 
 fn action(random: &mut Random) -> Vec<ApiWrite> {
@@ -43,11 +66,8 @@ fn action(random: &mut Random) -> Vec<ApiWrite> {
         let claim = delete("persistentvolumeclaims", one_of(random, &CLAIMS), "Background");
         return [volume, claim].into_iter().chain(delete_brief()).collect();
     }
-    let spec = json!({"accessModes": ["ReadWriteOnce"], "capacity": {"storage": "1Gi"}, "hostPath": {"path": format!("/mnt/{name}")}});
-    let volume =
-        ApiWrite::create_object("persistentvolumes", "", name, json!({"metadata": {"name": name}, "spec": spec}));
     let claims = CLAIMS.iter().map(|name| create("persistentvolumeclaims", name, &claim("")));
-    claims.chain([volume]).chain(create_brief()).collect()
+    claims.chain([create_volume(name, json!({}))]).chain(create_brief()).collect()
 }
 
 fn create_brief() -> [ApiWrite; 2] {
