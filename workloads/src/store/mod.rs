@@ -293,6 +293,7 @@ mod tests {
             rules: None,
             tests: None,
             habits: None,
+            themed: false,
             backend: <_>::default(),
         }
     }

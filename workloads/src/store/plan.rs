@@ -445,6 +445,7 @@ mod tests {
             rules: None,
             tests: None,
             habits: None,
+            themed: false,
             backend: <_>::default(),
         }
     }
