@@ -112,12 +112,13 @@ impl Draw {
         self.lag_of(informer);
     }
 
-    /// Slows about a quarter of the control plane's informers, so that any two kinds can disagree, in either direction.
+    /// Slows about a quarter of the control plane's informers, at least one, so that any two kinds can disagree, in either direction.
     pub(crate) fn cache_skew(&mut self) {
         let for_ns = LAG_NS.min(self.faults_ns / 2);
-        let at = self.time_for(for_ns);
+        let (at, drawn) = (self.time_for(for_ns), self.faults.len());
         for component in Component::OF_MEMBERS.into_iter().filter(|it| matches!(it, Component::Informer(_))) {
-            if self.chance(250) {
+            let is_last_chance = Component::OF_MEMBERS.last() == Some(&component) && self.faults.len() == drawn;
+            if self.chance(250) || is_last_chance {
                 let (target, delay_ns) = (self.all_members(), self.between(50 * MS, 2 * SECOND));
                 self.push(Trigger::At(at), for_ns, FaultAction::Slow { target, component, delay_ns });
             }
