@@ -7,6 +7,17 @@ use crate::{Actor, Component, FaultAction, Informer, Kind, Ns, Target, Trigger};
 /// Duration of a lag of one kind: long enough for several evictions, deletions and rollouts.
 const LAG_NS: Ns = 30 * SECOND;
 
+/// The controllers' informers of kinds that no other attack singles out.
+const OTHER_INFORMERS: [Informer; 7] = [
+    Informer::ControllersEndpointSlices,
+    Informer::ControllersBudgets,
+    Informer::ControllersVolumes,
+    Informer::ControllersAttachments,
+    Informer::ControllersCronJobs,
+    Informer::ControllersRevisions,
+    Informer::ControllersConfigMaps,
+];
+
 impl Draw {
     /// Stops or slows a member's store. Its crash would be that of the process.
     pub(crate) fn store_trouble(&mut self) {
@@ -61,7 +72,7 @@ impl Draw {
     }
 
     pub(crate) fn informer(&mut self) {
-        let (informer, target) = match self.between(0, 15) {
+        let (informer, target) = match self.between(0, 18) {
             0 | 1 => (Informer::ControllersPods, Target::Controllers),
             2 => (Informer::ControllersReplicaSets, Target::Controllers),
             3 => (Informer::ControllersDeployments, Target::Controllers),
@@ -74,7 +85,8 @@ impl Draw {
             11 => (Informer::AgentNodes, self.nodes()),
             12 => (Informer::ProxyServices, self.nodes()),
             13 => (Informer::ProxyEndpointSlices, self.nodes()),
-            _ => (self.informer_of_workload(), Target::Controllers),
+            14 | 15 => (self.informer_of_workload(), Target::Controllers),
+            _ => (self.take(&mut OTHER_INFORMERS.to_vec()), Target::Controllers),
         };
         self.trouble(target, Component::Informer(informer));
     }
