@@ -201,8 +201,8 @@ fn a_board_goes_on_where_it_was_as_long_as_nothing_has_changed() {
     workspace.mutant("early", "C2");
     assert_eq!(workspace.board(&["--resume"]).2, ["build", "says-early 1200", "original "], "the patch is another one");
     workspace.write("cluster/x/src/more.rs", "");
-    assert_eq!(workspace.board(&["--resume"]).2.len(), 3, "the sources are others");
-    assert_eq!(workspace.board(&["says-late"]).2.len(), 2, "without --resume everything is run again");
+    assert_eq!(workspace.board(&["--resume"]).2.len(), 4, "the sources are others");
+    assert_eq!(workspace.board(&["says-late"]).2.len(), 3, "without --resume everything is run again");
 }
 
 #[test]

@@ -185,7 +185,7 @@ mod tests {
     #[test]
     fn each_count_of_a_status_must_be_true() {
         let set = json!({"observedGeneration": 2, "replicas": 1, "readyReplicas": 1, "availableReplicas": 1});
-        let stateful = json!({"observedGeneration": 2, "replicas": 1, "readyReplicas": 1, "updatedReplicas": 1});
+        let stateful = json!({"observedGeneration": 2, "replicas": 1, "readyReplicas": 1, "updatedReplicas": 1, "availableReplicas": 1});
         for (resource, kind, status) in [
             ("apps/replicasets", "ReplicaSet", set),
             ("apps/statefulsets", "StatefulSet", stateful),
