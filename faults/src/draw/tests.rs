@@ -311,7 +311,7 @@ fn each_component_hangs_lags_and_crashes_for_moments_and_for_minutes() {
     let mut components = BTreeSet::from([Component::Store]);
     for kind in kinds {
         let mut ways: BTreeMap<&str, u32> = BTreeMap::new();
-        for fault in (0..100).flat_map(|seed| draw(&alone(kind), seed, hosts, 8 * MINUTE).faults) {
+        for fault in (0..400).flat_map(|seed| draw(&alone(kind), seed, hosts, 8 * MINUTE).faults) {
             let (way, component) = match fault.what {
                 FaultAction::Hang { component, .. } => ("hangs", component),
                 FaultAction::Slow { component, .. } => ("lags", component),
@@ -323,7 +323,7 @@ fn each_component_hangs_lags_and_crashes_for_moments_and_for_minutes() {
             *ways.entry(if fault.for_ns < SECOND { "a moment" } else { "longer" }).or_default() += 1;
             *ways.entry(if fault.for_ns >= MINUTE { "minutes" } else { "shorter" }).or_default() += 1;
         }
-        assert!(ways.len() == 7 && ways.values().all(|times| *times >= 20), "{}: {ways:?}", kind.name());
+        assert!(ways.len() == 7 && ways.values().all(|times| *times >= 80), "{}: {ways:?}", kind.name());
     }
     let all: BTreeSet<Component> = Component::OF_MEMBERS.into_iter().chain(Component::OF_NODES).collect();
     assert_eq!(components, all);
