@@ -46,7 +46,7 @@ pub struct ApiRead {
 /// The oldest state that a read may return.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Freshness {
-    /// That at this time, when the request was sent.
+    /// The state at the time when the request was sent.
     Current(Ns),
     NotOlderThan(i64),
     Exact(i64),
