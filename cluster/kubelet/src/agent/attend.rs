@@ -48,6 +48,7 @@ impl Core {
         self.tools.records.put(decision.record.clone());
         entry.facts.ending = decision.ending;
         entry.ended = decision.ended;
+        self.run_post_start_hooks(entry, &decision.record);
         self.stop(entry, &decision, now);
         self.wake(uid, entry, decision.wake);
         self.queue_status(uid, entry, &decision);
@@ -71,6 +72,16 @@ impl Core {
                 let uids = vec![uid.to_owned()];
                 self.spawn("kubelet-orphans", async move { volumes.clean(uids).await });
             }
+        }
+    }
+
+    fn run_post_start_hooks(&mut self, entry: &mut Entry, record: &Record) {
+        let ip = record.ip.unwrap_or(self.config.ip);
+        for container in entry.facts.begin_hooks(&entry.listing).into_iter().cloned() {
+            let (tools, pod, sender) = (self.tools.clone(), entry.pod.clone(), self.sender.clone());
+            self.spawn("kubelet-hook", async move {
+                drop(sender.send(hooks::post_start(&tools, &pod, &container.name, &container.id, ip).await).await);
+            });
         }
     }
 

@@ -2,7 +2,6 @@
 
 use super::effects::Tools;
 use super::entry::Entry;
-use super::hooks;
 use super::listing::{self, Listed};
 use super::view::AgentState;
 use super::writer::{Writer, revision};
@@ -407,12 +406,9 @@ impl Core {
         };
         let mut inner = self.shared.lock();
         let Some(entry) = inner.pods.get_mut(&uid) else { return };
-        let mut hook = None;
         match message {
             Message::Stepped { outcome, .. } => {
-                if let Some(hooked) = self.tools.stepped(entry, &uid, outcome, now) {
-                    hook = Some((entry.pod.clone(), hooked));
-                }
+                self.tools.stepped(entry, &uid, outcome, now);
                 self.tools.records.release_start(&uid);
             }
             Message::Stopped { failed, .. } => {
@@ -442,9 +438,6 @@ impl Core {
             | Message::Upkeep(_) => {}
         }
         drop(inner);
-        if let Some((pod, (container, id))) = hook {
-            self.run_hook(pod, container, id);
-        }
         self.dirty.insert(uid);
     }
 
@@ -465,15 +458,6 @@ impl Core {
         if self.save_wanted && !failed {
             self.save();
         }
-    }
-
-    fn run_hook(&mut self, pod: Arc<Pod>, container: String, id: String) {
-        let ip = self.tools.records.get(pod.uid()).and_then(|record| record.ip).unwrap_or(self.config.ip);
-        let (tools, sender) = (self.tools.clone(), self.sender.clone());
-        self.spawn("kubelet-hook", async move {
-            // Sending fails only when the agent is gone.
-            drop(sender.send(hooks::post_start(&tools, &pod, &container, &id, ip).await).await);
-        });
     }
 
     pub(super) fn spawn(&mut self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {

@@ -189,8 +189,8 @@ async fn perform(tools: &Tools, work: &Work, step: &Step, cancel: &Notify) -> Ou
                 left = StepResult::Done;
             }
             // The exit status says more than the error.
-            Some(ContainerState::Exited(_)) => (left, started) = (StepResult::Done, None),
-            Some(ContainerState::Created) | None => started = None,
+            Some(ContainerState::Exited(_)) => left = StepResult::Done,
+            Some(ContainerState::Created) | None => {}
         }
     }
     Outcome { left, started, listed }

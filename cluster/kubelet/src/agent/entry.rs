@@ -143,9 +143,9 @@ impl Entry {
 }
 
 impl Tools {
-    /// Takes in the outcome of a step. Returns name and id of the container whose postStart hook has to run.
-    pub(super) fn stepped(&self, entry: &mut Entry, uid: &str, outcome: Outcome, now: Now) -> Option<(String, String)> {
-        let (step, ..) = entry.step.take()?;
+    /// Takes in the outcome of a step.
+    pub(super) fn stepped(&self, entry: &mut Entry, uid: &str, outcome: Outcome, now: Now) {
+        let Some((step, ..)) = entry.step.take() else { return };
         entry.facts.busy = None;
         entry.take_listing(outcome.listed);
         let (name, is_start) = match step {
@@ -187,11 +187,9 @@ impl Tools {
             }
             StepResult::Unclear(kind, message) => entry.facts.fail(&name, kind, message, now),
         }
-        let (id, hook) = outcome.started?;
-        hook.then(|| {
-            entry.facts.hooks.insert(id.clone(), Hook::Running);
-            (name, id)
-        })
+        if let Some((id, true)) = outcome.started {
+            entry.facts.hooks.insert(id, Hook::Due);
+        }
     }
 
     pub(super) fn take_report(&self, node: &str, entry: &mut Entry, report: &Report) {

@@ -150,8 +150,9 @@ impl<'a> DecisionBuilder<'a> {
             let after = ContainerRecord {
                 starts: container.attempt + 1,
                 last: before.exit.clone().map(|exit| (before.id.clone(), exit)).or_else(|| before.last.clone()),
-                backoff_s: before.backoff_s,
-                ..ContainerRecord::default()
+                id: None,
+                exit: None,
+                ..before.clone()
             };
             self.record.containers.insert(container.name.clone(), after);
         }

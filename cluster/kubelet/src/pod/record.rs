@@ -184,6 +184,8 @@ pub struct ProbeResults {
 /// The state of a postStart hook.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Hook {
+    /// The hook begins as soon as its container runs.
+    Due,
     Running,
     /// The hook failed, so its container has to end.
     Failed,
@@ -376,11 +378,20 @@ impl Facts {
         }
         let lives = |id: &String| listing.containers.iter().any(|it| it.id == *id && is_running(it));
         self.stopping.retain(|id, _| lives(id));
-        self.hooks.retain(|id, _| lives(id));
+        self.hooks.retain(|id, _| listing.containers.iter().any(|it| it.id == *id && may_run(it)));
         self.pre_stops.retain(|id, _| lives(id));
         self.noticed.retain(|(name, attempt), _| {
             listing.containers.iter().any(|it| it.name == *name && it.attempt <= *attempt)
         });
+    }
+
+    /// Returns the containers whose postStart hooks have to begin now, and notes that these run.
+    pub fn begin_hooks<'a>(&mut self, listing: &'a Listing) -> Vec<&'a Container> {
+        let is_due =
+            |container: &&Container| is_running(container) && self.hooks.get(&container.id) == Some(&Hook::Due);
+        let due: Vec<&Container> = listing.containers.iter().filter(is_due).collect();
+        self.hooks.extend(due.iter().map(|container| (container.id.clone(), Hook::Running)));
+        due
     }
 
     /// Returns the probe results of the container `name`, if it is still the one with this id; otherwise empty ones.
@@ -393,4 +404,9 @@ impl Facts {
 /// Returns whether a container is running.
 pub(crate) fn is_running(container: &Container) -> bool {
     matches!(container.state, ContainerState::Running { .. })
+}
+
+/// Returns whether a container runs or can still come to run. A start that got no answer may happen later.
+pub(super) fn may_run(container: &Container) -> bool {
+    !matches!(container.state, ContainerState::Exited(_))
 }

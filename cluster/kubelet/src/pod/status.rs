@@ -104,7 +104,7 @@ fn phase<'a>(
     regular: &[ContainerStatus],
     ending: bool,
 ) -> &'a str {
-    let runs = life.view.listing.containers.iter().any(super::record::is_running) || life.view.facts.busy.is_some();
+    let runs = life.view.listing.containers.iter().any(super::record::may_run) || life.view.facts.busy.is_some();
     let api = life.view.pod.status.as_ref().and_then(|status| status.phase.as_deref());
     match &life.record.verdict {
         // A phase that is terminal in the API stays as it is.
@@ -178,12 +178,14 @@ fn container_status(life: &DecisionBuilder<'_>, named: Named<'_>) -> ContainerSt
     let scheme = life.view.runtime;
     let full_id = |id: &Option<String>| id.as_ref().map(|id| format!("{scheme}://{id}"));
     let last = record.last.as_ref().map(|(id, exit)| ended_state(id.as_ref(), exit, scheme));
+    // A start counts only once it has happened, because it can be taken back until then.
+    let pending = u32::from(matches!(life.state(named.name()), State::Starting | State::Created(_)));
     let mut status = ContainerStatus {
         name: named.name().to_owned(),
         image: named.container.image.clone().unwrap_or_default(),
         image_id: record.image_id.clone(),
         container_id: full_id(&record.id),
-        restart_count: i32::try_from(record.starts.saturating_sub(1)).unwrap_or(i32::MAX),
+        restart_count: i32::try_from(record.starts.saturating_sub(1 + pending)).unwrap_or(i32::MAX),
         started: Some(false),
         last_state: last,
         ..ContainerStatus::default()
@@ -211,16 +213,13 @@ fn container_status(life: &DecisionBuilder<'_>, named: Named<'_>) -> ContainerSt
                 None => ended_or_backoff(life, named, &mut status, record, &exit),
             }
         }
-        State::Starting => {
-            status.restart_count = i32::try_from(record.starts.saturating_sub(2)).unwrap_or(i32::MAX);
-            match &record.last {
-                Some((id, exit)) => {
-                    status.container_id = full_id(id);
-                    ended_state(id.as_ref(), exit, scheme)
-                }
-                None => waiting(life),
+        State::Starting => match &record.last {
+            Some((id, exit)) => {
+                status.container_id = full_id(id);
+                ended_state(id.as_ref(), exit, scheme)
             }
-        }
+            None => waiting(life),
+        },
         State::Fresh | State::Created(_) => match failure {
             Some(failure) => waiting_for(life, named, failure.kind, &failure.message),
             None => waiting(life),

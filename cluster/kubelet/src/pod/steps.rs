@@ -283,7 +283,7 @@ impl<'a> DecisionBuilder<'a> {
         self.planned = Some(planned);
     }
 
-    /// Removes a container that was created but not started, because the agent was killed in between.
+    /// Removes a container that was created but not started, because its start failed or the agent was killed.
     pub(super) fn forget(&mut self, named: Named<'a>, container: &Container) {
         if self.step.is_some() {
             return;
@@ -339,17 +339,17 @@ impl<'a> DecisionBuilder<'a> {
         for container in &others {
             self.stop(container, left, message(container));
         }
+        // A container may run already if its start is under way, and may run yet if its start got no answer.
+        let is_created = |container: &&Container| container.state == ContainerState::Created;
+        let unanswered = self.view.listing.containers.iter().find(is_created);
+        if !self.is_busy() {
+            self.step = unanswered.map(|container| Step::RemoveContainer { id: container.id.clone() });
+        }
         if left == Duration::ZERO {
             for container in &sidecars {
                 self.stop(container, left, message(container));
             }
         } else {
-            // A container may run already if its start is under way, and may run yet if its start got no answer.
-            let is_created = |container: &&Container| container.state == ContainerState::Created;
-            let unanswered = self.view.listing.containers.iter().find(is_created).filter(|_| !sidecars.is_empty());
-            if !self.is_busy() {
-                self.step = unanswered.map(|container| Step::RemoveContainer { id: container.id.clone() });
-            }
             let turn = sidecars.last().filter(|_| others.is_empty() && !self.is_busy() && unanswered.is_none());
             for container in sidecars.iter().filter(|it| turn.is_none_or(|turn| turn.id != it.id)) {
                 self.pre_stop(container, left);
@@ -365,7 +365,7 @@ impl<'a> DecisionBuilder<'a> {
             }
             return false;
         }
-        if self.is_busy() {
+        if self.is_busy() || unanswered.is_some() {
             return false;
         }
         // Keep the containers of a pod that is over until it is deleted, because people read their logs.

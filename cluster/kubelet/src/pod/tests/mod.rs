@@ -6,6 +6,7 @@
 //! what was done and the resulting status.
 
 mod model;
+mod unanswered_starts;
 
 use super::{Step, Volumes};
 use crate::runtime::{ContainerState, Listing};
@@ -400,18 +401,6 @@ fn sidecars_wait_for_a_container_whose_start_is_not_answered_yet() {
 }
 
 #[test]
-fn a_container_whose_start_got_no_answer_is_removed_before_sidecars_stop() {
-    let mut life = Model::new("Always: s.x a");
-    life.settle();
-    life.listing.containers[1].state = ContainerState::Created;
-    life.word("delete");
-    let decision = life.decide();
-    assert_eq!(decision.step, Some(Step::RemoveContainer { id: life.listing.containers[1].id.clone() }));
-    assert!(decision.stops.is_empty());
-    assert_eq!(life.settle(), ["stop x 30s"]);
-}
-
-#[test]
 fn hooks_of_sidecars_run_while_others_end() {
     check(
         "Always: s.x+p s.y+p a",
@@ -477,22 +466,6 @@ fn another_image_starts_a_container_anew() {
         change.a=hollow/web:2:  -> Running a=runs+/0 READY
     "#]],
     );
-}
-
-#[test]
-fn a_start_without_an_answer_is_decided_by_the_listing() {
-    for (state, starts) in
-        [(ContainerState::Created, 2), (ContainerState::Running { started_at: Timestamp::UNIX_EPOCH }, 1)]
-    {
-        let mut life = Model::new("Never: a");
-        life.settle();
-        // The start was undone in the record, but the runtime shows its container all the same.
-        life.record.containers.get_mut("a").unwrap().undo_start();
-        life.listing.containers[0].state = state;
-        life.settle();
-        assert_eq!(life.started["a"], starts, "only what never ran is started again");
-        assert_eq!((life.record.container("a").starts, life.listing.containers.len()), (1, 1));
-    }
 }
 
 #[test]
