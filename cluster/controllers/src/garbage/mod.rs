@@ -49,7 +49,8 @@ fn concerned(caches: &Caches, item: Item<'_>) -> Vec<Key> {
     }
     let leaving = now.is_none_or(Item::is_terminating);
     if leaving {
-        keys.extend(graph::dependents(caches, item).map(key_of));
+        // Those in other namespaces too, which are spared only while their owner exists.
+        keys.extend(caches.owned(item.uid()).map(|(resource, metadata)| key_of(Item { resource, metadata })));
     }
     // An owner that waits for its dependents or orphans them needs to know what happens to them.
     for reference in item.owners() {

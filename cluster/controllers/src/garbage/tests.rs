@@ -222,6 +222,16 @@ fn owners_in_the_wrong_namespace_delete_nothing_and_are_said() {
 }
 
 #[test]
+fn the_end_of_an_owner_in_the_wrong_namespace_queues_its_dependents() {
+    let before = world("other/r1\np1 < r1").caches;
+    let resource = before.resource("apps", "ReplicaSet").unwrap();
+    let metadata = before.metadata_of(resource, "other", "r1").unwrap();
+    let mut after = before.clone();
+    after.store_mut::<ReplicaSet>().remove("other", "r1");
+    assert_eq!(concerned(&after, Item { resource, metadata }), [Key::new("default", "/Pod/p1")]);
+}
+
+#[test]
 fn owners_of_kinds_that_are_not_served_are_believed() {
     check("p1 < x1\np2 < x1 r1", expect!["patch pods default/p2"]);
 }
