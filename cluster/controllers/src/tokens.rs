@@ -54,13 +54,9 @@ impl Controller for Tokens {
             return Plan { writes: accounts.filter_map(|it| without(it, &key.name)).collect(), ..Plan::nothing() };
         };
         let account = caches.get::<ServiceAccount>(&key.namespace, account_of(secret));
-        // Both may have been created together.
-        if account.is_none()
-            && let Some(plan) = lag::catch_up::<ServiceAccount>(caches, &secret.metadata)
-        {
-            return plan;
-        }
-        plan(secret, account.map(|account| &**account), &self.root_ca, &**sign)
+        let plan = plan(secret, account.map(|account| &**account), &self.root_ca, &**sign);
+        // Both may have been created together, so an older cache lacks the account or has its predecessor.
+        lag::catch_up::<ServiceAccount>(caches, &secret.metadata).filter(|_| !plan.writes.is_empty()).unwrap_or(plan)
     }
 }
 
@@ -200,5 +196,22 @@ mod tests {
         assert!(plan(&caches).is_empty() && !plan(&caches).needs.is_empty());
         caches.store_mut::<ServiceAccount>().seen(7);
         assert_eq!(plan(&caches).writes[0].to_string(), "delete secrets blue/t");
+    }
+
+    #[test]
+    fn the_predecessor_of_an_account_decides_nothing() {
+        for uid in ["", "new"] {
+            let (mut caches, mut secret) = (Caches::new(), secret(uid));
+            secret.metadata.resource_version = Some("7".to_owned());
+            caches.store_mut::<Secret>().put(Arc::new(secret));
+            let metadata = ObjectMeta { uid: Some("old".to_owned()), ..named("robot") };
+            caches
+                .store_mut::<ServiceAccount>()
+                .put(Arc::new(ServiceAccount { metadata, ..ServiceAccount::default() }));
+            caches.store_mut::<ServiceAccount>().seen(4);
+            let now = Now { wall: api::Timestamp::UNIX_EPOCH, monotonic: Duration::ZERO };
+            let plan = controller().reconcile(&caches, &Key::new("blue", "t"), now);
+            assert!(plan.writes.is_empty() && !plan.needs.is_empty());
+        }
     }
 }
