@@ -18,13 +18,13 @@ mod tests;
 
 use crate::pod;
 use api::apps::v1::{Deployment, ReplicaSet, StatefulSet};
-use api::core::v1::{Pod, PodTemplateSpec, ReplicationController};
+use api::core::v1::{Pod, ReplicationController};
 use api::meta::v1::Condition;
 use api::object::seconds;
 use api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetStatus};
-use api::{ObjectExt, SignedDuration, Time, Timestamp, selector};
+use api::{Object, ObjectExt, SignedDuration, Time, Timestamp, selector};
 use client::{Caches, Key, Now, Plan, Row, Watch, Write};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -47,26 +47,22 @@ fn watches() -> Vec<Watch> {
     vec![
         Watch::own::<PodDisruptionBudget>(),
         Watch::map::<Pod>(|caches, pod| budgets(caches, pod.namespace(), pod.labels())),
-        Watch::map::<Deployment>(|caches, deployment| {
-            of_template(caches, deployment.namespace(), deployment.spec.as_ref().map(|spec| &spec.template))
-        }),
-        Watch::map::<StatefulSet>(|caches, set| {
-            of_template(caches, set.namespace(), set.spec.as_ref().map(|spec| &spec.template))
-        }),
-        Watch::map::<ReplicaSet>(|caches, set| {
-            of_template(caches, set.namespace(), set.spec.as_ref().and_then(|spec| spec.template.as_ref()))
-        }),
-        Watch::map::<ReplicationController>(|caches, set| {
-            of_template(caches, set.namespace(), set.spec.as_ref().and_then(|spec| spec.template.as_ref()))
-        }),
+        Watch::map::<Deployment>(of_owner),
+        Watch::map::<StatefulSet>(of_owner),
+        Watch::map::<ReplicaSet>(of_owner),
+        Watch::map::<ReplicationController>(of_owner),
     ]
 }
 
-/// Returns the keys of the budgets that select pods of a template. So a change of a controller's size takes effect at
-/// once; upstream notices it only when one of its pods changes.
-fn of_template(caches: &Caches, namespace: &str, template: Option<&PodTemplateSpec>) -> Vec<Key> {
-    let labels = template.and_then(|template| template.metadata.as_ref()?.labels.as_ref());
-    labels.map(|labels| budgets(caches, namespace, labels)).unwrap_or_default()
+/// Returns the keys of the budgets that select pods of an owner. So a change of its size takes effect at once; upstream
+/// notices it only when one of its pods changes. The template would not tell: pods can have other labels.
+fn of_owner<T: Object>(caches: &Caches, owner: &T) -> Vec<Key> {
+    if caches.list::<PodDisruptionBudget>(owner.namespace()).next().is_none() {
+        return Vec::new();
+    }
+    let owners = caches.controlled::<ReplicaSet>(owner.uid()).map(|set| set.uid()).chain([owner.uid()]);
+    let labels: BTreeSet<_> = owners.flat_map(|uid| caches.controlled::<Pod>(uid)).map(|pod| pod.labels()).collect();
+    labels.into_iter().flat_map(|labels| budgets(caches, owner.namespace(), labels)).collect()
 }
 
 fn budgets(caches: &Caches, namespace: &str, labels: &BTreeMap<String, String>) -> Vec<Key> {

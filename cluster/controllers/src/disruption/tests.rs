@@ -214,3 +214,14 @@ fn a_status_is_an_update_of_the_version_that_was_read() {
     assert_eq!(written(&plan).unwrap().resource_version(), "7");
     assert_eq!(plan.writes[0].to_string(), "update poddisruptionbudgets/status default/budget");
 }
+
+#[test]
+fn an_owner_queues_the_budgets_of_its_pods_whatever_its_template_says() {
+    let mut caches = Caches::new();
+    caches.store_mut::<PodDisruptionBudget>().put(Arc::new(budget("max 1")));
+    caches.store_mut::<ReplicaSet>().put(Arc::new(set(1, true)));
+    assert_eq!(of_owner(&caches, &deployment(1)), []);
+    caches.store_mut::<Pod>().put(Arc::new(pod("r1")));
+    assert_eq!(of_owner(&caches, &deployment(1)), [Key::new("default", "budget")]);
+    assert_eq!(of_owner(&caches, &set(1, true)), [Key::new("default", "budget")]);
+}
