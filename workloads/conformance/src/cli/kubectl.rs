@@ -88,6 +88,11 @@ async fn wait_demo(context: &Context, replicas: usize) -> Outcome {
     loop {
         let template = "--template={{range .items}}{{.metadata.name}} {{end}}";
         let all = context.kubectl(&["get", "pods", "-l", "name=demo", "-o", "template", template], "").await?;
+        // As upstream, look at no pod before their number is right: a surplus one can be gone at any moment.
+        if all.split_whitespace().count() != replicas {
+            wait.again_after(&all.into()).await?;
+            continue;
+        }
         let mut good = 0;
         for pod in all.split_whitespace() {
             if get(pod, running).await? == "demo" && get(pod, image).await? == NAUTILUS {
@@ -97,7 +102,7 @@ async fn wait_demo(context: &Context, replicas: usize) -> Outcome {
                 good += usize::from(answer["image"].as_str().is_some_and(|image| image.contains("nautilus")));
             }
         }
-        if good == replicas && all.split_whitespace().count() == replicas {
+        if good == replicas {
             return Ok(());
         }
         wait.again_after(&all.into()).await?;
