@@ -230,6 +230,13 @@ impl Summary {
         self.not_judged.extend(guarantees.iter().map(|guarantee| (*guarantee, why.to_owned())));
     }
 
+    /// Excludes C38 if it is untested and the trials are shorter than its bound, so that more of them would not help.
+    pub fn leave_out_failover_if_short(&mut self) {
+        if self.vacuous().contains(&Guarantee::C38) && self.simulated_ns < self.trials * record::FAILOVER_NS {
+            self.leave_out(&[Guarantee::C38], "these trials are shorter than the failover of a node");
+        }
+    }
+
     /// Marks the trials as trials with real processes, which only these kinds of faults can strike.
     pub fn of_real_processes(&mut self, kinds: &[Kind]) {
         self.real = Some(kinds.iter().map(|kind| kind.name().to_owned()).collect());
@@ -614,5 +621,14 @@ pub(crate) mod tests {
         assert_eq!(summary.never_reached(), ["torn tail cut"]);
         assert_eq!(summary.marks["vote granted"], 3);
         assert_eq!(summary.never_struck().len(), Kind::of_store().count() - 2);
+    }
+
+    #[test]
+    fn only_long_trials_must_test_a_failover() {
+        for (simulated_ns, is_vacuous) in [(record::FAILOVER_NS, false), (2 * record::FAILOVER_NS, true)] {
+            let mut summary = Summary { trials: 2, simulated_ns, clusters: Some(<_>::default()), ..Summary::default() };
+            summary.leave_out_failover_if_short();
+            assert_eq!(summary.vacuous().contains(&Guarantee::C38), is_vacuous);
+        }
     }
 }

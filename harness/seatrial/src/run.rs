@@ -210,6 +210,7 @@ pub fn conclude(
     let expected =
         MARKS.iter().filter(|(_, place)| orchestrates || STORE_FOLDERS.iter().any(|it| place.starts_with(it)));
     summary.expect_marks(expected.map(|(text, _)| *text));
+    summary.leave_out_failover_if_short();
     print(&summary, json);
     if let Some(out) = out {
         let page = report::write(out, asked, &summary)?;
