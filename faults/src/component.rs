@@ -60,11 +60,22 @@ pub enum Informer {
     ControllersCronJobs,
     ControllersRevisions,
     ControllersConfigMaps,
+    ControllersEndpoints,
+    ControllersAccounts,
+    /// That of the custom kind which the users of trials define.
+    ControllersCustomObjects,
+    SchedulerClaims,
+    SchedulerVolumes,
+    SchedulerNamespaces,
+    /// The filter is the part of a node that enforces NetworkPolicies.
+    FilterPolicies,
+    FilterPods,
+    FilterNamespaces,
 }
 
 impl Component {
     /// Components of members that run a control plane.
-    pub const OF_MEMBERS: [Component; 27] = [
+    pub const OF_MEMBERS: [Component; 33] = [
         Component::Store,
         Component::ApiNews,
         Component::ApiServer,
@@ -92,10 +103,16 @@ impl Component {
         Component::Informer(Informer::ControllersConfigMaps),
         Component::Informer(Informer::SchedulerPods),
         Component::Informer(Informer::SchedulerNodes),
+        Component::Informer(Informer::ControllersEndpoints),
+        Component::Informer(Informer::ControllersAccounts),
+        Component::Informer(Informer::ControllersCustomObjects),
+        Component::Informer(Informer::SchedulerClaims),
+        Component::Informer(Informer::SchedulerVolumes),
+        Component::Informer(Informer::SchedulerNamespaces),
     ];
 
     /// Components of nodes.
-    pub const OF_NODES: [Component; 10] = [
+    pub const OF_NODES: [Component; 13] = [
         Component::Pods,
         Component::Statuses,
         Component::NodeLease,
@@ -106,6 +123,9 @@ impl Component {
         Component::Informer(Informer::AgentNodes),
         Component::Informer(Informer::ProxyServices),
         Component::Informer(Informer::ProxyEndpointSlices),
+        Component::Informer(Informer::FilterPolicies),
+        Component::Informer(Informer::FilterPods),
+        Component::Informer(Informer::FilterNamespaces),
     ];
 
     /// Returns whether the component can crash alone. The process of a store ends with it.

@@ -393,6 +393,12 @@ impl Draw {
     }
 
     pub(crate) fn clock_freeze(&mut self) {
+        // A leader whose clock stands still does not renew its Lease, and goes on writing beside its successor.
+        if self.hosts.nodes > 0 && self.chance(600) {
+            let target = if self.chance(600) { Target::Controllers } else { Target::Scheduler };
+            let for_ns = self.between(20 * SECOND, 35 * SECOND);
+            return self.at_any_time(for_ns, FaultAction::ClockFreeze { target });
+        }
         let target = self.one_member();
         let for_ns = self.duration();
         self.at_any_time(for_ns, FaultAction::ClockFreeze { target });

@@ -205,4 +205,7 @@ pub enum ContainerFault {
     /// Everything that the container runtime reports about its containers arrives this late, in milliseconds, until the
     /// fault is healed.
     RuntimeLate(u64),
+    /// Single calls to the container runtime are refused, delayed or not answered, and it keeps the mounts of pods busy, until
+    /// the fault is healed.
+    RuntimeFlaky,
 }

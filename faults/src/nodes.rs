@@ -212,9 +212,14 @@ impl Draw {
         self.at_any_time(for_ns, FaultAction::Containers { target, fault });
     }
 
-    /// Breaks the container runtime of some nodes. Mostly their agents restart meanwhile, as after a reboot, when
-    /// either may be up first.
+    /// Makes all container runtimes flaky, or breaks those of some nodes. Then their agents mostly restart meanwhile, as after
+    /// a reboot, when either may be up first.
     pub(crate) fn container_runtime(&mut self) {
+        if self.chance(400) {
+            let what = FaultAction::Containers { target: self.all_nodes(), fault: ContainerFault::RuntimeFlaky };
+            let for_ns = self.between(10 * SECOND, 40 * SECOND);
+            return self.at_any_time(for_ns, what);
+        }
         let target = self.nodes();
         let late = ContainerFault::RuntimeLate(self.between(50, 3_000));
         let faults = [ContainerFault::RuntimeDown, ContainerFault::RuntimeMute, late];
@@ -232,9 +237,13 @@ impl Draw {
     /// Cuts all links between the control plane and the nodes, for longer than it takes to consider nodes lost. Here
     /// the control plane is what failed, and evicting the pods of unreachable nodes would evict everything.
     fn control_plane_cut_off(&mut self) {
-        let side = Target::Nodes((0..self.hosts.nodes).collect());
+        let side = self.all_nodes();
         let for_ns = self.between(75 * SECOND, 150 * SECOND);
         self.at_any_time(for_ns, FaultAction::Partition { side, cut: Cut::ControlPlane });
+    }
+
+    pub(crate) fn all_nodes(&self) -> Target {
+        Target::Nodes((0..self.hosts.nodes).collect())
     }
 
     /// Takes nodes away: mostly for less time than detecting it takes, sometimes for longer than eviction waits.

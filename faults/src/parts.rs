@@ -8,7 +8,7 @@ use crate::{Actor, Component, FaultAction, Informer, Kind, Ns, Target, Trigger};
 const LAG_NS: Ns = 30 * SECOND;
 
 /// The controllers' informers of kinds that no other attack singles out.
-const OTHER_INFORMERS: [Informer; 7] = [
+const OTHER_INFORMERS: [Informer; 10] = [
     Informer::ControllersEndpointSlices,
     Informer::ControllersBudgets,
     Informer::ControllersVolumes,
@@ -16,7 +16,16 @@ const OTHER_INFORMERS: [Informer; 7] = [
     Informer::ControllersCronJobs,
     Informer::ControllersRevisions,
     Informer::ControllersConfigMaps,
+    Informer::ControllersEndpoints,
+    Informer::ControllersAccounts,
+    Informer::ControllersCustomObjects,
 ];
+
+/// The scheduler's informers of kinds other than pods and nodes.
+const SCHEDULER_INFORMERS: [Informer; 3] =
+    [Informer::SchedulerClaims, Informer::SchedulerVolumes, Informer::SchedulerNamespaces];
+
+const FILTER_INFORMERS: [Informer; 3] = [Informer::FilterPolicies, Informer::FilterPods, Informer::FilterNamespaces];
 
 impl Draw {
     /// Stops or slows a member's store. Its crash would be that of the process.
@@ -72,7 +81,7 @@ impl Draw {
     }
 
     pub(crate) fn informer(&mut self) {
-        let (informer, target) = match self.between(0, 18) {
+        let (informer, target) = match self.between(0, 21) {
             0 | 1 => (Informer::ControllersPods, Target::Controllers),
             2 => (Informer::ControllersReplicaSets, Target::Controllers),
             3 => (Informer::ControllersDeployments, Target::Controllers),
@@ -86,6 +95,8 @@ impl Draw {
             12 => (Informer::ProxyServices, self.nodes()),
             13 => (Informer::ProxyEndpointSlices, self.nodes()),
             14 | 15 => (self.informer_of_workload(), Target::Controllers),
+            16 => (self.take(&mut SCHEDULER_INFORMERS.to_vec()), Target::Scheduler),
+            17 => (self.take(&mut FILTER_INFORMERS.to_vec()), self.nodes()),
             _ => (self.take(&mut OTHER_INFORMERS.to_vec()), Target::Controllers),
         };
         self.trouble(target, Component::Informer(informer));
@@ -94,7 +105,7 @@ impl Draw {
     /// Slows pod informers or status updates for a long time. Most decisions compare pods with another kind, and
     /// those that are wrong over old pods are too rare to meet a lag of a few seconds.
     pub(crate) fn pods_lag(&mut self) {
-        let nodes = Target::Nodes((0..self.hosts.nodes).collect());
+        let nodes = self.all_nodes();
         let (target, component) = match self.between(0, 5) {
             0..=2 => (self.all_members(), Component::Informer(Informer::ControllersPods)),
             3 => (self.all_members(), Component::Informer(Informer::SchedulerPods)),
@@ -107,13 +118,14 @@ impl Draw {
 
     /// Slows or stops the informers of another kind, so that pods are newer than their owners or nodes.
     pub(crate) fn kind_lag(&mut self) {
-        let informer = match self.between(0, 7) {
+        let informer = match self.between(0, 9) {
             0 | 1 => Informer::ControllersReplicaSets,
             2 => Informer::ControllersDeployments,
             3 => Informer::ControllersNodes,
             4 => Informer::ControllersServices,
             5 | 6 => Informer::SchedulerNodes,
-            _ => Informer::AgentNodes,
+            7 => Informer::AgentNodes,
+            _ => self.take(&mut FILTER_INFORMERS.to_vec()),
         };
         self.lag_of(informer);
     }
@@ -127,10 +139,11 @@ impl Draw {
     /// Slows about a quarter of the control plane's informers, at least one, so that any two kinds can disagree, in either direction.
     pub(crate) fn cache_skew(&mut self) {
         let for_ns = LAG_NS.min(self.faults_ns / 2);
-        let (at, drawn) = (self.time_for(for_ns), self.faults.len());
-        for component in Component::OF_MEMBERS.into_iter().filter(|it| matches!(it, Component::Informer(_))) {
-            let is_last_chance = Component::OF_MEMBERS.last() == Some(&component) && self.faults.len() == drawn;
-            if self.chance(250) || is_last_chance {
+        let at = self.time_for(for_ns);
+        let informers = Component::OF_MEMBERS.into_iter().filter(|it| matches!(it, Component::Informer(_)));
+        let certain = self.take(&mut informers.clone().collect());
+        for component in informers {
+            if component == certain || self.chance(220) {
                 let (target, delay_ns) = (self.all_members(), self.between(50 * MS, 2 * SECOND));
                 self.push(Trigger::At(at), for_ns, FaultAction::Slow { target, component, delay_ns });
             }
@@ -150,7 +163,7 @@ impl Draw {
     fn lag_of(&mut self, informer: Informer) {
         let component = Component::Informer(informer);
         let is_of_nodes = Component::OF_NODES.contains(&component);
-        let target = if is_of_nodes { Target::Nodes((0..self.hosts.nodes).collect()) } else { self.all_members() };
+        let target = if is_of_nodes { self.all_nodes() } else { self.all_members() };
         if self.chance(400) {
             let for_ns = self.between(2 * SECOND, LAG_NS);
             return self.at_any_time_or_last(for_ns, FaultAction::Hang { target, component });

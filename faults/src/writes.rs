@@ -1,4 +1,4 @@
-//! Writes of one resource, or of nearly all, that fail or are delayed in all API servers, while reads, watches and Leases go on.
+//! Writes of one resource, or of nearly all, that fail or are delayed in all API servers, while most reads, watches and Leases go on.
 //!
 //! Faults that make every write fail also end the terms of leaders, whose successors start afresh. These do not, so they show
 //! who never repeats a write that failed.
@@ -25,7 +25,7 @@ pub enum WrittenResource {
     Deployments,
     EndpointSlices,
     Nodes,
-    /// Every resource but Leases.
+    /// Every resource but Leases. A fifth as many consistent reads fail, or are outdated when they arrive.
     Any,
 }
 

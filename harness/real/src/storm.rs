@@ -80,7 +80,9 @@ impl Does {
             FaultAction::Containers { fault, .. } => match fault {
                 ContainerFault::RuntimeDown => Some(Does::Runtime(Ailment::Down)),
                 // A stopped process answers late, or never to clients that do not wait long enough.
-                ContainerFault::RuntimeMute | ContainerFault::RuntimeLate(_) => Some(Does::Runtime(Ailment::Hangs)),
+                ContainerFault::RuntimeMute | ContainerFault::RuntimeLate(_) | ContainerFault::RuntimeFlaky => {
+                    Some(Does::Runtime(Ailment::Hangs))
+                }
                 ContainerFault::Crash
                 | ContainerFault::OutOfMemory
                 | ContainerFault::Hang

@@ -40,6 +40,15 @@ pub(crate) fn task_of(component: Component) -> &'static str {
             Informer::AgentNodes => "informer kubelet/nodes",
             Informer::ProxyServices => "informer kube-proxy/services",
             Informer::ProxyEndpointSlices => "informer kube-proxy/endpointslices",
+            Informer::ControllersEndpoints => "informer kube-controller-manager/endpoints",
+            Informer::ControllersAccounts => "informer kube-controller-manager/serviceaccounts",
+            Informer::ControllersCustomObjects => "informer kube-controller-manager/boats",
+            Informer::SchedulerClaims => "informer kube-scheduler/persistentvolumeclaims",
+            Informer::SchedulerVolumes => "informer kube-scheduler/persistentvolumes",
+            Informer::SchedulerNamespaces => "informer kube-scheduler/namespaces",
+            Informer::FilterPolicies => "informer network-policies/networkpolicies",
+            Informer::FilterPods => "informer network-policies/pods",
+            Informer::FilterNamespaces => "informer network-policies/namespaces",
         },
         Component::Pods => "kubelet-step",
         Component::Statuses => "kubelet-status",
@@ -77,11 +86,15 @@ mod tests {
     #[test]
     fn every_component_has_tasks_in_the_product() {
         let product = sources(Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../cluster")));
+        let users = sources(Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../workloads/src")));
         for component in Component::OF_MEMBERS.into_iter().chain(Component::OF_NODES) {
             let task = task_of(component);
             let (name, subject) = task.split_once(' ').unwrap_or((task, ""));
             assert!(product.contains(&format!("(\"{name}\", ")), "no product code spawns {name:?}");
-            assert!(subject.split('/').all(|part| product.contains(part)), "{subject:?} follows nothing");
+            assert!(
+                subject.split('/').all(|part| product.contains(part) || users.contains(part)),
+                "{subject:?} follows nothing"
+            );
         }
     }
 }

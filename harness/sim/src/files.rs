@@ -60,6 +60,12 @@ impl Files {
         config.runtime.upkeep.thresholds.clear();
     }
 
+    /// Makes the present mounts of a node busy, so that they cannot be unmounted, or frees them.
+    pub(crate) fn hold_mounts(&self, node: usize, busy: bool) {
+        let kernel = &self.nodes[node].1;
+        kernel.mounted().iter().for_each(|target| kernel.set_busy(target, busy));
+    }
+
     /// Samples the volumes of the readers that run on a node.
     pub(crate) fn sample(&self, node: usize, containers: &HollowFaults) {
         let readers = containers.running().into_iter().filter(|(target, _)| target.container == READER);

@@ -247,17 +247,21 @@ impl Stage {
     pub(crate) fn trouble_containers(&self, host: Host, trouble: ContainerTrouble) {
         let Some(faults) = host.node().map(|node| &self.nodes.faults[node as usize]) else { return };
         let ContainerTrouble { hang, unready, flap, ignore_term, slow_ms, no_pulls, .. } = trouble;
-        let ContainerTrouble { runtime_down, runtime_mute, runtime_late_ms, .. } = trouble;
+        let ContainerTrouble { runtime_down, runtime_mute, runtime_flaky, runtime_late_ms, .. } = trouble;
         let mut lasting = Vec::new();
         lasting.extend(hang.then_some(Fault::Hang));
         lasting.extend(unready.then_some(Fault::Unready));
         lasting.extend(flap.then_some(Fault::Flap(FLAP_EVERY)));
         lasting.extend(ignore_term.then_some(Fault::IgnoreTerm));
         lasting.extend((slow_ms > 0).then_some(Fault::Slow(Duration::from_millis(slow_ms))));
+        if let (Some(files), Some(node)) = (&self.nodes.files, host.node()) {
+            files.hold_mounts(node as usize, runtime_flaky);
+        }
         faults.clear_all();
         faults.set_runtime(RuntimeTrouble {
             down: runtime_down,
             mute: runtime_mute,
+            flaky: runtime_flaky,
             late: Duration::from_millis(runtime_late_ms),
         });
         faults.fail_pulls(deployments::MISSING_IMAGE);

@@ -81,7 +81,21 @@ impl Store for View {
     }
 
     fn tree(&self) -> BoxFuture<'_, Result<Tree, ClientError>> {
-        Store::tree(&self.local)
+        let failure = self.fault.writes.draw_for_read(&mut lock(&self.random));
+        let Some(failure) = failure else { return Store::tree(&self.local) };
+        let delay = lock(&self.random).jitter(LONGEST_DELAY);
+        Box::pin(async move {
+            match failure {
+                WriteFailure::Refused | WriteFailure::Lost | WriteFailure::Unanswered => {
+                    Err(ClientError::Unavailable("the store did not answer".to_owned()))
+                }
+                WriteFailure::Slow | WriteFailure::Late => {
+                    let tree = Store::tree(&self.local).await;
+                    rt::time::sleep(delay).await;
+                    tree
+                }
+            }
+        })
     }
 
     fn latest(&self) -> Tree {

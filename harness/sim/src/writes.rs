@@ -41,6 +41,13 @@ impl WriteFaults {
         state.failed += 1;
         Some(failure)
     }
+
+    /// Draws how a consistent read fails, if it does. It is rare enough for leaders to keep their Leases.
+    pub(crate) fn draw_for_read(&self, random: &mut Random) -> Option<WriteFailure> {
+        let struck =
+            |fault: &&FailingWrites| fault.resource == WrittenResource::Any && random.chance(fault.permille / 5);
+        Some(lock(&self.0).active.iter().find(struck)?.failure)
+    }
 }
 
 fn changes(txn: &TxnRequest, resource: WrittenResource) -> bool {

@@ -199,11 +199,22 @@ fn where_it_works(component: Component) -> Target {
     match component {
         Component::Store | Component::ApiNews | Component::ApiServer => Target::Leader,
         Component::Controllers | Component::Election | Component::Informers => Target::Controllers,
-        Component::Scheduler | Component::Informer(Informer::SchedulerPods | Informer::SchedulerNodes) => {
-            Target::Scheduler
-        }
+        Component::Scheduler
+        | Component::Informer(
+            Informer::SchedulerPods
+            | Informer::SchedulerNodes
+            | Informer::SchedulerClaims
+            | Informer::SchedulerVolumes
+            | Informer::SchedulerNamespaces,
+        ) => Target::Scheduler,
         Component::Informer(
-            Informer::AgentPods | Informer::AgentNodes | Informer::ProxyServices | Informer::ProxyEndpointSlices,
+            Informer::AgentPods
+            | Informer::AgentNodes
+            | Informer::ProxyServices
+            | Informer::ProxyEndpointSlices
+            | Informer::FilterPolicies
+            | Informer::FilterPods
+            | Informer::FilterNamespaces,
         )
         | Component::Pods
         | Component::Statuses
@@ -221,6 +232,10 @@ fn every_component_and_every_moment_can_be_struck_alone() {
     let is_other = |component: &Component| !Component::OF_NODES.contains(component) && !leaders.contains(component);
     let of_members = Component::OF_MEMBERS.into_iter().filter(is_other);
     let parts = Component::OF_NODES.into_iter().chain(of_members).chain(leaders);
+    // These run only while a definition or a policy needs them.
+    let on_demand =
+        [Informer::ControllersCustomObjects, Informer::FilterPods, Informer::FilterNamespaces].map(Component::Informer);
+    let parts = parts.filter(|component| !on_demand.contains(component));
     let what = |component: Component| match component.crashes_alone() {
         true => FaultAction::Crash { target: where_it_works(component), component },
         false => FaultAction::Slow { target: where_it_works(component), component, delay_ns: 1_000_000 },

@@ -37,6 +37,8 @@ pub struct RuntimeTrouble {
     pub mute: bool,
     /// Age of listings when they arrive.
     pub late: Duration,
+    /// True if single calls fail or are delayed, while those around them succeed.
+    pub flaky: bool,
 }
 
 /// A container of a pod, regardless of restarts.

@@ -56,6 +56,7 @@
 //! **Invariant:** the end of a container is reported only once it is on disk (`an_end_is_told_when_it_is_on_disk`).
 
 mod addresses;
+mod calls;
 mod faults;
 mod life;
 mod log;

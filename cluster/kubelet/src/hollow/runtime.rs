@@ -8,11 +8,9 @@ use crate::runtime::{
     Listing, LogPart, PodId, Resources, RuntimeError, SandboxConfig, Terminal,
 };
 use crate::wall;
-use mark::sometimes;
 use rt::net::TcpStream;
 use rt::time::sleep;
 use std::collections::BTreeMap;
-use std::future::Future;
 use std::net::SocketAddr;
 use std::time::Duration;
 use streams::{Duplex, Session};
@@ -25,31 +23,6 @@ const MEMORY_MIB: u64 = 8;
 fn set(env: &BTreeMap<String, String>, name: &str, otherwise: u64) -> u64 {
     // Parsed as a u32, so that sums stay in bounds.
     env.get(name).and_then(|text| text.parse::<u32>().ok()).map_or(otherwise, u64::from)
-}
-
-/// Longest wait of a client for an answer that does not come. Kubernetes waits two minutes; simulations have less time.
-const CALL_LIMIT: Duration = Duration::from_secs(5);
-
-impl Hollow {
-    /// Makes a call as a client of a real runtime would: the runtime may be down, or its answer may get lost.
-    fn call<'a, T: Send + 'a>(
-        &'a self,
-        call: impl Future<Output = Result<T, RuntimeError>> + Send + 'a,
-    ) -> BoxFuture<'a, Result<T, RuntimeError>> {
-        Box::pin(async move {
-            if self.0.faults.runtime().down {
-                sometimes!("hollow runtime away when it is called");
-                return Err(RuntimeError::Refused("dial unix: connect: connection refused".to_owned()));
-            }
-            let answer = call.await;
-            if self.0.faults.runtime().mute && answer.is_ok() {
-                sometimes!("answer of the hollow runtime lost after the effect");
-                sleep(CALL_LIMIT).await;
-                return Err(RuntimeError::Unanswered("context deadline exceeded".to_owned()));
-            }
-            answer
-        })
-    }
 }
 
 impl ContainerRuntime for Hollow {
@@ -122,7 +95,7 @@ impl ContainerRuntime for Hollow {
     }
 
     fn start_container<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<(), RuntimeError>> {
-        self.call(self.0.start(id))
+        self.call_start(id)
     }
 
     fn stop_container<'a>(&'a self, id: &'a str, grace: Duration) -> BoxFuture<'a, Result<(), RuntimeError>> {

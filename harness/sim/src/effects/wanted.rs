@@ -85,6 +85,7 @@ pub(crate) struct ContainerTrouble {
     pub(crate) no_pulls: bool,
     pub(crate) runtime_down: bool,
     pub(crate) runtime_mute: bool,
+    pub(crate) runtime_flaky: bool,
     pub(crate) runtime_late_ms: u64,
 }
 
@@ -197,6 +198,7 @@ impl ContainerTrouble {
             ContainerFault::NoPulls => self.no_pulls = true,
             ContainerFault::RuntimeDown => self.runtime_down = true,
             ContainerFault::RuntimeMute => self.runtime_mute = true,
+            ContainerFault::RuntimeFlaky => self.runtime_flaky = true,
             ContainerFault::RuntimeLate(ms) => self.runtime_late_ms = self.runtime_late_ms.max(ms),
             ContainerFault::Hang => self.hang = true,
             ContainerFault::Unready => self.unready = true,
