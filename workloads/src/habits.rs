@@ -89,6 +89,7 @@ impl<'a> Habits<'a> {
             Habit::Watchers => ("habit watchers", extensions),
             Habit::ConditionalWrites => ("habit conditional writes", extensions),
             Habit::Meddling => ("habit meddling", 200),
+            Habit::AssortedObjects => ("habit assorted objects", 300),
         }
     }
 

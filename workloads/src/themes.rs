@@ -95,13 +95,16 @@ static THEMES: [Theme; 13] = {
             has_rollouts: false,
             always: &[NetworkPolicies, ChangingServices],
             often: &[Meddling, Maintenance, ChangingNodes],
-            faults: &[CONTROLLERS, &[Kind::NodeKill, Kind::NodeProxy, Kind::ProxyCrashPoint, Kind::NodeLost]],
+            faults: &[
+                CONTROLLERS,
+                &[Kind::NodeKill, Kind::NodeProxy, Kind::ProxyCrashPoint, Kind::NodeLost, Kind::KindLag],
+            ],
         },
         Theme {
             name: "deletions",
             has_rollouts: false,
             always: &[OwnedObjects],
-            often: &[FullNamespaces, Orphans, Quotas, ReusedNames],
+            often: &[FullNamespaces, AssortedObjects, Orphans, Quotas, ReusedNames],
             faults: &[CONTROLLERS, &[Kind::ApiStale, Kind::EventsWithheld]],
         },
         Theme {
@@ -116,13 +119,13 @@ static THEMES: [Theme; 13] = {
             has_rollouts: false,
             always: &[CustomKinds],
             often: &[CompetingAppliers, Webhooks, ChangingRights],
-            faults: &[SERVERS, &[Kind::CrashPoint]],
+            faults: &[SERVERS, &[Kind::CrashPoint, Kind::CacheSkew]],
         },
         Theme {
             name: "evictions",
             has_rollouts: false,
             always: &[Evictions],
-            often: &[ReservedNode, EditedBudgets, Maintenance],
+            often: &[ReservedNode, EditedBudgets, Maintenance, AssortedObjects],
             faults: &[CONTROLLERS, &[Kind::ContainerSick, Kind::ApiStale]],
         },
         Theme {
@@ -144,7 +147,7 @@ static THEMES: [Theme; 13] = {
             has_rollouts: true,
             always: &[Patience],
             often: &[ReusedNames, Maintenance],
-            faults: &[SERVERS, WATCHES, &[Kind::Kill, Kind::Pause, Kind::Election]],
+            faults: &[SERVERS, WATCHES, &[Kind::Kill, Kind::Pause, Kind::Election, Kind::ClockFreeze]],
         },
     ]
 };

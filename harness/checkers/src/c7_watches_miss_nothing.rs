@@ -20,6 +20,9 @@ pub(crate) fn check(h: &History<'_>) -> Verdict {
         if let Some(position) = came_to.get(&line) {
             resumes_where_it_ended(watch, *position, &mut findings);
         }
+        if watch.start_revision == 0 {
+            starts_in_the_present(h, watch, &mut findings);
+        }
         came_to.insert(line, follow(h, watch, &mut findings));
     }
     findings.verdict()
@@ -38,6 +41,17 @@ fn resumes_where_it_ended(watch: &Watch, position: Position, findings: &mut Find
         findings.violated(
             watch.opened_ns,
             format!("{} was opened after a watch that had reached revision {position}", named(watch)),
+        );
+    }
+}
+
+/// Checks that a watch without a first revision gets no change that a member had applied before it was opened.
+fn starts_in_the_present(h: &History<'_>, watch: &Watch, findings: &mut Findings) {
+    let Some(first) = watch.messages.iter().find_map(|message| message.events.first()) else { return };
+    if h.log.slot(revision_of(first)).is_some_and(|slot| h.log.entries[slot].at_ns < watch.opened_ns) {
+        findings.violated(
+            watch.opened_ns,
+            format!("{} received {}, which is older than the watch", named(watch), shown(first)),
         );
     }
 }
@@ -262,10 +276,14 @@ mod tests {
         let from_now = || {
             let mut history = good();
             watch(&mut history).start_revision = 0;
+            watch(&mut history).opened_ns = 0;
             watch(&mut history).messages.drain(..2);
             history
         };
         from_now().passes(Guarantee::C7, 4);
+        let mut late = from_now();
+        watch(&mut late).opened_ns = late.now();
+        late.flags(Guarantee::C7, "which is older than the watch");
         let mut history = from_now();
         watch(&mut history).messages.remove(1);
         history.flags(Guarantee::C7, "received a=a3 of revision 6 instead of deletion of b of revision 5");

@@ -106,6 +106,7 @@ guarantees! {
     C73 Cluster Safety "The answer to a write is not older than the request.";
     C74 Cluster Safety "Reads and watches of the API show the store's history.";
     C75 Cluster Safety "Preconditions hold, and no patch is lost.";
+    C76 Cluster Liveness(CONVERGE_NS) "Derived objects come to match their sources.";
 }
 
 /// Longest election timeout of the store's members.

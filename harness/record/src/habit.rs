@@ -78,7 +78,12 @@ pub enum Habit {
     ConditionalWrites,
     /// Users delete what controllers have made, some of it by force or while a finalizer holds it.
     Meddling,
+    /// Objects that other habits leave out are created, edited, deleted and replaced, in [`ASSORTED`].
+    AssortedObjects,
 }
+
+/// The namespace of [`Habit::AssortedObjects`], and the prefix of the names of its ClusterRoles.
+pub const ASSORTED: &str = "assorted";
 
 impl Habit {
     /// Returns whether it is a habit of the store's own clients, which needs no orchestrator.

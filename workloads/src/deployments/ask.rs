@@ -62,7 +62,8 @@ pub(super) fn collection(resource: &str, namespace: &str) -> String {
         "horizontalpodautoscalers" => "/apis/autoscaling/v2",
         "poddisruptionbudgets" => "/apis/policy/v1",
         "endpointslices" => "/apis/discovery.k8s.io/v1",
-        "networkpolicies" => "/apis/networking.k8s.io/v1",
+        "clusterroles" => "/apis/rbac.authorization.k8s.io/v1",
+        "ingresses" | "networkpolicies" => "/apis/networking.k8s.io/v1",
         "priorityclasses" => "/apis/scheduling.k8s.io/v1",
         _ => "/api/v1",
     };

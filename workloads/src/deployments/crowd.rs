@@ -28,16 +28,20 @@ const DELETE_PERMILLE: u32 = 350;
 /// Share of the new pods that are deleted again a moment later, in thousandths. Some wait for their victims to end then.
 const REGRET_PERMILLE: u32 = 250;
 
-/// The priority class of every other pod. It is below the default, so only these pods are preempted.
-const SPARE: &str = "spare";
+/// The priority classes of every other pod, with their values and policies. They are below the default, so only these pods are
+/// preempted, and some of them lose the room that they have just made.
+const CLASSES: [(&str, i32, &str); 3] =
+    [("spare", -10, "PreemptLowerPriority"), ("batch", -5, "PreemptLowerPriority"), ("patient", -7, "Never")];
 
 /// Creates and deletes large pods until the faults end. Then deletes them all, so that whatever waits gets its room,
 /// and asks each node for that room.
 pub(super) async fn crowd(setting: Setting, api: Client) {
     let mut random = stream(setting.seed, "crowd", 0);
     let all = PER_NODE * setting.nodes.len() as u64;
-    let class = json!({"metadata": {"name": SPARE}, "value": -10});
-    insist(&setting, &api, &ApiWrite::create_object("priorityclasses", "", SPARE, class)).await;
+    for (name, value, policy) in CLASSES {
+        let class = json!({"metadata": {"name": name}, "value": value, "preemptionPolicy": policy});
+        insist(&setting, &api, &ApiWrite::create_object("priorityclasses", "", name, class)).await;
+    }
     for number in 0..all {
         perform(&setting, &api, &create(number, &mut random)).await;
     }
@@ -80,7 +84,7 @@ fn create(number: u64, random: &mut Random) -> ApiWrite {
         "lifecycle": {"preStop": {"exec": {"command": ["sleep", "8"]}}},
         "resources": {"requests": {"cpu": cpu, "memory": "64Mi"}},
     });
-    let class = number.is_multiple_of(2).then_some(SPARE);
+    let class = number.is_multiple_of(2).then(|| CLASSES[random.below(CLASSES.len() as u64) as usize].0);
     let body = json!({
         "metadata": {"name": name, "namespace": "default", "labels": {"app": "large"}},
         "spec": {"restartPolicy": "OnFailure", "terminationGracePeriodSeconds": 10, "priorityClassName": class, "containers": [container]},

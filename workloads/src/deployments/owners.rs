@@ -75,6 +75,11 @@ async fn create(setting: &Setting, api: &Client, random: &mut Random, owner: &st
     perform(setting, api, &ApiWrite::create_object("configmaps", NAMESPACE, owner, body)).await;
     let Ok(found) = api.get::<ConfigMap>(NAMESPACE, owner).await else { return };
     let partner = api.get::<ConfigMap>(NAMESPACE, &draw_owner(random)).await.ok().filter(|it| it.uid() != found.uid());
+    if random.chance(200) {
+        // A copy in another namespace has no owner there. That says nothing about the owner of the originals.
+        let copy = json!({"metadata": {"name": owner, "ownerReferences": [reference(&found, true, random)]}});
+        perform(setting, api, &ApiWrite::create_object("configmaps", "kube-public", owner, copy)).await;
+    }
     for number in 0..=random.below(DEPENDENTS) {
         let (resource, name) = dependent(owner, number);
         let mut references = vec![reference(&found, true, random)];

@@ -18,9 +18,10 @@ use std::time::Duration;
 const NAMESPACE: &str = "default";
 const NAMES: [&str; 2] = ["left", "right"];
 
-/// The Services that want the same node port, the port, and their finalizer.
+/// The Services that want the same node port or cluster IP, these two, and their finalizer.
 const RIVALS: [&str; 2] = ["blue", "green"];
 const NODE_PORT: u16 = 30_010;
+const CLUSTER_IP: &str = "10.96.0.77";
 const FINALIZER: &str = "example.com/load-balancer";
 
 /// The Service that moves into the cluster.
@@ -61,7 +62,7 @@ pub(super) async fn change(setting: Setting, api: Client) {
     }
 }
 
-/// Creates and deletes two Services that want the same node port, until the faults end. A finalizer holds them for a while, as that
+/// Creates and deletes two Services that want the same node port or address, until the faults end. A finalizer holds them for a while, as that
 /// of a cloud's load balancer does.
 pub(super) async fn compete_for_port(setting: Setting, api: Client) {
     let mut random = stream(setting.seed, "services", 1);
@@ -71,9 +72,10 @@ pub(super) async fn compete_for_port(setting: Setting, api: Client) {
         let delete = ApiWrite::delete_object("services", NAMESPACE, name, json!({}));
         perform(&setting, &api, &if random.chance(600) { delete } else { lift(name) }).await;
         for name in RIVALS {
-            let spec = json!({"type": "NodePort", "selector": {"set": UNREADY}, "ports": [{"port": 80, "nodePort": NODE_PORT}]});
+            let (port, ip) = if random.chance(700) { (Some(NODE_PORT), None) } else { (None, Some(CLUSTER_IP)) };
+            let spec = json!({"type": "NodePort", "clusterIP": ip, "selector": {"set": UNREADY}, "ports": [{"port": 80, "nodePort": port}]});
             let body = json!({"metadata": {"name": name, "finalizers": [FINALIZER]}, "spec": spec});
-            // A port that is taken makes the request invalid.
+            // A port or address that is taken makes the request invalid.
             attempt(&setting, &api, &ApiWrite::create_object("services", NAMESPACE, name, body)).await;
         }
     }

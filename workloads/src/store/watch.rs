@@ -1,5 +1,5 @@
 //! Watchers: some follow the store through the whole trial and resume after every interruption; others open short
-//! watches that start in the past or the future.
+//! watches that start in the past, the present or the future.
 //!
 //! A watcher uses one member at a time, chosen at random for each watch, so that it mostly resumes on another member.
 //! Sometimes it closes its watch for a while, and sometimes it reads slowly, so that the unread events meet compaction
@@ -62,7 +62,7 @@ pub(super) async fn watcher(setting: Setting, members: Vec<Client>, number: u32,
     }
 }
 
-/// Opens short watches that start in the past or in the future. Each counts as a client of its own.
+/// Opens short watches that start in the past, the present or the future. Each counts as a client of its own.
 pub(super) async fn visitor(setting: Setting, host: u32, until_ns: Ns) {
     let mut random = stream(setting.seed, "visitor", host);
     let members = members(&setting);
@@ -75,7 +75,11 @@ pub(super) async fn visitor(setting: Setting, host: u32, until_ns: Ns) {
         }
         let newest = setting.recorder.newest_revision();
         let in_the_future = random.chance(400);
-        let start_revision = if in_the_future {
+        // Only the resuming watch promises that its present is that of the whole store.
+        let resuming = random.chance(300);
+        let start_revision = if resuming {
+            0
+        } else if in_the_future {
             newest + 1 + random.below(VISITED_FUTURE) as i64
         } else {
             (newest - random.below(VISITED_PAST) as i64).max(1)
@@ -85,7 +89,7 @@ pub(super) async fn visitor(setting: Setting, host: u32, until_ns: Ns) {
             range: plan::everything(),
             start_revision,
             until_ns: (now_ns + random.range(VISIT_NS)).min(until_ns),
-            resuming: false,
+            resuming,
         };
         follow(&setting, any(&members, &mut random), watch, None).await;
     }

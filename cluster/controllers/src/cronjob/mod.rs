@@ -1,7 +1,8 @@
 //! CronJob: creates a Job at each tick of a schedule. Of ticks that were missed, only the latest counts.
 //!
 //! **Invariant:** a tick starts at most one Job (`a_crash_before_the_status_starts_no_second_job`, C23). The Job's name is made of
-//! the tick, and this controller deletes it only after the tick is in the status.
+//! the tick, and this controller deletes it only after the tick is in the status. As upstream, a Job that a user deletes before
+//! that is created again.
 //!
 //! A schedule without a time zone is in UTC. Upstream uses the zone of the process, which differs between servers.
 

@@ -2,7 +2,7 @@
 
 use super::excerpts::{Spec, daemon_node};
 use super::facts::{NODES, PodLife, Timeline, condition, controller_uid, is_active, is_ready, taints};
-use super::workloads::{NAMESPACES, images, is_going, owner_key, owners_of, users_name};
+use super::workloads::{NAMESPACES, images, is_going, owner_key, owners_of};
 use super::{Commit, Pod, World};
 use crate::findings::Findings;
 use api::IntOrString;
@@ -20,7 +20,7 @@ pub(super) fn judge(world: &World<'_>, findings: &mut Findings) {
             continue;
         }
         let Some(limit) = limit_of_update(timeline, commit, old) else { continue };
-        if world.asked_by_users(&["delete", "evict"], &users_name(&commit.key), 0, commit.at_ns) > 0 {
+        if world.is_deleted_by_user(commit) {
             continue;
         }
         let is_sibling = |life: &&PodLife<'_>| controller_uid(life.born().pod) == controller_uid(old);

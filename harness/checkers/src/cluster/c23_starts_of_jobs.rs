@@ -8,6 +8,8 @@ use record::{Guarantee, Verdict};
 use std::collections::BTreeSet;
 
 /// Checks each creation of a Job's pod and of a CronJob's Job. With the policy `Forbid`, the other Jobs must have finished.
+///
+/// Until the CronJob's status names a tick, its Job is the only trace of it. If a user deletes that, the tick may start again.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C23);
     let timeline = &world.timeline;
@@ -25,7 +27,9 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
             continue;
         };
         findings.tested(1);
-        if !ticks.insert((cron.uid(), tick)) {
+        let recorded = cron.status.as_ref().and_then(|status| status.last_schedule_time.as_ref());
+        let is_recorded = recorded.is_some_and(|time| tick.parse().is_ok_and(|tick| time.0 >= tick));
+        if !ticks.insert((cron.uid(), tick)) && (is_recorded || !world.is_deleted_by_user(commit)) {
             findings.violated(commit.at_ns, format!("{} is the second Job of the tick {tick}", commit.key));
         }
         let mut others =
@@ -75,5 +79,22 @@ mod tests {
             json!({"status": {"conditions": [{"type": "Failed", "status": "True"}]}}),
         );
         history.object("core/pods", "a", Some("batch/Job/j"), json!({})).flags(check, "after its Job had finished");
+    }
+
+    #[test]
+    fn a_tick_starts_again_only_if_a_user_has_deleted_its_only_trace() {
+        let restarted = |recorded: &str, deleted: &str| {
+            let mut history = ClusterHistoryBuilder::new();
+            history.object("batch/cronjobs", "c", None, json!({"status": {"lastScheduleTime": recorded}}));
+            let tick = json!({"batch.kubernetes.io/cronjob-scheduled-timestamp": "2025-01-01T00:02:00Z"});
+            for _ in 0..2 {
+                history.object("batch/jobs", "a", Some("batch/CronJob/c"), json!({"metadata": {"annotations": tick}}));
+                history.delete("batch/jobs/default/a").asks("delete", deleted);
+            }
+            history
+        };
+        restarted("2025-01-01T00:01:00Z", "jobs default/a").passes(check, Guarantee::C23, 2);
+        restarted("2025-01-01T00:01:00Z", "jobs default/b").flags(check, "second Job of the tick");
+        restarted("2025-01-01T00:02:00Z", "jobs default/a").flags(check, "second Job of the tick");
     }
 }

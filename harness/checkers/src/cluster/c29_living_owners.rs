@@ -8,7 +8,7 @@ use super::{Commit, Object, World};
 use crate::findings::Findings;
 use api::{ObjectMeta, resource};
 use faults::Ns;
-use record::{ClusterEvent, FORCE_DELETE, Guarantee, Verdict};
+use record::{ClusterEvent, Guarantee, Verdict};
 use std::collections::BTreeMap;
 
 /// Name of the controller in observations.
@@ -40,9 +40,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         if !deletes || is_going(old.metadata()) || !is_collected(timeline, commit, &effects, world.sample_ns()) {
             continue;
         }
-        let by_user =
-            world.asked_by_users(&["delete", "evict", FORCE_DELETE], &users_name(&commit.key), 0, commit.at_ns);
-        if by_user > 0 {
+        if world.is_deleted_by_user(commit) {
             continue;
         }
         findings.tested(1);

@@ -16,6 +16,8 @@ use std::net::{IpAddr, SocketAddr};
 
 /// Registry prefix of nodes.
 const NODES: &str = "/registry/core/nodes/";
+/// Registry prefix of EndpointSlices.
+pub(super) const SLICES: &str = "/registry/discovery.k8s.io/endpointslices/";
 /// Label with a node's zone.
 const ZONE: &str = "topology.kubernetes.io/zone";
 /// Label with the name of a slice's Service.
@@ -46,6 +48,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
                 ExpectedEndpoints::new(world, key, service, spec).judge(world, &mut findings);
             } else {
                 mirrors::judge(world, key, &mut findings);
+                mirrors::judge_proxies(world, key, spec, &mut findings);
             }
         }
     }
@@ -133,7 +136,7 @@ impl<'a> ExpectedEndpoints<'a> {
         };
         settling.judge(world, 0, findings, says);
         if self.since_ns + CONVERGE_NS < world.record.ended_ns {
-            self.judge_endpoints(world, &ready, findings);
+            self.judge_endpoints(world, findings);
         }
         // A proxy cannot know earlier.
         let since_ns = self.since_ns.max(settling.settled_ns().unwrap_or(0));
@@ -150,15 +153,18 @@ impl<'a> ExpectedEndpoints<'a> {
         }
     }
 
-    /// Checks the Endpoints of the Service, which older clients read instead of its slices.
-    fn judge_endpoints(&self, world: &World<'_>, ready: &BTreeSet<IpAddr>, findings: &mut Findings) {
-        let key = self.key.replacen(SERVICES, "/registry/core/endpoints/", 1);
-        let Some(last) = world.timeline.history(&key).last() else { return };
-        let found = match last.new.as_deref() {
+    /// Checks the Endpoints of the Service, which older clients read instead of its slices. They lack pods that have none of its ports.
+    fn judge_endpoints(&self, world: &World<'_>, findings: &mut Findings) {
+        let key = self.key.replacen(SERVICES, mirrors::ENDPOINTS, 1);
+        let has_port =
+            |pod| ports(self.spec).next().is_none() || ports(self.spec).any(|port| target(pod, port).is_some());
+        let pods = self.pods.iter().filter(|(pod, serves)| *serves == ServingState::Ready && has_port(pod));
+        let ready: BTreeSet<IpAddr> = pods.flat_map(|(pod, _)| addresses_of(pod)).collect();
+        let found = match world.timeline.at_end(&key) {
             Some(Object::Endpoints(endpoints)) => Some(&endpoints.ready),
             _ => None,
         };
-        if found != Some(ready) {
+        if found != Some(&ready) {
             findings.violated(world.record.ended_ns, format!("{key} has {found:?} as ready instead of {ready:?}"));
         }
     }
@@ -225,7 +231,7 @@ pub(super) fn published(
     ready: &BTreeSet<IpAddr>,
     from_ns: Ns,
 ) -> (Settling, BTreeSet<IpAddr>) {
-    let prefix = format!("/registry/discovery.k8s.io/endpointslices/{}/", namespace_of(service).unwrap_or_default());
+    let prefix = format!("{SLICES}{}/", namespace_of(service).unwrap_or_default());
     let name = service.rsplit('/').next().unwrap_or_default();
     let mut commits: Vec<&Commit> = timeline.below(&prefix).flat_map(|(_, history)| history).copied().collect();
     commits.sort_by_key(|commit| commit.revision);
@@ -305,7 +311,7 @@ fn address(ip: IpAddr, port: i32) -> Option<SocketAddr> {
     Some(SocketAddr::new(ip, u16::try_from(port).ok()?))
 }
 
-fn is_slice_of(slice: &Slice, service: &str) -> bool {
+pub(super) fn is_slice_of(slice: &Slice, service: &str) -> bool {
     let labels = slice.metadata.labels.as_ref();
     !is_going(&slice.metadata) && labels.and_then(|labels| labels.get(SERVICE_NAME)).is_some_and(|name| name == service)
 }
@@ -314,6 +320,11 @@ fn is_slice_of(slice: &Slice, service: &str) -> bool {
 pub(super) fn is_ready_endpoint(endpoint: &Endpoint) -> bool {
     let conditions = endpoint.conditions.as_ref();
     conditions.and_then(|conditions| conditions.ready).unwrap_or(true)
+}
+
+/// Returns whether an endpoint terminates and still answers. Connections go to it if no endpoint is ready.
+pub(super) fn is_draining_endpoint(endpoint: &Endpoint) -> bool {
+    endpoint.conditions.as_ref().is_some_and(|it| it.terminating == Some(true) && it.serving != Some(false))
 }
 
 fn ready_in(slice: &Slice) -> impl Iterator<Item = IpAddr> {
@@ -325,6 +336,7 @@ fn ready_in(slice: &Slice) -> impl Iterator<Item = IpAddr> {
 mod tests {
     use super::*;
     use crate::cluster::history_builder::ClusterHistoryBuilder;
+    use serde_json::json;
 
     fn pod(builder: &mut ClusterHistoryBuilder, name: &str, ip: &str, ready: bool, more: &str) {
         let status = if ready { "True" } else { "False" };
@@ -335,6 +347,8 @@ mod tests {
     }
 
     fn slice(builder: &mut ClusterHistoryBuilder, endpoints: &[(&str, bool)]) {
+        let ready: Vec<_> = endpoints.iter().filter(|(_, ready)| *ready).map(|(ip, _)| json!({"ip": ip})).collect();
+        builder.object("core/endpoints", "w", None, json!({"subsets": [{"addresses": ready}]}));
         let endpoint =
             |(ip, ready): &(&str, bool)| format!(r#"{{"addresses":["{ip}"],"conditions":{{"ready":{ready}}}}}"#);
         let endpoints: Vec<String> = endpoints.iter().map(endpoint).collect();

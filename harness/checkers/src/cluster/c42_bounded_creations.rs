@@ -1,10 +1,10 @@
 //! C42: a controller creates at most as many pods as were asked for and lost.
 
 use super::facts::{condition, controller_uid};
-use super::workloads::{set_of, set_size, uid_of, users_name};
+use super::workloads::{namespace_of, set_of, set_size, uid_of};
 use super::{Commit, Object, Pod, World};
 use crate::findings::Findings;
-use record::{FORCE_DELETE, Guarantee, Verdict};
+use record::{Guarantee, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Checks at each creation of a pod for a ReplicaSet that the pods created for it so far are at most its first size,
@@ -73,31 +73,20 @@ fn is_lost(world: &World<'_>, commit: &Commit, old: Option<&Pod>, new: Option<&P
     let Some(old) = old else { return false };
     let new = new.filter(|new| new.uid() == old.uid());
     let deleted = new.is_none_or(|new| new.metadata.deletion_timestamp.is_some());
-    let name = users_name(&commit.key);
-    let asked = |what: &[&str], object: &str| world.asked_by_users(what, object, 0, commit.at_ns) > 0;
+    let namespace = format!("namespaces {}", namespace_of(&commit.key).unwrap_or_default());
     let is_disrupted = |pod: &Pod| condition(pod, "DisruptionTarget").is_some_and(|target| target.status == "True");
     !deleted
         || is_disrupted(old)
         || new.is_some_and(is_disrupted)
-        || asked(&["delete", "evict", FORCE_DELETE], &name)
-        || is_deleted_by_label(world, commit, old)
-        || asked(&["delete"], &format!("namespaces {}", name.split([' ', '/']).nth(1).unwrap_or_default()))
-}
-
-/// Returns whether a user has asked to delete all pods with one of this pod's labels. A request that fails may still delete some.
-fn is_deleted_by_label(world: &World<'_>, commit: &Commit, pod: &Pod) -> bool {
-    pod.labels().iter().any(|(key, value)| {
-        let object = format!("pods {}/{key}={value}", pod.namespace());
-        world.record.cluster.writes.iter().any(|write| write.object == object && write.invoked_ns <= commit.at_ns)
-    })
+        || world.is_deleted_by_user(commit)
+        || world.asked_by_users(&["delete"], &namespace, 0, commit.at_ns) > 0
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::cluster::history_builder::ClusterHistoryBuilder;
-    use crate::history_builder::seconds;
-    use record::{Answer, UserWrite};
+    use record::FORCE_DELETE;
 
     fn sized(history: &mut ClusterHistoryBuilder, replicas: u32) {
         let json =
@@ -110,16 +99,6 @@ mod tests {
             r#"{{"metadata":{{"name":"{name}","uid":"uid-{name}","ownerReferences":[{{"apiVersion":"apps/v1","kind":"ReplicaSet","name":"r","uid":"uid-r","controller":true}}]{metadata}}},"status":{{{status}}}}}"#
         );
         history.put(&format!("core/pods/default/{name}"), &json);
-    }
-
-    fn asks(history: &mut ClusterHistoryBuilder, what: &str, object: &str) {
-        history.record.cluster.writes.push(UserWrite {
-            invoked_ns: seconds(1),
-            completed_ns: seconds(2),
-            what: what.into(),
-            object: object.into(),
-            outcome: Answer::Ok { resource_version: 0 },
-        });
     }
 
     /// The size is set to 2, 1 and 3. Three pods are lost: one fails, one is disrupted, and a user deletes one.
@@ -140,7 +119,7 @@ mod tests {
         pod(&mut history, "c", r#","deletionTimestamp":"2025-01-01T00:00:00Z""#, target);
         pod(&mut history, "f", "", "");
         history.delete("core/pods/default/c");
-        asks(&mut history, "delete", "pods default/d");
+        history.asks("delete", "pods default/d");
         history.delete("core/pods/default/d");
         pod(&mut history, "g", "", "");
         history
@@ -168,7 +147,7 @@ mod tests {
             let mut history = ClusterHistoryBuilder::new();
             sized(&mut history, 1);
             pod(&mut history, "a", r#","namespace":"default","labels":{"team":"red"}"#, "");
-            asks(&mut history, what, object);
+            history.asks(what, object);
             history.delete("core/pods/default/a");
             pod(&mut history, "b", "", "");
             history.passes(check, Guarantee::C42, 1);
@@ -201,5 +180,16 @@ mod tests {
             check,
             "core/pods/default/b was created for set uid-r at revision 5 as its pod number 2, but only 1",
         );
+    }
+
+    #[test]
+    fn a_deletion_by_label_does_not_cover_later_pods() {
+        let mut history = ClusterHistoryBuilder::new();
+        history.asks("delete", "pods default/team=red");
+        sized(history.at(20), 1);
+        pod(history.at(30), "a", r#","namespace":"default","labels":{"team":"red"}"#, "");
+        history.delete("core/pods/default/a");
+        pod(&mut history, "b", "", "");
+        history.flags(check, "only 1 were requested and 0 lost");
     }
 }

@@ -1,17 +1,13 @@
 //! C43: a connection to a Service reaches an endpoint that the Service had a short time ago, or still has.
 
-use super::c32_endpoints_converge::{SERVICE_NAME, is_ready_endpoint};
+use super::c32_endpoints_converge::{SERVICE_NAME, SLICES, is_draining_endpoint, is_ready_endpoint};
 use super::facts::{Timeline, node_number, pod_node};
 use super::knowledge::Knowledge;
 use super::objects::Slice;
 use super::{Object, World};
 use crate::findings::Findings;
-use api::discovery::v1::Endpoint;
 use record::{Callee, Guarantee, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
-
-/// Registry prefix of EndpointSlices.
-const SLICES: &str = "/registry/discovery.k8s.io/endpointslices/";
 
 /// Judges all calls to Services by name. The pod that answers must have been an endpoint, ready or terminating, at some
 /// time between the last one up to which the client's host knew every change and the end of the call: see [`Knowledge`].
@@ -83,13 +79,11 @@ fn slices_of_services<'a>(timeline: &Timeline<'a>) -> BTreeMap<String, BTreeSet<
 /// Returns the UIDs of the pods in a slice to which connections may go. Those that terminate serve if there are no
 /// others.
 fn serving(slice: &Slice) -> impl Iterator<Item = &str> {
-    let serves = |endpoint: &&std::rc::Rc<Endpoint>| {
-        let conditions = endpoint.conditions.as_ref();
-        let terminates = conditions.and_then(|conditions| conditions.terminating) == Some(true);
-        let still = conditions.and_then(|conditions| conditions.serving).unwrap_or(true);
-        is_ready_endpoint(endpoint) || (terminates && still)
-    };
-    slice.endpoints.iter().filter(serves).filter_map(|endpoint| endpoint.target_ref.as_ref()?.uid.as_deref())
+    slice
+        .endpoints
+        .iter()
+        .filter(|it| is_ready_endpoint(it) || is_draining_endpoint(it))
+        .filter_map(|endpoint| endpoint.target_ref.as_ref()?.uid.as_deref())
 }
 
 #[cfg(test)]

@@ -36,7 +36,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         .filter_map(|it| it.node())
         .filter(|it| node_is_ready(it) && !is_cordoned(it) && taints(it).is_empty())
         .collect();
-    if nodes.len() < world.cluster.nodes as usize || ended_ns < world.quiet_ns + CONVERGE_NS {
+    if nodes.len() < last(NODES).count().max(world.cluster.nodes as usize) || ended_ns < world.quiet_ns + CONVERGE_NS {
         return findings.verdict();
     }
     let recent = world.commits.iter().filter(|it| it.at_ns + CONVERGE_NS > ended_ns && (it.creates() || it.removes()));
@@ -91,9 +91,12 @@ fn judge_timers(world: &World<'_>, findings: &mut Findings) {
         let before = recent.filter_map(|commit| commit.old.as_deref()?.excerpt());
         before.chain(last(JOBS).map(|(_, job)| job)).any(is_running)
     };
+    if world.quiet_ns + TICK_NS + ELECTED_NS > ended_ns {
+        return;
+    }
     for (commit, cron) in last(CRON_JOBS).filter(|(_, cron)| cron.spec.as_ref().is_some_and(|spec| !spec.suspend)) {
         findings.tested(1);
-        if world.quiet_ns + TICK_NS + ELECTED_NS <= ended_ns && !is_busy(cron.uid()) {
+        if !is_busy(cron.uid()) {
             findings.violated(ended_ns, format!("{} has missed its last tick", commit.key));
         }
     }
@@ -108,7 +111,8 @@ fn has_arrived(prefix: &str, workload: &Parts<Excerpt>, spec: &Spec, pods: &[&Po
     let template = spec.template.spec.as_ref();
     let (mut wanted, mut found): (Vec<String>, Vec<&str>) = match prefix {
         STATEFUL_SETS => {
-            let names = (0..spec.replicas).map(|ordinal| format!("{}-{ordinal}", workload.name()));
+            let start = i64::from(spec.ordinals.start.unwrap_or(0));
+            let names = (start..start + spec.replicas).map(|ordinal| format!("{}-{ordinal}", workload.name()));
             (names.collect(), pods.iter().map(|pod| pod.name()).collect())
         }
         DAEMON_SETS => {
@@ -121,8 +125,9 @@ fn has_arrived(prefix: &str, workload: &Parts<Excerpt>, spec: &Spec, pods: &[&Po
     };
     wanted.sort();
     found.sort_unstable();
-    wanted == found
-        && pods.iter().all(|pod| is_active(pod) && is_ready(pod) && images(pod.spec.as_deref()) == images(template))
+    let is_manual = spec.update_strategy.type_.as_deref() == Some("OnDelete");
+    let is_current = |pod: &Pod| is_manual || images(pod.spec.as_deref()) == images(template);
+    wanted == found && pods.iter().all(|pod| is_active(pod) && is_ready(pod) && is_current(pod))
 }
 
 #[cfg(test)]
@@ -171,6 +176,9 @@ mod tests {
         };
         finishes(550, Some(2)).passes(check, Guarantee::C55, 1);
         finishes(500, None).flags(check, "has missed its last tick");
+        let mut short = finishes(500, None);
+        short.record.healed_ns = 530 * SECOND_NS;
+        short.passes(check, Guarantee::C55, 0);
         finishes(500, Some(2)).flags(check, "has outlived its time to live");
     }
 }

@@ -25,6 +25,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     let knowledge = Knowledge::new(world, |_| false, std::iter::empty());
     let choosy: Vec<&PodLife<'_>> = lives.iter().filter(|life| is_choosy(life.born().pod)).collect();
     let all: Vec<&PodLife<'_>> = lives.iter().collect();
+    let is_calm = world.record.strikes.iter().all(|strike| strike.members.is_empty());
     for life in lives {
         preemption(life, lives, &mut findings);
         nomination(life, &mut findings);
@@ -38,7 +39,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         let decided_ns = if has_claims { born.at_ns } else { bound.at_ns };
         let (known, _) = world.revisions(knowledge.known_ns(decided_ns.saturating_sub(world.sample_ns())), 0);
         let others = if is_choosy(born.pod) { &all } else { &choosy };
-        let binding = Binding { life, bound, known, timeline, others };
+        let binding = Binding { life, bound, known, is_calm, timeline, others };
         findings.tested(1);
         if let Some(why) = binding.obstacle() {
             let (key, node, revision) = (life.key, pod_node(bound.pod), bound.revision);
@@ -132,6 +133,8 @@ struct Binding<'a> {
     bound: Version<'a>,
     /// Revision up to which the scheduler knew every change.
     known: i64,
+    /// True if nothing strikes the control plane, so that a binding under way ends on the node that the scheduler has counted.
+    is_calm: bool,
     timeline: &'a Timeline<'a>,
     /// The pods that can stand in its way.
     others: &'a [&'a PodLife<'a>],
@@ -193,7 +196,11 @@ impl<'a> Binding<'a> {
         let others = self.others.iter().filter(|life| life.uid != self.life.uid);
         let counted = others.filter(|life| self.known_versions(life).any(&counts));
         counted
-            .map(|life| life.first(is_bound).filter(|it| it.revision < self.bound.revision).map(|it| pod_node(it.pod)))
+            .map(|life| {
+                life.first(is_bound)
+                    .filter(|it| self.is_calm || it.revision < self.bound.revision)
+                    .map(|it| pod_node(it.pod))
+            })
             .collect()
     }
 

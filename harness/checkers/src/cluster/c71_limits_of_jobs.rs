@@ -101,6 +101,8 @@ impl<'a> Job<'a> {
             format!("for index {}, which has succeeded or has a pod", identity(pod))
         } else if spec.completions.is_some_and(|wanted| others.len() + self.successes.len() >= wanted) {
             format!("although {} pods and {} successes are enough", others.len(), self.successes.len())
+        } else if self.object.status.as_ref().is_some_and(|status| status.succeeded >= spec.successes_needed()) {
+            "although its Job had counted enough successes".to_owned()
         } else if failed > spec.backoff_limit {
             format!("after {failed} failures, with a backoff limit of {}", spec.backoff_limit)
         } else {
@@ -129,7 +131,7 @@ impl<'a> Job<'a> {
             Some(format!("counts {} failures, but had {failures}", status.failed))
         } else if has_exceeded && failures <= spec.backoff_limit && !self.has_restarts {
             Some(format!("has failed after {failures} failures, with a backoff limit of {}", spec.backoff_limit))
-        } else if self.object.has_condition("Complete") && status.succeeded < spec.completions.unwrap_or(1) {
+        } else if self.object.has_condition("Complete") && status.succeeded < spec.successes_needed() {
             Some(format!("is complete after only {} successes", status.succeeded))
         } else {
             self.pods

@@ -2,8 +2,9 @@
 //!
 //! A component that writes from a stale copy of an object breaks one of the two.
 
+use super::documents::account_of_token;
 use super::facts::{is_cordoned, taints};
-use super::workloads::{is_foreign, is_going, namespace_of, owners_of, users_name};
+use super::workloads::{is_foreign, is_going, is_spent, namespace_of, owners_of, users_name};
 use super::{Commit, Node, Object, Pod, World};
 use crate::findings::Findings;
 use api::ObjectMeta;
@@ -42,7 +43,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
 }
 
 /// Returns whether a user has created the removed object, it never had an owner, and nobody asked to delete it, its namespace or,
-/// for Endpoints, its Service. Custom objects go with their definition, and are left to C60.
+/// for Endpoints, its Service. Custom objects go with their definition, and are left to C60. A token goes with its account.
 fn is_removal_unwanted(world: &World<'_>, commit: &Commit) -> bool {
     let object = users_name(&commit.key);
     let Some((resource, name)) = object.split_once(' ') else { return false };
@@ -52,12 +53,23 @@ fn is_removal_unwanted(world: &World<'_>, commit: &Commit) -> bool {
     let earlier = world.timeline.history(&commit.key).iter().rev().skip_while(|it| it.revision >= commit.revision);
     let mut unowned = earlier.take_while(|it| it.new.as_ref().is_some_and(|new| owners_of(new.metadata()).is_empty()));
     let Some(creation) = unowned.find(|it| it.creates()) else { return false };
+    if let Some(account) = commit.old.as_deref().and_then(|old| account_of_token(&commit.key, old.metadata())) {
+        let [first, last] =
+            [*creation, commit].map(|at| world.timeline.at_revision(&account, at.revision).map(Object::uid));
+        if first.is_none() || first != last {
+            return false;
+        }
+    }
     let writes = || world.record.cluster.writes.iter();
     let created = Answer::Ok { resource_version: creation.revision };
-    let mut causes = vec![object.clone(), format!("namespaces {}", namespace_of(&commit.key).unwrap_or_default())];
+    let mut causes = vec![format!("namespaces {}", namespace_of(&commit.key).unwrap_or_default())];
     causes.extend((resource == "endpoints").then(|| format!("services {name}")));
-    writes().any(|it| it.what == "create" && it.object == object && it.outcome == created)
-        && !writes().any(|it| it.what == "delete" && it.invoked_ns <= commit.at_ns && causes.contains(&it.object))
+    let Some(create) = writes().find(|it| it.what == "create" && it.object == object && it.outcome == created) else {
+        return false;
+    };
+    // The deletion of a predecessor excuses nothing.
+    let mut deletions = writes().filter(|it| it.what == "delete" && it.invoked_ns <= commit.at_ns);
+    !deletions.any(|it| (it.object == object && !is_spent(it, create.invoked_ns)) || causes.contains(&it.object))
 }
 
 /// Returns whether an update changes a part that no component writes.
@@ -150,7 +162,6 @@ fn has_fewer_restarts(old: &Pod, new: &Pod) -> bool {
 mod tests {
     use super::*;
     use crate::cluster::history_builder::ClusterHistoryBuilder;
-    use record::UserWrite;
     use serde_json::{Value, json};
 
     fn updated(resource: &str, old: Value, new: Value) -> ClusterHistoryBuilder {
@@ -164,9 +175,7 @@ mod tests {
         let job = |generation: u32, suspend: bool| json!({"metadata": {"generation": generation}, "spec": {"suspend": suspend}});
         let asked = |generation| {
             let mut history = updated("batch/jobs", job(1, true), job(generation, false));
-            let (what, object, outcome) =
-                ("change".into(), "jobs default/a".into(), Answer::Ok { resource_version: 3 });
-            history.record.cluster.writes.push(UserWrite { invoked_ns: 0, completed_ns: 1, what, object, outcome });
+            history.asks("change", "jobs default/a");
             history
         };
         asked(2).passes(check, Guarantee::C72, 1);
@@ -194,17 +203,9 @@ mod tests {
     fn what_a_user_has_created_stays_until_somebody_deletes_it() {
         let removed = |deleted: &str| {
             let mut history = ClusterHistoryBuilder::new();
-            history.object("core/endpoints", "a", None, json!({})).delete("core/endpoints/default/a");
-            for (what, object) in [("create", "endpoints default/a"), ("delete", deleted)] {
-                let (what, object, outcome) = (what.into(), object.into(), Answer::Ok { resource_version: 2 });
-                history.record.cluster.writes.push(record::UserWrite {
-                    invoked_ns: 0,
-                    completed_ns: 0,
-                    what,
-                    object,
-                    outcome,
-                });
-            }
+            history.asks("delete", "endpoints default/a");
+            history.object("core/endpoints", "a", None, json!({})).asks("create", "endpoints default/a");
+            history.at(5).delete("core/endpoints/default/a").asks("delete", deleted);
             history
         };
         for cause in ["endpoints default/a", "services default/a", "namespaces default"] {

@@ -37,17 +37,13 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
 mod tests {
     use super::*;
     use crate::cluster::history_builder::ClusterHistoryBuilder;
-    use crate::history_builder::seconds;
-    use record::UserWrite;
     use serde_json::json;
 
     /// Returns a history in which a pod has revision 2 from 5 s on, and revision 3 from 10 s on.
     fn answered(at_s: u64, resource_version: i64) -> ClusterHistoryBuilder {
         let mut history = ClusterHistoryBuilder::new();
         history.at(5).object("core/pods", "a", None, json!({})).at(10).object("core/pods", "a", None, json!({}));
-        let (what, object, outcome) = ("label".into(), "pods default/a".into(), Answer::Ok { resource_version });
-        let at_ns = seconds(at_s);
-        history.record.cluster.writes.push(UserWrite { invoked_ns: at_ns, completed_ns: at_ns, what, object, outcome });
+        history.at(at_s).asks("label", "pods default/a").outcome = Answer::Ok { resource_version };
         history
     }
 

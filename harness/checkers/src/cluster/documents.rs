@@ -1,10 +1,10 @@
-//! Objects that checkers read as plain JSON: those that extend the API, those of the clients that use the extensions, and those
-//! that pods mount.
+//! Objects that checkers read as plain JSON: those that extend the API, those of the clients that use the extensions, those
+//! that pods mount, and the assorted ones.
 
 use super::objects::{REGISTRY, unmanaged};
 use super::{Commit, Object};
 use api::ObjectMeta;
-use record::{CUSTOM_GROUP, EXTENSIONS_NAMESPACE, MapData, READERS_NAMESPACE, Source, length_path};
+use record::{ASSORTED, CUSTOM_GROUP, EXTENSIONS_NAMESPACE, MapData, READERS_NAMESPACE, Source, length_path};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -23,7 +23,7 @@ impl Document {
     /// Parses the object at `key` if it is one that is kept whole.
     pub(crate) fn parse(key: &str, json: &str) -> Option<Self> {
         let extends = key.starts_with(DEFINITIONS) || key.starts_with(ADMISSION) || is_boat(key);
-        if !(extends || map_name(key).is_some() || is_source(key)) {
+        if !(extends || map_name(key).is_some() || is_source(key) || is_assorted(key)) {
             return None;
         }
         let json: Value = serde_json::from_str(json).ok()?;
@@ -39,9 +39,21 @@ impl Commit {
 }
 
 impl Object {
-    fn json(&self) -> Option<&Value> {
+    pub(crate) fn json(&self) -> Option<&Value> {
         if let Object::Document(document) = self { Some(&document.json) } else { None }
     }
+}
+
+/// Returns whether a key is that of an object of [`record::Habit::AssortedObjects`].
+pub(crate) fn is_assorted(key: &str) -> bool {
+    key.split('/').nth(4).is_some_and(|first| first.starts_with(ASSORTED))
+}
+
+/// Returns the key of the service account whose token the Secret at `key` holds, if it is such a Secret.
+pub(crate) fn account_of_token(key: &str, secret: &ObjectMeta) -> Option<String> {
+    let (namespace, _) = key.strip_prefix("/registry/core/secrets/")?.split_once('/')?;
+    let name = secret.annotations.as_ref()?.get("kubernetes.io/service-account.name")?;
+    Some(format!("{REGISTRY}core/serviceaccounts/{namespace}/{name}"))
 }
 
 /// Returns whether a key is that of a boat.

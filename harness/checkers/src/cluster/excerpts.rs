@@ -58,6 +58,17 @@ pub(crate) struct Spec {
     pub(crate) behavior: HorizontalPodAutoscalerBehavior,
     pub(crate) volume_name: String,
     pub(crate) claim_ref: ObjectReference,
+    pub(crate) ordinals: api::apps::v1::StatefulSetOrdinals,
+    success_policy: Option<api::batch::v1::SuccessPolicy>,
+}
+
+impl Spec {
+    /// Returns the number of successes with which a Job may be complete. The policies of trials only count them.
+    pub(crate) fn successes_needed(&self) -> usize {
+        let rules = self.success_policy.iter().flat_map(|policy| &policy.rules);
+        let counts = rules.filter_map(|rule| usize::try_from(rule.succeeded_count?).ok());
+        counts.chain(self.completions).min().unwrap_or(1)
+    }
 }
 
 #[derive(Clone, Debug, Default, Deserialize, PartialEq)]
@@ -77,6 +88,7 @@ pub(crate) struct Status {
     pub(crate) terminating: i64,
     pub(crate) succeeded: usize,
     pub(crate) failed: usize,
+    pub(crate) last_schedule_time: Option<api::Time>,
     conditions: Vec<JobCondition>,
 }
 

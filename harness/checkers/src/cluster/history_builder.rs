@@ -5,7 +5,8 @@ use crate::history_builder::seconds;
 use crate::legal::empty;
 use crate::log::Log;
 use record::{
-    Cluster, ClusterEvent, Container, Guarantee, KeyValue, Kind, Observation, Record, Strike, Verdict, WatchEvent,
+    Answer, Cluster, ClusterEvent, Container, Guarantee, KeyValue, Kind, Observation, Record, Strike, UserWrite,
+    Verdict, WatchEvent,
 };
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -97,6 +98,20 @@ impl ClusterHistoryBuilder {
         self.revision += 1;
         assert!(self.keys.remove(&key).is_some(), "{key} exists");
         self.applied(vec![WatchEvent::Delete { key, mod_revision: self.revision }])
+    }
+
+    /// Adds a successful request of a user, which takes no time.
+    pub(crate) fn asks(&mut self, what: &str, object: &str) -> &mut UserWrite {
+        let (at_ns, writes) = (seconds(self.now_s), &mut self.record.cluster.writes);
+        let outcome = Answer::Ok { resource_version: self.revision };
+        writes.push(UserWrite {
+            invoked_ns: at_ns,
+            completed_ns: at_ns,
+            what: what.into(),
+            object: object.into(),
+            outcome,
+        });
+        writes.last_mut().expect("it was just added")
     }
 
     fn applied(&mut self, events: Vec<WatchEvent>) -> &mut Self {

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! Record -> World { commits: typed objects changed by each revision; sights, calls, writes, faults, quiet_ns }
-//!        -> c8 .. c75 -> Verdict
+//!        -> c8 .. c76 -> Verdict
 //! ```
 //!
 //! Objects are taken from the store, revision by revision, and containers from the harness's own observations. The
@@ -78,6 +78,7 @@ mod c72_changes_of_objects;
 mod c73_answers_to_writes;
 mod c74_reads_and_watches;
 mod c75_conditional_writes;
+mod c76_derived_objects;
 mod c8_caches_converge;
 mod constraints;
 mod documents;
@@ -231,6 +232,7 @@ fn verdicts(world: &World<'_>) -> Vec<Verdict> {
         c73_answers_to_writes::check,
         c74_reads_and_watches::check,
         c75_conditional_writes::check,
+        c76_derived_objects::check,
     ];
     let verdicts = checks.iter().map(|check| check(world));
     if world.record.config.tests.is_none() {

@@ -1,6 +1,6 @@
 //! The history of objects: the changes of each revision, parsed once.
 
-use super::documents::Document;
+use super::documents::{Document, is_assorted};
 use super::excerpts::{self, Excerpt};
 use super::facts::{controller_uid, pod_node};
 use crate::log::Log;
@@ -451,9 +451,9 @@ impl Object {
             "networkpolicies" => read!(Parts, NetworkPolicy),
             "leases" => read!(Parts, Lease),
             "roles" => Role::of_namespace(json).map(Object::Role),
-            "clusterroles" => Role::of_cluster(json).map(Object::Role),
+            "clusterroles" if !is_assorted(key) => Role::of_cluster(json).map(Object::Role),
             "rolebindings" => RoleBinding::parse(json).map(Object::RoleBinding),
-            "resourcequotas" => Quota::parse(json).map(Object::Quota),
+            "resourcequotas" if !is_assorted(key) => Quota::parse(json).map(Object::Quota),
             other if excerpts::RESOURCES.contains(&other) => read!(Parts, Excerpt),
             _ => Document::parse(key, json).map(Object::Document),
         };

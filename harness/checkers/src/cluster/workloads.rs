@@ -9,7 +9,7 @@ use api::meta::v1::OwnerReference;
 use api::resource::{self, Resource};
 use api::{IntOrString, ObjectMeta};
 use faults::Ns;
-use record::{Answer, CONVERGE_NS};
+use record::{Answer, CONVERGE_NS, FORCE_DELETE, UserWrite};
 use std::collections::BTreeMap;
 
 /// Registry prefix of Services.
@@ -299,6 +299,35 @@ impl World<'_> {
         });
         effective.filter(|write| what.contains(&write.what.as_str()) && write.object == object).count()
     }
+
+    /// Returns whether a user may have deleted or evicted the object that a commit changes, by its name or by one of its labels.
+    pub(crate) fn is_deleted_by_user(&self, commit: &Commit) -> bool {
+        let name = users_name(&commit.key);
+        let mut history = self.timeline.history(&commit.key).iter();
+        let born_ns = history.rfind(|it| it.revision < commit.revision && it.creates()).map_or(0, |it| it.since_ns);
+        let selects = |object: &str| {
+            let (key, value) = object.strip_prefix(name.split_inclusive('/').next()?)?.split_once('=')?;
+            Some(commit.old.as_deref()?.metadata().labels.as_ref()?.get(key)? == value)
+        };
+        let writes = self
+            .record
+            .cluster
+            .writes
+            .iter()
+            .filter(|it| it.invoked_ns <= commit.at_ns && !is_spent(it, born_ns.saturating_sub(1)));
+        writes.filter(|write| ["delete", "evict", FORCE_DELETE].contains(&write.what.as_str())).any(|write| {
+            // The deletion of a collection that fails may still have deleted some objects.
+            (write.object == name && !matches!(write.outcome, Answer::Refused { .. }))
+                || selects(&write.object) == Some(true)
+        })
+    }
+}
+
+/// Returns whether a request can have no effect after this time. A slow one may have been sent twice, and its first attempt may
+/// still be on its way.
+pub(crate) fn is_spent(write: &UserWrite, at_ns: Ns) -> bool {
+    let is_answered = !matches!(write.outcome, Answer::Unknown { .. });
+    is_answered && write.completed_ns <= at_ns && write.completed_ns - write.invoked_ns < SECOND_NS
 }
 
 /// Returns the longest time that a ready pod takes to become available. It counts from a time on the clock of the pod's node.

@@ -21,7 +21,7 @@ pub(super) fn routine(random: &mut Random) -> Routine {
     let mut pod = plain();
     let rule = one_of(random, &[spread, repel]);
     rule(&mut pod, "yellow", one_of(random, &TOPOLOGIES));
-    let set = json!({"replicas": 3, "selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": pod}});
+    let set = json!({"replicas": random.range(2..5), "selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": pod}});
     Routine { first: vec![create("replicasets", "yellow", &set)], action, pause_ms: 200..3_000, last: Vec::new() }
 }
 

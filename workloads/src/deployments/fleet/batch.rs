@@ -55,6 +55,10 @@ fn job(random: &mut Random) -> Value {
             job["podFailurePolicy"] = json!({"rules": [on_disruption, on_code]});
             job["podReplacementPolicy"] = "Failed".into();
         }
+        2 => job["successPolicy"] = json!({"rules": [{"succeededCount": 1}]}),
+        // The pods share a queue, and the first success says that it is empty.
+        3 if !is_indexed => job["completions"] = Value::Null,
+        3 => (job["backoffLimitPerIndex"], job["maxFailedIndexes"]) = (0.into(), random.below(2).into()),
         _ => {}
     }
     job

@@ -51,7 +51,8 @@ fn draw_service(random: &mut Random) -> Value {
 fn draw_pod(name: &str, random: &mut Random) -> ApiWrite {
     let mut container = draining(one_of(random, &["hollow/web:1", "hollow/web:1", "hollow/web:1", "hollow/job:1"]));
     // Pods whose named ports differ are in different slices.
-    container["ports"] = json!([{"name": "http", "containerPort": one_of(random, &[POD_PORT, POD_PORT + 1])}]);
+    let port = one_of(random, &["http", "http", "http", "web"]);
+    container["ports"] = json!([{"name": port, "containerPort": one_of(random, &[POD_PORT, POD_PORT + 1])}]);
     let spec = json!({
         "restartPolicy": "OnFailure",
         "terminationGracePeriodSeconds": 3,

@@ -1,11 +1,14 @@
 //! The owners of workloads other than Deployments. Each is a [`Routine`], and one loop follows them all.
 
+mod absent_nodes;
 mod affinities;
+mod assorted;
 mod batch;
 mod configuration;
 mod edits;
 mod fronts;
 mod sets;
+mod slices;
 mod volumes;
 
 use super::Setting;
@@ -59,6 +62,9 @@ pub(super) fn owners(setting: &Setting) -> Vec<JoinHandle<()>> {
         (Habit::EditedPods, edits::routine(random)),
         (Habit::StatefulSets, sets::before_its_class()),
         (Habit::ChangingServices, fronts::routine(random)),
+        (Habit::ChangingServices, slices::routine()),
+        (Habit::LateNodes, absent_nodes::routine(random)),
+        (Habit::AssortedObjects, assorted::routine()),
     ];
     let is_on = |habit: Habit| setting.has(habit) && (habit != Habit::Disks || setting.has_disks);
     let chosen = (1..).zip(routines).filter(|(_, (habit, _))| is_on(*habit));
