@@ -1,6 +1,7 @@
 //! A part of C25: an eviction leaves as many ready pods as the spec of its budget demands, whatever the budget's status
 //! says.
 
+use super::excerpts::STATEFUL_SETS;
 use super::facts::{PODS, Timeline, condition, controller_uid, is_active, is_ready};
 use super::knowledge::Knowledge;
 use super::workloads::{controller_of, deployment_size, set_size};
@@ -10,8 +11,12 @@ use api::selector;
 use std::collections::BTreeMap;
 
 /// Registry prefixes of the objects that say how many pods there should be.
-const SETS: &str = "/registry/apps/replicasets/";
-const DEPLOYMENTS: &str = "/registry/apps/deployments/";
+const OWNERS: [&str; 4] = [
+    "/registry/apps/replicasets/",
+    "/registry/apps/deployments/",
+    STATEFUL_SETS,
+    "/registry/core/replicationcontrollers/",
+];
 
 /// Returns why the spec of `budget` forbids the eviction of a ready pod by `commit`, if it does.
 ///
@@ -23,7 +28,7 @@ pub(crate) fn breach(world: &World<'_>, commit: &Commit, budget: &Budget) -> Opt
     let (known, _) = world.revisions(knowledge.known_ns(commit.since_ns), commit.at_ns);
     let namespace = budget.namespace();
     let of = |prefix: &str| format!("{prefix}{namespace}/");
-    let (pods, sets, deployments) = (of(PODS), of(SETS), of(DEPLOYMENTS));
+    let (pods, owners) = (of(PODS), OWNERS.map(of));
     let times = |prefixes: &[&String]| {
         let keys = prefixes.iter().flat_map(|prefix| world.timeline.below(prefix)).flat_map(|(_, history)| history);
         let changes = keys.map(|commit| commit.revision).filter(|it| (known + 1..commit.revision).contains(it));
@@ -36,7 +41,7 @@ pub(crate) fn breach(world: &World<'_>, commit: &Commit, budget: &Budget) -> Opt
         return None;
     }
     let most = times(&[&pods]).into_iter().map(healthy).max()?;
-    let least = times(&[&pods, &sets, &deployments]).into_iter().filter_map(wanted).min();
+    let least = times(&owners.iter().chain([&pods]).collect::<Vec<_>>()).into_iter().filter_map(wanted).min();
     match least {
         Some(least) if most > least => None,
         Some(least) => Some(format!("at most {most} pods were ready before, and the budget demands {least}")),
@@ -92,21 +97,43 @@ fn demanded(timeline: &Timeline<'_>, pods: &str, budget: &Budget, revision: i64)
 /// Returns the number of pods that the owners of a budget's pods want.
 fn wanted(timeline: &Timeline<'_>, pods: &str, budget: &Budget, revision: i64) -> Option<i64> {
     let mut sizes: BTreeMap<&str, i64> = BTreeMap::new();
-    let with_uid = |prefix: &str, uid: &str| {
-        let below = format!("{prefix}{}/", budget.namespace());
-        let keys: Vec<&str> = timeline.below(&below).map(|(key, _)| key).collect();
-        keys.into_iter().filter_map(|key| timeline.at_revision(key, revision)).find(|object| object.uid() == uid)
+    let prefixes = OWNERS.map(|prefix| format!("{prefix}{}/", budget.namespace()));
+    let with_uid = |uid: &str| {
+        let keys = prefixes.iter().flat_map(|prefix| timeline.below(prefix));
+        keys.filter_map(|(key, _)| timeline.at_revision(key, revision)).find(|object| object.uid() == uid)
     };
     for (_, pod) in pods_of(timeline, pods, budget, revision) {
         let Some(uid) = controller_uid(pod) else { continue };
-        let Object::ReplicaSet(set) = with_uid(SETS, uid)? else { return None };
-        match controller_of(&set.metadata) {
-            None => sizes.insert(set.uid(), set_size(set)),
-            Some(uid) => {
-                let Object::Deployment(deployment) = with_uid(DEPLOYMENTS, uid)? else { return None };
-                sizes.insert(deployment.uid(), deployment.spec.as_ref().map_or(1, |spec| deployment_size(spec)))
-            }
+        let owner = with_uid(uid)?;
+        let owner = controller_of(owner.metadata()).map_or(Some(owner), with_uid)?;
+        let size = match owner {
+            Object::ReplicaSet(set) => set_size(set),
+            Object::Deployment(deployment) => deployment.spec.as_ref().map_or(1, |spec| deployment_size(spec)),
+            Object::Excerpt(set) => set.spec.as_ref()?.replicas,
+            other => other.json()?["spec"]["replicas"].as_i64()?,
         };
+        sizes.insert(owner.uid(), size);
     }
     Some(sizes.into_values().sum())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::history_builder::ClusterHistoryBuilder;
+    use super::*;
+
+    #[test]
+    fn stateful_sets_and_replication_controllers_have_sizes_too() {
+        for resource in ["apps/statefulsets", "core/replicationcontrollers"] {
+            let mut history = ClusterHistoryBuilder::new();
+            let pod = r#"{"metadata":{"ownerReferences":[{"apiVersion":"v1","kind":"K","name":"o","uid":"o","controller":true}]}}"#;
+            let budget = r#"{"metadata":{"namespace":"assorted"},"spec":{"selector":{},"maxUnavailable":1}}"#;
+            history.put(&format!("{resource}/assorted/o"), r#"{"metadata":{"uid":"o"},"spec":{"replicas":3}}"#);
+            history.put("core/pods/assorted/p", pod).put("policy/poddisruptionbudgets/assorted/b", budget);
+            history.read(|world| {
+                let Some(Object::Budget(budget)) = world.commits[2].new.as_deref() else { panic!("no budget") };
+                assert_eq!(demanded(&world.timeline, PODS, budget, 4), Some(2));
+            });
+        }
+    }
 }

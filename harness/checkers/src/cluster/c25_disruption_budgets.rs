@@ -106,7 +106,12 @@ fn removals(
         let since_ns = noted.get(&(&*commit.key, (*name).clone())).copied().unwrap_or(0);
         let slack_ns = (world.sample_ns() + ROUNDING_NS).saturating_add(skew_ns(world.record, commit.at_ns));
         let age_ns = commit.at_ns.saturating_sub(since_ns).saturating_add(slack_ns);
-        if age_ns < NOTED_NS {
+        // A StatefulSet gives the name to the next pod.
+        let is_successor = timeline
+            .history(&key)
+            .iter()
+            .any(|it| it.removes() && it.at_ns >= since_ns && it.revision < commit.revision);
+        if age_ns < NOTED_NS && !is_successor {
             let text = format!(
                 "{}: revision {} no longer lists {} as disrupted, after {} s and although the pod is not terminating",
                 commit.key,
