@@ -65,8 +65,12 @@ fn is_only_counted(resource: &Resource) -> bool {
 
 /// Returns whether the limits of a quota's spec are those that admission enforces.
 fn is_enforced(quota: &ResourceQuota) -> bool {
-    let hard = quota::parse(quota.spec.as_ref().and_then(|spec| spec.hard.as_ref()));
-    quota.status.as_ref().is_some_and(|status| status.used.is_some()) && quota::enforced(quota) == hard
+    quota.status.as_ref().is_some_and(|status| status.used.is_some()) && has_current_limits(quota)
+}
+
+/// Returns whether the status has the limits of the spec. It may lack a usage, because an empty one is not stored.
+fn has_current_limits(quota: &ResourceQuota) -> bool {
+    quota::enforced(quota) == quota::parse(quota.spec.as_ref().and_then(|spec| spec.hard.as_ref()))
 }
 
 /// Returns whether admission knows a limit for a resource.
@@ -185,7 +189,7 @@ fn plan(quota: &ResourceQuota, counted: &Amounts) -> Plan {
     let mut used = before.clone();
     used.extend(counted.clone());
     used.retain(|name, _| hard.contains_key(name) && is_in_status(quota, name));
-    if is_enforced(quota) && used == before {
+    if has_current_limits(quota) && used == before {
         return Plan::nothing();
     }
     let status = ResourceQuotaStatus { hard: Some(hard), used: Some(quota::texts(&used)) };

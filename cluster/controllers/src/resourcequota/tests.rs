@@ -128,3 +128,13 @@ fn only_what_can_free_something_leads_to_a_recount() {
     fake.put(pod("x"));
     assert_eq!(keys(&fake, &running), 1);
 }
+
+#[test]
+fn a_quota_with_nothing_to_count_is_not_written_again() {
+    let unknown = json!({"hard": {"count/widgets.example.com": "1"}});
+    for fields in [json!({}), json!({"spec": unknown, "status": unknown})] {
+        let mut fake = Fake::new();
+        fake.put(object::<ResourceQuota>("q", fields));
+        assert!(look(&fake.caches, fake.now).writes.is_empty());
+    }
+}
