@@ -2,7 +2,7 @@
 
 use super::facts::{
     NODES, PodLife, SECOND_NS, Version, deletion_grace_ns, grace_ns, is_active, is_sidecar, is_terminating, node_name,
-    pod_node,
+    pod_node, taints,
 };
 use super::runs::{Run, instances};
 use super::workloads::{BACKOFF_NS, has_foreign_finalizer, images_exist};
@@ -205,6 +205,20 @@ fn driver_answers_ns(world: &World<'_>, pod: &Pod) -> Ns {
     if may_have_disk { world.record.healed_ns } else { 0 }
 }
 
+/// Returns the time from which a node without an agent lets go of a deleted pod: once it is out of service, or has been removed.
+fn node_releases_ns(world: &World<'_>, life: &PodLife<'_>) -> Ns {
+    let (pod, until_ns) = (life.last().pod, life.until_ns(world));
+    if world.node_of(pod).is_some() {
+        return 0;
+    }
+    let history = world.timeline.history(&format!("{NODES}{}", pod_node(pod)));
+    history.iter().rfind(|commit| commit.at_ns <= until_ns).map_or(0, |last| match last.nodes().1 {
+        None => last.at_ns + COLLECTION_NS,
+        Some(node) if taints(node).iter().any(|taint| taint.key.ends_with("/out-of-service")) => last.at_ns,
+        Some(_) => until_ns,
+    })
+}
+
 /// Judges how long a pod was terminating after its grace period.
 fn terminating(world: &World<'_>, life: &PodLife<'_>, findings: &mut Findings) {
     let Some(deleted) = life.first(is_terminating) else { return };
@@ -217,6 +231,7 @@ fn terminating(world: &World<'_>, life: &PodLife<'_>, findings: &mut Findings) {
     let has_node = world.timeline.at_time(&format!("{NODES}{node}"), free.at_ns).is_some();
     let extra_ns = if has_node || node.is_empty() { 0 } else { COLLECTION_NS };
     let from_ns = free.at_ns.max(deleted.at_ns + deletion_grace_ns(last.pod).unwrap_or(0)) + extra_ns;
+    let from_ns = from_ns.max(node_releases_ns(world, life));
     let until_ns = life.until_ns(world);
     let calm_ns = world.troubles.longest_calm_ns(
         world.node_of(last.pod),
@@ -347,5 +362,17 @@ mod tests {
         let mut history = running();
         put(history.at(200), &format!(r#"{DELETED},"finalizers":["example.com/x"]"#), "Running");
         history.at(203).exits(0, "uid-a", "web", "c1", 0).passes(check, Guarantee::C48, 2);
+    }
+
+    #[test]
+    fn a_node_without_an_agent_holds_a_pod_until_it_is_out_of_service_or_removed() {
+        let mut history = ClusterHistoryBuilder::new();
+        let text = pod("a", "uid-a", r#""nodeName":"absent""#, "")
+            .replace(r#""uid":"uid-a""#, &format!(r#""uid":"uid-a"{DELETED}"#));
+        history.put("core/nodes/absent", r#"{"metadata":{}}"#).put(KEY, &text).passes(check, Guarantee::C48, 1);
+        let given_up =
+            r#"{"metadata":{},"spec":{"taints":[{"key":"node.kubernetes.io/out-of-service","effect":"NoExecute"}]}}"#;
+        history.at(200).put("core/nodes/absent", given_up).flags(check, "nothing held it from 200 s on");
+        history.at(300).delete("core/nodes/absent").flags(check, "nothing held it from 360 s on");
     }
 }
