@@ -233,7 +233,8 @@ kinds! {
     ContainerRuntime = 45: "container-runtime", Container, Nodes, OnlyA, Runtime, false,
         Draw::container_runtime,
         FaultAction::Containers {
-            fault: ContainerFault::RuntimeDown | ContainerFault::RuntimeMute | ContainerFault::RuntimeLate(_) | ContainerFault::RuntimeFlaky,
+            fault: ContainerFault::RuntimeDown | ContainerFault::RuntimeMute | ContainerFault::RuntimeLate(_)
+                | ContainerFault::RuntimeFlaky,
             ..
         },
     ApiServer = 51: "api-server", Process, Nodes, OnlyA, Never, false,

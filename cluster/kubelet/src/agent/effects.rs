@@ -51,7 +51,7 @@ pub(super) struct Tools {
 #[derive(Clone, Debug)]
 pub(crate) struct Outcome {
     pub(super) left: StepResult,
-    /// The id of the container that was started, and whether its postStart hook has to run.
+    /// The id of the container that was asked to start, and whether its postStart hook has to run.
     pub(super) started: Option<(String, bool)>,
     /// The runtime's listing of the pod after the step.
     pub(super) listed: Listed,

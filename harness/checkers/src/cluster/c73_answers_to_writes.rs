@@ -37,13 +37,16 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
 mod tests {
     use super::*;
     use crate::cluster::history_builder::ClusterHistoryBuilder;
+    use crate::history_builder::seconds;
     use serde_json::json;
 
     /// Returns a history in which a pod has revision 2 from 5 s on, and revision 3 from 10 s on.
     fn answered(at_s: u64, resource_version: i64) -> ClusterHistoryBuilder {
         let mut history = ClusterHistoryBuilder::new();
         history.at(5).object("core/pods", "a", None, json!({})).at(10).object("core/pods", "a", None, json!({}));
-        history.at(at_s).asks("label", "pods default/a").outcome = Answer::Ok { resource_version };
+        let write = history.asks("label", "pods default/a");
+        (write.invoked_ns, write.completed_ns) = (seconds(at_s), seconds(at_s));
+        write.outcome = Answer::Ok { resource_version };
         history
     }
 
