@@ -26,8 +26,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     if ended_ns < world.quiet_ns + CONVERGE_NS {
         return findings.verdict();
     }
-    let recent = world.commits.iter().rev().take_while(|commit| commit.at_ns + STILL_NS > ended_ns);
-    let moving: BTreeSet<&str> = recent.filter_map(|it| Some(it.pods().1.or(it.pods().0)?.namespace())).collect();
+    let moving = moving_namespaces(world);
     let last = |prefix| timeline.below(prefix).filter_map(|(key, _)| Some((key, timeline.at_end(key)?)));
     let end = End {
         pods: last(PODS).filter_map(|(_, it)| it.pod()).collect(),
@@ -54,6 +53,12 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         }
     }
     findings.verdict()
+}
+
+/// Returns the namespaces in which a pod has changed within the last [`STILL_NS`] of the trial.
+pub(super) fn moving_namespaces<'a>(world: &World<'a>) -> BTreeSet<&'a str> {
+    let recent = world.commits.iter().rev().take_while(|commit| commit.at_ns + STILL_NS > world.record.ended_ns);
+    recent.filter_map(|it| Some(it.pods().1.or(it.pods().0)?.namespace())).collect()
 }
 
 /// The objects at the end of a trial.

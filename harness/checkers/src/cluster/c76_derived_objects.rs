@@ -1,28 +1,24 @@
 //! C76: what the small controllers derive from other objects comes to match them.
 
+use super::c67_statuses_of_workloads::moving_namespaces;
 use super::documents::{account_of_token, is_assorted, items, text};
-use super::facts::{PODS, SECOND_NS, controller_uid, is_active, is_terminal};
+use super::facts::{controller_uid, is_active, is_terminal};
 use super::objects::REGISTRY;
 use super::workloads::{NAMESPACES, is_going};
 use super::{Object, Pod, World};
 use crate::findings::Findings;
-use faults::Ns;
 use record::{ASSORTED, CONVERGE_NS, Guarantee, Verdict};
 use serde_json::Value;
 use std::collections::BTreeSet;
-
-/// Time for which no assorted pod must have changed. An eviction can come at any time.
-const STILL_NS: Ns = 10 * SECOND_NS;
 
 /// Checks the objects of [`record::Habit::AssortedObjects`] at the end of a trial, if the quiet phase has lasted for
 /// [`CONVERGE_NS`]: those that every namespace has, aggregated roles, tokens, ReplicationControllers and quotas.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C76);
-    let (timeline, ended_ns, pods) = (&world.timeline, world.record.ended_ns, format!("{PODS}{ASSORTED}/"));
-    let mut recent = world.commits.iter().rev().take_while(|commit| commit.at_ns + STILL_NS > ended_ns);
+    let (timeline, ended_ns) = (&world.timeline, world.record.ended_ns);
     if ended_ns < world.quiet_ns + CONVERGE_NS
         || timeline.at_end(&format!("{NAMESPACES}{ASSORTED}")).is_none()
-        || recent.any(|commit| commit.key.starts_with(&pods))
+        || moving_namespaces(world).contains(ASSORTED)
     {
         return findings.verdict();
     }
