@@ -62,7 +62,7 @@ pub enum Informer {
     ControllersConfigMaps,
     ControllersEndpoints,
     ControllersAccounts,
-    /// That of the custom kind which the users of trials define.
+    /// The informer of the custom kind that the users of trials define.
     ControllersCustomObjects,
     SchedulerClaims,
     SchedulerVolumes,

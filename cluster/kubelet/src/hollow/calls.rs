@@ -14,7 +14,7 @@ const CALL_LIMIT: Duration = Duration::from_secs(5);
 /// Longest delay of a flaky call: enough for other calls to overtake it.
 const LONGEST_DELAY: Duration = Duration::from_secs(2);
 
-/// What happens to one call.
+/// The outcome of one call under faults.
 #[derive(Clone, Copy)]
 enum Fate {
     Answered,
