@@ -53,6 +53,12 @@ fn is_bound(pod: &Pod) -> bool {
     !pod_node(pod).is_empty()
 }
 
+/// Compares the labels of two versions of a pod, except for the zone and region, which its binding adds.
+fn has_same_labels(one: &Pod, other: &Pod) -> bool {
+    let is_own = |(key, _): &(&String, &String)| !key.starts_with("topology.kubernetes.io/");
+    one.labels().iter().filter(is_own).eq(other.labels().iter().filter(is_own))
+}
+
 fn preemption(victim: &PodLife<'_>, lives: &[PodLife<'_>], findings: &mut Findings) {
     let is_preempted = |pod: &Pod| {
         condition(pod, "DisruptionTarget").is_some_and(|it| it.reason.as_deref() == Some("PreemptionByScheduler"))
@@ -153,7 +159,8 @@ impl<'a> Binding<'a> {
         }
         let node = self.lasting_node(pod_node(pod))?;
         // The scheduler may have known older labels.
-        let has_kept_labels = self.life.versions.iter().all(|it| it.pod.labels() == pod.labels());
+        let has_kept_labels =
+            self.life.versions.iter().all(|it| it.revision > self.bound.revision || has_same_labels(it.pod, pod));
         has_kept_labels.then(|| self.conflict(node).or_else(|| self.lone(node)).or_else(|| self.skew(node)))?
     }
 
@@ -184,8 +191,7 @@ impl<'a> Binding<'a> {
     fn certain(&self) -> impl Iterator<Item = (&'a Pod, &'a Node)> {
         self.others.iter().filter(|life| life.uid != self.life.uid).filter_map(|life| {
             let pod = life.at(self.bound.revision).filter(|pod| is_bound(pod) && !is_terminal(pod))?;
-            let is_plain =
-                !is_bound(life.born().pod) && self.known_versions(life).all(|it| it.labels() == pod.labels());
+            let is_plain = !is_bound(life.born().pod) && self.known_versions(life).all(|it| has_same_labels(it, pod));
             Some((pod, self.lasting_node(pod_node(pod)).filter(|_| is_plain)?))
         })
     }
@@ -270,6 +276,7 @@ mod tests {
             let mut pod = json!({"metadata": {"labels": {"team": "red"}}, "spec": spec});
             history.object("core/pods", &format!("p{number}"), None, pod.clone());
             pod["spec"]["nodeName"] = json!(node);
+            pod["metadata"]["labels"]["topology.kubernetes.io/zone"] = json!("a");
             history.object("core/pods", &format!("p{number}"), None, pod);
         }
         history
