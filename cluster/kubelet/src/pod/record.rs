@@ -376,6 +376,9 @@ impl Facts {
                 self.noticed.entry(key).or_insert_with(|| now.monotonic.saturating_sub(ago));
             }
         }
+        // A start that got no answer has happened after all.
+        let runs = |name: &String| listing.containers.iter().any(|it| it.name == *name && is_running(it));
+        self.failures.retain(|name, failure| failure.kind != FailureKind::Run || !runs(name));
         let lives = |id: &String| listing.containers.iter().any(|it| it.id == *id && is_running(it));
         self.stopping.retain(|id, _| lives(id));
         self.hooks.retain(|id, _| listing.containers.iter().any(|it| it.id == *id && may_run(it)));

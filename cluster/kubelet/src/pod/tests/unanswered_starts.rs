@@ -1,7 +1,7 @@
 //! Starts that got no answer: their containers are created, and may run at any later time.
 
 use super::*;
-use crate::pod::Hook;
+use crate::pod::{Failure, FailureKind, Hook};
 
 /// Makes the latest container one that has not started. Returns its former state.
 fn hold_back(life: &mut Model) -> ContainerState {
@@ -51,6 +51,20 @@ fn a_container_that_starts_late_gets_its_hook_once() {
     assert!(life.facts.begin_hooks(&life.listing).is_empty());
     life.listing.containers[0].state = running;
     assert_eq!([(); 2].map(|()| life.facts.begin_hooks(&life.listing).len()), [1, 0]);
+}
+
+#[test]
+fn the_error_of_a_start_is_forgotten_when_its_container_runs() {
+    let mut life = Model::new("Always: a");
+    life.settle();
+    let running = hold_back(&mut life);
+    let failure = Failure { kind: FailureKind::Run, message: "no answer".to_owned(), count: 1, at: Default::default() };
+    life.facts.failures.insert("a".to_owned(), failure);
+    life.decide();
+    assert!(life.facts.failures.contains_key("a"));
+    life.listing.containers[0].state = running;
+    life.decide();
+    assert!(life.facts.failures.is_empty());
 }
 
 #[test]
