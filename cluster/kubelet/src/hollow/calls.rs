@@ -15,7 +15,7 @@ const CALL_LIMIT: Duration = Duration::from_secs(5);
 const LONGEST_DELAY: Duration = Duration::from_secs(2);
 
 /// The outcome of one call under faults.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 enum Fate {
     Answered,
     /// It fails at once and has no effect.
@@ -32,9 +32,8 @@ impl Fate {
     fn draw(trouble: RuntimeTrouble) -> Self {
         match trouble {
             RuntimeTrouble { down: true, .. } => Fate::Refused,
-            RuntimeTrouble { mute: true, .. } => Fate::Unanswered,
             // Most calls succeed, so that the later calls of a sequence are reached and fail too.
-            RuntimeTrouble { flaky: true, .. } => match rt::random::stream("hollow-calls").below(16) {
+            RuntimeTrouble { flaky: true, mute: false, .. } => match rt::random::stream("hollow-calls").below(16) {
                 0 => Fate::Refused,
                 1 => Fate::Stuck,
                 2 => Fate::Unanswered,
@@ -46,9 +45,12 @@ impl Fate {
         }
     }
 
-    async fn apply<T>(self, call: impl Future<Output = Result<T, RuntimeError>>) -> Result<T, RuntimeError> {
+    async fn apply<T>(
+        self,
+        runtime: &Hollow,
+        call: impl Future<Output = Result<T, RuntimeError>>,
+    ) -> Result<T, RuntimeError> {
         match self {
-            Fate::Answered => return call.await,
             Fate::Refused => {
                 sometimes!("hollow runtime away when it is called");
                 return Err(RuntimeError::Refused("dial unix: connect: connection refused".to_owned()));
@@ -63,8 +65,12 @@ impl Fate {
                 return answer;
             }
             Fate::Stuck => {}
-            Fate::Unanswered => {
-                call.await?;
+            Fate::Answered | Fate::Unanswered => {
+                let answer = call.await?;
+                // Read after the call, so that the fault also strikes calls that are under way.
+                if self == Fate::Answered && !runtime.0.faults.runtime().mute {
+                    return Ok(answer);
+                }
                 sometimes!("answer of the hollow runtime lost after the effect");
             }
         }
@@ -83,7 +89,7 @@ impl Hollow {
         &'a self,
         call: impl Future<Output = Result<T, RuntimeError>> + Send + 'a,
     ) -> BoxFuture<'a, Result<T, RuntimeError>> {
-        Box::pin(Fate::draw(self.0.faults.runtime()).apply(call))
+        Box::pin(Fate::draw(self.0.faults.runtime()).apply(self, call))
     }
 
     /// Starts a container under the present faults. A start that is stuck goes on after its client has given up, as in containerd.
@@ -96,6 +102,6 @@ impl Hollow {
                 state.upgrade()?.start(&id).await.ok()
             }));
         }
-        Box::pin(fate.apply(self.0.start(id)))
+        Box::pin(fate.apply(self, self.0.start(id)))
     }
 }
