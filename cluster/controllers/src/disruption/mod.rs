@@ -47,11 +47,19 @@ fn watches() -> Vec<Watch> {
     vec![
         Watch::own::<PodDisruptionBudget>(),
         Watch::map::<Pod>(|caches, pod| budgets(caches, pod.namespace(), pod.labels())),
-        Watch::map::<Deployment>(of_owner),
-        Watch::map::<StatefulSet>(of_owner),
-        Watch::map::<ReplicaSet>(of_owner),
-        Watch::map::<ReplicationController>(of_owner),
+        owners::<Deployment>(),
+        owners::<StatefulSet>(),
+        owners::<ReplicaSet>(),
+        owners::<ReplicationController>(),
     ]
+}
+
+/// Watches owners of pods. Most of their updates are of the status, on which no budget depends.
+fn owners<T: Object>() -> Watch {
+    Watch::map::<T>(of_owner).if_changed::<T>(|old, new| {
+        (old.uid(), old.metadata().generation, old.controller())
+            != (new.uid(), new.metadata().generation, new.controller())
+    })
 }
 
 /// Returns the keys of the budgets that select pods of an owner. So a change of its size takes effect at once; upstream
