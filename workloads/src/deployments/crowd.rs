@@ -31,7 +31,7 @@ const REGRET_PERMILLE: u32 = 250;
 /// The priority classes of every other pod, with their values and policies. They are below the default, so only these pods are
 /// preempted, and some of them lose the room that they have just made.
 const CLASSES: [(&str, i32, &str); 3] =
-    [("spare", -10, "PreemptLowerPriority"), ("batch", -5, "PreemptLowerPriority"), ("patient", -7, "Never")];
+    [("spare", -10, "PreemptLowerPriority"), ("batch", -5, "PreemptLowerPriority"), ("polite", -7, "Never")];
 
 /// Creates and deletes large pods until the faults end. Then deletes them all, so that whatever waits gets its room,
 /// and asks each node for that room.
