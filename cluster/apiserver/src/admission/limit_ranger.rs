@@ -3,7 +3,9 @@
 
 use crate::admission::{AdmissionRequest, Change};
 use crate::answer::list;
+use crate::storage::keys;
 use crate::storage::stored::{Stored, map_at, meta_text};
+use crate::write::pending_txn::PendingTxn;
 use api::core::v1::{Container, LimitRange, LimitRangeItem, PersistentVolumeClaim, Pod, PodSpec};
 use api::quota::{Amounts, parse, pods, texts};
 use api::resource::{self, Subresource};
@@ -81,7 +83,7 @@ fn merge(range: &LimitRange, spec: &mut PodSpec) -> Option<String> {
 ///
 /// # Errors
 /// 403 if a LimitRange does not allow them.
-pub fn check(request: &AdmissionRequest<'_>, change: Change<'_>) -> Result<(), Status> {
+pub fn check(request: &AdmissionRequest<'_>, change: Change<'_>, txn: &mut PendingTxn) -> Result<(), Status> {
     let target = request.target;
     let Change { old, new: Some(new) } = change else { return Ok(()) };
     let is_limited = matches!(
@@ -93,6 +95,8 @@ pub fn check(request: &AdmissionRequest<'_>, change: Change<'_>) -> Result<(), S
     if !is_limited {
         return Ok(());
     }
+    // A server that lags must not miss the limits and defaults of a new range.
+    txn.expect_nothing_newer(keys::collection(limit_ranges(), &target.namespace), request.tree.revision());
     let ranges = ranges(request.tree, &target.namespace);
     if ranges.is_empty() || old.map(is_terminating).transpose()?.unwrap_or_default() {
         return Ok(());

@@ -73,7 +73,7 @@ pub fn validate(
     change: Change<'_>,
     txn: &mut PendingTxn,
 ) -> Result<Vec<String>, Status> {
-    limit_ranger::check(request, change)?;
+    limit_ranger::check(request, change, txn)?;
     service_account::check_ephemeral(request, change)?;
     node_restriction::check(request, change)?;
     let warnings = pod_security::check(request, change, txn)?;

@@ -286,6 +286,19 @@ fn a_lagging_server_ignores_no_quota() {
 }
 
 #[test]
+fn a_lagging_server_ignores_no_limit_range() {
+    rt::task::block_on(async {
+        let current = Api::new().await;
+        let behind = Api::over(Arc::new(Lagging::over(&current)));
+        let limits = json!([{"type": "Container", "max": {"cpu": "2"}}]);
+        let range = json!({"metadata": {"name": "r"}, "spec": {"limits": limits}});
+        current.create("/api/v1/namespaces/a/limitranges", &range).await;
+        let created = behind.call("POST", "/api/v1/namespaces/a/pods", &pod("x")).await;
+        assert_eq!(created.body["spec"]["containers"][0]["resources"]["limits"]["cpu"], "2", "{}", created.text);
+    });
+}
+
+#[test]
 fn a_lagging_server_writes_by_the_present_definition() {
     rt::task::block_on(async {
         let current = Api::new().await;
