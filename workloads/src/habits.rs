@@ -85,6 +85,7 @@ impl<'a> Habits<'a> {
             Habit::CompetingAppliers => ("habit competing appliers", extensions),
             Habit::CustomKinds => ("habit custom kinds", extensions),
             Habit::Webhooks => ("habit webhooks", extensions),
+            Habit::AdmissionRules => ("habit admission rules", extensions),
             Habit::PagedLists => ("habit paged lists", extensions),
             Habit::Watchers => ("habit watchers", extensions),
             Habit::ConditionalWrites => ("habit conditional writes", extensions),

@@ -118,7 +118,7 @@ static THEMES: [Theme; 13] = {
             name: "extensions",
             has_rollouts: false,
             always: &[CustomKinds],
-            often: &[CompetingAppliers, Webhooks, ChangingRights],
+            often: &[CompetingAppliers, Webhooks, AdmissionRules, ChangingRights],
             faults: &[SERVERS, &[Kind::CrashPoint, Kind::CacheSkew]],
         },
         Theme {

@@ -107,6 +107,7 @@ guarantees! {
     C74 Cluster Safety "Reads and watches of the API show the store's history.";
     C75 Cluster Safety "Preconditions hold, and no patch is lost.";
     C76 Cluster Liveness(CONVERGE_NS) "Derived objects come to match their sources.";
+    C77 Cluster Safety "A pod is admitted or refused by the rules in force.";
 }
 
 /// Longest election timeout of the store's members.

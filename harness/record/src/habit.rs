@@ -80,10 +80,41 @@ pub enum Habit {
     Meddling,
     /// Objects that other habits leave out are created, edited, deleted and replaced, in [`ASSORTED`].
     AssortedObjects,
+    /// Rules of admission come and go in [`GUARDED`], while users create pods that each break one of them.
+    AdmissionRules,
 }
 
 /// The namespace of [`Habit::AssortedObjects`], and the prefix of the names of its ClusterRoles.
 pub const ASSORTED: &str = "assorted";
+
+/// The namespace of [`Habit::AdmissionRules`], and the name of its LimitRange, its policy and the policy's binding.
+pub const GUARDED: &str = "guarded";
+
+/// The label with which a namespace enforces a Pod Security Standard.
+pub const ENFORCE_LABEL: &str = "pod-security.kubernetes.io/enforce";
+
+/// A rule of [`Habit::AdmissionRules`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AdmissionRule {
+    /// In force while the namespace has [`ENFORCE_LABEL`].
+    PodSecurity,
+    LimitRange,
+    /// In force while both the ValidatingAdmissionPolicy and its binding exist.
+    Policy,
+}
+
+impl AdmissionRule {
+    pub const ALL: [Self; 3] = [Self::PodSecurity, Self::LimitRange, Self::Policy];
+
+    /// Returns the name of the pod that breaks this rule and no other.
+    pub fn offender(self) -> &'static str {
+        match self {
+            Self::PodSecurity => "privileged",
+            Self::LimitRange => "oversized",
+            Self::Policy => "unsigned",
+        }
+    }
+}
 
 impl Habit {
     /// Returns whether it is a habit of the store's own clients, which needs no orchestrator.

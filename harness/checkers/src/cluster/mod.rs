@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! Record -> World { commits: typed objects changed by each revision; sights, calls, writes, faults, quiet_ns }
-//!        -> c8 .. c76 -> Verdict
+//!        -> c8 .. c77 -> Verdict
 //! ```
 //!
 //! Objects are taken from the store, revision by revision, and containers from the harness's own observations. The
@@ -79,6 +79,7 @@ mod c73_answers_to_writes;
 mod c74_reads_and_watches;
 mod c75_conditional_writes;
 mod c76_derived_objects;
+mod c77_admission_rules;
 mod c8_caches_converge;
 mod constraints;
 mod documents;
@@ -233,6 +234,7 @@ fn verdicts(world: &World<'_>) -> Vec<Verdict> {
         c74_reads_and_watches::check,
         c75_conditional_writes::check,
         c76_derived_objects::check,
+        c77_admission_rules::check,
     ];
     let verdicts = checks.iter().map(|check| check(world));
     if world.record.config.tests.is_none() {

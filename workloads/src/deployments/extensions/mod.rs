@@ -5,6 +5,7 @@
 //! scalers ───┤
 //! kinds ─────┼─▶ a random API server for each request ─▶ webhooks, on the first client host
 //! admission ─┤
+//! rules ─────┤
 //! counters ──┤
 //! watchers ──┤
 //! pages ─────┘
@@ -15,6 +16,7 @@ mod appliers;
 mod counters;
 mod kinds;
 mod pages;
+mod rules;
 mod scalers;
 mod watchers;
 mod webhooks;
@@ -25,7 +27,7 @@ use super::{REQUEST_TIMEOUT, Setting};
 use crate::random::stream;
 use client::{Client, ClientConfig};
 use http::Method;
-use record::{Answer, Habit, ListPage};
+use record::{AdmissionRule, Answer, Habit, ListPage};
 use rt::random::Random;
 use rt::task::{JoinHandle, spawn};
 use serde_json::Value;
@@ -54,6 +56,10 @@ pub(super) fn start(setting: &Setting) -> Vec<JoinHandle<()>> {
     }
     if setting.has(Habit::CustomKinds) || setting.has(Habit::Webhooks) {
         tasks.push(spawn("webhooks", webhooks::serve(setting.clone())));
+    }
+    if setting.has(Habit::AdmissionRules) {
+        let rules = (0..).zip(AdmissionRule::ALL);
+        tasks.extend(rules.map(|(number, rule)| spawn("rules", rules::exercise(actor("rules", number), rule))));
     }
     if setting.has(Habit::PagedLists) {
         tasks.push(spawn("pager", pages::read(actor("pager", 0))));
