@@ -55,8 +55,11 @@ impl Rollout<'_> {
         // The Deployment gets the revision of a rollout only after its first status.
         let revisions = self.deployment.annotations().get(REVISION).zip(new.set.annotations().get(REVISION));
         let has_begun_anew = revisions.is_some_and(|(reported, current)| reported != current);
-        let is_unreported = find(&self.status, PROGRESSING)
-            .is_none_or(|progressing| has_begun_anew && progressing.reason.as_deref() == Some(SET_AVAILABLE));
+        let is_unreported = find(&self.status, PROGRESSING).is_none_or(|progressing| {
+            // A revision is used again if its ReplicaSet was deleted.
+            let is_about_another = reported_set(progressing).is_some_and(|name| name != new.set.name());
+            (has_begun_anew || is_about_another) && progressing.reason.as_deref() == Some(SET_AVAILABLE)
+        });
         if self.wanted.deadline_s.is_some() && is_unreported {
             self.progress("True", FOUND_SET, format!("Found new replica set {:?}", new.set.name()));
         }
@@ -285,4 +288,9 @@ pub(super) fn normal(mut status: DeploymentStatus) -> DeploymentStatus {
     }
     status.conditions.take_if(|conditions| conditions.is_empty());
     status
+}
+
+/// Returns the name of the ReplicaSet whose progress a condition reports.
+fn reported_set(progressing: &DeploymentCondition) -> Option<&str> {
+    progressing.message.as_deref()?.strip_prefix("ReplicaSet \"")?.split('"').next()
 }

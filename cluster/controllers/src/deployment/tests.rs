@@ -402,10 +402,8 @@ fn a_rollout_that_cannot_work_misses_its_deadline_and_a_rollback_recovers() {
     world.check(expect!["rev 3 [2:0/0 3:4/4] Available=MinimumReplicasAvailable Progressing=NewReplicaSetAvailable"]);
 }
 
-#[test]
-fn a_rollout_has_a_deadline_although_its_first_status_was_lost() {
-    let mut world = World::new(recreate(1));
-    world.settle();
+/// Rolls out a template that cannot run, loses the first statuses, and waits for the deadline.
+fn break_unreported(world: &mut World) {
     world.edit(|spec| spec.template = template("broken"));
     for _ in 0..10 {
         let mut plan = world.plan();
@@ -417,9 +415,26 @@ fn a_rollout_has_a_deadline_although_its_first_status_was_lost() {
     world.settle();
     world.model.now_s += 601;
     world.settle();
+}
+
+#[test]
+fn a_rollout_has_a_deadline_although_its_first_status_was_lost() {
+    let mut world = World::new(recreate(1));
+    world.settle();
+    break_unreported(&mut world);
     world.check(expect![
         "rev 2 [1:0/0 2:1/0] Available=MinimumReplicasUnavailable Progressing=ProgressDeadlineExceeded"
     ]);
+}
+
+#[test]
+fn a_rollout_has_a_deadline_although_it_has_the_revision_of_a_deleted_set() {
+    let mut world = World::new(recreate(1));
+    world.settle();
+    let deletions = world.model.caches.all::<ReplicaSet>().map(|set| Write::delete(&**set)).collect();
+    world.model.apply(&Plan::writes(deletions)).unwrap();
+    break_unreported(&mut world);
+    world.check(expect!["rev 1 [1:1/0] Available=MinimumReplicasUnavailable Progressing=ProgressDeadlineExceeded"]);
 }
 
 #[test]
