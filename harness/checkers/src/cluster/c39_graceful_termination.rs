@@ -1,6 +1,7 @@
 //! C39: a container gets SIGTERM, then up to its grace period, before it gets SIGKILL.
 
-use super::facts::{PodLife, SECOND_NS, deletion_grace_ns, grace_ns};
+use super::facts::{PodLife, SECOND_NS, deletion_grace_ns, grace_ns, is_sidecar, is_terminal, is_terminating};
+use super::runs::instances;
 use super::{Pod, World};
 use crate::findings::Findings;
 use faults::{Kind, Ns};
@@ -16,8 +17,8 @@ const SLACK_NS: Ns = 50_000_000;
 
 /// Checks that a container that is killed was asked to end at least a grace period before. The grace period is the
 /// shortest of that in the pod's spec, that of the pod's deletion, and those of the container's own probes. A container
-/// that is asked later than the deletion of its pod, such as a sidecar, gets the rest of the time since the deletion,
-/// but at least two seconds.
+/// that is asked after its pod has begun to end, such as a sidecar, gets the rest of the time since then, but at least
+/// two seconds.
 ///
 /// Not judged are containers whose pod is gone from the store, because its deletion was forced, and containers whose
 /// node's clock was wrong between the signals. A container that ends by a crash or a power failure was not killed.
@@ -44,7 +45,8 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
             continue;
         }
         findings.tested(1);
-        if let Some(what) = wrong(world, life, signals.asked, killed) {
+        let ending_ns = ending_ns(world, life, &killed.name, &signalled);
+        if let Some(what) = wrong(world, life, ending_ns, signals.asked, killed) {
             let Container { name, id, pod_uid, node, .. } = killed;
             let text =
                 format!("container {name} ({id}) of {}, pod {pod_uid} on node {node}, was killed {what}", life.key);
@@ -61,7 +63,27 @@ struct Signals<'a> {
     killed: Option<&'a Container>,
 }
 
-fn wrong(world: &World<'_>, life: &PodLife<'_>, asked: Option<&Container>, killed: &Container) -> Option<String> {
+/// Returns the time from which the pod's grace period runs for one of its containers: that of the deletion or, for a sidecar of a
+/// pod that ends for another reason, that of the first signal to the pod's last containers.
+fn ending_ns(world: &World<'_>, life: &PodLife<'_>, name: &str, signalled: &BTreeMap<&str, Signals<'_>>) -> Option<Ns> {
+    let deleted_ns = life.first(is_terminating).map(|version| version.at_ns.saturating_sub(world.sample_ns()));
+    let spec = life.last().pod.spec.as_deref()?;
+    let sidecars = || spec.init_containers.iter().flatten().filter(|it| is_sidecar(it));
+    let ends_by_itself = spec.active_deadline_seconds.is_some() || is_terminal(life.last().pod);
+    if !ends_by_itself || sidecars().all(|it| it.name != name) {
+        return deleted_ns;
+    }
+    let runs = sidecars().chain(&spec.containers).filter_map(|it| instances(&world.runs, life.uid, &it.name).last());
+    runs.filter_map(|run| Some(signalled.get(run.container.id.as_str())?.asked?.at_ns)).chain(deleted_ns).min()
+}
+
+fn wrong(
+    world: &World<'_>,
+    life: &PodLife<'_>,
+    ending_ns: Option<Ns>,
+    asked: Option<&Container>,
+    killed: &Container,
+) -> Option<String> {
     let slack_ns = SLACK_NS + world.record.slack_ns;
     let Some(asked) = asked.filter(|asked| asked.at_ns <= killed.at_ns) else {
         return Some("without a termination signal before".to_owned());
@@ -73,9 +95,7 @@ fn wrong(world: &World<'_>, life: &PodLife<'_>, asked: Option<&Container>, kille
     let graces = known().map(|pod| deletion_grace_ns(pod).unwrap_or_else(|| grace_ns(pod))).chain(own);
     let grace_ns = graces.min().unwrap_or_else(|| grace_ns(life.born().pod));
     let had_ns = killed.at_ns - asked.at_ns + slack_ns;
-    let deleted =
-        life.first(super::facts::is_terminating).map(|version| version.at_ns.saturating_sub(world.sample_ns()));
-    let pod_had_ns = deleted.map_or(0, |deleted_ns| killed.at_ns.saturating_sub(deleted_ns) + slack_ns);
+    let pod_had_ns = ending_ns.map_or(0, |ending_ns| killed.at_ns.saturating_sub(ending_ns) + slack_ns);
     let enough = had_ns >= grace_ns || (pod_had_ns >= grace_ns && had_ns >= LEAST_GRACE_NS.min(grace_ns));
     let ms = |ns: Ns| ns / 1_000_000;
     (!enough).then(|| {
@@ -129,6 +149,26 @@ mod tests {
         deleted(&mut history, 5);
         history.at(13).signals(0, "uid-a", "side", "c1", false).at(15).signals(0, "uid-a", "side", "c1", true);
         history.passes(check, Guarantee::C39, 1);
+    }
+
+    #[test]
+    fn a_deadline_starts_one_grace_period_for_all_containers() {
+        let killed_at = |s: u64| {
+            let mut history = ClusterHistoryBuilder::new();
+            let spec = serde_json::json!({
+                "terminationGracePeriodSeconds": 5,
+                "activeDeadlineSeconds": 10,
+                "initContainers": [{"name": "side", "restartPolicy": "Always"}],
+                "containers": [{"name": "web"}],
+            });
+            history.object("core/pods", "a", None, serde_json::json!({"spec": spec}));
+            history.starts(0, "a", "side", "c1").starts(0, "a", "web", "c2");
+            history.at(10).signals(0, "a", "web", "c2", false).at(12).signals(0, "a", "side", "c1", false);
+            history.at(s).signals(0, "a", "side", "c1", true);
+            history
+        };
+        killed_at(15).passes(check, Guarantee::C39, 2);
+        killed_at(14).flags(check, "was killed 2000 ms");
     }
 
     #[test]
