@@ -42,6 +42,12 @@ pub(super) async fn crowd(setting: Setting, api: Client) {
         let class = json!({"metadata": {"name": name}, "value": value, "preemptionPolicy": policy});
         insist(&setting, &api, &ApiWrite::create_object("priorityclasses", "", name, class)).await;
     }
+    if random.chance(500) {
+        // Preemption then has to choose between victims that the budget allows and others.
+        let spec = json!({"minAvailable": setting.nodes.len(), "selector": {"matchLabels": {"app": "large"}}});
+        let budget = json!({"metadata": {"name": "large"}, "spec": spec});
+        perform(&setting, &api, &ApiWrite::create_object("poddisruptionbudgets", "default", "large", budget)).await;
+    }
     for number in 0..all {
         perform(&setting, &api, &create(number, &mut random)).await;
     }

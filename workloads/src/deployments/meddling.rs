@@ -1,4 +1,5 @@
-//! A user who deletes what controllers have made: at once, by force, or while a finalizer holds it.
+//! A user who deletes what controllers have made: at once, by force, or while a finalizer holds it. Some pods are made to
+//! fail instead.
 
 use super::Setting;
 use super::ask::{ApiWrite, JSON, collection};
@@ -37,6 +38,12 @@ pub(super) async fn meddle(setting: Setting, api: Client) {
     while pauses(&setting, random.range(ACTION_MS)).await {
         let (resource, namespace) = PLACES[random.below(PLACES.len() as u64) as usize];
         let Some(name) = choose(&api, resource, namespace, &mut random).await else { continue };
+        if (resource, namespace) == ("pods", READERS_NAMESPACE) && random.chance(300) {
+            sometimes!("user makes the pod of a controller fail");
+            let deadline = json!({"spec": {"activeDeadlineSeconds": 1}});
+            perform(&setting, &api, &ApiWrite::patch_object("edit", resource, &name, namespace, deadline)).await;
+            continue;
+        }
         let options = match resource {
             "pods" if random.chance(400) => json!({"gracePeriodSeconds": 0}),
             _ => json!({"propagationPolicy": if random.chance(300) { "Foreground" } else { "Background" }}),

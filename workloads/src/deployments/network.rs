@@ -4,6 +4,7 @@
 use super::Setting;
 use super::ask::ApiWrite;
 use super::plan::{app_name, is_left_alone, namespace_of};
+use super::shape::requirement;
 use super::user::{insist, pauses, perform};
 use crate::random::stream;
 use api::core::v1::Pod;
@@ -140,11 +141,12 @@ impl Planner {
         let app = (!here.is_empty()).then(|| here[self.random.below(here.len() as u64) as usize]);
         let side = SIDES[self.random.below(SIDES.len() as u64) as usize];
         let on_side = json!({"matchExpressions": [{"key": "side", "operator": "In", "values": [side]}]});
+        let peers = json!({"matchExpressions": [requirement(&mut self.random, "side", side)]});
         let kind = self.random.below(10);
         let pods = match (if number == 0 { 9 } else { kind }, app) {
             (0, _) => json!({}),
             (1..=5, Some(app)) => json!({"matchLabels": {"app": app_name(app)}}),
-            _ => on_side.clone(),
+            _ => on_side,
         };
         let caller = client_address(0);
         let ingress = match self.random.range(rules) {
@@ -153,9 +155,9 @@ impl Planner {
             5 => json!([{"from": [{"ipBlock": {"cidr": "10.0.0.0/16", "except": [format!("{caller}/32")]}}]}]),
             6 => json!([{"ports": [{"protocol": "TCP", "port": POD_PORT + 1, "endPort": POD_PORT + 9}]}]),
             7 => json!([{"ports": [{"protocol": "TCP", "port": "http"}]}]),
-            8 | 9 => json!([{"from": [{"namespaceSelector": on_side}]}]),
-            10 => json!([{"from": [{"namespaceSelector": {}, "podSelector": on_side}]}]),
-            11 => json!([{"from": [{"namespaceSelector": on_side}, {"podSelector": on_side}]}]),
+            8 | 9 => json!([{"from": [{"namespaceSelector": peers}]}]),
+            10 => json!([{"from": [{"namespaceSelector": {}, "podSelector": peers}]}]),
+            11 => json!([{"from": [{"namespaceSelector": peers}, {"podSelector": peers}]}]),
             _ => json!([{"from": [{"ipBlock": {"cidr": format!("{caller}/24")}}], "ports": [{"port": POD_PORT}]}]),
         };
         Action::Policy { number, spec: json!({"podSelector": pods, "policyTypes": ["Ingress"], "ingress": ingress}) }

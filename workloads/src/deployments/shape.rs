@@ -97,6 +97,16 @@ fn program(name: &str, image: &str, env: Value) -> Value {
     json!({"name": name, "image": image, "env": env, "resources": {"requests": {"cpu": "20m", "memory": "16Mi"}}})
 }
 
+/// Draws a requirement of a label selector, with any of the four operators.
+pub(super) fn requirement(random: &mut Random, key: &str, value: &str) -> Value {
+    match random.below(8) {
+        0 => json!({"key": key, "operator": "Exists"}),
+        1 => json!({"key": key, "operator": "DoesNotExist"}),
+        2..=3 => json!({"key": key, "operator": "NotIn", "values": [value]}),
+        _ => json!({"key": key, "operator": "In", "values": [value]}),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -2,8 +2,8 @@
 //! alone changes no readiness either.
 
 use super::facts::{
-    DETECTION_NS, NODES, PodLife, SECOND_NS, Timeline, condition, is_active, is_ready, is_terminating, node_is_ready,
-    node_name, pod_node,
+    DETECTION_NS, NODES, PodLife, SECOND_NS, Timeline, condition, fails_hook, is_active, is_ready, is_terminating,
+    node_is_ready, node_name, pod_node,
 };
 use super::{Commit, Pod, World};
 use crate::findings::Findings;
@@ -215,6 +215,7 @@ fn is_steady(pod: &Pod) -> bool {
     spec.restart_policy.as_deref().is_none_or(|policy| policy == "Always")
         && spec.active_deadline_seconds.is_none()
         && spec.readiness_gates.is_none()
+        && !spec.containers.iter().any(fails_hook)
         && !images.any(|image| FAULTY_IMAGES.iter().any(|faulty| image.starts_with(faulty)))
 }
 

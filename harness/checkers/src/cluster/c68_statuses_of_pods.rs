@@ -1,7 +1,8 @@
 //! C68: the status of a pod comes to show what its containers really do.
 
 use super::facts::{
-    NODES, PodLife, SECOND_NS, Version, condition, hangs, is_active, is_ready, largest_skew_ns, node_is_ready, pod_node,
+    NODES, PodLife, SECOND_NS, Version, condition, fails_hook, hangs, is_active, is_ready, largest_skew_ns,
+    node_is_ready, pod_node,
 };
 use super::objects::ContainerStatus;
 use super::runs::{Run, Runs, instances};
@@ -22,13 +23,16 @@ const REPORT_NS: Ns = 30 * SECOND_NS;
 /// - A pod whose containers have ended for good, or whose deadline has long passed, is not active any more.
 /// - A container that never answers its liveness probe does not keep running.
 ///
-/// At no time is a pod ready before the probes of its containers can have succeeded.
+/// At no time is a pod ready before the probes of its containers can have succeeded, or although a postStart hook fails.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C68);
     let (timeline, ended_ns) = (&world.timeline, world.record.ended_ns);
     for life in &world.lives {
         if let Some(ready) = life.versions.iter().find(|it| is_ready(it.pod) && is_unproven(world, life.uid, it)) {
             findings.violated(ready.at_ns, format!("{} is ready although no probe has succeeded", life.key));
+        }
+        if let Some(ready) = life.first(is_ready).filter(|ready| has_failed_hook(world, ready)) {
+            findings.violated(ready.at_ns, format!("{} is ready although its postStart hook fails", life.key));
         }
     }
     for life in world.lives.iter().filter(|life| life.gone.is_none() && is_active(life.last().pod)) {
@@ -71,6 +75,13 @@ fn is_unproven(world: &World<'_>, uid: &str, version: &Version<'_>) -> bool {
     })
 }
 
+/// Returns whether a postStart hook of the pod is made to fail. Like the kubelet, an agent that restarts forgets hooks.
+fn has_failed_hook(world: &World<'_>, version: &Version<'_>) -> bool {
+    version.pod.spec.iter().flat_map(|spec| &spec.containers).any(fails_hook)
+        && world.node_of(version.pod).is_some_and(|node| world.strikes_on_node(node, 0, version.at_ns).next().is_none())
+        && world.timeline.history(&format!("{NODES}{}", pod_node(version.pod))).iter().all(|it| !it.removes())
+}
+
 /// Returns why the agent should have ended an active pod, or one of its containers, [`CONVERGE_NS`] before the end.
 fn overdue(world: &World<'_>, life: &PodLife<'_>) -> Option<&'static str> {
     let (spec, ended_ns) = (life.last().pod.spec.as_ref()?, world.record.ended_ns);
@@ -110,7 +121,7 @@ fn differences<'a>(life: &'a PodLife<'a>, runs: &'a Runs<'a>, ended_ns: Ns, keep
     let mut gates = spec.readiness_gates.iter().flatten();
     if gates.any(|gate| condition(pod, &gate.condition_type).is_none_or(|it| it.status != "True")) {
         wrong.extend(is_ready(pod).then(|| "is ready although a readiness gate is closed".to_owned()));
-    } else if is_ready(pod) != all_run && (is_ready(pod) || !has_probes_for_readiness(pod)) {
+    } else if is_ready(pod) != all_run && (is_ready(pod) || !may_run_unready(pod)) {
         wrong.push(
             if all_run { "is not ready although it runs" } else { "is ready although it does not run" }.to_owned(),
         );
@@ -143,10 +154,10 @@ fn difference(shown: Option<&ContainerStatus>, last: &Run<'_>, runs: bool, resta
     (shown.restarts < restarts).then(|| format!("with {} restarts instead of {restarts}", shown.restarts))
 }
 
-fn has_probes_for_readiness(pod: &Pod) -> bool {
+fn may_run_unready(pod: &Pod) -> bool {
     let Some(spec) = &pod.spec else { return false };
     let mut containers = spec.containers.iter().chain(spec.init_containers.iter().flatten());
-    containers.any(|it| it.readiness_probe.is_some() || it.startup_probe.is_some())
+    containers.any(|it| it.readiness_probe.is_some() || it.startup_probe.is_some() || fails_hook(it))
 }
 
 #[cfg(test)]
@@ -213,5 +224,16 @@ mod tests {
         running(json!({"containers": [unready]}), "True").flags(check, "no probe has succeeded");
         let slow = json!({"name": "main", "env": [{"name": "HOLLOW_START_MS", "value": "7000"}], "startupProbe": {}});
         running(json!({"containers": [slow]}), "True").flags(check, "no probe has succeeded");
+    }
+
+    #[test]
+    fn a_pod_whose_hook_fails_is_never_ready() {
+        let mut history = ClusterHistoryBuilder::new();
+        let container = json!({"name": "c", "lifecycle": {"postStart": {"exec": {"command": ["false"]}}}});
+        let status = json!({"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]});
+        let pod = json!({"spec": {"nodeName": "n1", "containers": [container]}, "status": status});
+        history.at(10).object("core/pods", "p", None, pod).flags(check, "its postStart hook fails");
+        history.strike(Kind::NodeKill, 5, 6).nodes = vec![0];
+        history.passes(check, Guarantee::C68, 0);
     }
 }

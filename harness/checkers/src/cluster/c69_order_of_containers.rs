@@ -1,7 +1,9 @@
 //! C69: the containers of a pod start and stop in order, and none is stopped without a reason.
 
 use super::World;
-use super::facts::{PodLife, SECOND_NS, deletion_grace_ns, grace_ns, hangs, is_active, is_sidecar, is_terminating};
+use super::facts::{
+    PodLife, SECOND_NS, deletion_grace_ns, fails_hook, grace_ns, hangs, is_active, is_sidecar, is_terminating,
+};
 use super::runs::{Run, instances};
 use crate::findings::Findings;
 use api::core::v1::{Container, PodSpec};
@@ -148,7 +150,10 @@ impl<'a> Containers<'a> {
         let has_hook = container.lifecycle.as_ref().is_some_and(|hooks| hooks.post_start.is_some());
         let is_checked = has_hook || container.liveness_probe.is_some() || container.startup_probe.is_some();
         let mut strikes = self.world.strikes_on_node(run.container.node, run.from_ns, at_ns);
-        is_checked && (hangs(container) || strikes.any(|it| !matches!(it.kind, Kind::NodeKill | Kind::NodeRestart)))
+        is_checked
+            && (hangs(container)
+                || fails_hook(container)
+                || strikes.any(|it| !matches!(it.kind, Kind::NodeKill | Kind::NodeRestart)))
     }
 }
 

@@ -120,6 +120,12 @@ pub(crate) fn hangs(container: &Container) -> bool {
     container.image.as_deref().is_some_and(|image| image.starts_with("hollow/hang"))
 }
 
+/// Returns whether the postStart hook of a hollow container is made never to succeed.
+pub(crate) fn fails_hook(container: &Container) -> bool {
+    let command = || container.lifecycle.as_ref()?.post_start.as_ref()?.exec.as_ref()?.command.as_ref();
+    command().is_some_and(|command| *command == ["false"])
+}
+
 /// Returns the grace period in the pod's spec.
 pub(crate) fn grace_ns(pod: &Pod) -> Ns {
     let seconds = pod.spec.as_ref().and_then(|spec| spec.termination_grace_period_seconds).unwrap_or(30);

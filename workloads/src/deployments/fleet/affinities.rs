@@ -1,6 +1,7 @@
 //! Pods with rules about each other: affinity, anti-affinity, topology spread constraints and host ports.
 
 use super::super::ask::ApiWrite;
+use super::super::shape::requirement;
 use super::{NAMESPACE, Routine, change, create, create_pod, draining, one_of, relabel_pod};
 use rt::random::Random;
 use serde_json::{Value, json};
@@ -16,13 +17,19 @@ const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
 /// Label of the namespace, by which some terms select it.
 const OPEN: &str = "example.com/open";
 
+/// Priority class below the default. Its pods are preempted by those whose rules they stand in the way of.
+const MINOR: &str = "minor";
+
 pub(super) fn routine(random: &mut Random) -> Routine {
     let labels = json!({"team": "yellow"});
     let mut pod = plain();
     let rule = one_of(random, &[spread, repel]);
     rule(&mut pod, "yellow", one_of(random, &TOPOLOGIES));
     let set = json!({"replicas": random.range(2..5), "selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": pod}});
-    Routine { first: vec![create("replicasets", "yellow", &set)], action, pause_ms: 200..3_000, last: Vec::new() }
+    let class = json!({"metadata": {"name": MINOR}, "value": -3});
+    let first =
+        vec![ApiWrite::create_object("priorityclasses", "", MINOR, class), create("replicasets", "yellow", &set)];
+    Routine { first, action, pause_ms: 200..3_000, last: Vec::new() }
 }
 
 fn action(random: &mut Random) -> Vec<ApiWrite> {
@@ -32,6 +39,11 @@ fn action(random: &mut Random) -> Vec<ApiWrite> {
         // The scheduler is still busy with the first pod when another has its name.
         let [first, second] = [(); 2].map(|()| create_pod(&name, &labels, &draw(random)));
         return vec![ApiWrite::force_pod(NAMESPACE, &name), first, ApiWrite::force_pod(NAMESPACE, &name), second];
+    }
+    if random.chance(100) {
+        let mut gated = draw(random);
+        gated["schedulingGates"] = json!([{"name": "example.com/queued"}]);
+        return vec![create_pod(&name, &labels, &gated), change("pods", &name, &json!({"schedulingGates": null}))];
     }
     vec![match random.below(23) {
         0..=9 => create_pod(&name, &labels, &draw(random)),
@@ -60,8 +72,7 @@ fn draw(random: &mut Random) -> Value {
         }
         4..=6 => spread(&mut spec, team, topology),
         7 => {
-            let rack =
-                json!({"key": "example.com/rack", "operator": one_of(random, &["In", "NotIn"]), "values": ["a"]});
+            let rack = requirement(random, "example.com/rack", "a");
             spec["affinity"]["nodeAffinity"][REQUIRED] = json!({"nodeSelectorTerms": [{"matchExpressions": [rack]}]});
         }
         _ => {}
@@ -73,6 +84,7 @@ fn draw(random: &mut Random) -> Value {
     if random.chance(300) {
         spec["containers"][0]["ports"] = json!([{"containerPort": 8080, "hostPort": 9_010}]);
     }
+    spec["priorityClassName"] = json!(random.chance(300).then_some(MINOR));
     spec
 }
 

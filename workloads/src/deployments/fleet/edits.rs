@@ -48,17 +48,18 @@ fn recreated(image: &str) -> Value {
 }
 
 fn draw_pod(name: &str, random: &mut Random) -> ApiWrite {
-    let probe = |failures: u32| json!({"httpGet": {"port": 8080}, "periodSeconds": 2, "failureThreshold": failures});
+    let probe = |failures: u32| json!({"httpGet": {"port": "http"}, "periodSeconds": 2, "failureThreshold": failures});
     let variable = |name: &str, value: &str| json!([{"name": name, "value": value}]);
     let mut main = json!({
         "name": "main",
         "image": "hollow/web:1",
-        "ports": [{"containerPort": 8080}],
+        "ports": [{"name": "http", "containerPort": 8080}],
+        "resizePolicy": [{"resourceName": "cpu", "restartPolicy": one_of(random, &["NotRequired", "RestartContainer"])}],
         "resources": {"requests": {"cpu": "20m"}},
         "env": variable("HOLLOW_DRAIN_MS", "1500"),
     });
     let mut spec = json!({"terminationGracePeriodSeconds": 3});
-    match random.below(10) {
+    match random.below(11) {
         0 => main["image"] = "hollow/crash:1".into(),
         1 => (main["image"], main["livenessProbe"]) = ("hollow/hang:1".into(), probe(2)),
         // Only the startup probe keeps the liveness probe from ending it, also after it has exited by itself.
@@ -79,6 +80,9 @@ fn draw_pod(name: &str, random: &mut Random) -> ApiWrite {
         5 => {
             let sidecar = |name: &str| json!({"name": name, "image": "hollow/sleep:1", "restartPolicy": "Always"});
             spec["initContainers"] = json!([sidecar("logs"), sidecar("mesh")]);
+            if random.chance(500) {
+                spec["initContainers"][0]["lifecycle"] = json!({"preStop": {"sleep": {"seconds": 1}}});
+            }
         }
         6 => {
             let claim = json!({"volumeClaimTemplate": {"spec": super::volumes::claim("local-path")}});
@@ -87,6 +91,11 @@ fn draw_pod(name: &str, random: &mut Random) -> ApiWrite {
         7 => {
             main["env"] = variable("HOLLOW_READY", "never");
             main["readinessProbe"] = json!({"httpGet": {"path": "/readyz", "port": 8080}, "periodSeconds": 5});
+        }
+        9 => {
+            // In a container that hangs, the hook never ends.
+            main["image"] = one_of(random, &["hollow/web:1", "hollow/hang:1"]).into();
+            main["lifecycle"] = json!({"postStart": {"exec": {"command": ["false"]}}});
         }
         _ => {}
     }

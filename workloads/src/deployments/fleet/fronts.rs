@@ -25,7 +25,10 @@ fn action(random: &mut Random) -> Vec<ApiWrite> {
         7 => vec![delete("services", NAME, "Background"), create("services", NAME, &draw_service(random))],
         8 => vec![delete("endpoints", NAME, "Background")],
         _ => {
-            let field = one_of(random, &["selector", "ports", "publishNotReadyAddresses", "internalTrafficPolicy"]);
+            let field = one_of(
+                random,
+                &["selector", "ports", "publishNotReadyAddresses", "internalTrafficPolicy", "trafficDistribution"],
+            );
             vec![change("services", NAME, &json!({field: draw_service(random)[field]}))]
         }
     }
@@ -45,6 +48,8 @@ fn draw_service(random: &mut Random) -> Value {
         "ports": ports,
         "publishNotReadyAddresses": random.chance(400),
         "internalTrafficPolicy": one_of(random, &["Cluster", "Local"]),
+        "trafficDistribution": one_of(random, &[None, None, Some("PreferSameZone"), Some("PreferSameNode")]),
+        "clusterIP": random.chance(200).then_some("None"),
     })
 }
 

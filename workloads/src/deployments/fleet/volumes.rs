@@ -66,7 +66,11 @@ fn action(random: &mut Random) -> Vec<ApiWrite> {
         let claim = delete("persistentvolumeclaims", one_of(random, &CLAIMS), "Background");
         return [volume, claim].into_iter().chain(delete_brief()).collect();
     }
-    let claims = CLAIMS.iter().map(|name| create("persistentvolumeclaims", name, &claim("")));
+    let claims = CLAIMS.iter().map(|claim_name| {
+        let mut spec = claim("");
+        spec["volumeName"] = json!(random.chance(300).then_some(name));
+        create("persistentvolumeclaims", claim_name, &spec)
+    });
     claims.chain([create_volume(name, json!({}))]).chain(create_brief()).collect()
 }
 
