@@ -7,7 +7,7 @@
 //! (`operations_stand_at_their_number`).
 
 use record::{
-    Call, Exchange, Exchanged, Operation, Outcome, Request, TestRun, UserWrite, Watch, WatchEnd, WatchMessage,
+    Answer, Call, Exchange, Exchanged, Operation, Outcome, Request, TestRun, UserWrite, Watch, WatchEnd, WatchMessage,
 };
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -194,6 +194,13 @@ impl Recorder {
         self.collected().writes.push(write);
     }
 
+    /// Returns whether a write of this object has ended without a known outcome since `since_ns`.
+    pub(crate) fn has_unknown_write(&self, object: &str, since_ns: Ns) -> bool {
+        let history = self.collected();
+        let mut recent = history.writes.iter().rev().take_while(|write| write.completed_ns >= since_ns);
+        recent.any(|write| write.object == object && matches!(write.outcome, Answer::Unknown { .. }))
+    }
+
     /// Records a call of a Service.
     pub fn called(&self, call: Call) {
         (self.shared.listen)(&RecorderEvent::Called(&call));
@@ -279,5 +286,23 @@ mod tests {
         let RecordedHistory { operations, watches, .. } = recorder.finish();
         assert!(matches!(operations[0].outcome, Outcome::Unknown { .. }));
         assert_eq!((operations[0].completed_ns, watches[0].ended_ns), (2, 2));
+    }
+
+    #[test]
+    fn a_later_answer_does_not_settle_a_write_of_unknown_outcome() {
+        let recorder = recorder();
+        for (completed_ns, outcome) in
+            [(5, Answer::Unknown { why: String::new() }), (7, Answer::Ok { resource_version: 1 })]
+        {
+            recorder.wrote(UserWrite {
+                invoked_ns: 0,
+                completed_ns,
+                what: "delete".into(),
+                object: "a".into(),
+                outcome,
+            });
+        }
+        let asked = [("a", 5), ("a", 6), ("b", 5)];
+        assert_eq!(asked.map(|(object, since_ns)| recorder.has_unknown_write(object, since_ns)), [true, false, false]);
     }
 }

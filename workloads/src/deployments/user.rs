@@ -104,6 +104,11 @@ async fn act(setting: &Setting, api: &Client, action: &Action) -> Answer {
 
 /// Repeats a request until it succeeds or is refused permanently.
 pub(super) async fn insist(setting: &Setting, api: &Client, ask: &ApiWrite) {
+    // An earlier write that arrives late would undo this one.
+    let since_ns = setting.recorder.now_ns().saturating_sub(RETRY.as_nanos() as u64);
+    if setting.recorder.has_unknown_write(&ask.object, since_ns) {
+        rt::time::sleep(RETRY).await;
+    }
     loop {
         match perform(setting, api, ask).await {
             Answer::Ok { .. } => return,
