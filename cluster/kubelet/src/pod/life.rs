@@ -272,7 +272,8 @@ impl<'a> DecisionBuilder<'a> {
             Some(at) => self.now().saturating_sub(*at),
             None => {
                 let passed = self.view.now.wall.duration_since(exit.finished_at);
-                Duration::try_from(passed).unwrap_or_default()
+                // An end in the future means that the clock was set back. The pod must not wait until it has caught up.
+                Duration::try_from(passed).unwrap_or(backoff)
             }
         };
         backoff.saturating_sub(passed)

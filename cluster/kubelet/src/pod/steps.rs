@@ -285,7 +285,8 @@ impl<'a> DecisionBuilder<'a> {
 
     /// Removes a container that was created but not started, because its start failed or the agent was killed.
     pub(super) fn forget(&mut self, named: Named<'a>, container: &Container) {
-        if self.step.is_some() {
+        // A start without an answer may still happen, and a removal would erase the only evidence that the container ran.
+        if self.step.is_some() || !self.may_try(named.name()) {
             return;
         }
         sometimes!("container created and not started by an agent that died");

@@ -2,10 +2,17 @@
 
 use super::*;
 use crate::pod::{Failure, FailureKind, Hook};
+use std::time::Duration;
 
 /// Makes the latest container one that has not started. Returns its former state.
 fn hold_back(life: &mut Model) -> ContainerState {
     std::mem::replace(&mut life.listing.containers.last_mut().unwrap().state, ContainerState::Created)
+}
+
+/// Notes that the start of the container `a` has just timed out.
+fn time_out(life: &mut Model) {
+    let failure = Failure { kind: FailureKind::Run, message: "no answer".to_owned(), count: 1, at: Duration::ZERO };
+    life.facts.failures.insert("a".to_owned(), failure);
 }
 
 #[test]
@@ -58,8 +65,7 @@ fn the_error_of_a_start_is_forgotten_when_its_container_runs() {
     let mut life = Model::new("Always: a");
     life.settle();
     let running = hold_back(&mut life);
-    let failure = Failure { kind: FailureKind::Run, message: "no answer".to_owned(), count: 1, at: Default::default() };
-    life.facts.failures.insert("a".to_owned(), failure);
+    time_out(&mut life);
     life.decide();
     assert!(life.facts.failures.contains_key("a"));
     life.listing.containers[0].state = running;
@@ -93,4 +99,29 @@ fn a_start_without_an_answer_is_decided_by_the_listing() {
         assert_eq!(life.started["a"], starts, "only what never ran is started again");
         assert_eq!((life.record.container("a").starts, life.listing.containers.len()), (1, 1));
     }
+}
+
+#[test]
+fn a_container_stays_for_its_late_start_until_the_next_try() {
+    let mut life = Model::new("Never: a");
+    life.settle();
+    hold_back(&mut life);
+    time_out(&mut life);
+    assert_eq!(life.decide().step, None);
+    life.word("wait.10");
+    assert_eq!(life.decide().step, Some(Step::RemoveContainer { id: life.listing.containers[0].id.clone() }));
+}
+
+#[test]
+fn a_lost_start_is_repeated_although_the_clock_was_set_back() {
+    let mut life = Model::new("Always: a");
+    life.settle();
+    life.listing.containers.clear();
+    life.record.containers.get_mut("a").unwrap().backoff_s = 10;
+    life.settle();
+    assert_eq!(life.started["a"], 1);
+    life.record.containers.get_mut("a").unwrap().exit.as_mut().unwrap().finished_at += Duration::from_secs(300);
+    life.word("wait.10");
+    life.settle();
+    assert_eq!(life.started["a"], 2);
 }
