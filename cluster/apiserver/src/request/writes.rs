@@ -29,6 +29,9 @@ impl Call<'_> {
     /// Answers a request whose verb writes.
     pub(super) async fn write(&self, core: &Core, user: &User, target: &Target, verb: &str) -> Result<Reply, Status> {
         let fence = Fence::of(self.headers)?;
+        if let Some(fence) = &fence {
+            fence.authorize(core, user).await?;
+        }
         let caller = &self.caller(user, fence.as_ref());
         match (verb, target.subresource) {
             ("create", None) => self.create(core, caller, target).await,

@@ -4,6 +4,7 @@
 //! /registry/<group, or core>/<resource>/<namespace>/<name>   an object; without namespace if cluster-scoped
 //! /nodeports/<TCP|UDP|SCTP>/<port>                           the Service that has this node port, namespace/name
 //! /fence/<namespace>/<lease>                                 the highest number with which a leader has written
+//! /round/<namespace>/<lease>                                 a leader's number, and the highest round in which it has written
 //! /apiservers/<address>                                      a running API server
 //! /front-proxy                                               the authority that aggregated API servers trust
 //! /roles-introduced                                          how the cluster came to have roles
@@ -57,6 +58,11 @@ pub fn node_port(protocol: &str, port: u16) -> Bytes {
 /// Returns the key of a fence.
 pub fn fence(namespace: &str, lease: &str) -> Bytes {
     format!("/fence/{namespace}/{lease}").into()
+}
+
+/// Returns the key of the rounds of a fence.
+pub fn round(namespace: &str, lease: &str) -> Bytes {
+    format!("/round/{namespace}/{lease}").into()
 }
 
 /// Prefix of the keys of API servers.

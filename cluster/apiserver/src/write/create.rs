@@ -174,6 +174,9 @@ impl Attempt<'_> {
             Box::pin(review.validate(&target.name, Some(new.decode()?), None)).await?;
         }
         let value = this.stored_value(&new).await?;
+        if let Some(fence) = self.caller.fence {
+            fence.guard_create(tree, &mut txn, (resource, &target.name))?;
+        }
         txn.expect(key.clone(), 0);
         txn.put_until(key, value.clone(), creation.lease);
         if resource.is::<api::core::v1::Namespace>() {

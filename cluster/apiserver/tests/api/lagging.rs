@@ -169,6 +169,32 @@ fn a_lagging_server_refuses_nothing_wrongly() {
 }
 
 #[test]
+fn a_late_create_does_not_bring_back_what_its_repetition_created() {
+    rt::task::block_on(async {
+        let current = Api::new().await;
+        let lagging = Arc::new(Lagging::over(&current));
+        let behind = current.beside(lagging.clone());
+        let path = "/api/v1/namespaces/a/configmaps";
+        let headers = |fence, round| [("seaworthy-fence", fence), ("seaworthy-round", round)];
+        let create = async |api: &Api, fence, round| {
+            api.send("POST", path, &headers(fence, round), br#"{"metadata":{"name":"c"}}"#).await
+        };
+        let delete =
+            async |round| current.send("DELETE", &format!("{path}/c"), &headers("a/x=1", round), b"").await.code;
+        assert_eq!(create(&current, "a/x=1", "1").await.code, 201);
+        assert_eq!(delete("0").await, 200, "only creates are refused");
+        lagging.freeze();
+        assert_eq!(create(&current, "a/x=1", "1").await.code, 201);
+        assert_eq!(delete("2").await, 200);
+        for api in [&behind, &current] {
+            assert_eq!(create(api, "a/x=1", "1").await.body["details"]["causes"][0]["reason"], "StaleRound");
+        }
+        assert_eq!(create(&current, "a/x=2", "first").await.code, 400);
+        assert_eq!(create(&current, "a/x=2", "0").await.code, 201, "each leader counts from 0");
+    });
+}
+
+#[test]
 fn a_server_that_is_cut_off_neither_refuses_a_new_token_nor_accepts_an_old_one() {
     rt::task::block_on(async {
         let current = Api::new().await;

@@ -120,3 +120,21 @@ fn nobody_gives_away_what_they_do_not_have() {
             {APIGroups:[""], Resources:["nodes"], Verbs:["get"]}"#]].assert_eq(&make(&api, "eve", roles, role).await);
     });
 }
+
+#[test]
+fn only_who_may_hold_a_lease_can_raise_its_fence() {
+    block_on(async {
+        let api = Api::new().await.guarded().await;
+        let ann = ("authorization", "Bearer secret-of-ann");
+        let role = json!({"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "edit"});
+        let binding =
+            json!({"metadata": {"name": "eve"}, "roleRef": role, "subjects": [{"kind": "User", "name": "eve"}]});
+        let bindings = "/apis/rbac.authorization.k8s.io/v1/namespaces/a/rolebindings";
+        assert_eq!(api.send("POST", bindings, &[ann], binding.to_string().as_bytes()).await.code, 201);
+        let create = async |fence| {
+            let headers = [ann, ("impersonate-user", "eve"), ("seaworthy-fence", fence)];
+            api.send("POST", "/api/v1/namespaces/a/configmaps", &headers, br#"{"metadata":{"name":"c"}}"#).await.code
+        };
+        assert_eq!([create("kube-system/controllers=999").await, create("a/own=999").await], [403, 201]);
+    });
+}
