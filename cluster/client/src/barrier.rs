@@ -2,7 +2,8 @@
 //! key is reconciled again.
 //!
 //! - A create names its object. After an unknown outcome the same create is repeated until it succeeds, is refused, or
-//!   finds its name taken by an object of the same owner.
+//!   finds its name taken by an object of the same owner. The repetition begins a new round, so that the earlier attempt
+//!   cannot apply after any later write.
 //! - An update or patch with an unknown outcome is not repeated. Instead the object is read from the API server, and
 //!   its key is reconciled again once the cache has that version.
 //! - A delete with a UID is repeated until it succeeds or the object no longer exists.
@@ -13,6 +14,7 @@
 use crate::backoff::Backoff;
 use crate::client::Client;
 use crate::error::Error;
+use crate::fence::Rounds;
 use crate::informer::Following;
 use crate::wire::revision_of;
 use crate::write::{Verb, Write};
@@ -68,14 +70,15 @@ pub(crate) enum Failure {
 /// Executor of writes.
 pub(crate) struct Barrier {
     pub(crate) client: Client,
+    rounds: Arc<Rounds>,
     following: Following,
     random: Random,
     backoff: Backoff,
 }
 
 impl Barrier {
-    pub(crate) fn new(client: Client, following: Following, random: Random) -> Self {
-        Self { client, following, random, backoff: Backoff::new(REPEAT_BASE, REPEAT_LIMIT) }
+    pub(crate) fn new(client: Client, rounds: Arc<Rounds>, following: Following, random: Random) -> Self {
+        Self { client, rounds, following, random, backoff: Backoff::new(REPEAT_BASE, REPEAT_LIMIT) }
     }
 
     /// Performs `write` until its outcome is definite.
@@ -129,12 +132,21 @@ impl Barrier {
     async fn create(&mut self, write: &Write, owner: Option<&str>) -> Result<Done, Failure> {
         let mut unknown = false;
         loop {
-            let error = match self.client.perform(write).await {
+            let round = self.rounds.current();
+            let error = match self.client.perform_in(round, write).await {
                 Ok(written) => return Ok(done(write, written.resource_version)),
                 Err(error) => error,
             };
             if error.is_already_exists() {
                 return self.existing(write, owner, unknown, error).await;
+            }
+            if error.is_stale_round() {
+                self.rounds.skip(round);
+                self.pause().await;
+                continue;
+            }
+            if error.is_unknown() {
+                self.rounds.end(round);
             }
             unknown |= error.is_unknown();
             if !unknown || error.is_refusal() {
@@ -175,7 +187,7 @@ impl Barrier {
 
     /// Performs a write that applies only to the version or object that the plan knew.
     async fn change(&mut self, write: &Write) -> Result<Done, Failure> {
-        let error = match self.client.perform(write).await {
+        let error = match self.client.perform_in(self.rounds.current(), write).await {
             Ok(written) => return Ok(done(write, written.resource_version)),
             Err(error) => error,
         };
@@ -191,7 +203,7 @@ impl Barrier {
     async fn delete(&mut self, write: &Write, uid: String) -> Result<Done, Failure> {
         let mut unknown = false;
         loop {
-            match self.client.perform(write).await {
+            match self.client.perform_in(self.rounds.current(), write).await {
                 Ok(written) => {
                     let mut done = done(write, written.resource_version);
                     done.seen.extend(gone(write, Some(uid)));

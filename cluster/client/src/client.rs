@@ -9,7 +9,7 @@
 use crate::backoff::Backoff;
 use crate::codec::{self, Codec, parse};
 use crate::endpoints::Endpoints;
-use crate::error::{Error, status_of};
+use crate::error::{Error, is_refusal, status_of};
 use crate::fence::{Belief, Fence};
 use crate::held::{Erased, take};
 use crate::options::{DeleteOptions, ListOptions, WatchOptions};
@@ -40,6 +40,8 @@ use std::time::Duration;
 
 /// Header with which a leader sends the epoch of its writes.
 pub const FENCE_HEADER: &str = "Seaworthy-Fence";
+/// Header with the round of a controller's write.
+const ROUND_HEADER: &str = "seaworthy-round";
 
 /// Time limit of an attempt. Kubernetes' clients allow more, but ours must notice a dead API server before leases
 /// expire.
@@ -319,6 +321,13 @@ impl Client {
         written(self.change(call_of(write)).await?)
     }
 
+    /// Does the same as [`perform`](Self::perform), in one of the leader's [`Rounds`](crate::fence::Rounds).
+    pub(crate) async fn perform_in(&self, round: u64, write: &Write) -> Result<Written, Error> {
+        let mut call = call_of(write);
+        call.headers.insert(ROUND_HEADER, round.into());
+        written(self.change(call).await?)
+    }
+
     /// Sends any request and returns the answer, whatever its status code.
     ///
     /// # Errors
@@ -416,16 +425,17 @@ impl Client {
             let request = self.http(call, pool.address())?;
             match pool.exchange(request, self.request_timeout).await {
                 Ok(answer) => match judge(&answer, call) {
-                    Judged::Answered => return Ok(answer),
+                    Judged::Answered => return retry.conclude(answer),
                     Judged::Elsewhere => {
                         self.distrust(endpoint);
+                        retry.dirty |= !read && answer.code == 504;
                         if !retry.wait(answer.retry_after_s).await {
-                            return Ok(answer);
+                            return retry.conclude(answer);
                         }
                     }
                     Judged::Later => {
                         if !retry.wait(answer.retry_after_s).await {
-                            return Ok(answer);
+                            return retry.conclude(answer);
                         }
                     }
                     Judged::Unknown => {
@@ -547,7 +557,7 @@ impl Client {
 enum Judged {
     /// The answer is final.
     Answered,
-    /// This API server cannot handle the request now, and it had no effect.
+    /// This API server cannot handle the request now. It had no effect, or may be repeated.
     Elsewhere,
     /// No API server can handle the request for a while, and it had no effect.
     Later,
@@ -578,6 +588,14 @@ struct Retry<'a> {
 impl<'a> Retry<'a> {
     fn new(client: &'a Client) -> Self {
         Self { client, attempts: 1, backoff: Backoff::new(RETRY_BASE, RETRY_LIMIT), dirty: false }
+    }
+
+    /// Returns the last answer, unless it leaves open whether an attempt has taken effect or still will.
+    fn conclude(&self, answer: Answer) -> Result<Answer, Error> {
+        if self.dirty && answer.code >= 400 && !is_refusal(answer.code) {
+            return Err(Error::Unknown(status_of(answer.code, &answer.body).message));
+        }
+        Ok(answer)
     }
 
     /// Waits for the next attempt. Returns false if the limit of attempts is reached.

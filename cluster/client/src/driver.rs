@@ -22,7 +22,7 @@ use crate::clock::Clock;
 use crate::controller::{Controller, Key, Watch};
 use crate::error::is_refusal;
 use crate::events::Recorder;
-use crate::fence::Fence;
+use crate::fence::{Fence, Rounds};
 use crate::informer::{Following, FollowingView};
 use crate::leader::{LeaderHandle, LeaseConfig, Term};
 use crate::plan::{Answers, Plan, Waiting};
@@ -165,10 +165,11 @@ async fn lead(term: Term, config: &DriverConfig, controllers: &[Shared], clock: 
     following.synced().await;
     let recorder = Recorder::new(term.client.clone(), "", &config.host);
     let mut definitions = following.subscribe_to(&[CustomResourceDefinition::resource()]);
+    let rounds = Arc::new(Rounds::default());
     let start = |(name, watches, controller, work)| {
         let recorder = recorder.named(name);
-        let (client, following) = (term.client.clone(), following.clone());
-        let worker = Worker { name, watches, controller, work, client, following, recorder, clock };
+        let (client, rounds, following) = (term.client.clone(), Arc::clone(&rounds), following.clone());
+        let worker = Worker { name, watches, controller, work, client, rounds, following, recorder, clock };
         rt::task::spawn("controller", worker.run()).abort_on_drop()
     };
     let mut tasks: Vec<AbortOnDrop<()>> = parts.into_iter().map(start).collect();
@@ -215,6 +216,7 @@ struct Worker {
     controller: Shared,
     work: Arc<Mutex<Work>>,
     client: Client,
+    rounds: Arc<Rounds>,
     following: Following,
     recorder: Recorder,
     clock: Clock,
@@ -304,7 +306,7 @@ impl Worker {
             }
             drop(work);
             let random = rt::random::stream("barrier");
-            let barrier = Barrier::new(self.client.clone(), self.following.clone(), random);
+            let barrier = Barrier::new(self.client.clone(), Arc::clone(&self.rounds), self.following.clone(), random);
             let following = self.following.clone();
             let perform =
                 perform(self.name, key.clone(), plan, barrier, following, self.recorder.clone(), sender.clone());

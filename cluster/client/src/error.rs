@@ -61,8 +61,17 @@ impl Error {
 
     /// Returns whether a leader with a newer epoch has written: the caller no longer leads.
     pub fn is_stale_fence(&self) -> bool {
+        self.has_cause(STALE_FENCE)
+    }
+
+    /// Returns whether a create was refused because its sender has since written in a later round.
+    pub(crate) fn is_stale_round(&self) -> bool {
+        self.has_cause("StaleRound")
+    }
+
+    fn has_cause(&self, reason: &str) -> bool {
         let causes = self.status().and_then(|status| status.details.causes.as_deref()).unwrap_or_default();
-        causes.iter().any(|cause| cause.reason.as_deref() == Some(STALE_FENCE))
+        causes.iter().any(|cause| cause.reason.as_deref() == Some(reason))
     }
 
     /// Returns whether the request itself was refused, so that an earlier attempt of unknown outcome cannot succeed either.

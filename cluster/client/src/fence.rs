@@ -1,8 +1,9 @@
-//! The epoch that a leader's writes carry, and the belief without which it writes nothing.
+//! The epoch and the round that a leader's writes carry, and the belief without which it writes nothing.
 
 use rt::time::Instant;
 use std::fmt;
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The epoch of a Lease to which a write belongs.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,6 +18,29 @@ pub struct Fence {
 impl fmt::Display for Fence {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{}={}", self.namespace, self.name, self.transitions)
+    }
+}
+
+/// The rounds of an epoch. Once a write of one round is stored, the API server refuses creates of earlier ones.
+#[derive(Default)]
+pub(crate) struct Rounds(AtomicU64);
+
+impl Rounds {
+    pub(crate) fn current(&self) -> u64 {
+        self.0.load(Ordering::Relaxed)
+    }
+
+    /// Ends a round in which a create has had an unknown outcome.
+    pub(crate) fn end(&self, round: u64) {
+        self.0.fetch_max(round.saturating_add(1), Ordering::Relaxed);
+    }
+
+    /// Leaves a round that the API server has refused. If it is the current one, an earlier leader had the same epoch,
+    /// because the Lease was deleted. Doubling passes its rounds in a few steps.
+    pub(crate) fn skip(&self, refused: u64) {
+        if self.current() == refused {
+            self.end(refused.saturating_mul(2));
+        }
     }
 }
 

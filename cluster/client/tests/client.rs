@@ -134,6 +134,20 @@ fn a_delete_that_names_a_uid_and_a_read_are_repeated() {
 }
 
 #[test]
+fn a_repeated_delete_that_nobody_confirms_has_an_unknown_outcome() {
+    block_on(async {
+        let api = Api::start().await;
+        let client = api.client().with_limits(Duration::from_secs(10), 2);
+        let options = DeleteOptions { uid: Some("u".to_owned()), ..DeleteOptions::default() };
+        for (codes, is_unknown) in [([503, 504], true), ([504, 429], true), ([504, 404], false), ([503, 503], false)] {
+            codes.into_iter().for_each(|code| api.fault("DELETE", Fault::Answer(code, -1)));
+            let error = client.delete::<ConfigMap>("default", "a", &options).await.unwrap_err();
+            assert_eq!(error.is_unknown(), is_unknown, "{codes:?}");
+        }
+    });
+}
+
+#[test]
 fn whoever_is_told_to_wait_for_long_is_told_so_instead() {
     block_on(async {
         let api = Api::start().await;

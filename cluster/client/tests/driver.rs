@@ -151,6 +151,19 @@ fn a_create_whose_answer_is_lost_makes_one_object() {
         // The answer to the first create was lost. Its repetitions met the other faults, and finally the existing
         // object.
         assert_eq!(api.count(&format!("POST {PODS}")), 7);
+        assert_eq!(api.state().rounds, [0, 1, 2, 3, 4, 4, 4]);
+    });
+}
+
+#[test]
+fn a_leader_passes_the_rounds_of_an_earlier_one_with_the_same_epoch() {
+    block_on(async {
+        let api = Api::start().await;
+        api.state().least_round = 6;
+        api.write("POST", SETS, &set(1));
+        let _driver = start(&api, "host-1", vec![row()]);
+        until("one pod", || pods(&api) == 1).await;
+        assert_eq!(api.state().rounds, [0, 1, 3, 7]);
     });
 }
 

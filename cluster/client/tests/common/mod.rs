@@ -50,6 +50,10 @@ pub struct State {
     pub requests: Vec<String>,
     pub faults: Vec<(String, Fault)>,
     fences: BTreeMap<String, i64>,
+    /// The round of each create that has one.
+    pub rounds: Vec<u64>,
+    /// Creates of an earlier round are refused.
+    pub least_round: u64,
     pub connections: usize,
     /// Watches from an earlier revision are answered with 410.
     pub compacted: i64,
@@ -155,6 +159,13 @@ async fn answer(request: Request<Incoming>, state: Arc<Mutex<State>>) -> Result<
     let fault = {
         let mut state = state.lock().unwrap();
         state.requests.push(line.clone());
+        if let Some(round) = head.headers.get("seaworthy-round").filter(|_| head.method == http::Method::POST) {
+            let round = round.to_str().unwrap().parse().unwrap();
+            state.rounds.push(round);
+            if round < state.least_round {
+                return Ok(whole(409, &conflict("StaleRound")));
+            }
+        }
         let struck = state.faults.iter().position(|(pattern, _)| line.contains(pattern));
         struck.map(|index| state.faults.remove(index).1)
     };
@@ -180,6 +191,12 @@ async fn answer(request: Request<Incoming>, state: Arc<Mutex<State>>) -> Result<
         whole(code, &answer)
     };
     if cut { Err(Cut) } else { Ok(response) }
+}
+
+fn conflict(cause: &str) -> Value {
+    let mut conflict = status(409, "Conflict");
+    conflict["details"] = json!({"causes": [{"reason": cause}]});
+    conflict
 }
 
 fn whole(code: u16, body: &Value) -> Response<Answer> {
@@ -255,9 +272,7 @@ impl State {
             let epoch: i64 = epoch.parse().unwrap();
             let newest = self.fences.entry(lease.to_owned()).or_insert(epoch);
             if *newest > epoch {
-                let mut stale = status(409, "Conflict");
-                stale["details"] = json!({"causes": [{"reason": "StaleFence"}]});
-                return (409, stale);
+                return (409, conflict("StaleFence"));
             }
             *newest = epoch;
         }
