@@ -125,6 +125,11 @@ impl Fake {
         self.advance();
     }
 
+    /// Sets the cache of a kind back to before its first object, until the next change.
+    pub(crate) fn lag<T: Object>(&mut self) {
+        *self.caches.store_mut::<T>() = client::cache::Store::default();
+    }
+
     fn advance(&mut self) {
         let fake = &mut *self;
         api::with_every_kind!(advance_every, fake);

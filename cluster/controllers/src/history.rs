@@ -2,12 +2,12 @@
 //! `kubectl rollout undo` restores one.
 
 use crate::fields::{label, size};
-use crate::{name, owner};
+use crate::{lag, name, owner};
 use api::apps::v1::ControllerRevision;
 use api::core::v1::{Pod, PodTemplateSpec};
 use api::meta::v1::LabelSelector;
 use api::{Object, ObjectExt, revision, selector};
-use client::{Caches, Write};
+use client::{Caches, Plan, Write};
 use std::sync::Arc;
 
 /// Label that names the revision of a pod.
@@ -74,6 +74,11 @@ impl History {
             writes.clear();
         }
         Self { latest, older, collisions, writes }
+    }
+
+    /// Returns a plan that waits if the writes come from a cache that is older than the owner. They could give out a number twice.
+    pub(crate) fn await_cache<O: Object>(&self, caches: &Caches, owner: &O) -> Option<Plan> {
+        lag::catch_up::<ControllerRevision>(caches, owner.metadata()).filter(|_| !self.writes.is_empty())
     }
 
     /// Deletes the oldest unused revisions, so that `limit` of them remain.

@@ -90,6 +90,9 @@ fn plan(caches: &Caches, set: &DaemonSet, backoff: &mut Backoff, now: Now) -> Pl
         hash_label: REVISION_LABEL,
     };
     let history = History::of(caches, set, &templated);
+    if let Some(waiting) = history.await_cache(caches, set) {
+        return waiting;
+    }
     let equal = history.older.iter().filter(|older| older.data == history.latest.data);
     let hashes = [&history.latest].into_iter().chain(equal).map(|revision| hash_of(revision)).collect();
     let view = View { set, spec, places: nodes::places(caches, &spec.template, &pods.own), hashes, now: now.wall };

@@ -68,3 +68,12 @@ fn failed_pods_are_replaced_ever_more_slowly() {
         assert_eq!(cluster.rounds(), "-+");
     }
 }
+
+#[test]
+fn a_new_revision_gets_its_number_from_a_current_cache() {
+    let Cluster(mut fake, mut controller) = Cluster::new(&json!({}));
+    fake.patch::<DaemonSet>("logs", &with_image("v2"));
+    fake.lag::<ControllerRevision>();
+    let plan = fake.plan::<DaemonSet>(&mut controller, "logs");
+    assert_eq!((plan.writes.len(), plan.needs.len()), (0, 1));
+}

@@ -68,6 +68,8 @@ pub fn plan(caches: &Caches, namespace: &Namespace, now: Timestamp) -> Plan {
     let has_pods = empty(caches, pods, namespace.name(), &mut plan, &mut remaining);
     if has_pods {
         plan.requeue(grace_left(caches, namespace.name(), now));
+    } else if let Some(waiting) = lag::catch_up::<Pod>(caches, &namespace.metadata) {
+        return waiting;
     } else {
         for resource in contents(caches).filter(|resource| !resource.is::<Pod>()) {
             empty(caches, resource, namespace.name(), &mut plan, &mut remaining);

@@ -126,3 +126,11 @@ fn many_objects_go_in_several_plans() {
     let log = settle(&mut fake);
     assert_eq!(log.split("--").map(|round| round.trim().lines().count()).collect::<Vec<_>>(), [1, 100, 100, 53, 1]);
 }
+
+#[test]
+fn nothing_goes_before_a_pod_that_the_cache_lacks_yet() {
+    let mut fake = world();
+    settle(&mut fake);
+    fake.lag::<Pod>();
+    assert_eq!(settle(&mut fake), "");
+}

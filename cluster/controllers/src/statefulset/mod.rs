@@ -87,6 +87,9 @@ fn reconcile(caches: &Caches, key: &Key, now: Now) -> Plan {
         hash_label: "controller.kubernetes.io/hash",
     };
     let history = History::of(caches, set, &templated);
+    if let Some(waiting) = history.await_cache(caches, set) {
+        return waiting;
+    }
     let current = history.older.iter().find(|revision| revision.metadata.name == old.current_revision);
     let view = View {
         caches,
