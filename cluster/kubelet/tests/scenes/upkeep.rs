@@ -104,6 +104,25 @@ fn the_least_important_pod_goes_when_memory_is_short() {
 }
 
 #[test]
+fn a_terminating_pod_that_fills_the_memory_goes_before_others() {
+    let kernel = kernel();
+    with_node_on(Some(kernel.clone()), 1, |scene| async move {
+        let greedy = [("HOLLOW_MEMORY_MIB", "3000"), ("HOLLOW_DRAIN_MS", "600000")];
+        scene.api.create_pod(&web("greedy", "hollow/web:1", "Always", &greedy));
+        scene.api.create_pod(&pod("modest", 0));
+        scene.ready("greedy").await;
+        scene.ready("modest").await;
+        scene.api.delete_pod("greedy", 300);
+        sleep(s(1)).await;
+        kernel.set_load(Load { available_bytes: GIB / 16, pids: 100 });
+        scene.until("eviction", s(30), |scene| scene.heard("Attempting to reclaim memory").then_some(())).await;
+        kernel.set_load(Load { available_bytes: 3 * GIB, pids: 100 });
+        scene.gone("greedy", s(10)).await;
+        assert_eq!(phase_of(&scene.api.pod("modest").unwrap()), "Running");
+    });
+}
+
+#[test]
 fn the_pod_with_most_processes_goes_when_process_ids_are_short() {
     let configure = |config: &mut AgentConfig| {
         config.containers.cgroup_driver = Some(CgroupDriver::Cgroupfs);

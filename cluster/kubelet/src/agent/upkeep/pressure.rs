@@ -42,9 +42,8 @@ impl UpkeepLoop {
         let measured = Arc::new(measured);
         self.learn(pressure.conditions, measured.clone());
         let active = pods.iter().filter(|kept| kept.is_active && !evict::is_critical(&kept.pod));
-        let active: Vec<&UpkeepPod> = active.collect();
         let mut evicted = Vec::new();
-        for UpkeepPod { pod, .. } in &active {
+        for UpkeepPod { pod, .. } in active {
             let usage = measured.pods.get(pod.uid());
             if let Some(message) = usage.and_then(|usage| evict::over_limit(pod, usage, measured.one_disk)) {
                 self.evict(pod, message, Eviction { grace_s: HARD_GRACE_S, disruption: false }).await;
@@ -56,13 +55,10 @@ impl UpkeepLoop {
         if self.reclaim(memory, &threshold, measured.one_disk, &pods).await {
             return evicted;
         }
-        let candidate = |kept: &&UpkeepPod| measured.pods.get(kept.pod.uid());
-        // A pod that does not run yet would free nothing.
-        let running = active.iter().filter(|kept| !kept.running.is_empty());
-        let candidates: Vec<Candidate<'_>> =
-            running.map(|kept| Candidate { pod: &kept.pod, usage: candidate(kept) }).collect();
+        let candidates = candidates(&pods, &measured);
         let next = evict::next(&candidates, threshold.signal, measured.one_disk);
         if let (Some(next), Some(observed)) = (next, observed.get(&threshold.signal)) {
+            mark::sometimes!("pod evicted under pressure");
             let grace_s = if threshold.is_hard() { HARD_GRACE_S } else { upkeep.soft_grace_s };
             let message = evict::message(&next, &threshold, *observed);
             self.evict(next.pod, message, Eviction { grace_s, disruption: true }).await;
@@ -132,4 +128,15 @@ impl UpkeepLoop {
         }
         self.shared.node_changed().notify_one();
     }
+}
+
+/// Returns the pods whose end would free something. That includes those that are terminating: a shorter grace period for them
+/// spares others. The listing counts only if the runtime has measured nothing, because it is older than the measurement.
+fn candidates<'a>(pods: &'a [UpkeepPod], measured: &'a Measured) -> Vec<Candidate<'a>> {
+    let candidates = pods.iter().filter_map(|kept| {
+        let usage = measured.pods.get(kept.pod.uid());
+        let runs = if measured.pods.is_empty() { !kept.running.is_empty() } else { usage.is_some() };
+        (runs && !kept.is_over).then_some(Candidate { pod: &kept.pod, usage })
+    });
+    candidates.collect()
 }
