@@ -1,16 +1,16 @@
-//! Admits or refuses the pods that are bound to this node, by the rules of [`admission`].
+//! Admits or refuses the pods that are bound to this node, and their resizes, by the rules of [`admission`].
 
 use super::Message;
 use super::core::Core;
-use super::resize::held;
+use super::entry::Entry;
+use super::view::Inner;
 use crate::admission;
-use crate::pod::{Record, Verdict};
+use crate::pod::{Record, Resize, Verdict};
 use api::ObjectExt;
 use api::core::v1::{Node, Pod};
 use client::Note;
 use client::plan::reference;
 use mark::sometimes;
-use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -56,15 +56,7 @@ impl Core {
 
     pub(super) fn admit(&self, pod: &Arc<Pod>, record: &mut Record) {
         let inner = self.shared.lock();
-        let others = inner.pods.iter().filter_map(|(uid, entry)| {
-            let record = self.tools.records.get(uid);
-            let holds = entry.holds_resources(record.as_ref().and_then(|record| record.verdict.as_ref()));
-            holds.then(|| match &record {
-                Some(record) => held(&entry.pod, record),
-                None => Cow::Borrowed(&*entry.pod),
-            })
-        });
-        let others: Vec<Cow<'_, Pod>> = others.collect();
+        let others = self.other_pods(&inner, pod.uid());
         let others: Vec<&Pod> = others.iter().map(|pod| &**pod).collect();
         let refused = inner.health.admit(pod).and_then(|()| admission::admit(pod, &others, &self.node));
         if let Err(refusal) = refused {
@@ -75,6 +67,24 @@ impl Core {
             let message = format!("Pod was rejected: {}", refusal.message);
             record.verdict = Some(Verdict::Rejected { reason: refusal.reason, message });
         }
+    }
+
+    /// Decides whether a pod can get the sizes in its current spec.
+    pub(super) fn judge_resize(&self, inner: &Inner, uid: &str, record: &Record) -> Resize {
+        let asks =
+            |entry: &&Entry| entry.holds_resources(record.verdict.as_ref()) && record.awaits_allocation(&entry.pod);
+        let Some(entry) = inner.pods.get(uid).filter(asks) else { return Resize::Possible };
+        let others = self.other_pods(inner, uid);
+        admission::judge_resize(&entry.pod, &others.iter().map(|pod| &**pod).collect::<Vec<_>>(), &self.node)
+    }
+
+    /// Returns the other pods that count against the node, with the sizes that are granted to them.
+    fn other_pods(&self, inner: &Inner, own: &str) -> Vec<Arc<Pod>> {
+        let others = inner.pods.iter().filter(|(uid, _)| *uid != own).filter_map(|(uid, entry)| {
+            let record = self.tools.records.get(uid)?;
+            entry.holds_resources(record.verdict.as_ref()).then(|| record.allocated_pod(&entry.pod))
+        });
+        others.collect()
     }
 }
 

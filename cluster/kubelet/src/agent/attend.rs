@@ -125,7 +125,8 @@ impl Core {
         let ready = entry.listing.sandboxes.iter().filter(|sandbox| sandbox.ready);
         let sandbox = ready.max_by_key(|sandbox| sandbox.attempt).cloned();
         let cancel = Arc::new(Notify::new());
-        let work = Work { pod: entry.pod.clone(), record, sandbox, image, listing: entry.listing.clone() };
+        let work =
+            Work { pod: record.allocated_pod(&entry.pod), record, sandbox, image, listing: entry.listing.clone() };
         let (tools, sender) = (self.tools.clone(), self.sender.clone());
         let (doing, hurry) = (step.clone(), cancel.clone());
         let task = rt::task::spawn("kubelet-pod", async move {

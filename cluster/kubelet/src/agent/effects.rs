@@ -65,7 +65,7 @@ pub(super) enum StepResult {
     /// The image for the container's next start.
     Image(Image),
     /// The container was resized to these sizes.
-    Resized(Option<ResourceRequirements>),
+    Resized(ResourceRequirements),
     /// The new state of the pod's volumes.
     Volumes(Volumes),
     /// The step failed and certainly had no effect.
@@ -292,7 +292,7 @@ async fn start(tools: &Tools, work: &Work, name: &str, attempt: u32) -> (StepRes
     (StepResult::Done, Some((id, hook)))
 }
 
-/// Gives a running container the limits in its current spec.
+/// Gives a running container the limits that are granted to it.
 async fn resize(tools: &Tools, work: &Work, name: &str, id: &str) -> StepResult {
     let Some((container, _)) = find(&work.pod, name) else {
         return StepResult::nothing(FailureKind::Resize, &"no such container");

@@ -167,7 +167,7 @@ impl Tools {
                 entry.facts.failures.remove(&name);
                 self.records.change(uid, |record| {
                     if let Some(container) = record.containers.get_mut(&name) {
-                        container.sizes = sizes;
+                        container.sizes = Some(sizes);
                     }
                 });
             }

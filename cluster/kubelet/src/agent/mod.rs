@@ -27,7 +27,6 @@ mod images;
 mod listing;
 mod node;
 mod records;
-mod resize;
 mod sandbox;
 mod upkeep;
 mod view;

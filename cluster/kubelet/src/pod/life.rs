@@ -1,7 +1,7 @@
 //! The state that a decision about a pod starts from: the state of each container, and the pod's verdict.
 
 use super::actions::{Step, Stop, View};
-use super::record::{ContainerRecord, Record, Verdict, unknown_exit};
+use super::record::{ContainerRecord, Record, Resize, Verdict, unknown_exit};
 use super::spec::{self, Kind, Named};
 use super::status;
 use crate::runtime::{Container, ContainerState, Exit, Sandbox};
@@ -46,7 +46,10 @@ impl<'a> DecisionBuilder<'a> {
     pub(super) fn new(view: &'a View<'a>) -> Self {
         let ready = view.listing.sandboxes.iter().filter(|sandbox| sandbox.ready);
         let at_most = view.record.eviction.map_or(u64::MAX, |eviction| eviction.grace_s);
-        let record = Record { grace_s: spec::grace(view.pod).as_secs().min(at_most), ..view.record.clone() };
+        let mut record = Record { grace_s: spec::grace(view.pod).as_secs().min(at_most), ..view.record.clone() };
+        if view.facts.resize == Resize::Possible && record.awaits_allocation(view.pod) {
+            record.allocate(view.pod);
+        }
         let ephemeral = view.ephemeral.iter().map(|container| Named { container, kind: Kind::Ephemeral });
         DecisionBuilder {
             view,
@@ -231,11 +234,11 @@ impl<'a> DecisionBuilder<'a> {
         spec::restarts(self.view.pod, named, code) && !spec::at_most_once(self.view.pod, named)
     }
 
-    /// Returns the sizes that a container runs with, if its spec now asks for others.
-    pub(super) fn outgrown(&self, named: Named<'_>) -> Option<&ResourceRequirements> {
+    /// Returns the sizes that a container runs with and those that are granted to it, if they differ.
+    pub(super) fn outgrown(&self, named: Named<'_>) -> Option<(&ResourceRequirements, &ResourceRequirements)> {
         let runs = matches!(self.state(named.name()), State::Running(..));
-        let now = self.record.container(named.name()).sizes.as_ref()?;
-        (runs && spec::sizes(named.container).as_ref() != Some(now)).then_some(now)
+        let (from, to) = (self.record.container(named.name()).sizes.as_ref()?, self.record.allocation(named.name())?);
+        (runs && from != to).then_some((from, to))
     }
 
     /// Returns whether the image in a container's spec has changed since its latest start.

@@ -16,6 +16,7 @@
 //! changes (`random_lives_keep_the_promises` in tests).
 
 mod actions;
+mod allocation;
 mod life;
 mod record;
 mod spec;

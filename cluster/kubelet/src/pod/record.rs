@@ -38,6 +38,9 @@ pub struct Record {
     pub initialized: Option<String>,
     /// Containers by name.
     pub containers: BTreeMap<String, ContainerRecord>,
+    /// CPU and memory that the node has granted, by container.
+    #[serde(default)]
+    pub allocated: BTreeMap<String, ResourceRequirements>,
     /// The final decision about the pod, if there is one.
     pub verdict: Option<Verdict>,
     /// Details of the pod's eviction, if the node evicts it.
@@ -73,7 +76,7 @@ pub struct ContainerRecord {
     pub last: Option<(Option<String>, Exit)>,
     /// Backoff between an end and the next start, in seconds; 0 before the first restart.
     pub backoff_s: u32,
-    /// CPU and memory that the latest container runs with, in the form of [`sizes`](super::sizes).
+    /// CPU and memory that the latest container runs with, in the form of [`sizes`](super::sizes); `None` if unknown.
     #[serde(default)]
     pub sizes: Option<ResourceRequirements>,
 }
@@ -270,11 +273,14 @@ impl Record {
             sandboxes: listing.sandboxes.iter().map(|sandbox| sandbox.attempt + 1).max().unwrap_or(0),
             initialized: None,
             containers: BTreeMap::new(),
+            allocated: BTreeMap::new(),
             verdict: None,
             eviction: None,
         };
+        record.allocate(pod);
         let statuses = status.init_container_statuses.iter().chain(&status.container_statuses);
         for status in statuses.chain(&status.ephemeral_container_statuses).flatten() {
+            record.allocated.extend(status.resources.clone().map(|shown| (status.name.clone(), shown)));
             if let Some(container) = restored(status, wall) {
                 record.containers.insert(status.name.clone(), container);
             }

@@ -70,22 +70,22 @@ pub fn ephemeral(pod: &Pod) -> Vec<Container> {
     pod.spec.iter().flat_map(|spec| spec.ephemeral_containers.iter().flatten()).map(plain).collect()
 }
 
-/// Returns the part of a container's resources that can change while it runs; `None` if it has none.
-pub fn sizes(container: &Container) -> Option<ResourceRequirements> {
-    let resources = container.resources.as_ref()?;
+/// Returns the part of a container's resources that can change while it runs.
+pub fn sizes(container: &Container) -> ResourceRequirements {
+    let Some(resources) = &container.resources else { return ResourceRequirements::default() };
     let sizes = |amounts: &Option<BTreeMap<String, QuantityText>>| {
         let amounts = amounts.iter().flatten().filter(|(name, _)| matches!(name.as_str(), "cpu" | "memory"));
         let amounts: BTreeMap<_, _> = amounts.map(|(name, amount)| (name.clone(), amount.clone())).collect();
         (!amounts.is_empty()).then_some(amounts)
     };
-    let sizes =
-        ResourceRequirements { limits: sizes(&resources.limits), requests: sizes(&resources.requests), claims: None };
-    (sizes != ResourceRequirements::default()).then_some(sizes)
+    ResourceRequirements { limits: sizes(&resources.limits), requests: sizes(&resources.requests), claims: None }
 }
 
-/// Returns whether a container has to restart to change from these sizes to those in its spec.
-pub(super) fn resizes_by_restart(container: &Container, from: &ResourceRequirements) -> bool {
-    let to = sizes(container).unwrap_or_default();
+/// Returns whether a container has to restart for this change of its sizes.
+pub(super) fn resizes_by_restart(
+    container: &Container,
+    (from, to): (&ResourceRequirements, &ResourceRequirements),
+) -> bool {
     let get = |amounts: &Option<BTreeMap<String, QuantityText>>, name: &str| amounts.as_ref()?.get(name).cloned();
     container.resize_policy.iter().flatten().filter(|policy| policy.restart_policy == "RestartContainer").any(
         |policy| {

@@ -7,12 +7,12 @@ use super::life::{DecisionBuilder, State};
 use super::record::{
     ContainerRecord, FailureKind, Hook, Resize, SANDBOX, UNKNOWN_CODE, UNKNOWN_REASON, VOLUMES, Verdict, unknown_exit,
 };
-use super::spec::{self, Kind, Named};
+use super::spec::{Kind, Named};
 use crate::resources;
 use crate::runtime::Exit;
 use api::core::v1::{
     ContainerState, ContainerStateRunning, ContainerStateTerminated, ContainerStateWaiting, ContainerStatus, HostIP,
-    Pod, PodCondition, PodIP, PodStatus,
+    Pod, PodCondition, PodIP, PodStatus, ResourceRequirements,
 };
 use api::object::seconds;
 use api::{Time, Timestamp};
@@ -180,6 +180,10 @@ fn container_status(life: &DecisionBuilder<'_>, named: Named<'_>) -> ContainerSt
     let last = record.last.as_ref().map(|(id, exit)| ended_state(id.as_ref(), exit, scheme));
     // A start counts only once it has happened, because it can be taken back until then.
     let pending = u32::from(matches!(life.state(named.name()), State::Starting | State::Created(_)));
+    let has_sizes = |sizes: &ResourceRequirements| sizes.requests.is_some() || sizes.limits.is_some();
+    // The scheduler would otherwise count a pod that waits to start with sizes that it was refused.
+    let shows_sizes = record.starts > 0 || life.view.facts.resize != Resize::Possible;
+    let allocated = life.record.allocation(named.name()).filter(|_| shows_sizes).cloned().filter(has_sizes);
     let mut status = ContainerStatus {
         name: named.name().to_owned(),
         image: named.container.image.clone().unwrap_or_default(),
@@ -188,6 +192,8 @@ fn container_status(life: &DecisionBuilder<'_>, named: Named<'_>) -> ContainerSt
         restart_count: i32::try_from(record.starts.saturating_sub(1 + pending)).unwrap_or(i32::MAX),
         started: Some(false),
         last_state: last,
+        allocated_resources: allocated.as_ref().and_then(|sizes| sizes.requests.clone()),
+        resources: allocated,
         ..ContainerStatus::default()
     };
     let failure = life.view.facts.failures.get(named.name());
@@ -196,10 +202,7 @@ fn container_status(life: &DecisionBuilder<'_>, named: Named<'_>) -> ContainerSt
             status.container_id = full_id(&Some(container.id.clone()));
             status.started = Some(life.is_started(named, &container.id));
             status.ready = is_ready(life, named, &container.id);
-            status.resources.clone_from(&record.sizes);
-            let possible = life.view.facts.resize == Resize::Possible;
-            let allocated = if possible { spec::sizes(named.container) } else { record.sizes.clone() };
-            status.allocated_resources = allocated.filter(|_| record.sizes.is_some()).and_then(|sizes| sizes.requests);
+            status.resources = record.sizes.clone().filter(has_sizes);
             let running = ContainerStateRunning { started_at: Some(seconds(started_at)) };
             ContainerState { running: Some(running), ..ContainerState::default() }
         }
@@ -379,7 +382,6 @@ fn conditions(life: &DecisionBuilder<'_>, status: &PodStatus) -> Vec<PodConditio
 
 /// Returns the condition for a resize that is not finished, if there is one.
 fn resize(life: &DecisionBuilder<'_>) -> Option<ConditionContent> {
-    life.containers.iter().find(|named| life.outgrown(**named).is_some())?;
     let pending = |reason, message: &String| ConditionContent {
         reason: Some(reason),
         message: Some(message.clone()),
@@ -389,6 +391,7 @@ fn resize(life: &DecisionBuilder<'_>) -> Option<ConditionContent> {
         Resize::Deferred(message) => pending("Deferred", message),
         Resize::Infeasible(message) => pending("Infeasible", message),
         Resize::Possible => {
+            life.containers.iter().find(|named| life.outgrown(**named).is_some())?;
             let failed = life.view.facts.failures.values().find(|failure| failure.kind == FailureKind::Resize);
             ConditionContent {
                 reason: failed.map(|_| "Error"),

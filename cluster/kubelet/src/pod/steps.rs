@@ -51,16 +51,13 @@ impl<'a> DecisionBuilder<'a> {
         }
     }
 
-    /// Gives running containers new limits, one at a time, if the node has the resources.
+    /// Gives running containers the sizes that are granted to them, one at a time.
     fn resize(&mut self) {
-        match &self.view.facts.resize {
-            Resize::Possible => {}
-            Resize::Deferred(_) => return self.wake_at(self.now() + RESIZE_AGAIN),
-            Resize::Infeasible(_) => return,
+        if matches!(self.view.facts.resize, Resize::Deferred(_)) {
+            self.wake_at(self.now() + RESIZE_AGAIN);
         }
         let outgrown = self.containers.iter().copied().find(|named| {
-            let from = self.outgrown(*named);
-            from.is_some_and(|from| !spec::resizes_by_restart(named.container, from))
+            self.outgrown(*named).is_some_and(|change| !spec::resizes_by_restart(named.container, change))
         });
         if let Some(named) = outgrown
             && let Some(container) = self.current(named.name())
@@ -94,9 +91,7 @@ impl<'a> DecisionBuilder<'a> {
             let (name, then) = (named.name(), if self.starts_again(named, 137) { ", will be restarted" } else { "" });
             let (message, probe) = if self.is_redefined(named) && self.starts_again(named, 137) {
                 (format!("Container {name} definition changed{then}"), None)
-            } else if self.view.facts.resize == Resize::Possible
-                && self.outgrown(named).is_some_and(|from| spec::resizes_by_restart(named.container, from))
-            {
+            } else if self.outgrown(named).is_some_and(|change| spec::resizes_by_restart(named.container, change)) {
                 (format!("Container {name} resize requires restart"), None)
             } else if hook_failed {
                 (format!("FailedPostStartHook: Container {name} failed"), None)
@@ -275,7 +270,7 @@ impl<'a> DecisionBuilder<'a> {
             exit: None,
             last: before.exit.clone().map(|exit| (before.id.clone(), exit)).or_else(|| before.last.clone()),
             backoff_s,
-            sizes: spec::sizes(named.container),
+            sizes: self.record.allocation(named.name()).cloned().or_else(|| Some(spec::sizes(named.container))),
         };
         self.step = Some(Step::Start { container: named.name().to_owned(), attempt: before.starts });
         let mut planned = self.record.clone();

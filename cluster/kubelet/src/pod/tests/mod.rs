@@ -430,17 +430,27 @@ fn hooks_of_sidecars_run_while_others_end() {
 fn containers_are_resized_while_they_run_unless_they_want_to_start_anew() {
     check(
         "Always: a b",
-        "size.a=1 size.b=1! exit.a=1 exit.b=1 full size.a=2 space size.b=2! exit.b=143",
+        "size.a=1 size.a=2 size.b=1! exit.b=143",
         expect![[r#"
             size.a=1: sandbox 0, start a 0, start b 0 -> Running a=runs+/0 b=runs+/0 READY
-            size.b=1!:  -> Running a=runs+/0 b=runs+/0 READY
-            exit.a=1: start a 1 -> Running a=runs+/1 b=runs+/0 READY
-            exit.b=1: start b 1 -> Running a=runs+/1 b=runs+/1 READY
-            full:  -> Running a=runs+/1 b=runs+/1 READY
-            size.a=2:  -> Running a=runs+/1 b=runs+/1 READY PodResizePending
-            space: resize a -> Running a=runs+/1 b=runs+/1 READY
-            size.b=2!: stop b 30s -> Running a=runs+/1 b=runs+/1 READY PodResizeInProgress
-            exit.b=143: BackOff -> Running a=runs+/1 b=CrashLoopBackOff/1
+            size.a=2: resize a -> Running a=runs+/0 b=runs+/0 READY
+            size.b=1!: stop b 30s -> Running a=runs+/0 b=runs+/0 READY PodResizeInProgress
+            exit.b=143: start b 1 -> Running a=runs+/0 b=runs+/1 READY
+        "#]],
+    );
+}
+
+#[test]
+fn a_container_that_restarts_during_a_deferred_resize_keeps_its_old_sizes() {
+    check(
+        "Always: a",
+        "size.a=1 full size.a=2 exit.a=1 space",
+        expect![[r#"
+            size.a=1: sandbox 0, start a 0 -> Running a=runs+/0 READY
+            full:  -> Running a=runs+/0 READY PodResizePending
+            size.a=2:  -> Running a=runs+/0 READY PodResizePending
+            exit.a=1: start a 1 -> Running a=runs+/1 READY PodResizePending
+            space: resize a -> Running a=runs+/1 READY
         "#]],
     );
 }

@@ -186,8 +186,8 @@ impl Model {
                 Some(format!("start {container} {attempt}"))
             }
             Step::Resize { container, .. } => {
-                let sized = containers(&self.pod).into_iter().find(|it| it.name() == container).unwrap();
-                self.record.containers.get_mut(&container).unwrap().sizes = sizes(sized.container);
+                let granted = self.record.allocation(&container).cloned();
+                self.record.containers.get_mut(&container).unwrap().sizes = granted;
                 Some(format!("resize {container}"))
             }
             Step::RemoveContainer { id } => {

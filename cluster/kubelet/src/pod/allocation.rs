@@ -1,0 +1,95 @@
+//! The CPU and memory that a node has granted to a pod (KEP-1287).
+//!
+//! ```text
+//! spec ──the node has room──▶ allocated ──start or resize──▶ what the container runs with
+//! ```
+//!
+//! Containers get only what is allocated, and the node counts it from the moment of the grant.
+
+use super::record::Record;
+use super::spec::{containers, sizes};
+use api::QuantityText;
+use api::core::v1::{Container, Pod, ResourceRequirements};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+impl Record {
+    /// Returns the sizes that are granted to a container. Records of earlier releases only have those that it runs with.
+    pub(super) fn allocation(&self, name: &str) -> Option<&ResourceRequirements> {
+        self.allocated.get(name).or(self.container(name).sizes.as_ref())
+    }
+
+    /// Grants the sizes in the pod's spec.
+    pub(super) fn allocate(&mut self, pod: &Pod) {
+        self.allocated = containers(pod).iter().map(|it| (it.name().to_owned(), sizes(it.container))).collect();
+    }
+
+    /// Returns whether the pod's spec asks for other sizes than are granted.
+    pub fn awaits_allocation(&self, pod: &Pod) -> bool {
+        containers(pod)
+            .iter()
+            .any(|it| self.allocation(it.name()).is_some_and(|granted| *granted != sizes(it.container)))
+    }
+
+    /// Returns the pod with the sizes that are granted in place of those that it asks for.
+    pub fn allocated_pod(&self, pod: &Arc<Pod>) -> Arc<Pod> {
+        let mut pod = Arc::clone(pod);
+        if self.awaits_allocation(&pod)
+            && let Some(spec) = &mut Arc::make_mut(&mut pod).spec
+        {
+            for container in spec.containers.iter_mut().chain(spec.init_containers.iter_mut().flatten()) {
+                if let Some(granted) = self.allocation(&container.name) {
+                    set_sizes(container, granted);
+                }
+            }
+        }
+        pod
+    }
+}
+
+/// Replaces CPU and memory, and keeps other resources such as devices.
+fn set_sizes(container: &mut Container, sizes: &ResourceRequirements) {
+    type List = Option<BTreeMap<String, QuantityText>>;
+    let replace = |list: &mut List, by: &List| {
+        let list = list.get_or_insert_default();
+        list.retain(|name, _| !matches!(name.as_str(), "cpu" | "memory"));
+        list.extend(by.clone().unwrap_or_default());
+    };
+    let resources = container.resources.get_or_insert_default();
+    replace(&mut resources.requests, &sizes.requests);
+    replace(&mut resources.limits, &sizes.limits);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::resources::requests;
+    use crate::runtime::Listing;
+    use api::Timestamp;
+    use serde_json::{Value, json};
+
+    fn pod(cpu: &str, status: Value) -> Arc<Pod> {
+        let container = json!({"name": "a", "resources": {"requests": {"cpu": cpu, "example.com/gpu": "1"}}});
+        let pod = json!({"metadata": {}, "spec": {"containers": [container]}, "status": status});
+        Arc::new(serde_json::from_value(pod).unwrap())
+    }
+
+    fn granted(record: &Record, pod: &Arc<Pod>) -> Vec<i64> {
+        requests(&record.allocated_pod(pod)).into_values().collect()
+    }
+
+    #[test]
+    fn new_sizes_count_from_their_grant_even_if_nothing_runs_yet() {
+        let mut record = Record::new(&pod("1", Value::Null), &Listing::default(), Timestamp::UNIX_EPOCH);
+        let larger = pod("3", Value::Null);
+        assert_eq!(granted(&record, &larger), [1000, 1]);
+        record.allocate(&larger);
+        assert_eq!(granted(&record, &larger), [3000, 1]);
+    }
+
+    #[test]
+    fn a_lost_record_gets_the_sizes_that_the_status_shows() {
+        let pod = pod("64", json!({"containerStatuses": [{"name": "a", "resources": {"requests": {"cpu": "1"}}}]}));
+        assert_eq!(granted(&Record::new(&pod, &Listing::default(), Timestamp::UNIX_EPOCH), &pod), [1000, 1]);
+    }
+}
