@@ -48,11 +48,14 @@ impl Settings {
         }
     }
 
-    pub(crate) fn control(self, mut config: ControlConfig) -> ControlConfig {
+    pub(crate) fn control(self, trial: &Config, mut config: ControlConfig) -> ControlConfig {
         config.api.event_ttl = EVENT_TTL;
         config.api.tokens.min_seconds = TOKEN_SECONDS.into();
         config.api.tokens.leeway_seconds = TOKEN_LEEWAY_SECONDS.into();
-        config.api.history = Some(self.time(4, HISTORY));
+        // Conformance tests fail if a watch expires, so their history must outlast any fault, as the default does.
+        if trial.tests.is_none() || !trial.faults {
+            config.api.history = Some(self.time(4, HISTORY));
+        }
         config.api.bookmark_interval = self.time(5, config.api.bookmark_interval);
         let usual = MAX_REQUESTS_IN_FLIGHT as u64;
         config.api.max_requests_in_flight = self.of(6, usual).try_into().unwrap_or(MAX_REQUESTS_IN_FLIGHT);

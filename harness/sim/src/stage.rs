@@ -164,7 +164,7 @@ impl Stage {
         let format = lock(&self.programs)[member as usize];
         let settings = lock(&self.settings)[member as usize];
         let store = MemberConfig { format, ..settings.store(&self.config, member_config(&self.config, member)) };
-        let control = self.control_config(member).map(|control| settings.control(control));
+        let control = self.control_config(member).map(|control| settings.control(&self.config, control));
         let config = ServerConfig { store, control };
         let why = match Server::start(config).await {
             Ok(running) => {
