@@ -29,6 +29,7 @@ mod search;
 mod sources;
 mod switch;
 
+use anstream::println;
 use anyhow::{Context, bail};
 use board::Board;
 pub use board::{BoardSummary, Row, SearchLimits};

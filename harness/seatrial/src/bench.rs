@@ -12,6 +12,7 @@ use crate::pool::{self, JobResult, WorkerPool};
 use crate::progress::Progress;
 use crate::trial::{self, seconds};
 use crate::{machine, run};
+use anstream::println;
 use anyhow::{Context, bail};
 use record::Config;
 use serde::{Deserialize, Serialize};

@@ -8,6 +8,7 @@ use crate::exit::Exit;
 use crate::interrupt;
 use crate::run::{self, TrialResult};
 use crate::trial;
+use anstream::println;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 

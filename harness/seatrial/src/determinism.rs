@@ -7,6 +7,7 @@ use crate::difference::first_difference;
 use crate::exit::Exit;
 use crate::progress::Progress;
 use crate::trial;
+use anstream::println;
 use anyhow::{Context, bail};
 use std::fs;
 use std::path::PathBuf;

@@ -10,6 +10,7 @@ use crate::difference::{self, Difference};
 use crate::exit::Exit;
 use crate::replay;
 use crate::trial;
+use anstream::{print, println};
 use anyhow::Context;
 use std::fs;
 use std::path::Path;

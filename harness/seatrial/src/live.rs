@@ -14,6 +14,7 @@ use crate::exit::Exit;
 use crate::observe::Observer;
 use crate::trial::{self, BUILD, Clock, seconds};
 use crate::{cargo, machine, orchestra, run};
+use anstream::println;
 use anyhow::{Context, bail};
 use faults::{Fault, FaultAction, Kind, Ns, Schedule, Target, Trigger};
 use real::{Cluster, Program, SLOT_NS};

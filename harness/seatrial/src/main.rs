@@ -40,11 +40,11 @@ mod shrink;
 mod trial;
 mod why;
 
+use anstream::println;
 use clap::Parser;
 use cli::{Cli, Command};
 use exit::Exit;
 use plant::cargo;
-use std::io::{ErrorKind, Write};
 use std::process::ExitCode;
 
 /// Every mark in the product's source with its place, as found by the build script.
@@ -80,10 +80,10 @@ fn dispatch(command: Command) -> anyhow::Result<Exit> {
         Command::Operator(arguments) => operator::operator(&arguments),
         Command::Real(arguments) => live::real(&arguments),
         Command::Marks => {
-            match MARKS.iter().try_for_each(|(text, place)| writeln!(std::io::stdout(), "{text:<48} {place}")) {
-                Err(error) if error.kind() != ErrorKind::BrokenPipe => Err(error.into()),
-                Ok(()) | Err(_) => Ok(Exit::HELD),
+            for (text, place) in MARKS {
+                println!("{text:<48} {place}");
             }
+            Ok(Exit::HELD)
         }
         Command::BuildHash => {
             println!("{}", trial::BUILD);

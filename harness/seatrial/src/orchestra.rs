@@ -12,6 +12,7 @@ use crate::cli::Real;
 use crate::exit::Exit;
 use crate::trial::{self, BUILD, JudgedTrial};
 use crate::{cargo, machine, run};
+use anstream::println;
 use anyhow::{Context, bail};
 use real::{NOT_JUDGED, Order, RECORD_FILE, Runtime};
 use record::{Config, Guarantee, Record, Verdict};

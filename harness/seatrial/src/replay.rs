@@ -3,6 +3,7 @@
 use crate::cli::{Log, Replay};
 use crate::exit::Exit;
 use crate::trial::{self, BUILD, JudgedTrial};
+use anstream::println;
 use anyhow::Context;
 use record::{Case, Record};
 use reports::Summary;

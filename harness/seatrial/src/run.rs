@@ -15,6 +15,7 @@ use crate::pool::{self, CpuTime, JobResult, WorkerPool};
 use crate::progress::Progress;
 use crate::trial::{self, BUILD, CRASH, Clock};
 use crate::{MARKS, both, interrupt, machine, report};
+use anstream::println;
 use anyhow::Context;
 use plant::RunSummary;
 use record::{Config, Record};

@@ -18,6 +18,7 @@ use crate::pool::{self, JobResult, WorkerPool};
 use crate::progress::Progress;
 use crate::trial::{self, CRASH, JudgedTrial};
 use crate::{machine, run, shrink};
+use anstream::println;
 use anyhow::Context;
 use faults::Ns;
 use record::{Backend, Case, SAMPLE_NS, Strike};

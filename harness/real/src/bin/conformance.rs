@@ -1,5 +1,6 @@
 //! `cargo conformance`: runs Kubernetes' conformance tests against a cluster, by default a fresh one with hollow nodes.
 
+use anstream::println;
 use anyhow::{Context, bail};
 use clap::Parser;
 use client::ClientConfig;

@@ -19,6 +19,7 @@ use crate::exit::Exit;
 use crate::pool::{self, JobResult, WorkerPool};
 use crate::run::{self, Job, RunStart, TrialResult};
 use crate::{interrupt, machine, trial};
+use anstream::println;
 use anyhow::Context;
 use plant::cli::MUTANT_BUDGET_S;
 use plant::{BoardSummary, SearchLimits};

@@ -12,6 +12,7 @@ use crate::exit::Exit;
 use crate::pool::{self, JobResult, WorkerPool};
 use crate::trial::{self, BUILD, CRASH};
 use crate::{machine, replay, run};
+use anstream::{print, println};
 use anyhow::Context;
 use faults::Ns;
 use indicatif::{ProgressBar, ProgressStyle};
