@@ -4,7 +4,7 @@
 use super::Setting;
 use super::ask::{ApiWrite, JSON, collection};
 use super::plan::is_called_left_alone;
-use super::user::{RETRY, attempt, insist, pauses, perform};
+use super::user::{attempt, insist, pauses, perform};
 use crate::random::stream;
 use api::ObjectMeta;
 use client::Client;
@@ -58,8 +58,6 @@ pub(super) async fn meddle(setting: Setting, api: Client) {
         attempt(&setting, &api, &ApiWrite::patch_strategically("hold", resource, namespace, &name, hold)).await;
         perform(&setting, &api, &delete).await;
         pauses(&setting, random.range(ACTION_MS)).await;
-        // A patch of unknown outcome may still arrive.
-        rt::time::sleep(RETRY).await;
         insist(&setting, &api, &ApiWrite::lift(resource, namespace, &name, FINALIZER)).await;
     }
 }

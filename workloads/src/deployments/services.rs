@@ -4,7 +4,7 @@
 use super::Setting;
 use super::ask::{ApiWrite, outside};
 use super::network::SINGLE;
-use super::user::{RETRY, attempt, insist, outlast_faults, pauses, perform};
+use super::user::{attempt, insist, outlast_faults, pauses, perform};
 use crate::random::stream;
 use api::ObjectExt;
 use api::discovery::v1::EndpointSlice;
@@ -79,8 +79,6 @@ pub(super) async fn compete_for_port(setting: Setting, api: Client) {
             attempt(&setting, &api, &ApiWrite::create_object("services", NAMESPACE, name, body)).await;
         }
     }
-    // A creation of unknown outcome may still arrive.
-    rt::time::sleep(RETRY).await;
     for name in RIVALS {
         insist(&setting, &api, &lift(name)).await;
     }

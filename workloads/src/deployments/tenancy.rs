@@ -3,7 +3,7 @@
 use super::Setting;
 use super::ask::ApiWrite;
 use super::shape;
-use super::user::{RETRY, insist, pauses, perform};
+use super::user::{insist, pauses, perform};
 use crate::random::stream;
 use api::ObjectExt;
 use api::core::v1::Namespace;
@@ -62,8 +62,6 @@ pub(super) async fn tenant(setting: Setting, api: Client, number: u32) {
     if !api.get::<Namespace>("", namespace).await.is_ok_and(|found| found.is_terminating()) {
         insist(&setting, &api, &delete).await;
     }
-    // A creation of unknown outcome may still arrive.
-    rt::time::sleep(RETRY).await;
     insist(&setting, &api, &lift_kept).await;
     rt::time::sleep(LAST_LIFT).await;
     insist(&setting, &api, &lift_own).await;

@@ -1,7 +1,7 @@
 //! Claims that compete for the volumes of an administrator, one that is deleted while its pod runs, and one that is restored.
 
 use super::super::ask::ApiWrite;
-use super::super::user::{RETRY, attempt_and_read, insist, pauses, perform};
+use super::super::user::{attempt_and_read, insist, pauses, perform};
 use super::{NAMESPACE, Routine, Setting, create, create_pod, delete, draining, one_of};
 use crate::random::stream;
 use rt::random::Random;
@@ -45,8 +45,6 @@ pub(super) async fn restore(setting: Setting) {
                 .await;
         }
         pauses(&setting, random.range(RESTORE_MS)).await;
-        // A creation of unknown outcome may still arrive.
-        rt::time::sleep(RETRY).await;
         insist(&setting, &api, &delete("persistentvolumeclaims", NAME, "Background")).await;
         insist(&setting, &api, &ApiWrite::delete_object("persistentvolumes", "", NAME, json!({}))).await;
     }
