@@ -149,7 +149,7 @@ mod tests {
     use super::*;
     use crate::cluster::history_builder::ClusterHistoryBuilder;
     use crate::history_builder::seconds;
-    use record::{Answer, UserWrite};
+    use record::Answer;
 
     const OWNER: &str = "apps/replicasets/default/r";
     const GOING: &str = r#","deletionTimestamp":"2025-01-01T00:00:00Z""#;
@@ -256,13 +256,7 @@ mod tests {
         // A user asked for the deletion.
         let mut asked = history(Some(owner("uid-r", "")));
         asked.delete("core/pods/default/a");
-        asked.record.cluster.writes.push(UserWrite {
-            invoked_ns: seconds(9),
-            completed_ns: seconds(11),
-            what: "evict".into(),
-            object: "pods default/a".into(),
-            outcome: Answer::Unknown { why: "timeout".into() },
-        });
+        asked.asks("evict", "pods default/a").outcome = Answer::Unknown { why: "timeout".into() };
         asked.passes(check, Guarantee::C29, 0);
     }
 

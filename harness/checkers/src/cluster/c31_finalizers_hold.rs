@@ -213,13 +213,7 @@ mod tests {
         builder.put("core/namespaces/team", &namespace("", r#""kubernetes""#));
         builder.put("core/configmaps/team/x", &held(r#""mine""#)).delete("core/configmaps/team/x");
         builder.flags(check, r#"while it had the finalizers ["mine"]"#);
-        builder.record.cluster.writes.push(UserWrite {
-            invoked_ns: seconds(1),
-            completed_ns: seconds(1),
-            what: "lift".into(),
-            object: "configmaps team/x".into(),
-            outcome: Answer::Ok { resource_version: 4 },
-        });
+        builder.asks("lift", "configmaps team/x");
         builder.put("core/namespaces/team", &namespace(GOING, r#""kubernetes""#)).delete("core/namespaces/team");
         // A creation in the default namespace tests nothing, but the removal of an object with a finalizer does.
         builder.put("core/configmaps/default/x", &held(r#""foregroundDeletion""#));

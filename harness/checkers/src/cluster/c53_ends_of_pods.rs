@@ -151,13 +151,7 @@ mod tests {
     fn a_pod_goes_before_its_container_only_by_force() {
         let mut history = running();
         history.delete(POD).flags(check, "was removed at revision 3 while its container main still ran");
-        history.record.cluster.writes.push(UserWrite {
-            invoked_ns: seconds(10),
-            completed_ns: seconds(10),
-            what: FORCE_DELETE.to_owned(),
-            object: "pods default/a".to_owned(),
-            outcome: Answer::Ok { resource_version: 3 },
-        });
+        history.asks(FORCE_DELETE, "pods default/a");
         history.passes(check, Guarantee::C53, 0);
     }
 

@@ -108,6 +108,8 @@ fn is_asked_for(world: &World<'_>, commit: &Commit) -> bool {
 }
 
 fn wrong_metadata(old: &ObjectMeta, new: &ObjectMeta) -> Option<&'static str> {
+    // As in Kubernetes, a definition has no grace period until a second deletion sets it to 0.
+    let grace = |metadata: &ObjectMeta| metadata.deletion_grace_period_seconds.unwrap_or(0);
     let is_added =
         |finalizer: &String| is_foreign(finalizer) && !old.finalizers.iter().flatten().any(|it| it == finalizer);
     if (&old.uid, &old.creation_timestamp) != (&new.uid, &new.creation_timestamp) {
@@ -116,7 +118,7 @@ fn wrong_metadata(old: &ObjectMeta, new: &ObjectMeta) -> Option<&'static str> {
         Some("has a lower generation")
     } else if is_going(old) && !is_going(new) {
         Some("is no longer being deleted")
-    } else if is_going(old) && new.deletion_grace_period_seconds > old.deletion_grace_period_seconds {
+    } else if is_going(old) && grace(new) > grace(old) {
         Some("has a longer grace period")
     } else {
         (is_going(old) && new.finalizers.iter().flatten().any(is_added))
@@ -181,6 +183,13 @@ mod tests {
         asked(2).passes(check, Guarantee::C72, 1);
         asked(1).flags(check, "no new generation");
         updated("batch/jobs", job(1, true), job(2, false)).flags(check, "no user asked");
+    }
+
+    #[test]
+    fn a_missing_grace_period_counts_as_zero() {
+        let deleted = |grace: Option<u32>| json!({"metadata": {"deletionTimestamp": "2025-01-01T00:00:00Z", "deletionGracePeriodSeconds": grace}});
+        updated("core/pods", deleted(None), deleted(Some(0))).passes(check, Guarantee::C72, 1);
+        updated("core/pods", deleted(None), deleted(Some(1))).flags(check, "longer grace period");
     }
 
     #[test]
