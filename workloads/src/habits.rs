@@ -89,6 +89,8 @@ impl<'a> Habits<'a> {
             Habit::PagedLists => ("habit paged lists", extensions),
             Habit::Watchers => ("habit watchers", extensions),
             Habit::ConditionalWrites => ("habit conditional writes", extensions),
+            Habit::ScarceResources => ("habit scarce resources", 200),
+            Habit::MemoryPressure => ("habit memory pressure", 100),
             Habit::Meddling => ("habit meddling", 200),
             Habit::AssortedObjects => ("habit assorted objects", 300),
         }

@@ -66,7 +66,7 @@ static THEMES: [Theme; 13] = {
             name: "pods",
             has_rollouts: false,
             always: &[EditedPods, ReusedNames],
-            often: &[Configuration, BatchJobs],
+            often: &[Configuration, BatchJobs, ScarceResources],
             faults: &[AGENTS, CONTAINERS, &[Kind::ApiWrites, Kind::NodeStatus]],
         },
         Theme {
@@ -80,7 +80,7 @@ static THEMES: [Theme; 13] = {
             name: "scheduling",
             has_rollouts: false,
             always: &[Affinities, CrowdedNodes],
-            often: &[ChangingNodes, LateNodes, Patience],
+            often: &[ChangingNodes, LateNodes, Patience, ScarceResources],
             faults: &[SCHEDULER, &[Kind::KindLag]],
         },
         Theme {
@@ -132,7 +132,7 @@ static THEMES: [Theme; 13] = {
             name: "outages",
             has_rollouts: false,
             always: &[],
-            often: &[IdleCluster, DaemonSets, Disks, EditedPods, Configuration],
+            often: &[IdleCluster, DaemonSets, Disks, EditedPods, Configuration, MemoryPressure],
             faults: &[&[
                 Kind::NodeLost,
                 Kind::NodePartition,

@@ -108,6 +108,8 @@ guarantees! {
     C75 Cluster Safety "Preconditions hold, and no patch is lost.";
     C76 Cluster Liveness(CONVERGE_NS) "Derived objects come to match their sources.";
     C77 Cluster Safety "A pod is admitted or refused by the rules in force.";
+    C78 Cluster Safety "A node grants the resizes that fit, and no others.";
+    C79 Cluster Safety "A full node evicts only the pods that fill it.";
 }
 
 /// Longest election timeout of the store's members.

@@ -82,10 +82,17 @@ pub enum Habit {
     AssortedObjects,
     /// Rules of admission come and go in [`GUARDED`], while users create pods that each break one of them.
     AdmissionRules,
+    /// Pods compete for a node's memory by resizes, for an extended resource, and for [`EXCLUSIVE_CLAIM`].
+    ScarceResources,
+    /// Pods use far more memory than they request, until their nodes evict them.
+    MemoryPressure,
 }
 
 /// The namespace of [`Habit::AssortedObjects`], and the prefix of the names of its ClusterRoles.
 pub const ASSORTED: &str = "assorted";
+
+/// Name of the claim with the access mode `ReadWriteOncePod`.
+pub const EXCLUSIVE_CLAIM: &str = "exclusive";
 
 /// The namespace of [`Habit::AdmissionRules`], and the name of its LimitRange, its policy and the policy's binding.
 pub const GUARDED: &str = "guarded";

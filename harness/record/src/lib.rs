@@ -38,7 +38,7 @@ pub use guarantees::{
     CONVERGE_NS, ELECTION_NS, FAILOVER_NS, GUARANTEES, Guarantee, GuaranteeRow, PROGRESS_NS, QUEUE_NS, REFRESH_NS,
     Scope, Side,
 };
-pub use habit::{ASSORTED, AdmissionRule, ENFORCE_LABEL, GUARDED, Habit};
+pub use habit::{ASSORTED, AdmissionRule, ENFORCE_LABEL, EXCLUSIVE_CLAIM, GUARDED, Habit};
 pub use history::*;
 pub use operator::{OperatorOrders, StrikeKind};
 pub use reads::*;

@@ -4,6 +4,7 @@
 
 use kubelet::HollowFaults;
 use kubelet::hollow::{ContainerSpec, Program, Programs};
+use kubelet::upkeep::threshold::Signal;
 use linux::machine::Facts;
 use linux::simulated::{Config, Kernel};
 use record::{MapData, READER, Reading, SETTINGS_PREFIX, Source};
@@ -12,9 +13,13 @@ use rt::sim::{HostId, World};
 use seaworthy::AgentConfig;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 /// The folder with a folder for each pod.
 const PODS: &str = "/var/lib/kubelet/pods";
+
+/// Time for which a node stays under pressure. The default of five minutes would outlast a trial.
+const PRESSURE_TRANSITION: Duration = Duration::from_secs(5);
 
 /// The files of all nodes.
 pub(crate) struct Files {
@@ -56,8 +61,10 @@ impl Files {
     pub(crate) fn equip(self: &Arc<Self>, node: usize, config: &mut AgentConfig) {
         config.kernel = Some(self.nodes[node].1.agent());
         config.programs = Arc::new(Observed { files: self.clone(), node, programs: config.programs.clone() });
-        // After a full disk, a node would refuse pods for five minutes, which no guarantee allows for.
-        config.runtime.upkeep.thresholds.clear();
+        // Only the memory of pods counts: a full disk would evict any pod, which no guarantee allows for.
+        let upkeep = &mut config.runtime.upkeep;
+        upkeep.thresholds = upkeep.all_thresholds().into_iter().filter(|it| it.signal == Signal::PodMemory).collect();
+        upkeep.pressure_transition = PRESSURE_TRANSITION;
     }
 
     /// Makes the present mounts of a node busy, so that they cannot be unmounted, or frees them.

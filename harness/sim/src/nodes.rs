@@ -48,7 +48,7 @@ pub(crate) struct Nodes {
     pub(crate) crowd: Option<HostId>,
     /// The storage system, in trials whose users have that habit.
     pub(crate) disks: Option<Arc<Disks>>,
-    /// The files of the nodes, in trials whose pods read configuration.
+    /// The files of the nodes, in trials whose pods read configuration or fill the memory.
     pub(crate) files: Option<Arc<Files>>,
     /// The running agent of each node, once it has started.
     agents: Vec<Mutex<Option<Arc<Agent>>>>,
@@ -88,7 +88,7 @@ impl Nodes {
         Self {
             crowd,
             disks: has(Habit::Disks).then(|| Disks::new(world, config.faults_ns)),
-            files: has(Habit::Configuration).then(|| Files::new(world, &ids)),
+            files: (has(Habit::Configuration) || has(Habit::MemoryPressure)).then(|| Files::new(world, &ids)),
             agents: ids.iter().map(|_| Mutex::default()).collect(),
             faults: ids.iter().map(|_| faults_of_a_node()).collect(),
             joins_ns: (0..count).map(|node| late_ms(node) * 1_000_000).collect(),

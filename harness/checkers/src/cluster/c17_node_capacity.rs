@@ -1,17 +1,17 @@
 //! C17: in order of revision, bindings never exceed the node's allocatable resources.
 
-use super::facts::{Amounts, allocatable, is_terminal, pod_node, requests};
+use super::facts::{Amounts, allocatable, is_terminal, pod_node};
 use super::knowledge::Knowledge;
-use super::{Commit, Object, World};
+use super::{Commit, Object, Pod, World};
 use crate::findings::Findings;
 use record::{Guarantee, Verdict};
 use std::collections::BTreeMap;
 
-/// Checks at every binding that the requests of all pods bound to the node, each as of its binding, fit its allocatable
+/// Checks at every binding that the requests of all pods bound to the node, each at its smallest, fit its allocatable
 /// resources. The number of pods is one of these resources. A pod counts from its binding until it has ended for good
 /// or is removed.
 ///
-/// Excluded are pods that were created on their node, resizes of pods, and nodes that shrank: for each resource, the
+/// Excluded are pods that were created on their node, and nodes that shrank: for each resource, the
 /// largest amount that a node of that name has had is the limit. The agent rejects pods that no longer fit. A node has
 /// nothing to allocate once the scheduler must know that it was removed.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
@@ -20,6 +20,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut bound: BTreeMap<&str, BTreeMap<&str, Amounts>> = BTreeMap::new();
     let knowledge = Knowledge::new(world, |_| false, std::iter::empty());
     let mut removals: BTreeMap<&str, &Commit> = BTreeMap::new();
+    let lives: BTreeMap<&str, _> = world.lives.iter().map(|life| (life.uid, life)).collect();
     for commit in world.commits {
         if let (Some(node), None) = commit.nodes() {
             removals.insert(node.name(), commit);
@@ -30,7 +31,9 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
             capacity.entry(name).or_default().raise(&allocatable(node));
         }
         free(commit, &mut bound);
-        let Some((node, amounts)) = binding(commit) else { continue };
+        let Some((node, life)) = binding(commit).and_then(|pod| Some((pod_node(pod), lives.get(pod.uid())?))) else {
+            continue;
+        };
         findings.tested(1);
         if let Some(removed) = removals.get(node).filter(|it| it.at_ns <= knowledge.known_ns(commit.since_ns)) {
             let (key, revision) = (&commit.key, commit.revision);
@@ -41,7 +44,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
             findings.violated(commit.at_ns, text);
         }
         let here = bound.entry(node).or_default();
-        here.insert(&commit.key, amounts);
+        here.insert(&commit.key, life.sizes().min_by_key(Amounts::memory).unwrap_or_default());
         let mut sum = Amounts::default();
         here.values().for_each(|amounts| sum.add(amounts));
         let most = capacity.entry(node).or_default();
@@ -68,11 +71,11 @@ fn free<'a>(commit: &'a Commit, bound: &mut BTreeMap<&'a str, BTreeMap<&'a str, 
     }
 }
 
-/// Returns the node to which this change binds an existing pod, and the pod's requests.
-fn binding(commit: &Commit) -> Option<(&str, Amounts)> {
+/// Returns the pod that this change binds, if it existed before.
+fn binding(commit: &Commit) -> Option<&Pod> {
     let (Some(old), Some(new)) = commit.pods() else { return None };
     let now = old.uid() == new.uid() && pod_node(old).is_empty() && !pod_node(new).is_empty() && !is_terminal(new);
-    now.then(|| (pod_node(new), requests(new)))
+    now.then_some(new)
 }
 
 #[cfg(test)]

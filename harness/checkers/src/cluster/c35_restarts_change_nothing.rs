@@ -2,8 +2,8 @@
 //! alone changes no readiness either.
 
 use super::facts::{
-    DETECTION_NS, NODES, PodLife, SECOND_NS, Timeline, condition, fails_hook, is_active, is_ready, is_terminating,
-    node_is_ready, node_name, pod_node,
+    DETECTION_NS, NODES, PodLife, SECOND_NS, Timeline, condition, fails_hook, hogged_mib, is_active, is_ready,
+    is_terminating, node_is_ready, node_name, pod_node,
 };
 use super::{Commit, Pod, World};
 use crate::findings::Findings;
@@ -24,7 +24,7 @@ const FAULTY_IMAGES: [&str; 3] = ["hollow/crash", "hollow/fail", "hollow/hang"];
 /// - No pod on the node ceases to be ready, if only the agent was down, the Node is the same all the time, the node has
 ///   no other fault, and the agent is back in time for the node's next heartbeat. As long as the node stays ready, only
 ///   its agent can change this, so faults elsewhere do not matter.
-/// - The node does not cease to be ready, if there is no other fault at all in this time, including the control plane.
+/// - The node does not cease to be ready, if all other faults in this time strike only other nodes.
 ///
 /// Each container that ran is a test of the first point. For the others, each outage is at most one test.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
@@ -52,7 +52,8 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         if is_registered_anew(timeline, outage.node, from_ns, until_ns) {
             continue;
         }
-        let alone = world.strikes_between(from_ns, until_ns).count() <= 1;
+        let spares_servers = |strike: &record::Strike| strike.members.is_empty() && !strike.nodes.is_empty();
+        let alone = here.len() <= 1 && world.strikes_between(from_ns, until_ns).all(spares_servers);
         if alone {
             findings.tested(1);
             node_readiness(&outage, timeline, &mut findings);
@@ -215,6 +216,7 @@ fn is_steady(pod: &Pod) -> bool {
     spec.restart_policy.as_deref().is_none_or(|policy| policy == "Always")
         && spec.active_deadline_seconds.is_none()
         && spec.readiness_gates.is_none()
+        && hogged_mib(pod).is_none()
         && !spec.containers.iter().any(fails_hook)
         && !images.any(|image| FAULTY_IMAGES.iter().any(|faulty| image.starts_with(faulty)))
 }

@@ -1,6 +1,8 @@
 //! C39: a container gets SIGTERM, then up to its grace period, before it gets SIGKILL.
 
-use super::facts::{PodLife, SECOND_NS, deletion_grace_ns, grace_ns, is_sidecar, is_terminal, is_terminating};
+use super::facts::{
+    PodLife, SECOND_NS, deletion_grace_ns, grace_ns, hogged_mib, is_sidecar, is_terminal, is_terminating,
+};
 use super::runs::instances;
 use super::{Pod, World};
 use crate::findings::Findings;
@@ -18,7 +20,7 @@ const SLACK_NS: Ns = 50_000_000;
 /// Checks that a container that is killed was asked to end at least a grace period before. The grace period is the
 /// shortest of that in the pod's spec, that of the pod's deletion, and those of the container's own probes. A container
 /// that is asked after its pod has begun to end, such as a sidecar, gets the rest of the time since then, but at least
-/// two seconds.
+/// two seconds. A pod that its node may evict gets only those.
 ///
 /// Not judged are containers whose pod is gone from the store, because its deletion was forced, and containers whose
 /// node's clock was wrong between the signals. A container that ends by a crash or a power failure was not killed.
@@ -92,7 +94,8 @@ fn wrong(
     let known =
         || life.versions.iter().filter(|version| version.at_ns <= killed.at_ns + world.sample_ns()).map(|it| it.pod);
     let own = probe_graces(life.born().pod, &killed.name);
-    let graces = known().map(|pod| deletion_grace_ns(pod).unwrap_or_else(|| grace_ns(pod))).chain(own);
+    let evicted = hogged_mib(life.born().pod).map(|_| LEAST_GRACE_NS);
+    let graces = known().map(|pod| deletion_grace_ns(pod).unwrap_or_else(|| grace_ns(pod))).chain(own).chain(evicted);
     let grace_ns = graces.min().unwrap_or_else(|| grace_ns(life.born().pod));
     let had_ns = killed.at_ns - asked.at_ns + slack_ns;
     let pod_had_ns = ending_ns.map_or(0, |ending_ns| killed.at_ns.saturating_sub(ending_ns) + slack_ns);

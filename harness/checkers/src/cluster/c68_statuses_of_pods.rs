@@ -1,12 +1,11 @@
 //! C68: the status of a pod comes to show what its containers really do.
 
 use super::facts::{
-    NODES, PodLife, SECOND_NS, Version, condition, fails_hook, hangs, is_active, is_ready, largest_skew_ns,
-    node_is_ready, pod_node,
+    NODES, PodLife, SECOND_NS, Version, condition, fails_hook, hangs, is_active, is_ready, largest_skew_ns, pod_node,
 };
 use super::objects::ContainerStatus;
 use super::runs::{Run, Runs, instances};
-use super::{Object, Pod, World};
+use super::{Pod, World};
 use crate::findings::Findings;
 use api::core::v1::Container;
 use faults::Ns;
@@ -26,7 +25,7 @@ const REPORT_NS: Ns = 30 * SECOND_NS;
 /// At no time is a pod ready before the probes of its containers can have succeeded, or although a postStart hook fails.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C68);
-    let (timeline, ended_ns) = (&world.timeline, world.record.ended_ns);
+    let ended_ns = world.record.ended_ns;
     for life in &world.lives {
         if let Some(ready) = life.versions.iter().find(|it| is_ready(it.pod) && is_unproven(world, life.uid, it)) {
             findings.violated(ready.at_ns, format!("{} is ready although no probe has succeeded", life.key));
@@ -37,13 +36,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     }
     for life in world.lives.iter().filter(|life| life.gone.is_none() && is_active(life.last().pod)) {
         let pod = life.last().pod;
-        let Some(node) = world.node_of(pod) else { continue };
-        let is_up =
-            timeline.at_end(&format!("{NODES}{}", pod_node(pod))).and_then(Object::node).is_some_and(node_is_ready);
-        let calm_ns = world.troubles.longest_calm_ns(Some(node), ended_ns.saturating_sub(CONVERGE_NS), ended_ns);
-        if !is_up || calm_ns < CONVERGE_NS {
-            continue;
-        }
+        let Some(node) = world.node_of(pod).filter(|node| world.settled_node(*node).is_some()) else { continue };
         if let Some(what) = overdue(world, life).filter(|_| largest_skew_ns(world.record) == 0) {
             findings.violated(ended_ns, format!("{} ({}) {what}", life.key, life.uid));
         }

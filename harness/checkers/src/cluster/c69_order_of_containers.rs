@@ -2,7 +2,8 @@
 
 use super::World;
 use super::facts::{
-    PodLife, SECOND_NS, deletion_grace_ns, fails_hook, grace_ns, hangs, is_active, is_sidecar, is_terminating,
+    PodLife, SECOND_NS, deletion_grace_ns, fails_hook, grace_ns, hangs, hogged_mib, is_active, is_sidecar,
+    is_terminating,
 };
 use super::runs::{Run, instances};
 use crate::findings::Findings;
@@ -19,7 +20,7 @@ const BACKOFF_NS: Ns = 8 * SECOND_NS;
 /// - It has not succeeded before, unless it always restarts. After its second failure it has waited for a backoff.
 ///
 /// Checks each first signal to a container:
-/// - Its pod has ended or is being deleted, or the container was changed, may have failed a probe or a hook, or is a sidecar.
+/// - Its pod has ended, is being deleted or may be evicted (C79), or the container was changed, may have failed a probe or a hook, or is a sidecar.
 /// - A sidecar gets it only when the regular containers have ended, or the grace period has.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C69);
@@ -115,7 +116,12 @@ impl<'a> Containers<'a> {
         let (life, seen_ns) = (self.life, at_ns + self.world.sample_ns());
         let ended_ns = life.first(|pod| !is_active(pod)).map(|it| it.at_ns).or(life.gone.map(|(at_ns, _)| at_ns));
         let has_deadline = life.last().pod.spec.as_ref().is_some_and(|spec| spec.active_deadline_seconds.is_some());
-        if has_deadline || self.is_changed(container, at_ns) || self.may_be_unhealthy(container, run, at_ns) {
+        let may_be_evicted = hogged_mib(life.born().pod).is_some();
+        if has_deadline
+            || may_be_evicted
+            || self.is_changed(container, at_ns)
+            || self.may_be_unhealthy(container, run, at_ns)
+        {
             return None;
         }
         let mut regular = self.spec.containers.iter().flat_map(|it| self.instances(it));

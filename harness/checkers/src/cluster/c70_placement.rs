@@ -7,7 +7,7 @@
 use super::constraints::{admits, attractions, conflict, is_choosy, selects, share_domain, spreads};
 use super::facts::{
     Amounts, NODES, PodLife, Timeline, Version, allocatable, condition, is_active, is_cordoned, is_terminal,
-    is_terminating, node_label, pod_node, requests, tolerations,
+    is_terminating, node_label, pod_node, tolerations,
 };
 use super::knowledge::Knowledge;
 use super::{Node, Object, Pod, World};
@@ -125,7 +125,7 @@ fn refusal_for_room(life: &PodLife<'_>, world: &World<'_>, findings: &mut Findin
     for other in &world.lives {
         let has_come = other.first(|pod| pod_node(pod) == name).is_some_and(|it| it.revision <= refused.revision);
         if has_come && other.first(is_terminal).is_none_or(|it| it.revision > bound.revision) {
-            held.add(&requests(other.last().pod));
+            held.add(&other.sizes().max_by_key(Amounts::memory).unwrap_or_default());
         }
     }
     findings.tested(1);

@@ -60,12 +60,18 @@ fn host_ports(pod: &Pod) -> impl Iterator<Item = i32> {
     ports.filter_map(|port| port.host_port).filter(|port| *port > 0)
 }
 
+fn uses_exclusive_claim(pod: &Pod) -> bool {
+    let volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
+    volumes.filter_map(|it| it.persistent_volume_claim.as_ref()).any(|it| it.claim_name == record::EXCLUSIVE_CLAIM)
+}
+
 /// Returns whether a pod has rules about other pods.
 pub(crate) fn is_choosy(pod: &Pod) -> bool {
     !attractions(pod).is_empty()
         || !repulsions(pod).is_empty()
         || spreads(pod).next().is_some()
         || host_ports(pod).next().is_some()
+        || uses_exclusive_claim(pod)
 }
 
 /// Returns whether a selector of the pod `of` selects another pod in its namespace.
@@ -82,6 +88,9 @@ pub(crate) fn share_domain(key: &str, one: &Node, other: &Node) -> bool {
 pub(crate) fn conflict((pod, node): (&Pod, &Node), (other, other_node): (&Pod, &Node)) -> Option<&'static str> {
     if node.name() == other_node.name() && host_ports(pod).any(|port| host_ports(other).any(|taken| taken == port)) {
         return Some("a host port");
+    }
+    if uses_exclusive_claim(pod) && uses_exclusive_claim(other) {
+        return Some("a ReadWriteOncePod claim");
     }
     let repels = |one: &Pod, other: &Pod| {
         let mut terms = repulsions(one).iter();

@@ -6,7 +6,7 @@ use crate::log::Log;
 use api::core::v1::{Container, NodeCondition, PodCondition, ResourceRequirements, Taint, Toleration};
 use api::{Quantity, QuantityText};
 use faults::{FaultAction, Kind, Ns, Scope};
-use record::{ClusterEvent, Record, Strike, WatchEvent};
+use record::{CONVERGE_NS, ClusterEvent, Record, Strike, WatchEvent};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::ops::Bound;
@@ -120,6 +120,12 @@ pub(crate) fn hangs(container: &Container) -> bool {
     container.image.as_deref().is_some_and(|image| image.starts_with("hollow/hang"))
 }
 
+/// Returns the memory in MiB that a hollow pod is made to use, if it is one that may fill its node.
+pub(crate) fn hogged_mib(pod: &Pod) -> Option<i128> {
+    let mut variables = pod.spec.as_ref()?.containers.first()?.env.iter().flatten();
+    variables.find(|it| it.name == "HOLLOW_MEMORY_MIB")?.value.as_ref()?.parse().ok()
+}
+
 /// Returns whether the postStart hook of a hollow container is made never to succeed.
 pub(crate) fn fails_hook(container: &Container) -> bool {
     let command = || container.lifecycle.as_ref()?.post_start.as_ref()?.exec.as_ref()?.command.as_ref();
@@ -161,6 +167,10 @@ impl Amounts {
             let here = self.0.entry(name.clone()).or_default();
             *here = (*here).max(*amount);
         }
+    }
+
+    pub(crate) fn memory(&self) -> i128 {
+        self.0.get("memory").copied().unwrap_or(0)
     }
 
     /// Returns the first resource whose amount exceeds that in `most`, with both amounts in billionths.
@@ -302,6 +312,20 @@ impl World<'_> {
     pub(crate) fn node_of(&self, pod: &Pod) -> Option<u32> {
         node_number(pod_node(pod)).filter(|node| *node < self.cluster.nodes)
     }
+
+    /// Returns a node as the trial leaves it, if it is ready and nothing has struck it in the last [`CONVERGE_NS`].
+    pub(crate) fn settled_node(&self, node: u32) -> Option<&Node> {
+        let ended_ns = self.record.ended_ns;
+        let calm_ns = self.troubles.longest_calm_ns(Some(node), ended_ns.saturating_sub(CONVERGE_NS), ended_ns);
+        let last = self.timeline.at_end(&format!("{NODES}{}", node_name(node)))?.node();
+        last.filter(|it| node_is_ready(it) && calm_ns >= CONVERGE_NS)
+    }
+
+    /// Returns the largest allocatable memory that a node has had.
+    pub(crate) fn memory_of(&self, node: u32) -> Option<i128> {
+        let history = self.timeline.history(&format!("{NODES}{}", node_name(node)));
+        history.iter().filter_map(|commit| Some(allocatable(commit.nodes().1?).memory())).max()
+    }
 }
 
 /// Returns whether a strike of this kind makes clocks wrong.
@@ -430,6 +454,13 @@ pub(crate) struct Version<'a> {
 }
 
 impl<'a> PodLife<'a> {
+    /// Returns the requests of each generation of the pod, which resizes change.
+    pub(crate) fn sizes(&self) -> impl Iterator<Item = Amounts> {
+        let generations =
+            self.versions.chunk_by(|one, next| one.pod.metadata.generation == next.pod.metadata.generation);
+        generations.map(|versions| requests(versions[0].pod))
+    }
+
     /// Returns the first version for which `is` is true.
     pub(crate) fn first(&self, is: impl Fn(&Pod) -> bool) -> Option<Version<'a>> {
         self.versions.iter().copied().find(|version| is(version.pod))

@@ -100,6 +100,12 @@ impl ClusterHistoryBuilder {
         self.applied(vec![WatchEvent::Delete { key, mod_revision: self.revision }])
     }
 
+    /// Stores the node `n1` as ready, with this much memory.
+    pub(crate) fn ready_node(&mut self, memory: &str) -> &mut Self {
+        let status = json!({"allocatable": {"memory": memory}, "conditions": [{"type": "Ready", "status": "True"}]});
+        self.put("core/nodes/n1", &json!({"metadata": {"name": "n1"}, "status": status}).to_string())
+    }
+
     /// Adds a successful request of a user, which takes no time.
     pub(crate) fn asks(&mut self, what: &str, object: &str) -> &mut UserWrite {
         let (at_ns, writes) = (seconds(self.now_s), &mut self.record.cluster.writes);

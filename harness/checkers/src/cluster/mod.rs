@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! Record -> World { commits: typed objects changed by each revision; sights, calls, writes, faults, quiet_ns }
-//!        -> c8 .. c77 -> Verdict
+//!        -> c8 .. c79 -> Verdict
 //! ```
 //!
 //! Objects are taken from the store, revision by revision, and containers from the harness's own observations. The
@@ -80,6 +80,8 @@ mod c74_reads_and_watches;
 mod c75_conditional_writes;
 mod c76_derived_objects;
 mod c77_admission_rules;
+mod c78_resizes;
+mod c79_memory_pressure;
 mod c8_caches_converge;
 mod constraints;
 mod documents;
@@ -235,6 +237,8 @@ fn verdicts(world: &World<'_>) -> Vec<Verdict> {
         c75_conditional_writes::check,
         c76_derived_objects::check,
         c77_admission_rules::check,
+        c78_resizes::check,
+        c79_memory_pressure::check,
     ];
     let verdicts = checks.iter().map(|check| check(world));
     if world.record.config.tests.is_none() {

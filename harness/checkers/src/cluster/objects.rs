@@ -4,14 +4,15 @@ use super::documents::{Document, is_assorted};
 use super::excerpts::{self, Excerpt};
 use super::facts::{controller_uid, pod_node};
 use crate::log::Log;
-use api::ObjectMeta;
 use api::apps::v1 as apps;
 use api::coordination::v1 as coordination;
 use api::core::v1 as core;
 use api::discovery::v1::{Endpoint, EndpointSlice};
 use api::networking::v1 as networking;
 use api::policy::v1 as policy;
+use api::quantity::Quantity;
 use api::rbac::v1 as rbac;
+use api::{ObjectMeta, QuantityText};
 use faults::Ns;
 use record::{Unpacker, WatchEvent};
 use serde::Deserialize;
@@ -154,6 +155,7 @@ impl Parted for networking::NetworkPolicy {
 /// The parts of a pod's status that checkers examine.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct PodStatus {
+    pub(crate) observed_generation: Option<i64>,
     pub(crate) phase: Option<String>,
     pub(crate) reason: Option<String>,
     pub(crate) nominated_node_name: Option<String>,
@@ -174,10 +176,15 @@ pub(crate) struct ContainerStatus {
     pub(crate) is_running: bool,
     pub(crate) exit_code: Option<i32>,
     pub(crate) restarts: usize,
+    /// Requests of memory in billionths of bytes: the one that the node has granted, and the one that is in effect.
+    pub(crate) allocated_memory: Option<i128>,
+    pub(crate) actual_memory: Option<i128>,
 }
 
 impl ContainerStatus {
     fn of(status: &core::ContainerStatus) -> Self {
+        let memory =
+            |list: &BTreeMap<String, QuantityText>| Some(Quantity::parse(&list.get("memory")?.0).ok()?.nanos());
         let (state, id) = (status.state.as_ref(), status.container_id.as_deref().unwrap_or_default());
         Self {
             name: status.name.clone(),
@@ -185,6 +192,8 @@ impl ContainerStatus {
             is_running: state.is_some_and(|state| state.running.is_some()),
             exit_code: state.and_then(|state| Some(state.terminated.as_ref()?.exit_code)),
             restarts: status.restart_count.try_into().unwrap_or(0),
+            allocated_memory: status.allocated_resources.as_ref().and_then(memory),
+            actual_memory: status.resources.as_ref().and_then(|it| memory(it.requests.as_ref()?)),
         }
     }
 }
@@ -206,6 +215,7 @@ impl Parted for core::Pod {
             ips.extend(status.pod_ip.filter(|ip| !ips.contains(ip)));
             let containers = || status.init_container_statuses.iter().chain(&status.container_statuses).flatten();
             PodStatus {
+                observed_generation: status.observed_generation,
                 phase: status.phase,
                 reason: status.reason,
                 nominated_node_name: status.nominated_node_name,

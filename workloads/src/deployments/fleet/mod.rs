@@ -7,6 +7,7 @@ mod batch;
 mod configuration;
 mod edits;
 mod fronts;
+mod scarcity;
 mod sets;
 mod slices;
 mod volumes;
@@ -65,6 +66,9 @@ pub(super) fn owners(setting: &Setting) -> Vec<JoinHandle<()>> {
         (Habit::ChangingServices, slices::routine()),
         (Habit::LateNodes, absent_nodes::routine(random)),
         (Habit::AssortedObjects, assorted::routine()),
+        (Habit::ScarceResources, scarcity::resizes(random)),
+        (Habit::ScarceResources, scarcity::rivals()),
+        (Habit::MemoryPressure, scarcity::hogs()),
     ];
     let is_on = |habit: Habit| setting.has(habit) && (habit != Habit::Disks || setting.has_disks);
     let chosen = (1..).zip(routines).filter(|(_, (habit, _))| is_on(*habit));
