@@ -460,6 +460,17 @@ fn recreate_starts_new_pods_only_when_the_last_old_one_is_gone() {
 }
 
 #[test]
+fn recreate_waits_until_the_old_set_has_observed_that_it_is_scaled_down() {
+    let mut world = World::new(recreate(3));
+    while world.step() {}
+    world.edit(|spec| spec.template = template("v2"));
+    while world.step() {}
+    assert_eq!(world.model.caches.all::<ReplicaSet>().count(), 1);
+    world.settle();
+    assert_eq!(world.model.caches.all::<ReplicaSet>().count(), 2);
+}
+
+#[test]
 fn only_as_many_old_sets_stay_as_the_history_has_room_for() {
     let mut world = World::new(deployment(1, "1", "0"));
     world.edit(|spec| spec.revision_history_limit = Some(2));
