@@ -52,7 +52,7 @@ impl Core {
         self.stop(entry, &decision, now);
         self.wake(uid, entry, decision.wake);
         self.queue_status(uid, entry, &decision);
-        self.probe(entry, &decision, &record);
+        self.probe(entry, &decision);
         if let Some(step) = decision.step
             && entry.step.is_none()
         {
@@ -181,7 +181,9 @@ impl Core {
     }
 
     /// Starts the probes that are due, and stops all others.
-    pub(super) fn probe(&self, entry: &mut Entry, decision: &Decision, record: &Record) {
+    pub(super) fn probe(&self, entry: &mut Entry, decision: &Decision) {
+        // Only the new record knows a container whose start happened after it had timed out.
+        let record = &decision.record;
         let mut wanted: BTreeMap<(String, Kind), (String, Duration)> = BTreeMap::new();
         for named in crate::pod::containers(&entry.pod) {
             let Some(current) = entry
