@@ -20,7 +20,7 @@ const ROUND_MS: std::ops::Range<u64> = 1_000..7_000;
 const EVICTION_MS: std::ops::Range<u64> = 0..20;
 
 /// Name of the ReplicaSet whose pods are evicted, of its budget and of their namespace.
-const GUARDED: &str = "guarded";
+const DRAINED: &str = "drained";
 
 /// Edits budgets until the faults end.
 pub(super) async fn editor(setting: Setting, api: Client) {
@@ -44,27 +44,27 @@ pub(super) async fn editor(setting: Setting, api: Client) {
 /// Tries to evict all pods of a budget again and again, until the faults end.
 pub(super) async fn evictor(setting: Setting, api: Client) {
     let mut random = stream(setting.seed, "evictor", 0);
-    let (metadata, labels) = (json!({"name": GUARDED}), json!({"set": GUARDED}));
+    let (metadata, labels) = (json!({"name": DRAINED}), json!({"set": DRAINED}));
     let pod = json!({"containers": [{"name": "main", "image": "hollow/sleep:1"}]});
     let template = json!({"metadata": {"labels": labels}, "spec": pod});
     let set = json!({"replicas": 4, "selector": {"matchLabels": labels}, "template": template});
     let budget = json!({"minAvailable": 2, "selector": {"matchLabels": labels}});
-    insist(&setting, &api, &ApiWrite::namespace(GUARDED)).await;
+    insist(&setting, &api, &ApiWrite::namespace(DRAINED)).await;
     for (resource, spec) in [("replicasets", set), ("poddisruptionbudgets", budget)] {
-        let create = ApiWrite::create_object(resource, GUARDED, GUARDED, json!({"metadata": metadata, "spec": spec}));
+        let create = ApiWrite::create_object(resource, DRAINED, DRAINED, json!({"metadata": metadata, "spec": spec}));
         insist(&setting, &api, &create).await;
     }
     while pauses(&setting, random.range(ROUND_MS)).await {
-        let Ok(pods) = api.list::<Pod>(GUARDED, &ListOptions::default()).await else { continue };
+        let Ok(pods) = api.list::<Pod>(DRAINED, &ListOptions::default()).await else { continue };
         if random.chance(300) {
             // The evictions arrive before the controller has considered the change.
             let patch = json!({"spec": {"minAvailable": if random.chance(400) { 4 } else { 2 }}});
-            perform(&setting, &api, &ApiWrite::patch_object("edit", "poddisruptionbudgets", GUARDED, GUARDED, patch))
+            perform(&setting, &api, &ApiWrite::patch_object("edit", "poddisruptionbudgets", DRAINED, DRAINED, patch))
                 .await;
         }
         for pod in pods.items.iter().filter(|pod| !pod.is_terminating()) {
             if pauses(&setting, random.range(EVICTION_MS)).await {
-                perform(&setting, &api, &ApiWrite::evict(GUARDED, pod.name())).await;
+                perform(&setting, &api, &ApiWrite::evict(DRAINED, pod.name())).await;
             }
         }
     }

@@ -51,7 +51,9 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
                 last(PODS).filter_map(|it| it.pod()).filter(|it| controller_uid(it) == Some(workload.uid())).collect();
             let failed = pods.iter().filter(|pod| pod_phase(pod) == "Failed").count();
             let is_late = failed >= LONG_BACKOFF || (failed > 0 && skew_ns(world.record, ended_ns) > 0);
-            if is_late || pods.iter().any(|pod| is_backing_off(pod)) {
+            // A pod that became ready by a clock that was ahead becomes available that much later.
+            let awaits_clock = spec.min_ready_seconds > 0 && largest_skew_ns(world.record) > 0;
+            if is_late || awaits_clock || pods.iter().any(|pod| is_backing_off(pod)) {
                 continue;
             }
             findings.tested(1);

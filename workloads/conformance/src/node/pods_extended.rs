@@ -87,9 +87,13 @@ async fn a_deletion_counts_as_a_change(context: &Context) -> Outcome {
     let mut new = new_pod();
     new["metadata"]["generation"] = 100.into();
     equal("the first generation", &start(context, &new).await?["metadata"]["generation"], 1)?;
-    // The period is long enough to look at the pod before it is gone.
-    pods.delete_with(&format!("{POD}?gracePeriodSeconds=60"), &Value::Null).await?;
-    equal("the generation after the deletion", &pods.get(POD).await?["metadata"]["generation"], 2)
+    let deleted = pods.delete_with(&format!("{POD}?gracePeriodSeconds=60"), &Value::Null).await?;
+    let pod = match pods.get(POD).await {
+        // A storm can delay the read until the pod is gone, and lose the answer to the deletion too.
+        Err(error) if error.is_not_found() && context.is_stormy() => deleted,
+        read => read?,
+    };
+    if pod.is_null() { Ok(()) } else { equal("the generation after the deletion", &pod["metadata"]["generation"], 2) }
 }
 
 async fn the_node_catches_up_with_500_changes(context: &Context) -> Outcome {
