@@ -25,6 +25,7 @@ fn action(random: &mut Random) -> Vec<ApiWrite> {
         0..=2 => draw_pod(&name, random),
         3..=4 => ApiWrite::delete_pod(NAMESPACE, &name),
         5..=6 => main("image", one_of(random, &IMAGES).into()),
+        // Only upwards, because C17 and C70 compare the sizes of a pod by memory alone.
         7 => main("resources", json!({"requests": {"cpu": "30m"}})).of_subresource("resize"),
         8 => {
             let debugger = json!({"name": "debugger", "image": "hollow/job:1"});
