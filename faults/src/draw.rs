@@ -606,7 +606,7 @@ impl Trigger {
 
 /// Returns the seed of the stream `name` in a trial: FNV-1a over the name, then splitmix64's finalizer, which mixes all
 /// bits.
-fn stream_seed(seed: u64, name: &str) -> u64 {
+pub(crate) fn stream_seed(seed: u64, name: &str) -> u64 {
     let mut hash: u64 = 0xcbf2_9ce4_8422_2325 ^ seed.wrapping_mul(0x9e37_79b9_7f4a_7c15);
     for byte in name.bytes() {
         hash = (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);

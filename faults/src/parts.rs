@@ -162,14 +162,18 @@ impl Draw {
 
     fn lag_of(&mut self, informer: Informer) {
         let component = Component::Informer(informer);
-        let is_of_nodes = Component::OF_NODES.contains(&component);
-        let target = if is_of_nodes { self.all_nodes() } else { self.all_members() };
+        let target = self.hosts_of(component);
         if self.chance(400) {
             let for_ns = self.between(2 * SECOND, LAG_NS);
             return self.at_any_time_or_last(for_ns, FaultAction::Hang { target, component });
         }
         let delay_ns = self.between(50 * MS, SECOND);
         self.at_any_time(LAG_NS, FaultAction::Slow { target, component, delay_ns });
+    }
+
+    /// Returns all nodes or all members, whichever run the component.
+    pub(crate) fn hosts_of(&self, component: Component) -> Target {
+        if Component::OF_NODES.contains(&component) { self.all_nodes() } else { self.all_members() }
     }
 
     pub(crate) fn node_pods(&mut self) {

@@ -46,6 +46,13 @@ pub enum WriteFailure {
 
 impl Draw {
     pub(crate) fn api_writes(&mut self) {
+        let writes = self.failing_writes();
+        let what = FaultAction::FailWrites { target: self.all_members(), writes };
+        let for_ns = self.between(2 * SECOND, 15 * SECOND);
+        self.at_any_time_or_last(for_ns, what);
+    }
+
+    pub(crate) fn failing_writes(&mut self) -> FailingWrites {
         let resource = match self.between(0, 17) {
             0..=5 => WrittenResource::Pods,
             6 => WrittenResource::ReplicaSets,
@@ -62,9 +69,6 @@ impl Draw {
             _ => WriteFailure::Late,
         };
         let permille = if self.chance(300) { 1000 } else { self.between(300, 800) as u32 };
-        let writes = FailingWrites { resource, failure, permille };
-        let what = FaultAction::FailWrites { target: self.all_members(), writes };
-        let for_ns = self.between(2 * SECOND, 15 * SECOND);
-        self.at_any_time_or_last(for_ns, what);
+        FailingWrites { resource, failure, permille }
     }
 }

@@ -44,7 +44,7 @@ mod suite;
 mod view;
 mod writes;
 
-use faults::{Fault, Hosts, Kind, Ns, Schedule, Swarm};
+use faults::{Hosts, Kind, Ns, Schedule, Swarm};
 use record::{Backend, Cluster, Config, EffectiveWrite, FaultRules, Record};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -166,26 +166,28 @@ fn schedule(config: &Config, seed: u64) -> Schedule {
     if !config.faults {
         return Schedule::default();
     }
-    let own;
-    let (swarm, strikes): (&Swarm, &[Fault]) = match &config.rules {
-        None => {
-            let usual = if is_short(config) { swarm(config).narrowed(seed) } else { swarm(config) };
-            own = match Theme::of(config, seed) {
-                Some(theme) => usual.favouring(theme.faults()),
-                None => usual,
-            };
-            (&own, &[])
+    let mut faults = match &config.rules {
+        None => usual_faults(config, seed).faults,
+        Some(FaultRules { swarm, strikes }) => {
+            [faults::draw(swarm, seed, hosts(config), config.faults_ns).faults, strikes.clone()].concat()
         }
-        Some(FaultRules { swarm, strikes }) => (swarm, strikes),
     };
-    let Schedule { mut faults } = faults::draw(swarm, seed, hosts(config), config.faults_ns);
-    faults.extend(strikes.iter().cloned());
     let Config { freeze_minority_permille, faults_ns, calm_ns, .. } = *config;
     faults.extend(faults::freeze(freeze_minority_permille, seed, hosts(config), faults_ns, calm_ns));
     // Each kind has its own random stream, so the remaining faults are the same with every backend.
     faults.retain(|fault| !config.backend.lacks().contains(&fault.kind));
     faults.sort_by_key(|fault| (fault.when.earliest(), fault.id));
     Schedule { faults }
+}
+
+/// Draws the faults of a scenario that has no rules of its own.
+fn usual_faults(config: &Config, seed: u64) -> Schedule {
+    let (hosts, faults_ns) = (hosts(config), config.faults_ns);
+    let usual = if is_short(config) { swarm(config).narrowed(seed) } else { swarm(config) };
+    let Some(theme) = Theme::of(config, seed) else { return faults::draw(&usual, seed, hosts, faults_ns) };
+    let kinds: Vec<Kind> = theme.faults().collect();
+    faults::lasting(&kinds, seed, hosts, faults_ns)
+        .unwrap_or_else(|| faults::draw(&usual.favouring(kinds), seed, hosts, faults_ns))
 }
 
 /// Returns the twin of a trial: it has no faults, and its users repeat the writes that took effect in the original.
