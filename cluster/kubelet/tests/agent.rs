@@ -14,7 +14,7 @@ use api::core::v1::{
     Lifecycle, LifecycleHandler, Node, Pod, Probe,
 };
 use common::{Scene, first, is_ready, ms, phase_of, s, web, web_probed, with_node};
-use kubelet::hollow::Fault;
+use kubelet::hollow::{Fault, RuntimeTrouble};
 use rt::sim::{DiskFaults, TaskFault};
 use rt::time::sleep;
 use serde_json::json;
@@ -189,6 +189,40 @@ fn a_container_starts_at_most_once_over_any_kills_and_power_losses() {
             assert!(started.len() <= 1, "{started:?}");
         });
     }
+}
+
+#[test]
+fn a_container_whose_start_outlasts_its_call_is_probed() {
+    check(|scene| async move {
+        // One call in 16 times out before it has its effect.
+        scene.faults.set_runtime(RuntimeTrouble { flaky: true, ..RuntimeTrouble::default() });
+        let names: Vec<String> = (0..16).map(|number| format!("p{number}")).collect();
+        for name in &names {
+            scene.api.create_pod(&web(name, "hollow/web:1", "Always", &[]));
+        }
+        sleep(s(60)).await;
+        scene.faults.set_runtime(RuntimeTrouble::default());
+        for name in &names {
+            scene.ready(name).await;
+        }
+    });
+}
+
+#[test]
+fn a_pod_that_ends_does_not_get_the_size_that_was_refused() {
+    check(|scene| async move {
+        let put = |pod: Pod, cpu: &str| {
+            let mut pod = json!(pod);
+            pod["spec"]["containers"][0]["resources"] = json!({"requests": {"cpu": cpu}});
+            scene.api.put("pods", "default", pod);
+        };
+        put(web("a", "hollow/job:1", "Never", &[("HOLLOW_RUN_MS", "20000")]), "100m");
+        put(scene.phase("a", "Running", s(15)).await, "999");
+        scene.phase("a", "Succeeded", s(40)).await;
+        sleep(s(20)).await;
+        let status = json!(scene.api.pod("a").unwrap().status);
+        assert_eq!(status["containerStatuses"][0]["allocatedResources"]["cpu"], "100m");
+    });
 }
 
 #[test]

@@ -73,7 +73,7 @@ impl Core {
     pub(super) fn judge_resize(&self, inner: &Inner, uid: &str, record: &Record) -> Resize {
         let asks =
             |entry: &&Entry| entry.holds_resources(record.verdict.as_ref()) && record.awaits_allocation(&entry.pod);
-        let Some(entry) = inner.pods.get(uid).filter(asks) else { return Resize::Possible };
+        let Some(entry) = inner.pods.get(uid).filter(asks) else { return Resize::NotNeeded };
         let others = self.other_pods(inner, uid);
         admission::judge_resize(&entry.pod, &others.iter().map(|pod| &**pod).collect::<Vec<_>>(), &self.node)
     }

@@ -47,7 +47,7 @@ impl<'a> DecisionBuilder<'a> {
         let ready = view.listing.sandboxes.iter().filter(|sandbox| sandbox.ready);
         let at_most = view.record.eviction.map_or(u64::MAX, |eviction| eviction.grace_s);
         let mut record = Record { grace_s: spec::grace(view.pod).as_secs().min(at_most), ..view.record.clone() };
-        if view.facts.resize == Resize::Possible && record.awaits_allocation(view.pod) {
+        if view.facts.resize == Resize::Possible {
             record.allocate(view.pod);
         }
         let ephemeral = view.ephemeral.iter().map(|container| Named { container, kind: Kind::Ephemeral });

@@ -146,8 +146,10 @@ pub struct Facts {
 /// The decision about a resize of a pod.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Resize {
-    /// The node has the resources.
+    /// The pod asks for no other sizes, or has ended.
     #[default]
+    NotNeeded,
+    /// The node has the resources.
     Possible,
     /// The node does not have the resources now.
     Deferred(String),

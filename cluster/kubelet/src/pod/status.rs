@@ -182,7 +182,8 @@ fn container_status(life: &DecisionBuilder<'_>, named: Named<'_>) -> ContainerSt
     let pending = u32::from(matches!(life.state(named.name()), State::Starting | State::Created(_)));
     let has_sizes = |sizes: &ResourceRequirements| sizes.requests.is_some() || sizes.limits.is_some();
     // The scheduler would otherwise count a pod that waits to start with sizes that it was refused.
-    let shows_sizes = record.starts > 0 || life.view.facts.resize != Resize::Possible;
+    let shows_sizes =
+        record.starts > 0 || matches!(life.view.facts.resize, Resize::Deferred(_) | Resize::Infeasible(_));
     let allocated = life.record.allocation(named.name()).filter(|_| shows_sizes).cloned().filter(has_sizes);
     let mut status = ContainerStatus {
         name: named.name().to_owned(),
@@ -390,7 +391,7 @@ fn resize(life: &DecisionBuilder<'_>) -> Option<ConditionContent> {
     Some(match &life.view.facts.resize {
         Resize::Deferred(message) => pending("Deferred", message),
         Resize::Infeasible(message) => pending("Infeasible", message),
-        Resize::Possible => {
+        Resize::NotNeeded | Resize::Possible => {
             life.containers.iter().find(|named| life.outgrown(**named).is_some())?;
             let failed = life.view.facts.failures.values().find(|failure| failure.kind == FailureKind::Resize);
             ConditionContent {

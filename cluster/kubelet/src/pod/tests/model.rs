@@ -84,7 +84,7 @@ impl Model {
             wanted: Wanted::Run,
             record,
             listing: Listing::default(),
-            facts: Facts { acknowledged: true, ..Facts::default() },
+            facts: Facts { acknowledged: true, resize: Resize::Possible, ..Facts::default() },
             status: PodStatus::default(),
             now: Duration::ZERO,
             ids: 0,
@@ -260,7 +260,7 @@ impl Model {
                 self.record = Record::new(&self.pod, &self.listing, self.wall());
             }
             "agent" => {
-                self.facts = Facts { acknowledged: true, ..Facts::default() };
+                self.facts = Facts { acknowledged: true, resize: Resize::Possible, ..Facts::default() };
                 self.pod.status = Some(self.status.clone());
                 for container in self.listing.containers.clone() {
                     let Some((ready, started)) = shown(&self.pod, &container.name, &container.id) else { continue };
