@@ -24,7 +24,7 @@ impl Rollout<'_> {
     pub(super) fn recreate(&mut self) {
         if self.old.iter().any(Set::is_active) {
             self.old.iter_mut().filter(|old| old.is_active()).for_each(|old| old.scale(0));
-        } else if self.old.iter().any(may_create_pods) || self.do_old_pods_run() {
+        } else if !self.old.iter().all(Set::is_observed) || self.do_old_pods_run() {
             self.plan.wait("old pods are still running");
         } else if self.ensure_new() {
             let replicas = self.wanted.replicas;
@@ -117,9 +117,4 @@ impl Rollout<'_> {
             self.cleanup.push(delete);
         }
     }
-}
-
-/// Returns whether a set has yet to observe its size. It may then create pods, or have some that neither its status nor the cache shows.
-fn may_create_pods(old: &Set) -> bool {
-    old.set.status.as_ref().and_then(|status| status.observed_generation) < old.set.metadata.generation
 }

@@ -69,6 +69,11 @@ impl Set {
         self.replicas > 0
     }
 
+    /// Returns whether the status reflects the spec. Until then the ReplicaSet may create pods, or have some that no cache shows.
+    pub fn is_observed(&self) -> bool {
+        self.set.counts().observed_generation >= self.set.generation()
+    }
+
     /// Returns the number of pods that can be counted on, which is at most the planned size: available pods beyond it
     /// are about to be deleted. Upstream counts them, and can scale down twice for the same surplus.
     pub fn available(&self) -> i32 {
@@ -274,9 +279,11 @@ pub fn surplus(old: &[Set], limit: Option<usize>) -> Vec<&Set> {
     alive.sort_by_cached_key(|old| (revision(&old.set), age(&old.set)));
     alive.truncate(count);
     alive.retain(|old| {
-        let counts = old.set.counts();
-        let observed = counts.observed_generation >= old.set.generation();
-        observed && counts.replicas == 0 && old.set.replicas() == 0 && old.replicas == 0 && !old.decided
+        old.is_observed()
+            && old.set.counts().replicas == 0
+            && old.set.replicas() == 0
+            && old.replicas == 0
+            && !old.decided
     });
     alive
 }
