@@ -6,7 +6,7 @@ use super::facts::{
     pod_phase, skew_ns, taints,
 };
 use super::objects::Parts;
-use super::workloads::{can_run, controller_of, images, images_exist, is_going};
+use super::workloads::{can_run, controller_of, images, images_exist, is_going, min_ready_ns};
 use super::{Node, Pod, World};
 use crate::findings::Findings;
 use faults::Ns;
@@ -52,7 +52,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
             let failed = pods.iter().filter(|pod| pod_phase(pod) == "Failed").count();
             let is_late = failed >= LONG_BACKOFF || (failed > 0 && skew_ns(world.record, ended_ns) > 0);
             // A pod that became ready by a clock that was ahead becomes available that much later.
-            let awaits_clock = spec.min_ready_seconds > 0 && largest_skew_ns(world.record) > 0;
+            let awaits_clock = min_ready_ns(world, Some(spec.min_ready_seconds)) > CONVERGE_NS / 2;
             if is_late || awaits_clock || pods.iter().any(|pod| is_backing_off(pod)) {
                 continue;
             }
@@ -136,6 +136,7 @@ fn has_arrived(prefix: &str, workload: &Parts<Excerpt>, spec: &Spec, pods: &[&Po
 mod tests {
     use super::super::history_builder::ClusterHistoryBuilder;
     use super::*;
+    use faults::{Fault, FaultAction, Kind, Target, Trigger};
     use serde_json::json;
 
     /// Returns a cluster with one node, on which a workload of the image `v2` has a ready pod.
@@ -182,5 +183,21 @@ mod tests {
         short.record.healed_ns = 530 * SECOND_NS;
         short.passes(check, Guarantee::C55, 0);
         finishes(500, Some(2)).flags(check, "has outlived its time to live");
+    }
+
+    #[test]
+    fn only_a_clock_that_was_far_ahead_excuses_a_wait_for_availability() {
+        let skewed = |ahead_s: i64| {
+            let mut history = ends("apps/StatefulSet", 2, "v2", 5);
+            let template = json!({"spec": {"containers": [{"name": "c", "image": "v2"}]}});
+            let set = json!({"spec": {"replicas": 2, "minReadySeconds": 2, "template": template}});
+            let id = history.object("apps/statefulsets", "w", None, set).strike(Kind::NodeClock, 1, 9).fault;
+            let what = FaultAction::ClockOffset { target: Target::Node(0), offset_ns: ahead_s * 1_000_000_000 };
+            let (when, for_ns) = (Trigger::At(SECOND_NS), 8 * SECOND_NS);
+            history.record.schedule.faults.push(Fault { id, kind: Kind::NodeClock, when, for_ns, what });
+            history
+        };
+        skewed(600).passes(check, Guarantee::C55, 0);
+        skewed(1).flags(check, "stands still");
     }
 }

@@ -2,6 +2,7 @@
 
 use super::facts::{
     NODES, PodLife, SECOND_NS, Version, condition, fails_hook, hangs, is_active, is_ready, largest_skew_ns, pod_node,
+    variable,
 };
 use super::objects::ContainerStatus;
 use super::runs::{Run, Runs, instances};
@@ -52,7 +53,6 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
 fn is_unproven(world: &World<'_>, uid: &str, version: &Version<'_>) -> bool {
     let (Some(spec), Some(status)) = (&version.pod.spec, &version.pod.status) else { return false };
     spec.containers.iter().any(|container| {
-        let variable = |name| container.env.iter().flatten().find(|it| it.name == name)?.value.as_deref();
         let is_starting = |start_ms: Ns| {
             let mut runs = instances(&world.runs, uid, &container.name).iter();
             let shown = runs.find(|run| status.containers.iter().any(|it| it.id == run.container.id));
@@ -62,8 +62,8 @@ fn is_unproven(world: &World<'_>, uid: &str, version: &Version<'_>) -> bool {
                     && strikes.all(|it| !matches!(it.kind, Kind::NodeClock | Kind::NodeDisk | Kind::NodePause))
             })
         };
-        let start_ms = variable("HOLLOW_START_MS").and_then(|ms| ms.parse().ok());
-        (container.readiness_probe.is_some() && variable("HOLLOW_READY") == Some("never"))
+        let start_ms = variable(container, "HOLLOW_START_MS").and_then(|ms| ms.parse().ok());
+        (container.readiness_probe.is_some() && variable(container, "HOLLOW_READY") == Some("never"))
             || (container.startup_probe.is_some() && start_ms.is_some_and(is_starting))
     })
 }

@@ -44,7 +44,7 @@ pub(crate) struct Spec {
     pub(crate) template: PodTemplateSpec,
     pub(crate) pod_management_policy: String,
     pub(crate) update_strategy: DaemonSetUpdateStrategy,
-    pub(crate) min_ready_seconds: i64,
+    pub(crate) min_ready_seconds: i32,
     pub(crate) suspend: bool,
     pub(crate) parallelism: usize,
     pub(crate) completions: Option<usize>,

@@ -122,8 +122,12 @@ pub(crate) fn hangs(container: &Container) -> bool {
 
 /// Returns the memory in MiB that a hollow pod is made to use, if it is one that may fill its node.
 pub(crate) fn hogged_mib(pod: &Pod) -> Option<i128> {
-    let mut variables = pod.spec.as_ref()?.containers.first()?.env.iter().flatten();
-    variables.find(|it| it.name == "HOLLOW_MEMORY_MIB")?.value.as_ref()?.parse().ok()
+    variable(pod.spec.as_ref()?.containers.first()?, "HOLLOW_MEMORY_MIB")?.parse().ok()
+}
+
+/// Returns the value of an environment variable in a container's spec.
+pub(crate) fn variable<'a>(container: &'a Container, name: &str) -> Option<&'a str> {
+    container.env.iter().flatten().find(|it| it.name == name)?.value.as_deref()
 }
 
 /// Returns whether the postStart hook of a hollow container is made never to succeed.
