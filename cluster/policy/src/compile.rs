@@ -9,7 +9,9 @@
 //! A changed pod is compared with the selectors in use on this node, not with other pods. Only the rules of the node's
 //! own pods are put together again.
 //!
-//! **Invariant:** the filter depends on the present objects alone, and not on the order in which they came
+//! **Invariant:** a pod that leaves the API keeps its rules until its address is released
+//! (`a_pod_that_is_deleted_by_force_keeps_its_rules_but_not_its_access`).
+//! **Invariant:** apart from that, the filter depends on the present objects alone, and not on the order in which they came
 //! (`changes_give_the_same_filter_as_a_fresh_start`).
 
 use crate::groups::{ANY_PORT, Endpoints, Groups};
@@ -42,6 +44,8 @@ pub struct Compiler {
     groups: Groups,
     /// Pods of this node whose addresses the API may not know yet.
     started: BTreeMap<Key, Started>,
+    /// Pods of this node that have ended or are gone in the API, but may still run. `None` if their labels are unknown.
+    departed: BTreeMap<IpAddr, Option<Arc<Endpoint>>>,
     changed: bool,
 }
 
@@ -80,6 +84,7 @@ impl Compiler {
             endpoints: BTreeMap::new(),
             groups: Groups::default(),
             started: BTreeMap::new(),
+            departed: BTreeMap::new(),
             changed: true,
         }
     }
@@ -173,6 +178,26 @@ impl Compiler {
         }
     }
 
+    /// Forbids all connections of those addresses of a sandbox that no known pod has, until they are released.
+    pub fn isolate_unknown(&mut self, addresses: &[IpAddr]) {
+        for address in addresses.iter().filter(|address| !self.endpoints.contains_key(address)) {
+            self.departed.entry(*address).or_default();
+            self.changed = true;
+        }
+    }
+
+    /// Returns the addresses that keep their rules only because their sandboxes may still run.
+    pub fn departed(&self) -> Vec<IpAddr> {
+        self.departed.keys().copied().collect()
+    }
+
+    /// Drops the rules of [departed](Self::departed) addresses whose sandboxes have stopped.
+    pub fn release(&mut self, addresses: &[IpAddr]) {
+        for address in addresses {
+            self.changed |= self.departed.remove(address).is_some();
+        }
+    }
+
     fn change_pod(&mut self, key: Key, pod: &Pod, addresses: BTreeSet<IpAddr>) {
         let new = Endpoint::of(pod, &self.node);
         let version = version(pod);
@@ -217,6 +242,11 @@ impl Compiler {
         if old == new {
             return;
         }
+        if new.is_some() {
+            self.changed |= self.departed.remove(&address).is_some();
+        } else if old.as_ref().is_some_and(|pod| pod.is_local) {
+            self.departed.insert(address, old.clone());
+        }
         let (old, new) = (old.as_deref(), new.as_deref());
         self.changed |= [old, new].into_iter().flatten().any(|pod| pod.is_local);
         self.changed |= self.groups.change(address, (old, new), &self.namespaces);
@@ -228,11 +258,16 @@ impl Compiler {
             return None;
         }
         self.groups.begin();
-        let Compiler { policies, groups, endpoints, namespaces, dns, .. } = self;
+        let Compiler { policies, groups, endpoints, namespaces, dns, departed, .. } = self;
         let (endpoints, policies) = (&*endpoints, &*policies);
         let mut tables = Tables { groups, endpoints, namespaces, dns };
         let mut filter = Filter::default();
-        for (address, pod) in endpoints.iter().filter(|(_, pod)| pod.is_local) {
+        let local = endpoints.iter().filter(|(_, pod)| pod.is_local).map(|(address, pod)| (address, Some(pod)));
+        for (address, pod) in local.chain(departed.iter().map(|(address, pod)| (address, pod.as_ref()))) {
+            let Some(pod) = pod else {
+                filter.0.insert(*address, Arc::new(PodFilter { ingress: Some(Vec::new()), egress: Some(Vec::new()) }));
+                continue;
+            };
             let mut rules = PodFilter::default();
             for policy in in_namespace(policies, &pod.namespace).filter(|policy| policy.selects(&pod.labels)) {
                 if let Some(ingress) = &policy.ingress {

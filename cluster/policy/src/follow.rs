@@ -8,7 +8,7 @@ use api::networking::v1::NetworkPolicy;
 use client::{Change, Client, Following, Informers, Subscription};
 use rt::net::Filter;
 use rt::task::{AbortOnDrop, BoxFuture};
-use rt::time::{Instant, sleep_until, timeout};
+use rt::time::{Instant, sleep, sleep_until, timeout};
 use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -22,6 +22,8 @@ const SYNC_EVERY: Duration = Duration::from_millis(100);
 const RESTORE_EVERY: Duration = Duration::from_secs(5);
 /// Time that a starting pod waits for the API server, and then for the kernel. The node agent tries again later.
 const WAIT_LIMIT: Duration = Duration::from_secs(20);
+/// Interval at which the runtime is asked whether pods that have left the API still run.
+const RELEASE_EVERY: Duration = Duration::from_secs(5);
 /// Limit of starting pods that wait for the task.
 const STARTS: usize = 64;
 
@@ -34,12 +36,15 @@ pub struct PolicyConfig {
     pub dns: Vec<IpAddr>,
     /// The kernel that applies the rules.
     pub host: Arc<dyn HostFilter>,
-    /// Finds the pods that already run. An earlier process may have ended before it reported their addresses.
-    pub running: BoxFuture<'static, Vec<RunningPod>>,
+    /// The API lacks pods that were deleted by force, and addresses that an earlier process has not reported.
+    pub running: ListRunning,
 }
 
+/// A function that asks the container runtime for the pods that run.
+pub type ListRunning = Arc<dyn Fn() -> BoxFuture<'static, Vec<RunningPod>> + Send + Sync>;
+
 /// A pod whose sandbox is ready, according to the container runtime.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct RunningPod {
     pub namespace: String,
     pub name: String,
@@ -128,17 +133,26 @@ struct Follower {
 }
 
 impl Follower {
-    async fn run(mut self, running: BoxFuture<'static, Vec<RunningPod>>, mut starts: mpsc::Receiver<Start>) {
-        let mut running = running.await;
+    async fn run(mut self, list_running: ListRunning, mut starts: mpsc::Receiver<Start>) {
+        let mut running = list_running().await;
         // Until everything was listed once, connections go on by the rules that are there.
         self.following.synced().await;
         let mut subscription = self.following.subscribe();
         let mut due = Instant::now();
+        let mut stopping = None;
         loop {
+            if stopping.is_none() {
+                let departed = self.compiler.departed();
+                stopping = (!departed.is_empty()).then(|| Box::pin(stopped(departed, list_running.clone())));
+            }
             tokio::select! {
                 biased;
                 Some(start) = starts.recv() => self.waiting.push(start),
                 changes = subscription.next() => self.take(&changes),
+                Some(addresses) = async { Some(stopping.as_mut()?.await) } => {
+                    self.compiler.release(&addresses);
+                    stopping = None;
+                }
                 () = sleep_until(due) => {}
             }
             // Pods that start together share an update.
@@ -200,6 +214,7 @@ impl Follower {
             if let Some(pod) = self.following.caches().get::<Pod>(&namespace, &name).filter(|pod| pod.uid() == uid) {
                 self.compiler.start_pod(pod, &addresses);
             }
+            self.compiler.isolate_unknown(&addresses);
         }
     }
 
@@ -244,6 +259,14 @@ impl Follower {
             let _ = start.done.send(result.clone());
         }
     }
+}
+
+/// Waits for a while, and returns those of the addresses that no sandbox has then.
+async fn stopped(mut addresses: Vec<IpAddr>, list_running: ListRunning) -> Vec<IpAddr> {
+    sleep(RELEASE_EVERY).await;
+    let running = list_running().await;
+    addresses.retain(|address| running.iter().all(|pod| !pod.addresses.contains(address)));
+    addresses
 }
 
 /// Returns the changes that are already there.

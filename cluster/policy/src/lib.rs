@@ -25,5 +25,5 @@ mod table;
 mod tests;
 
 pub use compile::Compiler;
-pub use follow::{Policies, PolicyConfig, RunningPod, start};
+pub use follow::{ListRunning, Policies, PolicyConfig, RunningPod, start};
 pub use host::{HostFilter, Nftables, SimulatedHost};

@@ -333,12 +333,25 @@ fn pods_of_the_nodes_network_and_finished_ones_do_not_count() {
     .assert_eq(&show(&compiler.filter().unwrap()));
     done.status.as_mut().unwrap().phase = Some("Succeeded".to_owned());
     compiler.set_pod(&done);
+    compiler.release(&compiler.departed());
     expect![[r#"
         10.0.1.1 accepts 10.0.1.1,fd00::1:1
         10.0.1.2 accepts 10.0.1.1,fd00::1:1
         fd00::1:1 accepts 10.0.1.1,fd00::1:1
     "#]]
     .assert_eq(&show(&compiler.filter().unwrap()));
+}
+
+#[test]
+fn a_pod_that_is_deleted_by_force_keeps_its_rules_but_not_its_access() {
+    let mut compiler = compiler();
+    let db = "{matchLabels: {app: db}}";
+    compiler.set_policy(&policy("a", &format!("{{podSelector: {db}, ingress: [{{from: [{{podSelector: {db}}}]}}]}}")));
+    assert_eq!(show(&compiler.filter().unwrap()), "10.0.1.2 accepts 10.0.1.2\n");
+    compiler.remove_pod(&pod("n1 default db 10.0.1.2 app=db sql=5432/TCP"));
+    assert_eq!(show(&compiler.filter().unwrap()), "10.0.1.2 accepts nobody\n");
+    compiler.set_pod(&pod("n1 default next 10.0.1.2 app=web http=80/TCP"));
+    assert_eq!(show(&compiler.filter().unwrap()), "", "the next pod at its address inherits nothing");
 }
 
 #[test]
@@ -457,6 +470,7 @@ proptest! {
                 table = table.next(&filter);
             }
         }
+        compiler.release(&compiler.departed());
         filter = compiler.filter().unwrap_or(filter);
         let mut fresh = Compiler::new("n1", &[]);
         present.values().for_each(|object| apply(&mut fresh, None, Some(object)));

@@ -7,7 +7,7 @@ mod common;
 
 use api::core::v1::Pod;
 use common::{Api, until};
-use policy::{HostFilter, Policies, PolicyConfig, RunningPod};
+use policy::{HostFilter, ListRunning, Policies, PolicyConfig, RunningPod};
 use rt::net::Filter;
 use rt::task::{BoxFuture, block_on};
 use rt::time::timeout;
@@ -61,7 +61,8 @@ async fn start(api: &Api) -> (Policies, Arc<Kernel>) {
 }
 
 async fn start_with(api: &Api, running: Vec<RunningPod>) -> (Policies, Arc<Kernel>) {
-    let (kernel, running) = (Arc::new(Kernel::default()), Box::pin(std::future::ready(running)));
+    let kernel = Arc::new(Kernel::default());
+    let running: ListRunning = Arc::new(move || Box::pin(std::future::ready(running.clone())));
     let config = PolicyConfig { node: "n".to_owned(), dns: Vec::new(), host: kernel.clone(), running };
     let policies = policy::start(config, api.client());
     until("the first filter", || kernel.state().1 == 1).await;
@@ -114,7 +115,10 @@ fn a_new_process_protects_pods_whose_addresses_were_never_reported() {
             addresses: ip(last).to_vec(),
         };
         let (_policies, kernel) = start_with(&api, vec![running(&uid, 2), running("of-a-namesake", 3)]).await;
-        assert_eq!(kernel.state(), (vec!["10.1.0.2".to_owned()], 1));
+        assert_eq!(kernel.state(), (vec!["10.1.0.2".to_owned(), "10.1.0.3".to_owned()], 1));
+        let filter = rt::lock(&kernel.filters)[0].clone();
+        let egress = [2, 3].map(|last| filter.0[&ip(last)[0]].egress.clone());
+        assert_eq!(egress, [None, Some(Vec::new())], "only the pod that the API lacks is cut off");
     });
 }
 

@@ -18,7 +18,7 @@ use kubelet::runtime::{BoxFuture, PodId, Sandbox};
 use kubelet::{ContainerRuntime, PodGuard};
 use linux::Linux;
 use podnet::{PodNetwork, PodNetworkConfig, PodNetworkView};
-use policy::{HostFilter, Policies, PolicyConfig, RunningPod, SimulatedHost};
+use policy::{HostFilter, ListRunning, Policies, PolicyConfig, RunningPod, SimulatedHost};
 use proxy::{ProxyConfig, ProxyView};
 use rt::task::AbortOnDrop;
 use rt::time::{sleep, timeout};
@@ -58,9 +58,13 @@ impl Names {
 /// Starts to enforce NetworkPolicies on a node with a simulated network. Returns what keeps its pods from starting too
 /// early.
 pub(crate) fn guard_simulated(node: &str, containers: Arc<dyn ContainerRuntime>, client: Client) -> Arc<dyn PodGuard> {
-    let running = Box::pin(running_pods(containers));
+    let running = list_running(containers);
     let policies = PolicyConfig { node: node.to_owned(), dns: Vec::new(), host: Arc::new(SimulatedHost), running };
     Arc::new(Guard { policies: Some(policy::start(policies, client)), services: Arc::default(), view: Arc::default() })
+}
+
+fn list_running(containers: Arc<dyn ContainerRuntime>) -> ListRunning {
+    Arc::new(move || Box::pin(running_pods(containers.clone())))
 }
 
 /// Returns the pods that have addresses of their own, as soon as the runtime answers.
@@ -107,7 +111,7 @@ impl NodeNetwork {
             }
             None
         } else {
-            let running = Box::pin(running_pods(containers));
+            let running = list_running(containers);
             let policies = PolicyConfig { node: config.node.clone(), dns: vec![dns], host: Arc::new(filter), running };
             Some(policy::start(policies, client("network-policies")))
         };
