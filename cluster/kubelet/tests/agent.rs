@@ -226,6 +226,19 @@ fn a_pod_that_ends_does_not_get_the_size_that_was_refused() {
 }
 
 #[test]
+fn a_forced_deletion_cuts_a_long_grace_period_short() {
+    check(|scene| async move {
+        scene.api.create_pod(&web("a", "hollow/web:1", "Always", &[("HOLLOW_IGNORE_TERM", "1")]));
+        scene.ready("a").await;
+        scene.api.delete_pod("a", 3600);
+        sleep(s(60)).await;
+        assert_eq!(scene.faults.running().len(), 1);
+        scene.api.remove_pod("a");
+        scene.until("the kill", s(5), |scene| scene.faults.running().is_empty().then_some(())).await;
+    });
+}
+
+#[test]
 fn a_grpc_probe_asks_for_health() {
     check(|scene| async move {
         let grpc = |service: &str| {

@@ -27,6 +27,7 @@ impl Core {
         let now = self.now();
         entry.facts.notice(&entry.listing, now);
         entry.facts.resize = resize;
+        entry.facts.removed = entry.gone;
         let deleted = entry.gone || entry.pod.is_terminating();
         let decision = pod_actions(&View {
             pod: &entry.pod,

@@ -10,6 +10,9 @@ use client::Note;
 use mark::sometimes;
 use std::time::Duration;
 
+/// Longest grace period of a pod that was deleted by force. Its name and its room may already belong to another pod.
+const REMOVED_GRACE_S: u64 = 30;
+
 /// Run time after which a container's backoff starts over: twice the longest backoff, as in Kubernetes.
 const BACKOFF_RESET: Duration = Duration::from_secs(600);
 
@@ -46,6 +49,7 @@ impl<'a> DecisionBuilder<'a> {
     pub(super) fn new(view: &'a View<'a>) -> Self {
         let ready = view.listing.sandboxes.iter().filter(|sandbox| sandbox.ready);
         let at_most = view.record.eviction.map_or(u64::MAX, |eviction| eviction.grace_s);
+        let at_most = if view.facts.removed { at_most.min(REMOVED_GRACE_S) } else { at_most };
         let mut record = Record { grace_s: spec::grace(view.pod).as_secs().min(at_most), ..view.record.clone() };
         if view.facts.resize == Resize::Possible {
             record.allocate(view.pod);

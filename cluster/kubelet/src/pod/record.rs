@@ -120,6 +120,8 @@ pub struct Facts {
     /// True once the API server has confirmed that it has `status.startTime`: the pod's start is then known even if
     /// this node's disk is lost.
     pub acknowledged: bool,
+    /// True if the API no longer has the pod.
+    pub removed: bool,
     /// Times when ends of containers were first noticed, by name and attempt.
     pub noticed: BTreeMap<(String, u32), Duration>,
     /// Times by which containers have to end, by container id.
