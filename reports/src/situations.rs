@@ -85,6 +85,7 @@ fn trouble(operation: &Operation) -> Option<String> {
         Request::LeaseGrant { .. } => "grant",
         Request::LeaseKeepAlive { .. } => "keep-alive",
         Request::LeaseRevoke { .. } => "revocation",
+        Request::LeaseTimeToLive { .. } => "query of a lease",
         Request::Compact { .. } => "compaction",
     };
     let told = match &operation.outcome {

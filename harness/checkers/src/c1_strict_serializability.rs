@@ -139,6 +139,7 @@ fn answer_is_right(h: &History<'_>, op: &Operation, findings: &mut Findings) {
             | Request::Txn { .. }
             | Request::LeaseGrant { .. }
             | Request::LeaseKeepAlive { .. }
+            | Request::LeaseTimeToLive { .. }
             | Request::LeaseRevoke { .. }
             | Request::Compact { .. },
             Outcome::Ok { .. } | Outcome::Refused { .. } | Outcome::Unknown { .. },

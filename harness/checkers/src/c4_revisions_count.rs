@@ -60,14 +60,14 @@ fn answers_never_fall(h: &History<'_>, findings: &mut Findings) {
 }
 
 /// Returns the position of an answer that went through the log. Reads at an old revision are excluded, and so are
-/// keep-alives, which do not use the log.
+/// keep-alives and queries of leases, which do not use the log.
 fn position(op: &Operation) -> Option<SerialPosition<'_>> {
     let Outcome::Ok { revision, .. } = op.outcome else {
         return None;
     };
     let through_the_log = match op.request {
         Request::Read { revision: of, .. } => of == 0,
-        Request::LeaseKeepAlive { .. } => false,
+        Request::LeaseKeepAlive { .. } | Request::LeaseTimeToLive { .. } => false,
         // Some APIs return no revision here.
         Request::LeaseGrant { .. } | Request::LeaseRevoke { .. } | Request::Compact { .. } => revision > 0,
         Request::Txn { .. } => true,

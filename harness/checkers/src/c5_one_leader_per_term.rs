@@ -1,9 +1,13 @@
-//! C5: at most one leader per term.
+//! C5: at most one leader per term, and a leader that has a successor steps down.
 
 use crate::History;
 use crate::findings::Findings;
+use faults::{Ns, Scope};
 use record::{Guarantee, Observation, Verdict};
 use std::collections::BTreeMap;
+
+/// Time within which a leader notices that no majority follows it: five elections.
+const STEP_DOWN_NS: Ns = 10_000_000_000;
 
 /// Checks that only one member ever claims to lead in a term or commits as its leader.
 pub(crate) fn check(h: &History<'_>) -> Verdict {
@@ -28,13 +32,35 @@ pub(crate) fn check(h: &History<'_>) -> Verdict {
             findings.violated(at_ns, format!("member {member} {does} in term {term}, whose leader is member {leader}"));
         }
     }
+    lingering_leaders(h, &mut findings);
     findings.verdict()
+}
+
+/// Checks that no leader steps down long after the election of a successor, unless its process or its clock was struck.
+fn lingering_leaders(h: &History<'_>, findings: &mut Findings) {
+    let mut elections: BTreeMap<u64, Ns> = BTreeMap::new();
+    for observation in &h.record.observations {
+        if let Observation::Leads { at_ns, term, .. } = observation {
+            elections.insert(*term, *at_ns);
+        }
+        let Observation::StepsDown { at_ns, member, term } = *observation else { continue };
+        let Some((_, &deposed_ns)) = elections.range(term + 1..).next() else { continue };
+        let mut strikes = h.record.strikes.iter().filter(|it| it.from_ns <= at_ns && deposed_ns <= it.until_ns);
+        let stood_still = strikes
+            .any(|it| it.members.contains(&member) && matches!(it.kind.row().scope, Scope::Process | Scope::Clock));
+        if deposed_ns + STEP_DOWN_NS < at_ns && !stood_still {
+            findings.violated(
+                at_ns,
+                format!("member {member} kept leading term {term}, with a successor since {deposed_ns} ns"),
+            );
+        }
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history_builder::HistoryBuilder;
+    use crate::history_builder::{HistoryBuilder, seconds};
 
     fn good() -> HistoryBuilder {
         let mut history = HistoryBuilder::new();
@@ -64,5 +90,15 @@ mod tests {
         let mut history = good();
         history.commits(1, 99, 3, 3, 3);
         history.flags(Guarantee::C5, "member 1 commits in term 3, whose leader is member 2");
+    }
+
+    #[test]
+    fn a_leader_with_a_successor_steps_down_unless_it_is_paused() {
+        let mut history = good();
+        history.leads(1, seconds(5), 4);
+        history.steps_down(2, seconds(20), 3);
+        history.flags(Guarantee::C5, "member 2 kept leading term 3");
+        history.strike(faults::Kind::Pause, seconds(3), seconds(19)).members = vec![2];
+        history.passes(Guarantee::C5, 3);
     }
 }

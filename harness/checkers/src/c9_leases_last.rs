@@ -8,7 +8,7 @@ use crate::History;
 use crate::findings::Findings;
 use crate::leases::seconds_ns;
 use faults::{FaultAction, Kind, Ns};
-use record::{Guarantee, Operation, Record, Request, Strike, Verdict};
+use record::{Guarantee, Operation, Outcome, Record, Reply, Request, Strike, Verdict};
 
 /// Fastest clock rate, in thousandths, for which the guarantee holds.
 const FASTEST_PERMILLE: u64 = 1100;
@@ -53,13 +53,33 @@ pub(crate) fn check(h: &History<'_>) -> Verdict {
             }
         }
     }
+    h.record.operations.iter().for_each(|op| time_left(h, op, &too_fast, &mut findings));
     findings.verdict()
+}
+
+/// Checks that the answer to a query leaves a lease the time that was promised before.
+fn time_left(h: &History<'_>, query: &Operation, too_fast: &[(Ns, Ns)], findings: &mut Findings) {
+    let Request::LeaseTimeToLive { lease } = query.request else { return };
+    let Outcome::Ok { reply: Reply::Lease { ttl_s: left_s }, .. } = query.outcome else { return };
+    let mut promises = h.leases.get(&lease).into_iter().flat_map(|lease| &lease.promises);
+    let Some((promise, ttl_s)) = promises.rfind(|(op, _)| op.completed_ns < query.invoked_ns) else { return };
+    if too_fast.iter().any(|(from_ns, until_ns)| *from_ns < query.completed_ns && promise.invoked_ns < *until_ns) {
+        return;
+    }
+    findings.tested(1);
+    let used_ns = (query.completed_ns - promise.invoked_ns) * FASTEST_PERMILLE / TRUE_PERMILLE;
+    // The answer is rounded down.
+    if used_ns + seconds_ns(left_s + 1) < seconds_ns(*ttl_s) {
+        let text = format!("{} left lease {lease} only {left_s} s, too soon after {}", named(query), named(promise));
+        findings.violated(query.completed_ns, text);
+    }
 }
 
 fn named(op: &Operation) -> String {
     let what = match op.request {
         Request::LeaseKeepAlive { .. } => "keep-alive",
         Request::LeaseGrant { .. } => "grant",
+        Request::LeaseTimeToLive { .. } => "query",
         Request::Read { .. } | Request::Txn { .. } | Request::LeaseRevoke { .. } | Request::Compact { .. } => {
             "operation"
         }
@@ -223,5 +243,19 @@ mod tests {
         history.passes(Guarantee::C9, 0);
         history.record.strikes[0].until_ns = seconds(6);
         history.flags(Guarantee::C9, "lease 7 had expired");
+    }
+
+    #[test]
+    fn a_query_leaves_a_lease_the_time_that_was_promised() {
+        let answered = |ttl_s| {
+            let mut history = HistoryBuilder::new();
+            history.grant(7, 11);
+            history.end(seconds(4));
+            let outcome = Outcome::Ok { revision: 1, member: 0, reply: Reply::Lease { ttl_s } };
+            history.asks(Request::LeaseTimeToLive { lease: 7 }, outcome);
+            history
+        };
+        answered(6).passes(Guarantee::C9, 2);
+        answered(5).flags(Guarantee::C9, "left lease 7 only 5 s");
     }
 }

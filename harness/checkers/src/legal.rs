@@ -335,7 +335,8 @@ impl World {
                 self.leases_granted += 1;
                 Request::LeaseGrant { lease: self.leases_granted, ttl_s: self.draw.range(1, 8) as i64 }
             }
-            90..97 => Request::LeaseKeepAlive { lease },
+            90..96 => Request::LeaseKeepAlive { lease },
+            96 => Request::LeaseTimeToLive { lease },
             97..99 => Request::LeaseRevoke { lease },
             _ => Request::Compact { revision: (self.model.revision - 60).max(self.compacted + 1) },
         }
@@ -367,6 +368,10 @@ impl World {
                     live.due_ns = at_ns + live.ttl_s * SECOND_NS;
                     Reply::Lease { ttl_s: live.ttl_s as i64 }
                 }
+            },
+            Request::LeaseTimeToLive { lease } => match self.leases.get(lease) {
+                None => return refused(Refusal::LeaseNotFound),
+                Some(live) => Reply::Lease { ttl_s: (live.due_ns.saturating_sub(at_ns) / SECOND_NS) as i64 },
             },
             Request::LeaseRevoke { lease } => {
                 if !self.leases.contains_key(lease) {

@@ -294,6 +294,7 @@ impl<'a> Txn<'a> {
             Request::Read { .. }
             | Request::LeaseGrant { .. }
             | Request::LeaseKeepAlive { .. }
+            | Request::LeaseTimeToLive { .. }
             | Request::LeaseRevoke { .. }
             | Request::Compact { .. } => None,
         }

@@ -22,6 +22,9 @@ pub const REVIEWED_LABEL: &str = "reviewed";
 /// API group of the custom kinds of a trial.
 pub const CUSTOM_GROUP: &str = "sea.example.com";
 
+/// Prefix of the keys of boats, a custom kind, in the store.
+pub const BOAT_KEYS: &str = "/registry/sea.example.com/boats/";
+
 /// The annotation in which a writer repeats the length that it gives a boat. Conversions leave it alone.
 pub const SENT_LENGTH: &str = "sent-length";
 

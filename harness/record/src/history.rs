@@ -45,6 +45,8 @@ pub enum Request {
     },
     /// Keeps a lease alive.
     LeaseKeepAlive { lease: i64 },
+    /// Asks for the seconds that a lease has left.
+    LeaseTimeToLive { lease: i64 },
     /// Revokes a lease and deletes every key attached to it.
     LeaseRevoke { lease: i64 },
     /// Compacts all revisions before this one.

@@ -59,6 +59,18 @@ pub struct ApiWatch {
     /// The revision after which it began.
     pub after: i64,
     pub events: Vec<ApiEvent>,
+    /// The bookmarks among the events, if the client read them as soon as they came.
+    #[serde(default)]
+    pub bookmarks: Vec<Bookmark>,
+}
+
+/// The arrival of a bookmark.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Bookmark {
+    pub revision: i64,
+    /// Time at which its watch began.
+    pub opened_ns: Ns,
+    pub at_ns: Ns,
 }
 
 /// An event of an [`ApiWatch`].

@@ -388,6 +388,9 @@ fn request(line: &mut Line<'_>, operation: &Operation) {
         Request::LeaseKeepAlive { lease } => {
             line.word("keep-alive").signed(*lease);
         }
+        Request::LeaseTimeToLive { lease } => {
+            line.word("time-to-live").signed(*lease);
+        }
         Request::LeaseRevoke { lease } => {
             line.word("revoke").signed(*lease);
         }

@@ -82,6 +82,7 @@ fn asked(request: &Request) -> String {
         Request::LeaseGrant { lease, ttl_s } => format!("grant lease {lease} for {ttl_s} s"),
         Request::LeaseKeepAlive { lease } => format!("keep lease {lease} alive"),
         Request::LeaseRevoke { lease } => format!("revoke lease {lease}"),
+        Request::LeaseTimeToLive { lease } => format!("ask how long lease {lease} lives"),
         Request::Compact { revision } => format!("compact up to revision {revision}"),
     }
 }

@@ -383,6 +383,7 @@ impl ApiWrite {
                 "containers": [{
                     "name": "web",
                     "image": "hollow/web:1",
+                    "env": [{"name": "HOLLOW_IGNORE_TERM", "value": "1"}],
                     "ports": [{"name": "http", "containerPort": POD_PORT}],
                     "resources": {"requests": {"cpu": "50m", "memory": "32Mi"}},
                 }],

@@ -5,9 +5,12 @@ use super::ask::ApiWrite;
 use super::shape;
 use super::user::{insist, pauses, perform};
 use crate::random::stream;
+use api::ObjectExt;
+use api::core::v1::Pod;
 use client::Client;
 use mark::sometimes;
 use record::Answer;
+use rt::random::Random;
 use serde_json::json;
 
 /// Time between two actions.
@@ -18,6 +21,9 @@ const ATTEMPT_MS: std::ops::Range<u64> = 20..400;
 
 /// Probability that a user forces the deletion instead of waiting any longer, in thousandths.
 const IMPATIENT_PERMILLE: u32 = 250;
+
+/// Probability that a user first deletes a pod with a grace period that outlasts the trial, in thousandths.
+const SECOND_THOUGHTS_PERMILLE: u32 = 200;
 
 /// Number of names.
 const NAMES: u64 = 4;
@@ -34,6 +40,9 @@ pub(super) async fn namesakes(setting: Setting, api: Client) {
     while pauses(&setting, random.range(ACTION_MS)).await {
         let number = random.below(NAMES);
         let (name, namespace) = (format!("again-{number}"), NAMESPACES[number as usize % NAMESPACES.len()]);
+        if random.chance(SECOND_THOUGHTS_PERMILLE) {
+            shorten_grace(&setting, &api, &mut random, (namespace, &name)).await;
+        }
         let options = match random.below(10) {
             0..=5 => json!({}),
             6..=7 => json!({"gracePeriodSeconds": 0}),
@@ -61,4 +70,16 @@ pub(super) async fn namesakes(setting: Setting, api: Client) {
             sometimes!("user waits for the name of a deleted pod");
         }
     }
+}
+
+/// Deletes a pod with a grace period of an hour, and then again with a few seconds or by force.
+async fn shorten_grace(setting: &Setting, api: &Client, random: &mut Random, (namespace, name): (&str, &str)) {
+    let Ok(pod) = api.get::<Pod>(namespace, name).await else { return };
+    let delete = |seconds: u64| {
+        let options = json!({"gracePeriodSeconds": seconds, "preconditions": {"uid": pod.uid()}});
+        ApiWrite::delete_object("pods", namespace, name, options)
+    };
+    perform(setting, api, &delete(3_600)).await;
+    pauses(setting, random.range(ATTEMPT_MS)).await;
+    insist(setting, api, &delete(random.below(3))).await;
 }

@@ -202,6 +202,7 @@ impl Planner {
             }
             Action::DeletePolicy { number } => ApiWrite::delete_policy(POLICIES[*number].0, POLICIES[*number].1),
             Action::Create { pod, side } => ApiWrite::create_single(SINGLE, &name(pod), SIDES[*side]),
+            Action::Delete { pod } if pod.is_multiple_of(2) => ApiWrite::force_pod("default", &name(pod)),
             Action::Delete { pod } => ApiWrite::delete_pod("default", &name(pod)),
             Action::Relabel { pod, side } => ApiWrite::relabel(&name(pod), SIDES[*side]),
             Action::RelabelNamespace { namespace, side } => ApiWrite::label_namespace(namespace, "side", SIDES[*side]),

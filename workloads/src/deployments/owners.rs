@@ -36,7 +36,7 @@ pub(super) async fn operator(setting: Setting, api: Client) {
     let rival = setting.client(1);
     while pauses(&setting, random.range(ACTION_MS)).await {
         let owner = draw_owner(&mut random);
-        match random.below(10) {
+        match random.below(11) {
             0..=3 => {
                 create(&setting, &api, &mut random, &owner).await;
                 // Before the garbage collector has seen all dependents.
@@ -53,6 +53,10 @@ pub(super) async fn operator(setting: Setting, api: Client) {
                     let delete = ApiWrite::delete_object(resource, NAMESPACE, &name, json!({}));
                     futures::future::join(attempt(&setting, &api, &hold), perform(&setting, &rival, &delete)).await;
                 }
+            }
+            8 => {
+                let all = ApiWrite::delete_pods(NAMESPACE, "app", "owned");
+                futures::future::join(perform(&setting, &api, &all), perform(&setting, &rival, &all)).await;
             }
             _ => {
                 for ask in lift(&owner) {

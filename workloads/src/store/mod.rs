@@ -54,6 +54,9 @@ const PROBE_NS: Ns = 500_000_000;
 /// TTL of the leases of holders: shorter than many partitions.
 const HELD_TTL_S: i64 = 3;
 
+/// TTL of a lease that is only queried: longer than most faults.
+const QUERIED_TTL_S: i64 = 20;
+
 /// How many times slower clients and prober are in an idle cluster.
 const IDLE_TIMES: Ns = 8;
 
@@ -201,15 +204,30 @@ async fn prober(setting: Setting, until_ns: Ns) {
     }
 }
 
-/// Keeps a lease alive through one member alone. Other clients leave a deposed leader as soon as a write fails there.
+/// Keeps a lease alive and queries another, through one member alone. Other clients leave a deposed leader as soon as a write
+/// fails there.
 async fn holder(setting: Setting, member: u32, until_ns: Ns) {
-    let (recorder, client) = (&setting.recorder, HOLDERS + member);
+    let (keeper, inquirer) = (HOLDERS + member, HOLDERS + setting.config.members + member);
+    let keeps = use_leases(&setting, (keeper, member), HELD_TTL_S, |lease| Request::LeaseKeepAlive { lease }, until_ns);
+    let asks =
+        use_leases(&setting, (inquirer, member), QUERIED_TTL_S, |lease| Request::LeaseTimeToLive { lease }, until_ns);
+    futures::future::join(keeps, asks).await;
+}
+
+/// Sends a request about a lease once a second, and grants the next lease when that one is gone.
+async fn use_leases(
+    setting: &Setting,
+    (client, member): (u32, u32),
+    ttl_s: i64,
+    about: fn(i64) -> Request,
+    until_ns: Ns,
+) {
+    let recorder = &setting.recorder;
     let store = connect(vec![setting.endpoints[member as usize].clone()]);
     let (mut lease, mut is_held) = (plan::first_lease(client), false);
     while sleep_until(recorder, recorder.now_ns() + SECOND, until_ns).await {
         lease += i64::from(!is_held);
-        let request =
-            if is_held { Request::LeaseKeepAlive { lease } } else { Request::LeaseGrant { lease, ttl_s: HELD_TTL_S } };
+        let request = if is_held { about(lease) } else { Request::LeaseGrant { lease, ttl_s } };
         let under_way = recorder.invoke(client, request.clone());
         let outcome = perform::perform(&store, &request).await;
         is_held = !matches!(outcome, Outcome::Refused { why: Refusal::LeaseNotFound });

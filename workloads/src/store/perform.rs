@@ -32,6 +32,10 @@ async fn ask(client: &Client, request: &Request) -> Answer {
             let answer = client.lease_keep_alive(types::LeaseKeepAliveRequest { id: *lease }).await?;
             Ok((answer.header, Reply::Lease { ttl_s: answer.ttl_s }))
         }
+        Request::LeaseTimeToLive { lease } => {
+            let answer = client.lease_time_to_live(types::LeaseTimeToLiveRequest { id: *lease, keys: false }).await?;
+            Ok((answer.header, Reply::Lease { ttl_s: answer.ttl_s }))
+        }
         Request::LeaseRevoke { lease } => {
             let answer = client.lease_revoke(types::LeaseRevokeRequest { id: *lease }).await?;
             Ok((answer.header, Reply::Done))

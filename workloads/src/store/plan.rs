@@ -180,6 +180,7 @@ impl Planner {
                 | Request::Txn { .. }
                 | Request::LeaseGrant { .. }
                 | Request::LeaseKeepAlive { .. }
+                | Request::LeaseTimeToLive { .. }
                 | Request::LeaseRevoke { .. }
                 | Request::Compact { .. },
                 _,
@@ -461,7 +462,7 @@ mod tests {
                     Request::Read { .. } => Reply::Read(vec![]),
                     Request::Txn { .. } => Reply::Txn { succeeded: number % 3 > 0 },
                     Request::LeaseGrant { ttl_s, .. } => Reply::Lease { ttl_s: *ttl_s },
-                    Request::LeaseKeepAlive { .. } => Reply::Lease { ttl_s: 5 },
+                    Request::LeaseKeepAlive { .. } | Request::LeaseTimeToLive { .. } => Reply::Lease { ttl_s: 5 },
                     Request::LeaseRevoke { .. } | Request::Compact { .. } => Reply::Done,
                 };
                 planner.learn(now_ns, &request, &Outcome::Ok { revision: number as i64, member: 0, reply });
@@ -476,6 +477,7 @@ mod tests {
             Request::Read { .. }
             | Request::LeaseGrant { .. }
             | Request::LeaseKeepAlive { .. }
+            | Request::LeaseTimeToLive { .. }
             | Request::LeaseRevoke { .. }
             | Request::Compact { .. } => vec![],
         }
@@ -516,7 +518,9 @@ mod tests {
                 }
                 Request::Txn { success, failure, .. } => assert!(!success.is_empty() || !failure.is_empty()),
                 Request::LeaseGrant { lease, ttl_s } => assert!(*lease > 0 && *ttl_s >= 2),
-                Request::LeaseKeepAlive { lease } | Request::LeaseRevoke { lease } => assert!(*lease > 0),
+                Request::LeaseKeepAlive { lease }
+                | Request::LeaseTimeToLive { lease }
+                | Request::LeaseRevoke { lease } => assert!(*lease > 0),
                 Request::Compact { revision } => assert!(*revision > 1),
             }
         }
@@ -532,7 +536,7 @@ mod tests {
                 Request::Read { .. } => 2,
                 Request::Txn { .. } => 3,
                 Request::LeaseGrant { .. } => 4,
-                Request::LeaseKeepAlive { .. } => 5,
+                Request::LeaseKeepAlive { .. } | Request::LeaseTimeToLive { .. } => 5,
                 Request::LeaseRevoke { .. } => 6,
                 Request::Compact { .. } => 7,
             };

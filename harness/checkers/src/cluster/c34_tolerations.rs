@@ -2,8 +2,8 @@
 //! and only the pod with this UID.
 
 use super::facts::{
-    NO_EXECUTE, NODES, PodLife, SECOND_NS, Timeline, Version, condition, is_active, pod_node, skew_ns, taints,
-    tolerates, tolerations,
+    NO_EXECUTE, NODES, PodLife, SECOND_NS, Timeline, Version, condition, is_active, largest_skew_ns, pod_node, skew_ns,
+    taints, tolerates, tolerations,
 };
 use super::{Pod, World};
 use crate::findings::Findings;
@@ -26,7 +26,7 @@ const AFTERMATH_NS: Ns = 60 * SECOND_NS;
 ///   counted from when the taint was stored, and never because of taints that it tolerates forever. That taint still
 ///   exists, or did a moment before, or did when a recent fault started.
 /// - In the quiet phase, a pod is being deleted within [`CONVERGE_NS`] after the end of its toleration of a taint that
-///   exists for that long.
+///   exists for that long. Before that phase, only time counts in which nothing strikes the control plane.
 ///
 /// The limits allow for the possible skew between the members' wall clocks, and for the time that the taint took to be
 /// stored. The condition that marks the eviction is on the pod itself, so each UID is judged separately.
@@ -127,12 +127,21 @@ fn too_late(world: &World<'_>, life: &PodLife<'_>, findings: &mut Findings) {
     let going_ns = life.first(|pod| !is_active(pod)).map_or(life.until_ns(world), |version| version.at_ns);
     let ended_ns = world.record.ended_ns;
     let skew_ns = skew_ns(world.record, ended_ns);
+    let largest_skew_ns = largest_skew_ns(world.record);
     let mut worst: Option<(Ns, &str)> = None;
     let mut tested = false;
     let all = standing(&world.timeline, pod_node(bound.pod), ended_ns);
     for standing in &all {
         let Some(tolerated_ns) = tolerated_ns(bound.pod, standing.taint) else { continue };
         let ends_ns = standing.from_ns.max(bound.at_ns).saturating_add(tolerated_ns).saturating_add(skew_ns);
+        let over_ns = going_ns.min(standing.until_ns).min(world.quiet_ns);
+        if world.troubles.longest_calm_ns(None, ends_ns, over_ns) > CONVERGE_NS + ROUNDING_NS + largest_skew_ns {
+            let (key, taint) = (life.key, &standing.taint.key);
+            findings.violated(
+                over_ns,
+                format!("{key} outstayed its toleration of {taint}, which ended at {} s", ends_ns / SECOND_NS),
+            );
+        }
         let deadline_ns = ends_ns.max(world.quiet_ns).saturating_add(CONVERGE_NS + ROUNDING_NS);
         // True if the taint exists until the pod is being deleted, or until the deadline.
         let stands = standing.until_ns >= going_ns.min(deadline_ns);
@@ -287,5 +296,13 @@ mod tests {
         pod(&mut history, r#","tolerationSeconds":590"#, false);
         node(&mut history, UNREACHABLE);
         history.passes(check, Guarantee::C34, 0);
+    }
+
+    #[test]
+    fn a_pod_may_stay_during_the_faults_only_while_the_control_plane_is_struck() {
+        let mut late = history(S30, "other", 90);
+        late.delete("core/pods/default/a").flags(check, "outstayed its toleration of other");
+        late.strike(Kind::Kill, 40, 50).members = vec![0];
+        late.passes(check, Guarantee::C34, 1);
     }
 }

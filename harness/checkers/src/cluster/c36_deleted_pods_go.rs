@@ -7,17 +7,24 @@ use crate::findings::Findings;
 use faults::Ns;
 use record::{CONVERGE_NS, ClusterEvent, Guarantee, Verdict};
 
-/// Time that the pod garbage collector takes to notice that a pod's node is gone: it checks every 20 s, and waits for
-/// another 40 s before it acts.
-const COLLECTION_NS: Ns = 60 * SECOND_NS;
+/// Time that the pod garbage collector takes to notice that a pod's node is gone: it checks every 20 s.
+const COLLECTION_NS: Ns = 20 * SECOND_NS + QUARANTINE_NS;
+
+/// Time for which the node of a pod must be missing before the pod is collected.
+const QUARANTINE_NS: Ns = 40 * SECOND_NS;
 
 /// Checks that in the quiet phase, a pod that is being deleted and has no finalizers is gone within its grace period
 /// plus [`CONVERGE_NS`]. The agent of its node removes it, if it runs. If the node does not exist, the pod garbage
-/// collector does, and has another minute.
+/// collector does, and has another minute. It also deletes the other pods of such a node.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C36);
     let timeline = &world.timeline;
     for life in &world.lives {
+        if stranded_since(world, life)
+            .is_some_and(|since_ns| since_ns + QUARANTINE_NS + CONVERGE_NS < world.record.ended_ns)
+        {
+            findings.violated(world.record.ended_ns, format!("{} stays bound to a node that does not exist", life.key));
+        }
         let Some(since_ns) = free_since(life) else { continue };
         let last = life.last().pod;
         let from_ns = since_ns.max(world.quiet_ns);
@@ -47,6 +54,17 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         }
     }
     findings.verdict()
+}
+
+/// Returns the time in the quiet phase since which a pod that nobody has deleted is bound to a missing node.
+fn stranded_since(world: &World<'_>, life: &PodLife<'_>) -> Option<Ns> {
+    if life.gone.is_some() || is_terminating(life.last().pod) {
+        return None;
+    }
+    let bound = life.first(|pod| !pod_node(pod).is_empty())?;
+    let last = world.timeline.history(&format!("{NODES}{}", pod_node(bound.pod))).last();
+    let removed_ns = last.map_or(Some(0), |commit| commit.removes().then_some(commit.at_ns))?;
+    Some(removed_ns.max(bound.at_ns).max(world.quiet_ns))
 }
 
 /// Returns the time from which only its containers hold a pod that is being deleted, until its end.
@@ -132,5 +150,14 @@ mod tests {
         let mut late = history(50, false);
         late.at(60).delete("core/nodes/n1").at(231).delete("core/pods/default/a");
         late.flags(check, "131 s after");
+    }
+
+    #[test]
+    fn a_pod_that_is_bound_to_a_missing_node_is_collected() {
+        let mut history = ClusterHistoryBuilder::new();
+        put(&mut history, "n1", false, false);
+        history.flags(check, "stays bound to a node that does not exist");
+        history.put("core/nodes/n1", "{}").passes(check, Guarantee::C36, 0);
+        history.at(550).delete("core/nodes/n1").passes(check, Guarantee::C36, 0);
     }
 }

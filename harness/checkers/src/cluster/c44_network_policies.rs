@@ -34,7 +34,8 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
             continue;
         };
         let (known, last) = world.revisions(node.known_ns(call.invoked_ns), call.completed_ns);
-        let first = known.max(life.born().revision);
+        // A node need not apply policies that are newer than the removal of the pod.
+        let first = life.gone.map_or(known, |(_, revision)| known.min(revision)).max(life.born().revision);
         let forbidden = Rules { timeline, life, client: client_address(call.client) }.forbid(first, last);
         if !forbidden || (call.answer.is_err() && !running.during(uid, call)) {
             continue;

@@ -4,7 +4,7 @@
 use super::facts::{DETECTION_NS, NODES, SECOND_NS, is_ready, node_condition, node_is_ready, node_name, pod_node};
 use super::{Commit, Node, World};
 use crate::findings::Findings;
-use faults::Ns;
+use faults::{Kind, Ns};
 use record::{CONVERGE_NS, ClusterEvent, Guarantee, Verdict};
 
 /// Judges each run of an agent, and each time between two runs, by what really ran:
@@ -13,6 +13,7 @@ use record::{CONVERGE_NS, ClusterEvent, Guarantee, Verdict};
 /// - While it does not run, its node is not ready for longer than the time to detect that, plus [`CONVERGE_NS`] in which
 ///   nothing strikes the control plane.
 /// - While a node is silent, no pod on it stays ready for longer than that either. A new leader has to detect the silence again.
+/// - A ready node becomes unready only within [`CONVERGE_NS`] after a fault. A restart is no reason for its agent to report that.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C51);
     let timeline = &world.timeline;
@@ -21,6 +22,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
             ready_pods(world, &node_name(node), silence, &mut findings);
         }
         let history = timeline.history(&format!("{NODES}{}", node_name(node)));
+        history.iter().for_each(|commit| loss_of_readiness(world, node, commit, &mut findings));
         for (from_ns, until_ns, up) in agent_periods(world, node) {
             findings.tested(1);
             for (state, since_ns, over_ns) in states(history, from_ns, until_ns) {
@@ -41,6 +43,24 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         }
     }
     findings.verdict()
+}
+
+fn loss_of_readiness(world: &World<'_>, node: u32, commit: &Commit, findings: &mut Findings) {
+    let (Some(old), Some(new)) = commit.nodes() else { return };
+    let Some(ready) = node_condition(new, "Ready").filter(|_| node_is_ready(old) && !node_is_ready(new)) else {
+        return;
+    };
+    let (since_ns, at_ns) = (commit.at_ns.saturating_sub(CONVERGE_NS), commit.at_ns);
+    let is_restart = |kind| matches!(kind, Kind::NodeKill | Kind::NodeCrashPoint | Kind::ProxyCrashPoint);
+    let mut strikes = world.strikes_between(since_ns, at_ns);
+    let is_struck = strikes.any(|it| !it.members.is_empty() || (it.nodes.contains(&node) && !is_restart(it.kind)));
+    let was_silent =
+        ready.status == "Unknown" && world.troubles.longest_calm_ns(Some(node), since_ns, at_ns) < at_ns - since_ns;
+    if !is_struck && !was_silent {
+        let (name, why) = (node_name(node), ready.message.as_deref().unwrap_or_default());
+        findings
+            .violated(at_ns, format!("{name} became unready without a fault at revision {}: {why}", commit.revision));
+    }
 }
 
 /// Returns the times from each moment at which a node's readiness became unknown until its next sign of life, or its removal.
@@ -170,5 +190,17 @@ mod tests {
         history.object("core/pods", "p", None, pod("True")).at(200).agent(0, false).at(245).put(NODE, &node(false));
         history.flags(check, "was ready while n1 was silent, from 245 s to 600 s");
         history.at(250).object("core/pods", "p", None, pod("False")).passes(check, Guarantee::C51, 2);
+    }
+
+    #[test]
+    fn only_a_fault_other_than_a_restart_makes_an_agent_report_its_node_unready() {
+        let after = |kind| {
+            let mut history = history();
+            history.strike(kind, 190, 199).nodes = vec![0];
+            history.at(200).put(NODE, &node(false).replace("Unknown", "False")).put(NODE, &node(true));
+            history
+        };
+        after(Kind::NodeDisk).passes(check, Guarantee::C51, 1);
+        after(Kind::NodeKill).flags(check, "n1 became unready without a fault");
     }
 }

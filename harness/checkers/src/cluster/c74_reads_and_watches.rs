@@ -2,12 +2,17 @@
 //!
 //! Informers forgive a duplicate, a wrong type of event and most gaps, so C8 sees few such errors. Other clients do not.
 
-use super::facts::{pod_node, pod_phase};
+use super::facts::{SECOND_NS, pod_node, pod_phase};
 use super::{Commit, Object, World};
 use crate::findings::Findings;
+use faults::{Cut, FaultAction, Kind, Ns};
 use record::{
-    ApiChange, ApiEvent, ApiRead, ApiWatch, Exchanged, Freshness, Guarantee, ObjectFilter, Selection, Verdict,
+    ApiChange, ApiEvent, ApiRead, ApiWatch, Exchanged, Freshness, Guarantee, ObjectFilter, PROGRESS_NS, Selection,
+    Strike, Verdict,
 };
+
+/// Longest time for which a server sends bookmarks while it withholds a change: longer than it takes to miss its leader.
+const STALE_NS: Ns = 6 * SECOND_NS;
 
 /// Checks that each read shows one revision that is new enough, and that each watch has every change of its selection once and
 /// in order, up to its last event or bookmark.
@@ -65,7 +70,33 @@ fn judge_watch(world: &World<'_>, watch: &ApiWatch) -> Result<(), String> {
         }
         reached = event.revision;
     }
-    Ok(())
+    watch.bookmarks.iter().try_for_each(|bookmark| judge_bookmark(world, &watch.selection, bookmark))
+}
+
+/// Checks that a watch that has fallen behind does not pretend to be alive. Its client would never go elsewhere.
+fn judge_bookmark(world: &World<'_>, selection: &Selection, bookmark: &record::Bookmark) -> Result<(), String> {
+    let Some(next) = changes(world, selection, bookmark.revision).next() else { return Ok(()) };
+    let stored_ns = world.commits[world.commits.partition_point(|commit| commit.revision < next.revision)].at_ns;
+    let due_ns = stored_ns.max(bookmark.opened_ns);
+    let mut strikes = world.strikes_between(due_ns.saturating_sub(PROGRESS_NS), bookmark.at_ns);
+    if bookmark.at_ns <= due_ns + STALE_NS || strikes.any(|strike| may_delay(world, strike, bookmark.at_ns)) {
+        return Ok(());
+    }
+    Err(format!(
+        "has a bookmark at {} s, but lacks {next:?} of {} s",
+        bookmark.at_ns / SECOND_NS,
+        stored_ns / SECOND_NS
+    ))
+}
+
+/// Returns whether a fault may delay a watch without its server knowing at that time.
+fn may_delay(world: &World<'_>, strike: &Strike, at_ns: Ns) -> bool {
+    let mut faults = world.record.schedule.faults.iter().filter(|fault| fault.id == strike.fault);
+    let is_noticed = at_ns < strike.until_ns
+        && faults.any(|fault| matches!(fault.what, FaultAction::Partition { cut: Cut::Peers, .. }));
+    let is_of_caches =
+        matches!(strike.kind, Kind::Informer | Kind::CacheSkew | Kind::PodsLag | Kind::KindLag | Kind::WorkloadLag);
+    strike.nodes.is_empty() && !is_noticed && !is_of_caches
 }
 
 /// Returns the events that a watch must have after a revision.
@@ -117,7 +148,9 @@ mod tests {
 
     fn watched(events: &[(ApiChange, i64)]) -> ClusterHistoryBuilder {
         let events = events.iter().map(|&(change, revision)| ApiEvent { change, name: "default/a".into(), revision });
-        history(|selection| Exchanged::Watched(ApiWatch { selection, after: 1, events: events.collect() }))
+        history(|selection| {
+            Exchanged::Watched(ApiWatch { selection, after: 1, events: events.collect(), bookmarks: Vec::new() })
+        })
     }
 
     fn read(freshness: Freshness, revision: i64, version: i64) -> ClusterHistoryBuilder {
@@ -147,5 +180,19 @@ mod tests {
         read(Freshness::Current(seconds(5)), 3, 3).flags(check, "shows revision 3, but asked for 4");
         read(Freshness::Exact(2), 3, 3).flags(check, "but asked for 2");
         read(Freshness::Exact(3), 3, 2).flags(check, "instead of");
+    }
+
+    #[test]
+    fn a_watch_that_withholds_a_change_sends_no_bookmarks() {
+        let bookmarked = |at_s| {
+            let events = vec![ApiEvent { change: Bookmark, name: String::new(), revision: 1 }];
+            let bookmarks = vec![record::Bookmark { revision: 1, opened_ns: 0, at_ns: seconds(at_s) }];
+            history(|selection| Exchanged::Watched(ApiWatch { selection, after: 1, events, bookmarks }))
+        };
+        bookmarked(5).passes(check, Guarantee::C74, 1);
+        let mut late = bookmarked(20);
+        late.flags(check, "has a bookmark at 20 s, but lacks");
+        late.strike(Kind::ApiStale, 1, 30).members = vec![0];
+        late.passes(check, Guarantee::C74, 1);
     }
 }

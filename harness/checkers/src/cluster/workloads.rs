@@ -9,7 +9,7 @@ use api::meta::v1::OwnerReference;
 use api::resource::{self, Resource};
 use api::{IntOrString, ObjectMeta};
 use faults::Ns;
-use record::{Answer, CONVERGE_NS, FORCE_DELETE, UserWrite};
+use record::{Answer, BOAT_KEYS, CONVERGE_NS, FORCE_DELETE, UserWrite};
 use std::collections::BTreeMap;
 
 /// Registry prefix of Services.
@@ -348,7 +348,10 @@ pub(crate) fn users_name(key: &str) -> String {
 /// reference, and was not deleted in the foreground. Another finalizer can keep it after that one is lifted.
 pub(crate) fn living_owner(timeline: &Timeline<'_>, key: &str, metadata: &ObjectMeta, revision: i64) -> Option<String> {
     owners_of(metadata).iter().find_map(|owner| {
-        let at = owner_key(key, owner)?;
+        let at = match owner.kind.as_str() {
+            "Boat" => format!("{BOAT_KEYS}{}/{}", namespace_of(key)?, owner.name),
+            _ => owner_key(key, owner)?,
+        };
         let found = timeline.at_revision(&at, revision)?;
         let earlier = timeline.history(&at).iter().take_while(|commit| commit.revision <= revision);
         let mut versions = earlier.filter_map(|commit| commit.new.as_deref()).filter(|it| it.uid() == owner.uid);

@@ -2,7 +2,7 @@
 //! definitions want the same kind.
 
 use super::super::user::attempt;
-use super::{Actor, ApiWrite, Collection, items, webhooks};
+use super::{Actor, ApiWrite, Collection, items, text, webhooks};
 use record::{CUSTOM_GROUP, Exchanged, SENT_LENGTH, length_path};
 use rt::random::Random;
 use serde_json::{Value, json};
@@ -82,13 +82,30 @@ pub(super) async fn sail(mut actor: Actor) {
             actor.get(&boats.0).await.map(|(_, list)| items(&list["items"]).to_vec())
         } else {
             let write = draw_write(&boats, version, &mut actor.random);
-            actor.attempt(&write).await.filter(|body| body["kind"] == "Boat").map(|boat| vec![boat])
+            let boat = actor.attempt(&write).await.filter(|body| body["kind"] == "Boat");
+            if let Some(boat) = boat.as_ref().filter(|_| write.what == "create") {
+                actor.attempt(&create_logbook(boat)).await;
+            }
+            boat.map(|boat| vec![boat])
         };
         for mut boat in answered.into_iter().flatten() {
             boat["metadata"]["managedFields"].take();
             actor.setting.recorder.exchanged(Exchanged::Boat { version: version.to_owned(), object: boat.to_string() });
         }
     }
+}
+
+/// Returns the request that creates a ConfigMap which a boat owns, as its operator would.
+fn create_logbook(boat: &Value) -> ApiWrite {
+    let (name, uid) = (&boat["metadata"]["name"], text(&boat["metadata"]["uid"]));
+    let owner = json!({"apiVersion": boat["apiVersion"], "kind": "Boat", "name": name, "uid": uid});
+    let name = format!("logbook-{uid}");
+    ApiWrite::create_object(
+        "configmaps",
+        MARINA,
+        &name,
+        json!({"metadata": {"name": name, "ownerReferences": [owner]}}),
+    )
 }
 
 fn draw_write(boats: &Collection, version: &str, random: &mut Random) -> ApiWrite {

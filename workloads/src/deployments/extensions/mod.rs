@@ -68,6 +68,9 @@ pub(super) fn start(setting: &Setting) -> Vec<JoinHandle<()>> {
         tasks
             .extend((0..watchers::WATCHERS).map(|number| spawn("watcher", watchers::follow(actor("watcher", number)))));
     }
+    if setting.has(Habit::Watchers) || setting.has(Habit::CustomKinds) {
+        tasks.push(spawn("watcher", watchers::linger(actor("watcher", watchers::WATCHERS))));
+    }
     if setting.has(Habit::ConditionalWrites) {
         tasks.extend((0..counters::WRITERS).map(|number| spawn("counter", counters::write(actor("counter", number)))));
     }

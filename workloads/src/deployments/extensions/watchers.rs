@@ -3,7 +3,8 @@
 use super::{Actor, counters, identify, page, revision};
 use mark::sometimes;
 use record::{
-    ApiChange, ApiEvent, ApiRead, ApiWatch, COUNTERS, Exchanged, Freshness, ListPage, ObjectFilter, Selection,
+    ApiChange, ApiEvent, ApiRead, ApiWatch, BOAT_KEYS, Bookmark, COUNTERS, CUSTOM_GROUP, Exchanged, Freshness, Habit,
+    ListPage, ObjectFilter, Selection,
 };
 use serde::Deserialize;
 use serde_json::Value;
@@ -15,14 +16,36 @@ pub(super) const WATCHERS: u32 = 3;
 /// Time between two requests.
 const PAUSE_MS: Range<u64> = 1..1_500;
 
-/// Duration of a watch, and the silence after which its client leaves.
+/// Duration of a watch, and of one that lasts through several bookmarks and faults.
 const WATCH_SECONDS: Range<u64> = 1..6;
-const SILENCE: Duration = Duration::from_secs(WATCH_SECONDS.end);
+const LONG_WATCH_SECONDS: Range<u64> = 15..35;
 
 /// The objects that a client follows, and the path and query that ask for them.
 struct Subject {
     selection: Selection,
     query: String,
+}
+
+/// The events of a watch, and the times of its bookmarks.
+#[derive(Default)]
+struct Received {
+    events: Vec<ApiEvent>,
+    bookmarks: Vec<Bookmark>,
+}
+
+/// Keeps one long watch after the other open until the faults end, mostly of a custom kind if there is one.
+pub(super) async fn linger(mut actor: Actor) {
+    while actor.pauses(PAUSE_MS).await {
+        let subject = if actor.setting.has(Habit::CustomKinds) && actor.random.chance(800) {
+            let selection = Selection { prefix: BOAT_KEYS.into(), filter: ObjectFilter::All };
+            Subject { selection, query: format!("/apis/{CUSTOM_GROUP}/v1/boats?labelSelector=") }
+        } else {
+            draw(&mut actor)
+        };
+        let Some(after) = list(&mut actor, &subject, 0).await else { continue };
+        let received = receive(&mut actor, &subject, &format!("resourceVersion={after}"), LONG_WATCH_SECONDS).await;
+        record_watch(&actor, &subject, after, received);
+    }
 }
 
 /// Follows one selection after the other until the faults end.
@@ -44,8 +67,8 @@ pub(super) async fn follow(mut actor: Actor) {
                 _ => known,
             };
             let after = after.max(1);
-            let events = receive(&mut actor, &subject, &format!("resourceVersion={after}")).await;
-            known = record_watch(&actor, &subject, after, events);
+            let received = receive(&mut actor, &subject, &format!("resourceVersion={after}"), WATCH_SECONDS).await;
+            known = record_watch(&actor, &subject, after, received);
         }
     }
 }
@@ -105,36 +128,43 @@ async fn list(actor: &mut Actor, subject: &Subject, known: i64) -> Option<i64> {
 /// Gets the objects as the initial events of a watch, and returns the revision that the watch has reached.
 async fn stream_list(actor: &mut Actor, subject: &Subject) -> Option<i64> {
     let freshness = Freshness::Current(actor.setting.recorder.now_ns());
-    let mut events = receive(actor, subject, "sendInitialEvents=true&resourceVersionMatch=NotOlderThan").await;
+    let start = "sendInitialEvents=true&resourceVersionMatch=NotOlderThan";
+    let mut received = receive(actor, subject, start, WATCH_SECONDS).await;
+    let events = &mut received.events;
     let end = events.iter().position(|event| event.change == ApiChange::Bookmark)?;
     sometimes!("client gets a list as the initial events of a watch");
     let revision = events[end].revision;
     let items = events.drain(..end).map(|event| (event.name, event.revision)).collect();
     record_read(actor, subject, freshness, ListPage { revision, items });
-    Some(record_watch(actor, subject, revision, events))
+    Some(record_watch(actor, subject, revision, received))
 }
 
 /// Returns the events of a watch, up to its end or its first error.
-async fn receive(actor: &mut Actor, subject: &Subject, start: &str) -> Vec<ApiEvent> {
+async fn receive(actor: &mut Actor, subject: &Subject, start: &str, seconds: Range<u64>) -> Received {
     #[derive(Deserialize)]
     struct Line {
         r#type: ApiChange,
         object: Value,
     }
-    let (seconds, is_slow) = (actor.random.range(WATCH_SECONDS), actor.random.chance(200));
+    let silence = Duration::from_secs(seconds.end);
+    let (seconds, is_slow) = (actor.random.range(seconds), actor.random.chance(200));
     let path = format!("{}&watch=true&allowWatchBookmarks=true&timeoutSeconds={seconds}&{start}", subject.query);
-    let mut events = Vec::new();
-    let Ok(mut lines) = actor.server().lines(&path, SILENCE).await else { return events };
+    let mut received = Received::default();
+    let Ok(mut lines) = actor.server().lines(&path, silence).await else { return received };
+    let opened_ns = actor.setting.recorder.now_ns();
     while let Some(Ok(line)) = lines.next_line().await
         && let Ok(Line { r#type: change, object }) = serde_json::from_slice(&line)
     {
         let (name, revision) = identify(&object);
-        events.push(ApiEvent { change, name, revision });
+        if change == ApiChange::Bookmark && !is_slow {
+            received.bookmarks.push(Bookmark { revision, opened_ns, at_ns: actor.setting.recorder.now_ns() });
+        }
+        received.events.push(ApiEvent { change, name, revision });
         if is_slow && !actor.pauses(1..300).await {
             break;
         }
     }
-    events
+    received
 }
 
 fn record_read(actor: &Actor, subject: &Subject, freshness: Freshness, found: ListPage) {
@@ -143,9 +173,9 @@ fn record_read(actor: &Actor, subject: &Subject, freshness: Freshness, found: Li
 }
 
 /// Records a watch, and returns the revision that it has reached.
-fn record_watch(actor: &Actor, subject: &Subject, after: i64, events: Vec<ApiEvent>) -> i64 {
+fn record_watch(actor: &Actor, subject: &Subject, after: i64, Received { events, bookmarks }: Received) -> i64 {
     let reached = events.last().map_or(after, |event| event.revision);
-    let watch = ApiWatch { selection: subject.selection.clone(), after, events };
+    let watch = ApiWatch { selection: subject.selection.clone(), after, events, bookmarks };
     actor.setting.recorder.exchanged(Exchanged::Watched(watch));
     reached
 }

@@ -25,6 +25,7 @@ fn action(random: &mut Random) -> Vec<ApiWrite> {
             let give_up = ApiWrite::patch_node("taint", node, &json!({"spec": {"taints": [taint]}}));
             vec![pod, ApiWrite::delete_pod(NAMESPACE, &name), give_up]
         }
+        4 => vec![remove(node), pod],
         _ => vec![remove(node)],
     }
 }
