@@ -255,7 +255,7 @@ mod tests {
             history.asks(Request::LeaseTimeToLive { lease: 7 }, outcome);
             history
         };
-        answered(6).passes(Guarantee::C9, 2);
-        answered(5).flags(Guarantee::C9, "left lease 7 only 5 s");
+        answered(7).passes(Guarantee::C9, 2);
+        answered(6).flags(Guarantee::C9, "left lease 7 only 6 s");
     }
 }

@@ -127,7 +127,7 @@ fn too_late(world: &World<'_>, life: &PodLife<'_>, findings: &mut Findings) {
     let going_ns = life.first(|pod| !is_active(pod)).map_or(life.until_ns(world), |version| version.at_ns);
     let ended_ns = world.record.ended_ns;
     let skew_ns = skew_ns(world.record, ended_ns);
-    let largest_skew_ns = largest_skew_ns(world.record);
+    let allowed_ns = largest_skew_ns(world.record).saturating_add(CONVERGE_NS + ROUNDING_NS);
     let mut worst: Option<(Ns, &str)> = None;
     let mut tested = false;
     let all = standing(&world.timeline, pod_node(bound.pod), ended_ns);
@@ -135,7 +135,7 @@ fn too_late(world: &World<'_>, life: &PodLife<'_>, findings: &mut Findings) {
         let Some(tolerated_ns) = tolerated_ns(bound.pod, standing.taint) else { continue };
         let ends_ns = standing.from_ns.max(bound.at_ns).saturating_add(tolerated_ns).saturating_add(skew_ns);
         let over_ns = going_ns.min(standing.until_ns).min(world.quiet_ns);
-        if world.troubles.longest_calm_ns(None, ends_ns, over_ns) > CONVERGE_NS + ROUNDING_NS + largest_skew_ns {
+        if world.troubles.longest_calm_ns(None, ends_ns, over_ns) > allowed_ns {
             let (key, taint) = (life.key, &standing.taint.key);
             findings.violated(
                 over_ns,
