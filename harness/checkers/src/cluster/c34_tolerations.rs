@@ -32,9 +32,10 @@ const AFTERMATH_NS: Ns = 60 * SECOND_NS;
 /// stored. The condition that marks the eviction is on the pod itself, so each UID is judged separately.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C34);
+    let allowed_ns = largest_skew_ns(world.record).saturating_add(CONVERGE_NS + ROUNDING_NS);
     for life in &world.lives {
         too_early(world, life, &mut findings);
-        too_late(world, life, &mut findings);
+        too_late(world, life, allowed_ns, &mut findings);
     }
     findings.verdict()
 }
@@ -122,12 +123,12 @@ fn too_early(world: &World<'_>, life: &PodLife<'_>, findings: &mut Findings) {
     }
 }
 
-fn too_late(world: &World<'_>, life: &PodLife<'_>, findings: &mut Findings) {
+/// `allowed_ns` is the longest calm time that a pod may outstay its toleration before the quiet phase.
+fn too_late(world: &World<'_>, life: &PodLife<'_>, allowed_ns: Ns, findings: &mut Findings) {
     let Some(bound) = life.first(|pod| !pod_node(pod).is_empty()) else { return };
     let going_ns = life.first(|pod| !is_active(pod)).map_or(life.until_ns(world), |version| version.at_ns);
     let ended_ns = world.record.ended_ns;
     let skew_ns = skew_ns(world.record, ended_ns);
-    let allowed_ns = largest_skew_ns(world.record).saturating_add(CONVERGE_NS + ROUNDING_NS);
     let mut worst: Option<(Ns, &str)> = None;
     let mut tested = false;
     let all = standing(&world.timeline, pod_node(bound.pod), ended_ns);

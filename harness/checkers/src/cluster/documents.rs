@@ -4,7 +4,7 @@
 use super::objects::{REGISTRY, unmanaged};
 use super::{Commit, Object};
 use api::ObjectMeta;
-use record::{ASSORTED, CUSTOM_GROUP, EXTENSIONS_NAMESPACE, MapData, READERS_NAMESPACE, Source, length_path};
+use record::{ASSORTED, BOAT_KEYS, EXTENSIONS_NAMESPACE, MapData, READERS_NAMESPACE, Source, length_path};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -58,9 +58,7 @@ pub(crate) fn account_of_token(key: &str, secret: &ObjectMeta) -> Option<String>
 
 /// Returns whether a key is that of a boat.
 pub(crate) fn is_boat(key: &str) -> bool {
-    key.strip_prefix(REGISTRY)
-        .and_then(|key| key.strip_prefix(CUSTOM_GROUP))
-        .is_some_and(|it| it.starts_with("/boats/"))
+    key.starts_with(BOAT_KEYS)
 }
 
 /// Returns the length of a boat, from the place that its version has for it.
