@@ -1,7 +1,7 @@
 //! The canary: a trial that must fail, and that takes the same way as every other trial.
 //!
 //! ```text
-//! disks that lie: a sync makes nothing durable, and all members lose power -> some trials lose acknowledged writes
+//! disks that lie: a sync makes nothing durable, and all members lose power -> acknowledged writes are lost
 //!    -> worker, checkers, headline, record on disk, report, exit code: each must report it
 //! ```
 //!
@@ -22,9 +22,8 @@ use std::sync::atomic::AtomicBool;
 
 const NAME: &str = "canary";
 
-/// Seeds to try, of which one must fail. A member that still has a part of its synced data notices the loss and refuses
-/// to start, which is right. In two of three trials, some members have nothing left and start from scratch.
-const SEEDS: RangeInclusive<u64> = 1..=8;
+/// Seeds to try. In each, all members lose their files and start from scratch.
+const SEEDS: RangeInclusive<u64> = 1..=3;
 
 const SECOND_NS: Ns = 1_000_000_000;
 
@@ -120,8 +119,8 @@ mod tests {
             let trial = sim::trial(config().expect("there is one"), seed);
             trial::failed(&trial::judged(sim::Trial { disk_lies, ..trial }).record)
         };
-        assert!(SEEDS.into_iter().any(|seed| failed(seed, run::CANARY_LIES).iter().any(|name| is_safety(name))));
-        for seed in SEEDS.take(2) {
+        for seed in SEEDS {
+            assert!(failed(seed, run::CANARY_LIES).iter().any(|name| is_safety(name)), "seed {seed}");
             assert_eq!(failed(seed, sim::DiskLies::NONE), BTreeSet::new(), "the trial itself is harmless");
         }
     }

@@ -78,7 +78,7 @@ lies! {
         dead_processes_go_on,
         /// Names survive power loss without a sync of their directory.
         unsynced_names_survive,
-        /// A successful sync of a directory makes nothing durable.
+        /// No change of a directory survives power loss, even after a successful sync.
         synced_names_are_lost,
         /// A later change of a directory may survive although an earlier one is lost.
         names_change_their_order,

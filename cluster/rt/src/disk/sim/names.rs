@@ -81,6 +81,7 @@ impl<T: Clone> Names<T> {
     pub(super) fn power_loss(&mut self, random: &mut Random, lies: &Lies) {
         let survivors = match self.pending.len() {
             0 => 0,
+            _ if lies.synced_names_are_lost => 0,
             n if lies.unsynced_names_survive => n as u64,
             n => random.below(n as u64 + 1),
         };
