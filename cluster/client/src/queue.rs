@@ -51,6 +51,8 @@ struct Item {
     /// Time since which it has been due. Requested delays do not count.
     waiting: Option<Duration>,
     failures: u32,
+    /// Time of the first refusal since the last success.
+    refused_since: Option<Duration>,
 }
 
 impl Item {
@@ -59,6 +61,18 @@ impl Item {
         let wait = exponential(FAILURE_BASE, limit, self.failures);
         self.failures = self.failures.saturating_add(1);
         wait
+    }
+
+    /// Counts a refusal, and returns the wait after it. Outages and changes of objects cause many attempts, which say nothing
+    /// about how long the cause of a refusal lasts, so the wait is at most as long as the cause has lasted.
+    fn back_off_refused(&mut self, now: Duration) -> Duration {
+        let lasted = now.saturating_sub(*self.refused_since.get_or_insert(now));
+        self.back_off(FAILURE_LIMIT.min(lasted + FAILURE_BASE))
+    }
+
+    fn reset_backoff(&mut self) {
+        self.failures = 0;
+        self.refused_since = None;
     }
 }
 
@@ -102,16 +116,16 @@ impl Queue {
         self.running -= 1;
         let next = match outcome {
             Outcome::Done(after) => {
-                item.failures = 0;
+                item.reset_backoff();
                 after.map(|after| now.saturating_add(after))
             }
             Outcome::Again => {
-                item.failures = 0;
+                item.reset_backoff();
                 Some(now)
             }
             Outcome::Conflict => Some(now + item.back_off(CONFLICT_LIMIT)),
             Outcome::Outage => Some(now + item.back_off(OUTAGE_LIMIT)),
-            Outcome::Failed => Some(now + item.back_off(FAILURE_LIMIT)),
+            Outcome::Failed => Some(now + item.back_off_refused(now)),
         };
         // Queues the key if it was added in the meantime.
         let added = item.due.take();
@@ -238,6 +252,21 @@ mod tests {
             15: a next -
             20: a next -
             20:  next 25
+        "#]],
+        );
+    }
+
+    #[test]
+    fn a_refusal_waits_no_longer_than_its_cause_has_lasted() {
+        check(
+            "0:+a 0:! 0:ac 5:! 5:ac 15:! 15:af 15:! 16:+a 16:! 16:af 16:!",
+            expect![[r#"
+            0: a next -
+            5: a next -
+            15: a next -
+            15:  next 20
+            16: a next -
+            16:  next 22
         "#]],
         );
     }
