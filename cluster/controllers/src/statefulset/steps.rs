@@ -82,8 +82,9 @@ fn restore_identity(view: &View<'_>, ordinal: i64, pod: &Pod, plan: &mut Plan) {
 
 /// Deletes the highest surplus pod. As upstream, one that is unavailable waits for the lower ones to be available.
 fn remove_in_order(view: &View<'_>, last: &Pod, lower: &[&Pod], plan: &mut Plan) {
-    // A pod that has ended never becomes available, and nothing replaces a surplus one.
-    let may_recover = |pod: &Pod| !pod::is_terminal(pod) && !view.is_available(pod);
+    // Nothing replaces a surplus pod that has ended, or whose broken template has been replaced.
+    let is_lost = |pod: &Pod| pod::is_terminal(pod) || (revision_of(pod) != view.update.name() && is_stuck(view, pod));
+    let may_recover = |pod: &Pod| !is_lost(pod) && !view.is_available(pod);
     if last.is_terminating() || (may_recover(last) && lower.iter().any(|pod| may_recover(pod))) {
         plan.wait(format!("scaling down waits for pod {}", last.name()));
     } else {

@@ -54,6 +54,16 @@ fn a_broken_template_stops_at_one_pod_and_a_rollback_replaces_that() {
 }
 
 #[test]
+fn surplus_pods_of_a_broken_template_do_not_wait_for_each_other_once_it_is_fixed() {
+    let (mut fake, _) = started("v1", &json!({"replicas": 3}));
+    assert_eq!(after(&mut fake, &with_image("broken")), "-2 | +2");
+    fake.remove::<Pod>("d", "db-1");
+    assert_eq!(rounds(&mut fake), "+1");
+    assert_eq!(after(&mut fake, &json!({"spec": {"replicas": 1}})), "");
+    assert_eq!(after(&mut fake, &with_image("v2")), "-2 | -1 | -0 | +0");
+}
+
+#[test]
 fn min_ready_seconds_and_on_delete_make_it_wait() {
     let (mut fake, writes) =
         started("v1", &json!({"replicas": 2, "minReadySeconds": 7, "updateStrategy": {"type": "OnDelete"}}));
