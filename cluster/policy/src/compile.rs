@@ -44,6 +44,8 @@ pub struct Compiler {
     groups: Groups,
     /// Pods of this node whose addresses the API may not know yet.
     started: BTreeMap<Key, Started>,
+    /// The pod that this node last gave an address to. After a reboot, the status of another may still have the address.
+    assigned: BTreeMap<IpAddr, Key>,
     /// Pods of this node that have ended or are gone in the API, but may still run. `None` if their labels are unknown.
     departed: BTreeMap<IpAddr, Option<Arc<Endpoint>>>,
     changed: bool,
@@ -84,6 +86,7 @@ impl Compiler {
             endpoints: BTreeMap::new(),
             groups: Groups::default(),
             started: BTreeMap::new(),
+            assigned: BTreeMap::new(),
             departed: BTreeMap::new(),
             changed: true,
         }
@@ -165,6 +168,7 @@ impl Compiler {
         let addresses: BTreeSet<IpAddr> = addresses.iter().copied().collect();
         let started = Started { uid: pod.uid().to_owned(), version: version(pod), addresses: addresses.clone() };
         self.started.insert(key.clone(), started);
+        self.assigned.extend(addresses.iter().map(|address| (*address, key.clone())));
         self.change_pod(key, pod, addresses);
     }
 
@@ -194,7 +198,11 @@ impl Compiler {
     /// Drops the rules of [departed](Self::departed) addresses whose sandboxes have stopped.
     pub fn release(&mut self, addresses: &[IpAddr]) {
         for address in addresses {
-            self.changed |= self.departed.remove(address).is_some();
+            if self.departed.remove(address).is_some() {
+                self.changed = true;
+                self.assigned.remove(address);
+                self.settle(*address);
+            }
         }
     }
 
@@ -226,13 +234,15 @@ impl Compiler {
         }
     }
 
-    /// Decides which pod has an address: one that starts here, or else the one that reported it last.
+    /// Decides which pod has an address: the one that got it here, or else the one that reported it last.
     fn settle(&mut self, address: IpAddr) {
         let claims = self.claims.get(&address);
         if claims.is_some_and(|claims| claims.len() > 1) {
             sometimes!("two pods report the same address");
         }
         let known = claims.into_iter().flatten().filter_map(|key| Some((key, self.pods.get(key)?)));
+        let known = known
+            .filter(|(key, pod)| !pod.endpoint.is_local || self.assigned.get(&address).is_none_or(|it| it == *key));
         let latest = known.max_by_key(|(key, pod)| (self.started.contains_key(*key), pod.version));
         let new = latest.map(|(_, pod)| pod.endpoint.clone());
         let old = match new.clone() {

@@ -386,12 +386,15 @@ fn a_starting_pod_has_its_addresses_before_the_api_knows_them() {
     compiler.set_pod(&new);
     assert!(compiler.filter().is_none());
     compiler.remove_pod(&new);
+    assert_eq!(show(&compiler.filter().unwrap()), "10.0.1.2 accepts nothing\n", "it may still run");
+    compiler.release(&[address]);
     assert_eq!(show(&compiler.filter().unwrap()), "");
     // A pod that is deleted before any informer reports it.
     compiler.start_pod(&new, &[address]);
     compiler.forget_lost(8, |_, _, _| false);
     assert_eq!(show(&compiler.filter().unwrap()), "10.0.1.2 accepts nothing\n");
     compiler.forget_lost(9, |_, _, _| false);
+    compiler.release(&[address]);
     assert_eq!(show(&compiler.filter().unwrap()), "");
 }
 
