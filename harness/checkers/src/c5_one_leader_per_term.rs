@@ -36,14 +36,23 @@ pub(crate) fn check(h: &History<'_>) -> Verdict {
     findings.verdict()
 }
 
-/// Checks that no leader steps down long after the election of a successor, unless its process or its clock was struck.
+/// Checks that no member leads for long after the election of a successor, unless its process or its clock was struck.
 fn lingering_leaders(h: &History<'_>, findings: &mut Findings) {
     let mut elections: BTreeMap<u64, Ns> = BTreeMap::new();
+    let mut leading: BTreeMap<u32, u64> = BTreeMap::new();
+    let mut ends: Vec<(Ns, u32, u64)> = Vec::new();
     for observation in &h.record.observations {
-        if let Observation::Leads { at_ns, term, .. } = observation {
-            elections.insert(*term, *at_ns);
+        if let Observation::Leads { at_ns, member, term } = *observation {
+            elections.insert(term, at_ns);
+            leading.insert(member, term);
+        } else if let Observation::StepsDown { at_ns, member, .. } | Observation::Process { at_ns, member, .. } =
+            *observation
+        {
+            ends.extend(leading.remove(&member).map(|term| (at_ns, member, term)));
         }
-        let Observation::StepsDown { at_ns, member, term } = *observation else { continue };
+    }
+    ends.extend(leading.into_iter().map(|(member, term)| (h.record.ended_ns, member, term)));
+    for (at_ns, member, term) in ends {
         let Some((_, &deposed_ns)) = elections.range(term + 1..).next() else { continue };
         let mut strikes = h.record.strikes.iter().filter(|it| it.from_ns <= at_ns && deposed_ns <= it.until_ns);
         let stood_still = strikes
@@ -96,6 +105,8 @@ mod tests {
     fn a_leader_with_a_successor_steps_down_unless_it_is_paused() {
         let mut history = good();
         history.leads(1, seconds(5), 4);
+        history.record.ended_ns = seconds(30);
+        history.flags(Guarantee::C5, "member 2 kept leading term 3");
         history.steps_down(2, seconds(20), 3);
         history.flags(Guarantee::C5, "member 2 kept leading term 3");
         history.strike(faults::Kind::Pause, seconds(3), seconds(19)).members = vec![2];

@@ -25,7 +25,7 @@ const EFFECT_NS: Ns = 5 * SECOND_NS;
 /// controller, had deleted the object. By then, an owner that waited for its dependents may wait only for its containers.
 ///
 /// The collector may also have written only the object's metadata, while somebody else deleted the object. So a
-/// deletion is not attributed to the collector if the object's owners changed in between, or if a user asked for the
+/// deletion is not attributed to the collector if the object lost owners in between, or if a user asked for the
 /// deletion. An object that was already being deleted is not judged, because others decided that.
 ///
 /// A second deletion of an owner may replace the policy `Orphan` of the first, so the dependents of such an owner may go.
@@ -34,7 +34,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     let timeline = &world.timeline;
     let effects = effects(world);
     for commit in world.commits {
-        adoption(timeline, commit, &mut findings);
+        adoption(world, commit, &mut findings);
         let Some(old) = commit.old.as_deref() else { continue };
         let deletes = commit.removes() || commit.new.as_deref().is_some_and(|new| is_going(new.metadata()));
         if !deletes || is_going(old.metadata()) || !is_collected(timeline, commit, &effects, world.sample_ns()) {
@@ -69,7 +69,8 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
 
 /// Checks that a pod is not adopted, and so doomed, by an owner that was deleted before the pod became an orphan. A controller
 /// that has seen the orphan can find out that its owner is gone.
-fn adoption(timeline: &Timeline<'_>, commit: &Commit, findings: &mut Findings) {
+fn adoption(world: &World<'_>, commit: &Commit, findings: &mut Findings) {
+    let timeline = &world.timeline;
     let (Some(old), Some(new)) = commit.pods() else { return };
     let ([], [owner]) = (owners_of(&old.metadata), owners_of(&new.metadata)) else { return };
     let earlier = timeline.history(&commit.key).iter().rev().skip_while(|it| it.revision >= commit.revision);
@@ -78,6 +79,9 @@ fn adoption(timeline: &Timeline<'_>, commit: &Commit, findings: &mut Findings) {
     let (Some(orphaned), Some(key)) = (earlier.take_while(is_orphan).last(), owner_key(&commit.key, owner)) else {
         return;
     };
+    if world.asked_by_users(&["hand over"], &users_name(&commit.key), commit.since_ns, commit.at_ns) > 0 {
+        return;
+    }
     findings.tested(1);
     let is_owner = |it: Option<&Object>| it.is_some_and(|it| it.uid() == owner.uid && !is_going(it.metadata()));
     let deletion = timeline.history(&key).iter().find(|it| is_owner(it.old.as_deref()) && !is_owner(it.new.as_deref()));
@@ -136,10 +140,14 @@ fn is_collected(timeline: &Timeline<'_>, commit: &Commit, effects: &BTreeMap<Str
     };
     let since = timeline.history(&commit.key).iter().filter(|other| other.revision < commit.revision);
     let mut since = since.filter(|other| other.at_ns >= *began_ns);
-    // A change of the owners is the collector's own write. If the object did not exist yet, the collector meant another
-    // one.
+    // A change of the owners is the collector's own write, unless it adds one. If the object did not exist yet, the collector
+    // meant another one.
     !since.any(|other| match (other.old.as_deref(), other.new.as_deref()) {
-        (Some(old), Some(new)) => owners_of(old.metadata()) != owners_of(new.metadata()) || old.uid() != new.uid(),
+        (Some(old), Some(new)) => {
+            let (before, after) = (owners_of(old.metadata()), owners_of(new.metadata()));
+            let adds_none = after.iter().all(|owner| before.iter().any(|it| it.uid == owner.uid));
+            (before != after && adds_none) || old.uid() != new.uid()
+        }
         _ => true,
     })
 }
@@ -207,6 +215,13 @@ mod tests {
     }
 
     #[test]
+    fn an_object_that_has_just_got_a_living_owner_is_flagged() {
+        let mut history = history(Some(owner("uid-heir", "")));
+        history.put("core/pods/default/a", &pod("uid-heir", "")).delete("core/pods/default/a");
+        history.flags(check, "although its owner");
+    }
+
+    #[test]
     fn what_its_owner_had_to_orphan_is_flagged_unless_it_came_later() {
         let orphaning = owner("uid-r", &format!(r#"{GOING},"finalizers":["orphan"]"#));
         let mut earlier = history(Some(owner("uid-r", "")));
@@ -224,6 +239,8 @@ mod tests {
         let mut stale = ClusterHistoryBuilder::new();
         stale.put(OWNER, &owner("uid-r", "")).delete(OWNER).put(key, orphan).put(key, &pod("uid-r", ""));
         stale.flags(check, "was adopted at revision 5");
+        stale.asks("hand over", "pods default/a");
+        stale.passes(check, Guarantee::C29, 0);
     }
 
     #[test]

@@ -119,7 +119,9 @@ fn is_deleted_again(world: &World<'_>, removal: &Commit) -> bool {
     let is_marked = |other: &&&Commit| other.new.as_deref().is_some_and(|new| is_going(new.metadata()));
     let marked_ns = earlier().take_while(is_marked).last().map_or(removal.at_ns, |first| first.at_ns);
     let asked = |until_ns| world.asked_by_users(&["delete"], &users_name(&removal.key), born_ns, until_ns);
-    asked(removal.at_ns) > asked(marked_ns).min(1)
+    let job = removal.old.as_deref().and_then(Object::excerpt).filter(|job| job.is_finished());
+    let may_have_expired = job.and_then(|job| job.spec.as_ref()?.ttl_seconds_after_finished).is_some();
+    asked(removal.at_ns) > if may_have_expired { 0 } else { asked(marked_ns).min(1) }
 }
 
 /// Returns a dependent for which a finalizer of the garbage collector still has to keep the object.
@@ -291,5 +293,20 @@ mod tests {
         let mut builder = ClusterHistoryBuilder::new();
         builder.put("core/configmaps/team/x", &object("uid-x", ""));
         builder.flags(check, "configmaps/team/x was created at revision 2 in a namespace that does not exist");
+    }
+
+    #[test]
+    fn a_job_may_expire_just_before_a_user_deletes_it() {
+        let deleted = |ttl_seconds: Option<u32>| {
+            let mut job: serde_json::Value = serde_json::from_str(&held(r#""foregroundDeletion""#)).unwrap();
+            job["spec"] = serde_json::json!({"ttlSecondsAfterFinished": ttl_seconds});
+            job["status"] = serde_json::json!({"conditions": [{"type": "Complete", "status": "True"}]});
+            let mut builder = ClusterHistoryBuilder::new();
+            builder.put("core/secrets/default/d", &owned(true)).asks("delete", "jobs default/x");
+            builder.put("batch/jobs/default/x", &job.to_string()).delete("batch/jobs/default/x");
+            builder
+        };
+        deleted(Some(1)).passes(check, Guarantee::C31, 1);
+        deleted(None).flags(check, "and the dependent");
     }
 }

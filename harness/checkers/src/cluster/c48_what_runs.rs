@@ -73,23 +73,14 @@ fn leftover(world: &World<'_>, run: &Run<'_>, life: Option<&PodLife<'_>>, findin
     }
 }
 
-/// Returns the time from which nothing of a pod should run, and why.
+/// Returns the time from which nothing of a pod should run, and why. A later deletion can shorten the grace period.
 fn over(life: &PodLife<'_>) -> Option<(Ns, &'static str)> {
-    let ended = life.first(|pod| !is_active(pod));
-    let (at_ns, why) = match (ended, life.gone) {
-        (Some(version), _) if is_terminating(version.pod) => (version.at_ns, "was being deleted"),
-        (Some(version), _) => (version.at_ns, "had ended"),
-        (None, Some((gone_ns, _))) => (gone_ns, "was gone"),
-        (None, None) => return None,
-    };
-    Some((at_ns + longest_grace_ns(life), why))
-}
-
-/// Returns the longest grace period that any version of the pod had. A deletion without grace leaves the containers
-/// theirs.
-fn longest_grace_ns(life: &PodLife<'_>) -> Ns {
-    let graces = life.versions.iter().map(|it| grace_ns(it.pod).max(deletion_grace_ns(it.pod).unwrap_or(0)));
-    graces.max().unwrap_or(0)
+    let ended = life.versions.iter().filter(|version| !is_active(version.pod)).map(|version| {
+        // A deletion without grace leaves the containers theirs.
+        let grace_ns = grace_ns(version.pod).max(deletion_grace_ns(version.pod).unwrap_or(0));
+        (version.at_ns + grace_ns, if is_terminating(version.pod) { "was being deleted" } else { "had ended" })
+    });
+    ended.chain(life.gone.map(|(gone_ns, _)| (gone_ns + grace_ns(life.last().pod), "was gone"))).min()
 }
 
 /// Flags instances of a container that ran at the same time.
@@ -292,6 +283,19 @@ mod tests {
         // 30 s are the default grace period.
         history.flags(check, "still ran at 600 s, although nothing of /registry/core/pods/default/a, which was gone");
         history.at(280).exits(0, "uid-a", "web", "c1", 0).passes(check, Guarantee::C48, 2);
+    }
+
+    #[test]
+    fn a_later_deletion_ends_a_long_grace_period() {
+        let [mut shortened, mut forced] = [(); 2].map(|()| {
+            let mut history = running();
+            put(history.at(200), &DELETED.replace(":5", ":3600"), "Running");
+            history.passes(check, Guarantee::C48, 3);
+            history
+        });
+        put(shortened.at(210), DELETED, "Running");
+        shortened.flags(check, "which was being deleted should run from 240 s on");
+        forced.at(210).delete(KEY).flags(check, "which was gone should run from 240 s on");
     }
 
     #[test]
