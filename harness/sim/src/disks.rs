@@ -34,6 +34,8 @@ const SLOWEST: Duration = Duration::from_millis(600);
 const SLOWEST_DETACH: Duration = Duration::from_secs(3);
 /// Shares of calls that are lost while faults last, and of answers, in thousandths. Each start of an agent draws one.
 const LOST_PERMILLE: [u32; 3] = [0, 80, 300];
+/// Probability that a node's disks are busy while faults last and cannot be unstaged, in thousandths.
+const BUSY_PERMILLE: u32 = 100;
 /// Pause of the sidecars while they have unfinished work.
 const RETRY: Duration = Duration::from_millis(200);
 
@@ -74,6 +76,7 @@ pub(crate) struct NodeSide {
     disks: Arc<Disks>,
     node: u32,
     lost_permille: u32,
+    is_busy: bool,
     random: Mutex<Random>,
 }
 
@@ -98,7 +101,8 @@ impl Disks {
         }
         let mut random = rt::random::stream("disks");
         let lost_permille = LOST_PERMILLE[random.below(LOST_PERMILLE.len() as u64) as usize];
-        let side = Arc::new(NodeSide { disks: self.clone(), node, lost_permille, random: Mutex::new(random) });
+        let is_busy = random.chance(BUSY_PERMILLE);
+        let side = Arc::new(NodeSide { disks: self.clone(), node, lost_permille, is_busy, random: Mutex::new(random) });
         let capabilities = Capabilities { stages: true, ..Capabilities::default() };
         let drivers = Drivers::default();
         let info = DriverInfo { node_id: node.to_string(), capabilities, ..DriverInfo::default() };
@@ -222,6 +226,9 @@ impl NodeSide {
                     events.push(VolumeEvent { at_ns, node, volume: volume.clone(), change: VolumeChange::Staged });
                     data
                 });
+            }
+            Call::Unstage { .. } if self.is_busy && at_ns < self.disks.faults_ns => {
+                return Err(refused("the disk is busy"));
             }
             Call::Unstage { handle, .. } => {
                 if mounts.targets.iter().any(|target| parts(target).1 == *handle) {

@@ -36,7 +36,7 @@ pub(super) async fn operator(setting: Setting, api: Client) {
     let rival = setting.client(1);
     while pauses(&setting, random.range(ACTION_MS)).await {
         let owner = draw_owner(&mut random);
-        match random.below(11) {
+        match random.below(13) {
             0..=3 => {
                 create(&setting, &api, &mut random, &owner).await;
                 // Before the garbage collector has seen all dependents.
@@ -58,6 +58,7 @@ pub(super) async fn operator(setting: Setting, api: Client) {
                 let all = ApiWrite::delete_pods(NAMESPACE, "app", "owned");
                 futures::future::join(perform(&setting, &api, &all), perform(&setting, &rival, &all)).await;
             }
+            9..=10 => hand_over(&setting, &api, &mut random, &owner).await,
             _ => {
                 for ask in lift(&owner) {
                     if let (Answer::Ok { .. }, "lift") = (perform(&setting, &api, &ask).await, ask.what) {
@@ -103,6 +104,16 @@ async fn create(setting: &Setting, api: &Client, random: &mut Random, owner: &st
             sometimes!("client creates an object with its owner");
         }
     }
+}
+
+/// Gives the dependents of an owner to another one, and deletes the old owner at once.
+async fn hand_over(setting: &Setting, api: &Client, random: &mut Random, owner: &str) {
+    let Ok(heir) = api.get::<ConfigMap>(NAMESPACE, &draw_owner(random)).await else { return };
+    for (resource, name) in (0..DEPENDENTS).map(|number| dependent(owner, number)) {
+        let patch = json!({"metadata": {"ownerReferences": [reference(&heir, true, random)]}});
+        attempt(setting, api, &ApiWrite::patch_object("hand over", resource, &name, NAMESPACE, patch)).await;
+    }
+    perform(setting, api, &delete(owner, random)).await;
 }
 
 fn draw_owner(random: &mut Random) -> String {

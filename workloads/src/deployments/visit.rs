@@ -52,6 +52,13 @@ pub(super) async fn visitor(setting: Setting, host: u32, api: Client) {
                 visits.push(rt::task::spawn("visit", visit).abort_on_drop());
             }
         }
+        // A pod that is deleted by force runs for its grace period.
+        let removed = changes.iter().flatten().filter(|change| change.new::<Pod>().is_none());
+        for pod in removed.filter_map(|change| change.old::<Pod>()).filter(|pod| is_single(pod)) {
+            let Some(address) = address(&pod) else { continue };
+            let visit = knock(setting.clone(), host, pod.uid().to_owned(), address);
+            visits.push(rt::task::spawn("visit", visit).abort_on_drop());
+        }
         if Instant::now() < due {
             continue;
         }

@@ -77,8 +77,8 @@ fn draw(random: &mut Random) -> Value {
         }
         _ => {}
     }
-    // With a choice of nodes, a pod seldom has to wait for another. Spread constraints would see a single domain.
-    if random.chance(600) && spec["topologySpreadConstraints"].is_null() {
+    // With a choice of nodes, a pod seldom has to wait for another.
+    if random.chance(600) {
         spec["nodeSelector"] = json!({"kubernetes.io/hostname": one_of(random, &["n1", "n1", "n2"])});
     }
     if random.chance(300) {
@@ -99,5 +99,7 @@ fn repel(spec: &mut Value, team: &str, topology: &str) {
 fn spread(spec: &mut Value, team: &str, topology: &str) {
     let mut constraint = term(team, topology);
     (constraint["maxSkew"], constraint["whenUnsatisfiable"]) = (1.into(), "DoNotSchedule".into());
+    // A pod that selects one node would otherwise see a single domain.
+    constraint["nodeAffinityPolicy"] = "Ignore".into();
     spec["topologySpreadConstraints"] = json!([constraint]);
 }
