@@ -25,7 +25,7 @@ use api::resource::{KindKey, Kinds};
 use rt::lock;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use store::mvcc::Tree;
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
@@ -93,8 +93,8 @@ type ValueKey = (KindKey, String, String);
 pub struct Feed {
     kept: Mutex<Kept>,
     news: Notify,
-    /// Set once the kind is not served any more, or in another way.
-    ended: AtomicBool,
+    /// The last revision that the feed covers, once its kind is not served any more, or in another way.
+    ended_at: OnceLock<i64>,
 }
 
 #[derive(Debug, Default)]
@@ -152,7 +152,7 @@ impl Hub {
         let kinds = Arc::clone(&self.catalogs.at(tree).kinds);
         self.sort(&feeds, &kinds, tree, facts);
         if !Arc::ptr_eq(&feeds.kinds, &kinds) {
-            feeds.serve(kinds);
+            feeds.serve(kinds, self.sorted());
         }
     }
 
@@ -218,7 +218,7 @@ impl Hub {
         let whole = if is_served(&self.catalogs.newest().kinds, resource) {
             Arc::clone(&feeds.whole.entry(resource.key()).or_insert_with(|| (Arc::clone(resource), new())).1)
         } else {
-            Arc::new(Feed { ended: AtomicBool::new(true), ..Feed::since(self.sorted()) })
+            Arc::new(Feed { ended_at: self.sorted().into(), ..Feed::since(self.sorted()) })
         };
         let feed = match &key {
             Some(key) => Arc::clone(feeds.values.entry(key.clone()).or_insert_with(new)),
@@ -238,12 +238,12 @@ impl Feeds {
     }
 
     /// Ends the feeds of resources that are not among `kinds`. Clients of those that have only changed watch again.
-    fn serve(&mut self, kinds: Arc<Kinds>) {
+    fn serve(&mut self, kinds: Arc<Kinds>, sorted: i64) {
         for (kind, (_, whole)) in self.whole.extract_if(.., |_, (resource, _)| !is_served(&kinds, resource)) {
             mark::sometimes!("watches ended by a change of their kind");
             let of_values = self.values.extract_if(.., |key, _| key.0 == kind).map(|(_, feed)| feed);
             for feed in [whole].into_iter().chain(of_values) {
-                feed.ended.store(true, Ordering::Release);
+                feed.ended_at.get_or_init(|| sorted);
                 feed.news.notify_waiters();
             }
         }
@@ -348,12 +348,13 @@ impl Subscription {
 
     /// Returns whether no more changes will come.
     pub fn has_ended(&self) -> bool {
-        self.hub.has_ended() || self.whole.ended.load(Ordering::Acquire)
+        self.hub.has_ended() || self.whole.ended_at.get().is_some()
     }
 
     /// Returns the changes from revision `next` on.
     pub fn pull(&self, next: i64, store: &dyn Store) -> Pull {
-        let sorted = self.hub.sorted();
+        // The hub goes on after a feed has ended. A bookmark beyond that end would make the client skip changes.
+        let sorted = self.hub.sorted().min(self.whole.ended_at.get().copied().unwrap_or(i64::MAX));
         if next > sorted {
             return Pull::UpToDate;
         }
@@ -572,6 +573,22 @@ mod tests {
             assert!(matches!(late.pull(2, &store), Pull::Overtaken));
             assert!(matches!(late.pull(4, &store), Pull::Overtaken));
             assert!(matches!(late.pull(5, &store), Pull::Changes(changes, 7) if changes.len() == 2));
+        });
+    }
+
+    #[test]
+    fn a_feed_that_has_ended_does_not_pass_over_later_changes() {
+        rt::task::block_on(async {
+            let (store, facts) = (MemoryStore::new(), FactsCache::default());
+            let hub = Arc::new(Hub::new(&store.latest(), Arc::default()));
+            put(&store, &["/registry/core/pods/a/before".to_owned()], "n").await;
+            hub.advance(&store.latest(), &facts);
+            // As after a change of the schema, this is not the resource that is served.
+            let outdated = hub.subscribe(&Arc::new(Resource::clone(pods())), &Selector::default());
+            put(&store, &["/registry/core/pods/a/after".to_owned()], "n").await;
+            hub.advance(&store.latest(), &facts);
+            assert!(outdated.has_ended());
+            assert!(matches!(outdated.pull(3, &store), Pull::UpToDate));
         });
     }
 }
