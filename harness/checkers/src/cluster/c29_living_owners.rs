@@ -25,8 +25,8 @@ const EFFECT_NS: Ns = 5 * SECOND_NS;
 /// controller, had deleted the object. By then, an owner that waited for its dependents may wait only for its containers.
 ///
 /// The collector may also have written only the object's metadata, while somebody else deleted the object. So a
-/// deletion is not attributed to the collector if the object lost owners in between, or if a user asked for the
-/// deletion. An object that was already being deleted is not judged, because others decided that.
+/// deletion is not attributed to the collector if the object lost owners or was adopted in between, or if a user
+/// asked for the deletion. An object that was already being deleted is not judged, because others decided that.
 ///
 /// A second deletion of an owner may replace the policy `Orphan` of the first, so the dependents of such an owner may go.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
@@ -37,7 +37,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         adoption(world, commit, &mut findings);
         let Some(old) = commit.old.as_deref() else { continue };
         let deletes = commit.removes() || commit.new.as_deref().is_some_and(|new| is_going(new.metadata()));
-        if !deletes || is_going(old.metadata()) || !is_collected(timeline, commit, &effects, world.sample_ns()) {
+        if !deletes || is_going(old.metadata()) || !is_collected(world, commit, &effects) {
             continue;
         }
         if world.is_deleted_by_user(commit) {
@@ -79,7 +79,7 @@ fn adoption(world: &World<'_>, commit: &Commit, findings: &mut Findings) {
     let (Some(orphaned), Some(key)) = (earlier.take_while(is_orphan).last(), owner_key(&commit.key, owner)) else {
         return;
     };
-    if world.asked_by_users(&["hand over"], &users_name(&commit.key), commit.since_ns, commit.at_ns) > 0 {
+    if is_handed_over(world, commit) {
         return;
     }
     findings.tested(1);
@@ -91,6 +91,11 @@ fn adoption(world: &World<'_>, commit: &Commit, findings: &mut Findings) {
             format!("{pod} was adopted at revision {revision} by {key}, which was deleted at {}", deletion.revision);
         findings.violated(commit.at_ns, text);
     }
+}
+
+/// Returns whether a user was giving the object to another owner at the time of the commit.
+fn is_handed_over(world: &World<'_>, commit: &Commit) -> bool {
+    world.asked_by_users(&["hand over"], &users_name(&commit.key), commit.since_ns, commit.at_ns) > 0
 }
 
 /// Returns the deletion of an object's only owner, if that left its dependents behind, and the object was one of them.
@@ -132,21 +137,21 @@ fn registry_key(key: &str) -> Option<String> {
 
 /// Returns whether the collector started to write the object shortly before the commit, without another effect in
 /// between.
-fn is_collected(timeline: &Timeline<'_>, commit: &Commit, effects: &BTreeMap<String, Vec<Ns>>, sample_ns: Ns) -> bool {
+fn is_collected(world: &World<'_>, commit: &Commit, effects: &BTreeMap<String, Vec<Ns>>) -> bool {
     let Some(began) = effects.get(&*commit.key) else { return false };
     let latest = began[..began.partition_point(|at_ns| *at_ns <= commit.at_ns)].last();
-    let Some(began_ns) = latest.filter(|began_ns| **began_ns + EFFECT_NS + sample_ns >= commit.at_ns) else {
+    let Some(began_ns) = latest.filter(|began_ns| **began_ns + EFFECT_NS + world.sample_ns() >= commit.at_ns) else {
         return false;
     };
-    let since = timeline.history(&commit.key).iter().filter(|other| other.revision < commit.revision);
+    let since = world.timeline.history(&commit.key).iter().filter(|other| other.revision < commit.revision);
     let mut since = since.filter(|other| other.at_ns >= *began_ns);
-    // A change of the owners is the collector's own write, unless it adds one. If the object did not exist yet, the collector
-    // meant another one.
+    // A change of the owners is the collector's own write, or an adoption by a controller that may then delete a
+    // surplus pod. If the object did not exist yet, the collector meant another one.
     !since.any(|other| match (other.old.as_deref(), other.new.as_deref()) {
         (Some(old), Some(new)) => {
             let (before, after) = (owners_of(old.metadata()), owners_of(new.metadata()));
-            let adds_none = after.iter().all(|owner| before.iter().any(|it| it.uid == owner.uid));
-            (before != after && adds_none) || old.uid() != new.uid()
+            let adds_one = after.iter().any(|owner| before.iter().all(|it| it.uid != owner.uid));
+            (before != after && !(adds_one && is_handed_over(world, other))) || old.uid() != new.uid()
         }
         _ => true,
     })
@@ -215,9 +220,11 @@ mod tests {
     }
 
     #[test]
-    fn an_object_that_has_just_got_a_living_owner_is_flagged() {
+    fn an_object_that_was_just_handed_over_is_flagged_but_not_one_that_was_adopted() {
         let mut history = history(Some(owner("uid-heir", "")));
         history.put("core/pods/default/a", &pod("uid-heir", "")).delete("core/pods/default/a");
+        history.passes(check, Guarantee::C29, 0);
+        history.asks("hand over", "pods default/a");
         history.flags(check, "although its owner");
     }
 
