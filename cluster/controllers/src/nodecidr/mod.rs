@@ -9,6 +9,10 @@
 //! still answer for their addresses. All of this can be read from the caches, so a new leader knows it, too. Only
 //! blocks whose writes are not in the caches yet are kept in memory, for several new nodes in a row.
 //!
+//! A new leader cannot know the block of a deleted node whose pods have not reported an address yet. While there are such pods, it
+//! takes the highest free block, which is the least likely to have been used. It does not wait for them, because any user can bind a
+//! pod to a node that does not exist.
+//!
 //! **Invariant:** no two nodes hold the same block (`blocks_are_unique_across_deletions_and_new_leaders`).
 
 use crate::{Config, lag};
@@ -163,7 +167,8 @@ impl Controller for NodeCidr {
         let given = self.held.get(&key.name).and_then(|blocks| blocks.first().copied());
         let taken = taken(range, caches, &key.name, &self.held);
         let given = given.filter(|block| !taken.contains(block));
-        let block = given.or_else(|| (0..range.blocks()).map(Block).find(|block| !taken.contains(block)));
+        let mut free = (0..range.blocks()).map(Block).filter(|block| !taken.contains(block));
+        let block = given.or_else(|| if self.has_unknown_block(caches) { free.next_back() } else { free.next() });
         let Some(block) = block else {
             mark::sometimes!("no pod CIDR is left");
             let mut plan = Plan::nothing();
@@ -181,6 +186,13 @@ impl NodeCidr {
     /// Forgets the blocks of deleted nodes that have no pods left.
     fn release(&mut self, caches: &Caches) {
         self.held.retain(|name, _| caches.get::<Node>("", name).is_some() || caches.pods_on(name).next().is_some());
+    }
+
+    /// Returns whether a pod may yet report an address from the block of a node that was deleted before this process saw it.
+    fn has_unknown_block(&self, caches: &Caches) -> bool {
+        let waiting = caches.all::<Pod>().filter(|pod| pod.status.as_ref().is_none_or(|it| it.pod_ip.is_none()));
+        let mut nodes = waiting.filter_map(|pod| pod.spec.as_ref()?.node_name.as_deref());
+        nodes.any(|name| !name.is_empty() && caches.get::<Node>("", name).is_none() && !self.held.contains_key(name))
     }
 }
 
@@ -314,6 +326,15 @@ mod tests {
         fake.put(a_node("d", None));
         settle(&mut fake, &mut second);
         expect!["b=10.244.1.0/24 c=10.244.2.0/24 d=10.244.0.0/24"].assert_eq(&show(&fake));
+    }
+
+    #[test]
+    fn a_new_leader_avoids_the_block_of_a_deleted_node_whose_pod_has_no_address_yet() {
+        let mut fake = Fake::new();
+        fake.put(a_pod("p", "deleted", None));
+        fake.put(a_node("b", None));
+        settle(&mut fake, &mut controller("10.244.0.0/16", 24));
+        expect!["b=10.244.255.0/24"].assert_eq(&show(&fake));
     }
 
     #[test]
