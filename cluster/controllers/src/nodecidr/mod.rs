@@ -6,7 +6,7 @@
 //!
 //! A node holds the block in its spec. It also holds a block that this process has just given it, as long as a node of
 //! that name exists. After that its pods hold the block while any of them exists in the store, because the machine may
-//! still answer for their addresses. All of this can be read from the caches, so a new leader knows it, too. Only
+//! still answer for their addresses. A new leader reads the blocks of nodes and pods from the caches. Only
 //! blocks whose writes are not in the caches yet are kept in memory, for several new nodes in a row.
 //!
 //! A new leader cannot know the block of a deleted node whose pods have not reported an address yet. While there are such pods, it
@@ -15,7 +15,7 @@
 //!
 //! **Invariant:** no two nodes hold the same block (`blocks_are_unique_across_deletions_and_new_leaders`).
 
-use crate::{Config, lag};
+use crate::{Config, lag, pod};
 use api::core::v1::{Node, NodeSpec, Pod};
 use api::{ObjectExt, ObjectMeta};
 use client::{Caches, Controller, Key, Now, Plan, Watch, Write};
@@ -191,7 +191,7 @@ impl NodeCidr {
     /// Returns whether a pod may yet report an address from the block of a node that was deleted before this process saw it.
     fn has_unknown_block(&self, caches: &Caches) -> bool {
         let waiting = caches.all::<Pod>().filter(|pod| pod.status.as_ref().is_none_or(|it| it.pod_ip.is_none()));
-        let mut nodes = waiting.filter_map(|pod| pod.spec.as_ref()?.node_name.as_deref());
+        let mut nodes = waiting.map(|it| pod::node(it));
         nodes.any(|name| !name.is_empty() && caches.get::<Node>("", name).is_none() && !self.held.contains_key(name))
     }
 }
