@@ -13,7 +13,7 @@ use crate::cli::{self, Run};
 use crate::exit::Exit;
 use crate::pool::{self, CpuTime, JobResult, WorkerPool};
 use crate::progress::Progress;
-use crate::trial::{self, BUILD, CRASH, Clock};
+use crate::trial::{self, BUILD, CRASH, Clock, JudgedTrial};
 use crate::{MARKS, both, interrupt, machine, report};
 use anstream::println;
 use anyhow::Context;
@@ -39,8 +39,9 @@ pub struct Job {
     pub config: Config,
     /// Folder for the record and the log, if the trial fails.
     pub out: PathBuf,
-    /// True if the answer has to have the situations that the trial reached.
-    pub curious: bool,
+    /// True for the board of mutants, which counts situations and expects failures. The log is then kept from the start, so
+    /// that a failed trial need not run again.
+    pub for_board: bool,
     /// True for the trial that must fail.
     pub canary: bool,
     /// True for a trial that has failed and is run again, for its record and log.
@@ -52,14 +53,14 @@ pub struct Job {
 pub const CANARY_LIES: DiskLies = DiskLies { synced_is_lost: true, synced_names_are_lost: true, ..DiskLies::NONE };
 
 impl Job {
-    /// Returns the job for the trial of a seed, whose situations are not needed.
+    /// Returns the job for the trial of a seed.
     pub fn of_seed(config: &Config, seed: u64, out: &Path) -> Self {
-        Self { seed, config: config.clone(), out: out.to_owned(), curious: false, canary: false, again: false }
+        Self { seed, config: config.clone(), out: out.to_owned(), for_board: false, canary: false, again: false }
     }
 
     fn trial(&self) -> sim::Trial {
         let disk_lies = if self.canary { CANARY_LIES } else { DiskLies::NONE };
-        sim::Trial { disk_lies, ..sim::trial(self.config.clone(), self.seed) }
+        sim::Trial { disk_lies, keep_log: self.for_board || self.again, ..sim::trial(self.config.clone(), self.seed) }
     }
 }
 
@@ -74,7 +75,7 @@ pub struct TrialResult {
     pub headline: Option<String>,
     /// Hash of the log.
     pub log_hash: u64,
-    /// The situations that it reached, if the job asks for them.
+    /// The situations that it reached, if the job is for the board of mutants.
     pub situations: BTreeSet<String>,
 }
 
@@ -114,8 +115,8 @@ pub fn tried(
     let pool = WorkerPool { slots: cli::jobs(arguments.jobs), hung_after: hung_after(config), stop };
     let cpu_time = CpuTime::default();
     let spent = || arguments.budget.is_some_and(|budget| cpu_time.ns() >= budget * 1_000_000_000);
-    let curious = arguments.brief.is_some();
-    let job = |seed| Job { curious, ..Job::of_seed(config, seed, out) };
+    let for_board = arguments.brief.is_some();
+    let job = |seed| Job { for_board, ..Job::of_seed(config, seed, out) };
     let jobs = seeds.clone().map(|seed| (seed, job(seed)));
     pool::run_metered(worker, pool, &cpu_time, jobs, |seed, done| {
         progress.step();
@@ -251,34 +252,22 @@ pub fn worker() -> anyhow::Result<()> {
     pool::work(|job| attempt(job, pool::ask_another))
 }
 
-/// Runs a trial. If it fails, has it run again with `repeat`.
-fn attempt(job: &Job, repeat: impl Fn(&Job) -> anyhow::Result<TrialResult>) -> anyhow::Result<TrialResult> {
+/// Runs a trial, and writes its record and log if it fails. If the log was not kept, `repeat` runs it again for that.
+fn attempt(job: &Job, repeat: fn(&Job) -> anyhow::Result<TrialResult>) -> anyhow::Result<TrialResult> {
     let begun_ns = machine::cpu_ns();
-    if job.again {
-        return keep(job);
-    }
-    let record = trial::judged(job.trial()).record;
+    let JudgedTrial { record, log, .. } = trial::judged(job.trial());
     let mut summary = Summary::of(&record, machine::cpu_ns() - begun_ns);
-    let situations = if job.curious { reports::situations(&record) } else { BTreeSet::new() };
+    let situations = if job.for_board { reports::situations(&record) } else { BTreeSet::new() };
     let mut headline = reports::failure_line(&record, &trial::repeat(&job.config, job.seed));
-    if let Some(line) = &mut headline
+    if job.again || (job.for_board && headline.is_some()) {
+        write(&job.out, &job.seed.to_string(), &record, log.as_deref())?;
+    } else if let Some(line) = &mut headline
         && repeat(&Job { again: true, ..job.clone() })?.log_hash != record.log_hash
     {
         line.push_str(" (but running it again gave a different log)");
         summary.merge(&Summary::diverged(job.seed));
     }
     Ok(TrialResult { summary, failed: trial::failed(&record), headline, log_hash: record.log_hash, situations })
-}
-
-/// Runs a failed trial again. Writes its record and log.
-fn keep(job: &Job) -> anyhow::Result<TrialResult> {
-    let mut again = job.trial();
-    again.keep_log = true;
-    let judged = trial::judged(again);
-    write(&job.out, &job.seed.to_string(), &judged.record, judged.log.as_deref())?;
-    let (summary, failed) = (Summary::of(&judged.record, 0), trial::failed(&judged.record));
-    let log_hash = judged.record.log_hash;
-    Ok(TrialResult { summary, failed, headline: None, log_hash, situations: BTreeSet::new() })
 }
 
 /// Writes `STEM.json` and `STEM.log`.
@@ -308,11 +297,24 @@ mod tests {
         Job::of_seed(&sim::scenario(trial::STORE).expect("there is one"), seed, &out)
     }
 
+    fn never(job: &Job) -> anyhow::Result<TrialResult> {
+        panic!("seed {} ran once too often", job.seed)
+    }
+
     #[test]
     fn a_failing_trial_leaves_its_record_and_its_log() {
+        check_failure(&job("left", 0), |again| attempt(again, never));
+    }
+
+    #[test]
+    fn a_failing_trial_of_the_board_runs_only_once() {
+        check_failure(&Job { for_board: true, ..job("board", 0) }, never);
+    }
+
+    fn check_failure(template: &Job, repeat: fn(&Job) -> anyhow::Result<TrialResult>) {
         let failing = (2..20).find_map(|seed| {
-            let job = Job { canary: true, curious: true, ..job("left", seed) };
-            let told = attempt(&job, keep).expect("a folder");
+            let job = Job { canary: true, seed, ..template.clone() };
+            let told = attempt(&job, repeat).expect("a folder");
             told.headline.is_some().then_some((job, told))
         });
         let (job, told) = failing.expect("a store on disks that lie fails in one of them");
@@ -321,7 +323,8 @@ mod tests {
         let log = fs::read_to_string(file("log")).expect("a log");
         fs::remove_dir_all(&job.out).expect("it is there");
         assert_eq!((again.seed, recorded.expect("a record").log_hash), (job.seed, told.log_hash));
-        assert!(!log.is_empty() && !told.situations.is_empty());
+        assert!(!log.is_empty());
+        assert_eq!(told.situations.is_empty(), !job.for_board);
         let (line, end) = (told.headline.expect("it failed"), format!("replay --seed {} --scenario store", job.seed));
         assert!(line.contains(&format!(" of seed {}: ", job.seed)) && line.ends_with(&end), "{line}");
         assert_eq!(told.summary.failures[0].seed, job.seed);
