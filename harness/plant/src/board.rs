@@ -30,7 +30,7 @@ pub struct SearchLimits {
 }
 
 impl Default for SearchLimits {
-    /// Returns the default limits of a board.
+    /// Returns the default limits for a chosen mutant.
     fn default() -> Self {
         Self { seeds: MUTANT_SEEDS, budget_s: MUTANT_BUDGET_S }
     }

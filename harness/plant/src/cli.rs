@@ -39,9 +39,13 @@ pub enum Backend {
     Both,
 }
 
-/// Default CPU time for a mutant, in seconds. 400 trials of a store take a minute, and as many of a small orchestrator
+/// Default CPU time for a chosen mutant, in seconds. 400 trials of a store take a minute, and as many of a small orchestrator
 /// would take half an hour. A bug that is not found in twenty minutes would not be found by a daily run either.
 pub const MUTANT_BUDGET_S: u64 = 20 * 60;
+
+/// Default CPU time for each mutant of the whole board, in seconds. Controls and survivors use all of it, so that
+/// [`MUTANT_BUDGET_S`] would make the board take hours.
+const BOARD_BUDGET_S: u64 = 60;
 
 /// Default number of trials for a mutant.
 pub const MUTANT_SEEDS: u64 = 400;
@@ -71,9 +75,10 @@ pub struct Mutants {
     /// Number of worker processes [default: one per core]
     #[arg(long, value_name = "J", value_parser = clap::value_parser!(u16).range(1..=1024))]
     pub jobs: Option<u16>,
-    /// Maximum CPU time for each mutant in seconds, user and system, summed over all workers
-    #[arg(long, value_name = "CPU-SECONDS", default_value_t = MUTANT_BUDGET_S, value_parser = clap::value_parser!(u64).range(1..=10_000_000))]
-    pub budget: u64,
+    /// Maximum CPU time for each mutant in seconds, user and system, summed over all workers [default: 60, or 1200 with
+    /// NAME or --compare]
+    #[arg(long, value_name = "CPU-SECONDS", value_parser = clap::value_parser!(u64).range(1..=10_000_000))]
+    pub budget: Option<u64>,
     /// How to choose faults; each policy has a separate board
     #[arg(long, value_enum, default_value_t, conflicts_with = "compare")]
     pub policy: Policy,
@@ -96,6 +101,14 @@ pub struct Mutants {
     /// Print JSON instead of the table
     #[arg(long)]
     pub json: bool,
+}
+
+impl Mutants {
+    /// Returns the CPU time for each mutant, in seconds.
+    pub(crate) fn budget_s(&self) -> u64 {
+        let is_whole_board = self.names.is_empty() && !self.compare;
+        self.budget.unwrap_or(if is_whole_board { BOARD_BUDGET_S } else { MUTANT_BUDGET_S })
+    }
 }
 
 /// Returns `jobs`, or one per core.

@@ -175,7 +175,7 @@ pub fn mutants(arguments: &Mutants) -> anyhow::Result<Outcome> {
         println!("{} mutants and {} controls are valid and apply", bugs(&patches), patches.len() - bugs(&patches));
         return Ok(Outcome::Good);
     }
-    let effort = SearchLimits { seeds: arguments.seeds, budget_s: arguments.budget };
+    let effort = SearchLimits { seeds: arguments.seeds, budget_s: arguments.budget_s() };
     let setting = SearchSetting { effort, jobs: arguments.jobs, shrink: arguments.shrink, resume: arguments.resume };
     let methods = methods(arguments);
     let cannot = retain(&mut patches, |patch| methods.iter().all(|method| method.can(patch)));
