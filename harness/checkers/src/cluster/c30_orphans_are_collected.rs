@@ -2,7 +2,8 @@
 //! a finalizer.
 
 use super::World;
-use super::workloads::{is_going, owner_key, owners_of};
+use super::documents::boats_definition_key;
+use super::workloads::{BOAT, is_going, owner_key, owners_of};
 use crate::findings::Findings;
 use api::ObjectMeta;
 use faults::Ns;
@@ -18,7 +19,7 @@ use std::collections::BTreeMap;
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C30);
     let timeline = &world.timeline;
-    let ends = ends(world);
+    let (ends, boats_served_ns) = (ends(world), boats_served_since(world));
     for (key, history) in timeline.below(super::objects::REGISTRY) {
         // Time since when the object has these owners.
         let mut since_ns: Ns = 0;
@@ -29,7 +30,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
             if before.is_none_or(|old| owners_of(old.metadata()) != owners) {
                 since_ns = commit.at_ns;
             }
-            let missing_ns = missing_since(key, new.metadata(), &ends);
+            let missing_ns = missing_since(key, new.metadata(), &ends, boats_served_ns);
             let Some(missing_ns) = missing_ns.filter(|_| !is_going(new.metadata())) else { continue };
             let next = history.get(place + 1);
             let after = next.map(|next| next.new.as_deref().filter(|after| after.uid() == uid));
@@ -80,14 +81,26 @@ fn ends<'a>(world: &'a World<'_>) -> BTreeMap<&'a str, Option<Ns>> {
     ends
 }
 
+/// Returns the time of the last change of the definition of boats, unless that is deleted in the end.
+fn boats_served_since(world: &World<'_>) -> Option<Ns> {
+    let last = world.timeline.history(&boats_definition_key()).last()?;
+    (!is_going(last.new.as_deref()?.metadata())).then_some(last.at_ns)
+}
+
 /// Returns the time since when all owners of an object are missing, or 0 if none of them ever existed. `None` if one
 /// may exist.
-fn missing_since(key: &str, metadata: &ObjectMeta, ends: &BTreeMap<&str, Option<Ns>>) -> Option<Ns> {
+fn missing_since(
+    key: &str,
+    metadata: &ObjectMeta,
+    ends: &BTreeMap<&str, Option<Ns>>,
+    boats_served_ns: Option<Ns>,
+) -> Option<Ns> {
     let mut since_ns = None;
     for owner in owners_of(metadata) {
         owner_key(key, owner)?;
+        let served_ns = if owner.kind == BOAT { boats_served_ns? } else { 0 };
         let gone_ns = ends.get(owner.uid.as_str()).copied().unwrap_or(Some(0))?;
-        since_ns = since_ns.max(Some(gone_ns));
+        since_ns = since_ns.max(Some(gone_ns.max(served_ns)));
     }
     since_ns
 }
@@ -149,5 +162,18 @@ mod tests {
         let mut never = ClusterHistoryBuilder::new();
         never.put(POD, &pod("uid-never", ""));
         never.flags(check, "without owners since 1000000000 ns, is still not deleted at 600000000000 ns");
+    }
+
+    #[test]
+    fn a_custom_owner_is_missing_only_while_its_kind_is_served() {
+        const DEFINITION: &str = "apiextensions.k8s.io/customresourcedefinitions/boats.sea.example.com";
+        let defined = || {
+            let mut builder = ClusterHistoryBuilder::new();
+            builder.put(DEFINITION, r#"{"metadata":{"uid":"uid-d"}}"#);
+            builder.put(POD, &pod("uid-never", "").replace("ReplicaSet", BOAT).replace("apps", record::CUSTOM_GROUP));
+            builder
+        };
+        defined().flags(check, "is still not deleted");
+        defined().delete(DEFINITION).passes(check, Guarantee::C30, 0);
     }
 }

@@ -1,9 +1,9 @@
 //! C59: no object is stored unless the webhooks and the schema in force at its revision have admitted it as it is.
 
 use super::World;
-use super::documents::{ADMISSION, DEFINITIONS, data, is_boat, items, length, map_name, text};
+use super::documents::{ADMISSION, boats_definition_key, data, is_boat, items, length, map_name, text};
 use crate::findings::Findings;
-use record::{CUSTOM_GROUP, Exchanged, Guarantee, MapData, REVIEWED_LABEL, Verdict, length_path};
+use record::{Exchanged, Guarantee, MapData, REVIEWED_LABEL, Verdict, length_path};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +17,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
             admitted.insert((path, name, data));
         }
     }
-    let boats = format!("{DEFINITIONS}boats.{CUSTOM_GROUP}");
+    let boats = boats_definition_key();
     let (mut webhooks, mut maximum) = (BTreeMap::new(), None);
     for commit in world.commits {
         let (key, revision, (old, new)) = (&*commit.key, commit.revision, commit.documents());

@@ -4,7 +4,9 @@
 use super::objects::{REGISTRY, unmanaged};
 use super::{Commit, Object};
 use api::ObjectMeta;
-use record::{ASSORTED, BOAT_KEYS, EXTENSIONS_NAMESPACE, MapData, READERS_NAMESPACE, Source, length_path};
+use record::{
+    ASSORTED, BOAT_KEYS, CUSTOM_GROUP, EXTENSIONS_NAMESPACE, MapData, READERS_NAMESPACE, Source, length_path,
+};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -59,6 +61,10 @@ pub(crate) fn account_of_token(key: &str, secret: &ObjectMeta) -> Option<String>
 /// Returns whether a key is that of a boat.
 pub(crate) fn is_boat(key: &str) -> bool {
     key.starts_with(BOAT_KEYS)
+}
+
+pub(crate) fn boats_definition_key() -> String {
+    format!("{DEFINITIONS}boats.{CUSTOM_GROUP}")
 }
 
 /// Returns the length of a boat, from the place that its version has for it.

@@ -86,6 +86,9 @@ pub(crate) fn key_of(resource: &Resource, namespace: &str, name: &str) -> String
 /// Returns the registry key of an owner of the object at `key`. `None` if the owner's kind is not served, or if the
 /// owner is namespaced and the object is not, so that it cannot own the object.
 pub(crate) fn owner_key(key: &str, owner: &OwnerReference) -> Option<String> {
+    if owner.kind == BOAT {
+        return Some(format!("{BOAT_KEYS}{}/{}", namespace_of(key)?, owner.name));
+    }
     let group = owner.api_version.split_once('/').map_or("", |(group, _)| group);
     let resource = resource::find(group, &owner.kind)?;
     let namespace = namespace_of(key);
@@ -348,10 +351,7 @@ pub(crate) fn users_name(key: &str) -> String {
 /// reference, and was not deleted in the foreground. Another finalizer can keep it after that one is lifted.
 pub(crate) fn living_owner(timeline: &Timeline<'_>, key: &str, metadata: &ObjectMeta, revision: i64) -> Option<String> {
     owners_of(metadata).iter().find_map(|owner| {
-        let at = match owner.kind.as_str() {
-            "Boat" => format!("{BOAT_KEYS}{}/{}", namespace_of(key)?, owner.name),
-            _ => owner_key(key, owner)?,
-        };
+        let at = owner_key(key, owner)?;
         let found = timeline.at_revision(&at, revision)?;
         let earlier = timeline.history(&at).iter().take_while(|commit| commit.revision <= revision);
         let mut versions = earlier.filter_map(|commit| commit.new.as_deref()).filter(|it| it.uid() == owner.uid);
@@ -359,6 +359,9 @@ pub(crate) fn living_owner(timeline: &Timeline<'_>, key: &str, metadata: &Object
         (found.uid() == owner.uid && !has_waited).then_some(at)
     })
 }
+
+/// The custom kind whose objects own others in trials.
+pub(crate) const BOAT: &str = "Boat";
 
 /// Finalizer of pods that their Job has not counted yet.
 pub(crate) const JOB_TRACKING: &str = "batch.kubernetes.io/job-tracking";

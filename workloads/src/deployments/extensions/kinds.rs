@@ -26,7 +26,8 @@ const SAILOR_MS: Range<u64> = 10..1_200;
 const DEFINER_MS: Range<u64> = 500..5_000;
 const RIVALS_MS: Range<u64> = 2_000..12_000;
 
-/// Creates, changes and deletes the definition of boats and their namespace, until the faults end. Deletes one of them then.
+/// Creates, changes and deletes the definition of boats and their namespace, until the faults end. Then deletes one of them,
+/// or leaves both, so that only the garbage collector can remove the logbooks of deleted boats.
 pub(super) async fn define(mut actor: Actor) {
     let name = format!("boats.{CUSTOM_GROUP}");
     let deletions = [definitions().delete(&name), ApiWrite::delete_object("namespaces", "", MARINA, json!({}))];
@@ -38,7 +39,10 @@ pub(super) async fn define(mut actor: Actor) {
         }
         let deletion = &deletions[actor.random.below(2) as usize];
         if !actor.pauses(DEFINER_MS).await {
-            return actor.insist(deletion).await;
+            if actor.random.chance(600) {
+                actor.insist(deletion).await;
+            }
+            return;
         }
         if actor.random.chance(300) {
             redefine(&mut actor, deletion).await;
