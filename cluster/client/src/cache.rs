@@ -25,6 +25,8 @@ pub type Id = (Arc<str>, Arc<str>);
 pub struct Caches {
     /// Shared until it changes, because snapshots are taken much more often.
     kinds: Arc<BTreeMap<KindKey, Arc<dyn Kind>>>,
+    /// Namespaces of deleted custom objects by their UIDs, for as long as a cached object names them as its owner.
+    deleted_owners: OrdMap<Arc<str>, Arc<str>>,
 }
 
 /// Cached objects of one kind.
@@ -270,6 +272,25 @@ impl Caches {
             let resource = kind.resource();
             kind.objects().owned(owner_uid).map(move |object| (resource, object.metadata()))
         })
+    }
+
+    /// Returns the namespace of an owner of a custom kind whose deletion was observed, even if its kind is gone too.
+    pub fn deleted_owner_namespace(&self, uid: &str) -> Option<&str> {
+        self.deleted_owners.get(uid).map(|namespace| &**namespace)
+    }
+
+    /// Records the deletion of a custom object, if it has dependents.
+    pub fn note_deleted_owner(&mut self, namespace: &str, uid: &str) {
+        if self.owned(uid).next().is_some() {
+            self.deleted_owners.insert(uid.into(), namespace.into());
+        }
+    }
+
+    /// Forgets the deletion of an owner if it has no dependents left.
+    pub(crate) fn release_deleted_owner(&mut self, uid: &str) {
+        if self.deleted_owners.contains_key(uid) && self.owned(uid).next().is_none() {
+            self.deleted_owners.remove(uid);
+        }
     }
 
     /// Returns the objects of a kind in one namespace that have no controller, in order of name. A controller may adopt

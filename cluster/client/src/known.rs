@@ -86,6 +86,10 @@ impl Known {
     /// Stops following a kind, and wakes those who wait for it. Subscribers see its objects go: if the kind is followed again,
     /// the first list cannot tell them what was deleted in between.
     pub(crate) fn remove(&mut self, resource: &Arc<Resource>) {
+        if let Some(kind) = self.kinds.get_mut(&resource.key()) {
+            // Objects that leave the cache from now on may still exist.
+            kind.tally.synced = false;
+        }
         let held: Vec<Id> = self.caches.held(resource).map(|object| id_of(&**object)).collect();
         for id in held {
             sometimes!("a kind is dropped while its cache has objects");
@@ -220,6 +224,13 @@ impl Known {
             Some(object) => objects.put(object.clone()),
             None => objects.remove(id),
         };
+        if let Some(old) = &old {
+            old.owners().iter().for_each(|owner| self.caches.release_deleted_owner(&owner.uid));
+            let is_deleted = kind.tally.synced && new.as_ref().is_none_or(|new| new.uid() != old.uid());
+            if is_deleted && api::resource::find(&resource.group, &resource.kind).is_none() {
+                self.caches.note_deleted_owner(old.namespace(), old.uid());
+            }
+        }
         for subscriber in self.subscribers.values_mut().filter(|subscriber| (subscriber.wants)(resource)) {
             subscriber.pending.push(resource, id, old.clone(), new.clone());
             subscriber.notify.notify_one();
@@ -344,6 +355,7 @@ mod tests {
     use crate::codec;
     use crate::held::hold;
     use api::core::v1::ConfigMap;
+    use api::meta::v1::OwnerReference;
     use api::{ObjectExt, ObjectMeta};
     use expect_test::{Expect, expect};
     use rt::random::Random;
@@ -596,5 +608,30 @@ mod tests {
                 assert_eq!(known.revision(resource()), newest as i64);
             }
         }
+    }
+
+    #[test]
+    fn the_deletion_of_a_custom_owner_is_known_until_its_last_dependent_goes() {
+        let custom = Arc::new(Resource { group: "example.org".into(), ..Resource::clone(resource()) });
+        let dependent = |text: &str, uid: &str| {
+            let mut map = object(text);
+            map.metadata.owner_references = Some(vec![OwnerReference { uid: uid.into(), ..OwnerReference::default() }]);
+            map
+        };
+        let mut known = new(0);
+        known.add(&codec::of_resource(&custom));
+        let items = ["a:1:deleted", "b:2:living", "c:3:childless"].map(|text| hold(object(text))).into();
+        known.replace(&custom, List { items, resource_version: 3, continue_token: None }).unwrap();
+        for (text, uid) in [("x:4:x", "deleted"), ("y:5:y", "deleted"), ("z:6:z", "living")] {
+            put(&mut known, dependent(text, uid));
+        }
+        known.delete(&custom, &*hold(object("a:7:deleted")));
+        known.delete(&custom, &*hold(object("c:8:childless")));
+        known.remove(&custom);
+        delete(&mut known, &object("x:9:x"));
+        let noted = ["deleted", "living", "childless"].map(|uid| known.caches.deleted_owner_namespace(uid));
+        assert_eq!(noted, [Some(""), None, None]);
+        put(&mut known, object("y:10:y"));
+        assert_eq!(known.caches.deleted_owner_namespace("deleted"), None);
     }
 }

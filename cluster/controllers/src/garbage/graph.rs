@@ -82,7 +82,15 @@ pub(super) enum Owner {
 /// the API server had assigned before, and UIDs are never used again. In an older cache the owner may just not have
 /// arrived yet.
 pub(super) fn owner(caches: &Caches, item: Item<'_>, reference: &OwnerReference) -> Owner {
-    let Some(resource) = resource_of(caches, reference) else { return Owner::Foreign };
+    let Some(resource) = resource_of(caches, reference) else {
+        // A definition is gone right after its objects, long before all of their dependents are.
+        let deleted_in = caches.deleted_owner_namespace(&reference.uid);
+        if deleted_in.is_some_and(|namespace| namespace.is_empty() || namespace == item.namespace()) {
+            mark::sometimes!("a deleted owner's kind is no longer served");
+            return Owner::Absent;
+        }
+        return Owner::Foreign;
+    };
     if resource.namespaced && !item.resource.namespaced {
         return Owner::Misplaced;
     }

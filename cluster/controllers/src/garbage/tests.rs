@@ -237,6 +237,16 @@ fn owners_of_kinds_that_are_not_served_are_believed() {
 }
 
 #[test]
+fn dependents_of_a_deleted_owner_are_collected_after_its_kind_is_gone() {
+    let mut caches = world("p1 < x1\np2 < x2\nn1 < x1\nn2 < x3").caches;
+    caches.note_deleted_owner("default", "x1-uid");
+    caches.note_deleted_owner("", "x3-uid");
+    let keys = [("default", "/Pod/p1"), ("default", "/Pod/p2"), ("", "/Node/n1"), ("", "/Node/n2")];
+    let deletes = keys.map(|(namespace, name)| reconcile(&caches, &Key::new(namespace, name), now()).writes.len());
+    assert_eq!(deletes, [1, 0, 0, 1]);
+}
+
+#[test]
 fn an_owner_of_an_unlisted_kind_is_looked_for_again() {
     let fake = world("d1\np1 < x1\np2 < d1");
     let delay = |name| reconcile(&fake.caches, &Key::new("default", &format!("/Pod/{name}")), now()).requeue_after;
