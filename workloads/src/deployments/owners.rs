@@ -68,7 +68,7 @@ pub(super) async fn operator(setting: Setting, api: Client) {
             }
         }
     }
-    for ask in (0..OWNERS).flat_map(|owner| lift(&format!("owner-{owner}"))) {
+    for ask in (0..OWNERS).flat_map(|owner| lift(&owner_name(owner))) {
         insist(&setting, &api, &ask).await;
     }
 }
@@ -79,7 +79,7 @@ async fn create(setting: &Setting, api: &Client, random: &mut Random, owner: &st
     let body = json!({"metadata": {"name": owner, "namespace": NAMESPACE, "finalizers": finalizers}});
     perform(setting, api, &ApiWrite::create_object("configmaps", NAMESPACE, owner, body)).await;
     let Ok(found) = api.get::<ConfigMap>(NAMESPACE, owner).await else { return };
-    let partner = api.get::<ConfigMap>(NAMESPACE, &draw_owner(random)).await.ok().filter(|it| it.uid() != found.uid());
+    let partner = other_owner(api, owner).await;
     if random.chance(200) {
         // A copy in another namespace has no owner there. That says nothing about the owner of the originals.
         let copy = json!({"metadata": {"name": owner, "ownerReferences": [reference(&found, true, random)]}});
@@ -116,8 +116,22 @@ async fn hand_over(setting: &Setting, api: &Client, random: &mut Random, owner: 
     perform(setting, api, &delete(owner, random)).await;
 }
 
+/// Returns the first other owner that exists and is not being deleted.
+async fn other_owner(api: &Client, owner: &str) -> Option<ConfigMap> {
+    for name in (0..OWNERS).map(owner_name).filter(|name| name != owner) {
+        if let Some(other) = api.get::<ConfigMap>(NAMESPACE, &name).await.ok().filter(|it| !it.is_terminating()) {
+            return Some(other);
+        }
+    }
+    None
+}
+
 fn draw_owner(random: &mut Random) -> String {
-    format!("owner-{}", random.below(OWNERS))
+    owner_name(random.below(OWNERS))
+}
+
+fn owner_name(number: u64) -> String {
+    format!("owner-{number}")
 }
 
 fn reference(owner: &ConfigMap, is_controller: bool, random: &mut Random) -> Value {
