@@ -44,8 +44,8 @@ pub enum Backend {
 pub const MUTANT_BUDGET_S: u64 = 20 * 60;
 
 /// Default CPU time for each mutant of the whole board, in seconds. Controls and survivors use all of it, so that
-/// [`MUTANT_BUDGET_S`] would make the board take hours.
-const BOARD_BUDGET_S: u64 = 60;
+/// [`MUTANT_BUDGET_S`] would make the board take hours. The slowest finds need nearly this much on a core of 2 GHz.
+const BOARD_BUDGET_S: u64 = 40;
 
 /// Default number of trials for a mutant.
 pub const MUTANT_SEEDS: u64 = 400;
@@ -75,7 +75,7 @@ pub struct Mutants {
     /// Number of worker processes [default: one per core]
     #[arg(long, value_name = "J", value_parser = clap::value_parser!(u16).range(1..=1024))]
     pub jobs: Option<u16>,
-    /// Maximum CPU time for each mutant in seconds, user and system, summed over all workers [default: 60, or 1200 with
+    /// Maximum CPU time for each mutant in seconds, user and system, summed over all workers [default: 40, or 1200 with
     /// NAME or --compare]
     #[arg(long, value_name = "CPU-SECONDS", value_parser = clap::value_parser!(u64).range(1..=10_000_000))]
     pub budget: Option<u64>,

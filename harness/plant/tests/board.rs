@@ -193,13 +193,13 @@ fn a_board_goes_on_where_it_was_as_long_as_nothing_has_changed() {
     let (code, printed, done) = workspace.board(&["--resume"]);
     assert_eq!(
         (code, done),
-        (Some(0), vec!["build".to_owned(), "says-late 60".to_owned(), "original ".to_owned()]),
+        (Some(0), vec!["build".to_owned(), "says-late 40".to_owned(), "original ".to_owned()]),
         "{printed}"
     );
     assert!(printed.contains("2 of 2 mutants found (1 only by an unexpected guarantee, 1 easily)"), "{printed}");
     assert_eq!(workspace.board(&["--resume"]).2, Vec::<String>::new());
     workspace.mutant("early", "C2");
-    assert_eq!(workspace.board(&["--resume"]).2, ["build", "says-early 60", "original "], "the patch is another one");
+    assert_eq!(workspace.board(&["--resume"]).2, ["build", "says-early 40", "original "], "the patch is another one");
     workspace.write("cluster/x/src/more.rs", "");
     assert_eq!(workspace.board(&["--resume"]).2.len(), 4, "the sources are others");
     assert_eq!(workspace.board(&["says-late"]).2.len(), 3, "without --resume everything is run again");
@@ -214,7 +214,7 @@ fn a_bug_that_no_trial_finds_says_whether_it_was_reached_and_what_it_changed() {
     let (code, printed, done) = workspace.board(&[]);
     assert_eq!(code, Some(10), "{printed}");
     // Both that were reached are compared with the same trials.
-    assert_eq!(done, ["build", "says-idle 60", "original ", "original ", "says-nothing 60", "says-other 60"]);
+    assert_eq!(done, ["build", "says-idle 40", "original ", "original ", "says-nothing 40", "says-other 40"]);
     for expected in ["reached without any effect", "never reached", "changed the trials of seeds [2]"] {
         assert!(printed.contains(&format!("NOT FOUND, {expected}")), "{expected}: {printed}");
     }
@@ -238,7 +238,7 @@ fn what_does_not_compile_is_left_out_and_a_stale_program_is_not_run() {
     let (code, printed, done) = workspace.board(&[]);
     assert_eq!(code, Some(10), "{printed}");
     assert!(printed.contains("no such thing") && printed.contains("1 of 2 mutants found"), "{printed}");
-    assert_eq!(done, ["build", "build", "says-early 60", "original "]);
+    assert_eq!(done, ["build", "build", "says-early 40", "original "]);
     workspace.write("stale", "");
     let (code, printed, done) = workspace.board(&["says-early"]);
     assert_eq!((code, done.len()), (Some(1), 2), "{printed}");
