@@ -19,7 +19,7 @@ const COUNTED_NS: Ns = 30 * SECOND_NS;
 /// - Of the changed ReplicaSet, exactly the version that the update replaces, because the update names it.
 /// - Of the other ReplicaSets, their current sizes, because only the controller changes them and it waits for its own
 ///   changes; and any of their statuses since that version of the changed ReplicaSet, because all of them come in order
-///   through one watch.
+///   through one watch. For the same reason, one that was deleted since that version may still have been counted.
 ///
 /// **Up.** The sum of the sizes is at most replicas + maxSurge of one of these specs. If a change of the spec leaves
 /// the sum above that, the sum may only decrease.
@@ -43,7 +43,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         if let Some(gone) = commit.old.as_deref().filter(|_| commit.removes()) {
             apps.remove(gone.uid());
             if let Some(set) = sets.get_mut(gone.uid()) {
-                set.exists = false;
+                set.removed = Some(commit.revision);
             }
         }
         match commit.new.as_deref() {
@@ -105,7 +105,8 @@ impl App {
 struct Set<'a> {
     deployment: &'a str,
     key: &'a str,
-    exists: bool,
+    /// Revision at which it was removed.
+    removed: Option<i64>,
     size: i64,
     /// Revisions, each with the number of available pods from then on.
     available: Vec<(i64, i64)>,
@@ -156,12 +157,12 @@ fn step<'a>(
     let state = sets.entry(uid).or_default();
     let (before, after) = (state.size, set_size(set));
     let read = state.available.last().copied();
-    (state.deployment, state.key, state.exists, state.size) = (deployment, &commit.key, true, after);
+    (state.deployment, state.key, state.size) = (deployment, &commit.key, after);
     if let Some(app) = apps.get(deployment).filter(|_| before != after) {
         let (key, revision) = (&commit.key, commit.revision);
         if let Some(specs) = app.rolling() {
             findings.tested(1);
-            let sum: i64 = of(sets, deployment).map(|set| set.size).sum();
+            let sum: i64 = of(sets, deployment, revision).map(|set| set.size).sum();
             let most = specs.iter().map(|(_, bounds)| bounds.most()).max().unwrap_or(0);
             if after > before && sum > most {
                 let text = format!(
@@ -173,13 +174,14 @@ fn step<'a>(
         }
         if app.recreates() && before == 0 {
             findings.tested(1);
-            if let Some(old) = of(sets, deployment).find(|other| other.key != &**key && other.terminating > 0) {
+            if let Some(old) = of(sets, deployment, revision).find(|other| other.key != &**key && other.terminating > 0)
+            {
                 let text = format!("{key} was scaled up at revision {revision} while pods of {} still ran", old.key);
                 findings.violated(commit.at_ns, text);
             }
         }
         if let (Some(least), Some((version, available)), true) = (app.least(), read, after < before) {
-            let others = of(sets, deployment).filter(|other| other.key != &**key);
+            let others = of(sets, deployment, version).filter(|other| other.key != &**key);
             let others: i64 = others.map(|other| other.size.min(other.available_since(version))).sum();
             let (had, left) = (others + available.min(before), others + available.min(after));
             if left < least && left < had {
@@ -195,8 +197,14 @@ fn step<'a>(
     sets.entry(uid).or_default().told(commit, status.into());
 }
 
-fn of<'b, 'a>(sets: &'b BTreeMap<&'a str, Set<'a>>, deployment: &'b str) -> impl Iterator<Item = &'b Set<'a>> {
-    sets.values().filter(move |set| set.exists && set.deployment == deployment)
+/// Returns the ReplicaSets of a Deployment that were not removed up to `revision`.
+fn of<'b, 'a>(
+    sets: &'b BTreeMap<&'a str, Set<'a>>,
+    deployment: &'b str,
+    revision: i64,
+) -> impl Iterator<Item = &'b Set<'a>> {
+    sets.values()
+        .filter(move |set| set.removed.is_none_or(|removed| removed > revision) && set.deployment == deployment)
 }
 
 fn pods_change<'a>(commit: &'a Commit, sets: &mut BTreeMap<&'a str, Set<'a>>) {
@@ -364,5 +372,22 @@ mod tests {
         deployment(&mut paused, 4, 2, 1, r#","paused":true"#);
         set(&mut paused, "old", 2, 4);
         paused.passes(check, Guarantee::C20, 3);
+    }
+
+    #[test]
+    fn a_deleted_set_counts_until_the_controller_must_have_seen_it_go() {
+        let deleted = || {
+            let mut history = history();
+            arrives(&mut history);
+            history.delete("apps/replicasets/default/new");
+            history
+        };
+        let mut unseen = deleted();
+        set(&mut unseen, "old", 3, 4);
+        unseen.passes(check, Guarantee::C20, 3);
+        let mut seen = deleted();
+        set(&mut seen, "old", 4, 4);
+        set(&mut seen, "old", 3, 4);
+        seen.flags(check, "3 of 4 available pods are left");
     }
 }
