@@ -3,7 +3,7 @@
 # pods. It has what the manual names for a node with real containers, and cloud-init, and runs test.sh of its second disk.
 # Needs root, and Debian 12's own package sources.
 set -euo pipefail
-folder=$(realpath "${1:?usage: ./disk.sh FOLDER}")
+folder=$(realpath --canonicalize-missing "${1:?usage: ./disk.sh FOLDER}")
 suite=bookworm
 # shellcheck disable=SC2016 # apt-get replaces it
 mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Created-By: Packages' "Codename: $suite" 'Component: main' | head -n 1)

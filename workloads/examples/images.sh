@@ -5,7 +5,7 @@
 #
 # They have the programs that the examples call, below the same names. Needs Debian, apt-get, dpkg-deb and python3, no root.
 set -euo pipefail
-folder=$(realpath "${1:?usage: ./images.sh FOLDER}")
+folder=$(realpath --canonicalize-missing "${1:?usage: ./images.sh FOLDER}")
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 mkdir -p "$folder" "$work/packages"
