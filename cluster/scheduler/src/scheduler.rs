@@ -253,19 +253,35 @@ impl Scheduler {
     }
 
     fn put_placed(&mut self, pod: Arc<PodInfo>, now: Duration) {
+        self.compare_with_assumed(&pod, now);
         self.queue.remove(&pod.uid);
         self.gated_unreported.remove(&pod.uid);
         self.release(&pod.uid, Some(pod.node_name()), now);
         match self.cache.put_pod(pod.clone()) {
             None => self.observe(ClusterEvent::PodAdded(pod), now),
-            Some(old) => {
-                let differs = old.labels() != pod.labels()
-                    || old.pod.is_terminating() != pod.pod.is_terminating()
-                    || events::asks_less(&old, &pod);
-                if differs {
-                    self.observe(ClusterEvent::PodUpdated { old, new: pod }, now);
-                }
-            }
+            Some(old) => self.observe_update(old, pod, now),
+        }
+    }
+
+    /// Wakes the pods that only the assumed version of a bound pod kept out: the pod may have changed since the
+    /// decision, or be bound to another node.
+    fn compare_with_assumed(&mut self, pod: &Arc<PodInfo>, now: Duration) {
+        let Some(assumed) = self.cache.pod(&pod.uid).filter(|_| self.cache.is_assumed(&pod.uid)).cloned() else {
+            return;
+        };
+        if self.cache.node_of(&pod.uid).is_some_and(|node| *node.name == *pod.node_name()) {
+            self.observe_update(assumed, pod.clone(), now);
+        } else {
+            self.observe(ClusterEvent::PodRemoved(assumed), now);
+        }
+    }
+
+    fn observe_update(&mut self, old: Arc<PodInfo>, new: Arc<PodInfo>, now: Duration) {
+        let differs = old.labels() != new.labels()
+            || old.pod.is_terminating() != new.pod.is_terminating()
+            || events::asks_less(&old, &new);
+        if differs {
+            self.observe(ClusterEvent::PodUpdated { old, new }, now);
         }
     }
 

@@ -193,6 +193,28 @@ fn places_pods_and_parks_what_does_not_fit_until_room_is_made() {
 }
 
 #[test]
+fn a_pod_that_is_bound_otherwise_than_assumed_wakes_the_pods_that_it_kept_out() {
+    for (waiting, bound, parked) in [
+        ("b anti:host:team=red", "a on=n1 cpu=2 label:team=red", 1),
+        ("b anti:host:team=red", "a on=n1 cpu=2 label:team=green", 0),
+        ("b cpu=1", "a on=n1 cpu=2 label:team=green", 1),
+        ("b cpu=1", "a on=n1 cpu=1 label:team=red", 0),
+        ("b cpu=1", "a on=n2 cpu=2 label:team=red", 0),
+    ] {
+        let (mut scheduler, now) = (Scheduler::new(Profiles::default()), Duration::ZERO);
+        scheduler.put_node(node("n1 cpu=2"), now);
+        for pod in ["a cpu=2 label:team=red", waiting] {
+            scheduler.put_pod(pod_object(pod), now);
+            let job = scheduler.next(now, 0).unwrap();
+            scheduler.finish(&job, &Outcome::Done, now);
+        }
+        assert_eq!(scheduler.summary(now).queue.unschedulable, 1);
+        scheduler.put_pod(pod_object(bound), now);
+        assert_eq!(scheduler.summary(now).queue.unschedulable, parked, "{waiting} after {bound}");
+    }
+}
+
+#[test]
 fn a_pod_is_the_first_of_its_set_once_the_node_of_the_others_is_removed() {
     let mut cluster = Cluster::new();
     cluster.node("n1 cpu=1 zone=a");
