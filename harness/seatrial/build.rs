@@ -2,7 +2,7 @@
 
 #[path = "src/scan.rs"]
 mod scan;
-#[path = "../plant/src/sources.rs"]
+#[path = "../mutants/src/sources.rs"]
 mod sources;
 
 use std::collections::BTreeSet;

@@ -30,7 +30,7 @@ esac
 case " $* " in
 *" --test "*) level=("${PLAIN[@]}") ;;
 # Light passes make large stack frames, and the limits of nesting in CEL and regular expressions assume small ones.
-*" --crate-name expression "* | *" --crate-name regex_"*) level=() ;;
+*" --crate-name cel "* | *" --crate-name regex_"*) level=() ;;
 *" --cap-lints "* | *" cluster/"*"/src/lib.rs "* | *" cluster/seaworthy/src/main.rs "*) level=("${LIGHT[@]}") ;;
 *"/src/lib.rs "*" --cfg madsim "* | *" harness/seatrial/src/main.rs "*) level=("${LIGHT[@]}") ;;
 *) level=("${PLAIN[@]}") ;;

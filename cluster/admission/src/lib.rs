@@ -19,8 +19,8 @@
 //! **Invariant:** nothing can block a change of a policy, and only a policy can block a change of a webhook, so a
 //! broken one can always be removed (`configurations_are_exempt`).
 
-mod cel;
 mod configuration;
+mod expressions;
 mod matching;
 mod policy;
 mod request;

@@ -1,8 +1,8 @@
 //! The validation of webhook configurations, policies and bindings beyond the rules of `api`: above all, their
 //! expressions.
 
-use crate::cel::{Declarations, Expression};
 use crate::configuration::{BINDING, MUTATING, POLICY, VALIDATING};
+use crate::expressions::{Declarations, Expression};
 use crate::spec::{self, Named, ParamKind};
 use api::names;
 use api::status::FieldError;
@@ -192,5 +192,5 @@ fn is_blank(text: &str) -> bool {
 
 /// Returns whether a name is an identifier of CEL and not a reserved word, which is when it needs no escaping.
 fn is_identifier(name: &str) -> bool {
-    expression::escape(name).is_some_and(|escaped| escaped == name.replace("__", "__underscores__"))
+    cel::escape(name).is_some_and(|escaped| escaped == name.replace("__", "__underscores__"))
 }

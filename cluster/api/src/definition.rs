@@ -1,6 +1,6 @@
 //! The part of a CustomResourceDefinition that says which resources it adds to the API.
 //!
-//! The type leaves out schemas, which are most of a definition, so it is for reading only. The crate `custom` has the rules.
+//! The type leaves out schemas, which are most of a definition, so it is for reading only. The crate `crd` has the rules.
 
 use crate::ObjectMeta;
 use crate::resource::{Name, Resource, Source, Subresource};

@@ -1,4 +1,4 @@
-//! The server's access to the rules for each kind: those of `api` for built-in kinds, and those of `custom` for definitions
+//! The server's access to the rules for each kind: those of `api` for built-in kinds, and those of `crd` for definitions
 //! and their objects.
 
 use crate::custom_resources::CustomVersion;
@@ -67,7 +67,7 @@ fn is_definition(target: &Target) -> bool {
 /// 400 if it is not an object of the kind.
 pub fn with_defaults(target: &Target, mut object: Value) -> Result<Value, Status> {
     if is_definition(target) {
-        custom::crd::set_defaults(&mut object);
+        crd::strategy::set_defaults(&mut object);
     } else if target.custom.is_none() {
         return kinds::with_defaults(&target.resource, object);
     }
@@ -90,9 +90,9 @@ pub fn prepare(
     let is_status = target.subresource == Some(Subresource::Status);
     // Within their limits, rules and schemas can take a second.
     let prepared = compute(|| match (target.custom.as_ref().map(CustomVersion::rules), old) {
-        (None, None) => custom::crd::prepare_create(&mut new),
-        (None, Some(old)) if is_status => custom::crd::prepare_status_update(&mut new, old).map(|()| Vec::new()),
-        (None, Some(old)) => custom::crd::prepare_update(&mut new, old),
+        (None, None) => crd::strategy::prepare_create(&mut new),
+        (None, Some(old)) if is_status => crd::strategy::prepare_status_update(&mut new, old).map(|()| Vec::new()),
+        (None, Some(old)) => crd::strategy::prepare_update(&mut new, old),
         (Some(rules), None) => rules.prepare_create(&mut new),
         (Some(rules), Some(old)) if is_status => rules.prepare_status_update(&mut new, old),
         (Some(rules), Some(old)) => rules.prepare_update(&mut new, old),

@@ -17,8 +17,8 @@ use cri::containerd::ContainerdConfig;
 use kubelet::runtime::{BoxFuture, PodId, Sandbox};
 use kubelet::{ContainerRuntime, PodGuard};
 use linux::Linux;
+use networkpolicy::{HostFilter, ListRunning, Policies, PolicyConfig, RunningPod, SimulatedHost};
 use podnet::{PodNetwork, PodNetworkConfig, PodNetworkView};
-use policy::{HostFilter, ListRunning, Policies, PolicyConfig, RunningPod, SimulatedHost};
 use proxy::{ProxyConfig, ProxyView};
 use rt::task::AbortOnDrop;
 use rt::time::{sleep, timeout};
@@ -60,7 +60,11 @@ impl Names {
 pub(crate) fn guard_simulated(node: &str, containers: Arc<dyn ContainerRuntime>, client: Client) -> Arc<dyn PodGuard> {
     let running = list_running(containers);
     let policies = PolicyConfig { node: node.to_owned(), dns: Vec::new(), host: Arc::new(SimulatedHost), running };
-    Arc::new(Guard { policies: Some(policy::start(policies, client)), services: Arc::default(), view: Arc::default() })
+    Arc::new(Guard {
+        policies: Some(networkpolicy::start(policies, client)),
+        services: Arc::default(),
+        view: Arc::default(),
+    })
 }
 
 fn list_running(containers: Arc<dyn ContainerRuntime>) -> ListRunning {
@@ -104,7 +108,7 @@ impl NodeNetwork {
             rt::task::supervise("proxy", move || proxy::run(proxy.clone(), client.clone()))
         });
 
-        let filter = policy::Nftables::new(linux.network.clone(), &names.policies);
+        let filter = networkpolicy::Nftables::new(linux.network.clone(), &names.policies);
         let policies = if runtime.pod_network == PodNetwork::None {
             if let Err(error) = filter.remove().await {
                 tracing::warn!(%error, "cannot remove the rules of network policies");
@@ -113,7 +117,7 @@ impl NodeNetwork {
         } else {
             let running = list_running(containers);
             let policies = PolicyConfig { node: config.node.clone(), dns: vec![dns], host: Arc::new(filter), running };
-            Some(policy::start(policies, client("network-policies")))
+            Some(networkpolicy::start(policies, client("network-policies")))
         };
 
         let mut routes =
@@ -155,7 +159,7 @@ pub(crate) async fn remove(dir: &str, linux: &Linux) -> io::Result<()> {
     let names = Names::of(dir);
     let left = gateway::end(dir, &names.run_dir, linux).await;
     proxy::remove(&*linux.network, &names.services).await?;
-    policy::Nftables::new(linux.network.clone(), &names.policies).remove().await?;
+    networkpolicy::Nftables::new(linux.network.clone(), &names.policies).remove().await?;
     if let Some(left) = left {
         linux.network.answer_for(left.dns, false).await?;
         podnet::remove(&left.pods, linux).await?;

@@ -2,7 +2,7 @@
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, Parser, Subcommand, ValueEnum};
-pub use plant::cli::{Backend, Mutants, Policy, jobs};
+pub use mutants::cli::{Backend, Mutants, Policy, jobs};
 use real::Runtime;
 use record::StrikeKind;
 use std::ffi::OsString;

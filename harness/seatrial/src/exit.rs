@@ -50,8 +50,8 @@ impl Exit {
     }
 }
 
-impl From<plant::Outcome> for Exit {
-    fn from(outcome: plant::Outcome) -> Self {
+impl From<mutants::Outcome> for Exit {
+    fn from(outcome: mutants::Outcome) -> Self {
         Self(outcome.code())
     }
 }

@@ -5,7 +5,7 @@
 //! shrink -> pool of workers -> sim, checkers -> a smaller trial        replay, determinism, bench: one trial at a time
 //! why -> pool of workers: the same trial, another way from an instant on -> a bar per instant
 //! nightly -> canary, pool of workers -> reports of `run`              diff -> two logs, the first line that differs
-//! mutants -> plant -> `run` of a build with planted bugs                 real -> processes -> checkers -> reports
+//! mutants -> `run` of a build with planted bugs                          real -> processes -> checkers -> reports
 //! ```
 
 #[cfg(not(madsim))]
@@ -44,7 +44,7 @@ use anstream::println;
 use clap::Parser;
 use cli::{Cli, Command};
 use exit::Exit;
-use plant::cargo;
+use mutants::cargo;
 use std::process::ExitCode;
 
 /// Every mark in the product's source with its place, as found by the build script.
@@ -76,7 +76,7 @@ fn dispatch(command: Command) -> anyhow::Result<Exit> {
         Command::Why(arguments) => why::why(&arguments),
         Command::Diff(arguments) => diff::diff(&arguments),
         Command::Nightly(arguments) => nightly::nightly(&arguments),
-        Command::Mutants(arguments) => plant::mutants(&arguments).map(Exit::from),
+        Command::Mutants(arguments) => mutants::mutants(&arguments).map(Exit::from),
         Command::Operator(arguments) => operator::operator(&arguments),
         Command::Real(arguments) => live::real(&arguments),
         Command::Marks => {

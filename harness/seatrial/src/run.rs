@@ -17,7 +17,7 @@ use crate::trial::{self, BUILD, CRASH, Clock, JudgedTrial};
 use crate::{MARKS, both, interrupt, machine, report};
 use anstream::println;
 use anyhow::Context;
-use plant::RunSummary;
+use mutants::RunSummary;
 use record::{Config, Record};
 use reports::{Run as Asked, Seeds, Summary};
 use serde::{Deserialize, Serialize};

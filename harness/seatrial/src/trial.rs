@@ -3,8 +3,8 @@
 use crate::cli::{self, Policy, Setting};
 use crate::machine;
 use faults::{Ns, Swarm};
-pub use plant::CRASH;
-pub use plant::patch::STORE;
+pub use mutants::CRASH;
+pub use mutants::patch::STORE;
 use record::{Backend, Base, Case, Config, FaultRules, Record};
 use reports::Failure;
 use std::collections::BTreeSet;
@@ -235,7 +235,7 @@ mod tests {
             .iter()
             .map(|(name, _)| *name)
             .partition(|name| sim::scenario(name).is_some_and(|config| config.cluster.is_some()));
-        assert_eq!((stores, clusters), (plant::STORES.to_vec(), plant::CLUSTERS.to_vec()));
+        assert_eq!((stores, clusters), (mutants::STORES.to_vec(), mutants::CLUSTERS.to_vec()));
     }
 
     #[test]

@@ -1,8 +1,8 @@
 //! The expressions of a policy, and one run of them.
 
-use crate::cel::{Budget, Conditions, Declarations, Evaluated, Expression, Inputs};
+use crate::expressions::{Budget, Conditions, Declarations, Evaluated, Expression, Inputs};
 use crate::spec;
-use expression::{Output, REQUEST_COST_BUDGET};
+use cel::{Output, REQUEST_COST_BUDGET};
 
 /// Limit on the result of a `messageExpression`. Upstream's.
 const MAX_MESSAGE_BYTES: usize = 5 * 1024;

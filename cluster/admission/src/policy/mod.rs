@@ -10,7 +10,7 @@ pub use crate::spec::ParamKind;
 pub use params::Params;
 pub use status::policy_status;
 
-use crate::cel::Inputs;
+use crate::expressions::Inputs;
 use crate::matching::Criteria;
 use crate::request::{Authorize, Objects, Request, with_cause};
 use crate::spec::{self, ParamRef};

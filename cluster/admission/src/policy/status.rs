@@ -1,10 +1,10 @@
 //! The status of a policy: warnings from checking its expressions against the types of the kinds that it names.
 
-use crate::cel::Declarations;
+use crate::expressions::Declarations;
 use crate::spec::{self, Rule};
 use api::Resource;
 use api::schema::{self, Kind};
-use expression::{Field, ListType, Shape};
+use cel::{Field, ListType, Shape};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 

@@ -1,8 +1,8 @@
 //! The validation of configurations, and the type checking of policies.
 
 use super::*;
+use cel::{Field, Shape};
 use expect_test::{Expect, expect};
-use expression::{Field, Shape};
 
 fn check(object: &Value, expect: Expect) {
     expect.assert_eq(&validate(object, None).iter().map(|error| format!("{error}\n")).collect::<String>());

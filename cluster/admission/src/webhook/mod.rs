@@ -7,8 +7,8 @@ mod response;
 pub use mutation::{Mutation, Step};
 pub use response::{MAX_RESPONSE_BYTES, Outcome};
 
-use crate::cel::{Conditions, Declarations, Inputs};
 use crate::configuration::GROUP;
+use crate::expressions::{Conditions, Declarations, Inputs};
 use crate::matching::Criteria;
 use crate::request::{Authorize, Objects, Request, with_cause};
 use crate::spec::{self, MatchResources};

@@ -17,7 +17,7 @@ use crate::schema::Type;
 use crate::status::Status;
 use serde_json::{Map, Value};
 
-/// Kinds of patches, by content type. Server-side apply is in the crate `ownership`.
+/// Kinds of patches, by content type. Server-side apply is in the crate `apply`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PatchKind {
     /// `application/json-patch+json`.

@@ -296,7 +296,7 @@ fn grouped<'a>(versions: impl Iterator<Item = (&'a str, &'a str)>) -> Vec<(&'a s
             None => groups.push((group, vec![version])),
         }
     }
-    groups.iter_mut().for_each(|(_, versions)| versions.sort_by(|a, b| custom::conversion::by_priority(a, b)));
+    groups.iter_mut().for_each(|(_, versions)| versions.sort_by(|a, b| crd::conversion::by_priority(a, b)));
     groups
 }
 

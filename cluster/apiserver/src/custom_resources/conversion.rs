@@ -8,8 +8,8 @@ use crate::storage::stored::{Stored, document_of, with_ownership};
 use crate::write::create::new_uid;
 use admission::{Client, Endpoint};
 use api::{Status, document, schema};
-use custom::conversion::Review;
-use custom::{Conversion, Version, Webhook};
+use crd::conversion::Review;
+use crd::{Conversion, Version, Webhook};
 use serde_json::Value;
 use std::time::Duration;
 
@@ -153,7 +153,7 @@ fn relabel(object: &mut Value, to: &Version) {
 
 fn client(webhook: &Webhook) -> Client {
     let endpoint = match webhook.service.clone() {
-        Some(custom::Service { namespace, name, path, port }) => Endpoint::Service { namespace, name, port, path },
+        Some(crd::Service { namespace, name, path, port }) => Endpoint::Service { namespace, name, port, path },
         None => Endpoint::Url(webhook.url.clone().unwrap_or_default()),
     };
     Client { endpoint, ca_bundle: webhook.ca_bundle.clone() }

@@ -15,7 +15,7 @@ use crate::write::delete::{DeleteOptions, is_released};
 use crate::write::pending_txn::PendingTxn;
 use api::Status;
 use api::resource::Kinds;
-use custom::lifecycle::{self, Cleanup};
+use crd::lifecycle::{self, Cleanup};
 use rt::time::timeout;
 use serde_json::Value;
 use std::collections::BTreeMap;

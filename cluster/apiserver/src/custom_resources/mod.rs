@@ -21,8 +21,8 @@ use api::definition::CustomResourceDefinition;
 use api::resource::Source;
 use api::selector::Fields;
 use api::{ObjectExt, Resource, Status};
-use custom::{Definition, Version};
-use ownership::Schema;
+use apply::Schema;
+use crd::{Definition, Version};
 use serde_json::Value;
 use std::sync::{Arc, OnceLock};
 

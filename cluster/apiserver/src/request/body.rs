@@ -25,7 +25,7 @@ static DELETE_OPTIONS: Resource =
 #[derive(Clone, Copy, Debug)]
 pub struct Expected<'a> {
     pub resource: &'a Resource,
-    custom: Option<&'a custom::Version>,
+    custom: Option<&'a crd::Version>,
 }
 
 impl<'a> Expected<'a> {
@@ -85,7 +85,7 @@ impl<'a> Expected<'a> {
         }
         let mut decoded = schema::decode(self.facts(), value).map_err(|error| self.cannot_be_handled(&error.0))?;
         if self.resource.is::<CustomResourceDefinition>() {
-            custom::crd::decode_nested_schemas(&mut decoded.value).map_err(|why| self.cannot_be_handled(&why))?;
+            crd::strategy::decode_nested_schemas(&mut decoded.value).map_err(|why| self.cannot_be_handled(&why))?;
         }
         Ok((decoded.value, decoded.unknown))
     }

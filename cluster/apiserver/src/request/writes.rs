@@ -52,7 +52,7 @@ impl Call<'_> {
 
     /// Validates the options that all writes of objects have. Returns whether the request is a dry run.
     fn check_options(&self, kind: &str, mut errors: Vec<FieldError>) -> Result<bool, Status> {
-        errors.extend(ownership::validate_manager(self.query.text("fieldManager")));
+        errors.extend(apply::validate_manager(self.query.text("fieldManager")));
         if errors.is_empty() { self.query.dry_run(kind) } else { Err(invalid_options(kind, &errors)) }
     }
 

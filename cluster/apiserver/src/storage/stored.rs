@@ -9,7 +9,7 @@
 //! The head is always the same, so the version can be inserted, and the type left out, at a known place.
 //!
 //! An object with managed fields begins with 0x02. Its JSON is followed by a line feed and the fields in the compact form
-//! of the crate `ownership`. They are expanded only for clients that want them, and nothing else has to skip over them.
+//! of the crate `apply`. They are expanded only for clients that want them, and nothing else has to skip over them.
 
 use api::document::{self, head};
 use api::{Resource, Status};
@@ -101,7 +101,7 @@ impl Stored {
         }
         if managed == ManagedFields::Shown && !self.ownership().is_empty() {
             out.extend_from_slice(b"\"managedFields\":");
-            ownership::write_json(self.ownership(), out);
+            apply::write_json(self.ownership(), out);
             out.push(b',');
         }
         out.extend_from_slice(rest);
@@ -122,7 +122,7 @@ impl Stored {
     pub fn decode_for_client(&self, managed: ManagedFields) -> Result<Value, Status> {
         let mut object = self.decode()?;
         if managed == ManagedFields::Shown
-            && let Some(fields) = ownership::to_value(self.ownership())
+            && let Some(fields) = apply::to_value(self.ownership())
         {
             set_meta(&mut object, "managedFields", fields);
         }
@@ -378,7 +378,7 @@ mod tests {
         let (resource, object) = pod();
         let fields = json!([{"manager": "ten bytes!", "operation": "Apply", "apiVersion": "v1", "fieldsType": "FieldsV1",
             "fieldsV1": {"f:spec": {"f:nodeName": {}}}}]);
-        let ownership = ownership::from_value(&fields).unwrap();
+        let ownership = apply::from_value(&fields).unwrap();
         let stored = Stored::new(resource, with_ownership(document_of(resource, &object), &ownership), 7);
         assert_eq!(as_served(&stored, ManagedFields::Shown).unwrap()["metadata"]["managedFields"], fields);
         assert_eq!(as_served(&stored, ManagedFields::Dropped).unwrap(), stored.decode().unwrap());

@@ -165,7 +165,7 @@ pub fn decide(
     }
     let is_pod = resource.names() == ("", "Pod");
     let mut object = object.clone();
-    if resource.is::<CustomResourceDefinition>() && custom::lifecycle::mark_deleted(&mut object, now) {
+    if resource.is::<CustomResourceDefinition>() && crd::lifecycle::mark_deleted(&mut object, now) {
         return Ok(Deletion::Mark(object));
     }
     let mut graceful = false;

@@ -1,4 +1,4 @@
-//! Managed fields: the writer of a request as the crate `ownership` sees it, and what a write does to the owners of fields.
+//! Managed fields: the writer of a request as the crate `apply` sees it, and what a write does to the owners of fields.
 
 use crate::model;
 use crate::request::body::Expected;
@@ -6,7 +6,7 @@ use crate::storage::stored::{Stored, with_ownership};
 use crate::write::attempt::Attempt;
 use api::Status;
 use api::resource::Subresource;
-use ownership::{Applied, Apply, Schema, Update, Writer};
+use apply::{Applied, Apply, Schema, Update, Writer};
 use serde_json::Value;
 use std::borrow::Cow;
 use store::Format;
@@ -38,7 +38,7 @@ impl Attempt<'_> {
                 let update =
                     Update { old: old.map(Stored::json).transpose()?, new: &document[1..], stored, sent, unowned };
                 let schema = self.schema(Expected::object(resource));
-                let recorded = self.as_writer(&resource.api_version(), |it| ownership::update(&schema, it, &update));
+                let recorded = self.as_writer(&resource.api_version(), |it| apply::update(&schema, it, &update));
                 match recorded {
                     Cow::Borrowed(_) => Cow::Borrowed(stored),
                     Cow::Owned(changed) => Cow::Owned(changed),
@@ -63,7 +63,7 @@ impl Attempt<'_> {
         let (live, stored) = live.unzip();
         let stored = self.of_endpoint(stored.unwrap_or_default());
         let apply = Apply { kind: &expected.resource.kind, live, stored: &stored, configuration, force };
-        self.as_writer(&expected.resource.api_version(), |it| ownership::apply(&self.schema(expected), it, &apply))
+        self.as_writer(&expected.resource.api_version(), |it| apply::apply(&self.schema(expected), it, &apply))
     }
 
     /// Returns the ownership of a Scale after an update or patch of it. `stored` is that of its object.
@@ -72,22 +72,18 @@ impl Attempt<'_> {
         let (old, new, stored) = (old.to_string(), new.to_string(), self.of_endpoint(stored));
         let update =
             Update { old: Some(old.as_bytes()), new: new.as_bytes(), stored: &stored, sent: None, unowned: None };
-        let record = |writer: &Writer<'_>| ownership::update(&self.schema(expected), writer, &update).into_owned();
+        let record = |writer: &Writer<'_>| apply::update(&self.schema(expected), writer, &update).into_owned();
         self.as_writer(&expected.resource.api_version(), record)
     }
 
     /// Returns the ownership of an object, given its stored one and the new one of its Scale.
     pub fn after_scale(self, stored: &[u8], of_scale: &[u8]) -> Vec<u8> {
-        ownership::from_scale(stored, of_scale, &self.target.resource.api_version(), &model::replicas_path(self.target))
+        apply::from_scale(stored, of_scale, &self.target.resource.api_version(), &model::replicas_path(self.target))
     }
 
     /// Returns an object's ownership in terms of what the endpoint serves.
     fn of_endpoint(self, stored: &[u8]) -> Cow<'_, [u8]> {
-        if self.is_scale() {
-            ownership::to_scale(stored, &model::replicas_path(self.target)).into()
-        } else {
-            stored.into()
-        }
+        if self.is_scale() { apply::to_scale(stored, &model::replicas_path(self.target)).into() } else { stored.into() }
     }
 
     /// Returns whether the target is a Scale.
@@ -115,7 +111,7 @@ impl Attempt<'_> {
             _ if target.resource.subresources.contains(&Subresource::Status) || self.is_scale() => &["status"],
             _ => &[],
         };
-        let manager = ownership::manager_name(self.caller.field_manager, self.caller.user_agent);
+        let manager = apply::manager_name(self.caller.field_manager, self.caller.user_agent);
         let subresource = target.subresource.map_or("", Subresource::name);
         write(&Writer { manager: &manager, api_version, subresource, reset, time: self.core.now() })
     }

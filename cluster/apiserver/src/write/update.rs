@@ -144,8 +144,7 @@ impl Attempt<'_> {
             Box::pin(review.validate(&self.target.name, Some(seen(&new)?), Some(seen(&old)?))).await?;
         }
         let new = Stored::new(&stored.resource, self.stored_value(&new).await?, stored.revision);
-        let is_same =
-            new.json()? == stored.json()? && ownership::same_but_for_times(new.ownership(), stored.ownership());
+        let is_same = new.json()? == stored.json()? && apply::same_but_for_times(new.ownership(), stored.ownership());
         let value = if is_same { &stored } else { &new }.value().clone();
         if is_same || self.dry_run {
             return Ok(Decision::Keep(EditOutcome { value, kept: stored.revision, created: false, warnings }));
@@ -265,7 +264,7 @@ impl Attempt<'_> {
             Edit::Patch { form, patch, validation } => {
                 let mut seen = seen()?;
                 if names_managed_fields(patch)
-                    && let Some(fields) = ownership::to_value(old.ownership())
+                    && let Some(fields) = apply::to_value(old.ownership())
                 {
                     set_meta(&mut seen, "managedFields", fields);
                 }

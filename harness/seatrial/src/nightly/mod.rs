@@ -21,8 +21,8 @@ use crate::run::{self, Job, RunStart, TrialResult};
 use crate::{interrupt, machine, trial};
 use anstream::println;
 use anyhow::Context;
-use plant::cli::MUTANT_BUDGET_S;
-use plant::{BoardSummary, SearchLimits};
+use mutants::cli::MUTANT_BUDGET_S;
+use mutants::{BoardSummary, SearchLimits};
 use record::{Config, Guarantee, Scope};
 use report::Report;
 use reports::{Summary, VACUOUS_FROM};
@@ -299,16 +299,16 @@ fn folder(scenario: &str) -> String {
 }
 
 /// Tries mutants for as long as there is time, in an order that is derived from the night's number.
-fn sample(night: u64, jobs: Option<u16>, until: Instant) -> anyhow::Result<Vec<plant::Row>> {
+fn sample(night: u64, jobs: Option<u16>, until: Instant) -> anyhow::Result<Vec<mutants::Row>> {
     let mut rows = Vec::new();
-    for name in shuffled(plant::names()?, night) {
+    for name in shuffled(mutants::names()?, night) {
         let left = until.saturating_duration_since(Instant::now());
         if left < LEAST_FOR_A_MUTANT {
             break;
         }
         let budget_s = (left.as_secs() * cli::jobs(jobs) as u64).min(MUTANT_BUDGET_S);
         let effort = SearchLimits { budget_s, ..SearchLimits::default() };
-        let row = plant::one(&name, effort, jobs)?;
+        let row = mutants::one(&name, effort, jobs)?;
         // If a bug was not found only because the night was over, that says nothing.
         if !(row.is_missed() && budget_s < MUTANT_BUDGET_S) {
             rows.push(row);

@@ -3,7 +3,7 @@
 use crate::exit::Exit;
 use crate::trial;
 use anyhow::Context;
-use plant::{BoardSummary, Row};
+use mutants::{BoardSummary, Row};
 use reports::Summary;
 use serde::Serialize;
 use std::path::Path;

@@ -16,7 +16,7 @@ use api::Status;
 use api::kinds::stored_only;
 use api::resource::{Connect, Kinds, Resource, Source, Subresource};
 use api::schema::{self, Field, Kind, ListType, Type};
-use custom::OpenApi;
+use crd::OpenApi;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 use std::sync::LazyLock;

@@ -12,7 +12,7 @@ use crate::catalog::Catalog;
 use crate::request::accept::media_types;
 use crate::storage::stored::write;
 use api::protobuf::{put_bytes, put_number};
-use custom::OpenApi;
+use crd::OpenApi;
 use serde_json::{Map, Value, json};
 
 /// Media types with which clients request protobuf. Upstream answers with the second.

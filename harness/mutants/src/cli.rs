@@ -1,0 +1,117 @@
+//! Arguments that the board of mutants has, and shares with the trials that it runs.
+
+use clap::{Args, ValueEnum};
+
+/// The policy by which faults are chosen.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
+pub enum Policy {
+    /// Pick a random subset of the fault kinds for each trial, and inject each once or a few times
+    // Once the name of a policy of its own.
+    #[default]
+    #[value(alias = "guided")]
+    Swarm,
+    /// Inject every kind of fault once in each trial
+    Uniform,
+}
+
+impl Policy {
+    /// All policies, in order.
+    pub const ALL: [Self; 2] = [Self::Swarm, Self::Uniform];
+
+    /// Returns the name in arguments.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Swarm => "swarm",
+            Self::Uniform => "uniform",
+        }
+    }
+}
+
+/// The simulator that runs the hosts.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+pub enum Backend {
+    /// madsim, with Seaworthy's own network model
+    #[default]
+    Madsim,
+    /// tokio under turmoil, to cross-check scenarios of the store alone
+    Turmoil,
+    /// Both, one after the other, followed by the seeds on which they disagree; only for `run` and `mutants`
+    Both,
+}
+
+/// Default CPU time for a chosen mutant, in seconds. 400 trials of a store take a minute, and as many of a small orchestrator
+/// would take half an hour. A bug that is not found in twenty minutes would not be found by a daily run either.
+pub const MUTANT_BUDGET_S: u64 = 20 * 60;
+
+/// Default CPU time for each mutant of the whole board, in seconds. Controls and survivors use all of it, so that
+/// [`MUTANT_BUDGET_S`] would make the board take hours. The slowest finds need nearly this much on a core of 2 GHz.
+const BOARD_BUDGET_S: u64 = 40;
+
+/// Default number of trials for a mutant.
+pub const MUTANT_SEEDS: u64 = 400;
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  cargo trial mutants                        all of harness/mutants/patches
+  cargo trial mutants vote-not-persisted     a single mutant
+  cargo trial mutants --resume               continue an interrupted board
+  cargo trial mutants --budget 300 --shrink  five CPU minutes for each, then reduce the failures
+  cargo trial mutants --check                only check that every patch applies
+  cargo trial mutants --policy uniform       search as `run --policy uniform` does, with a separate board
+  cargo trial mutants --compare              the ten hardest mutants on the board under each policy, with equal budgets
+  cargo trial mutants --compare vote-not-persisted --seeds 200 --resume
+  cargo trial mutants --backend both         compare both simulators on the mutants of the store
+
+The board is the table of results, which is kept in target/mutants. The exit code is 0 if at least 90% of the bugs were found, no
+control was flagged and every mutant was built. With --compare or --backend both, it is 0 if every mutant could be run.")]
+pub struct Mutants {
+    /// Names of patches, without `.patch` [default: all]
+    #[arg(value_name = "NAME")]
+    pub names: Vec<String>,
+    /// Maximum number of trials for each mutant; the first failure ends them
+    #[arg(long, value_name = "N", default_value_t = MUTANT_SEEDS, value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
+    pub seeds: u64,
+    /// Number of worker processes [default: one per core]
+    #[arg(long, value_name = "J", value_parser = clap::value_parser!(u16).range(1..=1024))]
+    pub jobs: Option<u16>,
+    /// Maximum CPU time for each mutant in seconds, user and system, summed over all workers [default: 40, or 1200 with
+    /// NAME or --compare]
+    #[arg(long, value_name = "CPU-SECONDS", value_parser = clap::value_parser!(u64).range(1..=10_000_000))]
+    pub budget: Option<u64>,
+    /// How to choose faults; each policy has a separate board
+    #[arg(long, value_enum, default_value_t, conflicts_with = "compare")]
+    pub policy: Policy,
+    /// Simulator to use; each has a separate board, and `both` compares them
+    #[arg(long, value_enum, default_value_t)]
+    pub backend: Backend,
+    /// Run each mutant under every policy, and show which policies find it and how soon [default NAMEs: the ten hardest
+    /// on the board]
+    #[arg(long)]
+    pub compare: bool,
+    /// Reuse results already on the board if neither the sources nor the patch have changed
+    #[arg(long)]
+    pub resume: bool,
+    /// Shrink the first failing trial of each mutant found, and show how many faults it still needs
+    #[arg(long)]
+    pub shrink: bool,
+    /// Only check that every patch applies, and list the mutants with their numbers, guarantees and sources
+    #[arg(long)]
+    pub check: bool,
+    /// Print JSON instead of the table
+    #[arg(long)]
+    pub json: bool,
+}
+
+impl Mutants {
+    /// Returns the CPU time for each mutant, in seconds.
+    pub(crate) fn budget_s(&self) -> u64 {
+        let is_whole_board = self.names.is_empty() && !self.compare;
+        self.budget.unwrap_or(if is_whole_board { BOARD_BUDGET_S } else { MUTANT_BUDGET_S })
+    }
+}
+
+/// Returns `jobs`, or one per core.
+pub fn jobs(jobs: Option<u16>) -> usize {
+    jobs.map_or_else(|| std::thread::available_parallelism().map_or(1, usize::from), usize::from)
+}

@@ -1,0 +1,572 @@
+//! The board of mutants: bugs planted in a copy of the product, which trials must find without knowing them.
+//!
+//! ```text
+//! harness/mutants/patches/*.patch -> read, checked -> all planted in the copy -> one build -> compare hashes
+//!                                                                                         |
+//!   target/mutants/board.json, board.log <- found or not, by which guarantee <- per bug: run trials
+//!                '-> table, exit code
+//! ```
+//!
+//! A bug is an arm beside the original block (`switch.rs`), and the environment of a process says which it has. So all
+//! bugs cost one build, and a build of the checkout has no trace of them.
+//!
+//! Each method to search, which is a policy in one of the simulators, has a board of its own. To compare methods, every
+//! bug is searched for by each of them.
+//!
+//! A test harness is worth as much as it finds. So there are harmless changes beside the bugs, as controls: a harness
+//! that flags one of those flags anything.
+//!
+//! **Invariant:** a program runs only if it reports that it was built from exactly the files of the copy (`build-hash`
+//! against [`sources::hash`]); a stale binary is refused.
+
+mod board;
+pub mod cargo;
+pub mod cli;
+mod compare;
+mod mirror;
+pub mod patch;
+mod search;
+mod sources;
+mod switch;
+
+use anstream::println;
+use anyhow::{Context, bail};
+use board::Board;
+pub use board::{BoardSummary, Row, SearchLimits};
+use cargo::Profile;
+use cli::{Mutants, Policy};
+use mirror::Mirror;
+use patch::{Edit, Patch};
+use record::Backend;
+use search::{Pending, Search};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, File};
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+use tabled::builder::Builder;
+use tabled::settings::object::Columns;
+use tabled::settings::{Alignment, Style};
+
+/// The outcome of a command of the board.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// All patches are valid, or enough bugs were found and no control was flagged.
+    Good,
+    /// The results are not good enough.
+    NotGood,
+    /// Something could not be built or run, or a patch is invalid.
+    Failed,
+    /// The command line is wrong.
+    Usage,
+}
+
+impl Outcome {
+    /// Returns the exit code, which is the testbed's for the same.
+    pub fn code(self) -> u8 {
+        match self {
+            Self::Good => 0,
+            Self::Failed => 1,
+            Self::Usage => 2,
+            Self::NotGood => 10,
+        }
+    }
+}
+
+/// The short result of a run of trials.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct RunSummary {
+    /// Number of trials that ran.
+    pub trials: u64,
+    /// CPU time of the trials, in seconds.
+    pub cpu_s: f64,
+    /// Names of the failures in the failing trial with the lowest seed.
+    pub failed: Vec<String>,
+    /// Name of that trial's files, without their extension.
+    pub trial: Option<String>,
+    /// Number of situations that all trials together reached.
+    pub situations: u64,
+    /// Hash of each trial's log, by seed.
+    #[serde(default)]
+    pub logs: BTreeMap<u64, u64>,
+}
+
+/// Folder of the patches, from the root.
+const FOLDER: &str = "harness/mutants/patches";
+
+/// Folders in which no file may name a mutant, because a harness that knows its mutants finds them too easily.
+const IGNORANT: [&str; 3] = ["faults", "workloads", "harness/checkers"];
+
+/// Scenarios of a store alone.
+pub const STORES: [&str; 4] = ["store", "store-5", "busy", "calm"];
+
+/// Scenarios of a whole orchestrator.
+pub const CLUSTERS: [&str; 5] = ["deployments", "harbour", "squall", "conformance", "conformance-storm"];
+
+/// Name of a failure that is no guarantee's: product code panicked, or a process died.
+pub const CRASH: &str = "crash";
+
+/// The instructions for each mutant.
+#[derive(Clone, Copy, Debug)]
+struct SearchSetting {
+    effort: SearchLimits,
+    jobs: Option<u16>,
+    shrink: bool,
+    /// True to reuse results that are on a board.
+    resume: bool,
+}
+
+/// A method to search for mutants.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct SearchMethod {
+    backend: Backend,
+    policy: Policy,
+}
+
+impl SearchMethod {
+    /// Returns a short name.
+    fn name(self) -> String {
+        match self.backend {
+            Backend::Madsim => self.policy.name().to_owned(),
+            Backend::Turmoil => format!("{}-{}", self.backend.name(), self.policy.name()),
+        }
+    }
+
+    /// Returns the name of a file or folder that only this method uses, in the folder of all mutants.
+    fn named(self, stem: &str) -> String {
+        if self == Self::default() { stem.to_owned() } else { format!("{stem}-{}", self.name()) }
+    }
+
+    /// Returns whether the simulator can run a patch's trials.
+    fn can(self, patch: &Patch) -> bool {
+        self.backend == Backend::Madsim || STORES.contains(&&*patch.scenario)
+    }
+}
+
+/// The rows of mutants by method, in order of name.
+type Rows = BTreeMap<SearchMethod, Vec<Row>>;
+
+/// Number of mutants by which policies are compared, unless some are named.
+const HARDEST: usize = 10;
+
+/// Tries mutants, and prints the board.
+///
+/// # Errors
+/// Fails if there is no mutant to compare policies by, or if the copy cannot be made or built.
+pub fn mutants(arguments: &Mutants) -> anyhow::Result<Outcome> {
+    let root = cargo::root()?;
+    let names = names_of(&root, arguments)?;
+    let all = read_all(&root)?;
+    if let Some(unknown) = names.iter().find(|name| !all.iter().any(|(it, _)| it == *name)) {
+        eprintln!("error: no mutant is named {unknown}; the patches in {FOLDER} give the names");
+        return Ok(Outcome::Usage);
+    }
+    // All are planted, whichever are tried.
+    let problems = problems(&root, &all)?;
+    if !problems.is_empty() {
+        problems.iter().for_each(|problem| println!("{problem}"));
+        return Ok(Outcome::Failed);
+    }
+    let all: Vec<Patch> = all.into_iter().filter_map(|(_, parsed)| parsed.ok()).collect();
+    let mut patches = all.clone();
+    patches.retain(|patch| names.is_empty() || names.contains(&patch.name));
+    if arguments.check {
+        println!("{}", catalogue(&patches));
+        println!("{} mutants and {} controls are valid and apply", bugs(&patches), patches.len() - bugs(&patches));
+        return Ok(Outcome::Good);
+    }
+    let effort = SearchLimits { seeds: arguments.seeds, budget_s: arguments.budget_s() };
+    let setting = SearchSetting { effort, jobs: arguments.jobs, shrink: arguments.shrink, resume: arguments.resume };
+    let methods = methods(arguments);
+    let cannot = retain(&mut patches, |patch| methods.iter().all(|method| method.can(patch)));
+    if !cannot.is_empty() {
+        eprintln!("skipped, because turmoil supports only the store: {}", cannot.join(", "));
+    }
+    let mut rows = try_all(&root, &all, &patches, &methods, setting)?;
+    if let [method] = methods[..] {
+        let rows = rows.remove(&method).unwrap_or_default();
+        let score = BoardSummary::of(&rows);
+        println!("{}", if arguments.json { board::json(&rows, &score)? } else { board::table(&rows) });
+        return Ok(if score.good() { Outcome::Good } else { Outcome::NotGood });
+    }
+    println!("{}", if arguments.json { compare::json(&rows)? } else { compare::table(&rows) });
+    let broken = rows.values().flatten().any(|row| row.broken.is_some());
+    Ok(if broken { Outcome::Failed } else { Outcome::Good })
+}
+
+/// Lists the bugs for people: a line for each, then the names of the controls.
+fn catalogue(patches: &[Patch]) -> String {
+    let (controls, bugs): (Vec<&Patch>, Vec<&Patch>) = patches.iter().partition(|patch| patch.is_control());
+    let mut table = Builder::default();
+    table.push_record(["number", "mutant", "guarantee", "source"]);
+    for bug in bugs {
+        let number = bug.number.map_or_else(String::new, |number| number.to_string());
+        table.push_record([&number, &bug.name, &bug.guarantees.join(", "), &bug.source]);
+    }
+    let mut table = table.build();
+    table.with(Style::psql()).modify(Columns::first(), Alignment::right());
+    let controls: Vec<&str> = controls.iter().map(|control| &*control.name).collect();
+    format!("{table}\ncontrols: {}", controls.join(", "))
+}
+
+/// Returns the methods by which mutants are searched for.
+fn methods(arguments: &Mutants) -> Vec<SearchMethod> {
+    let policies = if arguments.compare { &Policy::ALL[..] } else { &[arguments.policy] };
+    let backends = match arguments.backend {
+        cli::Backend::Madsim => &[Backend::Madsim][..],
+        cli::Backend::Turmoil => &[Backend::Turmoil],
+        cli::Backend::Both => &[Backend::Madsim, Backend::Turmoil],
+    };
+    backends
+        .iter()
+        .flat_map(|backend| policies.iter().map(|policy| SearchMethod { backend: *backend, policy: *policy }))
+        .collect()
+}
+
+/// Removes the patches for which `keeps` returns false, and returns their names.
+fn retain(patches: &mut Vec<Patch>, keeps: impl Fn(&Patch) -> bool) -> Vec<String> {
+    let names = patches.iter().filter(|patch| !keeps(patch)).map(|patch| patch.name.clone()).collect();
+    patches.retain(keeps);
+    names
+}
+
+/// Returns the given names. To compare policies without any, returns the hardest mutants on the board that still exist.
+fn names_of(root: &Path, arguments: &Mutants) -> anyhow::Result<Vec<String>> {
+    if !arguments.compare || !arguments.names.is_empty() {
+        return Ok(arguments.names.clone());
+    }
+    let path = board_of(root, SearchMethod::default());
+    let mut names = board::hardest(&path, HARDEST)
+        .context("no board to choose mutants from; name some, or create a board with: cargo trial mutants")?;
+    names.retain(|name| root.join(FOLDER).join(format!("{name}.patch")).is_file());
+    if names.is_empty() {
+        bail!("none of the mutants in {} exists any more; name some", path.display());
+    }
+    Ok(names)
+}
+
+/// Returns the path of a method's board.
+fn board_of(root: &Path, method: SearchMethod) -> PathBuf {
+    root.join("target/mutants").join(method.named("board")).with_extension("json")
+}
+
+/// Returns the folder for the failing trials of mutants.
+fn trials_of(root: &Path, method: SearchMethod) -> PathBuf {
+    root.join("target/mutants").join(method.named("trials"))
+}
+
+/// Tries `patches` with each method, in order. To resume, leaves out those for which a method's board has a result.
+fn try_all(
+    root: &Path,
+    all: &[Patch],
+    patches: &[Patch],
+    methods: &[SearchMethod],
+    setting: SearchSetting,
+) -> anyhow::Result<Rows> {
+    // The lock on the copy protects the boards and the log, too.
+    let mirror = Mirror::open(root, &root.join("target/mutants/copy"))?;
+    let mut log = ProgressLog::create(&root.join("target/mutants/board.log"))?;
+    let sources = source_hash(root)?;
+    let mut boards: BTreeMap<SearchMethod, Board> = BTreeMap::new();
+    for method in methods {
+        boards.insert(*method, Board::open(&board_of(root, *method), &sources)?);
+    }
+    let mut rows: Rows = methods.iter().map(|method| (*method, Vec::new())).collect();
+    let mut pending: Vec<Pending<'_>> = Vec::new();
+    let called = |name: &str, method: SearchMethod| match methods {
+        [_] => name.to_owned(),
+        _ => format!("{name}, {}", method.name()),
+    };
+    for patch in patches {
+        let hash = patch_hash(root, patch)?;
+        for (method, board) in &boards {
+            match board
+                .row(&patch.name, &hash)
+                .filter(|row| setting.resume && row.answers(setting.effort, setting.shrink))
+            {
+                Some(row) => {
+                    log.line(&format!("{}: {} (already on the board)", called(&row.name, *method), row.result()));
+                    rows.entry(*method).or_default().push(row.clone());
+                }
+                None => pending.push((patch, hash.clone(), *method)),
+            }
+        }
+    }
+    if pending.is_empty() {
+        return Ok(rows);
+    }
+    log.line(&format!("building one program with {} mutants", all.len()));
+    let program = build(root, &mirror, all)?;
+    let (count, mut finished) = (pending.len(), 0);
+    let mut done = |method: SearchMethod, row: Row| {
+        finished += 1;
+        let (name, result) = (called(&row.name, method), row.result());
+        log.line(&format!("{finished}/{count} {name}: {result} ({} trials, {:.1} CPU s)", row.trials, row.cpu_s));
+        row.broken.iter().for_each(|why| log.line(why));
+        rows.entry(method).or_default().push(row.clone());
+        boards.get_mut(&method).map_or(Ok(()), |board| board.add(row))
+    };
+    for (patch, hash, method) in &pending {
+        if let Some(why) = program.broken.get(&patch.name) {
+            done(*method, Row::broken(patch, hash, setting.effort, why.clone()))?;
+        }
+    }
+    pending.retain(|(patch, ..)| !program.broken.contains_key(&patch.name));
+    Search::new(root, &program.path, setting, pending.len()).run_all(&pending, done)?;
+    rows.values_mut().for_each(|rows| rows.sort_by(|a, b| a.name.cmp(&b.name)));
+    Ok(rows)
+}
+
+/// The progress of a board, on standard error and in a file.
+struct ProgressLog(File);
+
+impl ProgressLog {
+    fn create(path: &Path) -> anyhow::Result<Self> {
+        File::create(path).map(Self).with_context(|| format!("cannot write {}", path.display()))
+    }
+
+    fn line(&mut self, text: &str) {
+        eprintln!("{text}");
+        // A full disk must not end a board whose results can still be printed.
+        let _ = writeln!(self.0, "{text}");
+    }
+}
+
+/// Returns the names of all mutants and controls.
+///
+/// # Errors
+/// Fails outside of a checkout, or if a patch is invalid.
+pub fn names() -> anyhow::Result<Vec<String>> {
+    Ok(all(&cargo::root()?)?.into_iter().map(|patch| patch.name).collect())
+}
+
+/// Tries one mutant.
+///
+/// # Errors
+/// Fails if there is no mutant of this name, or if the copy cannot be made or built.
+pub fn one(name: &str, effort: SearchLimits, jobs: Option<u16>) -> anyhow::Result<Row> {
+    let root = cargo::root()?;
+    let all = all(&root)?;
+    let patch = all.iter().find(|patch| patch.name == name).with_context(|| format!("no mutant is named {name}"))?;
+    let setting = SearchSetting { effort, jobs, shrink: false, resume: false };
+    let rows = try_all(&root, &all, std::slice::from_ref(patch), &[SearchMethod::default()], setting)?;
+    rows.into_values().flatten().next().with_context(|| format!("{name} has no result"))
+}
+
+/// Reads all patches, which must be valid.
+fn all(root: &Path) -> anyhow::Result<Vec<Patch>> {
+    let patches = read_all(root)?;
+    match problems(root, &patches)?.first() {
+        Some(problem) => bail!("{problem}"),
+        None => Ok(patches.into_iter().filter_map(|(_, parsed)| parsed.ok()).collect()),
+    }
+}
+
+/// Returns the hash of the sources from which the copy is made, without any planted bug.
+fn source_hash(root: &Path) -> anyhow::Result<String> {
+    let files = sources::list(root).context("cannot read the sources")?;
+    sources::hash(root, &files).context("cannot read the sources")
+}
+
+fn patch_hash(root: &Path, patch: &Patch) -> anyhow::Result<String> {
+    let file = format!("{FOLDER}/{}.patch", patch.name);
+    sources::hash(root, std::slice::from_ref(&file)).with_context(|| format!("cannot read {file}"))
+}
+
+fn bugs(patches: &[Patch]) -> usize {
+    patches.iter().filter(|patch| !patch.is_control()).count()
+}
+
+type Read = (String, Result<Patch, String>);
+
+/// Reads all patches, in order of name, each with its content or its error.
+fn read_all(root: &Path) -> anyhow::Result<Vec<Read>> {
+    let folder = root.join(FOLDER);
+    let mut read = Vec::new();
+    for entry in fs::read_dir(&folder).with_context(|| format!("cannot read {}", folder.display()))? {
+        let path = entry?.path();
+        if path.extension().is_some_and(|it| it == "patch") {
+            let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
+            let text = fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
+            read.push((name.clone(), patch::parse(&name, &text)));
+        }
+    }
+    read.sort_by(|a, b| a.0.cmp(&b.0));
+    Ok(read)
+}
+
+/// Returns the problems of the patches, a line for each.
+fn problems(root: &Path, patches: &[Read]) -> anyhow::Result<Vec<String>> {
+    let mut wrong = Vec::new();
+    let ignorant = texts_below(root)?;
+    let valid: Vec<Patch> = patches.iter().filter_map(|(_, parsed)| parsed.clone().ok()).collect();
+    // Planting all at once parses each file once, but stops at the first problem.
+    let all_fit = planted(root, &valid).is_ok();
+    for (name, parsed) in patches {
+        match parsed {
+            Err(why) => wrong.push(format!("{name}: {why}")),
+            Ok(patch) => {
+                wrong.extend(unknown_guarantees(patch));
+                wrong.extend(unknown_scenario(root, patch));
+                if !all_fit {
+                    wrong.extend(planted(root, std::slice::from_ref(patch)).err());
+                }
+            }
+        }
+        let naming = ignorant.iter().filter(|(_, text)| mentions(text, name));
+        wrong.extend(naming.map(|(path, _)| {
+            format!("{name}: {path} mentions this mutant; the testbed must not know which bugs it looks for")
+        }));
+    }
+    Ok(wrong)
+}
+
+fn unknown_guarantees(patch: &Patch) -> Option<String> {
+    let known = |name: &String| name == CRASH || record::GUARANTEES.iter().any(|it| it.id.to_string() == *name);
+    let unknown = patch.guarantees.iter().find(|name| !known(name))?;
+    Some(format!("{}: unknown guarantee {unknown}", patch.name))
+}
+
+fn unknown_scenario(root: &Path, patch: &Patch) -> Option<String> {
+    let built_in = || STORES.iter().chain(&CLUSTERS).any(|name| *name == patch.scenario);
+    let unknown = if patch.scenario.ends_with(".toml") { !root.join(&patch.scenario).is_file() } else { !built_in() };
+    unknown.then(|| format!("{}: unknown scenario {}", patch.name, patch.scenario))
+}
+
+/// Returns whether a text names a mutant, spelled with `-`, `_` or blanks.
+fn mentions(text: &str, name: &str) -> bool {
+    ["-", "_", " "].iter().any(|joint| text.contains(&name.replace('-', joint)))
+}
+
+fn texts_below(root: &Path) -> anyhow::Result<Vec<(String, String)>> {
+    let files = sources::list(root).context("cannot read the sources")?;
+    let of_interest = |file: &String| IGNORANT.iter().any(|folder| file.starts_with(&format!("{folder}/")));
+    files
+        .into_iter()
+        .filter(of_interest)
+        .map(|file| {
+            let text = fs::read(root.join(&file)).with_context(|| format!("cannot read {file}"))?;
+            Ok((file, String::from_utf8_lossy(&text).into_owned()))
+        })
+        .collect()
+}
+
+/// A program with all mutants.
+struct Planted {
+    path: PathBuf,
+    /// The mutants that it lacks, because they do not compile, each with what the compiler says.
+    broken: BTreeMap<String, String>,
+}
+
+/// Builds the copy with all mutants that compile.
+fn build(root: &Path, mirror: &Mirror, patches: &[Patch]) -> anyhow::Result<Planted> {
+    let mut broken: BTreeMap<String, String> = BTreeMap::new();
+    loop {
+        let rest: Vec<Patch> = patches.iter().filter(|patch| !broken.contains_key(&patch.name)).cloned().collect();
+        let files = planted(root, &rest).map_err(anyhow::Error::msg)?;
+        mirror.sync(&files)?;
+        let error = match cargo::build_seatrial(mirror.path(), Profile::Trial, &root.join("target/mutants/target")) {
+            Ok(path) => {
+                confirm(mirror, &path)?;
+                return Ok(Planted { path, broken });
+            }
+            Err(error) => error,
+        };
+        let text = format!("{error:#}");
+        let culprits = culprits(&text, &files);
+        if culprits.is_empty() {
+            return Err(error);
+        }
+        broken.extend(culprits.into_iter().map(|name| (name, text.clone())));
+    }
+}
+
+/// Returns the mutants in whose lines the compiler found errors.
+fn culprits(output: &str, files: &BTreeMap<String, String>) -> BTreeSet<String> {
+    let mut found = BTreeSet::new();
+    let mut is_error = false;
+    for line in output.lines() {
+        if line.starts_with("error") || line.starts_with("warning") {
+            is_error = line.starts_with("error");
+        }
+        let mut place = line.trim_start().strip_prefix("--> ").into_iter().flat_map(|place| place.split(':'));
+        let (Some(file), Some(Ok(line))) = (place.next(), place.next().map(str::parse)) else { continue };
+        if let Some(text) = files.get(file).filter(|_| is_error) {
+            found.extend(switch::bugs_at(text, line).into_iter().map(str::to_owned));
+        }
+    }
+    found
+}
+
+/// Checks that a program was built from exactly the files of the copy.
+fn confirm(mirror: &Mirror, program: &Path) -> anyhow::Result<()> {
+    let files = sources::list(mirror.path()).context("cannot read the copy")?;
+    let expected = sources::hash(mirror.path(), &files).context("cannot read the copy")?;
+    let embedded = cargo::build_hash(program)?;
+    if embedded != expected {
+        bail!("{} was built from sources {embedded}, but the copy has {expected}; not running it", program.display());
+    }
+    Ok(())
+}
+
+/// Returns the files in which these mutants are planted, by their path from the root. The error is one sentence.
+fn planted(root: &Path, patches: &[Patch]) -> Result<BTreeMap<String, String>, String> {
+    let original =
+        |path: &str| fs::read_to_string(root.join(path)).map_err(|error| format!("cannot read {path}: {error}"));
+    let mut changes: BTreeMap<&str, Vec<(&str, Vec<Edit>)>> = BTreeMap::new();
+    for patch in patches {
+        for file in &patch.files {
+            let edits = patch::edits(file, &original(&file.path)?).map_err(|why| format!("{}: {why}", patch.name))?;
+            changes.entry(&file.path).or_default().push((&patch.name, edits));
+        }
+    }
+    let mut planted = BTreeMap::new();
+    let mut crates = BTreeSet::new();
+    for (path, changes) in changes {
+        let text = switch::plant(&original(path)?, &changes).map_err(|why| format!("{why} ({path})"))?;
+        planted.insert(path.to_owned(), text);
+        crates.extend(path.split_once("/src/").map(|(folder, _)| format!("{folder}/src/lib.rs")));
+    }
+    for path in crates {
+        let text = planted.remove(&path).map_or_else(|| original(&path), Ok)?;
+        planted.insert(path, text + &switch::module());
+    }
+    Ok(planted)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::patch::STORE;
+
+    #[test]
+    fn a_scenario_that_there_is_not_is_a_problem() {
+        let root = cargo::root().expect("a checkout");
+        let path = "harness/mutants/patches/control-heartbeat-interval.patch";
+        let text = fs::read_to_string(root.join(path)).expect("a patch");
+        let of = |scenario: &str| {
+            let read = patch::parse("patch-under-test", &format!("Scenario: {scenario}\n{text}"));
+            problems(&root, &[("patch-under-test".to_owned(), read)]).expect("readable sources")
+        };
+        assert_eq!(of("storm"), ["patch-under-test: unknown scenario storm"]);
+        assert_eq!(of(STORE), Vec::<String>::new());
+        assert_eq!(of("storm.toml"), ["patch-under-test: unknown scenario storm.toml"]);
+        assert_eq!(of("workloads/scenarios/blackout.toml"), Vec::<String>::new());
+    }
+
+    #[test]
+    fn a_name_is_seen_however_it_is_joined() {
+        for text in ["see vote-not-persisted", "fn vote_not_persisted()", "a vote not persisted"] {
+            assert!(mentions(text, "vote-not-persisted"), "{text}");
+        }
+        assert!(!mentions("vote persisted", "vote-not-persisted"));
+    }
+
+    #[test]
+    fn every_patch_is_in_order_and_applies() {
+        let root = cargo::root().expect("a checkout");
+        let patches = read_all(&root).expect("the board's folder");
+        assert_eq!(problems(&root, &patches).expect("readable sources"), Vec::<String>::new());
+        assert!(patches.len() >= 10, "at least eight bugs and two controls, not {}", patches.len());
+    }
+}

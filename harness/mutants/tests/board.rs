@@ -1,0 +1,248 @@
+//! Tests the board of mutants from its patches to its exit code, in a workspace of a few lines whose compiler is a
+//! shell script.
+
+#![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
+
+#[path = "../src/sources.rs"]
+mod sources;
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::PathBuf;
+use std::process::Command;
+
+/// Replacement for cargo: makes a script whose trials fail as its bug says. It writes each build to `builds`, and each run
+/// with its bug and budget to `runs`. Code that says "broken" does not compile.
+const CARGO: &str = r##"#!/bin/sh
+root=$(dirname "$0")
+file=cluster/x/src/lib.rs
+echo build >> "$root/builds"
+if line=$(grep -n '"broken"$' $file); then
+    { echo "error: no such thing"; echo " --> $file:${line%%:*}:1"; } >&2
+    exit 101
+fi
+hash=$(COPY=$PWD "$HELPER" --exact tells_the_hash_of_a_copy --nocapture | sed -n 's/.*hash of the copy: //p')
+[ -f "$root/stale" ] && hash=stale
+program="$root/program"
+cat > "$program" <<END
+#!/bin/sh
+root=$root
+hash=$hash
+END
+cat >> "$program" <<'END'
+[ "$1" = build-hash ] && { echo "$hash"; exit; }
+word=$1
+while [ $# -gt 0 ]; do
+    case $1 in
+        --brief) brief=$2 ;;
+        --budget) budget=$2 ;;
+        --out) out=$2 ;;
+    esac
+    shift
+done
+if [ "$word" = shrink ]; then cp "$root/small.toml" "$out"; exit; fi
+echo "${SEATRIAL_BUG:-original} $budget" >> "$root/runs"
+failed= trial=null trials=400 log=7
+[ -f "$root/unsound" ] && failed='"C1"'
+case $SEATRIAL_BUG in
+    says-early) failed='"C1"' trials=3 ;;
+    says-late) failed='"C7"' trials=30 ;;
+    says-other) log=8 ;;
+esac
+[ "$SEATRIAL_BUG" = says-nothing ] || [ -z "$SEATRIAL_BUG" ] || : > "$SEATRIAL_BUG_REACHED"
+[ -n "$failed" ] && trial='"3"' && echo '{}' > "$out/3.json"
+echo "{\"trials\": $trials, \"cpu_s\": 1.5, \"failed\": [$failed], \"trial\": $trial, \"situations\": 9, \"logs\": {\"1\": 5, \"2\": $log}}" > "$brief"
+END
+chmod +x "$program"
+echo "{\"reason\": \"compiler-artifact\", \"target\": {\"name\": \"seatrial\"}, \"executable\": \"$program\"}"
+"##;
+
+/// Prints the hash of a copy, for [`CARGO`].
+#[test]
+fn tells_the_hash_of_a_copy() {
+    let Some(copy) = std::env::var_os("COPY").map(PathBuf::from) else { return };
+    println!("\nhash of the copy: {}", sources::hash(&copy, &sources::list(&copy).unwrap()).unwrap());
+}
+
+/// A shrunk trial with two faults.
+const SMALL: &str = r#"
+format = 1
+seed = 3
+executor_seed = 3
+[config]
+scenario = "store"
+members = 3
+one_more_permille = 0
+client_hosts = 1
+faults_ns = 9
+calm_ns = 1
+rate = 1
+keys = 1
+faults = true
+[[faults]]
+id = 1
+kind = "kill"
+for_ns = 1
+when = { At = 1 }
+what = { Kill = { target = "Leader" } }
+[[faults]]
+id = 2
+kind = "kill"
+for_ns = 1
+when = { At = 3 }
+what = { Kill = { target = "Leader" } }
+"#;
+
+struct Workspace(PathBuf);
+
+impl Workspace {
+    fn new(name: &str) -> Self {
+        let root = std::env::temp_dir().join(format!("seatrial-mutants-{name}-{}", std::process::id()));
+        let workspace = Self(root);
+        workspace.write("harness/seatrial/Cargo.toml", "");
+        workspace.write("cluster/x/src/lib.rs", "pub fn say() -> &'static str {\n    \"sound\"\n}\n");
+        workspace.write("cargo", CARGO);
+        workspace.write("small.toml", SMALL);
+        fs::set_permissions(workspace.0.join("cargo"), fs::Permissions::from_mode(0o755)).unwrap();
+        workspace
+    }
+
+    fn write(&self, path: &str, content: &str) {
+        let path = self.0.join(path);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, content).unwrap();
+    }
+
+    /// Makes a mutant that says something else.
+    fn mutant(&self, said: &str, guarantee: &str) {
+        let patch = format!(
+            "Guarantee: {guarantee}\nSource: a test\nMechanism: it says {said}.\n\n--- a/cluster/x/src/lib.rs\n\
+             +++ b/cluster/x/src/lib.rs\n@@ -2,1 +2,1 @@\n-    \"sound\"\n+    \"{said}\"\n"
+        );
+        self.write(&format!("harness/mutants/patches/says-{said}.patch"), &patch);
+    }
+
+    /// Runs the board. Returns the exit code, the output, and the lines about the builds and runs that it took.
+    fn board(&self, words: &[&str]) -> (Option<i32>, String, Vec<String>) {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_plant"));
+        command.args(words).current_dir(&self.0).env("CARGO", self.0.join("cargo"));
+        // One search at a time gives the runs an order.
+        if !words.contains(&"--jobs") {
+            command.args(["--jobs", "1"]);
+        }
+        let output = command.env("HELPER", std::env::current_exe().unwrap()).output().unwrap();
+        let mut done = Vec::new();
+        for name in ["builds", "runs"] {
+            let path = self.0.join(name);
+            done.extend(fs::read_to_string(&path).unwrap_or_default().lines().map(str::to_owned));
+            let _ = fs::remove_file(path);
+        }
+        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+        (output.status.code(), text(&output.stdout) + &text(&output.stderr), done)
+    }
+}
+
+impl Drop for Workspace {
+    fn drop(&mut self) {
+        let _ = fs::remove_dir_all(&self.0);
+    }
+}
+
+#[test]
+fn all_mutants_cost_one_build_and_are_run_within_their_budget_and_judged() {
+    let workspace = Workspace::new("judged");
+    workspace.mutant("early", "C1, C2");
+    workspace.mutant("late", "C1");
+    workspace.mutant("nothing", "none");
+    let (code, printed, mut done) = workspace.board(&["--json", "--budget", "77", "--shrink", "--jobs", "2"]);
+    done.sort();
+    // Both searches may try the same seed without their bugs at once.
+    done.dedup();
+    assert_eq!(code, Some(0), "{printed}");
+    assert_eq!(done, ["build", "original ", "says-early 77", "says-late 77", "says-nothing 77"]);
+    let all: serde_json::Value = serde_json::Deserializer::from_str(&printed).into_iter().next().unwrap().unwrap();
+    let facts: Vec<String> = ["found", "easy", "reached", "trials", "cpu_s", "shrunk_to"]
+        .iter()
+        .map(|key| {
+            all["rows"].as_array().unwrap().iter().map(|row| row[*key].to_string()).collect::<Vec<_>>().join(" ")
+        })
+        .collect();
+    let expected = [
+        "\"expected\" \"otherwise\" \"no\"",
+        "true false false",
+        "true true false",
+        "3 30 400",
+        "1.5 1.5 1.5",
+        "2 2 null",
+    ];
+    assert_eq!(facts, expected);
+    assert_eq!((&all["good"], &all["score"]["found"], &all["score"]["flagged"]), (&true.into(), &2.into(), &0.into()));
+    let source = fs::read_to_string(workspace.0.join("cluster/x/src/lib.rs")).unwrap();
+    assert!(source.contains("sound") && !source.contains("early"), "the checkout has no bug: {source}");
+    let log = fs::read_to_string(workspace.0.join("target/mutants/board.log")).unwrap();
+    assert!(log.contains("/3 says-late: found by C7, not as expected (30 trials, 1.5 CPU s)\n"), "{log}");
+}
+
+#[test]
+fn a_board_goes_on_where_it_was_as_long_as_nothing_has_changed() {
+    let workspace = Workspace::new("resumed");
+    workspace.mutant("early", "C1");
+    workspace.mutant("late", "C1");
+    // The board looks as if it had been stopped after the first mutant.
+    assert_eq!(workspace.board(&["says-early"]).2, ["build", "says-early 1200", "original "]);
+    let (code, printed, done) = workspace.board(&["--resume"]);
+    assert_eq!(
+        (code, done),
+        (Some(0), vec!["build".to_owned(), "says-late 40".to_owned(), "original ".to_owned()]),
+        "{printed}"
+    );
+    assert!(printed.contains("2 of 2 mutants found (1 only by an unexpected guarantee, 1 easily)"), "{printed}");
+    assert_eq!(workspace.board(&["--resume"]).2, Vec::<String>::new());
+    workspace.mutant("early", "C2");
+    assert_eq!(workspace.board(&["--resume"]).2, ["build", "says-early 40", "original "], "the patch is another one");
+    workspace.write("cluster/x/src/more.rs", "");
+    assert_eq!(workspace.board(&["--resume"]).2.len(), 4, "the sources are others");
+    assert_eq!(workspace.board(&["says-late"]).2.len(), 3, "without --resume everything is run again");
+}
+
+#[test]
+fn a_bug_that_no_trial_finds_says_whether_it_was_reached_and_what_it_changed() {
+    let workspace = Workspace::new("missed");
+    for said in ["idle", "nothing", "other"] {
+        workspace.mutant(said, "C1");
+    }
+    let (code, printed, done) = workspace.board(&[]);
+    assert_eq!(code, Some(10), "{printed}");
+    // Both that were reached are compared with the same trials.
+    assert_eq!(done, ["build", "says-idle 40", "original ", "original ", "says-nothing 40", "says-other 40"]);
+    for expected in ["reached without any effect", "never reached", "changed the trials of seeds [2]"] {
+        assert!(printed.contains(&format!("NOT FOUND, {expected}")), "{expected}: {printed}");
+    }
+}
+
+#[test]
+fn a_seed_that_also_fails_without_the_bug_finds_nothing() {
+    let workspace = Workspace::new("unsound");
+    workspace.mutant("early", "C1");
+    workspace.write("unsound", "");
+    let (code, printed, _) = workspace.board(&[]);
+    assert_eq!(code, Some(10), "{printed}");
+    assert!(printed.contains("seed 3 of store fails without any mutant (C1)"), "{printed}");
+}
+
+#[test]
+fn what_does_not_compile_is_left_out_and_a_stale_program_is_not_run() {
+    let workspace = Workspace::new("broken");
+    workspace.mutant("broken", "C1");
+    workspace.mutant("early", "C1");
+    let (code, printed, done) = workspace.board(&[]);
+    assert_eq!(code, Some(10), "{printed}");
+    assert!(printed.contains("no such thing") && printed.contains("1 of 2 mutants found"), "{printed}");
+    assert_eq!(done, ["build", "build", "says-early 40", "original "]);
+    workspace.write("stale", "");
+    let (code, printed, done) = workspace.board(&["says-early"]);
+    assert_eq!((code, done.len()), (Some(1), 2), "{printed}");
+    assert!(printed.contains("not running it"), "{printed}");
+    workspace.write("cluster/x/src/lib.rs", "pub fn say() {}\n");
+    assert_eq!(workspace.board(&["says-early"]).0, Some(1), "a patch that does not apply");
+}
