@@ -1,5 +1,7 @@
 //! Chooses the habits of a trial. Each trial has a random subset of them, so that one does not hide another, unless its
 //! scenario names them. A [`Theme`] makes some likely and the others rare.
+//!
+//! An idle cluster has no busy habits, so that no unrelated change wakes a component that has overlooked some work.
 
 use crate::random::stream;
 use crate::themes::Theme;

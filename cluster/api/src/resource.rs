@@ -6,6 +6,8 @@
 //!
 //! To add a kind that our code reads, add its type to [`with_every_kind`](crate::with_every_kind); its rules go into
 //! `kinds`. Any other needs only rows in `facts/rules.tsv`, and its objects stay plain JSON.
+//!
+//! [`Kinds`] is immutable and replaced as a whole, so a request or a set of informers sees one consistent state of it.
 
 use crate::kinds::{rules, versions};
 use k8s_openapi::{Metadata, Resource as _};

@@ -2,6 +2,9 @@
 //!
 //! A [`Catalog`] is immutable, and a request keeps the one with which it began. It is brought up to date from a tree when
 //! somebody needs it, so it is never older than what the server has read.
+//!
+//! A write's transaction compares the revisions of its kind's definition and of all admission configurations, so a
+//! server that lags stores nothing under old rules.
 
 use crate::aggregation::ApiService;
 use crate::answer::list::objects;

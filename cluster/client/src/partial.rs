@@ -1,4 +1,6 @@
 //! Objects of which only the metadata is known: those of kinds without a type.
+//!
+//! Garbage collection and the deletion of namespaces need no more than that.
 
 use api::ObjectMeta;
 use api::k8s_openapi::{ClusterResourceScope, Metadata, Resource};

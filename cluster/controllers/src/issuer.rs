@@ -1,4 +1,6 @@
 //! What only servers have and controllers need to issue identities: keys, and the answer to who may ask.
+//!
+//! Without an issuer in their configuration, as in trials, controllers sign and approve nothing.
 
 use api::certificates::v1::CertificateSigningRequestSpec;
 use api::core::v1::ServiceAccount;

@@ -4,6 +4,8 @@
 //! Traffic within the cluster keeps its source address. What leaves it is masqueraded by whoever sets up the routes
 //! between the nodes, with one rule for all pods. The plug-in's own rules, two for each pod, triple the time that it
 //! takes: 100 ms instead of 37 ms to connect a pod. So it adds them only if the cluster's ranges are unknown.
+//!
+//! There is no bridge, because packets between pods on a bridge can bypass the firewall's rules.
 
 use linux::network::Range;
 use std::fmt::Write;

@@ -9,8 +9,8 @@
 //! | [`LEAD`] | a process starts or stops believing that it holds a Lease | [`elected`], [`unelected`] |
 //! | [`LEAD`] | a member was asked to compact old history, or has done so | [`compacts`], [`compacted`] |
 //! | [`EFFECT`] | a controller, scheduler, agent or proxy is about to act, or has acted | [`effect`] |
-//! | [`CONTAINER`] | a container started, was adopted by a new process, was signalled or exited |
-//! [`container_started`], [`container_adopted`], [`container_signalled`], [`container_exited`] |
+//! | [`CONTAINER`] | a container started, or a new process adopted it | [`container_started`], [`container_adopted`] |
+//! | [`CONTAINER`] | a container was signalled or exited | [`container_signalled`], [`container_exited`] |
 //! | [`CONTAINER`] | the result of a container's probe changed | [`probed`] |
 //!
 //! On a real machine nothing subscribes to these targets by default, and an event without a subscriber costs one load.
@@ -18,7 +18,6 @@
 //!
 //! **Invariant:** the text of a mark is a literal, so that a scan of the source can list the marks that no trial ever
 //! reached (`harness/seatrial/build.rs`).
-//! (`harness/seatrial/build.rs`).
 
 /// Target of [`sometimes!`].
 pub const MARK: &str = "mark";

@@ -1,4 +1,7 @@
 //! The tables of a node: the sum of what each Service contributes.
+//!
+//! The maps are persistent: versions share what did not change, which matters when a thousand nodes run in one process.
+//! For the same reason, the names of pods' addresses are a rule of the resolver and not entries.
 
 use crate::rules::{self, Element};
 use crate::service;

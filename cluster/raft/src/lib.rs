@@ -20,6 +20,9 @@
 //! - always report the result of sending a [`Body::Snapshot`] with [`Raft::report_snapshot`], or the follower receives
 //!   nothing more.
 //!
+//! Because it is pure, its properties can be tested alone, and it brings no runtime or random number generator into the
+//! simulator. A leader sends appends while its own sync is in progress, and counts itself once its log is durable.
+//!
 //! **Invariant:** there is at most one leader per term; logs that agree at an index agree before it; a committed entry
 //! is in the log of every later leader; all members commit the same entries; a leader only appends; a read's index
 //! covers every write acknowledged before the read was requested; durable data survives restarts; once faults end,

@@ -9,6 +9,9 @@
 //! Everything is in the data directory, so the process may end in any way and continue where it was: pods keep their
 //! UIDs, and hollow containers seem to have continued to run.
 //!
+//! The lock on the data directory proves that no other server exists. So the roles start in order without retries, and
+//! take their Leases in a new epoch without waiting for a predecessor.
+//!
 //! **Invariant:** only the API server listens, and hollow nodes and their pods on loopback; nobody is served without a
 //! token or a certificate (`nothing_is_open_wider_than_it_must_be` in tests/up.rs).
 

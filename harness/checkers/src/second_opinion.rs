@@ -9,6 +9,8 @@
 //!
 //! The search can take exponential time. So there are few windows, they are small, and a window with too many states
 //! stays undecided.
+//!
+//! The crate porcupine-rs is not used, because it gives up by wall time and depends on a benchmark library.
 
 use crate::History;
 use crate::findings::Findings;

@@ -2,6 +2,8 @@
 //!
 //! The operator's tasks are plain tokio tasks that belong to no simulated host. So its client only puts requests into a
 //! channel, and a task of the host's process sends them over the network.
+//!
+//! Strikes are aimed by these counts and not by time, so that a plan of strikes is plain data and repeats.
 
 use crate::strikes::Strike;
 use crate::wire;

@@ -2,8 +2,7 @@
 //! of components.
 //!
 //! ```text
-//! per server, every SAMPLE_NS:    /debug/history/N -> Applied, once per revision, from the first server to show it;
-//! State
+//! per server, every SAMPLE_NS:    /debug/history/N -> State; Applied, once per revision, from the first server with it
 //!             every QUEUES_EVERY: /debug/view      -> the longest queues
 //! at the end:                     /debug/caches    -> the cached objects of each component that leads
 //! ```

@@ -10,6 +10,10 @@
 //! effects as the processes logged them. Hollow containers exist only in the agents' memory, so their events come from
 //! the agents' logs, too. Those of real containers come from each node's containerd: see [`crate::witness`].
 //! [`NOT_JUDGED`] lists the guarantees that such a record cannot be checked for.
+//!
+//! These trials have no power loss, so unsynced data is never lost, and they move no clock. A busy machine delays
+//! actions and observations, so checkers widen short bounds by the longest delay of the trial's own samples
+//! (`Record::slack_ns`).
 
 use crate::containerd::{self, Containerd};
 use crate::field::{Field, Observed};

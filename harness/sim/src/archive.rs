@@ -4,6 +4,8 @@
 //! ```text
 //! push -> open -- a million bytes --> postcard, LZ4 -> packs          after the simulation: all -> Vec<T>
 //! ```
+//!
+//! Most of a trial's memory is JSON, because each revision is in every member, on every disk and in the record.
 
 use record::{ClusterEvent, Observation, Record, Value, WatchEvent};
 use serde::Serialize;

@@ -1,4 +1,6 @@
 //! The tasks of a simulated process that run a component.
+//!
+//! Faults select tasks by name, so a single component can hang, lag or crash without any support in product code.
 
 use crate::effects::ComponentTrouble;
 use faults::{Component, Informer};

@@ -4,6 +4,8 @@
 //! such as wall time, threads or memory addresses. Data that is too long for a line, such as the keys that a read
 //! returned, appears as a hash.
 //!
+//! The hash has a checkpoint for each simulated second, which shows when two runs began to differ.
+//!
 //! **Invariant:** the hash is that of the text, whether or not the text is kept (`hash_and_text_belong_together`).
 
 use faults::Ns;

@@ -1,4 +1,7 @@
 //! Sets up the simulated world of a trial, runs it, and collects the results.
+//!
+//! A rolling upgrade needs only one build: members begin as if they read only the first format, and each is killed and
+//! restarted with the newest.
 
 use crate::archive::Archives;
 use crate::component;

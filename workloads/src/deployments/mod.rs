@@ -11,6 +11,9 @@
 //!
 //! An app is a Deployment with its Service and maybe a disruption budget. Each app belongs to one user, so the user's
 //! last requests define its desired state. Operators handle all pods and nodes.
+//!
+//! Users leave every third app alone, because slow reactions, such as eviction from a lost node, show only on objects
+//! that nobody changes meanwhile.
 
 mod access;
 mod ask;

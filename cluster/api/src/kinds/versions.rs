@@ -5,6 +5,8 @@
 //!        ◀── as served ◀─to_served─── as stored ◀──
 //! ```
 //!
+//! Only the decoding of requests and the encoding of responses know these versions.
+//!
 //! **Invariant:** what a client writes in a version is what it reads in that version (`nothing_is_lost_on_the_way`).
 
 use crate::resource::{Resource, Source};

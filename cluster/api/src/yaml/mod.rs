@@ -7,6 +7,8 @@
 //! So `yes`, `on` and `y` are true, `0777` is octal and a timestamp is text, unlike in later versions of YAML. If there
 //! are several documents, only the first one counts.
 //!
+//! A request body is converted to JSON first and a response to YAML last, so no code in between handles YAML.
+//!
 //! **Invariant:** a document that was written is read as the same value (`what_is_written_is_read_again`), and no
 //! document takes more memory than JSON with the same limits (`aliases_multiply_nothing_without_end`).
 //!

@@ -1,6 +1,10 @@
 //! Admission: defaults that the cluster adds to objects, and objects that it refuses although they are valid in
 //! themselves.
 //!
+//! Mutating admission runs before defaulting and validation. Validating admission runs after them, on the object as it
+//! will be stored. Whatever a decision depends on, such as a quota's usage, is compared or updated in the object's own
+//! transaction.
+//!
 //! **Invariant:** nothing is created in a namespace that is being deleted: a create compares the namespace's revision
 //! in its own transaction (`nothing_is_created_in_a_namespace_that_is_being_deleted`).
 

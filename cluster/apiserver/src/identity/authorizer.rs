@@ -6,6 +6,10 @@
 //!
 //! A decision first takes in what has changed in the local tree, so it is never older than what the server would read.
 //!
+//! A denied request is authorized again on a current tree, so a new permission counts at once on every server. An
+//! allowed one needs a tree that was current recently (see `freshness.rs`), so a revoked permission ends within
+//! seconds, even in a partition.
+//!
 //! **Invariant:** what follows from single changes is what follows from reading everything anew
 //! (`changes_lead_to_what_a_new_server_reads`).
 

@@ -1,5 +1,8 @@
 //! Reviews: questions about a user's identity and rights. Most clients ask about themselves. Nodes and components ask
 //! about others, whose requests they have to answer.
+//!
+//! Reviews are in the table of resources, so that discovery and OpenAPI show them, but are never stored. The authorizer
+//! that decides on requests also answers reviews, so the two always agree.
 
 use crate::core::{Core, Refusal};
 use crate::identity::auth::{Attributes, User, UserRules};

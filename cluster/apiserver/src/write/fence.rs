@@ -7,6 +7,8 @@
 //! A create has no version to compare. If it arrives after its repetition has succeeded and that object was deleted, it
 //! creates the object again. So controllers also send `Seaworthy-Round: R`, and raise R when a create has an unknown outcome.
 //! Each write records its round, and a create of an earlier round is refused.
+//!
+//! Only a user who may update the Lease can send its fence.
 
 use crate::core::Core;
 use crate::identity::auth::{Attributes, User};

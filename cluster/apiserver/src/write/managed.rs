@@ -1,4 +1,7 @@
 //! Managed fields: the writer of a request as the crate `apply` sees it, and what a write does to the owners of fields.
+//!
+//! Managed fields are stored beside the object in a packed form, which a write updates by comparing the old and new
+//! JSON. They are expanded only for clients that want them; the cluster's own components do not.
 
 use crate::model;
 use crate::request::body::Expected;

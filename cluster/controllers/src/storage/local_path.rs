@@ -1,4 +1,6 @@
 //! The built-in provisioner. A volume is a directory that its node creates at the first mount; see [`api::volume::local_path`].
+//!
+//! A node deletes data only when an annotation of its Node asks for it, never because an object is missing.
 
 use super::{PROVISIONED_BY, volumes};
 use crate::fields::{annotate, patch_metadata};

@@ -12,6 +12,8 @@
 //! containerd runs as a separate process, so containers keep running however the agent ends. Each container has its own
 //! parent process, so containerd can be restarted too.
 //!
+//! The machine's own containerd service is not used, because it may have the wrong cgroup driver, or CRI turned off.
+//!
 //! **Invariant:** no other runtime of the machine sees the containers of a node, and the node's agent sees none of
 //! theirs (`nodes_on_one_machine_do_not_see_each_other` in tests/containerd.rs).
 

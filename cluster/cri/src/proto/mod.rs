@@ -3,6 +3,8 @@
 //! prost encodes a bare number or string like a message with that value in field 1. This is used for optional numbers,
 //! and for requests and answers that consist only of an id.
 //!
+//! The messages are not generated, because the crates that contain them need `protoc` to build.
+//!
 //! Source: the definition of `runtime.v1` in the Kubernetes project's cri-api. Names and numbers are the interface's.
 
 mod container;

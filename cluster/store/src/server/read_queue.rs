@@ -10,6 +10,9 @@
 //! Only one round is in progress at a time. All reads that arrive meanwhile share the next one, so the cost of a round
 //! does not grow with the number of reads.
 //!
+//! Every round asks a majority (read-index). Reads under a leader's lease would save that, but depend on correct
+//! clocks.
+//!
 //! **Invariant:** a read is served only after a round that began after the read arrived, and only from a state that
 //! contains the round's index (test `a_read_never_joins_a_round_that_began_before_it`).
 

@@ -4,6 +4,9 @@
 //! record -> Case -> reduce: smaller cases, one after the other -> workers: each under several orders of ready tasks
 //!                     ^------ the same guarantee fails: it is the best so far, and on disk at once ------v
 //! ```
+//!
+//! Shrinking edits the trial and keeps the seed. Random streams have names, so leaving something out changes nothing
+//! else but the order of ready tasks.
 
 mod reduce;
 

@@ -7,6 +7,8 @@
 //!
 //! Upstream's authenticator `oidc` with its flags. Requests never wait for the provider, except once for a new key.
 //!
+//! While the provider is unreachable, the keys that it last published stay valid.
+//!
 //! **Limits:** one provider; no distributed claims, no CEL expressions.
 
 mod claims;

@@ -10,6 +10,8 @@
 //! ```
 //!
 //! The loop runs only on nodes with a kernel, real or simulated: others have nothing that could run out.
+//!
+//! Whatever concerns a pod goes through the agent's loop and the pod's record, so that an eviction survives a restart.
 
 mod groups;
 mod images;
