@@ -1,8 +1,8 @@
 //! Sets `SEAWORTHY_BUILD` to the commit that the program is built from, if it is known.
 //!
 //! The variable is read by `option_env!` and holds `COMMIT DATE`. The date is the commit's, so that building a commit
-//! again gives the same program. To build from an archive, set the variable yourself. It stays unset without git,
-//! without a repository, and in the simulator build, because trials must not depend on it.
+//! again gives the same program. To build from an archive, set the variable yourself. It stays unset without git or
+//! without a repository. Only the program reads it, and not the library, because trials must not depend on it.
 
 use std::env;
 use std::path::Path;
@@ -11,9 +11,7 @@ use std::process::Command;
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");
     println!("cargo::rerun-if-env-changed=SEAWORTHY_BUILD");
-    let simulated = env::var_os("CARGO_CFG_MADSIM").is_some();
-    if !simulated
-        && env::var_os("SEAWORTHY_BUILD").is_none()
+    if env::var_os("SEAWORTHY_BUILD").is_none()
         && let Some(build) = of_repository()
     {
         println!("cargo::rustc-env=SEAWORTHY_BUILD={build}");

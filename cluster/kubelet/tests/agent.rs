@@ -1,5 +1,4 @@
 //! Tests of the node agent with the hollow runtime, on a simulated host, against an API server in memory.
-#![cfg(madsim)]
 #![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
 
 mod common;
@@ -15,9 +14,9 @@ use api::core::v1::{
 };
 use common::{Scene, first, is_ready, ms, phase_of, s, web, web_probed, with_node};
 use kubelet::hollow::{Fault, RuntimeTrouble};
-use rt::sim::{DiskFaults, TaskFault};
 use rt::time::sleep;
 use serde_json::json;
+use simulator::{DiskFaults, TaskFault};
 use std::future::Future;
 use std::sync::{Arc, Mutex};
 

@@ -1,12 +1,11 @@
 //! Tests of the hollow runtime alone, on a simulated host with a faulty disk.
-#![cfg(madsim)]
 #![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
 
 use kubelet::hollow::{Fault, HollowFaults, Target};
 use kubelet::runtime::{ContainerConfig, ContainerState, PodId, SandboxConfig};
 use kubelet::{ContainerRuntime, Hollow, HollowConfig, StandardPrograms};
-use rt::sim::{self, Config, DiskFaults};
 use rt::time::sleep;
+use simulator::{Config, DiskFaults};
 use std::future::pending;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
@@ -74,7 +73,7 @@ fn on_a_host<F>(test: impl FnOnce(Hollow, HollowFaults, SetDisk) -> F + Send + '
 where
     F: Future<Output = ()> + Send + 'static,
 {
-    let done = sim::run(Config::default(), |world| async move {
+    let done = simulator::run(Config::default(), |world| async move {
         let address = IpAddr::V4(Ipv4Addr::new(10, 0, 0, 2));
         let host = world.add_host("n1", address);
         world.start(host, || Box::pin(pending()));

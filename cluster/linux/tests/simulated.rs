@@ -84,11 +84,10 @@ fn processes_outlive_the_agent_that_started_them() {
     });
 }
 
-#[cfg(madsim)]
 #[test]
 fn a_reboot_empties_the_kernel_and_a_kill_does_not() {
     use std::future::pending;
-    let seen = rt::sim::run(rt::sim::Config::default(), |world| async move {
+    let seen = simulator::run(simulator::Config::default(), |world| async move {
         let host = world.add_host("a", "10.0.0.1".parse().unwrap());
         world.start(host, || Box::pin(pending()));
         let kernel = Kernel::new(Config::default());

@@ -1,33 +1,26 @@
-//! The swappable layer: network, time, tasks, randomness, disk and files, real and simulated.
+//! The swappable layer: network, time, tasks, randomness, disk and files.
 //!
-//! All code of the product that touches anything outside its own memory does so through this crate, whose API is shaped
-//! like tokio's. There are two builds. The production build contains only the real backend: tokio, real sockets, clocks
-//! and disks. The simulator build (`--cfg madsim`) contains all backends, and the task that makes a call determines
-//! which one serves it:
+//! Product code reaches everything outside its own memory through this crate, whose API is shaped like tokio's. The
+//! modules are a facade over a [`backend`], so the production program and the testbed link the same compiled product:
 //!
 //! ```text
-//! task of a simulated process -- NodeContext is set --> A: madsim's executor and timers, our network, clocks, disk
-//!                                                   `-> B: tokio under turmoil, its network, our clocks and disk
-//! any other thread             -- no NodeContext     --> real: tokio and the operating system
+//! product ─▶ task, time, random, net, tls, disk, fs ─▶ dyn Backend ─┬─ real: tokio and the operating system
+//!                                                                   └─ harness/simulator, in the testbed only
 //! ```
 //!
-//! [`sim`] is the control handle of the simulators: hosts, processes, links, clocks, power. [`sim::Config`] selects the
-//! simulator.
+//! The backend is selected for a thread and not for the whole program, so that one test program can have real and
+//! simulated tests, and `cargo trial real` can drive real processes.
 //!
 //! **Invariant:** under cluster/ no other crate names tokio's runtime, net, time or fs, `std::time` (but for
-//! `Duration`), `std::thread`, `std::fs`, a random number generator, or `cfg(madsim)` (harness/xtask's layering test).
+//! `Duration`), `std::thread`, `std::fs` or a random number generator (`only_rt_touches_the_machine` in harness/xtask).
 
-#[cfg(madsim)]
-mod context;
+pub mod backend;
 pub mod disk;
 pub mod fs;
 pub mod http;
-#[cfg(madsim)]
-mod lies;
 pub mod net;
 pub mod random;
-#[cfg(madsim)]
-pub mod sim;
+mod real;
 pub mod task;
 pub mod time;
 pub mod tls;
@@ -86,14 +79,7 @@ pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 /// Returns the id of this host's current boot: the same for every process until the host reboots or loses power. If the
 /// system cannot tell, each call returns a new id, as after a reboot.
 pub fn boot_id() -> String {
-    #[cfg(madsim)]
-    if let Some(id) = context::with(|node| node.world.boot_id(node.host)) {
-        return id;
-    }
-    match std::fs::read_to_string("/proc/sys/kernel/random/boot_id") {
-        Ok(id) => id.trim().to_owned(),
-        Err(_) => format!("unknown-{:016x}", random::stream("boot").next_u64()),
-    }
+    backend::current().boot_id()
 }
 
 #[cfg(test)]

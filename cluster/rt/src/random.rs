@@ -9,6 +9,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use crate::backend;
 use rand_xoshiro::Xoshiro256PlusPlus;
 use rand_xoshiro::rand_core::{Rng, SeedableRng};
 
@@ -18,25 +19,15 @@ use rand_xoshiro::rand_core::{Rng, SeedableRng};
 /// `name`, and the number of earlier requests of this process for `name`. Two streams of the same name therefore
 /// differ. On a real machine the operating system seeds it, whatever the name.
 pub fn stream(name: &str) -> Random {
-    #[cfg(madsim)]
-    if let Some(random) = crate::context::with(|node| node.random(name)) {
-        return random;
-    }
-    let _ = name;
-    Random::from_entropy()
+    backend::current().random(name)
 }
 
 /// Returns unpredictable bytes for keys and tokens. On a real machine they come from the operating system. In the
 /// simulator, where nobody tries to guess them, they come from the stream `name`.
 pub fn secret<const N: usize>(name: &str) -> [u8; N] {
-    #[cfg(madsim)]
-    if let Some(mut random) = crate::context::with(|node| node.random(name)) {
-        let mut bytes = [0; N];
-        random.fill(&mut bytes);
-        return bytes;
-    }
-    let _ = name;
-    entropy()
+    let mut bytes = [0; N];
+    backend::current().secret(name, &mut bytes);
+    bytes
 }
 
 /// A stream of random numbers: xoshiro256++, portable and repeatable, unfit for secrets.
@@ -49,9 +40,9 @@ impl Random {
         Random(Xoshiro256PlusPlus::seed_from_u64(seed))
     }
 
-    /// Creates a stream that the operating system seeds.
-    fn from_entropy() -> Random {
-        Random(Xoshiro256PlusPlus::from_seed(entropy()))
+    /// Creates a stream whose whole state is `entropy`.
+    pub(crate) fn from_entropy(entropy: [u8; 32]) -> Random {
+        Random(Xoshiro256PlusPlus::from_seed(entropy))
     }
 
     /// Returns a number from the whole range of `u64`.
@@ -101,45 +92,6 @@ impl Random {
     }
 }
 
-/// Returns random bytes from the operating system.
-fn entropy<const N: usize>() -> [u8; N] {
-    let mut bytes = [0; N];
-    let mut filled = 0;
-    while filled < bytes.len() {
-        let flags = rustix::rand::GetRandomFlags::empty();
-        match rustix::rand::getrandom(&mut bytes[filled..], flags) {
-            Ok(n) => filled += n,
-            Err(rustix::io::Errno::INTR) => {}
-            Err(error) => panic!("the operating system has no randomness: {error}"),
-        }
-    }
-    bytes
-}
-
-/// Returns the seed of the stream that `parts` name, for the trial's seed. The hash covers the boundaries between
-/// parts, so that ("ab", "c") and ("a", "bc") differ.
-#[cfg(madsim)]
-pub(crate) fn seed_of(seed: u64, parts: &[&[u8]]) -> u64 {
-    // FNV-1a, then the finisher of splitmix64, so that similar names give very different seeds.
-    const PRIME: u64 = 0x0000_0100_0000_01b3;
-    let mut hash = 0xcbf2_9ce4_8422_2325_u64;
-    let mut eat = |byte: u8| hash = (hash ^ u64::from(byte)).wrapping_mul(PRIME);
-    for byte in seed.to_le_bytes() {
-        eat(byte);
-    }
-    for part in parts {
-        for byte in (part.len() as u64).to_le_bytes() {
-            eat(byte);
-        }
-        for &byte in *part {
-            eat(byte);
-        }
-    }
-    hash = (hash ^ (hash >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    hash = (hash ^ (hash >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    hash ^ (hash >> 31)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -183,14 +135,5 @@ mod tests {
     fn the_system_seeds_differently_each_time() {
         assert_ne!(stream("a").next_u64(), stream("a").next_u64());
         assert_ne!(secret::<16>("a"), secret::<16>("a"));
-    }
-
-    #[cfg(madsim)]
-    #[test]
-    fn names_and_seeds_give_streams_of_their_own() {
-        let seeds =
-            [seed_of(1, &[b"ab", b"c"]), seed_of(1, &[b"a", b"bc"]), seed_of(1, &[b"abc"]), seed_of(2, &[b"abc"])];
-        let distinct: std::collections::BTreeSet<_> = seeds.iter().collect();
-        assert_eq!(distinct.len(), seeds.len());
     }
 }

@@ -5,12 +5,13 @@
 //! [`supervise`] is for tasks without which a process would be of no use: it replaces those that panicked.
 
 use std::fmt;
-use std::future::Future;
-use std::pin::Pin;
-use std::sync::Arc;
+use std::future::{Future, poll_fn};
+use std::marker::PhantomData;
+use std::pin::{Pin, pin};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use crate::backend::{self, Output, Supervision};
 use crate::time::sleep;
 
 /// A boxed future of any kind, for methods of `dyn` traits and for fields. Public functions return it, too, so that
@@ -25,19 +26,15 @@ where
     F: Future + Send + 'static,
     F::Output: Send + 'static,
 {
-    #[cfg(madsim)]
-    if let Some(node) = crate::context::current() {
-        return node.spawn(name, future);
-    }
-    let _ = name;
-    JoinHandle(Join::Real(tokio::spawn(future)))
+    spawn_boxed(name, None, Box::pin(future))
 }
 
-/// What tells a supervised task from others.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Supervision {
-    #[cfg_attr(not(madsim), expect(dead_code, reason = "only simulated faults select tasks by it"))]
-    pub(crate) subject: Option<Arc<str>>,
+fn spawn_boxed<T: Send + 'static>(
+    name: &'static str,
+    supervision: Option<Supervision>,
+    future: BoxFuture<'static, T>,
+) -> JoinHandle<T> {
+    JoinHandle::spawned_by(future, |future| backend::current().spawn(name, supervision, future))
 }
 
 /// Pause before a task that panicked is replaced.
@@ -46,108 +43,70 @@ const RESTART_PAUSE: Duration = Duration::from_secs(1);
 /// Runs the future that `make` returns as a task called `name`. If it panics, a new one takes its place a second later,
 /// as often as necessary, so that no fault of one component outlasts the data that caused it. Ends when a future
 /// completes, or when the handle is dropped.
-pub fn supervise<F>(name: &'static str, make: impl FnMut() -> F + Send + 'static) -> AbortOnDrop<()>
+pub fn supervise<F>(name: &'static str, mut make: impl FnMut() -> F + Send + 'static) -> AbortOnDrop<()>
 where
     F: Future<Output = ()> + Send + 'static,
 {
-    supervised(name, Supervision::default(), make)
+    supervised(name, Supervision::default(), Box::new(move || Box::pin(make())))
 }
 
 /// Does the same as [`supervise`] for one of several tasks that share a name. `subject` says what this one works on.
-pub fn supervise_one<F>(name: &'static str, subject: &str, make: impl FnMut() -> F + Send + 'static) -> AbortOnDrop<()>
-where
-    F: Future<Output = ()> + Send + 'static,
-{
-    supervised(name, Supervision { subject: Some(subject.into()) }, make)
-}
-
-fn supervised<F>(
+pub fn supervise_one<F>(
     name: &'static str,
-    supervision: Supervision,
+    subject: &str,
     mut make: impl FnMut() -> F + Send + 'static,
 ) -> AbortOnDrop<()>
 where
     F: Future<Output = ()> + Send + 'static,
 {
-    let mut task = spawn_as(name, supervision.clone(), make()).abort_on_drop();
+    supervised(name, Supervision { subject: Some(subject.into()) }, Box::new(move || Box::pin(make())))
+}
+
+fn supervised(
+    name: &'static str,
+    supervision: Supervision,
+    mut make: Box<dyn FnMut() -> BoxFuture<'static, ()> + Send>,
+) -> AbortOnDrop<()> {
+    let mut task = spawn_boxed(name, Some(supervision.clone()), make()).abort_on_drop();
     let supervisor = async move {
         // Aborted only together with the process.
         while (&mut task).await.is_err_and(JoinError::is_panic) {
             tracing::error!(task = name, "a component panicked and is started again");
             sleep(RESTART_PAUSE).await;
-            task = spawn_as(name, supervision.clone(), make()).abort_on_drop();
+            task = spawn_boxed(name, Some(supervision.clone()), make()).abort_on_drop();
         }
     };
     spawn("supervisor", supervisor).abort_on_drop()
 }
 
-fn spawn_as<F>(name: &'static str, supervision: Supervision, future: F) -> JoinHandle<F::Output>
-where
-    F: Future + Send + 'static,
-    F::Output: Send + 'static,
-{
-    #[cfg(madsim)]
-    if let Some(node) = crate::context::current() {
-        return node.spawn_as(name, Some(supervision), future);
-    }
-    let _ = supervision;
-    spawn(name, future)
-}
-
 /// Handle that awaits the end of a task. Dropping it detaches the task, which runs on.
-pub struct JoinHandle<T>(Join<T>);
-
-enum Join<T> {
-    Real(tokio::task::JoinHandle<T>),
-    #[cfg(madsim)]
-    Sim(madsim::task::JoinHandle<Option<T>>),
-    #[cfg(madsim)]
-    Turmoil(tokio::task::JoinHandle<Option<T>>),
-    /// Handle of a task that was spawned in a process that had already ended.
-    #[cfg(madsim)]
-    Gone,
+pub struct JoinHandle<T> {
+    task: Box<dyn backend::Task>,
+    output: PhantomData<fn() -> T>,
 }
 
 impl<T> JoinHandle<T> {
-    #[cfg(madsim)]
-    pub(crate) fn sim(handle: madsim::task::JoinHandle<Option<T>>) -> Self {
-        JoinHandle(Join::Sim(handle))
-    }
-
-    #[cfg(madsim)]
-    pub(crate) fn turmoil(handle: tokio::task::JoinHandle<Option<T>>) -> Self {
-        JoinHandle(Join::Turmoil(handle))
-    }
-
-    #[cfg(madsim)]
-    pub(crate) fn gone() -> Self {
-        JoinHandle(Join::Gone)
+    /// Erases the output of `future` and passes it to `spawn`, a backend's. An executor is so compiled once, and not for
+    /// each kind of task.
+    pub fn spawned_by(
+        mut future: BoxFuture<'static, T>,
+        spawn: impl FnOnce(BoxFuture<'static, Output>) -> Box<dyn backend::Task>,
+    ) -> Self
+    where
+        T: Send + 'static,
+    {
+        let erased = poll_fn(move |cx| future.as_mut().poll(cx).map(|output| Box::new(output) as Output));
+        JoinHandle { task: spawn(Box::pin(erased)), output: PhantomData }
     }
 
     /// Aborts the task: it is dropped soon, at its next await point. Has no effect on a task that has ended.
     pub fn abort(&self) {
-        match &self.0 {
-            Join::Real(handle) => handle.abort(),
-            #[cfg(madsim)]
-            Join::Sim(handle) => handle.abort(),
-            #[cfg(madsim)]
-            Join::Turmoil(handle) => handle.abort(),
-            #[cfg(madsim)]
-            Join::Gone => {}
-        }
+        self.task.abort();
     }
 
     /// Returns whether the task has ended, for whatever reason.
     pub fn is_finished(&self) -> bool {
-        match &self.0 {
-            Join::Real(handle) => handle.is_finished(),
-            #[cfg(madsim)]
-            Join::Sim(handle) => handle.is_finished(),
-            #[cfg(madsim)]
-            Join::Turmoil(handle) => handle.is_finished(),
-            #[cfg(madsim)]
-            Join::Gone => true,
-        }
+        self.task.is_finished()
     }
 
     /// Converts this handle into one that aborts the task when it is dropped.
@@ -156,27 +115,16 @@ impl<T> JoinHandle<T> {
     }
 }
 
-impl<T> Future for JoinHandle<T> {
+impl<T: 'static> Future for JoinHandle<T> {
     type Output = Result<T, JoinError>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        match &mut self.0 {
-            Join::Real(handle) => Pin::new(handle).poll(cx).map_err(|error| JoinError { panicked: error.is_panic() }),
-            #[cfg(madsim)]
-            Join::Sim(handle) => Pin::new(handle).poll(cx).map(|ended| outcome(ended.ok())),
-            #[cfg(madsim)]
-            Join::Turmoil(handle) => Pin::new(handle).poll(cx).map(|ended| outcome(ended.ok())),
-            #[cfg(madsim)]
-            Join::Gone => Poll::Ready(Err(JoinError { panicked: false })),
-        }
+        self.task.poll_join(cx).map_ok(downcast)
     }
 }
 
-/// Converts the output of a simulated task: `None` if it was aborted, `Some(None)` if a fault ended it like a panic.
-#[cfg(madsim)]
-fn outcome<T>(ended: Option<Option<T>>) -> Result<T, JoinError> {
-    let panicked = ended.is_some();
-    ended.flatten().ok_or(JoinError { panicked })
+pub(crate) fn downcast<T: 'static>(output: Output) -> T {
+    *output.downcast().expect("a backend returns the output of what it was given")
 }
 
 impl<T> fmt::Debug for JoinHandle<T> {
@@ -202,7 +150,7 @@ impl<T> AbortOnDrop<T> {
     }
 }
 
-impl<T> Future for AbortOnDrop<T> {
+impl<T: 'static> Future for AbortOnDrop<T> {
     type Output = Result<T, JoinError>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
@@ -223,6 +171,9 @@ pub struct JoinError {
 }
 
 impl JoinError {
+    pub const PANICKED: JoinError = JoinError { panicked: true };
+    pub const CANCELLED: JoinError = JoinError { panicked: false };
+
     /// Returns whether the task panicked. In the simulator, where a panic ends the whole process, this is true only after
     /// a fault that has the same effect on a single task.
     pub fn is_panic(self) -> bool {
@@ -257,22 +208,7 @@ pub async fn unblock<T>(name: &'static str, work: impl FnOnce() -> T + Send + 's
 where
     T: Send + 'static,
 {
-    #[cfg(madsim)]
-    if crate::context::current().is_some() {
-        yield_now().await;
-        return work();
-    }
-    match tokio::task::spawn_blocking(work).await {
-        Ok(output) => output,
-        Err(error) => match error.try_into_panic() {
-            Ok(panic) => std::panic::resume_unwind(panic),
-            // Only a runtime that is shutting down refuses work. It also drops the caller, at its next await point.
-            Err(_) => {
-                tracing::debug!(name, "work is given up with the runtime");
-                std::future::pending().await
-            }
-        },
-    }
+    downcast(backend::current().unblock(name, Box::new(move || Box::new(work()))).await)
 }
 
 /// Runs `future` to completion on a real multi-threaded runtime: for `main` functions and for tests of the real
@@ -280,47 +216,22 @@ where
 ///
 /// Panics in a simulation, and if the system refuses to create the threads.
 pub fn block_on<F: Future>(future: F) -> F::Output {
-    #[cfg(madsim)]
-    assert!(crate::context::current().is_none(), "block_on is for real machines");
-    tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .build()
-        .expect("a program that cannot have threads cannot begin")
-        .block_on(future)
+    let mut future = pin!(future);
+    let mut output = None;
+    crate::real::block_on(&mut |cx| future.as_mut().poll(cx).map(|it| output = Some(it)));
+    output.expect("the future has completed")
 }
 
 /// Runs a computation that can take long, and lets another thread run the other tasks meanwhile. In a simulation it takes no
 /// time.
 pub fn compute<T>(work: impl FnOnce() -> T) -> T {
-    #[cfg(madsim)]
-    if crate::context::current().is_some() {
-        return work();
-    }
-    let runtime = tokio::runtime::Handle::try_current();
-    if runtime.is_ok_and(|it| it.runtime_flavor() == tokio::runtime::RuntimeFlavor::MultiThread) {
-        tokio::task::block_in_place(work)
-    } else {
-        work()
-    }
+    let (mut work, mut output) = (Some(work), None);
+    backend::current().compute(&mut || output = work.take().map(|work| work()));
+    output.expect("a backend calls the work exactly once")
 }
 
 /// Completes when the system asks the process to end: on SIGTERM, or on SIGINT, which a terminal sends for ctrl-c.
 /// Never completes in the simulator.
 pub async fn shutdown_signal() {
-    #[cfg(madsim)]
-    if crate::context::current().is_some() {
-        return std::future::pending().await;
-    }
-    use tokio::signal::unix::{SignalKind, signal};
-    match (signal(SignalKind::terminate()), signal(SignalKind::interrupt())) {
-        (Ok(mut terminate), Ok(mut interrupt)) => {
-            tokio::select! {
-                biased;
-                _ = terminate.recv() => {}
-                _ = interrupt.recv() => {}
-            }
-        }
-        // Without handlers these signals end the process by themselves.
-        _ => std::future::pending().await,
-    }
+    backend::current().shutdown_signal().await;
 }

@@ -4,15 +4,14 @@
 //! the simulator each host has a monotonic clock with its own rate (0 = frozen) and a wall clock with its own offset.
 //! Sleeps follow the node's clock: when its rate changes, running sleeps end earlier or later.
 
+use std::fmt;
 use std::future::{Future, poll_fn};
 use std::ops::{Add, Sub};
 use std::pin::{Pin, pin};
-use std::sync::OnceLock;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-#[cfg(madsim)]
-use crate::sim::{Executor, timers, turmoil};
+use crate::backend::{self, Timer};
 
 /// A point on this node's monotonic clock. The clock never goes back while the process lives. An instant means nothing
 /// to another process.
@@ -25,11 +24,7 @@ pub struct Instant {
 impl Instant {
     /// Reads this node's monotonic clock.
     pub fn now() -> Instant {
-        #[cfg(madsim)]
-        if let Some(ns) = crate::context::with(|node| node.world.monotonic_ns(node.host)) {
-            return Instant { ns };
-        }
-        Instant { ns: nanoseconds(origin().elapsed()) }
+        Instant { ns: backend::current().monotonic_ns() }
     }
 
     /// Returns the time since this instant, or zero if it is in the future.
@@ -66,16 +61,7 @@ pub struct Timestamp {
 impl Timestamp {
     /// Reads this node's wall clock.
     pub fn now() -> Timestamp {
-        #[cfg(madsim)]
-        if let Some(unix_ns) = crate::context::with(|node| node.world.wall_ns(node.host)) {
-            return Timestamp { unix_ns };
-        }
-        let since = std::time::SystemTime::now().duration_since(std::time::SystemTime::UNIX_EPOCH);
-        let unix_ns = match since {
-            Ok(after) => i64::try_from(after.as_nanos()).unwrap_or(i64::MAX),
-            Err(before) => i64::try_from(before.duration().as_nanos()).map_or(i64::MIN, |ns| -ns),
-        };
-        Timestamp { unix_ns }
+        Timestamp { unix_ns: backend::current().wall_ns() }
     }
 }
 
@@ -87,39 +73,20 @@ pub fn sleep(duration: Duration) -> Sleep {
 
 /// Completes when this node's monotonic clock reaches `deadline`.
 pub fn sleep_until(deadline: Instant) -> Sleep {
-    #[cfg(madsim)]
-    if let Some(timer) = crate::context::with(|node| node.sleep(deadline.ns)) {
-        return Sleep { deadline, timer };
-    }
-    Sleep { deadline, timer: Timer::Real(None) }
+    Sleep { deadline, timer: Some(backend::current().timer(deadline.ns)) }
 }
 
 /// Future returned by [`sleep`] and [`sleep_until`]. Dropping it leaves no timer behind.
-#[derive(Debug)]
 #[must_use = "it sleeps only while it is awaited"]
 pub struct Sleep {
     deadline: Instant,
-    timer: Timer,
+    /// `None` after its end.
+    timer: Option<Timer>,
 }
 
-#[derive(Debug)]
-enum Timer {
-    /// Created at the first poll, which happens inside tokio's runtime.
-    Real(Option<Pin<Box<tokio::time::Sleep>>>),
-    #[cfg(madsim)]
-    Sim(timers::Timer),
-    #[cfg(madsim)]
-    Turmoil(turmoil::Sleep),
-}
-
-#[cfg(madsim)]
-impl crate::context::NodeContext {
-    /// Returns a timer that ends when this node's monotonic clock shows `deadline`.
-    fn sleep(&self, deadline: u64) -> Timer {
-        match &self.executor {
-            Executor::Madsim(_) => Timer::Sim(self.world.timer(self.host, deadline)),
-            Executor::Turmoil(_) => Timer::Turmoil(turmoil::Sleep::until(&self.world, self.host, deadline)),
-        }
+impl fmt::Debug for Sleep {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Sleep").field("deadline", &self.deadline).finish_non_exhaustive()
     }
 }
 
@@ -134,16 +101,11 @@ impl Future for Sleep {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
-        let deadline = self.deadline;
-        match &mut self.timer {
-            Timer::Real(sleep) => {
-                sleep.get_or_insert_with(|| Box::pin(tokio::time::sleep(deadline - Instant::now()))).as_mut().poll(cx)
-            }
-            #[cfg(madsim)]
-            Timer::Sim(timer) => timer.poll(cx),
-            #[cfg(madsim)]
-            Timer::Turmoil(timer) => Pin::new(timer).poll(cx),
+        if let Some(timer) = &mut self.timer {
+            ready!(timer.as_mut().poll(cx));
+            self.timer = None;
         }
+        Poll::Ready(())
     }
 }
 
@@ -169,13 +131,7 @@ pub async fn timeout<F: Future>(duration: Duration, future: F) -> Result<F::Outp
     .await
 }
 
-/// Returns the origin of the real monotonic clock: its first reading in this process.
-fn origin() -> std::time::Instant {
-    static ORIGIN: OnceLock<std::time::Instant> = OnceLock::new();
-    *ORIGIN.get_or_init(std::time::Instant::now)
-}
-
 /// Returns `duration` in nanoseconds. 64 bits hold 584 years; anything longer becomes `u64::MAX`.
-fn nanoseconds(duration: Duration) -> u64 {
+pub(crate) fn nanoseconds(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }

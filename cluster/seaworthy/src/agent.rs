@@ -9,7 +9,7 @@ use kubelet::csi::Drivers;
 use kubelet::hollow::{Hollow, HollowConfig, HollowFaults, Programs, StandardPrograms};
 use linux::Linux;
 use proxy::{ProxyConfig, ProxyView};
-use rt::task::AbortOnDrop;
+use rt::task::{AbortOnDrop, BoxFuture};
 use rt::tls::{ClientTls, ServerTls};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -123,66 +123,69 @@ impl Agent {
     ///
     /// # Errors
     /// Fails if the configuration or the data directory cannot be used.
-    pub async fn start(mut config: AgentConfig) -> Result<Self, AgentError> {
-        if config.runtime.is_real() {
-            // Names in the kernel follow from it, and the gateway is given it.
-            let absolute = std::path::absolute(&config.data_dir).map_err(RuntimeError::Machine)?;
-            config.data_dir = absolute.to_string_lossy().into_owned();
-        }
-        let client_with = |tls: &ClientTls, component: &str| {
-            let tls = tls.clone();
-            Client::new(ClientConfig { tls, ..ClientConfig::new(config.api_servers.clone(), component) })
-        };
-        let client = |component: &str| client_with(&config.network_tls, component);
-        let real = config.runtime.open(&config.data_dir, config.ip).await?;
-        let mut kubelet_config = kubelet::AgentConfig::new(&config.node, config.ip, &config.data_dir);
-        kubelet_config.status_interval = STATUS_INTERVAL;
-        kubelet_config.upkeep = config.runtime.upkeep.clone();
-        kubelet_config.labels.insert(ZONE.to_owned(), config.zone.clone());
-        kubelet_config.labels.extend(config.labels.clone());
-        if let Some(tls) = config.server_tls.clone() {
-            kubelet_config.listen = Some(SocketAddr::new(config.ip, KUBELET_PORT));
-            kubelet_config.tls = tls;
-        }
-        let (mut network, mut plugins) = (None, Vec::new());
-        let runtime: Arc<dyn ContainerRuntime> = match real {
-            Some(Opened { runtime, cgroup_driver, capacity, folders }) => {
-                kubelet_config.capacity = capacity;
-                kubelet_config.folders = folders;
-                plugins = serve_plugins(&mut kubelet_config);
-                kubelet_config.containers.cgroup_driver = Some(cgroup_driver);
-                let services = config.runtime.services;
-                kubelet_config.containers.api_server = Some((services.at(1).to_string(), API_PORT));
-                kubelet_config.containers.cluster_dns = vec![IpAddr::V4(services.dns())];
-                kubelet_config.containers.cluster_domain.clone_from(&config.domain);
-                let started = NodeNetwork::start(&config, runtime.clone(), client).await;
-                kubelet_config.guard = Some(started.guard.clone());
-                network = Some(started);
-                runtime
+    pub fn start(mut config: AgentConfig) -> BoxFuture<'static, Result<Self, AgentError>> {
+        Box::pin(async move {
+            if config.runtime.is_real() {
+                // Names in the kernel follow from it, and the gateway is given it.
+                let absolute = std::path::absolute(&config.data_dir).map_err(RuntimeError::Machine)?;
+                config.data_dir = absolute.to_string_lossy().into_owned();
             }
-            None => {
-                kubelet_config.drivers.clone_from(&config.drivers);
-                let hollow = HollowConfig::new(&config.node, config.ip, &config.data_dir);
-                let hollow = HollowConfig { has_filesystem: config.kernel.is_some(), ..hollow };
-                let hollow = Hollow::open(hollow, config.programs.clone(), config.faults.clone()).await;
-                let hollow =
-                    Arc::new(hollow.map_err(|error| AgentError::Hollow { path: config.data_dir.clone(), error })?);
-                if config.serves_services {
-                    kubelet_config.guard =
-                        Some(network::guard_simulated(&config.node, hollow.clone(), client("network-policies")));
+            let client_with = |tls: &ClientTls, component: &str| {
+                let tls = tls.clone();
+                Client::new(ClientConfig { tls, ..ClientConfig::new(config.api_servers.clone(), component) })
+            };
+            let client = |component: &str| client_with(&config.network_tls, component);
+            let real = config.runtime.open(&config.data_dir, config.ip).await?;
+            let mut kubelet_config = kubelet::AgentConfig::new(&config.node, config.ip, &config.data_dir);
+            kubelet_config.status_interval = STATUS_INTERVAL;
+            kubelet_config.upkeep = config.runtime.upkeep.clone();
+            kubelet_config.labels.insert(ZONE.to_owned(), config.zone.clone());
+            kubelet_config.labels.extend(config.labels.clone());
+            if let Some(tls) = config.server_tls.clone() {
+                kubelet_config.listen = Some(SocketAddr::new(config.ip, KUBELET_PORT));
+                kubelet_config.tls = tls;
+            }
+            let (mut network, mut plugins) = (None, Vec::new());
+            let runtime: Arc<dyn ContainerRuntime> = match real {
+                Some(Opened { runtime, cgroup_driver, capacity, folders }) => {
+                    kubelet_config.capacity = capacity;
+                    kubelet_config.folders = folders;
+                    plugins = serve_plugins(&mut kubelet_config);
+                    kubelet_config.containers.cgroup_driver = Some(cgroup_driver);
+                    let services = config.runtime.services;
+                    kubelet_config.containers.api_server = Some((services.at(1).to_string(), API_PORT));
+                    kubelet_config.containers.cluster_dns = vec![IpAddr::V4(services.dns())];
+                    kubelet_config.containers.cluster_domain.clone_from(&config.domain);
+                    let started = NodeNetwork::start(&config, runtime.clone(), client).await;
+                    kubelet_config.guard = Some(started.guard.clone());
+                    network = Some(started);
+                    runtime
                 }
-                hollow
-            }
-        };
-        let linux = config.kernel.clone().or_else(|| runtime.has_filesystem().then(Linux::real));
-        let kubelet =
-            kubelet::Agent::start(linux, kubelet_config, client_with(&config.tls, "kubelet"), runtime).await?;
-        let proxy = (config.serves_services && network.is_none()).then(|| {
-            let proxy = ProxyConfig { view: config.proxy.clone(), ..ProxyConfig::new(&config.node, &config.domain) };
-            let client = client("kube-proxy");
-            rt::task::supervise("proxy", move || proxy::run(proxy.clone(), client.clone()))
-        });
-        Ok(Self { kubelet, _proxy: proxy, _network: network, _plugins: plugins })
+                None => {
+                    kubelet_config.drivers.clone_from(&config.drivers);
+                    let hollow = HollowConfig::new(&config.node, config.ip, &config.data_dir);
+                    let hollow = HollowConfig { has_filesystem: config.kernel.is_some(), ..hollow };
+                    let hollow = Hollow::open(hollow, config.programs.clone(), config.faults.clone()).await;
+                    let hollow =
+                        Arc::new(hollow.map_err(|error| AgentError::Hollow { path: config.data_dir.clone(), error })?);
+                    if config.serves_services {
+                        kubelet_config.guard =
+                            Some(network::guard_simulated(&config.node, hollow.clone(), client("network-policies")));
+                    }
+                    hollow
+                }
+            };
+            let linux = config.kernel.clone().or_else(|| runtime.has_filesystem().then(Linux::real));
+            let kubelet =
+                kubelet::Agent::start(linux, kubelet_config, client_with(&config.tls, "kubelet"), runtime).await?;
+            let proxy = (config.serves_services && network.is_none()).then(|| {
+                let proxy =
+                    ProxyConfig { view: config.proxy.clone(), ..ProxyConfig::new(&config.node, &config.domain) };
+                let client = client("kube-proxy");
+                rt::task::supervise("proxy", move || proxy::run(proxy.clone(), client.clone()))
+            });
+            Ok(Self { kubelet, _proxy: proxy, _network: network, _plugins: plugins })
+        })
     }
 
     /// Returns the node's kubelet.
@@ -191,8 +194,10 @@ impl Agent {
     }
 
     /// Stops the agent once its pending writes are on disk. The node's containers continue to run.
-    pub async fn shutdown(self) {
-        self.kubelet.shutdown().await;
+    pub fn shutdown(self) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            self.kubelet.shutdown().await;
+        })
     }
 }
 

@@ -20,6 +20,7 @@ use linux::Linux;
 use linux::processes::{Daemon, Program};
 use rt::disk::Dir;
 use rt::net::Range;
+use rt::task::BoxFuture;
 use rt::time::sleep;
 use rt::tls::{ClientTls, Pair};
 use serde::{Deserialize, Serialize};
@@ -88,46 +89,48 @@ async fn read(path: &str) -> Result<GatewayFile, ProcessError> {
 ///
 /// # Errors
 /// Fails if the settings cannot be read. Ports in use are no error: the gateway waits for them.
-pub async fn run_gateway(path: &str, end: impl Future<Output = ()> + Send + 'static) -> Result<(), ProcessError> {
-    let mut settings = read(path).await?;
-    let tls = settings.client_tls()?;
-    let client = |component: &str| {
-        let config = ClientConfig::new(settings.api_servers.clone(), component);
-        Client::new(ClientConfig { tls: tls.clone(), ..config })
-    };
-    let dns = DnsConfig {
-        stub_zones: settings.stub_zones.clone(),
-        ..DnsConfig::new(vec![SocketAddr::new(settings.dns, DNS_PORT)], &settings.domain)
-    };
-    let _dns = rt::task::spawn("cluster-dns", keep_dns(dns, client("cluster-dns"))).abort_on_drop();
-    let everywhere = |port| SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), port);
-    let ingress = IngressConfig {
-        node: settings.node.clone(),
-        until: Box::pin(end),
-        ..IngressConfig::new(everywhere(HTTP_PORT), everywhere(HTTPS_PORT))
-    };
-    let ingress = ingress::run(ingress, client("ingress-controller"));
-    let renew = async {
-        loop {
-            sleep(READ_EVERY).await;
-            match read(path).await {
-                Ok(newer) if newer == settings => {}
-                Ok(newer) => match newer.client_tls() {
-                    Ok(renewed) => {
-                        tls.renew(&renewed);
-                        settings = newer;
-                    }
-                    Err(error) => tracing::warn!(%error, "cannot use the renewed certificate"),
-                },
-                Err(error) => tracing::warn!(%error, "cannot read the gateway's settings again"),
+pub fn run_gateway<'a>(path: &'a str, end: BoxFuture<'static, ()>) -> BoxFuture<'a, Result<(), ProcessError>> {
+    Box::pin(async move {
+        let mut settings = read(path).await?;
+        let tls = settings.client_tls()?;
+        let client = |component: &str| {
+            let config = ClientConfig::new(settings.api_servers.clone(), component);
+            Client::new(ClientConfig { tls: tls.clone(), ..config })
+        };
+        let dns = DnsConfig {
+            stub_zones: settings.stub_zones.clone(),
+            ..DnsConfig::new(vec![SocketAddr::new(settings.dns, DNS_PORT)], &settings.domain)
+        };
+        let _dns = rt::task::spawn("cluster-dns", keep_dns(dns, client("cluster-dns"))).abort_on_drop();
+        let everywhere = |port| SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), port);
+        let ingress = IngressConfig {
+            node: settings.node.clone(),
+            until: Box::pin(end),
+            ..IngressConfig::new(everywhere(HTTP_PORT), everywhere(HTTPS_PORT))
+        };
+        let ingress = ingress::run(ingress, client("ingress-controller"));
+        let renew = async {
+            loop {
+                sleep(READ_EVERY).await;
+                match read(path).await {
+                    Ok(newer) if newer == settings => {}
+                    Ok(newer) => match newer.client_tls() {
+                        Ok(renewed) => {
+                            tls.renew(&renewed);
+                            settings = newer;
+                        }
+                        Err(error) => tracing::warn!(%error, "cannot use the renewed certificate"),
+                    },
+                    Err(error) => tracing::warn!(%error, "cannot read the gateway's settings again"),
+                }
             }
+        };
+        tokio::select! {
+            biased;
+            () = ingress => Ok(()),
+            () = renew => Ok(()),
         }
-    };
-    tokio::select! {
-        biased;
-        () = ingress => Ok(()),
-        () = renew => Ok(()),
-    }
+    })
 }
 
 /// Serves cluster DNS for ever. Its address may come up later, or belong to the gateway that this one replaces.

@@ -25,6 +25,7 @@ use crate::join::{ClusterSecrets, ForServer, Keys, Secrets, network_user, node_u
 use crate::renewal::Issued;
 use apiserver::CERTIFICATES_BACKDATED as BEFORE;
 use rt::disk::Dir;
+use rt::task::BoxFuture;
 use rt::time::Timestamp;
 use rt::tls::{self, CertificateRequest, ClientTls, Pair, ServerTls, TlsError, TokenKey, Usage, Validity};
 use std::io;
@@ -122,20 +123,24 @@ impl Authority {
     ///
     /// # Errors
     /// Fails if there is none.
-    pub async fn existing(path: &str) -> Result<Self, IdentityError> {
-        let file = format!("{path}/{AUTHORITY_FILE}");
-        let io = |error| IdentityError::Io { file: file.clone(), error };
-        let absent = || IdentityError::Absent(path.to_owned());
-        let (parent, name) = files::split(path);
-        // Opening a directory would create it.
-        if !Dir::open(parent).await.map_err(io)?.exists(name).await.map_err(io)? {
-            return Err(absent());
-        }
-        let dir = Dir::open(path).await.map_err(io)?;
-        let text = files::read(&dir, AUTHORITY_FILE).await.map_err(io)?.ok_or_else(absent)?;
-        let error =
-            || IdentityError::Damaged { file: file.clone(), error: "the certificate or the key is missing".to_owned() };
-        Ok(Self::of(parse(&text).ok_or_else(error)?))
+    pub fn existing(path: &str) -> BoxFuture<'_, Result<Self, IdentityError>> {
+        Box::pin(async move {
+            let file = format!("{path}/{AUTHORITY_FILE}");
+            let io = |error| IdentityError::Io { file: file.clone(), error };
+            let absent = || IdentityError::Absent(path.to_owned());
+            let (parent, name) = files::split(path);
+            // Opening a directory would create it.
+            if !Dir::open(parent).await.map_err(io)?.exists(name).await.map_err(io)? {
+                return Err(absent());
+            }
+            let dir = Dir::open(path).await.map_err(io)?;
+            let text = files::read(&dir, AUTHORITY_FILE).await.map_err(io)?.ok_or_else(absent)?;
+            let error = || IdentityError::Damaged {
+                file: file.clone(),
+                error: "the certificate or the key is missing".to_owned(),
+            };
+            Ok(Self::of(parse(&text).ok_or_else(error)?))
+        })
     }
 
     /// Returns the certificate in PEM, which is not secret.

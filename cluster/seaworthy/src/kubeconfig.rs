@@ -4,6 +4,7 @@ use crate::files;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use rt::disk::Dir;
+use rt::task::BoxFuture;
 use rt::tls::Pair;
 use std::io;
 
@@ -68,18 +69,20 @@ pub enum WriteError {
 ///
 /// # Errors
 /// If this fails, nothing was written.
-pub async fn write(path: &str, text: &str) -> Result<(), WriteError> {
-    let io = |error| WriteError::Io { path: path.to_owned(), error };
-    let (dir, name) = files::split(path);
-    let dir = Dir::open(dir).await.map_err(io)?;
-    match files::read(&dir, name).await.map_err(io)? {
-        Some(there) if there == text => Ok(()),
-        Some(there) if !there.starts_with(MARK) => {
-            let ours = updated(&there, text).ok_or_else(|| WriteError::Foreign(path.to_owned()))?;
-            if ours == there { Ok(()) } else { files::replace(&dir, name, &ours).await.map_err(io) }
+pub fn write<'a>(path: &'a str, text: &'a str) -> BoxFuture<'a, Result<(), WriteError>> {
+    Box::pin(async move {
+        let io = |error| WriteError::Io { path: path.to_owned(), error };
+        let (dir, name) = files::split(path);
+        let dir = Dir::open(dir).await.map_err(io)?;
+        match files::read(&dir, name).await.map_err(io)? {
+            Some(there) if there == text => Ok(()),
+            Some(there) if !there.starts_with(MARK) => {
+                let ours = updated(&there, text).ok_or_else(|| WriteError::Foreign(path.to_owned()))?;
+                if ours == there { Ok(()) } else { files::replace(&dir, name, &ours).await.map_err(io) }
+            }
+            Some(_) | None => files::replace(&dir, name, text).await.map_err(io),
         }
-        Some(_) | None => files::replace(&dir, name, text).await.map_err(io),
-    }
+    })
 }
 
 /// Updates the server's address in a kubeconfig that `kubectl config` has rewritten, which drops the first line.

@@ -20,6 +20,7 @@ use podnet::PodNetworkConfig;
 use podnet::check::{CheckConfig, Finding, Port, Trial};
 use proxy::{Changed, HostNetwork, Nftables, Tables};
 use rt::net::TcpStream;
+use rt::task::BoxFuture;
 use rt::time::timeout;
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -37,37 +38,39 @@ const SERVICE: u32 = 250;
 const REFUSED_WITHIN: Duration = Duration::from_secs(2);
 
 /// Checks whether this machine can be a node with this configuration. `ip` is the node's address, by default the machine's.
-pub async fn check_machine(runtime: &RuntimeConfig, ip: Option<IpAddr>) -> Vec<Finding> {
-    let linux = Linux::real();
-    let ip = match ip {
-        Some(ip) => ip,
-        None => Machine::examine().await.map_or(IpAddr::V4(Ipv4Addr::LOCALHOST), |machine| machine.ip),
-    };
-    let everywhere = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
-    let port = |ip, number, is_udp, purpose| Port { ip, number, is_udp, purpose };
-    let pods = vec![range(runtime.pods)];
-    let network = PodNetworkConfig::new("", ip, pods, range(runtime.services));
-    let config = CheckConfig {
-        ip,
-        network: runtime.pod_network,
-        pods: network.pods,
-        services: network.services,
-        ports: vec![
-            port(ip, crate::agent::KUBELET_PORT, false, "the node's agent"),
-            port(everywhere, crate::gateway::HTTP_PORT, false, "Ingresses"),
-            port(everywhere, crate::gateway::HTTPS_PORT, false, "Ingresses"),
-        ],
-        tunnel_port: network.port,
-        systemd_cgroups: None,
-        server_time: None,
-    };
-    let mut trials = Vec::new();
-    if !matches!(runtime.kind, RuntimeKind::Socket(_)) {
-        let programs = async { containerd::check(&linux).await.map_err(|error| error.to_string()) };
-        trials.push(Trial(Box::pin(programs)));
-        trials.push(Trial(Box::pin(reach_a_sandbox(runtime, &linux))));
-    }
-    podnet::check::check(&config, trials, &linux).await
+pub fn check_machine(runtime: &RuntimeConfig, ip: Option<IpAddr>) -> BoxFuture<'_, Vec<Finding>> {
+    Box::pin(async move {
+        let linux = Linux::real();
+        let ip = match ip {
+            Some(ip) => ip,
+            None => Machine::examine().await.map_or(IpAddr::V4(Ipv4Addr::LOCALHOST), |machine| machine.ip),
+        };
+        let everywhere = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
+        let port = |ip, number, is_udp, purpose| Port { ip, number, is_udp, purpose };
+        let pods = vec![range(runtime.pods)];
+        let network = PodNetworkConfig::new("", ip, pods, range(runtime.services));
+        let config = CheckConfig {
+            ip,
+            network: runtime.pod_network,
+            pods: network.pods,
+            services: network.services,
+            ports: vec![
+                port(ip, crate::agent::KUBELET_PORT, false, "the node's agent"),
+                port(everywhere, crate::gateway::HTTP_PORT, false, "Ingresses"),
+                port(everywhere, crate::gateway::HTTPS_PORT, false, "Ingresses"),
+            ],
+            tunnel_port: network.port,
+            systemd_cgroups: None,
+            server_time: None,
+        };
+        let mut trials = Vec::new();
+        if !matches!(runtime.kind, RuntimeKind::Socket(_)) {
+            let programs = async { containerd::check(&linux).await.map_err(|error| error.to_string()) };
+            trials.push(Trial(Box::pin(programs)));
+            trials.push(Trial(Box::pin(reach_a_sandbox(runtime, &linux))));
+        }
+        podnet::check::check(&config, trials, &linux).await
+    })
 }
 
 /// Starts a pod's sandbox, connects to it, and removes everything.

@@ -91,7 +91,7 @@ fn main() -> ExitCode {
             }
         }
         args::Command::Gateway { file } => {
-            match rt::task::block_on(seaworthy::run_gateway(&file, rt::task::shutdown_signal())) {
+            match rt::task::block_on(seaworthy::run_gateway(&file, Box::pin(rt::task::shutdown_signal()))) {
                 Ok(()) => ExitCode::SUCCESS,
                 Err(error) => fail(FAILED, &error.to_string()),
             }

@@ -12,6 +12,7 @@ use crate::kubeconfig::{self, KubeconfigCredentials};
 use crate::process_error::ProcessError;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use rt::task::BoxFuture;
 use rt::time::Timestamp;
 use rt::tls::{TlsError, TokenKey, public_key_hash};
 use serde::{Deserialize, Serialize};
@@ -65,12 +66,14 @@ impl PreparedCluster {
     ///
     /// # Errors
     /// Fails if the directory cannot be used.
-    pub async fn place(&self, data_dir: &str) -> Result<(), ProcessError> {
-        let data = DataDir::open(data_dir, Purpose::Server).await?;
-        if !ClusterSecrets::is_in(&data.dir).await? {
-            ClusterSecrets::keep(&data.dir, &self.authority, &self.server).await?;
-        }
-        Ok(())
+    pub fn place<'a>(&'a self, data_dir: &'a str) -> BoxFuture<'a, Result<(), ProcessError>> {
+        Box::pin(async move {
+            let data = DataDir::open(data_dir, Purpose::Server).await?;
+            if !ClusterSecrets::is_in(&data.dir).await? {
+                ClusterSecrets::keep(&data.dir, &self.authority, &self.server).await?;
+            }
+            Ok(())
+        })
     }
 }
 

@@ -23,7 +23,7 @@ use crate::renewal;
 use crate::runtime::{Machine, RuntimeConfig};
 use crate::server::{Server, ServerConfig};
 use apiserver::{AdmissionPlugins, Build, OidcConfig, ServiceCidr};
-use rt::task::AbortOnDrop;
+use rt::task::{AbortOnDrop, BoxFuture};
 use rt::time::Timestamp;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -92,67 +92,69 @@ impl ServerProcess {
     ///
     /// # Errors
     /// Nothing runs if this fails.
-    pub async fn start(config: ServerProcessConfig) -> Result<Self, ProcessError> {
-        let own = own(&config)?.clone();
-        apart(config.pods, config.services)?;
-        // Begins with a check that changes nothing: a port in use must not leave a directory behind.
-        let listen = free_address(config.listen.as_ref().unwrap_or(&own.api)).await?;
-        let data = DataDir::open(&config.data_dir, Purpose::Server).await?;
-        let now = Timestamp::now();
-        if let Some(token) = &config.token
-            && !ClusterSecrets::is_in(&data.dir).await?
-        {
-            let others: Vec<String> =
-                config.servers.iter().filter(|server| **server != own).map(|server| server.api.clone()).collect();
-            let welcome = join::ask(&others, token, Role::Server, &own.name, None).await?;
-            let given = welcome.server.ok_or_else(|| JoinError::NotUnderstood("it contains no keys".to_owned()))?;
-            ClusterSecrets::keep(&data.dir, &welcome.authority, &given).await?;
-        }
-        let expiring = if config.servers.len() == 1 { Expiring::Renew } else { Expiring::Warn };
-        let shared = ClusterSecrets::open(&data.dir, expiring, now).await?;
-        let mut names = config.names.clone();
-        names.push(host(&own.api).to_owned());
-        let sole = config.servers.len() == 1;
-        let secured = ControlSettings {
-            name: &own.name,
-            listen,
-            names: &names,
-            api_servers: apis(&config, &own),
-            pods: config.pods,
-            services: config.services,
-            sole,
-            advertise: advertised(&config, &own).await,
-            admission_plugins: config.admission_plugins,
-            build: config.build.clone(),
-        };
-        let mut control = secured.config(&shared, now)?;
-        control.shared = Some(shared.clone());
-        control.api.oidc = config.oidc.clone();
-        control.scheduler = config.scheduler.clone();
-        if let Some(most) = config.max_requests_in_flight {
-            control.api.max_requests_in_flight = most;
-        }
-        let store = store_config(&config, &own, &data, &shared, now)?;
-        let server = Server::start(ServerConfig { store, control: Some(control) }).await?;
+    pub fn start(config: ServerProcessConfig) -> BoxFuture<'static, Result<Self, ProcessError>> {
+        Box::pin(async move {
+            let own = own(&config)?.clone();
+            apart(config.pods, config.services)?;
+            // Begins with a check that changes nothing: a port in use must not leave a directory behind.
+            let listen = free_address(config.listen.as_ref().unwrap_or(&own.api)).await?;
+            let data = DataDir::open(&config.data_dir, Purpose::Server).await?;
+            let now = Timestamp::now();
+            if let Some(token) = &config.token
+                && !ClusterSecrets::is_in(&data.dir).await?
+            {
+                let others: Vec<String> =
+                    config.servers.iter().filter(|server| **server != own).map(|server| server.api.clone()).collect();
+                let welcome = join::ask(&others, token, Role::Server, &own.name, None).await?;
+                let given = welcome.server.ok_or_else(|| JoinError::NotUnderstood("it contains no keys".to_owned()))?;
+                ClusterSecrets::keep(&data.dir, &welcome.authority, &given).await?;
+            }
+            let expiring = if config.servers.len() == 1 { Expiring::Renew } else { Expiring::Warn };
+            let shared = ClusterSecrets::open(&data.dir, expiring, now).await?;
+            let mut names = config.names.clone();
+            names.push(host(&own.api).to_owned());
+            let sole = config.servers.len() == 1;
+            let secured = ControlSettings {
+                name: &own.name,
+                listen,
+                names: &names,
+                api_servers: apis(&config, &own),
+                pods: config.pods,
+                services: config.services,
+                sole,
+                advertise: advertised(&config, &own).await,
+                admission_plugins: config.admission_plugins,
+                build: config.build.clone(),
+            };
+            let mut control = secured.config(&shared, now)?;
+            control.shared = Some(shared.clone());
+            control.api.oidc = config.oidc.clone();
+            control.scheduler = config.scheduler.clone();
+            if let Some(most) = config.max_requests_in_flight {
+                control.api.max_requests_in_flight = most;
+            }
+            let store = store_config(&config, &own, &data, &shared, now)?;
+            let server = Server::start(ServerConfig { store, control: Some(control) }).await?;
 
-        let kubeconfig = format!("{}/kubeconfig", config.data_dir);
-        let text = kubeconfig::text(
-            &own.api,
-            shared.authority.certificate(),
-            &KubeconfigCredentials::Token(shared.admin.clone()),
-        );
-        kubeconfig::write(&kubeconfig, &text).await?;
-        let mut tokens = Vec::new();
-        for role in [Role::Server, Role::Agent] {
-            let name = format!("{}-token", role.name());
-            let file = format!("{}/{name}", config.data_dir);
-            let written = files::replace(&data.dir, &name, &format!("{}\n", shared.token(role)?)).await;
-            written.map_err(|error| ProcessError::Io { file: file.clone(), error })?;
-            tokens.push(file);
-        }
-        let tokens = [tokens.remove(0), tokens.remove(0)];
-        let renewal = rt::task::spawn("certificates", renewal::run(shared.authority, now)).abort_on_drop();
-        Ok(Self { server, kubeconfig, tokens, _renewal: renewal, _dir: data })
+            let kubeconfig = format!("{}/kubeconfig", config.data_dir);
+            let text = kubeconfig::text(
+                &own.api,
+                shared.authority.certificate(),
+                &KubeconfigCredentials::Token(shared.admin.clone()),
+            );
+            kubeconfig::write(&kubeconfig, &text).await?;
+            let mut tokens = Vec::new();
+            for role in [Role::Server, Role::Agent] {
+                let name = format!("{}-token", role.name());
+                let file = format!("{}/{name}", config.data_dir);
+                let written = files::replace(&data.dir, &name, &format!("{}\n", shared.token(role)?)).await;
+                written.map_err(|error| ProcessError::Io { file: file.clone(), error })?;
+                tokens.push(file);
+            }
+            let tokens = [tokens.remove(0), tokens.remove(0)];
+            let renewal = rt::task::spawn("certificates", renewal::run(shared.authority, now)).abort_on_drop();
+            Ok(Self { server, kubeconfig, tokens, _renewal: renewal, _dir: data })
+        })
     }
 
     /// Returns the path of the kubeconfig.
@@ -260,29 +262,31 @@ impl AgentProcess {
     ///
     /// # Errors
     /// Nothing runs if this fails.
-    pub async fn start(config: AgentProcessConfig) -> Result<Self, ProcessError> {
-        config.runtime.check().await?;
-        let ip = match config.ip {
-            Some(ip) => ip,
-            None if config.runtime.is_real() => Machine::examine().await?.ip,
-            None => PodRange::default().node_named(&config.node),
-        };
-        let data = DataDir::open(&config.data_dir, Purpose::Agent).await?;
-        let keys = AgentKeys::open(&config, ip, &data).await?;
-        let servers = keys.servers().to_vec();
-        let dir = format!("{}/nodes/{}", data.dir.path(), config.node);
-        let mut agent = AgentConfig::new(&config.node, ip, &dir, servers);
-        agent.runtime = config.runtime.clone();
-        agent.labels.clone_from(&config.labels);
-        agent.tls = keys.client().clone();
-        agent.network_tls = keys.network().clone();
-        agent.server_tls = keys.server().cloned();
-        agent.keys = Some(keys.shared().clone());
-        // Hollow containers have no network of their own, and this machine's is left alone.
-        agent.serves_services = false;
-        let agent = Agent::start(agent).await?;
-        let renewal = rt::task::spawn("certificates", keys.renew()).abort_on_drop();
-        Ok(Self { agent, _renewal: renewal, _dir: data })
+    pub fn start(config: AgentProcessConfig) -> BoxFuture<'static, Result<Self, ProcessError>> {
+        Box::pin(async move {
+            config.runtime.check().await?;
+            let ip = match config.ip {
+                Some(ip) => ip,
+                None if config.runtime.is_real() => Machine::examine().await?.ip,
+                None => PodRange::default().node_named(&config.node),
+            };
+            let data = DataDir::open(&config.data_dir, Purpose::Agent).await?;
+            let keys = AgentKeys::open(&config, ip, &data).await?;
+            let servers = keys.servers().to_vec();
+            let dir = format!("{}/nodes/{}", data.dir.path(), config.node);
+            let mut agent = AgentConfig::new(&config.node, ip, &dir, servers);
+            agent.runtime = config.runtime.clone();
+            agent.labels.clone_from(&config.labels);
+            agent.tls = keys.client().clone();
+            agent.network_tls = keys.network().clone();
+            agent.server_tls = keys.server().cloned();
+            agent.keys = Some(keys.shared().clone());
+            // Hollow containers have no network of their own, and this machine's is left alone.
+            agent.serves_services = false;
+            let agent = Agent::start(agent).await?;
+            let renewal = rt::task::spawn("certificates", keys.renew()).abort_on_drop();
+            Ok(Self { agent, _renewal: renewal, _dir: data })
+        })
     }
 
     /// Stops the agent once its pending writes are on disk. The node's containers continue to run.

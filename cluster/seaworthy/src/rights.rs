@@ -5,6 +5,7 @@ use crate::identity::{Authority, IdentityError, TOKEN_FILE};
 use client::{Client, ClientConfig, JSON, Method, Token};
 use rbac::{RoleRef, SubjectRef, User};
 use rt::disk::Dir;
+use rt::task::BoxFuture;
 use rt::tls::ClientTls;
 use serde::Deserialize;
 use std::time::Duration;
@@ -37,35 +38,37 @@ struct Meta {
 ///
 /// # Errors
 /// The reason why the API server does not say.
-pub async fn roles_of(
-    dir: &str,
-    authority: &Authority,
-    server: &str,
-    user: &str,
-    group: Option<&str>,
-) -> Result<Vec<String>, String> {
-    let text = |error: IdentityError| error.to_string();
-    let io = |error| text(IdentityError::Io { file: format!("{dir}/{TOKEN_FILE}"), error });
-    let token = files::read(&Dir::open(dir).await.map_err(io)?, TOKEN_FILE).await.map_err(io)?;
-    let token = token.ok_or_else(|| format!("{dir} has no token of an administrator"))?;
-    let mut config = ClientConfig::new(vec![server.to_owned()], "seaworthy-kubeconfig");
-    config.tls = ClientTls::new(authority.certificate(), None).map_err(|error| error.to_string())?;
-    config.token = Some(Token(token.trim().to_owned()));
-    let client = Client::new(config).with_limits(PATIENCE, 1);
-    let user = User::new(user, &group.into_iter().collect::<Vec<_>>());
-    let mut roles = Vec::new();
-    for kind in ["clusterrolebindings", "rolebindings"] {
-        let path = format!("/apis/rbac.authorization.k8s.io/v1/{kind}");
-        let answer = client.request(Method::GET, &path, JSON, Vec::new().into()).await;
-        let answer = answer.map_err(|error| error.to_string())?;
-        if answer.code != 200 {
-            return Err(format!("the API server answers with status {}", answer.code));
+pub fn roles_of<'a>(
+    dir: &'a str,
+    authority: &'a Authority,
+    server: &'a str,
+    user: &'a str,
+    group: Option<&'a str>,
+) -> BoxFuture<'a, Result<Vec<String>, String>> {
+    Box::pin(async move {
+        let text = |error: IdentityError| error.to_string();
+        let io = |error| text(IdentityError::Io { file: format!("{dir}/{TOKEN_FILE}"), error });
+        let token = files::read(&Dir::open(dir).await.map_err(io)?, TOKEN_FILE).await.map_err(io)?;
+        let token = token.ok_or_else(|| format!("{dir} has no token of an administrator"))?;
+        let mut config = ClientConfig::new(vec![server.to_owned()], "seaworthy-kubeconfig");
+        config.tls = ClientTls::new(authority.certificate(), None).map_err(|error| error.to_string())?;
+        config.token = Some(Token(token.trim().to_owned()));
+        let client = Client::new(config).with_limits(PATIENCE, 1);
+        let user = User::new(user, &group.into_iter().collect::<Vec<_>>());
+        let mut roles = Vec::new();
+        for kind in ["clusterrolebindings", "rolebindings"] {
+            let path = format!("/apis/rbac.authorization.k8s.io/v1/{kind}");
+            let answer = client.request(Method::GET, &path, JSON, Vec::new().into()).await;
+            let answer = answer.map_err(|error| error.to_string())?;
+            if answer.code != 200 {
+                return Err(format!("the API server answers with status {}", answer.code));
+            }
+            let bindings: Bindings = serde_json::from_slice(&answer.body).map_err(|error| error.to_string())?;
+            roles.extend(bindings.items.iter().filter_map(|binding| granted(binding, &user)));
         }
-        let bindings: Bindings = serde_json::from_slice(&answer.body).map_err(|error| error.to_string())?;
-        roles.extend(bindings.items.iter().filter_map(|binding| granted(binding, &user)));
-    }
-    roles.dedup();
-    Ok(roles)
+        roles.dedup();
+        Ok(roles)
+    })
 }
 
 fn granted(binding: &Binding, user: &User) -> Option<String> {

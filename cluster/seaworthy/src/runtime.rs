@@ -14,6 +14,7 @@ use kubelet::{Capacity, ContainerRuntime, Folders};
 use linux::Linux;
 use podnet::PodNetwork;
 use rt::disk::Dir;
+use rt::task::BoxFuture;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
@@ -150,12 +151,14 @@ impl Machine {
     ///
     /// # Errors
     /// Fails if they cannot be read, or if the machine has no address.
-    pub async fn examine() -> Result<Self, RuntimeError> {
-        let linux = Linux::real();
-        let facts = linux.machine.facts().await.map_err(RuntimeError::Machine)?;
-        let addresses = linux.network.addresses().await.map_err(RuntimeError::Machine)?;
-        let ip = addresses.of_node().ok_or(RuntimeError::NoAddress)?;
-        Ok(Self { name: node_name(&facts.hostname), ip })
+    pub fn examine() -> BoxFuture<'static, Result<Self, RuntimeError>> {
+        Box::pin(async move {
+            let linux = Linux::real();
+            let facts = linux.machine.facts().await.map_err(RuntimeError::Machine)?;
+            let addresses = linux.network.addresses().await.map_err(RuntimeError::Machine)?;
+            let ip = addresses.of_node().ok_or(RuntimeError::NoAddress)?;
+            Ok(Self { name: node_name(&facts.hostname), ip })
+        })
     }
 }
 
@@ -177,11 +180,13 @@ impl RuntimeConfig {
     ///
     /// # Errors
     /// Returns what is missing, and how to get it.
-    pub async fn check(&self) -> Result<(), RuntimeError> {
-        match self.kind {
-            RuntimeKind::Hollow | RuntimeKind::Socket(_) => Ok(()),
-            RuntimeKind::Containerd => Ok(containerd::check(&Linux::real()).await?),
-        }
+    pub fn check(&self) -> BoxFuture<'_, Result<(), RuntimeError>> {
+        Box::pin(async move {
+            match self.kind {
+                RuntimeKind::Hollow | RuntimeKind::Socket(_) => Ok(()),
+                RuntimeKind::Containerd => Ok(containerd::check(&Linux::real()).await?),
+            }
+        })
     }
 
     /// Starts a real runtime, or connects to it, with files below `dir`, an absolute path. `ip` is the node's address.
@@ -222,33 +227,35 @@ impl RuntimeConfig {
 ///
 /// # Errors
 /// Fails if a process uses the directory, or if something does not end.
-pub async fn end_containers(data_dir: &str) -> Result<usize, ProcessError> {
-    let io = |error| ProcessError::Io { file: data_dir.to_owned(), error };
-    let data_dir = std::path::absolute(data_dir).map_err(io)?;
-    let data_dir = data_dir.to_string_lossy();
-    rt::fs::metadata(&data_dir).await.map_err(io)?;
-    let _lock = DataDir::lock(&data_dir).await?;
-    let nodes = format!("{data_dir}/nodes");
-    let linux = Linux::real();
-    let mut ended = 0;
-    for node in rt::fs::read_dir(&nodes).await.unwrap_or_default() {
-        let dir = format!("{nodes}/{}", node.name);
-        let containerd = format!("{dir}/containerd");
-        let has_containerd = rt::fs::metadata(&containerd).await.is_ok();
-        // Hollow nodes have nothing on the machine outside of their directory.
-        if !has_containerd && !claim::exists(&dir).await {
-            continue;
+pub fn end_containers(data_dir: &str) -> BoxFuture<'_, Result<usize, ProcessError>> {
+    Box::pin(async move {
+        let io = |error| ProcessError::Io { file: data_dir.to_owned(), error };
+        let data_dir = std::path::absolute(data_dir).map_err(io)?;
+        let data_dir = data_dir.to_string_lossy();
+        rt::fs::metadata(&data_dir).await.map_err(io)?;
+        let _lock = DataDir::lock(&data_dir).await?;
+        let nodes = format!("{data_dir}/nodes");
+        let linux = Linux::real();
+        let mut ended = 0;
+        for node in rt::fs::read_dir(&nodes).await.unwrap_or_default() {
+            let dir = format!("{nodes}/{}", node.name);
+            let containerd = format!("{dir}/containerd");
+            let has_containerd = rt::fs::metadata(&containerd).await.is_ok();
+            // Hollow nodes have nothing on the machine outside of their directory.
+            if !has_containerd && !claim::exists(&dir).await {
+                continue;
+            }
+            if has_containerd {
+                let config = ContainerdConfig::new(&containerd);
+                let end = async { containerd::end(containerd::start(&config, &linux).await?, &config, &linux).await };
+                ended += end.await.map_err(RuntimeError::from)?;
+            }
+            ended += end_pods_at_socket(&dir, &linux).await?;
+            network::remove(&dir, &linux).await.map_err(RuntimeError::Network)?;
+            claim::release(&dir, &*linux.mounts).await.map_err(io)?;
         }
-        if has_containerd {
-            let config = ContainerdConfig::new(&containerd);
-            let end = async { containerd::end(containerd::start(&config, &linux).await?, &config, &linux).await };
-            ended += end.await.map_err(RuntimeError::from)?;
-        }
-        ended += end_pods_at_socket(&dir, &linux).await?;
-        network::remove(&dir, &linux).await.map_err(RuntimeError::Network)?;
-        claim::release(&dir, &*linux.mounts).await.map_err(io)?;
-    }
-    Ok(ended)
+        Ok(ended)
+    })
 }
 
 /// Ends the pods that the node with this directory has in the machine's runtime. Returns their number.
@@ -274,12 +281,14 @@ async fn end_pods_at_socket(dir: &str, linux: &Linux) -> Result<usize, ProcessEr
 ///
 /// # Errors
 /// Those of [`end_containers`].
-pub async fn uninstall_node(data_dir: &str) -> Result<usize, ProcessError> {
-    let ended = end_containers(data_dir).await?;
-    let io = |error| ProcessError::Io { file: data_dir.to_owned(), error };
-    let data_dir = std::path::absolute(data_dir).map_err(io)?;
-    rt::fs::remove_dir_all(&data_dir.to_string_lossy()).await.map_err(io)?;
-    Ok(ended)
+pub fn uninstall_node(data_dir: &str) -> BoxFuture<'_, Result<usize, ProcessError>> {
+    Box::pin(async move {
+        let ended = end_containers(data_dir).await?;
+        let io = |error| ProcessError::Io { file: data_dir.to_owned(), error };
+        let data_dir = std::path::absolute(data_dir).map_err(io)?;
+        rt::fs::remove_dir_all(&data_dir.to_string_lossy()).await.map_err(io)?;
+        Ok(ended)
+    })
 }
 
 /// Returns the resources that this machine has for pods.

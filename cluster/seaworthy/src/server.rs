@@ -1,6 +1,7 @@
 //! A server: a member of the store, and the control plane on it.
 
 use crate::control::{ComponentView, Control, ControlConfig};
+use rt::task::BoxFuture;
 use std::collections::BTreeMap;
 use std::fmt;
 use store::server::{Member, MemberConfig, MemberView, StartError, StopReason};
@@ -37,13 +38,15 @@ impl Server {
     ///
     /// # Errors
     /// Fails if the configuration, the data directory or a port cannot be used.
-    pub async fn start(config: ServerConfig) -> Result<Self, ServerError> {
-        let store = Member::start(config.store).await?;
-        let control = match config.control {
-            Some(config) => Some(Control::start(config, &store).await?),
-            None => None,
-        };
-        Ok(Self { control, store })
+    pub fn start(config: ServerConfig) -> BoxFuture<'static, Result<Self, ServerError>> {
+        Box::pin(async move {
+            let store = Member::start(config.store).await?;
+            let control = match config.control {
+                Some(config) => Some(Control::start(config, &store).await?),
+                None => None,
+            };
+            Ok(Self { control, store })
+        })
     }
 
     /// Returns the current state of the store's member.
@@ -92,11 +95,13 @@ impl Server {
 
     /// Stops every role gracefully: hands leadership over and gives pending requests a moment to finish. When this
     /// returns, everything is durable and the data directory is unlocked.
-    pub async fn shutdown(&self) -> StopReason {
-        if let Some(control) = &self.control {
-            control.shutdown().await;
-        }
-        self.store.shutdown().await
+    pub fn shutdown(&self) -> BoxFuture<'_, StopReason> {
+        Box::pin(async move {
+            if let Some(control) = &self.control {
+                control.shutdown().await;
+            }
+            self.store.shutdown().await
+        })
     }
 }
 

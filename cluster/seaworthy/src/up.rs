@@ -30,7 +30,7 @@ use api::core::v1::Node;
 use api::{ObjectExt, is_node_ready};
 use apiserver::{AdmissionPlugins, Build, OidcConfig, ServiceCidr};
 use client::{Client, ClientConfig, ListOptions};
-use rt::task::AbortOnDrop;
+use rt::task::{AbortOnDrop, BoxFuture};
 use rt::time::{Timestamp, sleep};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -117,58 +117,63 @@ impl Up {
     ///
     /// # Errors
     /// Nothing runs if this fails.
-    pub async fn start(config: UpConfig) -> Result<Self, ProcessError> {
-        check(&config)?;
-        config.runtime.check().await?;
-        let machines = machines(&config).await?;
-        // Begins with a check that changes nothing: a port in use must not leave a directory behind.
-        let listen = free_address(&config.listen).await?;
-        let data = DataDir::open(&config.data_dir, Purpose::Up).await?;
-        let now = Timestamp::now();
-        let shared = ClusterSecrets::open(&data.dir, Expiring::Renew, now).await?;
-        let authority = &shared.authority;
-        let api_server = reached_at(listen).to_string();
-        // Pods reach the API server at their node's address.
-        let mut names = config.names.clone();
-        names.extend(machines.iter().map(|machine| machine.ip.to_string()).filter(|_| config.runtime.is_real()));
-        let control = ControlSettings {
-            name: NAME,
-            listen,
-            names: &names,
-            api_servers: vec![api_server.clone()],
-            pods: config.pods,
-            services: config.services,
-            // The lock on the data directory guarantees it.
-            sole: true,
-            // Pods reach it at the node's address, also if it listens on all addresses.
-            advertise: machines
-                .first()
-                .filter(|_| config.runtime.is_real())
-                .map(|machine| machine.ip)
-                .or(Some(listen.ip())),
-            admission_plugins: config.admission_plugins,
-            build: config.build.clone(),
-        };
+    pub fn start(config: UpConfig) -> BoxFuture<'static, Result<Self, ProcessError>> {
+        Box::pin(async move {
+            check(&config)?;
+            config.runtime.check().await?;
+            let machines = machines(&config).await?;
+            // Begins with a check that changes nothing: a port in use must not leave a directory behind.
+            let listen = free_address(&config.listen).await?;
+            let data = DataDir::open(&config.data_dir, Purpose::Up).await?;
+            let now = Timestamp::now();
+            let shared = ClusterSecrets::open(&data.dir, Expiring::Renew, now).await?;
+            let authority = &shared.authority;
+            let api_server = reached_at(listen).to_string();
+            // Pods reach the API server at their node's address.
+            let mut names = config.names.clone();
+            names.extend(machines.iter().map(|machine| machine.ip.to_string()).filter(|_| config.runtime.is_real()));
+            let control = ControlSettings {
+                name: NAME,
+                listen,
+                names: &names,
+                api_servers: vec![api_server.clone()],
+                pods: config.pods,
+                services: config.services,
+                // The lock on the data directory guarantees it.
+                sole: true,
+                // Pods reach it at the node's address, also if it listens on all addresses.
+                advertise: machines
+                    .first()
+                    .filter(|_| config.runtime.is_real())
+                    .map(|machine| machine.ip)
+                    .or(Some(listen.ip())),
+                admission_plugins: config.admission_plugins,
+                build: config.build.clone(),
+            };
 
-        let mut control = control.config(&shared, now)?;
-        control.api.oidc = config.oidc.clone();
-        control.scheduler = config.scheduler.clone();
-        let server =
-            Server::start(ServerConfig { store: store_config(&config, &data), control: Some(control) }).await?;
-        let mut agents = Vec::new();
-        for machine in &machines {
-            agents.push(agent(&config, machine, &data, &api_server, authority, now).await?);
-        }
-        let nodes = machines.into_iter().map(|machine| machine.name).collect();
-        let kubeconfig = config.kubeconfig.unwrap_or_else(|| format!("{}/kubeconfig", config.data_dir));
-        let text =
-            kubeconfig::text(&api_server, authority.certificate(), &KubeconfigCredentials::Token(shared.admin.clone()));
-        kubeconfig::write(&kubeconfig, &text).await?;
-        let tls = authority.client("seaworthy-up", Some(MASTERS), now)?;
-        let admin = Client::new(ClientConfig { tls, ..ClientConfig::new(vec![api_server], "seaworthy-up") });
-        let renewal = rt::task::spawn("certificates", renewal::run(authority.clone(), now)).abort_on_drop();
-        let address = reached_at(listen);
-        Ok(Self { agents, nodes, server, admin, address, kubeconfig, _renewal: renewal, _dir: data })
+            let mut control = control.config(&shared, now)?;
+            control.api.oidc = config.oidc.clone();
+            control.scheduler = config.scheduler.clone();
+            let server =
+                Server::start(ServerConfig { store: store_config(&config, &data), control: Some(control) }).await?;
+            let mut agents = Vec::new();
+            for machine in &machines {
+                agents.push(agent(&config, machine, &data, &api_server, authority, now).await?);
+            }
+            let nodes = machines.into_iter().map(|machine| machine.name).collect();
+            let kubeconfig = config.kubeconfig.unwrap_or_else(|| format!("{}/kubeconfig", config.data_dir));
+            let text = kubeconfig::text(
+                &api_server,
+                authority.certificate(),
+                &KubeconfigCredentials::Token(shared.admin.clone()),
+            );
+            kubeconfig::write(&kubeconfig, &text).await?;
+            let tls = authority.client("seaworthy-up", Some(MASTERS), now)?;
+            let admin = Client::new(ClientConfig { tls, ..ClientConfig::new(vec![api_server], "seaworthy-up") });
+            let renewal = rt::task::spawn("certificates", renewal::run(authority.clone(), now)).abort_on_drop();
+            let address = reached_at(listen);
+            Ok(Self { agents, nodes, server, admin, address, kubeconfig, _renewal: renewal, _dir: data })
+        })
     }
 
     /// Returns the address at which this machine reaches the API server.
@@ -192,20 +197,22 @@ impl Up {
     }
 
     /// Waits until every node is ready.
-    pub async fn ready(&self) {
-        loop {
-            match self.admin.list::<Node>("", &ListOptions::default()).await {
-                Ok(nodes) => {
-                    let is_there =
-                        |name: &String| nodes.items.iter().any(|node| node.name() == *name && is_node_ready(node));
-                    if self.nodes.iter().all(is_there) {
-                        return;
+    pub fn ready(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            loop {
+                match self.admin.list::<Node>("", &ListOptions::default()).await {
+                    Ok(nodes) => {
+                        let is_there =
+                            |name: &String| nodes.items.iter().any(|node| node.name() == *name && is_node_ready(node));
+                        if self.nodes.iter().all(is_there) {
+                            return;
+                        }
                     }
+                    Err(error) => tracing::debug!(%error, "cannot list nodes yet"),
                 }
-                Err(error) => tracing::debug!(%error, "cannot list nodes yet"),
+                sleep(LOOK_EVERY).await;
             }
-            sleep(LOOK_EVERY).await;
-        }
+        })
     }
 
     /// Waits until a role has stopped, and returns the reason. May be dropped and called again.
@@ -215,11 +222,13 @@ impl Up {
 
     /// Stops gracefully: stops the nodes, hands leadership over, and gives pending requests a moment to finish.
     /// Everything is durable when this returns.
-    pub async fn shutdown(self) -> StopReason {
-        for agent in self.agents {
-            agent.shutdown().await;
-        }
-        self.server.shutdown().await
+    pub fn shutdown(self) -> BoxFuture<'static, StopReason> {
+        Box::pin(async move {
+            for agent in self.agents {
+                agent.shutdown().await;
+            }
+            self.server.shutdown().await
+        })
     }
 }
 

@@ -1,6 +1,5 @@
 //! Tests the certificates of processes that run for longer than those are valid: the clocks of real processes are
 //! moved.
-#![cfg(not(madsim))]
 #![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
 
 use std::fs::{self, File};

@@ -1,5 +1,4 @@
 //! The commands of the documentation are understood.
-#![cfg(not(madsim))]
 
 #[path = "../../../harness/xtask/src/commands.rs"]
 mod commands;

@@ -1,6 +1,5 @@
 //! Tests that this program opens data directories of earlier releases without losing anything. `kept/make.sh` makes
 //! them.
-#![cfg(not(madsim))]
 #![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
 
 use api::ObjectExt;

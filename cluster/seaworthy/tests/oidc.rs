@@ -1,5 +1,4 @@
 //! Tests tokens of an outside provider, which is a small server on loopback.
-#![cfg(not(madsim))]
 #![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
 
 use base64::Engine;

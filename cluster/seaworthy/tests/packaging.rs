@@ -1,5 +1,4 @@
 //! Tests the files that are packaged with the program: systemd units with example settings, manual pages, completions.
-#![cfg(not(madsim))]
 #![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
 
 use std::collections::BTreeMap;

@@ -1,6 +1,5 @@
 //! Tests a server and an agent on a real machine, each as its process would run: who may join, and what they may do
 //! then.
-#![cfg(not(madsim))]
 #![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
 
 use api::core::v1::Node;

@@ -1,5 +1,4 @@
 //! Tests `seaworthy store` and `seaworthy kv` as users type them.
-#![cfg(not(madsim))]
 #![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
 
 use std::net::{TcpListener, TcpStream};

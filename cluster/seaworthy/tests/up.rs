@@ -1,5 +1,4 @@
 //! Tests `Up` on a real machine: who has access, which ports are open, and what is refused.
-#![cfg(not(madsim))]
 #![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
 
 mod access;

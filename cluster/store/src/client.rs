@@ -20,6 +20,7 @@ pub use watch::{ResumingWatch, Watcher};
 use crate::types::*;
 use connection::Connection;
 use rt::random::Random;
+use rt::task::BoxFuture;
 use rt::time::{Instant, sleep, timeout};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -171,18 +172,20 @@ impl Client {
     ///
     /// # Errors
     /// See [`ClientError`]; never [`ClientError::Unknown`].
-    pub async fn status(&self, endpoint: &str) -> Result<StatusResponse, ClientError> {
-        let Some(member) = self.shared.members.iter().position(|member| member.endpoint == endpoint) else {
-            let text = format!("{endpoint} is not an endpoint of this client");
-            return Err(RefusedKind::InvalidArgument(text).into());
-        };
-        let until = Instant::now() + self.shared.config.attempt_timeout;
-        match self.attempt(member, Request::Status(StatusRequest {}), until).await {
-            Ok(Response::Status(status)) => Ok(status),
-            Ok(other) => Err(ClientError::Unavailable(format!("unexpected response: {other:?}"))),
-            Err(ClientError::Unknown(why)) => Err(ClientError::Unavailable(why)),
-            Err(error) => Err(error),
-        }
+    pub fn status<'a>(&'a self, endpoint: &'a str) -> BoxFuture<'a, Result<StatusResponse, ClientError>> {
+        Box::pin(async move {
+            let Some(member) = self.shared.members.iter().position(|member| member.endpoint == endpoint) else {
+                let text = format!("{endpoint} is not an endpoint of this client");
+                return Err(RefusedKind::InvalidArgument(text).into());
+            };
+            let until = Instant::now() + self.shared.config.attempt_timeout;
+            match self.attempt(member, Request::Status(StatusRequest {}), until).await {
+                Ok(Response::Status(status)) => Ok(status),
+                Ok(other) => Err(ClientError::Unavailable(format!("unexpected response: {other:?}"))),
+                Err(ClientError::Unknown(why)) => Err(ClientError::Unavailable(why)),
+                Err(error) => Err(error),
+            }
+        })
     }
 
     /// Creates a watch at one member. The first [`Watcher::next`] opens it; the caller resumes it after a failure.
@@ -196,38 +199,40 @@ impl Client {
     }
 
     /// Sends a request, with retries, until it is answered or refused, its outcome is unknown, or its time is up.
-    async fn call(&self, request: Request) -> Result<Response, ClientError> {
-        let config = &self.shared.config;
-        let repeat = Repeat::of(&request);
-        let deadline = Instant::now() + config.request_timeout;
-        let mut backoff = self.backoff();
-        let mut doubted = false;
-        loop {
-            let member = self.preferred();
-            let until = match repeat {
-                Repeat::Read | Repeat::Harmless => deadline.min(Instant::now() + config.attempt_timeout),
-                Repeat::Never => deadline,
-            };
-            let (why, doubt) = match self.attempt(member, request.clone(), until).await {
-                Ok(response) => return Ok(response),
-                Err(ClientError::Refused(kind)) => return Err(ClientError::Refused(kind)),
-                Err(ClientError::Unavailable(why)) => (why, false),
-                Err(ClientError::Unknown(why)) => (why, true),
-            };
-            self.avoid(member);
-            doubted |= doubt && repeat != Repeat::Read;
-            let pause = backoff.next(self);
-            let over = Instant::now() + pause >= deadline;
-            if doubted && repeat == Repeat::Never {
-                mark::sometimes!("outcome of a write unknown to its client");
-                return Err(ClientError::Unknown(why));
+    fn call(&self, request: Request) -> BoxFuture<'_, Result<Response, ClientError>> {
+        Box::pin(async move {
+            let config = &self.shared.config;
+            let repeat = Repeat::of(&request);
+            let deadline = Instant::now() + config.request_timeout;
+            let mut backoff = self.backoff();
+            let mut doubted = false;
+            loop {
+                let member = self.preferred();
+                let until = match repeat {
+                    Repeat::Read | Repeat::Harmless => deadline.min(Instant::now() + config.attempt_timeout),
+                    Repeat::Never => deadline,
+                };
+                let (why, doubt) = match self.attempt(member, request.clone(), until).await {
+                    Ok(response) => return Ok(response),
+                    Err(ClientError::Refused(kind)) => return Err(ClientError::Refused(kind)),
+                    Err(ClientError::Unavailable(why)) => (why, false),
+                    Err(ClientError::Unknown(why)) => (why, true),
+                };
+                self.avoid(member);
+                doubted |= doubt && repeat != Repeat::Read;
+                let pause = backoff.next(self);
+                let over = Instant::now() + pause >= deadline;
+                if doubted && repeat == Repeat::Never {
+                    mark::sometimes!("outcome of a write unknown to its client");
+                    return Err(ClientError::Unknown(why));
+                }
+                if over {
+                    return Err(if doubted { ClientError::Unknown(why) } else { ClientError::Unavailable(why) });
+                }
+                mark::sometimes!("request asked of another member");
+                sleep(pause).await;
             }
-            if over {
-                return Err(if doubted { ClientError::Unknown(why) } else { ClientError::Unavailable(why) });
-            }
-            mark::sometimes!("request asked of another member");
-            sleep(pause).await;
-        }
+        })
     }
 
     /// Sends a request to one member, once, and waits for the answer until `until`.

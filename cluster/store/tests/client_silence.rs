@@ -1,11 +1,10 @@
 //! Tests of the client with members that fall silent: when it gives up, and where it continues. They run in the
 //! simulator, because they wait for long timeouts.
-#![cfg(madsim)]
 #![expect(clippy::unwrap_used, reason = "a member played by the test fails by panicking")]
 
 use rt::net::TcpListener;
-use rt::sim::{Config, HostId, World, run};
 use rt::time::Instant;
+use simulator::{Config, HostId, World, run};
 use std::future::{Future, pending};
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;

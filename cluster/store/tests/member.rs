@@ -1,12 +1,11 @@
 //! Tests of three members on simulated hosts, through the product's own client.
-#![cfg(madsim)]
 
 mod common;
 
 use common::{Cluster, get, ms, put, put_with, s, text, with_cluster};
 use rt::net::TcpStream;
-use rt::sim::DiskFaults;
 use rt::time::{Instant, sleep, timeout};
+use simulator::DiskFaults;
 use std::future::Future;
 use store::server::StopReason;
 use store::{

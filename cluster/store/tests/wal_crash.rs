@@ -1,13 +1,12 @@
 //! Tests of the log with crashes. A process appends and syncs while its power, its process and its disk fail at random.
 //! After each start, it compares what it recovers with what was reported as durable.
-#![cfg(madsim)]
 #![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
 
 use bytes::Bytes;
 use raft::{Entry, HardState, SnapshotMeta};
-use rt::disk::{Dir, DiskConfig, DiskFaults, Lies};
+use rt::disk::Dir;
 use rt::random::Random;
-use rt::sim::{self, Config, HostId, World};
+use simulator::{Config, DiskConfig, DiskFaults, DiskLies, HostId, World};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -208,12 +207,12 @@ async fn note(wal: &mut Wal, truth: &Shared, meta: SnapshotMeta) -> Result<(), W
 }
 
 /// Runs a process through many crashes. Returns its knowledge about the log, or the reason why it failed.
-fn live(seed: u64, lies: Lies) -> Result<Truth, String> {
+fn live(seed: u64, lies: DiskLies) -> Result<Truth, String> {
     let truth: Shared = Arc::new(Mutex::new(Truth { states: vec![State::default()], ..Truth::default() }));
     let disk = DiskConfig { lies, ..DiskConfig::default() };
     let ours = truth.clone();
     let config = Config { seed, executor_seed: seed, disk, ..Config::default() };
-    let result = sim::run(config, move |world| async move {
+    let result = simulator::run(config, move |world| async move {
         let host = world.add_host("s1", IpAddr::V4(Ipv4Addr::new(10, 0, 0, 1)));
         world.start(host, move || {
             let truth = truth.clone();
@@ -269,7 +268,7 @@ async fn strike(world: &World, host: HostId, random: &mut Random) {
 fn everything_that_was_synced_is_recovered() {
     let mut total = Truth::default();
     for seed in 0..SEEDS {
-        let truth = live(seed, Lies::NONE).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
+        let truth = live(seed, DiskLies::NONE).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
         total.acknowledged += truth.acknowledged;
         total.recoveries += truth.recoveries;
         total.starved += truth.starved;
@@ -284,7 +283,7 @@ fn everything_that_was_synced_is_recovered() {
 #[test]
 fn a_disk_that_lies_about_syncs_is_noticed() {
     for name in ["synced_is_lost", "synced_names_are_lost"] {
-        let (_, lies) = Lies::EACH.iter().find(|(lie, _)| *lie == name).unwrap();
+        let (_, lies) = DiskLies::EACH.iter().find(|(lie, _)| *lie == name).unwrap();
         assert!((0..10).any(|seed| live(seed, *lies).is_err()), "{name}");
     }
 }
@@ -294,7 +293,7 @@ fn in_process<Fut>(test: impl Fn(World, HostId) -> Fut + Clone + Send + Sync + '
 where
     Fut: Future<Output = ()> + Send + 'static,
 {
-    let result = sim::run(Config::default(), |world| async move {
+    let result = simulator::run(Config::default(), |world| async move {
         let host = world.add_host("s1", IpAddr::V4(Ipv4Addr::new(10, 0, 0, 1)));
         world.start(host, || Box::pin(std::future::pending()));
         let done = world.spawn_on(host, "test", test(world.clone(), host)).await;

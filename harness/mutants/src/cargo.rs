@@ -5,18 +5,18 @@ use serde::Deserialize;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-/// Environment variables whose flags would replace those of a build, including its cfg.
+/// Environment variables whose flags would replace those of .cargo/config.toml.
 const FLAGS: [&str; 3] = ["RUSTFLAGS", "CARGO_ENCODED_RUSTFLAGS", "CARGO_BUILD_RUSTFLAGS"];
 
-/// Cargo setting that selects the simulator build.
-const SIMULATOR: &str = "build.rustflags=['--cfg','madsim']";
+/// The settings of the profile `dev` in Cargo.toml that other workspaces need too, for trials to run fast enough.
+const DEV_PROFILE: [&str; 3] = ["profile.dev.opt-level=1", "profile.dev.debug=false", "profile.dev.lto='off'"];
 
 /// A build profile of this package.
 #[derive(Clone, Copy, Debug)]
 pub enum Profile {
     /// Quick to build.
     Dev,
-    /// Optimised, with assertions.
+    /// Fully optimised.
     Trial,
 }
 
@@ -39,48 +39,46 @@ pub fn root() -> anyhow::Result<PathBuf> {
     root.map(Path::to_owned).context("no Seaworthy sources here; run this command inside a checkout")
 }
 
-/// Builds `seatrial` of the workspace at `root` into `target_dir`, with the flags of `cargo trial`.
+/// Builds `seatrial` of the workspace at `root` into `target_dir`.
 ///
 /// # Errors
 /// Returns the output of cargo and the compiler.
 pub fn build_seatrial(root: &Path, profile: Profile, target_dir: &Path) -> anyhow::Result<PathBuf> {
     let mut command = command(root);
-    command.args(["build", "--profile", profile.name(), "--package", "seatrial", "--target-dir"]).arg(target_dir);
-    command.args(["--config", SIMULATOR]);
+    command.args(["build", "--profile", profile.name(), "--bin", "seatrial", "--target-dir"]).arg(target_dir);
     executable(command, "seatrial")
 }
 
-/// Returns a command that builds and runs a program of an operator's crate, which may be in any workspace. The build is
-/// as fast as a trial's, and goes to the target directory of the workspace at `root`. The caller adds the arguments.
+/// Returns a command that builds and runs a program of an operator's crate, which may be in any workspace. The build
+/// goes to the target directory of the workspace at `root`. The caller adds the arguments.
 pub fn run_operator(root: &Path, manifest: &Path, bin: Option<&str>) -> Command {
     let mut command = cargo();
-    command.args(["run", "--quiet", "--profile", "trial", "--manifest-path"]).arg(manifest);
-    command.arg("--target-dir").arg(root.join("target/seatrial"));
-    // Other workspaces do not have this profile.
-    for config in [SIMULATOR, "profile.trial.inherits='release'", "profile.trial.debug-assertions=true"] {
+    command.args(["run", "--quiet", "--manifest-path"]).arg(manifest);
+    command.arg("--target-dir").arg(root.join("target"));
+    for config in DEV_PROFILE {
         command.args(["--config", config]);
     }
     command.args(bin.map(|bin| ["--bin", bin]).into_iter().flatten());
     command
 }
 
-/// Builds `seaworthy` of the workspace at `root`, as the production build.
+/// Builds `seaworthy` of the workspace at `root`.
 ///
 /// # Errors
 /// Returns the output of cargo and the compiler.
 pub fn build_seaworthy(root: &Path) -> anyhow::Result<PathBuf> {
-    production(root, "seaworthy")
+    build_program(root, "seaworthy")
 }
 
-/// Builds the program that runs an orchestrator of real processes, of the workspace at `root`, as the production build.
+/// Builds the program that runs an orchestrator of real processes, of the workspace at `root`.
 ///
 /// # Errors
 /// Returns the output of cargo and the compiler.
 pub fn build_real_trial(root: &Path) -> anyhow::Result<PathBuf> {
-    production(root, "real-trial")
+    build_program(root, "real-trial")
 }
 
-fn production(root: &Path, program: &str) -> anyhow::Result<PathBuf> {
+fn build_program(root: &Path, program: &str) -> anyhow::Result<PathBuf> {
     let mut command = command(root);
     // With `--package`, dependencies would have fewer features than in the tests, and be compiled again.
     command.args(["build", "--bin", program]);

@@ -124,7 +124,7 @@ impl Workspace {
 
     /// Runs the board. Returns the exit code, the output, and the lines about the builds and runs that it took.
     fn board(&self, words: &[&str]) -> (Option<i32>, String, Vec<String>) {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_plant"));
+        let mut command = Command::new(env!("CARGO_BIN_EXE_mutants"));
         command.args(words).current_dir(&self.0).env("CARGO", self.0.join("cargo"));
         // One search at a time gives the runs an order.
         if !words.contains(&"--jobs") {

@@ -7,9 +7,9 @@ use crate::strikes::{Aims, Strike};
 use crate::users::Step;
 use crate::wire;
 use api::resource::Kinds;
-use rt::sim::{Backend, Config, HostId, World};
 use seaworthy::{ControlConfig, Server, ServerConfig};
 use serde::{Deserialize, Serialize};
+use simulator::{Backend, Config, HostId, World};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::{Arc, Mutex};
@@ -52,7 +52,7 @@ pub struct Ran {
 pub fn run(subject: Subject, steps: Arc<[Step]>, strikes: &[Strike], seed: u64) -> Result<Ran, String> {
     let config = Config { seed, executor_seed: seed, backend: Backend::Turmoil, ..Config::default() };
     let strikes = strikes.to_vec();
-    rt::sim::run(config, move |world| play(world, subject, steps, strikes)).map_err(|panicked| panicked.message)
+    simulator::run(config, move |world| play(world, subject, steps, strikes)).map_err(|panicked| panicked.message)
 }
 
 struct Hosts {
@@ -79,7 +79,7 @@ async fn play(world: World, subject: Subject, steps: Arc<[Step]>, strikes: Vec<S
     let passed = std::mem::take(&mut *gate.passed());
     let Passed { writes, changes, hit, last_write_ns, .. } = passed;
     let rest_ns = u64::try_from(REST.as_nanos()).unwrap_or(u64::MAX);
-    let panicked = |panicked: &rt::sim::Panicked| format!("{} ({})", panicked.message, panicked.location);
+    let panicked = |panicked: &simulator::Panicked| format!("{} ({})", panicked.message, panicked.location);
     let state = std::mem::take(&mut *rt::lock(&found));
     Ran {
         state,

@@ -81,7 +81,7 @@ fn file(owner: &Value, field: &str, folder: &Path) -> Result<Option<String>, Str
     fs::read_to_string(folder.join(path)).map(Some).map_err(|error| format!("{field} {path}: {error}"))
 }
 
-#[cfg(all(test, not(madsim)))]
+#[cfg(test)]
 mod tests {
     use super::*;
 

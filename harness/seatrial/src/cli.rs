@@ -39,7 +39,7 @@ pub enum Command {
     Replay(Replay),
     /// Reduce a failing trial to the smallest that still fails
     Shrink(Shrink),
-    /// Run each seed in a debug and an optimised build, and compare the logs byte by byte
+    /// Run each seed in the quick and the optimised build, and compare the logs byte by byte
     Determinism(Determinism),
     /// Measure simulated seconds per CPU second, and profile the CPU time
     Bench(Bench),
@@ -254,9 +254,9 @@ pub struct Determinism {
     /// First seed
     #[arg(long, value_name = "S", default_value_t = 1)]
     pub seed: u64,
-    /// Compare two processes of the optimised build, which saves compiling the debug build
-    #[arg(long)]
-    pub optimised_only: bool,
+    /// Compare two processes of this program, which saves compiling another build
+    #[arg(long, alias = "optimised-only")]
+    pub same_build: bool,
     #[command(flatten)]
     pub setting: Setting,
 }

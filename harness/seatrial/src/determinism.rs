@@ -1,4 +1,4 @@
-//! `determinism`: runs each seed in the dev and in the trial build, or twice in the trial build, as separate processes,
+//! `determinism`: runs each seed in the dev and in the trial build, or twice in this one, as separate processes,
 //! and compares the logs byte by byte.
 
 use crate::cargo::{self, Profile};
@@ -6,7 +6,7 @@ use crate::cli::{Determinism, Setting};
 use crate::difference::first_difference;
 use crate::exit::Exit;
 use crate::progress::Progress;
-use crate::trial;
+use crate::{machine, trial};
 use anstream::println;
 use anyhow::{Context, bail};
 use std::fs;
@@ -23,12 +23,14 @@ pub fn determinism(arguments: &Determinism) -> anyhow::Result<Exit> {
         return Ok(Exit::USAGE);
     }
     let root = cargo::root()?;
-    let target = root.join("target/seatrial");
-    let (profile, [first, second]) =
-        if arguments.optimised_only { (Profile::Trial, ["first", "second"]) } else { (Profile::Dev, ["dev", "trial"]) };
-    eprintln!("building seatrial");
-    let builds =
-        [cargo::build_seatrial(&root, profile, &target)?, cargo::build_seatrial(&root, Profile::Trial, &target)?];
+    let (builds, [first, second]) = if arguments.same_build {
+        let program = machine::this_program()?;
+        ([program.clone(), program], ["first", "second"])
+    } else {
+        eprintln!("building seatrial with the profiles dev and trial; --same-build needs no build");
+        let build = |profile| cargo::build_seatrial(&root, profile, &root.join("target"));
+        ([build(Profile::Dev)?, build(Profile::Trial)?], ["dev", "trial"])
+    };
     let hashes = [cargo::build_hash(&builds[0])?, cargo::build_hash(&builds[1])?];
     if hashes[0] != hashes[1] {
         bail!("the sources changed between the two builds; run the command again");

@@ -8,13 +8,6 @@
 //! mutants -> `run` of a build with planted bugs                          real -> processes -> checkers -> reports
 //! ```
 
-#[cfg(not(madsim))]
-// The build script reports the same first; this is for builds without it.
-compile_error!(
-    "seatrial exists only in the simulator build: run it as `cargo trial ...` and unset RUSTFLAGS (an exported RUSTFLAGS \
-     replaces the flags of the alias, and with them its `--cfg madsim`)"
-);
-
 mod bench;
 mod both;
 mod cli;

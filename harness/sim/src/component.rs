@@ -4,7 +4,7 @@
 
 use crate::effects::ComponentTrouble;
 use faults::{Component, Informer};
-use rt::sim::TaskFault;
+use simulator::TaskFault;
 use std::time::Duration;
 
 /// Returns what selects the tasks that run a component.

@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use client::{Client, ClientConfig, ListOptions};
-use rt::sim::{HostId, World};
 use rt::task::AbortOnDrop;
+use simulator::{HostId, World};
 
 /// Maximum number of requests of one flood. Its effect shows within the first seconds, and each request costs
 /// simulation time.

@@ -3,7 +3,7 @@
 use faults::Ns;
 use record::{EndState, POD_PORT, RemovedRule};
 use rt::net::{Protocol, Redirects};
-use rt::sim::{HostId, KernelSettings, World};
+use simulator::{HostId, KernelSettings, World};
 
 /// Number of pods about which filters are asked. The record has an answer for each pair of them.
 const PROBED: usize = 48;

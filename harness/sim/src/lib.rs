@@ -1,7 +1,7 @@
 //! The simulated world of a trial: hosts that run the product, faults that strike them, and the record of the events.
 //!
 //! ```text
-//! Trial { config, seeds, schedule } -> run -> rt::sim --+-- s1..sN: members of the store      (product code)
+//! Trial { config, seeds, schedule } -> run -> simulator --+-- s1..sN: members of the store      (product code)
 //!                                                      +-- c1..cM: workloads::store           -> Recorder
 //!                                                      +-- storm: faults at their time        -> World
 //!                                                      +-- sampler: views of running members
@@ -16,11 +16,6 @@
 //!
 //! **Invariant:** equal trials give equal logs (`the_same_trial_gives_the_same_log` in tests/trial.rs, and
 //! `the_same_trial_gives_the_same_log_under_turmoil` in tests/turmoil.rs).
-
-#[cfg(not(madsim))]
-compile_error!(
-    "`sim` exists only in the simulator build: run `cargo trial`, which sets --cfg madsim and keeps a target directory of its own"
-);
 
 mod archive;
 mod audits;
@@ -52,7 +47,7 @@ use std::sync::Arc;
 use workloads::themes::Theme;
 
 pub use archive::Archives;
-pub use rt::sim::{DiskLies, TaskCost};
+pub use simulator::{DiskLies, TaskCost};
 
 /// The description of a trial.
 #[derive(Clone, Debug)]
@@ -111,19 +106,19 @@ pub struct Cost {
 ///
 /// If the harness itself panics, or the simulation is deadlocked, the record contains nothing but that panic.
 pub fn run(trial: Trial) -> Outcome {
-    let config = rt::sim::Config {
+    let config = simulator::Config {
         seed: trial.seed,
         executor_seed: trial.executor_seed,
         profile: trial.profile,
         backend: match trial.config.backend {
-            Backend::Madsim => rt::sim::Backend::Madsim,
-            Backend::Turmoil => rt::sim::Backend::Turmoil,
+            Backend::Madsim => simulator::Backend::Madsim,
+            Backend::Turmoil => simulator::Backend::Turmoil,
         },
-        disk: rt::sim::DiskConfig { lies: trial.disk_lies, ..rt::sim::DiskConfig::default() },
-        ..rt::sim::Config::default()
+        disk: simulator::DiskConfig { lies: trial.disk_lies, ..simulator::DiskConfig::default() },
+        ..simulator::Config::default()
     };
     let failed = empty_record(&trial);
-    let run = rt::sim::run(config, move |world| stage::run(world, trial));
+    let run = simulator::run(config, move |world| stage::run(world, trial));
     let run = run.map(|(Outcome { record, log, mut cost }, archives)| {
         let begun_ns = stage::thread_cpu_ns();
         // The record is scattered between blocks that the simulation has freed by now; a copy of it is not.

@@ -8,7 +8,7 @@ use crate::observer::{Lead, Observer};
 use faults::storm::{Effect, Sign};
 use faults::{Actor, Ns};
 use record::{ClusterEvent, Container};
-use rt::sim::{HostId, World};
+use simulator::{HostId, World};
 use std::fmt::{Debug, Write as _};
 use std::sync::{Arc, Mutex};
 use tokio::sync::Notify;
@@ -348,7 +348,7 @@ mod tests {
 
     #[test]
     fn a_process_that_dies_at_an_effect_says_nothing_after_it() {
-        let seen = rt::sim::run(rt::sim::Config::default(), |world: World| async move {
+        let seen = simulator::run(simulator::Config::default(), |world: World| async move {
             let host = world.add_host("s1", Ipv4Addr::new(10, 0, 0, 1).into());
             let topology = Topology { members: 1, client_hosts: 0, nodes: 0 };
             let observer = Arc::new(Mutex::new(Observer::new(topology, false)));

@@ -1,39 +1,27 @@
 //! Runs all checks of the project: `cargo ci`.
 //!
 //! ```text
-//!                                                         ┌─ emulated machine ─────────┐
-//!            ┌─ production: build ─ tests ─ real network ─┴─ trials of real processes ─┤
-//! steps() ───┤                                                                         ├─▶ table
-//!            └─ simulator:  build ─ tests ─ trials ─ determinism ──────────────────────┘
+//!                      ┌─ build the tests ──────────┐   ┌─ tests ─ real network ─────────┐
+//! format ─ programs ───┤                            ├───┤                                ├─▶ table
+//!                      └─ trials of real processes ─┘   └─ simulated trials, determinism ┘
 //! ```
 //!
-//! Each step is a cargo command. The two lanes run in parallel and have different target directories. The checks of the
-//! production lane mostly wait, so its build goes first, and the simulator's builds take the processors that it leaves idle.
+//! Each stage has up to two lanes, which run in parallel: one that mostly waits, and one that keeps the processors busy.
 //!
-//! Most of the time goes into compiling, so each lane compiles each crate once, with [`quick::PROFILES`] and [`COMPILER`]:
-//! lints, tests, trials and the archive share the artifacts. They can only if all need the same features of each dependency
-//! (`programs_compile_nothing_again_that_tests_have_compiled`).
+//! Most of the time goes into compiling, so lints, tests and trials share one build. They can only if all need the same
+//! features of each dependency (`programs_compile_nothing_again_that_tests_have_compiled`).
 //!
-//! The checks with real containers, real partitions and an emulated machine need root and some programs. Without these they
-//! are skipped, or fail if the environment variable `CI` is set.
+//! The checks with real containers and real partitions need root and some programs. Without these they are skipped,
+//! or fail if the environment variable `CI` is set.
 
 use crate::machine::{self, Program};
-use crate::{FLAGS, cargo, guest, idle_cargo, quick, root};
+use crate::{FLAGS, cargo, guest, idle_cargo, in_workspace, root};
 use anyhow::bail;
 use std::fs::File;
 use std::path::Path;
 use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
-
-/// Arguments that make a cargo command use the simulator build; the same as in the alias of `.cargo/config.toml`.
-const SIMULATOR: [&str; 4] = ["--target-dir", "target/seatrial", "--config", "build.rustflags=['--cfg','madsim']"];
-
-/// Crates that differ in the simulator build or exist only there. The unit tests of all others run in the production build.
-const SIMULATED: [&str; 3] = ["rt", "sim", "seatrial"];
-
-/// Crates that have integration tests on simulated machines.
-const TESTED_IN_SIMULATOR: [&str; 5] = ["rt", "sim", "seatrial", "store", "kubelet"];
 
 /// Number of kills in the trial with real processes: enough to hit leader and followers, within seconds.
 const REAL_KILLS: &str = "5";
@@ -51,39 +39,60 @@ const NETWORK: [Program; 2] = [("ip", "iproute2"), ("nft", "nftables")];
 const CONTAINERS: [Program; 4] =
     [("containerd", "containerd"), ("runc", "runc"), ("iptables", "iptables"), ("busybox", "busybox-static")];
 
-/// The script around the compiler, which chooses how far each crate is optimised.
-const COMPILER: &str = "harness/xtask/rustc.sh";
+/// Settings of the build. Clippy compiles the crates of the workspace, so that none is analysed a second time for its lints.
+/// Incremental compilation pays only from the second build on.
+const BUILD: [(&str, &str); 3] =
+    [("RUSTC_WORKSPACE_WRAPPER", "clippy-driver"), ("CLIPPY_ARGS", "--deny=warnings"), ("CARGO_INCREMENTAL", "0")];
 
-/// Settings with which clippy compiles the crates of the workspace, so that none is analysed a second time for its lints.
-const LINTS: [(&str, &str); 2] = [("RUSTC_WORKSPACE_WRAPPER", "clippy-driver"), ("CLIPPY_ARGS", "--deny=warnings")];
+/// The target directory of that build, apart from the one for daily work.
+const TARGET: &str = "target/ci";
+
+/// The name of the step that builds what [`Runner::Seatrial`] runs.
+const PROGRAMS: &str = "build, programs";
+
+/// Two lanes of steps that run in parallel.
+struct Stage {
+    /// Steps whose output is shown while they run.
+    shown: Vec<Step>,
+    /// Steps whose output is shown at the end of the stage.
+    logged: Vec<Step>,
+}
 
 /// A step of the check.
 struct Step {
     name: &'static str,
-    /// Arguments to cargo.
-    cargo: Vec<String>,
+    runner: Runner,
+    arguments: Vec<String>,
     /// Programs without which the step is skipped. A step that has some also needs root.
     needs: &'static [Program],
-    lane: Lane,
     /// True if it runs only when it is asked for by name.
     on_request: bool,
-    /// True if it gets only processors that are idle otherwise.
-    yields: bool,
-    /// True if the next step of its lane starts without waiting for it.
-    overlaps: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Runner {
+    Cargo,
+    /// Cargo, with only the processors that are idle otherwise.
+    IdleCargo,
+    /// The testbed itself: `cargo trial` would wait for the lock of a build in the other lane.
+    Seatrial,
 }
 
 impl Step {
-    fn new(lane: Lane, name: &'static str, cargo: &[&str]) -> Self {
-        Self { name, cargo: owned(cargo), needs: &[], lane, on_request: false, yields: false, overlaps: false }
+    fn new(runner: Runner, name: &'static str, arguments: &str) -> Self {
+        Self {
+            name,
+            runner,
+            arguments: arguments.split(' ').map(String::from).collect(),
+            needs: &[],
+            on_request: false,
+        }
     }
-}
 
-/// A row of steps that run one after the other, beside those of the other lane.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Lane {
-    Production,
-    Simulator,
+    fn command_line(&self) -> String {
+        let program = if self.runner == Runner::Seatrial { "cargo trial" } else { "cargo" };
+        format!("{program} {}", self.arguments.join(" "))
+    }
 }
 
 /// Runs the steps whose names contain one of `only`, or all if it is empty. Returns whether none failed.
@@ -91,88 +100,90 @@ enum Lane {
 /// # Errors
 /// Fails if no step matches, or if the toolchain lacks a component that cannot be added.
 pub fn check(only: &[String], list: bool) -> anyhow::Result<bool> {
-    let steps = selected(only);
-    if steps.is_empty() {
+    let stages = selected(only);
+    if steps(&stages).next().is_none() {
         bail!("no step matches {}; `cargo ci --list` lists them", only.join(" or "));
     }
     if list {
-        steps.iter().for_each(|step| println!("{:<28} cargo {}", step.name, step.cargo.join(" ")));
+        steps(&stages).for_each(|step| println!("{:<28} {}", step.name, step.command_line()));
         return Ok(true);
     }
     for name in FLAGS.into_iter().filter(|name| std::env::var_os(name).is_some()) {
-        println!("ignoring {name}, because it would replace the flags of the simulator build");
+        println!("ignoring {name}, because it would replace the flags of .cargo/config.toml");
     }
     let root = root()?;
     ensure_component(&root, "rustfmt", "fmt")?;
     ensure_component(&root, "clippy", "clippy")?;
     let begun = Instant::now();
-    let results = run_lanes(&root, &steps);
+    let mut results = Vec::new();
+    for stage in &stages {
+        results.extend(run_stage(&root, stage));
+        if has_failed(&results, PROGRAMS) {
+            // Later steps would run the programs of an earlier build.
+            break;
+        }
+    }
     println!("\n{}", table(&results, begun.elapsed()));
     Ok(results.iter().all(|(_, result)| result.outcome != Outcome::Failed))
 }
 
-fn selected(only: &[String]) -> Vec<Step> {
+fn selected(only: &[String]) -> Vec<Stage> {
     let is_named = |step: &Step| only.iter().any(|name| step.name.contains(name.as_str()));
-    steps().into_iter().filter(|step| if only.is_empty() { !step.on_request } else { is_named(step) }).collect()
-}
-
-fn steps() -> Vec<Step> {
-    let production = |name, cargo: &[&str]| Step::new(Lane::Production, name, cargo);
-    let simulated = |name, cargo: &[&str]| Step::new(Lane::Simulator, name, cargo);
-    let of_simulator = |name, command: &str, rest: &[&str]| Step {
-        cargo: simulator(command, &TESTED_IN_SIMULATOR, rest),
-        ..simulated(name, &[])
-    };
-    let unit_tests = simulator("test", &SIMULATED, &["--lib", "--bins", "--no-fail-fast"]);
-    let determinism = |name, scenario, seeds| {
-        simulated(name, &["trial", "determinism", "--optimised-only", "--scenario", scenario, "--seeds", seeds])
-    };
-    let lints = ["--all-targets", "--", "-D", "warnings"];
-    let machine = ["run", "--quiet", "--package", "xtask", "--", "guest", "--quickly"];
-    let cut_network = ["trial", "real", "--minutes", REAL_PARTITIONS];
-    let struck_nodes = ["trial", "real", "--minutes", REAL_MINUTES, "--runtime", "containerd"];
-    // Not with `--package`, for which dependencies could have other features, and would be compiled again.
-    let network = ["test", "--test", "network"];
-    vec![
-        production("format", &["fmt", "--all", "--check"]),
-        // The builds have the same lints.
-        Step { on_request: true, ..production("clippy, production", &[&["clippy"], &lints[..]].concat()) },
-        production("build, production", &["build", "--all-targets"]),
-        // Without documentation tests, which start a compiler for each crate. The nightly workflow runs them.
-        production("tests, production", &["test", "--tests", "--no-fail-fast"]),
-        Step { needs: &CONTAINERS, ..production("real network", &network) },
-        // It shares no network with this machine, and the trials after it mostly wait.
-        Step { needs: &guest::PROGRAMS, overlaps: true, ..production("real machine", &machine) },
-        Step { needs: &CONTAINERS, ..production("real containers", &struck_nodes) },
-        production("real processes", &["trial", "real", "--kills", REAL_KILLS]),
-        Step { needs: &NETWORK, ..production("real partitions", &cut_network) },
-        Step { on_request: true, ..of_simulator("clippy, simulator", "clippy", &lints) },
-        // Before the tests, because the trials of real processes wait for it.
-        Step { yields: true, ..of_simulator("build, testbed", "build", &["--bin", "seatrial"]) },
-        Step { yields: true, ..of_simulator("build, simulator", "build", &["--test", "*", "--bench", "*"]) },
-        of_simulator("tests, simulator", "test", &["--test", "*", "--no-fail-fast"]),
-        Step { cargo: unit_tests, ..simulated("unit tests, simulator", &[]) },
-        simulated("trials of the store", &["trial", "run", "--scenario", "store", "--seeds", "30"]),
-        simulated("trials, orchestrator", &["trial", "run", "--scenario", "squall", "--seeds", "13"]),
-        simulated("conformance, simulated", &["trial", "run", "--scenario", "conformance", "--seeds", "1"]),
-        determinism("determinism", "store", "2"),
-        determinism("determinism, orch.", "squall", "1"),
-    ]
-}
-
-fn owned(parts: &[&str]) -> Vec<String> {
-    parts.iter().map(|part| String::from(*part)).collect()
-}
-
-/// Returns the arguments of a cargo command on crates of the simulator build, with the profile of trials.
-fn simulator(command: &str, crates: &[&str], rest: &[&str]) -> Vec<String> {
-    let mut parts = vec![command, "--profile", "trial"];
-    parts.extend(SIMULATOR);
-    for name in crates {
-        parts.extend(["-p", name]);
+    let is_selected = |step: &Step| if only.is_empty() { !step.on_request } else { is_named(step) };
+    let mut stages = stages();
+    let needs_programs = steps(&stages).any(|step| is_selected(step) && step.runner == Runner::Seatrial);
+    for lane in stages.iter_mut().flat_map(|stage| [&mut stage.shown, &mut stage.logged]) {
+        lane.retain(|step| is_selected(step) || (needs_programs && step.name == PROGRAMS));
     }
-    parts.extend(rest);
-    owned(&parts)
+    stages
+}
+
+fn steps(stages: &[Stage]) -> impl Iterator<Item = &Step> {
+    stages.iter().flat_map(|stage| stage.shown.iter().chain(&stage.logged))
+}
+
+fn stages() -> Vec<Stage> {
+    let cargo = |name, arguments| Step::new(Runner::Cargo, name, arguments);
+    let trial = |name, arguments: &str| Step::new(Runner::Seatrial, name, arguments);
+    let real = |name, needs, arguments: String| Step {
+        needs,
+        ..trial(name, &format!("real {arguments} --program {TARGET}/debug/seaworthy"))
+    };
+    let machine = cargo("real machine", "run --quiet --bin xtask -- guest --quickly");
+    vec![
+        Stage {
+            shown: vec![
+                cargo("format", "fmt --all --check"),
+                // The builds have the same lints.
+                Step { on_request: true, ..cargo("clippy", "clippy --all-targets -- -D warnings") },
+                cargo(PROGRAMS, "build --bins"),
+            ],
+            logged: Vec::new(),
+        },
+        Stage {
+            shown: vec![Step::new(Runner::IdleCargo, "build, tests", "build --all-targets")],
+            logged: vec![
+                real("real containers", &CONTAINERS, format!("--minutes {REAL_MINUTES} --runtime containerd")),
+                real("real processes", &[], format!("--kills {REAL_KILLS}")),
+                real("real partitions", &NETWORK, format!("--minutes {REAL_PARTITIONS}")),
+            ],
+        },
+        Stage {
+            shown: vec![
+                // Without documentation tests, which start a compiler for each crate. The nightly workflow runs them.
+                cargo("tests", "test --tests --no-fail-fast"),
+                Step { needs: &CONTAINERS, ..cargo("real network", "test --test network") },
+                Step { needs: &guest::PROGRAMS, on_request: true, ..machine },
+            ],
+            logged: vec![
+                trial("trials of the store", "run --scenario store --seeds 30"),
+                trial("trials, orchestrator", "run --scenario squall --seeds 13"),
+                trial("conformance, simulated", "run --scenario conformance --seeds 1"),
+                trial("determinism", "determinism --same-build --scenario store --seeds 2"),
+                trial("determinism, orch.", "determinism --same-build --scenario squall --seeds 1"),
+            ],
+        },
+    ]
 }
 
 /// Adds a component of the toolchain if cargo cannot find it.
@@ -221,57 +232,36 @@ impl Outcome {
     }
 }
 
-/// Runs both lanes in parallel. While they run, it shows only the output of the simulator's steps, if there are any; that of the
-/// others follows.
-fn run_lanes<'a>(root: &Path, steps: &'a [Step]) -> Vec<(&'a str, StepResult)> {
-    let shown = if steps.iter().any(|step| step.lane == Lane::Simulator) { Lane::Simulator } else { Lane::Production };
+fn run_stage(root: &Path, Stage { shown, logged }: &Stage) -> Vec<(&'static str, StepResult)> {
     let log = |step: &Step| root.join("target").join(format!("ci-{}.log", step.name.replace([' ', ','], "-")));
-    let others = || steps.iter().filter(|step| step.lane != shown);
-    for step in others() {
+    let run_shown =
+        |steps: &[Step]| -> Vec<_> { steps.iter().map(|step| (step.name, run(root, step, None))).collect() };
+    if shown.is_empty() {
+        return run_shown(logged);
+    }
+    for step in logged {
         println!("{} runs beside the steps shown here; its output goes to {}", step.name, log(step).display());
     }
-    thread::scope(|scope| {
-        let beside = scope.spawn(|| run_lane(others(), |step| run(root, step, Some(&log(step)))));
-        let of_shown = steps.iter().filter(|step| step.lane == shown);
-        let shown = run_lane(of_shown, |step| run(root, step, None));
-        let mut results = joined(beside);
-        // Those that failed come last, so that the end of a log shows why.
-        let has_failed =
-            |step: &&Step| results.iter().any(|(name, it)| *name == step.name && it.outcome == Outcome::Failed);
-        for step in others().filter(|step| !has_failed(step)).chain(others().filter(has_failed)) {
-            println!("\n== output of {}:\n{}", step.name, std::fs::read_to_string(log(step)).unwrap_or_default());
-        }
-        results.extend(shown);
+    let run_logged =
+        || -> Vec<_> { logged.iter().map(|step| (step.name, run(root, step, Some(&log(step))))).collect() };
+    let results = thread::scope(|scope| {
+        let beside = scope.spawn(run_logged);
+        let mut results = run_shown(shown);
+        results.extend(beside.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
         results
-    })
+    });
+    for step in logged {
+        println!("\n== output of {}:\n{}", step.name, std::fs::read_to_string(log(step)).unwrap_or_default());
+    }
+    results
 }
 
-/// Runs the steps of a lane, and returns their results in the same order.
-fn run_lane<'a>(
-    steps: impl Iterator<Item = &'a Step>,
-    run: impl Fn(&Step) -> StepResult + Sync,
-) -> Vec<(&'static str, StepResult)> {
-    thread::scope(|scope| {
-        let (mut results, mut overlapping) = (Vec::new(), Vec::new());
-        for (index, step) in steps.enumerate() {
-            let run = &run;
-            if step.overlaps {
-                overlapping.push((index, scope.spawn(move || (step.name, run(step)))));
-            } else {
-                results.push((step.name, run(step)));
-            }
-        }
-        overlapping.into_iter().for_each(|(index, thread)| results.insert(index, joined(thread)));
-        results
-    })
-}
-
-fn joined<T>(thread: thread::ScopedJoinHandle<'_, T>) -> T {
-    thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+fn has_failed(results: &[(&str, StepResult)], step: &str) -> bool {
+    results.iter().any(|(name, result)| *name == step && result.outcome == Outcome::Failed)
 }
 
 fn run(root: &Path, step: &Step, log: Option<&Path>) -> StepResult {
-    println!("\n== {} (cargo {})", step.name, step.cargo.join(" "));
+    println!("\n== {} ({})", step.name, step.command_line());
     let begun = Instant::now();
     let outcome = outcome(root, step, log).unwrap_or_else(|error| {
         println!("cannot run {}: {error}", step.name);
@@ -290,13 +280,18 @@ fn outcome(root: &Path, step: &Step, log: Option<&Path>) -> std::io::Result<Outc
         println!("skipped: {why}");
         return Ok(Outcome::Skipped);
     }
-    let mut command = if step.yields { idle_cargo(root) } else { cargo(root) };
-    command.envs(quick::PROFILES).envs(LINTS).env("RUSTC_WRAPPER", root.join(COMPILER));
+    let mut command = match step.runner {
+        Runner::Cargo => cargo(root),
+        Runner::IdleCargo => idle_cargo(root),
+        Runner::Seatrial => in_workspace(Command::new(root.join(TARGET).join("debug/seatrial")), root),
+    };
+    command.envs(BUILD).env("CARGO_TARGET_DIR", root.join(TARGET));
     if let Some(log) = log {
+        std::fs::create_dir_all(log.parent().unwrap_or(root))?;
         let log = File::create(log)?;
         command.stdout(log.try_clone()?).stderr(log);
     }
-    let status = command.args(&step.cargo).status()?;
+    let status = command.args(&step.arguments).status()?;
     Ok(if status.success() { Outcome::Passed } else { Outcome::Failed })
 }
 
@@ -338,45 +333,37 @@ mod tests {
 
     #[test]
     fn both_lanes_run_and_each_step_has_its_result() {
-        let step = |name, argument, lane| Step::new(lane, name, &[argument]);
-        let steps = [
-            step("test, a", "--version", Lane::Production),
-            step("test b", "--wrong", Lane::Production),
-            Step { yields: true, ..step("c", "--version", Lane::Simulator) },
-        ];
+        let step = |name, argument| Step::new(Runner::Cargo, name, argument);
+        let logged = vec![step("test, b", "--version"), step("test c", "--wrong")];
+        let mut stage = Stage { shown: vec![Step::new(Runner::IdleCargo, "a", "--version")], logged };
         let root = root().expect("a workspace");
-        let outcomes = |steps: &[Step]| -> Vec<_> {
-            run_lanes(&root, steps).iter().map(|(name, it)| format!("{name}: {}", it.outcome.name())).collect()
+        let outcomes = |stage: &Stage| -> Vec<_> {
+            run_stage(&root, stage).iter().map(|(name, it)| format!("{name}: {}", it.outcome.name())).collect()
         };
-        assert_eq!(outcomes(&steps), ["test, a: passed", "test b: FAILED", "c: passed"]);
-        for name in ["ci-test--a.log", "ci-test-b.log"] {
+        assert_eq!(outcomes(&stage), ["a: passed", "test, b: passed", "test c: FAILED"]);
+        for name in ["ci-test--b.log", "ci-test-c.log"] {
             std::fs::remove_file(root.join("target").join(name)).expect("it has a log");
         }
-        assert_eq!(outcomes(&steps[1..2]), ["test b: FAILED"], "the only lane is shown");
+        stage.shown.clear();
+        assert_eq!(outcomes(&stage), ["test, b: passed", "test c: FAILED"]);
+        assert!(!root.join("target/ci-test-c.log").exists(), "the only lane is shown");
+    }
+
+    fn names(only: &[&str]) -> Vec<&'static str> {
+        let only: Vec<String> = only.iter().map(|name| String::from(*name)).collect();
+        steps(&selected(&only)).map(|step| step.name).collect()
     }
 
     #[test]
-    fn the_step_after_an_overlapping_one_does_not_wait_for_it() {
-        let step = |name| Step::new(Lane::Production, name, &[]);
-        let steps = [step("a"), Step { overlaps: true, ..step("b") }, step("c")];
-        let (sender, receiver) = std::sync::mpsc::channel();
-        let receiver = std::sync::Mutex::new(receiver);
-        let results = run_lane(steps.iter(), |step| {
-            match step.name {
-                "b" => receiver.lock().expect("no panic").recv_timeout(Duration::from_secs(60)).expect("c has run"),
-                "c" => sender.send(()).expect("b listens"),
-                _ => {}
-            }
-            StepResult { outcome: Outcome::Passed, took: Duration::ZERO }
-        });
-        assert_eq!(results.iter().map(|(name, _)| *name).collect::<Vec<_>>(), ["a", "b", "c"]);
+    fn clippy_and_the_emulated_machine_run_only_on_request() {
+        assert_eq!(names(&["format", "clippy", "machine"]), ["format", "clippy", "real machine"]);
+        let left_out: Vec<_> = names(&[""]).into_iter().filter(|name| !names(&[]).contains(name)).collect();
+        assert_eq!(left_out, ["clippy", "real machine"]);
     }
 
     #[test]
-    fn clippy_alone_runs_only_on_request() {
-        let names = |only: &[&str]| selected(&owned(only)).iter().map(|step| step.name).collect::<Vec<_>>();
-        assert_eq!(names(&["format", "clippy"]), ["format", "clippy, production", "clippy, simulator"]);
-        assert_eq!(names(&[]).len(), steps().len() - 2);
+    fn a_trial_that_is_selected_alone_runs_a_fresh_program() {
+        assert_eq!(names(&["store"]), [PROGRAMS, "trials of the store"]);
     }
 
     /// Returns the packages that a build compiles, each with its features.
@@ -391,42 +378,10 @@ mod tests {
     #[test]
     fn programs_compile_nothing_again_that_tests_have_compiled() {
         let root = root().expect("a workspace");
-        let flags = &SIMULATOR[2..];
-        let simulated: Vec<&str> = TESTED_IN_SIMULATOR.iter().flat_map(|name| ["--package", name]).collect();
-        let builds = [
-            (&[][..], &[][..], &[][..]),
-            (&["--package", "seaworthy"], &[], &[]),
-            (&["--package", "seatrial"], flags, &simulated),
-        ];
-        for (program, flags, tested) in builds {
-            let of_programs = compiled(&root, &[&["--edges", "normal,build"], flags, program].concat());
-            let of_tests = compiled(&root, &[&["--edges", "normal,build,dev"], flags, tested].concat());
-            let again: Vec<_> = of_programs.difference(&of_tests).collect();
-            assert!(of_programs.len() > 100 && again.is_empty(), "tests need other features: {again:?}");
-        }
-    }
-
-    #[test]
-    fn every_crate_with_tests_on_simulated_machines_is_tested_there() {
-        let crates = std::fs::read_dir(root().expect("a workspace").join("cluster")).expect("a folder").flatten();
-        let is_simulated = |test: std::fs::DirEntry| {
-            let main = if test.path().is_dir() { test.path().join("main.rs") } else { test.path() };
-            std::fs::read_to_string(main).is_ok_and(|source| source.contains("#![cfg(madsim)]"))
-        };
-        let has_such = |it: &std::fs::DirEntry| {
-            it.path().join("tests").read_dir().into_iter().flatten().flatten().any(is_simulated)
-        };
-        let names: BTreeSet<String> = crates.filter(has_such).map(|it| it.file_name().display().to_string()).collect();
-        assert!(names.contains("store") && names.iter().all(|it| TESTED_IN_SIMULATOR.contains(&&**it)), "{names:?}");
-    }
-
-    #[test]
-    fn simulator_steps_use_the_flags_of_the_trial_alias() {
-        let config =
-            std::fs::read_to_string(root().expect("a workspace").join(".cargo/config.toml")).expect("a config");
-        for flag in SIMULATOR {
-            assert!(config.contains(&format!("\"{flag}\"")), "{flag} is not in the alias");
-        }
+        let of_programs = compiled(&root, &["--edges", "normal,build"]);
+        let of_tests = compiled(&root, &["--edges", "normal,build,dev"]);
+        let again: Vec<_> = of_programs.difference(&of_tests).collect();
+        assert!(of_programs.len() > 100 && again.is_empty(), "tests need other features: {again:?}");
     }
 
     #[test]

@@ -7,7 +7,7 @@
 //! The same commit gives the same bytes with the same tools, wherever it is built: paths in it are relative, and every
 //! file has the commit's date.
 
-use crate::{cargo, quick};
+use crate::cargo;
 use anyhow::{Context, bail};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -78,13 +78,13 @@ fn build(root: &Path, target: &str) -> anyhow::Result<PathBuf> {
     Ok(root.join("target").join(target).join("release/seaworthy"))
 }
 
-/// Builds the program from the libraries that the tests of `cargo ci` use. Only its own crate has to know that it is static.
+/// Builds the program with the profile `dev`. Only its own crate has to know that it is static.
 fn build_quickly(root: &Path) -> anyhow::Result<PathBuf> {
     // Not in cargo's usual place, where tests may be using a program that can load libraries.
     let program = root.join("target/dist/seaworthy-quick");
     fs::create_dir_all(root.join("target/dist"))?;
     let mut command = cargo(root);
-    command.envs(quick::PROFILES).args(["rustc", "--locked", "--package", "seaworthy", "--bin", "seaworthy", "--"]);
+    command.args(["rustc", "--locked", "--package", "seaworthy", "--bin", "seaworthy", "--"]);
     command.args(["-C", "target-feature=+crt-static", "--emit"]).arg(format!("link={}", program.display()));
     run(&mut command)?;
     Ok(program)

@@ -6,7 +6,6 @@ mod dist;
 mod first_boot;
 mod guest;
 mod machine;
-mod quick;
 
 use anyhow::Context;
 use clap::{Parser, Subcommand};
@@ -23,7 +22,7 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Task {
-    /// Run all checks: format, clippy, the tests of both builds, trials, determinism, real processes and mutants
+    /// Run all checks: format, clippy, tests, trials, determinism and real processes
     #[command(
         after_help = "Examples:\n  cargo ci\n  cargo ci --only format,clippy\n  cargo ci --only real    # includes real containers and an emulated machine\n  cargo ci --list"
     )]
@@ -76,7 +75,7 @@ Examples:
   cargo run -p xtask -- guest
   cargo run -p xtask -- guest --power-cut";
 
-/// Environment variables that would replace the compiler flags of a build, including its `--cfg`.
+/// Environment variables that would replace the compiler flags of .cargo/config.toml.
 const FLAGS: [&str; 3] = ["RUSTFLAGS", "CARGO_ENCODED_RUSTFLAGS", "CARGO_BUILD_RUSTFLAGS"];
 
 /// Prefixes of the variables with which `cargo run` describes this package. The build script of ring watches them, so a

@@ -175,24 +175,27 @@ fn people_with_habits(setting: &Setting) -> Vec<JoinHandle<()>> {
 }
 
 /// Runs the workload of client host `host` to its end. Dropping the future stops everything that it started.
-pub async fn run_host(setting: Setting, host: u32) {
-    access::grant(&setting).await;
-    let mut tasks: Vec<JoinHandle<()>> = Vec::new();
-    match setting.script.clone() {
-        Some(script) if host == 0 => {
-            let (setting, api) = (setting.clone(), setting.client(host));
-            tasks.push(rt::task::spawn("script", async move { script::perform_all(&setting, &api, &script).await }));
+pub fn run_host(setting: Setting, host: u32) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        access::grant(&setting).await;
+        let mut tasks: Vec<JoinHandle<()>> = Vec::new();
+        match setting.script.clone() {
+            Some(script) if host == 0 => {
+                let (setting, api) = (setting.clone(), setting.client(host));
+                tasks
+                    .push(rt::task::spawn("script", async move { script::perform_all(&setting, &api, &script).await }));
+            }
+            Some(_) => {}
+            None => tasks.extend(choosers(&setting, host)),
         }
-        Some(_) => {}
-        None => tasks.extend(choosers(&setting, host)),
-    }
-    if setting.cluster.calls_per_s > 0 {
-        tasks.push(rt::task::spawn("callers", call::callers(setting.clone(), host, setting.client(host))));
-        tasks.push(rt::task::spawn("visitor", visit::visitor(setting.clone(), host, setting.client(host))));
-    }
-    let tasks: Vec<_> = tasks.into_iter().map(JoinHandle::abort_on_drop).collect();
-    for task in tasks {
-        // The trial records panics.
-        let _ = task.await;
-    }
+        if setting.cluster.calls_per_s > 0 {
+            tasks.push(rt::task::spawn("callers", call::callers(setting.clone(), host, setting.client(host))));
+            tasks.push(rt::task::spawn("visitor", visit::visitor(setting.clone(), host, setting.client(host))));
+        }
+        let tasks: Vec<_> = tasks.into_iter().map(JoinHandle::abort_on_drop).collect();
+        for task in tasks {
+            // The trial records panics.
+            let _ = task.await;
+        }
+    })
 }

@@ -16,7 +16,7 @@ use crate::random::stream;
 use crate::recorder::{Ns, Recorder};
 use mark::sometimes;
 use record::{Change, Config, Habit, Outcome, Refusal, Request};
-use rt::task::JoinHandle;
+use rt::task::{BoxFuture, JoinHandle};
 use std::time::Duration;
 use store::client::{Client, ClientConfig};
 
@@ -128,40 +128,42 @@ impl Setting {
 }
 
 /// Runs the workload of client host `host` to its end. Dropping the future stops everything that it started.
-pub async fn run_host(setting: Setting, host: u32) {
-    let until = timeline(&setting.config);
-    let mine = |number: &u32| host_of(&setting.config, *number) == host;
-    let mut tasks: Vec<JoinHandle<()>> = Vec::new();
-    for number in (0..client_count(&setting.config)).filter(mine) {
-        tasks.push(rt::task::spawn("client", client(setting.clone(), number, until.clients_until_ns)));
-    }
-    if mine(&PROBER) {
-        tasks.push(rt::task::spawn("prober", prober(setting.clone(), until.clients_until_ns)));
-    }
-    if setting.has(Habit::SharedLeases) && setting.config.cluster.is_none() {
-        for member in (0..setting.config.members).filter(mine) {
-            tasks.push(rt::task::spawn("holder", holder(setting.clone(), member, until.clients_until_ns)));
+pub fn run_host(setting: Setting, host: u32) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let until = timeline(&setting.config);
+        let mine = |number: &u32| host_of(&setting.config, *number) == host;
+        let mut tasks: Vec<JoinHandle<()>> = Vec::new();
+        for number in (0..client_count(&setting.config)).filter(mine) {
+            tasks.push(rt::task::spawn("client", client(setting.clone(), number, until.clients_until_ns)));
         }
-    }
-    let shared = setting.has(Habit::SharedConnections).then(|| watch::members(&setting));
-    for number in (0..watch::WATCHER_COUNT).filter(mine) {
-        // Clones of a client have the same connections.
-        let members = shared.clone().unwrap_or_else(|| watch::members(&setting));
-        let watcher = watch::watcher(setting.clone(), members, number, until.watchers_until_ns);
-        tasks.push(rt::task::spawn("watcher", watcher));
-    }
-    if shared.is_some() {
-        sometimes!("watchers share their connections");
-    }
-    if host == 0 {
-        tasks.push(rt::task::spawn("reader", final_reads(setting.clone())));
-    }
-    tasks.push(rt::task::spawn("visitor", watch::visitor(setting.clone(), host, until.watchers_until_ns)));
-    let tasks: Vec<_> = tasks.into_iter().map(JoinHandle::abort_on_drop).collect();
-    for task in tasks {
-        // The trial records panics.
-        let _ = task.await;
-    }
+        if mine(&PROBER) {
+            tasks.push(rt::task::spawn("prober", prober(setting.clone(), until.clients_until_ns)));
+        }
+        if setting.has(Habit::SharedLeases) && setting.config.cluster.is_none() {
+            for member in (0..setting.config.members).filter(mine) {
+                tasks.push(rt::task::spawn("holder", holder(setting.clone(), member, until.clients_until_ns)));
+            }
+        }
+        let shared = setting.has(Habit::SharedConnections).then(|| watch::members(&setting));
+        for number in (0..watch::WATCHER_COUNT).filter(mine) {
+            // Clones of a client have the same connections.
+            let members = shared.clone().unwrap_or_else(|| watch::members(&setting));
+            let watcher = watch::watcher(setting.clone(), members, number, until.watchers_until_ns);
+            tasks.push(rt::task::spawn("watcher", watcher));
+        }
+        if shared.is_some() {
+            sometimes!("watchers share their connections");
+        }
+        if host == 0 {
+            tasks.push(rt::task::spawn("reader", final_reads(setting.clone())));
+        }
+        tasks.push(rt::task::spawn("visitor", watch::visitor(setting.clone(), host, until.watchers_until_ns)));
+        let tasks: Vec<_> = tasks.into_iter().map(JoinHandle::abort_on_drop).collect();
+        for task in tasks {
+            // The trial records panics.
+            let _ = task.await;
+        }
+    })
 }
 
 async fn client(setting: Setting, number: u32, until_ns: Ns) {

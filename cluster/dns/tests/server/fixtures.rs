@@ -164,7 +164,6 @@ impl Other {
         Other { address, state, _tasks: [by_udp, by_tcp] }
     }
 
-    #[cfg(madsim)]
     pub fn set(&self, manner: Manner) {
         self.state.lock().unwrap().0 = manner;
     }

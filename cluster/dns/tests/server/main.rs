@@ -184,7 +184,7 @@ fn says_why_it_cannot_start() {
     });
 }
 
-#[cfg(madsim)]
+#[cfg(test)]
 mod simulated {
     use super::*;
     use expect_test::expect;
@@ -242,8 +242,8 @@ mod simulated {
     }
 
     fn run(seed: u64, scenes: impl Future<Output = String> + Send + 'static) -> String {
-        let config = rt::sim::Config { seed, executor_seed: seed, ..rt::sim::Config::default() };
-        let told = rt::sim::run(config, |world| async move {
+        let config = simulator::Config { seed, executor_seed: seed, ..simulator::Config::default() };
+        let told = simulator::run(config, |world| async move {
             let host = world.add_host("a", "10.0.0.1".parse().unwrap());
             world.start(host, || Box::pin(pending()));
             let told = world.spawn_on(host, "scenes", scenes).await.unwrap();

@@ -10,11 +10,11 @@ use kubelet::hollow::{HollowFaults, Target};
 use kubelet::{Agent, AgentConfig, AgentView, Hollow, HollowConfig, PodGuard, StandardPrograms};
 use linux::simulated::Kernel;
 use rt::net::{TcpListener, TcpStream};
-use rt::sim::{self, Config, HostId, World};
 use rt::task::BoxFuture;
 use rt::time::{Instant, sleep, timeout};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use simulator::{Config, HostId, World};
 use std::collections::BTreeMap;
 use std::future::{Future, pending};
 use std::io;
@@ -358,7 +358,7 @@ pub fn with_configured_node<Fut>(
     Fut: Future<Output = ()> + Send + 'static,
 {
     let config = Config { seed, executor_seed: seed, ..Config::default() };
-    let panics = sim::run(config, move |world| async move {
+    let panics = simulator::run(config, move |world| async move {
         let address = |last| IpAddr::V4(Ipv4Addr::new(10, 0, 0, last));
         let client = world.add_host("client", address(100));
         world.start(client, || Box::pin(pending()));

@@ -9,6 +9,8 @@ use crate::net::TcpStream;
 use crate::task::BoxFuture;
 use crate::time::{Instant, sleep, timeout};
 use bytes::Bytes;
+use http_body_util::BodyExt;
+use http_body_util::combinators::UnsyncBoxBody;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
@@ -46,6 +48,9 @@ pub struct Answer<B> {
     pub upgraded: Option<BoxFuture<'static, ()>>,
 }
 
+type AnyBody = UnsyncBoxBody<Bytes, Box<dyn Error + Send + Sync>>;
+type Handler = Box<dyn Fn(Request<Incoming>) -> BoxFuture<'static, Answer<AnyBody>> + Send>;
+
 impl Connections {
     /// Creates the settings of a server, with hyper's own limits. Responses have no `Date` header, which would show the time
     /// of the real machine.
@@ -61,44 +66,63 @@ impl Connections {
     ///
     /// # Errors
     /// Returns why the connection broke. That is the client's business.
-    pub async fn serve<B, F>(
+    pub fn serve<B, F>(
         &self,
         stream: TcpStream,
         answer: impl Fn(Request<Incoming>) -> F + Send + 'static,
         stop: impl Future<Output = ()> + Send + 'static,
-    ) -> hyper::Result<()>
+    ) -> BoxFuture<'_, hyper::Result<()>>
     where
         B: Body<Data = Bytes, Error: Into<Box<dyn Error + Send + Sync>>> + Send + Unpin + 'static,
         F: Future<Output = Answer<B>> + Send + 'static,
     {
-        let activity = Arc::new(Activity::new(self.idle_timeout, UNREAD_TIMEOUT));
-        let upgraded: Arc<Mutex<Option<BoxFuture<'static, ()>>>> = Arc::default();
-        let (watched, next) = (Arc::clone(&activity), Arc::clone(&upgraded));
-        let service = service_fn(move |request: Request<Incoming>| {
-            let (busy, next, answer) = (watched.begin(), Arc::clone(&next), answer(request));
-            async move {
+        let erased = move |request| -> BoxFuture<'static, Answer<AnyBody>> {
+            let answer = answer(request);
+            Box::pin(async move {
                 let Answer { response, ends_by, upgraded } = answer.await;
-                if upgraded.is_some() {
-                    *lock(&next) = upgraded;
+                Answer { response: response.map(|body| body.map_err(Into::into).boxed_unsync()), ends_by, upgraded }
+            })
+        };
+        self.serve_erased(stream, Box::new(erased), Box::pin(stop))
+    }
+
+    /// Not generic, so that hyper's servers are compiled once.
+    fn serve_erased(
+        &self,
+        stream: TcpStream,
+        answer: Handler,
+        stop: BoxFuture<'static, ()>,
+    ) -> BoxFuture<'_, hyper::Result<()>> {
+        Box::pin(async move {
+            let activity = Arc::new(Activity::new(self.idle_timeout, UNREAD_TIMEOUT));
+            let upgraded: Arc<Mutex<Option<BoxFuture<'static, ()>>>> = Arc::default();
+            let (watched, next) = (Arc::clone(&activity), Arc::clone(&upgraded));
+            let service = service_fn(move |request: Request<Incoming>| {
+                let (busy, next, answer) = (watched.begin(), Arc::clone(&next), answer(request));
+                async move {
+                    let Answer { response, ends_by, upgraded } = answer.await;
+                    if upgraded.is_some() {
+                        *lock(&next) = upgraded;
+                    }
+                    if let Some(end) = ends_by {
+                        busy.ends_by(end);
+                    }
+                    Ok::<_, Infallible>(response.map(|body| Tracked { body, _busy: busy }))
                 }
-                if let Some(end) = ends_by {
-                    busy.ends_by(end);
-                }
-                Ok::<_, Infallible>(response.map(|body| Tracked { body, _busy: busy }))
+            });
+            if stream.speaks_http2() {
+                let connection = self.http2.serve_connection(Io::new(stream), service);
+                run(connection, http2::Connection::graceful_shutdown, activity, stop).await?;
+            } else {
+                let connection = self.http1.serve_connection(Io::new(stream), service).with_upgrades();
+                run(connection, http1::UpgradeableConnection::graceful_shutdown, activity, stop).await?;
             }
-        });
-        if stream.speaks_http2() {
-            let connection = self.http2.serve_connection(Io::new(stream), service);
-            run(connection, http2::Connection::graceful_shutdown, activity, stop).await?;
-        } else {
-            let connection = self.http1.serve_connection(Io::new(stream), service).with_upgrades();
-            run(connection, http1::UpgradeableConnection::graceful_shutdown, activity, stop).await?;
-        }
-        let upgraded = lock(&upgraded).take();
-        if let Some(session) = upgraded {
-            session.await;
-        }
-        Ok(())
+            let upgraded = lock(&upgraded).take();
+            if let Some(session) = upgraded {
+                session.await;
+            }
+            Ok(())
+        })
     }
 }
 

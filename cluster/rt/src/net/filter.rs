@@ -8,6 +8,7 @@
 //! for each connection. A connection that it does not allow gets no answer.
 
 use super::Range;
+use crate::backend::{self, KernelChange};
 use imbl::OrdMap;
 use std::collections::BTreeSet;
 use std::io;
@@ -124,13 +125,7 @@ impl Peers {
 /// # Errors
 /// `Unsupported` on a real machine.
 pub fn set_filter(filter: Filter) -> io::Result<()> {
-    #[cfg(madsim)]
-    if let Some(node) = crate::context::current() {
-        node.world.network(|network| network.set_filter(node.host.0, filter));
-        return Ok(());
-    }
-    let _ = filter;
-    Err(io::ErrorKind::Unsupported.into())
+    backend::current().configure(KernelChange::Filter(filter))
 }
 
 #[cfg(test)]

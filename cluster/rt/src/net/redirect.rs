@@ -6,8 +6,9 @@
 //! ```
 //!
 //! The tables belong to the host's kernel and resolver: they outlive the process that set them, and a reboot clears
-//! them. Real machines do not support them yet: setting them fails with `Unsupported`.
+//! them. A real node uses nftables and a name server instead: there, setting them fails with `Unsupported`.
 
+use crate::backend::{self, KernelChange};
 use imbl::OrdMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -63,22 +64,14 @@ impl Names {
 /// # Errors
 /// `AddrInUse` if another running host has the address; `Unsupported` on a real machine.
 pub fn add_address(address: IpAddr) -> io::Result<()> {
-    #[cfg(madsim)]
-    if let Some(node) = crate::context::current() {
-        return node.world.network(|network| network.add_address(node.host.0, address));
-    }
-    let _ = address;
-    Err(io::ErrorKind::Unsupported.into())
+    backend::current().configure(KernelChange::AddAddress(address))
 }
 
 /// Removes an address that [`add_address`] added: its listeners receive nothing more, and connections to it get no
 /// answer.
 pub fn remove_address(address: IpAddr) {
-    #[cfg(madsim)]
-    if let Some(node) = crate::context::current() {
-        node.world.network(|network| network.remove_address(node.host.0, address));
-    }
-    let _ = address;
+    // It fails only where no address can have been added.
+    let _ = backend::current().configure(KernelChange::RemoveAddress(address));
 }
 
 /// Sets the redirects for new connections of this host's programs. Existing connections are not affected.
@@ -86,13 +79,7 @@ pub fn remove_address(address: IpAddr) {
 /// # Errors
 /// `Unsupported` on a real machine.
 pub fn set_redirects(redirects: Redirects) -> io::Result<()> {
-    #[cfg(madsim)]
-    if let Some(node) = crate::context::current() {
-        node.world.network(|network| network.set_redirects(node.host.0, redirects));
-        return Ok(());
-    }
-    let _ = redirects;
-    Err(io::ErrorKind::Unsupported.into())
+    backend::current().configure(KernelChange::Redirects(redirects))
 }
 
 /// Sets the names that this host's resolver knows in addition to host names.
@@ -100,13 +87,7 @@ pub fn set_redirects(redirects: Redirects) -> io::Result<()> {
 /// # Errors
 /// `Unsupported` on a real machine.
 pub fn set_names(names: Names) -> io::Result<()> {
-    #[cfg(madsim)]
-    if let Some(node) = crate::context::current() {
-        node.world.network(|network| network.set_names(node.host.0, names));
-        return Ok(());
-    }
-    let _ = names;
-    Err(io::ErrorKind::Unsupported.into())
+    backend::current().configure(KernelChange::Names(names))
 }
 
 #[cfg(test)]

@@ -1,32 +1,11 @@
 //! Datagrams: each arrives whole or not at all, possibly out of order or twice.
 
-#[cfg(madsim)]
-use crate::sim::Executor;
+use crate::backend;
 use std::io;
 use std::net::SocketAddr;
 
-#[cfg(madsim)]
-use super::sim;
-
 /// A UDP socket. Dropping it closes it.
-pub struct UdpSocket(Socket);
-
-enum Socket {
-    Real(tokio::net::UdpSocket),
-    #[cfg(madsim)]
-    Sim(sim::udp::Socket),
-}
-
-/// Calls a method of the active backend.
-macro_rules! dispatch {
-    ($this:expr, $socket:ident => $call:expr) => {
-        match &$this.0 {
-            Socket::Real($socket) => $call,
-            #[cfg(madsim)]
-            Socket::Sim($socket) => $call,
-        }
-    };
-}
+pub struct UdpSocket(Box<dyn backend::UdpSocket>);
 
 impl UdpSocket {
     /// Binds `address`, `ip:port` or `host:port`; port 0 selects any free port.
@@ -35,14 +14,7 @@ impl UdpSocket {
     /// `AddrInUse`; `AddrNotAvailable` if the address is not this host's; `InvalidInput` if `address` is malformed;
     /// `Unsupported` in simulator B.
     pub async fn bind(address: &str) -> io::Result<UdpSocket> {
-        #[cfg(madsim)]
-        if let Some(node) = crate::context::current() {
-            return match &node.executor {
-                Executor::Madsim(_) => Ok(UdpSocket(Socket::Sim(sim::udp::Socket::bind(&node, address).await?))),
-                Executor::Turmoil(_) => Err(io::ErrorKind::Unsupported.into()),
-            };
-        }
-        Ok(UdpSocket(Socket::Real(tokio::net::UdpSocket::bind(address).await?)))
+        backend::current().bind_udp(address).await.map(UdpSocket)
     }
 
     /// Sets `address` as the peer: [`send`](Self::send) sends to it, and datagrams from elsewhere are dropped.
@@ -50,7 +22,7 @@ impl UdpSocket {
     /// # Errors
     /// `InvalidInput` if `address` is malformed, others if the name is not known.
     pub async fn connect(&self, address: &str) -> io::Result<()> {
-        dispatch!(self, socket => socket.connect(address).await)
+        self.0.connect(address).await
     }
 
     /// Sends `datagram` to the peer that [`connect`](Self::connect) set.
@@ -58,7 +30,7 @@ impl UdpSocket {
     /// # Errors
     /// `NotConnected`, and those of [`send_to`](Self::send_to).
     pub async fn send(&self, datagram: &[u8]) -> io::Result<usize> {
-        dispatch!(self, socket => socket.send(datagram).await)
+        self.0.send(datagram).await
     }
 
     /// Sends `datagram` to `to`. Success does not mean that it arrives.
@@ -67,7 +39,7 @@ impl UdpSocket {
     /// If it is longer than 65507 bytes. On a real machine also the errors of earlier datagrams, such as
     /// `ConnectionRefused`.
     pub async fn send_to(&self, datagram: &[u8], to: SocketAddr) -> io::Result<usize> {
-        dispatch!(self, socket => socket.send_to(datagram, to).await)
+        self.0.send_to(datagram, to).await
     }
 
     /// Waits for the next datagram and copies as much of it as fits into `buffer`; the rest is lost.
@@ -75,7 +47,7 @@ impl UdpSocket {
     /// # Errors
     /// On a real machine, the errors of datagrams sent earlier, such as `ConnectionRefused`: continue receiving.
     pub async fn recv_from(&self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
-        dispatch!(self, socket => socket.recv_from(buffer).await)
+        self.0.recv_from(buffer).await
     }
 
     /// Returns the local address.
@@ -83,6 +55,6 @@ impl UdpSocket {
     /// # Errors
     /// If the system has forgotten the socket.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
-        dispatch!(self, socket => socket.local_addr())
+        self.0.local_addr()
     }
 }

@@ -1,6 +1,9 @@
 //! Public keys of others who sign JSON Web Tokens (RFC 7518).
-//!
-//! Builds without the feature `tls` believe no signature.
+
+use ring::signature::{
+    self, ECDSA_P256_SHA256_FIXED, ECDSA_P384_SHA384_FIXED, EcdsaVerificationAlgorithm, RsaParameters,
+    RsaPublicKeyComponents, UnparsedPublicKey,
+};
 
 /// The public key of an issuer of tokens, with its numbers in big-endian bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -19,26 +22,7 @@ impl ForeignKey {
 
     /// Returns whether this key made `signature` for `message` with this algorithm.
     pub fn verifies(&self, algorithm: &str, message: &[u8], signature: &[u8]) -> bool {
-        #[cfg(feature = "tls")]
-        return real::verifies(self, algorithm, message, signature);
-        #[cfg(not(feature = "tls"))]
-        {
-            let _ = (algorithm, message, signature);
-            false
-        }
-    }
-}
-
-#[cfg(feature = "tls")]
-mod real {
-    use super::ForeignKey;
-    use ring::signature::{
-        self, ECDSA_P256_SHA256_FIXED, ECDSA_P384_SHA384_FIXED, EcdsaVerificationAlgorithm, RsaParameters,
-        RsaPublicKeyComponents, UnparsedPublicKey,
-    };
-
-    pub(super) fn verifies(key: &ForeignKey, algorithm: &str, message: &[u8], signature: &[u8]) -> bool {
-        match (key, algorithm) {
+        match (self, algorithm) {
             (ForeignKey::Rsa { n, e }, _) => rsa(algorithm).is_some_and(|parameters| {
                 RsaPublicKeyComponents { n, e }.verify(parameters, message, signature).is_ok()
             }),
@@ -47,32 +31,32 @@ mod real {
             (ForeignKey::P256 { .. } | ForeignKey::P384 { .. }, _) => false,
         }
     }
-
-    fn rsa(algorithm: &str) -> Option<&'static RsaParameters> {
-        Some(match algorithm {
-            "RS256" => &signature::RSA_PKCS1_2048_8192_SHA256,
-            "RS384" => &signature::RSA_PKCS1_2048_8192_SHA384,
-            "RS512" => &signature::RSA_PKCS1_2048_8192_SHA512,
-            "PS256" => &signature::RSA_PSS_2048_8192_SHA256,
-            "PS384" => &signature::RSA_PSS_2048_8192_SHA384,
-            "PS512" => &signature::RSA_PSS_2048_8192_SHA512,
-            _ => return None,
-        })
-    }
-
-    fn on_curve(
-        algorithm: &'static EcdsaVerificationAlgorithm,
-        [x, y]: [&[u8]; 2],
-        message: &[u8],
-        signature: &[u8],
-    ) -> bool {
-        // The first byte marks a point that is not compressed.
-        let point = [&[4], x, y].concat();
-        UnparsedPublicKey::new(algorithm, point).verify(message, signature).is_ok()
-    }
 }
 
-#[cfg(all(test, feature = "tls"))]
+fn rsa(algorithm: &str) -> Option<&'static RsaParameters> {
+    Some(match algorithm {
+        "RS256" => &signature::RSA_PKCS1_2048_8192_SHA256,
+        "RS384" => &signature::RSA_PKCS1_2048_8192_SHA384,
+        "RS512" => &signature::RSA_PKCS1_2048_8192_SHA512,
+        "PS256" => &signature::RSA_PSS_2048_8192_SHA256,
+        "PS384" => &signature::RSA_PSS_2048_8192_SHA384,
+        "PS512" => &signature::RSA_PSS_2048_8192_SHA512,
+        _ => return None,
+    })
+}
+
+fn on_curve(
+    algorithm: &'static EcdsaVerificationAlgorithm,
+    [x, y]: [&[u8]; 2],
+    message: &[u8],
+    signature: &[u8],
+) -> bool {
+    // The first byte marks a point that is not compressed.
+    let point = [&[4], x, y].concat();
+    UnparsedPublicKey::new(algorithm, point).verify(message, signature).is_ok()
+}
+
+#[cfg(test)]
 mod tests {
     use super::*;
     use crate::tls::TokenKey;

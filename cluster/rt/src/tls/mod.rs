@@ -15,54 +15,36 @@
 //! Certificates can be renewed while a process runs: renewing a [`ServerTls`] or [`ClientTls`] changes all its clones.
 //! New connections use the new certificate.
 //!
-//! All of this exists only with the feature `tls`, which the production build of the `seaworthy` binary enables.
-//! Without it, as in the simulator, every call fails with [`TlsError::Unsupported`], rustls is not compiled, and
-//! streams are plain. In the simulator, the identity of a peer is that of its simulated process.
+//! The simulator has no TLS, because keys and handshakes draw randomness that does not come from its seed. There, creating
+//! a key or settings fails with [`TlsError::Unsupported`], streams are plain, and the address of a peer is its identity.
 //!
 //! **Limits:** certificates are X.509 version 3; the keys that are made here are P-256 keys. Certificates cannot be revoked before they expire.
 //!
 //! **Invariant:** a stream is returned only after its handshake, and its peer's subject is verified
-//! (`a_client_with_a_certificate_of_another_authority_is_nobody` in tests/tls.rs).
+//! (`a_client_with_a_certificate_of_another_authority_is_nobody` in tests/integration/tls.rs).
 
 use crate::time::Timestamp;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
-#[cfg(feature = "tls")]
 use std::sync::Arc;
 use tokio::io::{AsyncRead, AsyncWrite};
 
-#[cfg(feature = "tls")]
 mod by_name;
-#[cfg(feature = "tls")]
 mod certificates;
-#[cfg(feature = "tls")]
 mod der;
 mod foreign_key;
-#[cfg(feature = "tls")]
 mod listed;
-#[cfg(feature = "tls")]
 mod no_verification;
-#[cfg(feature = "tls")]
 mod optional_client_cert;
-#[cfg(feature = "tls")]
 mod pinned;
 mod request;
-#[cfg(feature = "tls")]
 mod session;
 mod token_key;
-#[cfg(not(feature = "tls"))]
-mod without;
-
-#[cfg(feature = "tls")]
-use certificates as backend;
-#[cfg(not(feature = "tls"))]
-use without as backend;
 
 pub use foreign_key::ForeignKey;
 pub use request::{AlternativeName, IssueTerms, SigningRequest};
-#[cfg(feature = "tls")]
-pub(crate) use session::Stream;
+pub(crate) use session::{Negotiated, accept, connect};
 pub use token_key::{PublicKey, TokenKey};
 
 /// Files in which Linux distributions keep the authorities that a machine trusts.
@@ -76,7 +58,7 @@ pub const SYSTEM_AUTHORITIES: [&str; 4] = [
 /// Error of creating or reading a certificate, or of configuring TLS.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
-    #[error("this build does not support TLS")]
+    #[error("this host does not support TLS")]
     Unsupported,
     /// The input is not a certificate or key, or certificate and key do not match.
     #[error("{0}")]
@@ -159,7 +141,8 @@ pub struct Certificate {
 /// # Errors
 /// [`TlsError`]; nothing was created.
 pub fn authority(common_name: &str, validity: Validity) -> Result<Pair, TlsError> {
-    backend::authority(common_name, validity)
+    supported()?;
+    certificates::authority(common_name, validity)
 }
 
 /// Creates a certificate signed by `authority`.
@@ -167,7 +150,8 @@ pub fn authority(common_name: &str, validity: Validity) -> Result<Pair, TlsError
 /// # Errors
 /// `Malformed` if `authority` is not a valid authority, or a name is neither a host name nor an IP address.
 pub fn issue(authority: &Pair, wanted: &CertificateRequest, validity: Validity) -> Result<Pair, TlsError> {
-    backend::issue(authority, wanted, validity)
+    supported()?;
+    certificates::issue(authority, wanted, validity)
 }
 
 /// Reads the first certificate in a PEM text.
@@ -175,7 +159,7 @@ pub fn issue(authority: &Pair, wanted: &CertificateRequest, validity: Validity) 
 /// # Errors
 /// `Malformed` if there is none.
 pub fn read(pem: &str) -> Result<Certificate, TlsError> {
-    backend::read(pem)
+    certificates::read(pem)
 }
 
 /// Returns the SHA-256 hash of an authority's public key in lower-case hexadecimal. Join tokens contain it, and
@@ -184,12 +168,16 @@ pub fn read(pem: &str) -> Result<Certificate, TlsError> {
 /// # Errors
 /// `Malformed` if the text has no certificate.
 pub fn public_key_hash(pem: &str) -> Result<String, TlsError> {
-    backend::public_key_hash(pem)
+    certificates::public_key_hash(pem)
+}
+
+fn supported() -> Result<(), TlsError> {
+    crate::backend::current().supports_tls().then_some(()).ok_or(TlsError::Unsupported)
 }
 
 /// A server's certificate with its key, parsed. Cloning is cheap.
 #[derive(Clone)]
-pub struct ServerCertificate(#[cfg(feature = "tls")] pub(crate) Arc<rustls::sign::CertifiedKey>);
+pub struct ServerCertificate(pub(crate) Arc<rustls::sign::CertifiedKey>);
 
 impl ServerCertificate {
     /// Parses a certificate and its key.
@@ -197,13 +185,14 @@ impl ServerCertificate {
     /// # Errors
     /// `Malformed` if either is invalid, or they do not belong together.
     pub fn new(pair: &Pair) -> Result<Self, TlsError> {
-        backend::server_certificate(pair)
+        supported()?;
+        certificates::server_certificate(pair)
     }
 
     /// Returns whether the certificate names `host`, a host name or `*.` and the rest of one. Its validity and its
     /// issuer do not matter.
     pub fn names(&self, host: &str) -> bool {
-        backend::names(self, host)
+        certificates::names(self, host)
     }
 }
 
@@ -215,11 +204,11 @@ impl fmt::Debug for ServerCertificate {
 
 /// TLS settings of a server. The default is plain connections.
 #[derive(Clone, Default)]
-pub struct ServerTls(#[cfg(feature = "tls")] pub(crate) Option<Arc<session::Renewed<session::Front>>>);
+pub struct ServerTls(pub(crate) Option<Arc<session::Renewed<session::Front>>>);
 
 /// TLS settings of a client. The default is plain connections.
 #[derive(Clone, Default)]
-pub struct ClientTls(#[cfg(feature = "tls")] pub(crate) Option<Arc<session::Renewed<tokio_rustls::TlsConnector>>>);
+pub struct ClientTls(pub(crate) Option<Arc<session::Renewed<tokio_rustls::TlsConnector>>>);
 
 impl ServerTls {
     /// Returns the settings of a server that shows `pair` and identifies clients whose certificates `clients` signed,
@@ -229,7 +218,8 @@ impl ServerTls {
     /// # Errors
     /// `Malformed` if the certificate or key is invalid.
     pub fn new(pair: &Pair, clients: &str) -> Result<Self, TlsError> {
-        backend::server(pair, clients, false)
+        supported()?;
+        certificates::server(pair, clients, false)
     }
 
     /// Returns the same settings for a server that also speaks HTTP/2: each client chooses.
@@ -237,7 +227,8 @@ impl ServerTls {
     /// # Errors
     /// `Malformed` if the certificate or key is invalid.
     pub fn with_http2(pair: &Pair, clients: &str) -> Result<Self, TlsError> {
-        backend::server(pair, clients, true)
+        supported()?;
+        certificates::server(pair, clients, true)
     }
 
     /// Returns the settings of a server for the public, which has several names. It shows the certificate of the name
@@ -245,30 +236,25 @@ impl ServerTls {
     /// label, or else `otherwise`. It asks clients for no certificate, and speaks HTTP/2 and HTTP/1.1.
     ///
     /// # Errors
-    /// `Unsupported` if this build has no TLS.
+    /// `Unsupported` in the simulator.
     pub fn by_name(
         certificates: BTreeMap<String, ServerCertificate>,
         otherwise: ServerCertificate,
     ) -> Result<Self, TlsError> {
-        backend::server_by_name(certificates, otherwise)
+        supported()?;
+        certificates::server_by_name(certificates, otherwise)
     }
 
     /// Replaces these settings and those of all clones with newer ones, for new connections.
     pub fn renew(&self, by: &Self) {
-        #[cfg(feature = "tls")]
         if let (Some(now), Some(by)) = (&self.0, &by.0) {
             now.renew(by);
         }
-        #[cfg(not(feature = "tls"))]
-        let _ = by;
     }
 
     /// Returns whether connections are plain.
     pub fn is_plain(&self) -> bool {
-        #[cfg(feature = "tls")]
-        return self.0.is_none();
-        #[cfg(not(feature = "tls"))]
-        true
+        self.0.is_none()
     }
 }
 
@@ -279,16 +265,18 @@ impl ClientTls {
     /// # Errors
     /// `Malformed` if the certificate or key is invalid.
     pub fn new(authority: &str, pair: Option<&Pair>) -> Result<Self, TlsError> {
-        backend::client(authority, pair)
+        supported()?;
+        certificates::client(authority, pair)
     }
 
     /// Returns the settings of a client of servers that do not belong to the cluster, also with TLS 1.2. `authorities` is a
     /// list of certificates in PEM, of which those that cannot be used are skipped, as other programs do.
     ///
     /// # Errors
-    /// `Malformed` if there is no authority in the text, `Unsupported` if this build has no TLS.
+    /// `Malformed` if there is no authority in the text, `Unsupported` in the simulator.
     pub fn for_others(authorities: &str) -> Result<Self, TlsError> {
-        backend::outside(Some(authorities), None)
+        supported()?;
+        certificates::outside(Some(authorities), None)
     }
 
     /// Does the same as [`Self::for_others`] for a client that shows `pair`. Without `authorities`, it trusts any server.
@@ -296,7 +284,8 @@ impl ClientTls {
     /// # Errors
     /// Those of [`Self::for_others`], and `Malformed` if the certificate or key is invalid.
     pub fn for_others_as(pair: &Pair, authorities: Option<&str>) -> Result<Self, TlsError> {
-        backend::outside(authorities, Some(pair))
+        supported()?;
+        certificates::outside(authorities, Some(pair))
     }
 
     /// Returns the settings of a client that only knows the [`public_key_hash`] of its authority and has no
@@ -304,18 +293,20 @@ impl ClientTls {
     /// own.
     ///
     /// # Errors
-    /// `Unsupported` if this build has no TLS.
+    /// `Unsupported` in the simulator.
     pub fn pinned(hash: &str) -> Result<Self, TlsError> {
-        backend::pinned(hash)
+        supported()?;
+        certificates::pinned(hash)
     }
 
     /// Returns the settings of a client that trusts any server, also with TLS 1.2. They are for probes, which send no
     /// secrets and only learn that the server is up.
     ///
     /// # Errors
-    /// `Unsupported` if this build has no TLS.
+    /// `Unsupported` in the simulator.
     pub fn without_verification() -> Result<Self, TlsError> {
-        backend::outside(None, None)
+        supported()?;
+        certificates::outside(None, None)
     }
 
     /// Secures a connection that is carried by another one, to the server at `address`. Returns it unchanged if connections
@@ -328,31 +319,19 @@ impl ClientTls {
     where
         T: AsyncRead + AsyncWrite + Send + Unpin + 'static,
     {
-        #[cfg(feature = "tls")]
-        return session::secure(self, address, stream).await;
-        #[cfg(not(feature = "tls"))]
-        {
-            let _ = address;
-            Ok(Box::new(stream))
-        }
+        session::secure(self, address, Box::new(stream)).await
     }
 
     /// Replaces these settings and those of all clones with newer ones, for new connections.
     pub fn renew(&self, by: &Self) {
-        #[cfg(feature = "tls")]
         if let (Some(now), Some(by)) = (&self.0, &by.0) {
             now.renew(by);
         }
-        #[cfg(not(feature = "tls"))]
-        let _ = by;
     }
 
     /// Returns whether connections are plain.
     pub fn is_plain(&self) -> bool {
-        #[cfg(feature = "tls")]
-        return self.0.is_none();
-        #[cfg(not(feature = "tls"))]
-        true
+        self.0.is_none()
     }
 }
 

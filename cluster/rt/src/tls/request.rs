@@ -60,20 +60,6 @@ impl SigningRequest {
     }
 }
 
-#[cfg(not(feature = "tls"))]
-mod backend {
-    use super::{IssueTerms, Pair, SigningRequest, TlsError};
-
-    pub(super) fn read(_: &[u8]) -> Result<SigningRequest, TlsError> {
-        Err(TlsError::Unsupported)
-    }
-
-    pub(super) fn issue(_: &SigningRequest, _: &Pair, _: &IssueTerms) -> Result<String, TlsError> {
-        Err(TlsError::Unsupported)
-    }
-}
-
-#[cfg(feature = "tls")]
 mod backend {
     use super::{AlternativeName, IssueTerms, Pair, SigningRequest, TlsError};
     use crate::random::secret;
@@ -257,7 +243,7 @@ mod backend {
     }
 }
 
-#[cfg(all(test, feature = "tls"))]
+#[cfg(test)]
 mod tests {
     use super::*;
     use crate::time::Timestamp;

@@ -1,17 +1,20 @@
-//! TLS handshakes over real sockets, and the streams that they produce.
+//! TLS handshakes, and the streams that they produce.
 
 use super::certificates::HTTP2;
 use super::{ClientTls, Duplex, ServerTls, Subject, der};
+use crate::backend;
+use crate::net::{OwnedReadHalf, OwnedWriteHalf, TcpStream};
+use crate::task::BoxFuture;
 use crate::time::timeout;
 use rustls::pki_types::{ServerName, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
 use std::io::{self, IoSlice};
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsStream};
 
 /// Time limit of a handshake, which normally takes two round trips and a millisecond of computing.
@@ -43,75 +46,102 @@ impl<T: Clone> Renewed<T> {
     }
 }
 
-/// A stream after its handshake. As on a plain stream, written data is sent without a flush: data that rustls could not
-/// pass to the socket at once is sent at the next poll in either direction, for which the socket wakes the task.
-pub(crate) struct Stream {
-    pub(crate) stream: TlsStream<TcpStream>,
+/// The result of a handshake.
+pub(crate) struct Negotiated {
     /// Subject of the peer's certificate, if that was verified.
     pub(crate) peer: Option<Subject>,
-    /// True if the peer showed a certificate that does not count.
+    /// True if the peer showed a certificate that is not trusted.
     pub(crate) refused: bool,
     /// True if both ends agreed on HTTP/2.
     pub(crate) http2: bool,
 }
 
-impl Stream {
-    /// Performs the server's part of a handshake. Returns the stream itself if connections are plain.
-    pub(crate) async fn accept(tls: &ServerTls, stream: TcpStream) -> io::Result<Result<Self, TcpStream>> {
-        let Some(front) = tls.0.as_ref().map(|tls| tls.now()) else { return Ok(Err(stream)) };
-        let accepted = timeout(HANDSHAKE_TIMEOUT, front.acceptor.accept(stream)).await;
-        let stream = accepted.map_err(|elapsed| io::Error::new(io::ErrorKind::TimedOut, elapsed))??;
+/// Performs the server's part of a handshake. Returns the stream itself if connections are plain.
+pub(crate) fn accept(tls: &ServerTls, stream: TcpStream) -> BoxFuture<'_, io::Result<TcpStream>> {
+    Box::pin(async move {
+        let Some(front) = tls.0.as_ref().map(|tls| tls.now()) else { return Ok(stream) };
+        let stream = in_time(front.acceptor.accept(stream.socket)).await?;
         let shown = stream.get_ref().1.peer_certificates().unwrap_or_default();
-        let is_believed = shown.split_first().is_some_and(|(certificate, others)| {
-            match front.clients.verify_client_cert(certificate, others, UnixTime::now()) {
-                Ok(_) => true,
-                Err(error) => {
-                    tracing::info!(%error, "refused a client's certificate");
-                    false
-                }
-            }
+        let is_trusted = shown.split_first().is_some_and(|(certificate, others)| {
+            let verified = front.clients.verify_client_cert(certificate, others, UnixTime::now());
+            verified.inspect_err(|error| tracing::info!(%error, "refused a client's certificate")).is_ok()
         });
-        Ok(Ok(Self::of(stream.into(), is_believed)))
-    }
+        Ok(secured(stream.into(), is_trusted))
+    })
+}
 
-    /// Performs the client's part of a handshake with the server at `address`. Returns the stream itself if connections
-    /// are plain.
-    pub(crate) async fn connect(
-        tls: &ClientTls,
-        address: &str,
-        stream: TcpStream,
-    ) -> io::Result<Result<Self, TcpStream>> {
-        let Some(connector) = tls.0.as_ref().map(|tls| tls.now()) else { return Ok(Err(stream)) };
-        let name = server_name(address)?;
-        let connected = timeout(HANDSHAKE_TIMEOUT, connector.connect(name, stream)).await;
-        let stream = connected.map_err(|elapsed| io::Error::new(io::ErrorKind::TimedOut, elapsed))??;
-        Ok(Ok(Self::of(stream.into(), true)))
-    }
+/// Performs the client's part of a handshake with the server at `address`. Returns the stream itself if connections
+/// are plain.
+pub(crate) fn connect<'a>(
+    tls: &'a ClientTls,
+    address: &'a str,
+    stream: TcpStream,
+) -> BoxFuture<'a, io::Result<TcpStream>> {
+    Box::pin(async move {
+        let Some(connector) = tls.0.as_ref().map(|tls| tls.now()) else { return Ok(stream) };
+        let stream = in_time(connector.connect(server_name(address)?, stream.socket)).await?;
+        Ok(secured(stream.into(), true))
+    })
+}
 
+/// Performs the client's part of a handshake over any connection.
+pub(super) fn secure<'a>(
+    tls: &'a ClientTls,
+    address: &'a str,
+    stream: Box<dyn Duplex>,
+) -> BoxFuture<'a, io::Result<Box<dyn Duplex>>> {
+    Box::pin(async move {
+        let Some(connector) = tls.0.as_ref().map(|tls| tls.now()) else { return Ok(stream) };
+        Ok(Box::new(in_time(connector.connect(server_name(address)?, stream)).await?))
+    })
+}
+
+async fn in_time<T>(handshake: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    timeout(HANDSHAKE_TIMEOUT, handshake).await.map_err(|elapsed| io::Error::new(io::ErrorKind::TimedOut, elapsed))?
+}
+
+fn secured(stream: TlsStream<Box<dyn backend::TcpStream>>, is_trusted: bool) -> TcpStream {
+    let session = stream.get_ref().1;
+    let first = session.peer_certificates().and_then(|shown| shown.first());
+    let peer = first.filter(|_| is_trusted).and_then(|first| der::certificate(first));
+    let peer = peer.map(|parsed| parsed.says.subject);
+    let refused = first.is_some() && peer.is_none();
+    let http2 = session.alpn_protocol() == Some(HTTP2);
+    TcpStream { socket: Box::new(Stream { stream }), tls: Some(Box::new(Negotiated { peer, refused, http2 })) }
+}
+
+/// A stream after its handshake. As on a plain stream, written data is sent without a flush: data that rustls could not
+/// pass to the socket at once is sent at the next poll in either direction, for which the socket wakes the task.
+struct Stream {
+    stream: TlsStream<Box<dyn backend::TcpStream>>,
+}
+
+impl Stream {
     /// Passes buffered data to the socket, as far as that accepts it. An error is reported at the next write.
     fn push(&mut self, cx: &mut Context<'_>) {
         let _ = Pin::new(&mut self.stream).poll_flush(cx);
     }
+}
 
-    fn of(stream: TlsStream<TcpStream>, is_believed: bool) -> Self {
-        let session = stream.get_ref().1;
-        let first = session.peer_certificates().and_then(|shown| shown.first());
-        let peer = first.filter(|_| is_believed).and_then(|first| der::certificate(first));
-        let peer = peer.map(|parsed| parsed.says.subject);
-        let refused = first.is_some() && peer.is_none();
-        let http2 = session.alpn_protocol() == Some(HTTP2);
-        Self { stream, peer, refused, http2 }
+impl backend::Stream for Stream {
+    fn into_split(self: Box<Self>) -> (OwnedReadHalf, OwnedWriteHalf) {
+        let (read, write) = tokio::io::split(self);
+        (Box::new(read), Box::new(write))
     }
 }
 
-/// Performs the client's part of a handshake over any connection.
-pub(super) async fn secure<T>(tls: &ClientTls, address: &str, stream: T) -> io::Result<Box<dyn Duplex>>
-where
-    T: AsyncRead + AsyncWrite + Send + Unpin + 'static,
-{
-    let Some(connector) = tls.0.as_ref().map(|tls| tls.now()) else { return Ok(Box::new(stream)) };
-    let connected = timeout(HANDSHAKE_TIMEOUT, connector.connect(server_name(address)?, stream)).await;
-    Ok(Box::new(connected.map_err(|elapsed| io::Error::new(io::ErrorKind::TimedOut, elapsed))??))
+impl backend::TcpStream for Stream {
+    fn local_addr(&self) -> io::Result<SocketAddr> {
+        self.stream.get_ref().0.local_addr()
+    }
+
+    fn peer_addr(&self) -> io::Result<SocketAddr> {
+        self.stream.get_ref().0.peer_addr()
+    }
+
+    fn set_nodelay(&self, nodelay: bool) -> io::Result<()> {
+        self.stream.get_ref().0.set_nodelay(nodelay)
+    }
 }
 
 impl AsyncRead for Stream {
@@ -140,6 +170,10 @@ impl AsyncWrite for Stream {
         let written = Pin::new(&mut self.stream).poll_write_vectored(cx, slices);
         self.push(cx);
         written
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -1,21 +1,33 @@
 //! The key with which a cluster signs tokens: ECDSA on P-256 with SHA-256, called ES256 in JSON Web Tokens (RFC 7518,
 //! section 3.4).
-//!
-//! Builds without the feature `tls`, such as the simulator, use a stand-in that anybody could forge. Connections prove
-//! nothing there either. Its signatures depend only on the key and the message, so that runs are repeatable.
 
-use super::TlsError;
+use super::{TlsError, supported};
+use crate::backend::{self, Signer};
+use ring::digest::{SHA256, digest};
+use ring::rand::SystemRandom;
+use ring::signature::{
+    ECDSA_P256_SHA256_FIXED, ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair, UnparsedPublicKey,
+};
+use rustls::pki_types::PrivatePkcs8KeyDer;
+use rustls::pki_types::pem::PemObject;
 use std::fmt;
+use std::sync::Arc;
 
-#[cfg(feature = "tls")]
-use real as backend;
-#[cfg(not(feature = "tls"))]
-use stand_in as backend;
+/// Bytes before the point of a P-256 key in its X.509 form (RFC 5480): sequence, algorithm, curve, bit string.
+const SPKI_HEAD: [u8; 26] = [
+    0x30, 0x59, 0x30, 0x13, 0x06, 0x07, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x02, 0x01, 0x06, 0x08, 0x2a, 0x86, 0x48, 0xce,
+    0x3d, 0x03, 0x01, 0x07, 0x03, 0x42, 0x00,
+];
 
-/// Key that signs and verifies tokens. The default key cannot sign, except in builds without TLS, where it works like
-/// any other.
-#[derive(Clone, Default)]
-pub struct TokenKey(backend::Key);
+/// Key that signs and verifies tokens. On a real machine the default key can do neither.
+#[derive(Clone)]
+pub struct TokenKey(Option<Arc<dyn Signer>>);
+
+impl Default for TokenKey {
+    fn default() -> Self {
+        Self(backend::current().default_signer())
+    }
+}
 
 /// Public part of a [`TokenKey`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,7 +46,9 @@ impl TokenKey {
     /// # Errors
     /// If the cryptography library fails.
     pub fn generate() -> Result<String, TlsError> {
-        backend::generate()
+        supported()?;
+        let pair = rcgen::KeyPair::generate().map_err(|error| TlsError::Failed(error.to_string()))?;
+        Ok(pair.serialize_pem())
     }
 
     /// Reads a key from PEM.
@@ -42,7 +56,12 @@ impl TokenKey {
     /// # Errors
     /// `Malformed` if the text has no P-256 key.
     pub fn from_pem(pem: &str) -> Result<Self, TlsError> {
-        backend::Key::from_pem(pem).map(Self)
+        supported()?;
+        let malformed = |error: String| TlsError::Malformed(format!("cannot read the key that signs tokens: {error}"));
+        let der = PrivatePkcs8KeyDer::from_pem_slice(pem.as_bytes()).map_err(|error| malformed(error.to_string()))?;
+        let pair =
+            EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, der.secret_pkcs8_der(), &SystemRandom::new());
+        Ok(Self(Some(Arc::new(pair.map_err(|error| malformed(error.to_string()))?))))
     }
 
     /// Returns the signature of `message`, which has 64 bytes.
@@ -50,17 +69,20 @@ impl TokenKey {
     /// # Errors
     /// If there is no key, or the cryptography library fails.
     pub fn sign(&self, message: &[u8]) -> Result<Vec<u8>, TlsError> {
-        self.0.sign(message)
+        self.0
+            .as_ref()
+            .ok_or_else(|| TlsError::Malformed("there is no key that signs tokens".to_owned()))?
+            .sign(message)
     }
 
     /// Returns whether this key made `signature` for `message`.
     pub fn verifies(&self, message: &[u8], signature: &[u8]) -> bool {
-        self.0.verifies(message, signature)
+        self.0.as_ref().is_some_and(|signer| signer.verifies(message, signature))
     }
 
     /// Returns the public part, or `None` if there is no key.
     pub fn public(&self) -> Option<PublicKey> {
-        self.0.public()
+        self.0.as_ref()?.public()
     }
 }
 
@@ -71,107 +93,22 @@ impl fmt::Debug for TokenKey {
     }
 }
 
-#[cfg(feature = "tls")]
-mod real {
-    use super::{PublicKey, TlsError};
-    use ring::digest::{SHA256, digest};
-    use ring::rand::SystemRandom;
-    use ring::signature::{
-        ECDSA_P256_SHA256_FIXED, ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair, UnparsedPublicKey,
-    };
-    use rustls::pki_types::PrivatePkcs8KeyDer;
-    use rustls::pki_types::pem::PemObject;
-    use std::sync::Arc;
-
-    /// Bytes before the point of a P-256 key in its X.509 form (RFC 5480): sequence, algorithm, curve, bit string.
-    const SPKI_HEAD: [u8; 26] = [
-        0x30, 0x59, 0x30, 0x13, 0x06, 0x07, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x02, 0x01, 0x06, 0x08, 0x2a, 0x86, 0x48,
-        0xce, 0x3d, 0x03, 0x01, 0x07, 0x03, 0x42, 0x00,
-    ];
-
-    #[derive(Clone, Default)]
-    pub(super) struct Key(Option<Arc<EcdsaKeyPair>>);
-
-    pub(super) fn generate() -> Result<String, TlsError> {
-        let pair = rcgen::KeyPair::generate().map_err(|error| TlsError::Failed(error.to_string()))?;
-        Ok(pair.serialize_pem())
+impl Signer for EcdsaKeyPair {
+    fn sign(&self, message: &[u8]) -> Result<Vec<u8>, TlsError> {
+        let signature = self.sign(&SystemRandom::new(), message);
+        Ok(signature.map_err(|error| TlsError::Failed(error.to_string()))?.as_ref().to_vec())
     }
 
-    impl Key {
-        pub(super) fn from_pem(pem: &str) -> Result<Self, TlsError> {
-            let malformed =
-                |error: String| TlsError::Malformed(format!("cannot read the key that signs tokens: {error}"));
-            let der =
-                PrivatePkcs8KeyDer::from_pem_slice(pem.as_bytes()).map_err(|error| malformed(error.to_string()))?;
-            let pair = EcdsaKeyPair::from_pkcs8(
-                &ECDSA_P256_SHA256_FIXED_SIGNING,
-                der.secret_pkcs8_der(),
-                &SystemRandom::new(),
-            );
-            Ok(Self(Some(Arc::new(pair.map_err(|error| malformed(error.to_string()))?))))
-        }
-
-        pub(super) fn sign(&self, message: &[u8]) -> Result<Vec<u8>, TlsError> {
-            let pair =
-                self.0.as_ref().ok_or_else(|| TlsError::Malformed("there is no key that signs tokens".to_owned()))?;
-            let signature = pair.sign(&SystemRandom::new(), message);
-            Ok(signature.map_err(|error| TlsError::Failed(error.to_string()))?.as_ref().to_vec())
-        }
-
-        pub(super) fn verifies(&self, message: &[u8], signature: &[u8]) -> bool {
-            self.0.as_ref().is_some_and(|pair| {
-                let key = UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, pair.public_key().as_ref());
-                key.verify(message, signature).is_ok()
-            })
-        }
-
-        pub(super) fn public(&self) -> Option<PublicKey> {
-            // The first byte marks the point as uncompressed.
-            let point = self.0.as_ref()?.public_key().as_ref();
-            let (x, y) = (point.get(1..33)?.try_into().ok()?, point.get(33..65)?.try_into().ok()?);
-            let id = digest(&SHA256, &[&SPKI_HEAD, point].concat()).as_ref().try_into().ok()?;
-            Some(PublicKey { x, y, id })
-        }
-    }
-}
-
-#[cfg(not(feature = "tls"))]
-mod stand_in {
-    use super::{PublicKey, TlsError};
-    use crate::random::{Random, secret};
-
-    #[derive(Clone, Default)]
-    pub(super) struct Key(String);
-
-    pub(super) fn generate() -> Result<String, TlsError> {
-        Ok(secret::<16>("token key").iter().map(|byte| format!("{byte:02x}")).collect())
+    fn verifies(&self, message: &[u8], signature: &[u8]) -> bool {
+        UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, self.public_key().as_ref()).verify(message, signature).is_ok()
     }
 
-    impl Key {
-        pub(super) fn from_pem(pem: &str) -> Result<Self, TlsError> {
-            Ok(Self(pem.to_owned()))
-        }
-
-        pub(super) fn sign(&self, message: &[u8]) -> Result<Vec<u8>, TlsError> {
-            Ok(self.derive::<64>(message).to_vec())
-        }
-
-        pub(super) fn verifies(&self, message: &[u8], signature: &[u8]) -> bool {
-            signature == self.derive::<64>(message)
-        }
-
-        pub(super) fn public(&self) -> Option<PublicKey> {
-            Some(PublicKey { x: self.derive(b"x"), y: self.derive(b"y"), id: self.derive(b"id") })
-        }
-
-        /// Derives bytes from the key and `message`: a random stream seeded with their FNV-1a hash.
-        fn derive<const N: usize>(&self, message: &[u8]) -> [u8; N] {
-            let eat = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3);
-            let hash = self.0.as_bytes().iter().chain(&[0]).chain(message).fold(0xcbf2_9ce4_8422_2325, eat);
-            let mut bytes = [0; N];
-            Random::from_seed(hash).fill(&mut bytes);
-            bytes
-        }
+    fn public(&self) -> Option<PublicKey> {
+        // The first byte marks the point as uncompressed.
+        let point = self.public_key().as_ref();
+        let (x, y) = (point.get(1..33)?.try_into().ok()?, point.get(33..65)?.try_into().ok()?);
+        let id = digest(&SHA256, &[&SPKI_HEAD, point].concat()).as_ref().try_into().ok()?;
+        Some(PublicKey { x, y, id })
     }
 }
 
@@ -192,7 +129,6 @@ mod tests {
         assert!(!format!("{key:?}").contains(&pem));
     }
 
-    #[cfg(feature = "tls")]
     #[test]
     fn a_key_is_named_as_upstream_names_it() {
         // `openssl pkey -pubout -outform der | sha256sum` prints the same id.

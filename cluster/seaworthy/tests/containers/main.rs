@@ -6,7 +6,6 @@
 //!
 //! Needs root and Debian's packages containerd, runc, containernetworking-plugins, docker-registry and skopeo. If one
 //! is missing, the tests are skipped; with the environment variable `CI` set, they fail.
-#![cfg(not(madsim))]
 #![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
 
 mod cluster;

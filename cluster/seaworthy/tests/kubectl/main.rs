@@ -6,7 +6,6 @@
 //!
 //! Each session has a cluster of its own, which starts in a fraction of a second. Without kubectl, the tests are
 //! skipped; with the environment variable `CI` set, they fail.
-#![cfg(not(madsim))]
 #![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
 
 mod clients;

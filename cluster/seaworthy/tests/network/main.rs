@@ -12,7 +12,6 @@
 //! Needs root and Debian's packages containerd, runc, containernetworking-plugins, iproute2, nftables, busybox-static,
 //! curl, openssl, python3 and python3-grpcio. If one is missing, the tests are skipped; with the environment variable `CI` set, they fail.
 //! With `--nocapture`, they print how long each step takes.
-#![cfg(not(madsim))]
 #![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
 
 mod cluster;

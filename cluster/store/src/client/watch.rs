@@ -2,6 +2,7 @@
 
 use super::{Backoff, Client, Connection};
 use crate::types::{ClientError, RangeRequest, WatchRequest, WatchResponse};
+use rt::task::BoxFuture;
 use rt::time::{sleep, timeout};
 use tokio::sync::mpsc;
 
@@ -66,21 +67,23 @@ impl Watcher {
         }
     }
 
-    async fn open(&mut self) -> Result<(), ClientError> {
-        let member = self.client.preferred();
-        let opened = timeout(self.client.shared.config.attempt_timeout, async {
-            let connection = self.client.connect(member).await?;
-            let messages = connection.watch(self.request.clone()).await?;
-            Ok(State::Open { connection, messages })
-        });
-        match opened.await {
-            Ok(Ok(open)) => {
-                self.state = open;
-                Ok(())
+    fn open(&mut self) -> BoxFuture<'_, Result<(), ClientError>> {
+        Box::pin(async move {
+            let member = self.client.preferred();
+            let opened = timeout(self.client.shared.config.attempt_timeout, async {
+                let connection = self.client.connect(member).await?;
+                let messages = connection.watch(self.request.clone()).await?;
+                Ok(State::Open { connection, messages })
+            });
+            match opened.await {
+                Ok(Ok(open)) => {
+                    self.state = open;
+                    Ok(())
+                }
+                Ok(Err(error)) => Err(self.end(error)),
+                Err(_) => Err(self.end(ClientError::Unavailable("timed out while opening the watch".to_owned()))),
             }
-            Ok(Err(error)) => Err(self.end(error)),
-            Err(_) => Err(self.end(ClientError::Unavailable("timed out while opening the watch".to_owned()))),
-        }
+        })
     }
 
     /// Marks the watch as ended, and makes the client prefer another member for the next one.

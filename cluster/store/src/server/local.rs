@@ -18,6 +18,7 @@ use crate::format::Format;
 use crate::mvcc::Tree;
 use crate::types::{ClientError, Event, RangeRequest, Request, Response};
 use crate::watch;
+use rt::task::BoxFuture;
 use std::fmt;
 use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot};
@@ -49,13 +50,15 @@ impl Local {
     /// # Errors
     /// See [`ClientError`]. A member that has stopped is unavailable; one that stops before it answers leaves the
     /// outcome unknown.
-    pub async fn request(&self, request: Request) -> Result<Response, ClientError> {
-        let (to, answer) = oneshot::channel();
-        let input = Input::Request { request, to: ReplyTo::Local(to) };
-        self.inbox.send(input).await.map_err(|_| stopped())?;
-        answer.await.unwrap_or_else(|_| {
-            mark::sometimes!("local request lost with its member");
-            Err(ClientError::Unknown("the member stopped before it answered".to_owned()))
+    pub fn request(&self, request: Request) -> BoxFuture<'_, Result<Response, ClientError>> {
+        Box::pin(async move {
+            let (to, answer) = oneshot::channel();
+            let input = Input::Request { request, to: ReplyTo::Local(to) };
+            self.inbox.send(input).await.map_err(|_| stopped())?;
+            answer.await.unwrap_or_else(|_| {
+                mark::sometimes!("local request lost with its member");
+                Err(ClientError::Unknown("the member stopped before it answered".to_owned()))
+            })
         })
     }
 

@@ -41,7 +41,7 @@ use crate::format::Format;
 use crate::types::Event;
 use input::Input;
 use raft::{Index, NodeId, Role, Term};
-use rt::task::AbortOnDrop;
+use rt::task::{AbortOnDrop, BoxFuture};
 use rt::time::timeout;
 use shared::MemberState;
 use std::fmt;
@@ -114,8 +114,8 @@ impl Member {
     ///
     /// # Errors
     /// See [`StartError`]; nothing is left running.
-    pub async fn start(config: MemberConfig) -> Result<Self, StartError> {
-        start::start(config).await
+    pub fn start(config: MemberConfig) -> BoxFuture<'static, Result<Self, StartError>> {
+        Box::pin(start::start(config))
     }
 
     /// Returns the member's current status. Cheap, except for the list of leases.

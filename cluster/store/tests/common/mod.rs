@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use rt::lock;
-use rt::sim::{self, Config, HostId, World};
 use rt::time::{Instant, sleep};
+use simulator::{Config, HostId, World};
 use std::collections::BTreeMap;
 use std::future::{Future, pending};
 use std::net::{IpAddr, Ipv4Addr};
@@ -46,7 +46,7 @@ pub fn with_cluster<Fut>(
     Fut: Future<Output = ()> + Send + 'static,
 {
     let config = Config { seed, executor_seed: seed, ..Config::default() };
-    let panics = sim::run(config, move |world| async move {
+    let panics = simulator::run(config, move |world| async move {
         let cluster = Cluster::start(world.clone(), change);
         let host = cluster.client_host;
         let done = world.spawn_on(host, "test", scene(cluster)).await;

@@ -64,6 +64,7 @@ pub const LAYERS: &[Layer] = &[
             "linux",
         ],
     },
+    Layer { folder: "harness/simulator", may_use: &["rt"] },
     Layer { folder: "faults", may_use: &[] },
     Layer { folder: "harness/record", may_use: &["faults"] },
     Layer { folder: "harness/checkers", may_use: &["api", "mark", "faults", "record"] },
@@ -94,6 +95,7 @@ pub const LAYERS: &[Layer] = &[
             "record",
             "workloads",
             "conformance",
+            "simulator",
         ],
     },
     Layer {
@@ -120,10 +122,13 @@ pub const LAYERS: &[Layer] = &[
             "reports",
         ],
     },
-    Layer { folder: "harness/operator", may_use: &["rt", "store", "api", "seaworthy", "record"] },
+    Layer { folder: "harness/operator", may_use: &["rt", "simulator", "store", "api", "seaworthy", "record"] },
     Layer { folder: "workloads/replicated", may_use: &["api", "operator"] },
     Layer { folder: "harness/xtask", may_use: &[] },
 ];
+
+/// Crates outside cluster/ that the tests of the product may use.
+const TEST_SUPPORT: &[&str] = &["simulator"];
 
 /// External crates that only `rt` may depend on. They bring their own sockets, clocks, threads or randomness, or an
 /// order that differs between runs.
@@ -206,7 +211,10 @@ fn violations_of(it: &Crate, layer: &Layer, layers: &[Layer]) -> Vec<String> {
         }
     }
     for used in &it.tested_with {
-        if in_cluster && of_workspace(used).is_some_and(|layer| !layer.folder.starts_with("cluster/")) {
+        if in_cluster
+            && !TEST_SUPPORT.contains(&used.as_str())
+            && of_workspace(used).is_some_and(|layer| !layer.folder.starts_with("cluster/"))
+        {
             wrong.push(format!("the tests of {} may not depend on {used}: it is not under cluster/", it.name));
         }
     }

@@ -5,11 +5,12 @@
 
 use std::path::Path;
 
-/// Paths of the standard library that only `rt` may use, with the reasons.
+/// Paths that only `rt` may use, with the reasons.
 const ONLY_RT: &[(&[&str], &str)] = &[
     (&["std", "time", "Instant"], "time comes from rt::time"),
     (&["std", "time", "SystemTime"], "time comes from rt::time"),
     (&["std", "time", "UNIX_EPOCH"], "time comes from rt::time"),
+    (&["rt", "backend"], "product code does not know its backend"),
     (&["std", "thread"], "tasks come from rt::task"),
     (&["std", "fs"], "files come from rt::disk"),
     (&["std", "net", "TcpStream"], "connections come from rt::net"),
@@ -23,13 +24,13 @@ const ONLY_RT: &[(&[&str], &str)] = &[
 /// Modules and macros of tokio that do not depend on its runtime, so they work with every backend.
 const TOKIO_ANYWHERE: &[&str] = &["sync", "io", "select", "join", "try_join", "pin"];
 
-/// Names that cause differences between runs, or that tell the builds apart.
+/// Names that cause differences between runs, or that tell the backends apart.
 const WORDS: &[(&str, &str)] = &[
     ("HashMap", "its order changes from run to run: BTreeMap or imbl::OrdMap"),
     ("HashSet", "its order changes from run to run: BTreeSet or imbl::OrdSet"),
     ("RandomState", "it is different in every run"),
-    ("madsim", "product code does not know which build it is in"),
-    ("turmoil", "product code does not know which build it is in"),
+    ("madsim", "product code does not know its backend"),
+    ("turmoil", "product code does not know its backend"),
 ];
 
 /// Crates for random numbers. All randomness must come from `rt::random`.
@@ -362,6 +363,7 @@ fn select_must_be_biased() {
 fn randomness_unordered_maps_and_knowledge_of_the_build_are_noticed() {
     check("let x = rand::random();", &["1: rand::random"]);
     check("use std::collections::{BTreeMap, HashMap};", &["1: HashMap"]);
+    check("use rt::backend::enter;", &["1: rt::backend"]);
     check("#[cfg(madsim)]\nfn f() {}", &["1: madsim"]);
 }
 

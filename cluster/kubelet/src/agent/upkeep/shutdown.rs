@@ -12,7 +12,7 @@ use crate::upkeep::bus::{self, Reader};
 use crate::upkeep::shutdown::{MESSAGE, REASON, ShutdownPeriod, groups};
 use crate::upkeep::systemd;
 use linux::processes::{Program, Signal};
-use rt::net::{UnixReadHalf, UnixStream, UnixWriteHalf};
+use rt::net::{OwnedReadHalf, OwnedWriteHalf, UnixStream};
 use std::io;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -33,9 +33,9 @@ const SETTINGS: &str = "/etc/systemd/logind.conf.d";
 
 /// A connection to the system bus.
 struct Bus {
-    reader: UnixReadHalf,
+    reader: OwnedReadHalf,
     /// UpkeepPod open, because the bus drops clients that close it.
-    _writer: UnixWriteHalf,
+    _writer: OwnedWriteHalf,
     heard: Reader,
 }
 

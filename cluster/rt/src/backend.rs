@@ -1,0 +1,227 @@
+//! The interface between this crate's modules and a backend: the real machine or a simulator.
+//!
+//! Each method serves the public function of the same name, whose documentation is its contract. Arguments are checked
+//! before they get here. Nothing is generic, so a backend is compiled once and no caller depends on its code.
+//!
+//! Only backends use this module. Every thread starts with the real one, and a simulator selects its own with [`enter`].
+
+use crate::fs::{Entry, Metadata, Shown, Space, Usage};
+use crate::net::{Filter, Names, OwnedReadHalf, OwnedWriteHalf, Redirects};
+use crate::random::Random;
+use crate::real::Real;
+use crate::task::{BoxFuture, JoinError};
+use crate::tls::{PublicKey, TlsError};
+use async_trait::async_trait;
+use bytes::Bytes;
+use std::any::Any;
+use std::cell::Cell;
+use std::io;
+use std::marker::PhantomData;
+use std::net::{IpAddr, SocketAddr};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use tokio::io::{AsyncRead, AsyncWrite};
+
+/// Everything outside the memory of a process.
+#[async_trait]
+pub trait Backend: Network + Sync {
+    fn spawn(
+        &self,
+        name: &'static str,
+        supervision: Option<Supervision>,
+        future: BoxFuture<'static, Output>,
+    ) -> Box<dyn Task>;
+    async fn unblock(&self, name: &'static str, work: Work) -> Output;
+    /// Calls `work` exactly once.
+    fn compute(&self, work: &mut dyn FnMut());
+    async fn shutdown_signal(&self);
+
+    /// Returns the nanoseconds since an origin that the backend chooses.
+    fn monotonic_ns(&self) -> u64;
+    /// Returns the nanoseconds since 1970 in UTC.
+    fn wall_ns(&self) -> i64;
+    /// Returns a timer that ends when [`Self::monotonic_ns`] reaches `deadline_ns`.
+    fn timer(&self, deadline_ns: u64) -> Timer;
+
+    fn random(&self, name: &str) -> Random;
+    fn secret(&self, name: &str, bytes: &mut [u8]);
+    fn boot_id(&self) -> String;
+
+    async fn open_dir(&self, path: &str) -> io::Result<Arc<dyn Dir>>;
+    fn file_system(&self) -> Arc<dyn FileSystem>;
+
+    /// Returns whether keys and TLS settings may be created. The libraries for them draw their own randomness.
+    fn supports_tls(&self) -> bool;
+    /// Returns the signer of a [`TokenKey`](crate::tls::TokenKey) that was not read from anywhere.
+    fn default_signer(&self) -> Option<Arc<dyn Signer>>;
+}
+
+thread_local!(static SELECTED: Cell<Option<&'static dyn Backend>> = const { Cell::new(None) });
+
+/// Makes `backend` serve this thread until the guard is dropped.
+pub fn enter(backend: &'static dyn Backend) -> Entered {
+    Entered { previous: SELECTED.replace(Some(backend)), not_send: PhantomData }
+}
+
+/// Guard that restores the previous backend of its thread.
+#[must_use = "dropping it restores the previous backend"]
+pub struct Entered {
+    previous: Option<&'static dyn Backend>,
+    not_send: PhantomData<*const ()>,
+}
+
+impl Drop for Entered {
+    fn drop(&mut self) {
+        SELECTED.set(self.previous);
+    }
+}
+
+pub(crate) fn current() -> &'static dyn Backend {
+    SELECTED.get().unwrap_or(&Real)
+}
+
+pub(crate) fn is_real() -> bool {
+    SELECTED.get().is_none()
+}
+
+/// The output of a task or of [`Work`], with its type erased.
+pub type Output = Box<dyn Any + Send>;
+
+/// A computation that may block.
+pub type Work = Box<dyn FnOnce() -> Output + Send>;
+
+/// A timer. It is not polled again after it has ended.
+pub type Timer = Pin<Box<dyn Future<Output = ()> + Send + Sync>>;
+
+/// A held lock, which is released when it is dropped.
+pub type Lock = Box<dyn Send + Sync>;
+
+/// The attributes of a task that is restarted after a panic.
+#[derive(Clone, Debug, Default)]
+pub struct Supervision {
+    /// The subject that distinguishes it from other tasks of the same name.
+    pub subject: Option<Arc<str>>,
+}
+
+/// The handle of a spawned task. Dropping it detaches the task.
+pub trait Task: Send + Sync {
+    fn poll_join(&mut self, cx: &mut Context<'_>) -> Poll<Result<Output, JoinError>>;
+    fn abort(&self);
+    fn is_finished(&self) -> bool;
+}
+
+/// The backend of [`net`](crate::net).
+#[async_trait]
+pub trait Network {
+    async fn connect_tcp(&self, address: &str) -> io::Result<Box<dyn TcpStream>>;
+    async fn bind_tcp(&self, address: &str) -> io::Result<Box<dyn TcpListener>>;
+    async fn bind_or_stand_in(&self, address: SocketAddr) -> io::Result<Box<dyn TcpListener>>;
+    async fn bind_udp(&self, address: &str) -> io::Result<Box<dyn UdpSocket>>;
+    async fn connect_unix(&self, path: &str) -> io::Result<Box<dyn Stream>>;
+    async fn bind_unix(&self, path: &str, mode: u32) -> io::Result<Box<dyn UnixListener>>;
+    async fn lookup_host(&self, address: &str) -> io::Result<Vec<SocketAddr>>;
+    fn configure(&self, change: KernelChange) -> io::Result<()>;
+}
+
+/// A change to the network settings of a host.
+#[derive(Debug)]
+pub enum KernelChange {
+    AddAddress(IpAddr),
+    RemoveAddress(IpAddr),
+    Redirects(Redirects),
+    Names(Names),
+    Filter(Filter),
+}
+
+/// A connection over TCP or a Unix socket.
+pub trait Stream: AsyncRead + AsyncWrite + Send + Sync + Unpin {
+    fn into_split(self: Box<Self>) -> (OwnedReadHalf, OwnedWriteHalf);
+}
+
+/// The backend of [`net::TcpStream`](crate::net::TcpStream).
+pub trait TcpStream: Stream {
+    fn local_addr(&self) -> io::Result<SocketAddr>;
+    fn peer_addr(&self) -> io::Result<SocketAddr>;
+    fn set_nodelay(&self, nodelay: bool) -> io::Result<()>;
+}
+
+/// The backend of [`net::TcpListener`](crate::net::TcpListener).
+#[async_trait]
+pub trait TcpListener: Send + Sync {
+    async fn accept(&self) -> io::Result<(Box<dyn TcpStream>, SocketAddr)>;
+    fn local_addr(&self) -> io::Result<SocketAddr>;
+}
+
+/// The backend of [`net::UnixListener`](crate::net::UnixListener).
+#[async_trait]
+pub trait UnixListener: Send + Sync {
+    async fn accept(&self) -> io::Result<Box<dyn Stream>>;
+}
+
+/// The backend of [`net::UdpSocket`](crate::net::UdpSocket).
+#[async_trait]
+pub trait UdpSocket: Send + Sync {
+    async fn connect(&self, address: &str) -> io::Result<()>;
+    async fn send(&self, datagram: &[u8]) -> io::Result<usize>;
+    async fn send_to(&self, datagram: &[u8], to: SocketAddr) -> io::Result<usize>;
+    async fn recv_from(&self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)>;
+    fn local_addr(&self) -> io::Result<SocketAddr>;
+}
+
+/// The backend of [`disk::Dir`](crate::disk::Dir).
+#[async_trait]
+pub trait Dir: Send + Sync {
+    async fn sub(&self, name: &str) -> io::Result<Arc<dyn Dir>>;
+    async fn lock(&self, name: &str) -> io::Result<Lock>;
+    async fn list(&self) -> io::Result<Vec<String>>;
+    async fn exists(&self, name: &str) -> io::Result<bool>;
+    async fn create(&self, name: &str) -> io::Result<Arc<dyn File>>;
+    async fn open_file(&self, name: &str) -> io::Result<Arc<dyn File>>;
+    async fn rename(&self, from: &str, to: &str) -> io::Result<()>;
+    async fn remove(&self, name: &str) -> io::Result<()>;
+    async fn sync(&self) -> io::Result<()>;
+    fn path(&self) -> &str;
+}
+
+/// The backend of [`disk::File`](crate::disk::File).
+#[async_trait]
+pub trait File: Send + Sync {
+    async fn size(&self) -> io::Result<u64>;
+    async fn read_at(&self, offset: u64, len: usize) -> io::Result<Vec<u8>>;
+    async fn write_at(&self, offset: u64, data: Bytes) -> io::Result<()>;
+    async fn allocate(&self, len: u64) -> io::Result<()>;
+    async fn set_len(&self, len: u64) -> io::Result<()>;
+    async fn sync_data(&self) -> io::Result<()>;
+}
+
+/// The backend of [`fs`](crate::fs). `path` is the file that a call reads, creates or changes.
+#[async_trait]
+pub trait FileSystem: Send + Sync {
+    async fn create_dir(&self, path: &str, mode: u32) -> io::Result<()>;
+    async fn create_dir_all(&self, path: &str, mode: u32) -> io::Result<()>;
+    async fn read_at(&self, path: &str, offset: u64, limit: usize) -> io::Result<Vec<u8>>;
+    async fn write(&self, path: &str, bytes: Bytes, mode: u32) -> io::Result<()>;
+    async fn append(&self, path: &str, bytes: Bytes, mode: u32) -> io::Result<()>;
+    async fn symlink(&self, path: &str, target: String) -> io::Result<()>;
+    async fn read_link(&self, path: &str) -> io::Result<String>;
+    async fn rename(&self, path: &str, to: String) -> io::Result<()>;
+    async fn remove_file(&self, path: &str) -> io::Result<()>;
+    async fn remove_dir(&self, path: &str) -> io::Result<()>;
+    async fn remove_dir_all(&self, path: &str) -> io::Result<()>;
+    async fn chown(&self, path: &str, uid: u32, gid: u32) -> io::Result<()>;
+    async fn chmod(&self, path: &str, mode: u32) -> io::Result<()>;
+    async fn metadata(&self, path: &str) -> io::Result<Metadata>;
+    async fn read_dir(&self, path: &str) -> io::Result<Vec<Entry>>;
+    async fn space(&self, path: &str) -> io::Result<Space>;
+    async fn usage(&self, path: &str) -> io::Result<Usage>;
+    async fn simulate_mount(&self, path: &str, shown: Shown) -> io::Result<()>;
+    async fn simulate_unmount(&self, path: &str) -> io::Result<()>;
+}
+
+/// The backend of [`TokenKey`](crate::tls::TokenKey).
+pub trait Signer: Send + Sync {
+    fn sign(&self, message: &[u8]) -> Result<Vec<u8>, TlsError>;
+    fn verifies(&self, message: &[u8], signature: &[u8]) -> bool;
+    fn public(&self) -> Option<PublicKey>;
+}

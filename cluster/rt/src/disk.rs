@@ -1,0 +1,222 @@
+//! Disk: directories and files with explicit durability, real and simulated.
+//!
+//! ```text
+//! Dir::open ─> create/open_file ─> write_at ─> page cache ──sync_data──> durable content and size
+//!          └─> create/rename/remove/sub ─> names in cache ──Dir::sync──> durable names
+//! ```
+//!
+//! Programs may rely on the following, which both backends guarantee, and on nothing else:
+//!
+//! - A read sees every write that completed before it, even if the process was killed and restarted in between.
+//! - Power loss keeps content and size as of the last successful [`File::sync_data`], and names as of the last
+//!   successful [`Dir::sync`]. Of later changes, any part may be kept or lost, independently for each 512-byte sector.
+//! - A failed sync is final: the data that it covered may be lost, although reads still return it and a later sync
+//!   succeeds.
+//! - `StorageFull` means that a resource is exhausted for now: space, a quota, open files or memory.
+//! - Buffers are owned, so an operation whose caller was dropped never refers to freed memory.
+//!
+//! **Invariant:** the simulated disk guarantees exactly these statements and nothing more
+//! (harness/simulator/tests/integration/disk.rs has one check for each, which fails when the disk breaks it on purpose).
+//!
+//! The task determines the backend: a task of a simulated host uses that host's disk, anything else the real file
+//! system.
+
+use crate::backend;
+use bytes::Bytes;
+use std::sync::Arc;
+use std::{fmt, io};
+
+/// An open directory. Cheap to clone.
+#[derive(Clone)]
+pub struct Dir(Arc<dyn backend::Dir>);
+
+/// An open file. Cheap to clone; all clones refer to the same open file.
+#[derive(Clone)]
+pub struct File(Arc<dyn backend::File>);
+
+/// Guard of a lock that no other process can hold at the same time. The lock is released when the guard is dropped,
+/// when the process dies, and at power loss.
+pub struct DirLock(#[expect(dead_code, reason = "held for what its drop does")] backend::Lock);
+
+impl Dir {
+    /// Opens the directory at `path`, creating it and missing parents. Newly created directories are durable.
+    ///
+    /// # Errors
+    /// Those of the file system: no permission, a file at the path, no space.
+    pub async fn open(path: &str) -> io::Result<Dir> {
+        backend::current().open_dir(path).await.map(Dir)
+    }
+
+    /// Opens the directory `name` within this one, creating it if needed. A new one is durable after [`Dir::sync`] on
+    /// `self`.
+    ///
+    /// # Errors
+    /// `InvalidInput` if `name` is not a plain name; otherwise those of the file system.
+    pub async fn sub(&self, name: &str) -> io::Result<Dir> {
+        plain(name)?;
+        self.0.sub(name).await.map(Dir)
+    }
+
+    /// Takes the lock `name`, a file that is created if needed and never removed.
+    ///
+    /// # Errors
+    /// `WouldBlock` if another process holds it; otherwise those of the file system.
+    pub async fn lock(&self, name: &str) -> io::Result<DirLock> {
+        plain(name)?;
+        self.0.lock(name).await.map(DirLock)
+    }
+
+    /// Returns the sorted names of the files and directories in this directory.
+    ///
+    /// # Errors
+    /// Those of the file system.
+    pub async fn list(&self) -> io::Result<Vec<String>> {
+        self.0.list().await
+    }
+
+    /// Returns whether a file or directory called `name` exists here.
+    ///
+    /// # Errors
+    /// Those of the file system.
+    pub async fn exists(&self, name: &str) -> io::Result<bool> {
+        plain(name)?;
+        self.0.exists(name).await
+    }
+
+    /// Creates the empty file `name`.
+    ///
+    /// # Errors
+    /// `AlreadyExists`; `StorageFull`; otherwise those of the file system.
+    pub async fn create(&self, name: &str) -> io::Result<File> {
+        plain(name)?;
+        self.0.create(name).await.map(File)
+    }
+
+    /// Opens the file `name` for reading and writing.
+    ///
+    /// # Errors
+    /// `NotFound`; otherwise those of the file system.
+    pub async fn open_file(&self, name: &str) -> io::Result<File> {
+        plain(name)?;
+        self.0.open_file(name).await.map(File)
+    }
+
+    /// Renames the file `from` to `to`, replacing any file of that name. A power loss leaves either the old or the new
+    /// state, never a mixture, and certainly the new one only after [`Dir::sync`].
+    ///
+    /// # Errors
+    /// `NotFound`; otherwise those of the file system.
+    pub async fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        plain(from)?;
+        plain(to)?;
+        self.0.rename(from, to).await
+    }
+
+    /// Removes the file `name`. Open handles to it stay valid until they are closed.
+    ///
+    /// # Errors
+    /// `NotFound`; otherwise those of the file system.
+    pub async fn remove(&self, name: &str) -> io::Result<()> {
+        plain(name)?;
+        self.0.remove(name).await
+    }
+
+    /// Makes the present names in this directory durable.
+    ///
+    /// # Errors
+    /// Those of the file system. The names may or may not be durable then.
+    pub async fn sync(&self) -> io::Result<()> {
+        self.0.sync().await
+    }
+
+    /// Returns the path of this directory, for messages.
+    pub fn path(&self) -> &str {
+        self.0.path()
+    }
+}
+
+impl File {
+    /// Returns the size in bytes.
+    ///
+    /// # Errors
+    /// Those of the file system.
+    pub async fn len(&self) -> io::Result<u64> {
+        self.0.size().await
+    }
+
+    /// Returns whether the file is empty.
+    ///
+    /// # Errors
+    /// Those of the file system.
+    pub async fn is_empty(&self) -> io::Result<bool> {
+        Ok(self.len().await? == 0)
+    }
+
+    /// Reads up to `len` bytes at `offset`. Returns fewer only at the end of the file.
+    ///
+    /// # Errors
+    /// Those of the file system.
+    pub async fn read_at(&self, offset: u64, len: usize) -> io::Result<Vec<u8>> {
+        self.0.read_at(offset, len).await
+    }
+
+    /// Writes all of `data` at `offset`, extending the file if needed. Durable only after [`File::sync_data`].
+    ///
+    /// # Errors
+    /// `StorageFull` if the file has to grow and cannot. After any error, a part of the data may have been written.
+    pub async fn write_at(&self, offset: u64, data: impl Into<Bytes>) -> io::Result<()> {
+        let data = data.into();
+        self.0.write_at(offset, data).await
+    }
+
+    /// Extends the file to `len` bytes with zeros. Their space is allocated, so overwriting them needs no further
+    /// metadata changes. Does nothing if the file is already as large. Durable only after [`File::sync_data`].
+    ///
+    /// # Errors
+    /// `StorageFull`; otherwise those of the file system. The file may have grown by a part of the length then.
+    pub async fn allocate(&self, len: u64) -> io::Result<()> {
+        self.0.allocate(len).await
+    }
+
+    /// Truncates the file to `len` bytes, or extends it with zeros. Durable only after [`File::sync_data`].
+    ///
+    /// # Errors
+    /// Those of the file system.
+    pub async fn set_len(&self, len: u64) -> io::Result<()> {
+        self.0.set_len(len).await
+    }
+
+    /// Makes content and size durable, as of all operations that completed before this call.
+    ///
+    /// # Errors
+    /// Those of the file system. Data may then be lost for good, even if a later sync succeeds.
+    pub async fn sync_data(&self) -> io::Result<()> {
+        self.0.sync_data().await
+    }
+}
+
+/// Checks that `name` is a single path component, so that no operation leaves its directory.
+fn plain(name: &str) -> io::Result<()> {
+    if name.is_empty() || name == "." || name == ".." || name.contains(['/', '\0']) {
+        return Err(io::Error::new(io::ErrorKind::InvalidInput, format!("{name:?} is not a plain file name")));
+    }
+    Ok(())
+}
+
+impl fmt::Debug for Dir {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Dir({:?})", self.path())
+    }
+}
+
+impl fmt::Debug for File {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("File")
+    }
+}
+
+impl fmt::Debug for DirLock {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("DirLock")
+    }
+}

@@ -1,0 +1,284 @@
+//! The real file system.
+
+use super::remove::{is_mounted, open_dir, remove_dir_all};
+use super::{Real, blocking};
+use crate::backend::FileSystem;
+use crate::fs::{Entry, Kind, Metadata, Room, Shown, Space, Usage};
+use crate::time::Timestamp;
+use async_trait::async_trait;
+use bytes::Bytes;
+use rustix::fs::{AtFlags, CWD, Dir, FileType, Mode, OFlags};
+use rustix::io::Errno;
+use std::fs::{self, DirBuilder, File, OpenOptions, Permissions};
+use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};
+use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::unix::fs::{DirBuilderExt, FileTypeExt, MetadataExt, OpenOptionsExt, PermissionsExt};
+use std::path::Path;
+
+/// Permission bits, setuid, setgid and sticky.
+const MODE_BITS: u32 = 0o7777;
+/// Limit of nested directories that are added up: a path cannot be deeper.
+const DEPTH_MAX: usize = 2048;
+/// Size of the blocks in which a file system reports usage, whatever its own block size.
+const BLOCK_BYTES: u64 = 512;
+
+#[async_trait]
+impl FileSystem for Real {
+    async fn create_dir(&self, path: &str, mode: u32) -> io::Result<()> {
+        at(path, move |path| create_dir(path, mode)).await
+    }
+
+    async fn create_dir_all(&self, path: &str, mode: u32) -> io::Result<()> {
+        at(path, move |path| create_dir_all(path, mode)).await
+    }
+
+    async fn read_at(&self, path: &str, offset: u64, limit: usize) -> io::Result<Vec<u8>> {
+        at(path, move |path| read_at(path, offset, limit)).await
+    }
+
+    async fn write(&self, path: &str, bytes: Bytes, mode: u32) -> io::Result<()> {
+        at(path, move |path| write(path, bytes, mode)).await
+    }
+
+    async fn append(&self, path: &str, bytes: Bytes, mode: u32) -> io::Result<()> {
+        at(path, move |path| append(path, bytes, mode)).await
+    }
+
+    async fn symlink(&self, path: &str, target: String) -> io::Result<()> {
+        at(path, move |path| std::os::unix::fs::symlink(target, path)).await
+    }
+
+    async fn read_link(&self, path: &str) -> io::Result<String> {
+        at(path, read_link).await
+    }
+
+    async fn rename(&self, path: &str, to: String) -> io::Result<()> {
+        at(path, move |path| fs::rename(path, to)).await
+    }
+
+    async fn remove_file(&self, path: &str) -> io::Result<()> {
+        at(path, move |path| fs::remove_file(path)).await
+    }
+
+    async fn remove_dir(&self, path: &str) -> io::Result<()> {
+        at(path, move |path| fs::remove_dir(path)).await
+    }
+
+    async fn remove_dir_all(&self, path: &str) -> io::Result<()> {
+        at(path, remove_dir_all).await
+    }
+
+    async fn chown(&self, path: &str, uid: u32, gid: u32) -> io::Result<()> {
+        at(path, move |path| std::os::unix::fs::lchown(path, Some(uid), Some(gid))).await
+    }
+
+    async fn chmod(&self, path: &str, mode: u32) -> io::Result<()> {
+        at(path, move |path| chmod(path, mode)).await
+    }
+
+    async fn metadata(&self, path: &str) -> io::Result<Metadata> {
+        at(path, metadata).await
+    }
+
+    async fn read_dir(&self, path: &str) -> io::Result<Vec<Entry>> {
+        at(path, read_dir).await
+    }
+
+    async fn space(&self, path: &str) -> io::Result<Space> {
+        at(path, space).await
+    }
+
+    async fn usage(&self, path: &str) -> io::Result<Usage> {
+        at(path, usage).await
+    }
+
+    async fn simulate_mount(&self, _: &str, _: Shown) -> io::Result<()> {
+        Ok(())
+    }
+
+    async fn simulate_unmount(&self, _: &str) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Calls `work` with `path` on a blocking thread.
+fn at<T: Send + 'static>(
+    path: &str,
+    work: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
+) -> impl Future<Output = io::Result<T>> {
+    let path = path.to_owned();
+    blocking(move || work(path.as_ref()))
+}
+
+fn create_dir(path: &Path, mode: u32) -> io::Result<()> {
+    DirBuilder::new().mode(mode).create(path)?;
+    // The umask may have cleared bits, and mkdir ignores some.
+    chmod(path, mode)
+}
+
+fn create_dir_all(path: &Path, mode: u32) -> io::Result<()> {
+    match create_dir(path, mode) {
+        Err(error) if error.kind() == ErrorKind::AlreadyExists && path.is_dir() => Ok(()),
+        Err(error) if error.kind() == ErrorKind::NotFound => {
+            let Some(parent) = path.parent() else {
+                return Err(error);
+            };
+            create_dir_all(parent, mode)?;
+            match create_dir(path, mode) {
+                // Another process created it first.
+                Err(error) if error.kind() == ErrorKind::AlreadyExists && path.is_dir() => Ok(()),
+                other => other,
+            }
+        }
+        other => other,
+    }
+}
+
+fn read_at(path: &Path, offset: u64, limit: usize) -> io::Result<Vec<u8>> {
+    let mut file = open(OpenOptions::new().read(true), path, OFlags::empty())?;
+    file.seek(SeekFrom::Start(offset))?;
+    let mut bytes = Vec::new();
+    file.take(limit as u64).read_to_end(&mut bytes)?;
+    Ok(bytes)
+}
+
+fn write(path: &Path, bytes: Bytes, mode: u32) -> io::Result<()> {
+    let mut file = open(OpenOptions::new().write(true).create(true).mode(mode), path, OFlags::NOFOLLOW)?;
+    file.set_permissions(Permissions::from_mode(mode))?;
+    file.set_len(0)?;
+    file.write_all(&bytes)
+}
+
+fn append(path: &Path, bytes: Bytes, mode: u32) -> io::Result<()> {
+    let mut options = OpenOptions::new();
+    options.append(true).mode(mode);
+    let mut file = match open(options.clone().create_new(true), path, OFlags::NOFOLLOW) {
+        Ok(created) => {
+            created.set_permissions(Permissions::from_mode(mode))?;
+            created
+        }
+        Err(error) if error.kind() == ErrorKind::AlreadyExists => open(&options, path, OFlags::NOFOLLOW)?,
+        Err(error) => return Err(error),
+    };
+    file.write_all(&bytes)
+}
+
+/// Opens a regular file. Does not block on a pipe that nobody has opened at the other end.
+fn open(options: &OpenOptions, path: &Path, flags: OFlags) -> io::Result<File> {
+    let flags = flags | OFlags::NONBLOCK;
+    let file = options.clone().custom_flags(flags.bits().cast_signed()).open(path)?;
+    let kind = file.metadata()?.file_type();
+    if kind.is_dir() {
+        return Err(Errno::ISDIR.into());
+    }
+    if !kind.is_file() {
+        return Err(io::Error::new(ErrorKind::InvalidInput, format!("{} is not a regular file", path.display())));
+    }
+    Ok(file)
+}
+
+fn read_link(path: &Path) -> io::Result<String> {
+    let target = fs::read_link(path)?.into_os_string();
+    target.into_string().map_err(|_| io::Error::new(ErrorKind::InvalidData, "the link's target is not UTF-8"))
+}
+
+fn chmod(path: &Path, mode: u32) -> io::Result<()> {
+    // Older kernels can only change modes through links. The file is therefore opened first and then named by its
+    // descriptor.
+    let held = rustix::fs::open(path, OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty())?;
+    if FileType::from_raw_mode(rustix::fs::fstat(&held)?.st_mode) == FileType::Symlink {
+        return Err(Errno::OPNOTSUPP.into());
+    }
+    fs::set_permissions(format!("/proc/self/fd/{}", held.as_raw_fd()), Permissions::from_mode(mode))
+}
+
+fn metadata(path: &Path) -> io::Result<Metadata> {
+    let found = fs::symlink_metadata(path)?;
+    Ok(Metadata {
+        kind: kind(found.file_type()),
+        length: found.len(),
+        mode: found.mode() & MODE_BITS,
+        uid: found.uid(),
+        gid: found.gid(),
+        inode: found.ino(),
+        device: found.dev(),
+        mtime: Timestamp { unix_ns: found.mtime().saturating_mul(1_000_000_000).saturating_add(found.mtime_nsec()) },
+    })
+}
+
+fn kind(found: fs::FileType) -> Kind {
+    if found.is_file() {
+        Kind::File
+    } else if found.is_dir() {
+        Kind::Dir
+    } else if found.is_symlink() {
+        Kind::Symlink
+    } else if found.is_socket() {
+        Kind::Socket
+    } else if found.is_fifo() {
+        Kind::Fifo
+    } else {
+        Kind::Device
+    }
+}
+
+fn read_dir(path: &Path) -> io::Result<Vec<Entry>> {
+    let mut entries = Vec::new();
+    for entry in fs::read_dir(path)? {
+        let entry = entry?;
+        if let Ok(name) = entry.file_name().into_string() {
+            entries.push(Entry { name, kind: kind(entry.file_type()?) });
+        }
+    }
+    entries.sort();
+    Ok(entries)
+}
+
+fn space(path: &Path) -> io::Result<Space> {
+    let found = rustix::fs::statvfs(path)?;
+    let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);
+    Ok(Space {
+        bytes: Room { total: bytes(found.f_blocks), free: bytes(found.f_bfree), available: bytes(found.f_bavail) },
+        inodes: Room { total: found.f_files, free: found.f_ffree, available: found.f_favail },
+    })
+}
+
+fn usage(path: &Path) -> io::Result<Usage> {
+    let top = rustix::fs::statat(CWD, path, AtFlags::SYMLINK_NOFOLLOW)?;
+    let mut usage = Usage { bytes: top.st_blocks.cast_unsigned() * BLOCK_BYTES, inodes: 1 };
+    if FileType::from_raw_mode(top.st_mode) != FileType::Directory {
+        return Ok(usage);
+    }
+    // Each level is kept open, so that no directory on the way can be replaced by a link.
+    let mut open = vec![Dir::new(open_dir(CWD, path)?)?];
+    while let Some(dir) = open.last_mut() {
+        let Some(entry) = dir.read() else {
+            open.pop();
+            continue;
+        };
+        let entry = entry?;
+        let name = entry.file_name();
+        if matches!(name.to_bytes(), b"." | b"..") {
+            continue;
+        }
+        let found = match rustix::fs::statat(dir.fd()?, name, AtFlags::SYMLINK_NOFOLLOW) {
+            Err(Errno::NOENT) => continue,
+            found => found?,
+        };
+        usage.bytes += found.st_blocks.cast_unsigned() * BLOCK_BYTES;
+        usage.inodes += 1;
+        if FileType::from_raw_mode(found.st_mode) == FileType::Directory {
+            let below: OwnedFd = match open_dir(dir.fd()?, name) {
+                Err(Errno::NOENT | Errno::NOTDIR) => continue,
+                below => below?,
+            };
+            if !is_mounted(&below, dir.fd()?)? {
+                if open.len() == DEPTH_MAX {
+                    return Err(Errno::NAMETOOLONG.into());
+                }
+                open.push(Dir::new(below)?);
+            }
+        }
+    }
+    Ok(usage)
+}

@@ -1,0 +1,192 @@
+//! The real network: tokio's sockets.
+
+use super::Real;
+use super::stand_in::{self, StandIn};
+use crate::backend::{self, KernelChange, Network};
+use crate::net::{OwnedReadHalf, OwnedWriteHalf};
+use async_trait::async_trait;
+use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
+use std::os::unix::fs::{FileTypeExt, PermissionsExt};
+use std::time::Duration;
+use tokio::net::{TcpListener, TcpStream, UdpSocket, UnixListener, UnixSocket, UnixStream};
+
+/// TCP keep-alive: idle time before the first probe, interval between probes, and number of unanswered probes allowed.
+const ALIVE_AFTER: Duration = Duration::from_secs(60);
+const ALIVE_EVERY: Duration = Duration::from_secs(20);
+const ALIVE_ASKED: u32 = 3;
+
+/// Limit of connections that wait to be accepted at a Unix socket. Equals Linux' own limit.
+const BACKLOG: u32 = 4096;
+
+#[async_trait]
+impl Network for Real {
+    async fn connect_tcp(&self, address: &str) -> io::Result<Box<dyn backend::TcpStream>> {
+        Ok(Box::new(connect(address).await?))
+    }
+
+    async fn bind_tcp(&self, address: &str) -> io::Result<Box<dyn backend::TcpListener>> {
+        Ok(Box::new(Listener { socket: TcpListener::bind(address).await?, _stand_in: None }))
+    }
+
+    async fn bind_or_stand_in(&self, address: SocketAddr) -> io::Result<Box<dyn backend::TcpListener>> {
+        match self.bind_tcp(&address.to_string()).await {
+            Err(error) if error.kind() == ErrorKind::PermissionDenied => {
+                let (socket, stand_in) = stand_in::bind(address).await?;
+                Ok(Box::new(Listener { socket, _stand_in: Some(stand_in) }))
+            }
+            other => other,
+        }
+    }
+
+    async fn bind_udp(&self, address: &str) -> io::Result<Box<dyn backend::UdpSocket>> {
+        Ok(Box::new(UdpSocket::bind(address).await?))
+    }
+
+    async fn connect_unix(&self, path: &str) -> io::Result<Box<dyn backend::Stream>> {
+        Ok(Box::new(UnixStream::connect(path).await?))
+    }
+
+    async fn bind_unix(&self, path: &str, mode: u32) -> io::Result<Box<dyn backend::UnixListener>> {
+        if is_abandoned_socket(path).await {
+            std::fs::remove_file(path)?;
+        }
+        let socket = UnixSocket::new_stream()?;
+        socket.bind(path)?;
+        // Nobody can connect between binding and listening, so no other user gets in before the mode is set.
+        std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode))?;
+        Ok(Box::new(socket.listen(BACKLOG)?))
+    }
+
+    async fn lookup_host(&self, address: &str) -> io::Result<Vec<SocketAddr>> {
+        Ok(tokio::net::lookup_host(address).await?.collect())
+    }
+
+    fn configure(&self, _: KernelChange) -> io::Result<()> {
+        Err(ErrorKind::Unsupported.into())
+    }
+}
+
+async fn connect(address: &str) -> io::Result<TcpStream> {
+    let stream = match stand_in::of(address) {
+        Some(instead) => TcpStream::connect(instead).await?,
+        None => TcpStream::connect(address).await?,
+    };
+    notice_silence(&stream)?;
+    Ok(stream)
+}
+
+async fn accept(listener: &TcpListener) -> io::Result<(TcpStream, SocketAddr)> {
+    let (stream, from) = listener.accept().await?;
+    notice_silence(&stream)?;
+    Ok((stream, from))
+}
+
+/// Configures the kernel to end a connection within about two minutes if the peer has vanished or does not accept data.
+/// By default that takes a quarter of an hour, or for ever if nothing is sent.
+fn notice_silence(stream: &TcpStream) -> io::Result<()> {
+    let socket = socket2::SockRef::from(stream);
+    let alive =
+        socket2::TcpKeepalive::new().with_time(ALIVE_AFTER).with_interval(ALIVE_EVERY).with_retries(ALIVE_ASKED);
+    socket.set_tcp_keepalive(&alive)?;
+    socket.set_tcp_user_timeout(Some(ALIVE_AFTER + ALIVE_EVERY * ALIVE_ASKED))
+}
+
+async fn is_abandoned_socket(path: &str) -> bool {
+    std::fs::symlink_metadata(path).is_ok_and(|found| found.file_type().is_socket())
+        && UnixStream::connect(path).await.is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused)
+}
+
+struct Listener {
+    socket: TcpListener,
+    _stand_in: Option<StandIn>,
+}
+
+#[async_trait]
+impl backend::TcpListener for Listener {
+    async fn accept(&self) -> io::Result<(Box<dyn backend::TcpStream>, SocketAddr)> {
+        let (stream, from) = accept(&self.socket).await?;
+        Ok((Box::new(stream), from))
+    }
+
+    fn local_addr(&self) -> io::Result<SocketAddr> {
+        self.socket.local_addr()
+    }
+}
+
+impl backend::Stream for TcpStream {
+    fn into_split(self: Box<Self>) -> (OwnedReadHalf, OwnedWriteHalf) {
+        let (read, write) = TcpStream::into_split(*self);
+        (Box::new(read), Box::new(write))
+    }
+}
+
+impl backend::TcpStream for TcpStream {
+    fn local_addr(&self) -> io::Result<SocketAddr> {
+        self.local_addr()
+    }
+
+    fn peer_addr(&self) -> io::Result<SocketAddr> {
+        self.peer_addr()
+    }
+
+    fn set_nodelay(&self, nodelay: bool) -> io::Result<()> {
+        self.set_nodelay(nodelay)
+    }
+}
+
+impl backend::Stream for UnixStream {
+    fn into_split(self: Box<Self>) -> (OwnedReadHalf, OwnedWriteHalf) {
+        let (read, write) = UnixStream::into_split(*self);
+        (Box::new(read), Box::new(write))
+    }
+}
+
+#[async_trait]
+impl backend::UnixListener for UnixListener {
+    async fn accept(&self) -> io::Result<Box<dyn backend::Stream>> {
+        Ok(Box::new(self.accept().await?.0))
+    }
+}
+
+#[async_trait]
+impl backend::UdpSocket for UdpSocket {
+    async fn connect(&self, address: &str) -> io::Result<()> {
+        self.connect(address).await
+    }
+
+    async fn send(&self, datagram: &[u8]) -> io::Result<usize> {
+        self.send(datagram).await
+    }
+
+    async fn send_to(&self, datagram: &[u8], to: SocketAddr) -> io::Result<usize> {
+        self.send_to(datagram, to).await
+    }
+
+    async fn recv_from(&self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
+        self.recv_from(buffer).await
+    }
+
+    fn local_addr(&self) -> io::Result<SocketAddr> {
+        self.local_addr()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn both_ends_of_a_connection_notice_silence() {
+        crate::task::block_on(async {
+            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let address = listener.local_addr().unwrap().to_string();
+            let (near, far) = tokio::join!(connect(&address), accept(&listener));
+            for stream in [near.unwrap(), far.unwrap().0] {
+                let socket = socket2::SockRef::from(&stream);
+                assert!(socket.keepalive().unwrap());
+                assert_eq!(socket.tcp_user_timeout().unwrap(), Some(Duration::from_secs(120)));
+            }
+        });
+    }
+}

@@ -1,0 +1,7 @@
+//! The real backend. The tests of `fs` compare both backends, and are in harness/simulator.
+#![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
+
+mod disk;
+mod runtime;
+mod tls;
+mod unix;

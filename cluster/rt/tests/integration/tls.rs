@@ -1,0 +1,289 @@
+//! Secured streams over real sockets: clients that are accepted or refused, and identities that are believed.
+
+use rt::net::{TcpListener, TcpStream};
+use rt::time::{Timestamp, timeout};
+use rt::tls::{
+    CertificateRequest, ClientTls, Pair, ServerCertificate, ServerTls, Subject, TlsError, Usage, Validity, authority,
+    issue, read,
+};
+use std::io;
+use std::time::Duration;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+/// Returns a validity that began an hour ago and lasts `hours`.
+fn validity(hours: i64) -> Validity {
+    const HOUR_NS: i64 = 3_600_000_000_000;
+    let from = Timestamp::now().unix_ns / 1_000_000_000 * 1_000_000_000 - HOUR_NS;
+    Validity { from: Timestamp { unix_ns: from }, until: Timestamp { unix_ns: from + hours * HOUR_NS } }
+}
+
+fn wanted(common_name: &str, organization: Option<&str>, names: &[&str], usage: Usage) -> CertificateRequest {
+    let names = names.iter().map(|name| (*name).to_owned()).collect();
+    CertificateRequest {
+        common_name: common_name.to_owned(),
+        organization: organization.map(str::to_owned),
+        names,
+        usage,
+    }
+}
+
+struct Cluster {
+    authority: Pair,
+    server: Pair,
+}
+
+impl Cluster {
+    fn new(server_hours: i64) -> Self {
+        let authority = authority("test-ca", validity(48)).unwrap();
+        let server = wanted("server", None, &["localhost", "127.0.0.1", "::1"], Usage::Server);
+        Self { server: issue(&authority, &server, validity(server_hours)).unwrap(), authority }
+    }
+
+    fn client(&self, name: &str, group: &str) -> Pair {
+        issue(&self.authority, &wanted(name, Some(group), &[], Usage::Client), validity(24)).unwrap()
+    }
+}
+
+/// Exchanges a message in each direction. Returns the client's subject and message as the server received them, and the
+/// server's message as the client received it.
+async fn talk(
+    server: ServerTls,
+    client: ClientTls,
+    host: &str,
+) -> (io::Result<(Option<Subject>, String)>, io::Result<String>) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = format!("{host}:{}", listener.local_addr().unwrap().port());
+    let serve = async {
+        let mut stream = listener.accept().await?.0.secure(&server).await?;
+        let mut heard = [0; 4];
+        stream.read_exact(&mut heard).await?;
+        stream.write_all(b"pong").await?;
+        stream.shutdown().await?;
+        let refused = if stream.is_certificate_refused() { " (refused)" } else { "" };
+        Ok((stream.peer_subject().cloned(), format!("{}{refused}", String::from_utf8_lossy(&heard))))
+    };
+    let ask = async {
+        let mut stream = TcpStream::connect_secured(&address, &client).await?;
+        stream.write_all(b"ping").await?;
+        stream.flush().await?;
+        let mut heard = String::new();
+        stream.read_to_string(&mut heard).await?;
+        Ok(heard)
+    };
+    tokio::join!(serve, ask)
+}
+
+fn run(
+    server: ServerTls,
+    client: ClientTls,
+    host: &str,
+) -> (io::Result<(Option<Subject>, String)>, io::Result<String>) {
+    rt::task::block_on(talk(server, client, host))
+}
+
+#[test]
+fn a_server_learns_who_a_client_with_a_certificate_is() {
+    let cluster = Cluster::new(24);
+    let server = ServerTls::new(&cluster.server, &cluster.authority.certificate).unwrap();
+    let pair = cluster.client("system:node:n1", "system:nodes");
+    let client = ClientTls::new(&cluster.authority.certificate, Some(&pair)).unwrap();
+    let (served, heard) = run(server, client, "127.0.0.1");
+    let (subject, said) = served.unwrap();
+    let subject = subject.expect("the client shows a certificate");
+    assert_eq!((subject.common_name.as_str(), said.as_str()), ("system:node:n1", "ping"));
+    assert_eq!(subject.organizations, ["system:nodes"]);
+    assert_eq!(heard.unwrap(), "pong");
+}
+
+#[test]
+fn a_client_without_a_certificate_is_served_and_is_nobody() {
+    let cluster = Cluster::new(24);
+    let server = ServerTls::new(&cluster.server, &cluster.authority.certificate).unwrap();
+    let client = ClientTls::new(&cluster.authority.certificate, None).unwrap();
+    let (served, heard) = run(server, client, "localhost");
+    assert_eq!(served.unwrap().0, None);
+    assert_eq!(heard.unwrap(), "pong");
+}
+
+#[test]
+fn a_client_with_a_certificate_of_another_authority_is_nobody() {
+    let (cluster, other) = (Cluster::new(24), Cluster::new(24));
+    let admin = wanted("admin", Some("system:masters"), &[], Usage::Client);
+    let expired = issue(&cluster.authority, &admin, validity(0)).unwrap();
+    for pair in [other.client("admin", "system:masters"), expired] {
+        let server = ServerTls::new(&cluster.server, &cluster.authority.certificate).unwrap();
+        let client = ClientTls::new(&cluster.authority.certificate, Some(&pair)).unwrap();
+        let (served, heard) = run(server, client, "127.0.0.1");
+        assert_eq!(served.unwrap(), (None, "ping (refused)".to_owned()));
+        // It may still prove its identity by a token.
+        assert_eq!(heard.unwrap(), "pong");
+    }
+}
+
+#[test]
+fn renewed_certificates_reach_all_who_share_them() {
+    let (expired, fresh) = (Cluster::new(0), Cluster::new(24));
+    let server = ServerTls::new(&expired.server, &expired.authority.certificate).unwrap();
+    let client = ClientTls::new(&expired.authority.certificate, None).unwrap();
+    let (servers, clients) = (server.clone(), client.clone());
+    assert!(run(servers.clone(), clients.clone(), "127.0.0.1").1.is_err());
+    server.renew(&ServerTls::new(&fresh.server, &fresh.authority.certificate).unwrap());
+    client.renew(&ClientTls::new(&fresh.authority.certificate, None).unwrap());
+    assert_eq!(run(servers, clients, "127.0.0.1").1.unwrap(), "pong");
+}
+
+#[test]
+fn a_server_is_believed_only_with_a_valid_certificate_of_its_name_and_authority() {
+    let (cluster, other, expired) = (Cluster::new(24), Cluster::new(24), Cluster::new(0));
+    let ask = |cluster: &Cluster, trusted: &Cluster, host: &str| {
+        let server = ServerTls::new(&cluster.server, &cluster.authority.certificate).unwrap();
+        run(server, ClientTls::new(&trusted.authority.certificate, None).unwrap(), host).1.map_err(|error| error.kind())
+    };
+    assert_eq!(ask(&cluster, &cluster, "127.0.0.1").unwrap(), "pong");
+    assert_eq!(ask(&cluster, &other, "127.0.0.1"), Err(io::ErrorKind::InvalidData));
+    assert_eq!(ask(&expired, &expired, "127.0.0.1"), Err(io::ErrorKind::InvalidData));
+    let elsewhere = issue(&cluster.authority, &wanted("server", None, &["127.0.0.9"], Usage::Server), validity(24));
+    let elsewhere = Cluster { authority: cluster.authority.clone(), server: elsewhere.unwrap() };
+    assert_eq!(ask(&elsewhere, &cluster, "127.0.0.1"), Err(io::ErrorKind::InvalidData));
+}
+
+#[test]
+fn a_server_shows_the_certificate_of_the_name_that_is_asked_for() {
+    // Whoever trusts only the authority of one certificate learns by success that the server has shown that one.
+    let (whole, wildcard, otherwise) = (Cluster::new(24), Cluster::new(24), Cluster::new(24));
+    let certificate = |cluster: &Cluster| ServerCertificate::new(&cluster.server).unwrap();
+    let shows = |names: &[(&str, &Cluster)], shown: &Cluster| {
+        let names = names.iter().map(|(name, cluster)| ((*name).to_owned(), certificate(cluster))).collect();
+        let server = ServerTls::by_name(names, certificate(&otherwise)).unwrap();
+        run(server, ClientTls::new(&shown.authority.certificate, None).unwrap(), "localhost").1.is_ok()
+    };
+    assert!(shows(&[("localhost", &whole), ("other", &wildcard)], &whole));
+    assert!(shows(&[("other", &whole), ("*.localhost", &wildcard)], &otherwise));
+    assert!(!shows(&[("localhost", &whole)], &otherwise));
+}
+
+#[test]
+fn a_servers_certificate_tells_the_hosts_that_it_is_for() {
+    let cluster = Cluster::new(24);
+    let names = wanted("a.example.com", None, &["b.example.com", "*.c.example.com"], Usage::Server);
+    let pair = issue(&cluster.authority, &names, validity(24)).unwrap();
+    let certificate = ServerCertificate::new(&pair).unwrap();
+    let hosts = ["a.example.com", "b.example.com", "*.example.com", "x.c.example.com", "*.c.example.com", "", "*"];
+    let named: Vec<_> = hosts.into_iter().filter(|host| certificate.names(host)).collect();
+    assert_eq!(named, ["b.example.com", "x.c.example.com", "*.c.example.com"]);
+    let foreign_key = Pair { key: cluster.server.key, ..pair };
+    assert!(matches!(ServerCertificate::new(&foreign_key), Err(TlsError::Malformed(_))));
+}
+
+#[test]
+fn a_certificate_says_what_it_was_made_for() {
+    let authority = authority("test-ca", validity(48)).unwrap();
+    let names = ["localhost", "kubernetes.default.svc", "127.0.0.1", "fd00::1"];
+    let validity = validity(24);
+    let pair = issue(&authority, &wanted("kube-apiserver", Some("group"), &names, Usage::Peer), validity).unwrap();
+    let certificate = read(&pair.certificate).unwrap();
+    assert_eq!(certificate.subject.common_name, "kube-apiserver");
+    assert_eq!(certificate.subject.organizations, ["group"]);
+    assert_eq!(certificate.names, names);
+    assert_eq!(certificate.validity, validity);
+    assert_eq!(read(&authority.certificate).unwrap().subject.common_name, "test-ca");
+}
+
+#[test]
+fn an_authoritys_hash_is_that_of_its_public_key() {
+    // Created with openssl, like the hash: `openssl pkey -pubin -outform der | sha256sum`.
+    let pem = include_str!("../data/ca.pem");
+    assert_eq!(rt::tls::public_key_hash(pem).unwrap(), include_str!("../data/ca.hash").trim());
+    assert_eq!(read(pem).unwrap().subject.organizations, ["one", "two"]);
+}
+
+#[test]
+fn what_is_no_certificate_is_refused_in_words() {
+    let pair = Pair { certificate: "none".into(), key: "none".into() };
+    assert!(matches!(ServerTls::new(&pair, "none"), Err(TlsError::Malformed(_))));
+    assert!(matches!(ClientTls::new("none", None), Err(TlsError::Malformed(_))));
+    assert!(matches!(read("none"), Err(TlsError::Malformed(_))));
+    assert!(!format!("{pair:?}").contains("key"), "a key must not be shown");
+}
+
+#[test]
+fn what_was_written_travels_without_being_flushed() {
+    const MOMENT: Duration = Duration::from_millis(200);
+    let cluster = Cluster::new(24);
+    let server = ServerTls::new(&cluster.server, &cluster.authority.certificate).unwrap();
+    let client = ClientTls::new(&cluster.authority.certificate, None).unwrap();
+    rt::task::block_on(async {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let accept = async { listener.accept().await.unwrap().0.secure(&server).await.unwrap() };
+        let (accepted, connected) = tokio::join!(accept, TcpStream::connect_secured(&address, &client));
+        let (mut theirs, _their_writer) = accepted.into_split();
+        let (mut reader, mut writer) = connected.unwrap().into_split();
+        // Nobody reads until the socket accepts no more. Some data is then in rustls' buffer, from which only this
+        // process can send it.
+        let mut written = 0;
+        while let Ok(n) = timeout(MOMENT, writer.write(&[7; 4096])).await {
+            written += n.unwrap();
+        }
+        // The task goes on as a cluster member does: it waits for an answer and never flushes.
+        let wait = async { drop(reader.read(&mut [0; 8]).await) };
+        let read = async {
+            let mut bytes = vec![0; written];
+            timeout(50 * MOMENT, theirs.read_exact(&mut bytes)).await.expect("all of it comes").unwrap();
+            bytes
+        };
+        let bytes = tokio::select! {
+            biased;
+            bytes = read => bytes,
+            () = wait => panic!("there is no answer"),
+        };
+        assert!(bytes.iter().all(|byte| *byte == 7));
+    });
+}
+
+#[test]
+fn a_connection_through_another_is_secured_too() {
+    let cluster = Cluster::new(24);
+    let server = ServerTls::new(&cluster.server, &cluster.authority.certificate).unwrap();
+    rt::task::block_on(async {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let serve = async {
+            let mut stream = listener.accept().await.unwrap().0.secure(&server).await.unwrap();
+            stream.write_all(b"pong").await.unwrap();
+            stream.shutdown().await.unwrap();
+        };
+        let ask = async {
+            let stream = TcpStream::connect(&address).await.unwrap();
+            let mut stream = ClientTls::without_verification().unwrap().secure(&address, stream).await.unwrap();
+            let mut heard = String::new();
+            stream.read_to_string(&mut heard).await.unwrap();
+            heard
+        };
+        assert_eq!(tokio::join!(serve, ask).1, "pong");
+    });
+}
+
+#[test]
+fn a_pinned_authority_is_believed_and_no_other() {
+    let (cluster, other) = (Cluster::new(24), Cluster::new(24));
+    let hash = rt::tls::public_key_hash(&cluster.authority.certificate).unwrap();
+    let ask = |shown: String| {
+        let pair = Pair { certificate: shown, key: cluster.server.key.clone() };
+        let server = ServerTls::new(&pair, &cluster.authority.certificate).unwrap();
+        run(server, ClientTls::pinned(&hash).unwrap(), "127.0.0.1").1.map_err(|error| error.kind())
+    };
+    let own = &cluster.server.certificate;
+    assert_eq!(ask(format!("{own}{}", cluster.authority.certificate)).unwrap(), "pong");
+    assert_eq!(ask(own.clone()), Err(io::ErrorKind::InvalidData));
+    assert_eq!(ask(format!("{own}{}", other.authority.certificate)), Err(io::ErrorKind::InvalidData));
+    // The server's chain has the pinned authority, but another one signed the server's certificate.
+    let foreign =
+        issue(&other.authority, &wanted("server", None, &["127.0.0.1"], Usage::Server), validity(24)).unwrap();
+    let pair = Pair {
+        certificate: format!("{}{}", foreign.certificate, cluster.authority.certificate),
+        key: foreign.key.clone(),
+    };
+    let server = ServerTls::new(&pair, &cluster.authority.certificate).unwrap();
+    assert!(run(server, ClientTls::pinned(&hash).unwrap(), "127.0.0.1").1.is_err());
+}

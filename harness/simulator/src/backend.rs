@@ -1,0 +1,161 @@
+//! The backend of `rt` in a simulation. It serves each call from the process whose task is running.
+
+use crate::context::{self, NodeContext};
+use crate::signer::HashSigner;
+use crate::{Executor, net, turmoil};
+use async_trait::async_trait;
+use rt::backend::{
+    Backend, Dir, FileSystem, KernelChange, Network, Output, Signer, Stream, Supervision, Task, TcpListener, TcpStream,
+    Timer, UdpSocket, UnixListener, Work,
+};
+use rt::random::Random;
+use rt::task::{BoxFuture, yield_now};
+use std::future::{pending, poll_fn};
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+pub(crate) struct Simulated;
+
+const HAS_CONTEXT: &str = "this backend is selected together with a context";
+
+fn node() -> Arc<NodeContext> {
+    context::current().expect(HAS_CONTEXT)
+}
+
+/// Does without the clone of [`node`], for frequent calls.
+fn with_node<R>(read: impl FnOnce(&NodeContext) -> R) -> R {
+    context::with(read).expect(HAS_CONTEXT)
+}
+
+#[async_trait]
+impl Backend for Simulated {
+    fn spawn(
+        &self,
+        name: &'static str,
+        supervision: Option<Supervision>,
+        future: BoxFuture<'static, Output>,
+    ) -> Box<dyn Task> {
+        node().spawn_erased(name, supervision, future)
+    }
+
+    async fn unblock(&self, _: &'static str, work: Work) -> Output {
+        yield_now().await;
+        work()
+    }
+
+    fn compute(&self, work: &mut dyn FnMut()) {
+        work();
+    }
+
+    async fn shutdown_signal(&self) {
+        pending().await
+    }
+
+    fn monotonic_ns(&self) -> u64 {
+        with_node(|node| node.world.monotonic_ns(node.host))
+    }
+
+    fn wall_ns(&self) -> i64 {
+        with_node(|node| node.world.wall_ns(node.host))
+    }
+
+    fn timer(&self, deadline_ns: u64) -> Timer {
+        with_node(|node| -> Timer {
+            match &node.executor {
+                Executor::Madsim(_) => {
+                    let mut timer = node.world.timer(node.host, deadline_ns);
+                    Box::pin(poll_fn(move |cx| timer.poll(cx)))
+                }
+                Executor::Turmoil(_) => turmoil::timer(&node.world, node.host, deadline_ns),
+            }
+        })
+    }
+
+    fn random(&self, name: &str) -> Random {
+        with_node(|node| node.random(name))
+    }
+
+    fn secret(&self, name: &str, bytes: &mut [u8]) {
+        self.random(name).fill(bytes);
+    }
+
+    fn boot_id(&self) -> String {
+        with_node(|node| node.world.boot_id(node.host))
+    }
+
+    async fn open_dir(&self, path: &str) -> io::Result<Arc<dyn Dir>> {
+        Ok(Arc::new(node().disk.open_dir(path).await?))
+    }
+
+    fn file_system(&self) -> Arc<dyn FileSystem> {
+        node().disk.clone()
+    }
+
+    fn supports_tls(&self) -> bool {
+        false
+    }
+
+    fn default_signer(&self) -> Option<Arc<dyn Signer>> {
+        Some(Arc::new(HashSigner))
+    }
+}
+
+#[async_trait]
+impl Network for Simulated {
+    async fn connect_tcp(&self, address: &str) -> io::Result<Box<dyn TcpStream>> {
+        let node = node();
+        match &node.executor {
+            Executor::Madsim(_) => Ok(Box::new(net::Stream::connect(&node, address).await?)),
+            Executor::Turmoil(_) => Ok(Box::new(net::turmoil::connect(&node, address).await?)),
+        }
+    }
+
+    async fn bind_tcp(&self, address: &str) -> io::Result<Box<dyn TcpListener>> {
+        let node = node();
+        match &node.executor {
+            Executor::Madsim(_) => Ok(Box::new(net::Listener::bind(&node, address).await?)),
+            Executor::Turmoil(_) => Ok(Box::new(net::turmoil::Listener::bind(&node, address).await?)),
+        }
+    }
+
+    async fn bind_or_stand_in(&self, address: SocketAddr) -> io::Result<Box<dyn TcpListener>> {
+        // Every simulated process is root, and may bind any port.
+        self.bind_tcp(&address.to_string()).await
+    }
+
+    async fn bind_udp(&self, address: &str) -> io::Result<Box<dyn UdpSocket>> {
+        let node = node();
+        match &node.executor {
+            Executor::Madsim(_) => Ok(Box::new(net::udp::Socket::bind(&node, address).await?)),
+            Executor::Turmoil(_) => Err(io::ErrorKind::Unsupported.into()),
+        }
+    }
+
+    async fn connect_unix(&self, path: &str) -> io::Result<Box<dyn Stream>> {
+        Ok(Box::new(net::unix::Stream::connect(&node().disk, path)?))
+    }
+
+    async fn bind_unix(&self, path: &str, mode: u32) -> io::Result<Box<dyn UnixListener>> {
+        Ok(Box::new(net::unix::Listener::bind(&node().disk, path, mode)?))
+    }
+
+    async fn lookup_host(&self, address: &str) -> io::Result<Vec<SocketAddr>> {
+        net::lookup(&node(), address).await
+    }
+
+    fn configure(&self, change: KernelChange) -> io::Result<()> {
+        let node = node();
+        let host = node.host.0;
+        node.world.network(|network| {
+            match change {
+                KernelChange::AddAddress(address) => network.add_address(host, address)?,
+                KernelChange::RemoveAddress(address) => network.remove_address(host, address),
+                KernelChange::Redirects(redirects) => network.set_redirects(host, redirects),
+                KernelChange::Names(names) => network.set_names(host, names),
+                KernelChange::Filter(filter) => network.set_filter(host, filter),
+            }
+            Ok(())
+        })
+    }
+}

@@ -1,0 +1,141 @@
+//! The [`NodeContext`] that accompanies every task of a simulated process and says which process the running task is
+//! of.
+//!
+//! It is set on the thread during every poll *and every drop* of such a task, so that destructors also see their own
+//! node's clock, network and disk. A thread without a context uses the real backend.
+//!
+//! **Invariant:** a task never runs, nor is dropped, under another process's context
+//! (`a_drop_sees_its_own_node` in tests/integration/processes.rs).
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::future::Future;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll};
+
+use crate::backend::Simulated;
+use crate::disk::SimDisk;
+use crate::seeds::seed_of;
+use crate::{Executor, Felt, HostId, TaskFaults, World};
+use rt::random::Random;
+
+/// The identity and resources of a simulated process. Each start of a process creates one, which all its tasks share.
+pub(crate) struct NodeContext {
+    /// The host's name.
+    pub(crate) name: Arc<str>,
+    pub(crate) host: HostId,
+    /// Number of processes started on this host, including this one: distinguishes it from its predecessors.
+    pub(crate) process: u64,
+    pub(crate) world: World,
+    pub(crate) disk: Arc<SimDisk>,
+    pub(crate) executor: Executor,
+    pub(crate) task_faults: TaskFaults,
+    /// Number of times that each random stream was requested.
+    streams: Mutex<BTreeMap<String, u64>>,
+}
+
+impl NodeContext {
+    pub(crate) fn new(
+        world: World,
+        host: HostId,
+        name: Arc<str>,
+        process: u64,
+        disk: Arc<SimDisk>,
+        executor: Executor,
+        felt: Felt,
+    ) -> Arc<NodeContext> {
+        Arc::new(NodeContext {
+            name,
+            host,
+            process,
+            world,
+            disk,
+            executor,
+            task_faults: TaskFaults::new(felt),
+            streams: Mutex::default(),
+        })
+    }
+
+    /// Returns a random stream for `name`. Each call returns a different one.
+    pub(crate) fn random(&self, name: &str) -> Random {
+        let mut streams = rt::lock(&self.streams);
+        let count = match streams.get_mut(name) {
+            Some(count) => count,
+            None => streams.entry(name.to_owned()).or_default(),
+        };
+        *count += 1;
+        let parts: [&[u8]; 5] =
+            [b"process", self.name.as_bytes(), &self.process.to_le_bytes(), name.as_bytes(), &count.to_le_bytes()];
+        Random::from_seed(seed_of(self.world.seed(), &parts))
+    }
+}
+
+thread_local!(static CURRENT: RefCell<Option<Arc<NodeContext>>> = const { RefCell::new(None) });
+
+/// Returns the context of the task that runs on this thread, if it is a simulated one.
+pub(crate) fn current() -> Option<Arc<NodeContext>> {
+    CURRENT.with_borrow(Clone::clone)
+}
+
+/// Calls `look` with the current context, without cloning it as [`current`] does.
+pub(crate) fn with<R>(look: impl FnOnce(&NodeContext) -> R) -> Option<R> {
+    CURRENT.with_borrow(|current| current.as_deref().map(look))
+}
+
+/// Guard that sets a context and the simulated backend on the thread, and restores the previous ones when dropped.
+struct Entered<'a> {
+    previous: &'a mut Option<Arc<NodeContext>>,
+    _backend: rt::backend::Entered,
+}
+
+impl<'a> Entered<'a> {
+    /// Swaps instead of cloning, because this happens at each poll of each task.
+    fn new(node: &'a mut Option<Arc<NodeContext>>) -> Self {
+        CURRENT.with_borrow_mut(|current| std::mem::swap(current, node));
+        Entered { previous: node, _backend: rt::backend::enter(&Simulated) }
+    }
+}
+
+impl Drop for Entered<'_> {
+    fn drop(&mut self) {
+        CURRENT.with_borrow_mut(|current| std::mem::swap(current, self.previous));
+    }
+}
+
+/// Calls `look` under the context of `node`, so that it sees that node's clocks, and returns its result.
+pub(crate) fn under<R>(node: Arc<NodeContext>, look: impl FnOnce() -> R) -> R {
+    let mut node = Some(node);
+    let _entered = Entered::new(&mut node);
+    look()
+}
+
+/// A future that is polled and dropped under a context.
+pub(crate) struct InContext<F> {
+    node: Option<Arc<NodeContext>>,
+    /// `None` only while it is dropped.
+    future: Option<Pin<Box<F>>>,
+}
+
+impl<F> InContext<F> {
+    pub(crate) fn new(node: Arc<NodeContext>, future: F) -> Self {
+        InContext { node: Some(node), future: Some(Box::pin(future)) }
+    }
+}
+
+impl<F: Future> Future for InContext<F> {
+    type Output = F::Output;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
+        let this = &mut *self;
+        let _entered = Entered::new(&mut this.node);
+        this.future.as_mut().expect("only a drop takes it").as_mut().poll(cx)
+    }
+}
+
+impl<F> Drop for InContext<F> {
+    fn drop(&mut self) {
+        let _entered = Entered::new(&mut self.node);
+        self.future = None;
+    }
+}

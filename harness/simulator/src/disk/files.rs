@@ -1,0 +1,73 @@
+//! Access of [`fs`](rt::fs) and Unix sockets to the file tree that shares this disk.
+
+use super::session::{Cost, Session};
+use super::{SimDisk, State};
+use crate::Ns;
+use crate::fs::Files;
+use std::io;
+
+impl SimDisk {
+    /// Calls `look` once the disk serves a read, and returns its result.
+    pub(crate) async fn read_files<T>(&self, look: impl FnOnce(&Files) -> io::Result<T>) -> io::Result<T> {
+        self.serves_files().await;
+        let mut state = self.state();
+        let permille = state.faults.read_error_permille;
+        state.fail(permille)?;
+        look(&state.files)
+    }
+
+    /// Calls `look` at once, whatever the faults of the disk.
+    pub(crate) fn inspect_files<T>(&self, look: impl FnOnce(&Files) -> T) -> T {
+        look(&self.state().files)
+    }
+
+    /// Calls `change` once the disk serves a write and has room for `bytes`.
+    pub(crate) async fn change_files<T>(
+        &self,
+        bytes: u64,
+        change: impl FnOnce(&mut Files) -> io::Result<T>,
+    ) -> io::Result<T> {
+        self.serves_files().await;
+        let mut state = self.state();
+        if bytes > 0 {
+            state.make_room(bytes)?;
+        }
+        let permille = state.faults.write_error_permille;
+        state.fail(permille)?;
+        state.change_files(change)
+    }
+
+    /// Calls `act` at once, because the names of sockets are in memory. Passes it the number of the running process.
+    pub(crate) fn sockets<T>(&self, act: impl FnOnce(&mut Files, u64) -> io::Result<T>) -> io::Result<T> {
+        let mut state = self.state();
+        let process = state.process;
+        state.change_files(|files| act(files, process))
+    }
+
+    /// Returns the capacity of the disk and its free space, in bytes.
+    pub(crate) fn room(&self) -> (u64, u64) {
+        let state = self.state();
+        let total = state.config.capacity_bytes;
+        (total, if state.faults.full { 0 } else { total.saturating_sub(state.used_bytes) })
+    }
+
+    async fn serves_files(&self) {
+        let process = self.state().process;
+        Session::new(self.clone(), process).take_time(Cost::Cached).await;
+    }
+}
+
+impl State {
+    fn change_files<T>(&mut self, change: impl FnOnce(&mut Files) -> T) -> T {
+        let before = self.files.bytes();
+        self.files.begin_change(now());
+        let changed = change(&mut self.files);
+        self.used_bytes = self.used_bytes + self.files.bytes() - before;
+        changed
+    }
+}
+
+/// Returns the true time, or 0 outside of a simulation.
+pub(super) fn now() -> Ns {
+    crate::context::with(|node| node.world.now_ns()).unwrap_or(0)
+}

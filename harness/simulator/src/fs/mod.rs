@@ -1,0 +1,363 @@
+//! The simulated file system: one tree per host, in memory, on its simulated disk.
+//!
+//! - It outlives the host's processes. Every process is root.
+//! - A power loss undoes the changes of the last seconds, all of them together, like a journal that is committed every
+//!   [`COMMIT_NS`]. It also empties `/run`.
+//! - It shares space, faults and stalls with [`disk`](rt::disk): a full disk refuses new names and content, a
+//!   failing one fails changes and reads, and a stalled one completes nothing.
+//! - A mount hides the previous file or directory and gives its source a second path. Only mounts made with
+//!   [`simulate_mount`](rt::fs::simulate_mount) exist.
+//!
+//! Limits: read-only mounts can be written to, and there are no pipes or devices.
+
+mod tree;
+
+use crate::Ns;
+use crate::disk::SimDisk;
+use crate::net::unix::Backlog;
+use async_trait::async_trait;
+use bytes::Bytes;
+use imbl::OrdMap;
+use rt::backend::FileSystem;
+use rt::fs::{Entry, Kind, Metadata, Room, Shown, Space, Usage};
+use rt::time::Timestamp;
+use std::io;
+use std::sync::Arc;
+use tree::{
+    EADDRINUSE, EBUSY, ECONNREFUSED, EEXIST, EINVAL, EISDIR, ELOOP, ENOENT, ENOTDIR, ENOTEMPTY, ENXIO, EOPNOTSUPP,
+    Inode, Node, Place, ROOT, Tree, errno,
+};
+
+/// Interval at which ext4 commits its journal.
+const COMMIT_NS: Ns = 5_000_000_000;
+/// Capacity that a disk without limits reports, because programs may calculate with it.
+const BYTES_MAX: u64 = 1 << 40;
+const INODES_MAX: u64 = 1 << 24;
+/// Space that a file's last block and its inode take.
+const BLOCK_BYTES: u64 = 4096;
+/// Files of a simulated host.
+#[derive(Default)]
+pub(crate) struct Files {
+    tree: Tree,
+    /// The tree that a power loss leaves, and the time at which it was committed.
+    committed: Tree,
+    committed_at: Ns,
+    changed_at: Ns,
+}
+
+impl Files {
+    /// Returns the number of bytes that files use.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.tree.bytes
+    }
+
+    /// Returns the content of the file at `path`.
+    pub(crate) fn content(&self, path: &str) -> io::Result<&[u8]> {
+        match &self.tree.inode(self.tree.existing(path, true)?).node {
+            Node::File(bytes) => Ok(bytes),
+            Node::Dir(_) => errno(EISDIR),
+            Node::Socket(..) => errno(ENXIO),
+            Node::Symlink(_) => errno(ELOOP),
+        }
+    }
+
+    /// Returns the entries of the directory at `path`, in order.
+    pub(crate) fn entries(&self, path: &str) -> io::Result<Vec<Entry>> {
+        let names = self.tree.names(self.tree.existing(path, true)?)?;
+        let entry =
+            |(name, &number): (&String, &u64)| Entry { name: name.clone(), kind: self.tree.inode(number).kind() };
+        Ok(names.iter().map(entry).collect())
+    }
+
+    /// Prepares a change at time `now`: commits the tree if the last commit is old enough.
+    pub(crate) fn begin_change(&mut self, now: Ns) {
+        if now.saturating_sub(self.committed_at) >= COMMIT_NS {
+            self.committed = self.tree.clone();
+            self.committed_at = now;
+        }
+        self.changed_at = now;
+    }
+
+    pub(crate) fn power_loss(&mut self, now: Ns) {
+        if now.saturating_sub(self.changed_at) < COMMIT_NS {
+            self.tree = self.committed.clone();
+        }
+        self.tree.unmount_all();
+        if let Some(run) = self.tree.child(ROOT, "run") {
+            self.tree.empty(run);
+        }
+        self.committed = self.tree.clone();
+    }
+
+    /// Creates a socket file for `backlog`, replacing one that has no listener. `process` is the number of the calling
+    /// process.
+    pub(crate) fn bind(&mut self, path: &str, backlog: &Arc<Backlog>, process: u64, mode: u32) -> io::Result<()> {
+        let place = self.tree.find(path, false)?;
+        if let Some(found) = place.found {
+            match &self.tree.inode(found).node {
+                Node::Socket(listener, of) if *of != process || listener.strong_count() == 0 => {
+                    self.tree.remove(&place);
+                }
+                Node::Socket(..) | Node::File(_) | Node::Dir(_) | Node::Symlink(_) => return errno(EADDRINUSE),
+            }
+        }
+        let socket = Node::Socket(Arc::downgrade(backlog), process);
+        self.tree.add(Place { found: None, hidden: None, ..place }, Inode::new(socket, mode, Timestamp::now()));
+        Ok(())
+    }
+
+    /// Returns the listener at the socket `path` if it belongs to this process.
+    pub(crate) fn listener(&self, path: &str, process: u64) -> io::Result<Arc<Backlog>> {
+        match &self.tree.inode(self.tree.existing(path, true)?).node {
+            Node::Socket(listener, of) if *of == process => listener.upgrade().map_or_else(|| errno(ECONNREFUSED), Ok),
+            Node::Socket(..) | Node::File(_) | Node::Dir(_) | Node::Symlink(_) => errno(ECONNREFUSED),
+        }
+    }
+}
+
+#[async_trait]
+impl FileSystem for SimDisk {
+    async fn create_dir(&self, path: &str, mode: u32) -> io::Result<()> {
+        self.change_files(1, |files| {
+            let place = files.tree.find(path, false)?;
+            if place.found.is_some() {
+                return errno(EEXIST);
+            }
+            files.tree.add(place, Inode::new(Node::Dir(OrdMap::new()), mode, Timestamp::now()));
+            Ok(())
+        })
+        .await
+    }
+
+    async fn create_dir_all(&self, path: &str, mode: u32) -> io::Result<()> {
+        let ends = path.match_indices('/').map(|(at, _)| at).skip(1).chain([path.len()]);
+        for end in ends {
+            let above = &path[..end];
+            let found = self
+                .read_files(|files| Ok(files.tree.existing(above, true).map(|it| files.tree.inode(it).kind())))
+                .await?;
+            match found {
+                Ok(Kind::Dir) => {}
+                Ok(_) if end == path.len() => return errno(EEXIST),
+                Ok(_) => return errno(ENOTDIR),
+                Err(_) => self.create_dir(above, mode).await?,
+            }
+        }
+        Ok(())
+    }
+
+    async fn read_at(&self, path: &str, offset: u64, limit: usize) -> io::Result<Vec<u8>> {
+        self.read_files(|files| {
+            let bytes = files.content(path)?;
+            let start = usize::try_from(offset).unwrap_or(usize::MAX).min(bytes.len());
+            Ok(bytes[start..start.saturating_add(limit).min(bytes.len())].to_vec())
+        })
+        .await
+    }
+
+    async fn write(&self, path: &str, bytes: Bytes, mode: u32) -> io::Result<()> {
+        self.change_files(bytes.len() as u64 + 1, |files| {
+            let file = files.tree.file(path, mode)?;
+            files.tree.inode_mut(file).mode = mode;
+            files.tree.edit(file, |content| *content = bytes.to_vec());
+            Ok(())
+        })
+        .await
+    }
+
+    async fn append(&self, path: &str, bytes: Bytes, mode: u32) -> io::Result<()> {
+        self.change_files(bytes.len() as u64 + 1, |files| {
+            let file = files.tree.file(path, mode)?;
+            files.tree.edit(file, |content| content.extend_from_slice(&bytes));
+            Ok(())
+        })
+        .await
+    }
+
+    async fn symlink(&self, link: &str, target: String) -> io::Result<()> {
+        self.change_files(1, |files| {
+            let place = files.tree.find(link, false)?;
+            if place.found.is_some() {
+                return errno(EEXIST);
+            }
+            if target.is_empty() {
+                return errno(ENOENT);
+            }
+            files.tree.add(place, Inode::new(Node::Symlink(target), 0o777, Timestamp::now()));
+            Ok(())
+        })
+        .await
+    }
+
+    async fn read_link(&self, path: &str) -> io::Result<String> {
+        self.read_files(|files| match &files.tree.inode(files.tree.existing(path, false)?).node {
+            Node::Symlink(target) => Ok(target.clone()),
+            Node::File(_) | Node::Dir(_) | Node::Socket(..) => errno(EINVAL),
+        })
+        .await
+    }
+
+    async fn rename(&self, from: &str, to: String) -> io::Result<()> {
+        self.change_files(0, |files| {
+            let tree = &mut files.tree;
+            let (source, target) = (tree.find(from, false)?, tree.find(&to, false)?);
+            let Some(moved) = source.found else {
+                return errno(ENOENT);
+            };
+            if source.name.is_empty() || target.name.is_empty() {
+                return errno(EBUSY);
+            }
+            if target.found == Some(moved) {
+                return Ok(());
+            }
+            tree.refuse_mounts(&source, false)?;
+            tree.refuse_mounts(&target, false)?;
+            let is_dir = tree.inode(moved).kind() == Kind::Dir;
+            if is_dir && tree.holds(moved, target.folder) {
+                return errno(EINVAL);
+            }
+            if let Some(replaced) = target.found {
+                match &tree.inode(replaced).node {
+                    Node::Dir(_) if !is_dir => return errno(EISDIR),
+                    Node::Dir(names) if !names.is_empty() => return errno(ENOTEMPTY),
+                    Node::Dir(_) => {}
+                    Node::File(_) | Node::Symlink(_) | Node::Socket(..) if is_dir => return errno(ENOTDIR),
+                    Node::File(_) | Node::Symlink(_) | Node::Socket(..) => {}
+                }
+                tree.remove(&target);
+            }
+            tree.unlink(&source);
+            tree.link(target, moved);
+            Ok(())
+        })
+        .await
+    }
+
+    async fn remove_file(&self, path: &str) -> io::Result<()> {
+        self.change_files(0, |files| {
+            let place = files.tree.find(path, false)?;
+            match place.found.map(|found| files.tree.inode(found).kind()) {
+                None => return errno(ENOENT),
+                Some(Kind::Dir) => return errno(EISDIR),
+                Some(_) => files.tree.refuse_mounts(&place, false)?,
+            }
+            files.tree.remove(&place);
+            Ok(())
+        })
+        .await
+    }
+
+    async fn remove_dir(&self, path: &str) -> io::Result<()> {
+        self.change_files(0, |files| {
+            let place = files.tree.find(path, false)?;
+            let Some(found) = place.found else {
+                return errno(ENOENT);
+            };
+            files.tree.refuse_mounts(&place, false)?;
+            if !files.tree.names(found)?.is_empty() {
+                return errno(ENOTEMPTY);
+            }
+            if place.name.is_empty() {
+                return errno(EBUSY);
+            }
+            files.tree.remove(&place);
+            Ok(())
+        })
+        .await
+    }
+
+    async fn remove_dir_all(&self, path: &str) -> io::Result<()> {
+        self.change_files(0, |files| {
+            let place = files.tree.find(path, false)?;
+            let Some(found) = place.found else {
+                return errno(ENOENT);
+            };
+            files.tree.names(found)?;
+            if place.name.is_empty() {
+                return errno(EBUSY);
+            }
+            files.tree.refuse_mounts(&place, true)?;
+            files.tree.remove(&place);
+            Ok(())
+        })
+        .await
+    }
+
+    async fn chown(&self, path: &str, uid: u32, gid: u32) -> io::Result<()> {
+        self.change_files(0, |files| {
+            let found = files.tree.existing(path, false)?;
+            let inode = files.tree.inode_mut(found);
+            (inode.uid, inode.gid) = (uid, gid);
+            Ok(())
+        })
+        .await
+    }
+
+    async fn chmod(&self, path: &str, mode: u32) -> io::Result<()> {
+        self.change_files(0, |files| {
+            let found = files.tree.existing(path, false)?;
+            let inode = files.tree.inode_mut(found);
+            if inode.kind() == Kind::Symlink {
+                return errno(EOPNOTSUPP);
+            }
+            inode.mode = mode;
+            Ok(())
+        })
+        .await
+    }
+
+    async fn metadata(&self, path: &str) -> io::Result<Metadata> {
+        self.read_files(|files| {
+            let found = files.tree.existing(path, false)?;
+            let inode = files.tree.inode(found);
+            let (mode, uid, gid, mtime) = (inode.mode, inode.uid, inode.gid, inode.mtime);
+            Ok(Metadata { kind: inode.kind(), length: inode.length(), mode, uid, gid, inode: found, device: 1, mtime })
+        })
+        .await
+    }
+
+    async fn read_dir(&self, path: &str) -> io::Result<Vec<Entry>> {
+        self.read_files(|files| files.entries(path)).await
+    }
+
+    async fn space(&self, path: &str) -> io::Result<Space> {
+        let inodes = self
+            .read_files(|files| {
+                files.tree.existing(path, true)?;
+                Ok(files.tree.inodes.len() as u64)
+            })
+            .await?;
+        let (total, free) = self.room();
+        let free = free.min(BYTES_MAX);
+        let free_inodes = INODES_MAX.saturating_sub(inodes);
+        Ok(Space {
+            bytes: Room { total: total.min(BYTES_MAX), free, available: free },
+            inodes: Room { total: INODES_MAX, free: free_inodes, available: free_inodes },
+        })
+    }
+
+    async fn usage(&self, path: &str) -> io::Result<Usage> {
+        self.read_files(|files| {
+            let mut usage = Usage::default();
+            let mut left = vec![files.tree.existing(path, false)?];
+            while let Some(number) = left.pop() {
+                let inode = files.tree.inode(number);
+                usage.inodes += 1;
+                usage.bytes += inode.length().next_multiple_of(BLOCK_BYTES);
+                if let Node::Dir(names) = &inode.node {
+                    left.extend(names.values());
+                }
+            }
+            Ok(usage)
+        })
+        .await
+    }
+
+    async fn simulate_mount(&self, target: &str, shown: Shown) -> io::Result<()> {
+        self.change_files(0, |files| files.tree.mount(&shown, target)).await
+    }
+
+    async fn simulate_unmount(&self, target: &str) -> io::Result<()> {
+        self.change_files(0, |files| files.tree.unmount(target)).await
+    }
+}

@@ -1,0 +1,365 @@
+//! A tree of files in memory, with Linux' rules for resolving paths and creating names.
+
+use crate::net::unix::Backlog;
+use imbl::OrdMap;
+use rt::fs::{Kind, Shown};
+use rt::time::Timestamp;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::io;
+use std::sync::{Arc, Weak};
+
+/// Limit of symbolic links that resolving a path may follow, as on Linux.
+const LINKS_MAX: usize = 40;
+/// Longest name in a directory, as on Linux.
+const NAME_BYTES_MAX: usize = 255;
+pub(super) const ROOT: u64 = 1;
+const DIR_MODE: u32 = 0o755;
+
+// Linux' error numbers, so that errors have the same kinds as real ones.
+pub(super) const ENOENT: i32 = 2;
+pub(super) const ENXIO: i32 = 6;
+pub(super) const EBUSY: i32 = 16;
+pub(super) const EEXIST: i32 = 17;
+pub(super) const ENOTDIR: i32 = 20;
+pub(super) const EISDIR: i32 = 21;
+pub(super) const EINVAL: i32 = 22;
+pub(super) const ENAMETOOLONG: i32 = 36;
+pub(super) const ENOTEMPTY: i32 = 39;
+pub(super) const ELOOP: i32 = 40;
+pub(super) const EADDRINUSE: i32 = 98;
+pub(super) const EOPNOTSUPP: i32 = 95;
+pub(super) const ECONNREFUSED: i32 = 111;
+
+/// A tree of files. Cheap to clone, because the state for power losses is a second one.
+#[derive(Clone)]
+pub(super) struct Tree {
+    pub(super) inodes: OrdMap<u64, Inode>,
+    last_inode: u64,
+    pub(super) bytes: u64,
+    /// Mounts by the inode that each hides. The last one of an inode is visible.
+    mounts: BTreeMap<u64, Vec<Mounted>>,
+}
+
+#[derive(Clone, Copy)]
+struct Mounted {
+    shown: u64,
+    /// True if the file has no other name, so that it is removed with its last mount.
+    nameless: bool,
+}
+
+#[derive(Clone)]
+pub(super) struct Inode {
+    pub(super) node: Node,
+    pub(super) mode: u32,
+    pub(super) uid: u32,
+    pub(super) gid: u32,
+    pub(super) mtime: Timestamp,
+}
+
+#[derive(Clone)]
+pub(super) enum Node {
+    File(Arc<Vec<u8>>),
+    Dir(OrdMap<String, u64>),
+    Symlink(String),
+    /// A socket: its listener, and the number of the process that created it.
+    Socket(Weak<Backlog>, u64),
+}
+
+/// Result of resolving a path.
+pub(super) struct Place {
+    pub(super) folder: u64,
+    /// Empty if the path ends with the root or with `..`.
+    pub(super) name: String,
+    pub(super) found: Option<u64>,
+    /// Inode that has this name, even if a mount hides it; otherwise the same as `found`.
+    pub(super) hidden: Option<u64>,
+}
+
+pub(super) fn errno<T>(number: i32) -> io::Result<T> {
+    Err(io::Error::from_raw_os_error(number))
+}
+
+impl Default for Tree {
+    /// A root with the directories that every Linux has.
+    fn default() -> Tree {
+        let dir = |names| Inode::new(Node::Dir(names), DIR_MODE, Timestamp { unix_ns: 0 });
+        let names = ["run", "tmp", "var"].map(str::to_owned).into_iter().zip(ROOT + 1..).collect::<OrdMap<_, _>>();
+        let last_inode = ROOT + names.len() as u64;
+        let mut inodes: OrdMap<u64, Inode> = names.values().map(|&number| (number, dir(OrdMap::new()))).collect();
+        inodes.insert(ROOT, dir(names));
+        Tree { inodes, last_inode, bytes: 0, mounts: BTreeMap::new() }
+    }
+}
+
+impl Inode {
+    pub(super) fn new(node: Node, mode: u32, mtime: Timestamp) -> Inode {
+        Inode { node, mode, uid: 0, gid: 0, mtime }
+    }
+
+    pub(super) fn kind(&self) -> Kind {
+        match self.node {
+            Node::File(_) => Kind::File,
+            Node::Dir(_) => Kind::Dir,
+            Node::Symlink(_) => Kind::Symlink,
+            Node::Socket(..) => Kind::Socket,
+        }
+    }
+
+    pub(super) fn length(&self) -> u64 {
+        match &self.node {
+            Node::File(bytes) => bytes.len() as u64,
+            Node::Symlink(target) => target.len() as u64,
+            Node::Dir(_) | Node::Socket(..) => 0,
+        }
+    }
+}
+
+impl Tree {
+    /// Resolves `path`. Follows a link in the last component only if `follow` is set.
+    pub(super) fn find(&self, path: &str, follow: bool) -> io::Result<Place> {
+        let mut left: VecDeque<String> = parts(path).map(str::to_owned).collect();
+        let mut trail = vec![ROOT];
+        let mut links = 0;
+        while let Some(name) = left.pop_front() {
+            let folder = trail.last().copied().unwrap_or(ROOT);
+            if name.len() > NAME_BYTES_MAX {
+                return errno(ENAMETOOLONG);
+            }
+            if name == ".." {
+                trail.truncate(trail.len().saturating_sub(1).max(1));
+                continue;
+            }
+            let last = left.is_empty();
+            let Some(hidden) = self.child(folder, &name) else {
+                return if last { Ok(Place { folder, name, found: None, hidden: None }) } else { errno(ENOENT) };
+            };
+            let found = self.mounts.get(&hidden).and_then(|mounts| mounts.last()).map_or(hidden, |mount| mount.shown);
+            match &self.inode(found).node {
+                Node::Symlink(target) if !last || follow => {
+                    links += 1;
+                    if links > LINKS_MAX {
+                        return errno(ELOOP);
+                    }
+                    if target.starts_with('/') {
+                        trail.truncate(1);
+                    }
+                    for part in parts(target).collect::<Vec<_>>().into_iter().rev() {
+                        left.push_front(part.to_owned());
+                    }
+                }
+                _ if last => return Ok(Place { folder, name, found: Some(found), hidden: Some(hidden) }),
+                Node::Dir(_) => trail.push(found),
+                Node::File(_) | Node::Symlink(_) | Node::Socket(..) => return errno(ENOTDIR),
+            }
+        }
+        let folder = trail.last().copied().unwrap_or(ROOT);
+        Ok(Place { folder, name: String::new(), found: Some(folder), hidden: Some(folder) })
+    }
+
+    pub(super) fn existing(&self, path: &str, follow: bool) -> io::Result<u64> {
+        self.find(path, follow)?.found.map_or_else(|| errno(ENOENT), Ok)
+    }
+
+    pub(super) fn inode(&self, number: u64) -> &Inode {
+        self.inodes.get(&number).expect("a name leads to a file")
+    }
+
+    pub(super) fn inode_mut(&mut self, number: u64) -> &mut Inode {
+        self.inodes.get_mut(&number).expect("a name leads to a file")
+    }
+
+    pub(super) fn names(&self, folder: u64) -> io::Result<&OrdMap<String, u64>> {
+        match &self.inode(folder).node {
+            Node::Dir(names) => Ok(names),
+            Node::File(_) | Node::Symlink(_) | Node::Socket(..) => errno(ENOTDIR),
+        }
+    }
+
+    pub(super) fn child(&self, folder: u64, name: &str) -> Option<u64> {
+        self.names(folder).ok()?.get(name).copied()
+    }
+
+    /// Returns whether `below` is `folder` or somewhere in it.
+    pub(super) fn holds(&self, folder: u64, below: u64) -> bool {
+        let mut left = vec![folder];
+        while let Some(number) = left.pop() {
+            if number == below {
+                return true;
+            }
+            if let Node::Dir(names) = &self.inode(number).node {
+                left.extend(names.values());
+            }
+        }
+        false
+    }
+
+    /// Adds `inode` at `place`, where nothing exists.
+    pub(super) fn add(&mut self, place: Place, inode: Inode) -> u64 {
+        self.last_inode += 1;
+        let number = self.last_inode;
+        self.bytes += inode.length();
+        self.inodes.insert(number, inode);
+        self.link(place, number);
+        number
+    }
+
+    pub(super) fn link(&mut self, place: Place, number: u64) {
+        let folder = self.inode_mut(place.folder);
+        folder.mtime = Timestamp::now();
+        if let Node::Dir(names) = &mut folder.node {
+            names.insert(place.name, number);
+        }
+    }
+
+    pub(super) fn unlink(&mut self, place: &Place) {
+        let folder = self.inode_mut(place.folder);
+        folder.mtime = Timestamp::now();
+        if let Node::Dir(names) = &mut folder.node {
+            names.remove(&place.name);
+        }
+    }
+
+    /// Removes the file at `place`, with its contents if it is a directory.
+    pub(super) fn remove(&mut self, place: &Place) {
+        self.unlink(place);
+        if let Some(found) = place.found {
+            self.release(found);
+        }
+    }
+
+    /// Removes the contents of a directory.
+    pub(super) fn empty(&mut self, folder: u64) {
+        if let Node::Dir(names) = &mut self.inode_mut(folder).node {
+            for number in std::mem::take(names).values() {
+                self.release(*number);
+            }
+        }
+    }
+
+    /// Frees a file that has lost its name, with its contents. Files that a mount shows are kept for it.
+    fn release(&mut self, number: u64) {
+        let mut left = vec![number];
+        while let Some(number) = left.pop() {
+            if let Node::Dir(names) = &mut self.inode_mut(number).node {
+                left.extend(std::mem::take(names).values());
+            }
+            if !self.keep_for_mounts(number)
+                && let Some(inode) = self.inodes.remove(&number)
+            {
+                self.bytes -= inode.length();
+            }
+        }
+    }
+
+    /// Returns whether a mount shows the file. If so, the file is removed with its last mount.
+    fn keep_for_mounts(&mut self, number: u64) -> bool {
+        let mut is_shown = false;
+        for mount in self.mounts.values_mut().flatten().filter(|mount| mount.shown == number) {
+            (mount.nameless, is_shown) = (true, true);
+        }
+        is_shown
+    }
+
+    /// Mounts `shown` at `target`.
+    pub(super) fn mount(&mut self, shown: &Shown, target: &str) -> io::Result<()> {
+        let place = self.find(target, true)?;
+        let (Some(over), Some(hidden)) = (place.found, place.hidden) else {
+            return errno(ENOENT);
+        };
+        let source = match shown {
+            Shown::Path(source) => Some(self.existing(source, true)?),
+            Shown::Empty { .. } => None,
+        };
+        let is_dir = |number| self.inode(number).kind() == Kind::Dir;
+        if is_dir(over) != source.is_none_or(is_dir) {
+            return errno(ENOTDIR);
+        }
+        // A nameless file, such as the root of another mount, stays nameless if it is mounted again.
+        let is_nameless = |number| self.mounts.values().flatten().any(|mount| mount.shown == number && mount.nameless);
+        let mount = match shown {
+            Shown::Path(_) => {
+                let shown = source.unwrap_or(over);
+                Mounted { shown, nameless: is_nameless(shown) }
+            }
+            Shown::Empty { mode, gid } => {
+                self.last_inode += 1;
+                let root = Inode { gid: *gid, ..Inode::new(Node::Dir(OrdMap::new()), *mode, Timestamp::now()) };
+                self.inodes.insert(self.last_inode, root);
+                Mounted { shown: self.last_inode, nameless: true }
+            }
+        };
+        self.mounts.entry(hidden).or_default().push(mount);
+        Ok(())
+    }
+
+    /// Removes the last mount at `target`.
+    pub(super) fn unmount(&mut self, target: &str) -> io::Result<()> {
+        let hidden = self.find(target, true)?.hidden.unwrap_or(ROOT);
+        let Some(mounts) = self.mounts.get_mut(&hidden) else {
+            return errno(EINVAL);
+        };
+        let last = mounts.pop();
+        if mounts.is_empty() {
+            self.mounts.remove(&hidden);
+        }
+        if let Some(Mounted { shown, nameless: true }) = last
+            && !self.mounts.values().flatten().any(|mount| mount.shown == shown)
+        {
+            self.release(shown);
+        }
+        Ok(())
+    }
+
+    /// Removes all mounts, as a reboot does.
+    pub(super) fn unmount_all(&mut self) {
+        let mounts = std::mem::take(&mut self.mounts);
+        let nameless = mounts.values().flatten().filter(|mount| mount.nameless).map(|mount| mount.shown);
+        for number in nameless.collect::<BTreeSet<u64>>() {
+            self.release(number);
+        }
+    }
+
+    /// Fails if something is mounted at `place` or, if `below` is set, anywhere below it.
+    pub(super) fn refuse_mounts(&self, place: &Place, below: bool) -> io::Result<()> {
+        let mut left: Vec<u64> = place.hidden.into_iter().collect();
+        while let Some(number) = left.pop() {
+            if self.mounts.contains_key(&number) {
+                return errno(EBUSY);
+            }
+            if let Node::Dir(names) = &self.inode(number).node
+                && below
+            {
+                left.extend(names.values());
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the file at `path`, creating it with `mode` if it is missing.
+    pub(super) fn file(&mut self, path: &str, mode: u32) -> io::Result<u64> {
+        let place = self.find(path, false)?;
+        match place.found.map(|found| (found, &self.inode(found).node)) {
+            None => Ok(self.add(place, Inode::new(Node::File(Arc::default()), mode, Timestamp::now()))),
+            Some((found, Node::File(_))) => Ok(found),
+            Some((_, Node::Dir(_))) => errno(EISDIR),
+            Some((_, Node::Symlink(_))) => errno(ELOOP),
+            Some((_, Node::Socket(..))) => errno(ENXIO),
+        }
+    }
+
+    /// Changes the content of a file with `edit`.
+    pub(super) fn edit(&mut self, number: u64, edit: impl FnOnce(&mut Vec<u8>)) {
+        let inode = self.inode_mut(number);
+        inode.mtime = Timestamp::now();
+        let before = inode.length();
+        if let Node::File(bytes) = &mut inode.node {
+            edit(Arc::make_mut(bytes));
+        }
+        let after = inode.length();
+        self.bytes = self.bytes + after - before;
+    }
+}
+
+fn parts(path: &str) -> impl Iterator<Item = &str> {
+    path.split('/').filter(|part| !part.is_empty() && *part != ".")
+}

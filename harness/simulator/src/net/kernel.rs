@@ -1,0 +1,170 @@
+//! Network settings of a host's kernel and resolver: added addresses, redirects of connections, added names, and the filter
+//! of its pods' connections.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, ErrorKind};
+use std::net::{IpAddr, SocketAddr};
+
+use crate::Ns;
+use rt::net::{Filter, Protocol};
+use rt::net::{Names, Redirects};
+use rt::random::Random;
+
+use super::Network;
+
+/// Settings of one host.
+pub(super) struct Kernel {
+    /// Addresses in addition to the host's own.
+    addresses: BTreeSet<IpAddr>,
+    redirects: Redirects,
+    names: Names,
+    filter: Filter,
+    /// Destination last chosen for each redirected address with affinity, and the time until which that choice holds.
+    chosen: BTreeMap<SocketAddr, (SocketAddr, Ns)>,
+    random: Random,
+}
+
+/// The added addresses and the filter that a host's kernel has at some moment.
+#[derive(Clone, Debug)]
+pub struct KernelSettings {
+    /// Addresses in addition to the host's own.
+    pub addresses: BTreeSet<IpAddr>,
+    pub filter: Filter,
+}
+
+/// Destination of a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Way {
+    To(SocketAddr),
+    /// The connection is refused.
+    Refused,
+}
+
+impl Kernel {
+    pub(super) fn new(random: Random) -> Self {
+        Kernel {
+            addresses: BTreeSet::new(),
+            redirects: Redirects::default(),
+            names: Names::default(),
+            filter: Filter::default(),
+            chosen: BTreeMap::new(),
+            random,
+        }
+    }
+
+    fn way(&mut self, to: SocketAddr, now: Ns) -> Way {
+        let Some(backends) = self.redirects.0.get(&to) else { return Way::To(to) };
+        if backends.to.is_empty() {
+            return Way::Refused;
+        }
+        let Some(affinity) = backends.affinity else {
+            return Way::To(backends.to[self.random.below(backends.to.len() as u64) as usize]);
+        };
+        let held = self.chosen.get(&to).filter(|(chosen, until)| now < *until && backends.to.contains(chosen));
+        let chosen = match held {
+            Some((chosen, _)) => *chosen,
+            None => backends.to[self.random.below(backends.to.len() as u64) as usize],
+        };
+        self.chosen.insert(to, (chosen, now.saturating_add(affinity.as_nanos() as Ns)));
+        Way::To(chosen)
+    }
+}
+
+impl Network {
+    pub(crate) fn add_address(&mut self, host: u32, address: IpAddr) -> io::Result<()> {
+        match self.by_address.get(&address).copied() {
+            Some(other) if other == host => return Ok(()),
+            Some(other) => {
+                let other = &mut self.hosts[other as usize];
+                if other.powered || !other.kernel.addresses.remove(&address) {
+                    return Err(ErrorKind::AddrInUse.into());
+                }
+            }
+            None => {}
+        }
+        self.by_address.insert(address, host);
+        self.hosts[host as usize].kernel.addresses.insert(address);
+        Ok(())
+    }
+
+    pub(crate) fn remove_address(&mut self, host: u32, address: IpAddr) {
+        if !self.hosts[host as usize].kernel.addresses.remove(&address) {
+            return;
+        }
+        self.by_address.remove(&address);
+        let now = self.now();
+        let listeners = &mut self.hosts[host as usize].listeners;
+        let ended: Vec<SocketAddr> = listeners.keys().filter(|at| at.ip() == address).copied().collect();
+        let backlogs: Vec<_> = ended.iter().filter_map(|at| listeners.remove(at)).collect();
+        for backlog in backlogs {
+            self.close_backlog(backlog, now);
+        }
+    }
+
+    pub(crate) fn set_redirects(&mut self, host: u32, redirects: Redirects) {
+        let kernel = &mut self.hosts[host as usize].kernel;
+        kernel.chosen.retain(|at, _| redirects.0.contains_key(at));
+        kernel.redirects = redirects;
+    }
+
+    pub(crate) fn set_names(&mut self, host: u32, names: Names) {
+        self.hosts[host as usize].kernel.names = names;
+    }
+
+    pub(crate) fn set_filter(&mut self, host: u32, filter: Filter) {
+        self.hosts[host as usize].kernel.filter = filter;
+    }
+
+    pub(crate) fn redirects(&self, host: u32) -> Redirects {
+        self.hosts[host as usize].kernel.redirects.clone()
+    }
+
+    pub(crate) fn settings(&self, host: u32) -> KernelSettings {
+        let Kernel { addresses, filter, .. } = &self.hosts[host as usize].kernel;
+        KernelSettings { addresses: addresses.clone(), filter: filter.clone() }
+    }
+
+    /// Returns whether the filter of `host` lets a connection from `peer` on another host reach its address `at`.
+    pub(super) fn accepts(&self, host: u32, at: SocketAddr, peer: (u32, IpAddr)) -> bool {
+        let is_exempt = peer.0 == host || self.lies.filters_are_ignored;
+        is_exempt || self.hosts[host as usize].kernel.filter.accepts(at.ip(), peer.1, Protocol::Tcp, at.port())
+    }
+
+    /// Returns the destination of a connection from `host` to `to`.
+    pub(super) fn way(&mut self, host: u32, to: SocketAddr) -> Way {
+        if self.lies.redirects_are_ignored {
+            return Way::To(to);
+        }
+        let now = self.now();
+        self.hosts[host as usize].kernel.way(to, now)
+    }
+
+    /// Returns the addresses that `host`'s added names give for `name`, rotated at random, as name servers do.
+    pub(super) fn told_name(&mut self, host: u32, name: &str) -> Option<Vec<IpAddr>> {
+        let kernel = &mut self.hosts[host as usize].kernel;
+        let mut addresses = kernel.names.find(name)?.to_vec();
+        if addresses.len() > 1 {
+            let first = kernel.random.below(addresses.len() as u64);
+            addresses.rotate_left(first as usize);
+        }
+        Some(addresses)
+    }
+
+    /// Returns whether a listener of `host` may bind this address.
+    pub(super) fn answers_for(&self, host: u32, address: IpAddr) -> bool {
+        let host = &self.hosts[host as usize];
+        address == host.address || host.kernel.addresses.contains(&address)
+    }
+
+    /// Clears the settings of a host's kernel and resolver when it boots.
+    pub(super) fn forget_told(&mut self, host: u32) {
+        if self.lies.what_a_kernel_was_told_outlives_a_reboot {
+            return;
+        }
+        let kernel = &mut self.hosts[host as usize].kernel;
+        (kernel.redirects, kernel.names, kernel.filter, kernel.chosen) = Default::default();
+        for address in std::mem::take(&mut kernel.addresses) {
+            self.by_address.remove(&address);
+        }
+    }
+}

@@ -1,0 +1,145 @@
+//! Faults of single tasks, selected by name, while all others of their process go on.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, Weak};
+use std::task::{Context, Waker};
+use std::time::Duration;
+
+use super::world::{HostId, World};
+use rt::lock;
+
+/// The fault of a task.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TaskFault {
+    /// The task stops where it waits next, as in a deadlock or an endless call. It keeps everything that it holds.
+    Hang,
+    /// Each step of the task, from one wait to the next, begins this much later.
+    Slow(Duration),
+    /// The task ends where it waits next, as after a panic on a real machine, and so does every new one.
+    Die,
+}
+
+/// Number of steps that faults have held up or ended so far on a host, by selector.
+pub(crate) type Felt = Arc<Mutex<BTreeMap<String, u64>>>;
+
+/// The faults of one process's tasks.
+#[derive(Default)]
+pub(crate) struct TaskFaults {
+    /// True if any task has a fault. Every poll of a task reads it.
+    any: AtomicBool,
+    state: Mutex<State>,
+    felt: Felt,
+}
+
+#[derive(Default)]
+struct State {
+    /// Faults by selector.
+    faults: BTreeMap<String, Fault>,
+    /// The supervised tasks. They may wait for minutes, and should not die only then.
+    supervised: Vec<Supervised>,
+}
+
+struct Supervised {
+    /// The selectors that match it.
+    selectors: [String; 2],
+    waker: Waker,
+    /// Gone when the task has ended.
+    alive: Weak<()>,
+}
+
+struct Fault {
+    what: TaskFault,
+    /// Wakers of tasks that hang.
+    waiting: Vec<Waker>,
+}
+
+impl TaskFaults {
+    pub(crate) fn new(felt: Felt) -> Self {
+        Self { felt, ..Self::default() }
+    }
+
+    /// Returns the fault of the task that is being polled. If it hangs, it is woken when it may go on.
+    pub(super) fn of(&self, name: &str, subject: Option<&str>, cx: &Context<'_>) -> Option<TaskFault> {
+        if !self.any.load(Ordering::Relaxed) {
+            return None;
+        }
+        let mut state = lock(&self.state);
+        let [alone, all] = selectors(name, subject);
+        let selector = if state.faults.contains_key(&alone) { alone } else { all };
+        let fault = state.faults.get_mut(&selector)?;
+        if fault.what == TaskFault::Hang && !fault.waiting.iter().any(|waker| waker.will_wake(cx.waker())) {
+            fault.waiting.push(cx.waker().clone());
+        }
+        let what = fault.what;
+        *lock(&self.felt).entry(selector).or_default() += 1;
+        Some(what)
+    }
+
+    /// Remembers a supervised task for as long as it keeps the result.
+    pub(super) fn supervise(&self, name: &str, subject: Option<&str>, cx: &Context<'_>) -> Arc<()> {
+        let token = Arc::new(());
+        let (waker, alive) = (cx.waker().clone(), Arc::downgrade(&token));
+        let supervised = &mut lock(&self.state).supervised;
+        supervised.retain(|task| task.alive.strong_count() > 0);
+        supervised.push(Supervised { selectors: selectors(name, subject), waker, alive });
+        token
+    }
+
+    fn set(&self, selector: &str, what: Option<TaskFault>) {
+        let woken = {
+            let mut state = lock(&self.state);
+            let before = state.faults.remove(selector).map(|fault| fault.waiting).unwrap_or_default();
+            state.faults.extend(what.map(|what| (selector.to_owned(), Fault { what, waiting: Vec::new() })));
+            self.any.store(!state.faults.is_empty(), Ordering::Relaxed);
+            let dies = |task: &mut Supervised| {
+                what == Some(TaskFault::Die) && task.selectors.iter().any(|matching| matching == selector)
+            };
+            let dying: Vec<Waker> = state.supervised.extract_if(.., dies).map(|task| task.waker).collect();
+            before.into_iter().chain(dying)
+        };
+        woken.for_each(Waker::wake);
+    }
+
+    /// Drops all wakers. They hold the tasks, which in turn hold this struct.
+    pub(super) fn clear(&self) {
+        let state = std::mem::take(&mut *lock(&self.state));
+        drop(state);
+    }
+}
+
+/// Returns the selector that matches only tasks with this subject, and the one that matches all tasks of this name.
+fn selectors(name: &str, subject: Option<&str>) -> [String; 2] {
+    [subject.map_or_else(|| name.to_owned(), |subject| format!("{name} {subject}")), name.to_owned()]
+}
+
+impl World {
+    /// Sets the fault of every task that was or will be spawned with the name `task` in the process on `host`, until it
+    /// is set to `None` or the process ends. Of tasks that share a name, `"NAME SUBJECT"` selects those with that
+    /// subject. Does nothing if no process runs there.
+    pub fn set_task_fault(&self, host: HostId, task: &str, fault: Option<TaskFault>) {
+        let node = self.host(host).running.clone();
+        node.inspect(|node| node.task_faults.set(task, fault));
+    }
+
+    /// Returns how many steps of such tasks on `host` faults have held up or ended so far.
+    pub fn task_faults_felt(&self, host: HostId, task: &str) -> u64 {
+        let felt = self.host(host).felt.clone();
+        let felt = lock(&felt);
+        felt.get(task).copied().unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tasks_that_have_ended_are_forgotten() {
+        let faults = TaskFaults::default();
+        let supervise = || faults.supervise("probe", None, &Context::from_waker(Waker::noop()));
+        (0..10).for_each(|_| drop(supervise()));
+        let _running = [supervise(), supervise()];
+        assert_eq!(lock(&faults.state).supervised.len(), 2);
+    }
+}

@@ -1,0 +1,371 @@
+//! Files with owners, modes and links: one script, for which the real and the simulated backend must return the same.
+//! Tests that only the simulated backend supports are in `simulated`.
+
+use std::fmt::{Debug, Write};
+use std::io;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+
+use rt::fs::{self, Entry, Kind, Metadata};
+use rt::task::block_on;
+
+/// Directory of one test, removed when it ends.
+struct Folder(String);
+
+impl Folder {
+    fn new() -> Folder {
+        let path = format!("{}/files-{:016x}", env!("CARGO_TARGET_TMPDIR"), rt::random::stream("test").next_u64());
+        std::fs::create_dir(&path).unwrap();
+        Folder(path)
+    }
+}
+
+impl Drop for Folder {
+    fn drop(&mut self) {
+        let _ = std::fs::remove_dir_all(&self.0);
+    }
+}
+
+/// Results of the calls, one per line.
+#[derive(Default)]
+struct Answers(String);
+
+impl Answers {
+    fn note<T: Debug>(&mut self, call: &str, answer: io::Result<T>) {
+        match answer {
+            Ok(value) => writeln!(self.0, "{call}: {value:?}").unwrap(),
+            Err(error) => writeln!(self.0, "{call}: {:?}", error.kind()).unwrap(),
+        }
+    }
+}
+
+fn shown(found: Metadata) -> String {
+    let length = if found.kind == Kind::Dir { 0 } else { found.length };
+    format!("{:?} {:o} {length}", found.kind, found.mode)
+}
+
+fn names(entries: Vec<Entry>) -> String {
+    entries.iter().map(|entry| format!("{} {:?}; ", entry.name, entry.kind)).collect()
+}
+
+/// Calls functions of `rt::fs` in the empty directory `base` and returns their results.
+async fn script(base: String) -> String {
+    let mut answers = Answers::default();
+    let at = |name: &str| format!("{base}/{name}");
+    macro_rules! call {
+        ($function:ident($name:expr $(, $argument:expr)*)) => {
+            let call = format!("{} {}", stringify!($function), $name);
+            answers.note(&call, fs::$function(&at($name) $(, $argument)*).await)
+        };
+    }
+    macro_rules! content {
+        ($function:ident($name:expr $(, $argument:expr)*)) => {
+            let call = format!("{} {}", stringify!($function), $name);
+            let content = fs::$function(&at($name) $(, $argument)*).await;
+            answers.note(&call, content.map(|bytes| String::from_utf8(bytes).unwrap()))
+        };
+    }
+    macro_rules! look {
+        ($name:expr) => {
+            answers.note(&format!("metadata {}", $name), fs::metadata(&at($name)).await.map(shown))
+        };
+    }
+    call!(create_dir("d", 0o2777));
+    look!("d");
+    call!(create_dir("d", 0o700));
+    call!(create_dir("no/d", 0o700));
+    call!(create_dir_all("x/y/z", 0o750));
+    look!("x/y");
+    call!(create_dir_all("x/y", 0o700));
+    call!(write("f", "secret", 0o640));
+    look!("f");
+    call!(create_dir_all("f", 0o700));
+    call!(create_dir_all("f/g", 0o700));
+    content!(read("f", 6));
+    content!(read("f", 5));
+    content!(read("d", 5));
+    content!(read("no", 5));
+    content!(read_at("f", 2, 3));
+    content!(read_at("f", 5, 3));
+    content!(read_at("f", 9, 3));
+    call!(write("f", "new", 0o664));
+    call!(append("f", "er", 0o600));
+    look!("f");
+    content!(read("f", 9));
+    call!(append("log", "line", 0o606));
+    look!("log");
+    answers.note("symlink", fs::symlink("f", &at("l")).await);
+    answers.note("symlink", fs::symlink("../d", &at("x/up")).await);
+    answers.note("symlink", fs::symlink("loop", &at("loop")).await);
+    call!(read_link("l"));
+    call!(read_link("f"));
+    content!(read("l", 9));
+    content!(read("loop", 9));
+    call!(write("l", "planted", 0o600));
+    call!(append("l", "planted", 0o600));
+    call!(chmod("l", 0o777));
+    call!(write("x/up/inside", "1", 0o600));
+    content!(read("d/inside", 9));
+    call!(chmod("d/inside", 0o4711));
+    look!("d/inside");
+    answers.note("rename", fs::rename(&at("f"), &at("d")).await);
+    answers.note("rename", fs::rename(&at("x"), &at("d")).await);
+    answers.note("rename", fs::rename(&at("x"), &at("f")).await);
+    answers.note("rename", fs::rename(&at("x"), &at("x/y/w")).await);
+    answers.note("rename", fs::rename(&at("no"), &at("d")).await);
+    answers.note("rename", fs::rename(&at("log"), &at("f")).await);
+    content!(read("f", 9));
+    answers.note("rename", fs::rename(&at("x/y"), &at("moved")).await);
+    answers.note("read_dir", fs::read_dir(&base).await.map(names));
+    call!(read_dir("f"));
+    call!(remove_file("d"));
+    call!(remove_file("no"));
+    call!(remove_dir("d"));
+    call!(remove_dir("f"));
+    call!(remove_dir("moved/z"));
+    call!(remove_dir_all("f"));
+    call!(remove_dir_all("no"));
+    // The link leads to `d`, which must stay.
+    call!(remove_dir_all("x"));
+    call!(remove_dir_all("l"));
+    content!(read("d/inside", 9));
+    call!(remove_file("l"));
+    answers.note("read_dir", fs::read_dir(&base).await.map(names));
+    answers.note("relative", fs::read("f", 9).await);
+    answers.note("usage", fs::usage(&at("")).await.map(|usage| usage.inodes));
+    let space = fs::space(&base).await.unwrap();
+    assert!(space.bytes.available <= space.bytes.free && space.bytes.free <= space.bytes.total, "{space:?}");
+    let found = fs::metadata(&at("f")).await.unwrap();
+    if found.uid == 0 {
+        fs::chown(&at("f"), 1000, 2000).await.unwrap();
+        fs::chown(&at("loop"), 3000, 4000).await.unwrap();
+        let owners = [fs::metadata(&at("f")).await.unwrap(), fs::metadata(&at("loop")).await.unwrap()];
+        assert_eq!(owners.map(|it| (it.uid, it.gid)), [(1000, 2000), (3000, 4000)]);
+    }
+    answers.0
+}
+
+const ANSWERS: &str = include_str!("data/files.txt");
+
+#[test]
+fn the_real_side_answers_as_expected() {
+    let folder = Folder::new();
+    let answers = block_on(script(folder.0.clone()));
+    assert!(answers == ANSWERS, "{answers}");
+}
+
+#[test]
+fn a_pipe_in_place_of_a_file_holds_up_nobody() {
+    let folder = Folder::new();
+    let pipe = format!("{}/pipe", folder.0);
+    assert!(std::process::Command::new("mkfifo").arg(&pipe).status().unwrap().success());
+    let kinds = block_on(async {
+        [
+            fs::read(&pipe, 9).await.err().map(|error| error.kind()),
+            fs::metadata(&pipe).await.err().map(|error| error.kind()),
+        ]
+    });
+    assert_eq!(kinds, [Some(io::ErrorKind::InvalidInput), None]);
+    assert!(block_on(fs::write(&pipe, "x", 0o600)).is_err());
+}
+
+#[test]
+fn a_tree_deeper_than_open_files_allow_is_removed() {
+    let folder = Folder::new();
+    let top = format!("{}/top", folder.0);
+    // Three times as deep as the removal keeps open. All names are equal, so directories would collide if they kept
+    // them when moved.
+    let mut deepest = top.clone();
+    for _ in 0..650 {
+        deepest.push_str("/a");
+    }
+    std::fs::create_dir_all(&deepest).unwrap();
+    std::fs::write(format!("{deepest}/f"), "x").unwrap();
+    block_on(fs::remove_dir_all(&top)).unwrap();
+    assert!(!Path::new(&top).exists());
+}
+
+#[test]
+fn a_secret_is_never_open_wider_while_it_is_replaced() {
+    let folder = Folder::new();
+    let path = format!("{}/token", folder.0);
+    std::fs::write(&path, "public").unwrap();
+    std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o644)).unwrap();
+    block_on(fs::write(&path, "secret", 0o400)).unwrap();
+    assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o7777, 0o400);
+}
+
+mod simulated {
+    use super::*;
+    use crate::common::{Scene, config, kind, ms, s, with_two};
+    use rt::fs::Shown;
+    use rt::net::{UnixListener, UnixStream};
+    use simulator::{Config, DiskConfig, DiskFaults};
+    use std::io::ErrorKind;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    #[test]
+    fn the_simulated_side_answers_as_the_real_one() {
+        let answers = with_two(config(), |scene| async move {
+            scene.on(scene.a, async { fs::create_dir("/var/x", 0o700).await.unwrap() }).await;
+            scene.on(scene.a, script("/var/x".to_owned())).await
+        });
+        let answers = answers.unwrap();
+        assert!(answers == ANSWERS, "{answers}");
+    }
+
+    async fn names_in(scene: &Scene, path: &'static str) -> Vec<String> {
+        let entries = scene.on(scene.a, fs::read_dir(path)).await.unwrap();
+        entries.into_iter().map(|entry| entry.name).collect()
+    }
+
+    #[test]
+    fn a_kill_keeps_all_files_and_a_power_loss_takes_the_last_seconds_and_run() {
+        let seen = with_two(config(), |scene| async move {
+            scene.on(scene.a, fs::write("/tmp/old", "1", 0o600)).await.unwrap();
+            scene.on(scene.a, fs::write("/run/old", "1", 0o600)).await.unwrap();
+            scene.sleep(s(30)).await;
+            scene.on(scene.a, fs::write("/tmp/new", "1", 0o600)).await.unwrap();
+            scene.world.restart(scene.a);
+            let killed = names_in(&scene, "/tmp").await;
+            scene.world.power_off(scene.a);
+            scene.world.power_on(scene.a);
+            let lost = names_in(&scene, "/tmp").await;
+            scene.sleep(s(30)).await;
+            scene.world.power_off(scene.a);
+            scene.world.power_on(scene.a);
+            assert_eq!(names_in(&scene, "/run").await, [""; 0]);
+            (killed, lost, names_in(&scene, "/tmp").await)
+        });
+        let old = vec!["old".to_owned()];
+        assert_eq!(seen.unwrap(), (vec!["new".to_owned(), "old".to_owned()], old.clone(), old));
+    }
+
+    #[test]
+    fn a_full_disk_refuses_new_names_and_content_and_a_failing_one_fails() {
+        let disk = DiskConfig { capacity_bytes: 1000, ..DiskConfig::default() };
+        let seen = with_two(Config { disk, ..config() }, |scene| async move {
+            let a = scene.a;
+            scene.on(a, fs::write("/tmp/f", vec![1; 600], 0o600)).await.unwrap();
+            let available = scene.on(a, fs::space("/tmp")).await.unwrap().bytes.available;
+            let large = kind(scene.on(a, fs::write("/tmp/g", vec![1; 600], 0o600)).await);
+            scene.world.set_disk(a, DiskFaults { full: true, ..DiskFaults::default() });
+            let full = kind(scene.on(a, fs::create_dir("/tmp/d", 0o700)).await);
+            scene.on(a, fs::remove_file("/tmp/f")).await.unwrap();
+            scene.world.set_disk(a, DiskFaults { write_error_permille: 1000, ..DiskFaults::default() });
+            let failing = scene.on(a, fs::create_dir("/tmp/d", 0o700)).await.err().and_then(|it| it.raw_os_error());
+            (available, large, full, failing)
+        });
+        let full = Some(ErrorKind::StorageFull);
+        assert_eq!(seen.unwrap(), (400, full, full, Some(5)));
+    }
+
+    #[test]
+    fn what_is_mounted_shows_and_survives_the_removal_of_the_tree_around_it() {
+        let seen = with_two(config(), |scene| async move {
+            let mounts = async {
+                fs::create_dir_all("/var/pod/volume", 0o700).await.unwrap();
+                fs::create_dir_all("/var/data/sub", 0o700).await.unwrap();
+                fs::write("/var/data/f", "1", 0o600).await.unwrap();
+                fs::write("/var/pod/volume/hidden", "", 0o600).await.unwrap();
+                fs::simulate_mount(Shown::Path("/var/data".into()), "/var/pod/volume").await.unwrap();
+                assert_eq!(fs::read("/var/pod/volume/f", 9).await.unwrap(), b"1");
+                assert_eq!(
+                    kind(fs::simulate_mount(Shown::Empty { mode: 0o750, gid: 7 }, "/var/data/f").await),
+                    Some(ErrorKind::NotADirectory)
+                );
+                let busy = Some(ErrorKind::ResourceBusy);
+                assert_eq!(kind(fs::remove_dir_all("/var/pod").await), busy);
+                assert_eq!(kind(fs::remove_dir_all("/var/pod/volume").await), busy);
+                assert_eq!(kind(fs::rename("/var/pod/volume", "/var/x").await), busy);
+                // The mount keeps its directory when the source is removed.
+                fs::remove_dir_all("/var/data").await.unwrap();
+                fs::write("/var/pod/volume/late", "", 0o600).await.unwrap();
+                fs::simulate_unmount("/var/pod/volume").await.unwrap();
+                assert_eq!(kind(fs::simulate_unmount("/var/pod/volume").await), Some(ErrorKind::InvalidInput));
+                assert_eq!(super::names(fs::read_dir("/var/pod/volume").await.unwrap()), "hidden File; ");
+                fs::simulate_mount(Shown::Empty { mode: 0o750, gid: 7 }, "/var/pod/volume").await.unwrap();
+                fs::write("/var/pod/volume/in memory", "123", 0o600).await.unwrap();
+            };
+            scene.on(scene.a, mounts).await;
+            scene.sleep(s(30)).await;
+            scene.world.power_off(scene.a);
+            scene.world.power_on(scene.a);
+            let removed = async {
+                fs::remove_dir_all("/var/pod").await.unwrap();
+                let space = fs::space("/").await.unwrap();
+                space.bytes.total - space.bytes.free
+            };
+            scene.on(scene.a, removed).await
+        });
+        assert_eq!(seen.unwrap(), 0);
+    }
+
+    #[test]
+    fn simulator_b_has_the_same_files_and_sockets() {
+        let backend = simulator::Backend::Turmoil;
+        let seen = with_two(Config { backend, ..config() }, |scene| async move {
+            scene.sleep(ms(2)).await;
+            let all = async {
+                fs::create_dir("/var/x", 0o700).await.unwrap();
+                let answers = script("/var/x".to_owned()).await;
+                let listener = UnixListener::bind(SOCKET).await.unwrap();
+                let mut client = UnixStream::connect(SOCKET).await.unwrap();
+                client.write_all(b"!").await.unwrap();
+                (answers, listener.accept().await.unwrap().read_u8().await.unwrap())
+            };
+            scene.on(scene.a, all).await
+        });
+        let (answers, byte) = seen.unwrap();
+        assert!(answers == ANSWERS && byte == b'!', "{answers}");
+    }
+
+    const SOCKET: &str = "/run/agent.sock";
+
+    #[test]
+    fn unix_sockets_carry_bytes_both_ways_within_their_host_alone() {
+        let seen = with_two(config(), |scene| async move {
+            let listener = scene.on(scene.a, UnixListener::bind(SOCKET)).await.unwrap();
+            let mode = scene.on(scene.a, fs::metadata(SOCKET)).await.unwrap().mode;
+            let elsewhere = kind(scene.on(scene.b, UnixStream::connect(SOCKET)).await);
+            let echo = scene.world.spawn_on(scene.a, "echo", async move {
+                let (mut read, mut write) = listener.accept().await.unwrap().into_split();
+                tokio::io::copy(&mut read, &mut write).await.unwrap()
+            });
+            let answer = scene.on(scene.a, async {
+                let (mut read, mut write) = UnixStream::connect(SOCKET).await.unwrap().into_split();
+                // More than the buffers of both directions hold, so that writing has to wait for reading.
+                let sent = rt::task::spawn("send", async move { write.write_all(&vec![7; 1_000_000]).await.unwrap() });
+                let mut bytes = Vec::new();
+                read.read_to_end(&mut bytes).await.unwrap();
+                sent.await.unwrap();
+                bytes == vec![7; 1_000_000]
+            });
+            (mode, elsewhere, answer.await, echo.await)
+        });
+        assert_eq!(seen.unwrap(), (0o600, Some(ErrorKind::NotFound), true, Ok(1_000_000)));
+    }
+
+    #[test]
+    fn the_socket_of_a_killed_process_refuses_until_it_is_replaced() {
+        let seen = with_two(config(), |scene| async move {
+            let missing = kind(scene.on(scene.a, UnixStream::connect(SOCKET)).await);
+            let _serving = scene.world.spawn_on(scene.a, "serve", async {
+                let listener = UnixListener::bind(SOCKET).await.unwrap();
+                std::future::pending::<()>().await;
+                drop(listener);
+            });
+            scene.sleep(ms(1)).await;
+            let twice = kind(scene.on(scene.a, UnixListener::bind(SOCKET)).await);
+            scene.on(scene.a, UnixStream::connect(SOCKET)).await.unwrap();
+            scene.world.restart(scene.a);
+            let killed = kind(scene.on(scene.a, UnixStream::connect(SOCKET)).await);
+            let listener = scene.on(scene.a, UnixListener::bind(SOCKET)).await.unwrap();
+            scene.on(scene.a, UnixStream::connect(SOCKET)).await.unwrap();
+            drop(listener);
+            (missing, twice, killed, kind(scene.on(scene.a, UnixStream::connect(SOCKET)).await))
+        });
+        let refused = Some(ErrorKind::ConnectionRefused);
+        assert_eq!(seen.unwrap(), (Some(ErrorKind::NotFound), Some(ErrorKind::AddrInUse), refused, refused));
+    }
+}

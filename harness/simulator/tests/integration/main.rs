@@ -1,0 +1,11 @@
+//! The simulators, tested through `rt` as product code uses them.
+#![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
+
+mod clocks;
+mod common;
+mod determinism;
+mod disk;
+mod files;
+mod network;
+mod processes;
+mod turmoil;
