@@ -45,7 +45,7 @@ pub struct State(BTreeMap<String, Vec<Value>>);
 
 impl State {
     /// Builds the state from objects, each with its kind.
-    pub fn of(objects: impl IntoIterator<Item = (&'static str, Value)>) -> Self {
+    pub fn of<'a>(objects: impl IntoIterator<Item = (&'a str, Value)>) -> Self {
         let objects: Vec<(&str, Value)> = objects.into_iter().collect();
         let by_uid: BTreeMap<&str, &Value> =
             objects.iter().filter_map(|(_, object)| Some((object["metadata"]["uid"].as_str()?, object))).collect();

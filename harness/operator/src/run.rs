@@ -4,7 +4,7 @@ use crate::Subject;
 use crate::compare::State;
 use crate::gate::{Gate, Passed};
 use crate::strikes::{Aims, Strike};
-use crate::users::Step;
+use crate::users::{Step, kinds_with};
 use crate::wire;
 use api::resource::Kinds;
 use seaworthy::{ControlConfig, Server, ServerConfig};
@@ -140,11 +140,23 @@ async fn use_it(gate: Gate, steps: Arc<[Step]>, serves: Arc<Notify>, found: Arc<
     }
     let last = steps.last().map_or(Duration::ZERO, |step| step.at);
     rt::time::sleep_until(begun + last + STRUCK + SETTLING).await;
+    *rt::lock(&found) = final_state().await;
+}
+
+/// Reads the objects of all namespaced kinds and all custom kinds.
+async fn final_state() -> State {
+    let kinds = kinds_with(list("/apis/apiextensions.k8s.io/v1/customresourcedefinitions").await);
     let mut objects = Vec::new();
-    for resource in Kinds::built_in().stored().filter(|resource| resource.namespaced) {
-        let (_, mut list) = wire::ask("GET", &resource.path("", ""), "application/json", None).await;
-        let items = list["items"].as_array_mut().map(std::mem::take).unwrap_or_default();
-        objects.extend(items.into_iter().map(|item| (&*resource.kind, item)));
+    for resource in kinds.stored() {
+        if resource.namespaced || Kinds::built_in().find(&resource.group, &resource.kind).is_none() {
+            let items = list(&resource.path("", "")).await;
+            objects.extend(items.into_iter().map(|item| (&*resource.kind, item)));
+        }
     }
-    *rt::lock(&found) = State::of(objects);
+    State::of(objects)
+}
+
+async fn list(path: &str) -> Vec<serde_json::Value> {
+    let (_, mut list) = wire::ask("GET", path, "application/json", None).await;
+    list["items"].as_array_mut().map(std::mem::take).unwrap_or_default()
 }

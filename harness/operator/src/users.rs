@@ -1,9 +1,11 @@
 //! The users' script in YAML, and its execution.
 
 use crate::wire;
-use api::resource;
+use api::definition::CustomResourceDefinition;
+use api::resource::Kinds;
 use serde::Deserialize;
-use serde_json::Value;
+use serde_json::{Value, json};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Size limit of a script.
@@ -42,9 +44,10 @@ pub fn parse(text: &str) -> Result<Vec<Step>, String> {
     }
     let written: Vec<Value> =
         serde_json::from_value(value).map_err(|_| "the script must be a list of steps".to_owned())?;
+    let kinds = kinds_of(&written);
     let mut steps = Vec::new();
     for (number, value) in (1..).zip(written) {
-        steps.push(step(value).map_err(|why| format!("step {number}: {why}"))?);
+        steps.push(step(value, &kinds).map_err(|why| format!("step {number}: {why}"))?);
     }
     if steps.is_empty() {
         return Err("the script has no steps".to_owned());
@@ -53,7 +56,25 @@ pub fn parse(text: &str) -> Result<Vec<Step>, String> {
     Ok(steps)
 }
 
-fn step(value: Value) -> Result<Step, String> {
+/// Returns the built-in kinds and those of the CustomResourceDefinitions that the script creates.
+fn kinds_of(script: &[Value]) -> Kinds {
+    let created = script.iter().map(|step| &step["create"]).filter(|it| it["kind"] == "CustomResourceDefinition");
+    let established = created.map(|definition| {
+        let mut definition = definition.clone();
+        let conditions = json!([{"type": "Established", "status": "True"}]);
+        definition["status"] = json!({"acceptedNames": definition["spec"]["names"], "conditions": conditions});
+        definition
+    });
+    kinds_with(established)
+}
+
+/// Returns the built-in kinds and those of the established definitions.
+pub fn kinds_with(definitions: impl IntoIterator<Item = Value>) -> Kinds {
+    let definitions = definitions.into_iter().filter_map(|it| CustomResourceDefinition::deserialize(it).ok());
+    Kinds::with_custom(definitions.map(|definition| definition.resources().into_iter().map(Arc::new)))
+}
+
+fn step(value: Value, kinds: &Kinds) -> Result<Step, String> {
     let Written { at, create, patch, delete } = serde_json::from_value(value).map_err(|error| error.to_string())?;
     let seconds = at.strip_suffix('s').and_then(|digits| digits.parse::<u64>().ok());
     let at = Duration::from_secs(
@@ -68,9 +89,8 @@ fn step(value: Value) -> Result<Step, String> {
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let (version, kind) = (text(&object["apiVersion"]), text(&object["kind"]));
     let (name, namespace) = (text(&object["metadata"]["name"]), text(&object["metadata"]["namespace"]));
-    let group = version.rsplit_once('/').map_or("", |(group, _)| group);
-    let found = resource::find(group, &kind).filter(|found| found.api_version() == version);
-    let found = found.ok_or_else(|| format!("this API server does not serve {version} {kind}"))?;
+    let found = kinds.served().find(|found| found.kind == kind && found.api_version() == version);
+    let found = found.ok_or_else(|| format!("{version} {kind} is not built in, and no step creates its definition"))?;
     if name.is_empty() {
         return Err("metadata.name is missing".to_owned());
     }
@@ -116,6 +136,31 @@ mod tests {
     }
 
     #[test]
+    fn custom_objects_have_the_plural_and_scope_of_their_definition() {
+        for (scope, path) in [
+            ("Namespaced", "/apis/sea.example/v2/namespaces/default/dinghies/a"),
+            ("Cluster", "/apis/sea.example/v2/dinghies/a"),
+        ] {
+            let definition = json!({
+                "apiVersion": "apiextensions.k8s.io/v1",
+                "kind": "CustomResourceDefinition",
+                "metadata": {"name": "dinghies.sea.example"},
+                "spec": {
+                    "group": "sea.example",
+                    "scope": scope,
+                    "names": {"plural": "dinghies", "kind": "Dinghy"},
+                    "versions": [{"name": "v1", "served": true, "storage": true}, {"name": "v2", "served": true}],
+                },
+            });
+            let dinghy = json!({"apiVersion": "sea.example/v2", "kind": "Dinghy", "metadata": {"name": "a"}});
+            let script = json!([{"at": "2s", "delete": dinghy}, {"at": "0s", "create": definition}]);
+            let steps = parse(&script.to_string()).expect("a script");
+            assert_eq!(steps[0].path, "/apis/apiextensions.k8s.io/v1/customresourcedefinitions");
+            assert_eq!(steps[1].path, path);
+        }
+    }
+
+    #[test]
     fn a_mistake_is_told_with_its_step() {
         let wrong = |text: &str| parse(text).expect_err("it is wrong");
         assert_eq!(wrong("[]"), "the script has no steps");
@@ -124,7 +169,7 @@ mod tests {
         assert_eq!(wrong("- at: 2s\n"), "step 1: must have exactly one of create, patch and delete");
         assert_eq!(
             wrong("- at: 2s\n  create: {apiVersion: v1, kind: Gadget, metadata: {name: a}}"),
-            "step 1: this API server does not serve v1 Gadget"
+            "step 1: v1 Gadget is not built in, and no step creates its definition"
         );
         assert_eq!(wrong("- at: 2s\n  delete: {apiVersion: v1, kind: Pod}"), "step 1: metadata.name is missing");
         assert!(wrong("- at: 2s\n  remove: {}").starts_with("step 1: unknown field `remove`"));
