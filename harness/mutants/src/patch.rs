@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! Guarantee: C1, C2          guarantees of which any may find it; `none` for a change that must not be found
-//! Number: 5                  number of the bug in the design's catalogue, if it has one
+//! Number: 5                  optional; shown in listings
 //! Source: etcd#7331          a real bug of this kind
 //! Scenario: squall           the scenario that has to find it; `store` by default
 //! Mechanism: a sentence about what the change does
@@ -30,7 +30,7 @@ pub struct Patch {
     pub name: String,
     /// Guarantees of which any may find it. Empty for a control, a harmless change that nothing may flag.
     pub guarantees: Vec<String>,
-    /// Number in the design's catalogue of bugs, if it has one.
+    /// An optional number that listings show.
     pub number: Option<u32>,
     /// A real bug of this kind.
     pub source: String,
