@@ -12,7 +12,7 @@
 
 mod common;
 
-use common::{Lan, ask, deadline, isolated, sh, tables_of, until};
+use common::{Lan, ask, isolated, sh, tables_of, until};
 use linux::Linux;
 use proxy::{Changed, HostNetwork, Nftables};
 use rt::task::block_on;
@@ -121,11 +121,12 @@ fn a_client_with_affinity_stays_with_its_endpoint() {
         node.serve(&[&format!("{service} to={}", others.join(","))]).await;
         let second = ask("client", "tcp 10.96.0.1:80", 30);
         assert!(!second.contains(',') && second != first, "{second}");
-        // After four seconds without connections it may get any.
-        deadline("the client to be forgotten", || {
+        // After four seconds without connections it may get any. Each time, the kernel picks one of two at random.
+        let has_moved = (0..25).any(|_| {
             sleep(Duration::from_millis(4100));
             ask("client", "tcp 10.96.0.1:80", 1) != second
         });
+        assert!(has_moved, "the client's affinity never expires");
     });
 }
 

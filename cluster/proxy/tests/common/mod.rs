@@ -166,7 +166,7 @@ pub fn until(answer: &str, mut ask: impl FnMut() -> String) {
 }
 
 /// Waits until something is so.
-pub fn deadline(what: &str, mut is_so: impl FnMut() -> bool) {
+fn deadline(what: &str, mut is_so: impl FnMut() -> bool) {
     let started = Instant::now();
     while !is_so() {
         assert!(started.elapsed() < REPAIR, "waited too long for {what}");
