@@ -6,11 +6,8 @@
 //! ```
 #![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
 
-#[path = "../../client/tests/common/mod.rs"]
-mod common;
-
-use common::Api;
 use linux::Linux;
+use mockapi::Api;
 use podnet::check::{CheckConfig, Port, Trial, check};
 use podnet::{PodNetwork, PodNetworkConfig, pod_mtu};
 use serde_json::json;

@@ -2,10 +2,8 @@
 //! outcome.
 
 // The same small API server as in the client's own tests.
-#[path = "../../client/tests/common/mod.rs"]
-mod common;
 
-use common::{Api, Fault, until};
+use mockapi::{Api, Fault, until};
 use rt::task::{AbortOnDrop, block_on};
 use scheduler::{SchedulerConfig, SchedulerHandle};
 use serde_json::{Value, json};

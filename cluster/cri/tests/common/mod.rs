@@ -1,6 +1,4 @@
 //! A containerd for tests, and images for it that need no network.
-//!
-//! Tests of other crates include it with `#[path = "../../cri/tests/common/mod.rs"]`.
 
 use cri::Cri;
 use cri::archive::{Content, ImageArchive, ImageFile};

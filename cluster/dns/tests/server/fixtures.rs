@@ -1,10 +1,10 @@
 //! A name server under test, another one that it forwards to, and a client of both. All are on loopback addresses.
 #![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
 
-use crate::common::Api;
 use client::{Client, ClientConfig};
 use dns::message::{Code, Kind, Message, Question, Record, Response, TCP_BYTES, UDP_BYTES};
 use dns::{DnsConfig, DnsStatus, DnsView, Name, Upstream};
+use mockapi::Api;
 use rt::net::{TcpListener, TcpStream, UdpSocket};
 use rt::task::{AbortOnDrop, spawn};
 use rt::time::{sleep, timeout};

@@ -1,14 +1,12 @@
 //! Tests of the name server over real sockets, and in the simulator of what takes long.
 
 // The same small API server as in the client's own tests.
-#[path = "../../../client/tests/common/mod.rs"]
-mod common;
 mod fixtures;
 
-use common::Api;
 use dns::{DnsConfig, DnsError};
 use fixtures::{Manner, Other, Server, config, silent_api};
 use futures::future::join_all;
+use mockapi::Api;
 use rt::task::block_on;
 use serde_json::{Value, json};
 use std::time::Duration;

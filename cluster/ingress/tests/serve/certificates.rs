@@ -1,8 +1,8 @@
 //! HTTPS: certificates that are chosen by name and change, redirects and HTTP/2.
 
-use crate::mock::Api;
 use crate::world::{LOOPBACK, PATIENCE, Pod, Wire, World, create_ingress, create_service, put_secret};
 use ingress::IngressConfig;
+use mockapi::Api;
 use rt::net::TcpStream;
 use rt::task::block_on;
 use rt::time::{Instant, Timestamp, sleep};

@@ -1,7 +1,7 @@
 //! Endpoints that come, go and fail while clients ask.
 
-use crate::mock::until;
 use crate::world::{Pod, Wire, World, add_pod, remove_pod};
+use mockapi::until;
 use rt::task::{JoinHandle, block_on, spawn};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};

@@ -3,8 +3,6 @@
 
 mod certificates;
 mod changes;
-#[path = "../../../client/tests/common/mod.rs"]
-mod mock;
 mod process;
 mod streams;
 mod world;

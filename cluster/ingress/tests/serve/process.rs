@@ -1,8 +1,8 @@
 //! The controller as a process: how it begins, goes on without the API server, and ends.
 
-use crate::mock::{Api, until};
 use crate::world::{LOOPBACK, PATIENCE, Pod, Wire, World, create_ingress, create_service};
 use ingress::{IngressConfig, run};
+use mockapi::{Api, until};
 use rt::net::TcpListener;
 use rt::task::{block_on, spawn};
 use rt::time::timeout;

@@ -1,8 +1,8 @@
 //! Bodies that are streamed, connections that are upgraded, and responses that break off.
 
-use crate::mock::Api;
 use crate::world::{LOOPBACK, Pod, Wire, World, create_ingress, create_service};
 use ingress::IngressConfig;
+use mockapi::Api;
 use rt::task::block_on;
 use serde_json::json;
 

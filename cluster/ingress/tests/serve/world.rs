@@ -1,9 +1,9 @@
 //! A cluster of an API server for tests, pods on loopback addresses, and the Ingress controller.
 
-use crate::mock::Api;
 use api::ByteString;
 use client::Client;
 use ingress::{IngressConfig, run};
+use mockapi::Api;
 use rt::net::{TcpListener, TcpStream};
 use rt::task::{AbortOnDrop, spawn};
 use rt::time::timeout;

@@ -12,6 +12,9 @@
 //! Needs root and Debian's packages containerd, runc, containernetworking-plugins, iproute2, nftables, busybox-static,
 //! curl, openssl, python3 and python3-grpcio. If one is missing, the tests are skipped; with the environment variable `CI` set, they fail.
 //! With `--nocapture`, they print how long each step takes.
+//!
+//! This is a separate program because its hosts run until the process ends, and because it takes minutes: plain
+//! `cargo test` leaves it out.
 #![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
 
 mod cluster;

@@ -103,6 +103,7 @@ pub const LAYERS: &[Layer] = &[
         may_use: &["rt", "api", "client", "faults", "mutants", "record", "workloads", "conformance"],
     },
     Layer { folder: "reports", may_use: &["faults", "record"] },
+    Layer { folder: "harness/mockapi", may_use: &["rt", "client"] },
     Layer { folder: "harness/mutants", may_use: &["record"] },
     Layer {
         folder: "harness/seatrial",
@@ -128,7 +129,7 @@ pub const LAYERS: &[Layer] = &[
 ];
 
 /// Crates outside cluster/ that the tests of the product may use.
-const TEST_SUPPORT: &[&str] = &["simulator"];
+const TEST_SUPPORT: &[&str] = &["mockapi", "simulator"];
 
 /// External crates that only `rt` may depend on. They bring their own sockets, clocks, threads or randomness, or an
 /// order that differs between runs.

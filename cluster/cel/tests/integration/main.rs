@@ -1,0 +1,5 @@
+//! Tests of CEL through its public interface.
+
+mod bindings;
+mod hostile;
+mod upstream;

@@ -1,0 +1,4 @@
+//! Tests of controllers through their public interface.
+
+mod kinds;
+mod worked_example;

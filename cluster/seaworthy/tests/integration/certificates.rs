@@ -1,0 +1,120 @@
+//! Tests the certificates of processes that run for longer than those are valid: the clocks of real processes are
+//! moved.
+
+use std::fs::{self, File};
+use std::net::TcpListener;
+use std::path::PathBuf;
+use std::process::{Child, Command, Stdio};
+use std::thread;
+use std::time::{Duration, Instant};
+
+/// Processes check their clocks every ten seconds, and compilers may be running on the same machine.
+const LIMIT: Duration = Duration::from_secs(60);
+
+/// A folder, and processes in it that have one clock.
+struct Place {
+    dir: PathBuf,
+    library: PathBuf,
+    processes: Vec<Child>,
+}
+
+impl Place {
+    /// Returns `None` where clocks cannot be moved; panics in CI, where they have to be.
+    fn new() -> Option<Self> {
+        let folders = fs::read_dir("/usr/lib").into_iter().flatten().flatten();
+        let mut libraries = folders.map(|folder| folder.path().join("faketime/libfaketimeMT.so.1"));
+        let Some(library) = libraries.find(|library| library.exists()) else {
+            assert!(std::env::var_os("CI").is_none(), "clocks are moved by libfaketime: apt-get install faketime");
+            eprintln!("skipped: there is no libfaketime");
+            return None;
+        };
+        let dir = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("certificates-{}", std::process::id()));
+        fs::create_dir_all(&dir).unwrap();
+        let place = Self { dir, library, processes: Vec::new() };
+        place.move_clocks("+0");
+        Some(place)
+    }
+
+    /// Moves the clocks of all processes away from that of the machine.
+    fn move_clocks(&self, by: &str) {
+        fs::write(self.dir.join("new"), by).unwrap();
+        fs::rename(self.dir.join("new"), self.dir.join("clock")).unwrap();
+    }
+
+    /// Returns a command that runs in the folder and with its clock.
+    fn program(&self, program: &str, arguments: &str) -> Command {
+        let mut command = Command::new(program);
+        command.args(arguments.split_whitespace()).current_dir(&self.dir).stdin(Stdio::null());
+        command.env("LD_PRELOAD", &self.library).env("FAKETIME_TIMESTAMP_FILE", self.dir.join("clock"));
+        for setting in ["FAKETIME_NO_CACHE", "FAKETIME_DONT_FAKE_MONOTONIC", "FAKETIME_DISABLE_SHM", "NO_FAKE_STAT"] {
+            command.env(setting, "1");
+        }
+        command
+    }
+
+    fn start(&mut self, log: &str, arguments: &str) {
+        let log = File::create(self.dir.join(log)).unwrap();
+        let mut command = self.program(env!("CARGO_BIN_EXE_seaworthy"), arguments);
+        self.processes.push(command.stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap());
+    }
+
+    fn read(&self, file: &str) -> String {
+        fs::read_to_string(self.dir.join(file)).unwrap_or_default()
+    }
+
+    /// Waits until the output of a program or the text of a file contains `what`.
+    fn until(&self, what: &str, says: impl Fn() -> String) {
+        let began = Instant::now();
+        while !says().contains(what) {
+            assert!(began.elapsed() < LIMIT, "nobody says {what:?}, but {}; see {}", says(), self.dir.display());
+            thread::sleep(Duration::from_millis(100));
+        }
+    }
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        for process in &mut self.processes {
+            let _ = process.kill();
+            let _ = process.wait();
+        }
+        if !thread::panicking() {
+            let _ = fs::remove_dir_all(&self.dir);
+        }
+    }
+}
+
+#[test]
+fn certificates_are_renewed_while_their_processes_run() {
+    let Some(mut place) = Place::new() else { return };
+    let ports = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
+    let [api, peer] = ports.map(|port| port.local_addr().unwrap());
+    let pods = crate::pod_range();
+    place.start("server.log", &format!("server --name s1 --data-dir s1 --server s1={peer},{api} --pod-cidr {pods}"));
+    place.until("sw1.", || place.read("s1/agent-token"));
+    place.start("agent.log", &format!("agent --node n1 --data-dir n1 --server {api} --token-file s1/agent-token"));
+    fs::write(place.dir.join("authority"), place.read("s1/authority.pem")).unwrap();
+    let header = format!("Authorization: Bearer {}", place.read("s1/token").trim());
+    // Uses a new connection, and the clock of the other processes.
+    let ask = |path: &str| {
+        let mut curl = place.program("curl", "--silent --show-error --max-time 5 --cacert authority");
+        let output = curl.args(["--header", &header, &format!("https://{api}{path}")]).output().unwrap();
+        String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
+    };
+    let agent = || ask("/api/v1/nodes/n1/proxy/healthz");
+    place.until("ok", agent);
+    let joined = place.read("n1/agent.json");
+
+    // Certificates are valid for a year, and renewed when a third of it is left.
+    place.move_clocks("+300d");
+    place.until("renewed this server's certificates", || place.read("server.log"));
+    place.until("renewed this agent's certificates", || place.read("agent.log"));
+    assert_ne!(place.read("n1/agent.json"), joined);
+    place.move_clocks("+400d");
+    place.until("ok", agent);
+    assert_eq!(ask("/livez"), "ok");
+
+    // After a sleep that no certificate outlives, the agent needs its token again.
+    place.move_clocks("+900d");
+    place.until("ok", agent);
+}

@@ -1,0 +1,146 @@
+//! Tests that this program opens data directories of earlier releases without losing anything.
+//! `tests/kept/make.sh` makes them.
+
+use api::ObjectExt;
+use api::apps::v1::Deployment;
+use api::core::v1::{ConfigMap, Pod, Secret};
+use client::{Client, ClientConfig, JSON, ListOptions, Method};
+use rt::time::{Timestamp, sleep, timeout};
+use seaworthy::{
+    AdmissionPlugins, AgentProcess, AgentProcessConfig, Authority, Build, Named, RuntimeConfig, ServerProcess,
+    ServerProcessConfig, Up, UpConfig,
+};
+use std::collections::BTreeMap;
+use std::fs;
+use std::net::TcpListener;
+use std::path::PathBuf;
+use std::process::Command;
+use std::time::Duration;
+
+/// The directories of one release, removed at the end.
+struct Kept(PathBuf);
+
+impl Kept {
+    fn unpack(release: &str, test: &str) -> Self {
+        let dir = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("kept-{test}-{}", std::process::id()));
+        fs::create_dir_all(&dir).unwrap();
+        let archive = format!("{}/tests/kept/{release}.tar.gz", env!("CARGO_MANIFEST_DIR"));
+        let unpacked = Command::new("tar").args(["-xzf", &archive, "-C"]).arg(&dir).status().unwrap();
+        assert!(unpacked.success());
+        Self(dir)
+    }
+
+    fn path(&self, name: &str) -> String {
+        self.0.join(name).to_str().unwrap().to_owned()
+    }
+}
+
+impl Drop for Kept {
+    fn drop(&mut self) {
+        let _ = fs::remove_dir_all(&self.0);
+    }
+}
+
+/// Checks everything that `make.sh` left, and waits until the same pods are ready.
+async fn check(client: &Client) {
+    let map: ConfigMap = client.get("default", "kept").await.unwrap();
+    let data = map.data.unwrap();
+    assert_eq!(data["text"], "é — 1");
+    let secret: Secret = client.get("default", "kept").await.unwrap();
+    assert_eq!(secret.data.unwrap()["word"].0, b"s3cret");
+    let expected: Vec<String> = data["pods"].lines().map(str::to_owned).collect();
+    assert_eq!(expected.len(), 2);
+    let ready = async {
+        while client.get::<Deployment>("default", "web").await.unwrap().status.unwrap().ready_replicas != Some(2) {
+            sleep(Duration::from_millis(50)).await;
+        }
+    };
+    timeout(Duration::from_secs(60), ready).await.unwrap();
+    let pods = client.list::<Pod>("default", &ListOptions::default()).await.unwrap();
+    let mut uids: Vec<String> = pods.items.iter().map(|pod| pod.uid().to_owned()).collect();
+    uids.sort();
+    assert_eq!(uids, expected);
+}
+
+/// Starts the whole cluster that was kept, and checks it.
+async fn start_up(kept: &Kept, pods: &str) -> Up {
+    let pods = pods.parse().unwrap();
+    let up = Up::start(UpConfig { listen: "127.0.0.1:0".to_owned(), pods, ..UpConfig::new(&kept.path("up")) });
+    let up = up.await.unwrap();
+    timeout(Duration::from_secs(60), up.ready()).await.unwrap();
+    check(up.admin()).await;
+    up
+}
+
+#[test]
+fn a_whole_cluster_of_12580ff_goes_on() {
+    let kept = Kept::unpack("12580ff", "up");
+    rt::task::block_on(async {
+        let up = start_up(&kept, "127.211.0.0/16").await;
+        // It is from before roles, so that its users keep their rights until somebody takes them away.
+        let binding = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings/seaworthy:before-roles";
+        let answer = up.admin().request(Method::GET, binding, JSON, Vec::new().into()).await.unwrap();
+        assert_eq!(answer.code, 200);
+        up.shutdown().await;
+    });
+}
+
+#[test]
+fn a_whole_cluster_of_store_format_3_goes_on_with_its_managed_fields() {
+    let kept = Kept::unpack("format-3", "managed");
+    rt::task::block_on(async {
+        let up = start_up(&kept, "127.213.0.0/16").await;
+        let map: ConfigMap = up.admin().with_managed_fields().get("default", "kept").await.unwrap();
+        let [entry] = &map.metadata.managed_fields.unwrap()[..] else { panic!("it has one manager") };
+        let fields = entry.fields_v1.as_ref().unwrap().0.to_string();
+        assert_eq!(
+            (entry.manager.as_deref(), &*fields),
+            (Some("kubectl-create"), r#"{"f:data":{".":{},"f:pods":{},"f:text":{}}}"#)
+        );
+        up.shutdown().await;
+    });
+}
+
+#[test]
+fn a_server_and_an_agent_of_12580ff_go_on() {
+    let kept = Kept::unpack("12580ff", "apart");
+    rt::task::block_on(async {
+        let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+        let api = format!("127.0.0.1:{port}");
+        let own = Named { name: "s1".to_owned(), peer: "127.0.0.1:17380".to_owned(), api: api.clone() };
+        let server = ServerProcess::start(ServerProcessConfig {
+            name: "s1".to_owned(),
+            data_dir: kept.path("s1"),
+            servers: vec![own],
+            listen_peer: None,
+            listen: None,
+            names: Vec::new(),
+            pods: "127.212.0.0/16".parse().unwrap(),
+            services: seaworthy::ServiceCidr::default(),
+            token: None,
+            store_format: store::Format::LATEST,
+            quota_bytes: None,
+            max_requests_in_flight: None,
+            admission_plugins: AdmissionPlugins::default(),
+            scheduler: scheduler::Profiles::default(),
+            oidc: None,
+            build: Build::default(),
+        });
+        let server = server.await.unwrap();
+        let agent = AgentProcess::start(AgentProcessConfig {
+            node: "n1".to_owned(),
+            ip: None,
+            runtime: RuntimeConfig::default(),
+            data_dir: kept.path("n1"),
+            servers: vec![api.clone()],
+            token: None,
+            labels: BTreeMap::new(),
+        });
+        let agent = agent.await.unwrap();
+        let authority = Authority::existing(&kept.path("s1")).await.unwrap();
+        let tls = authority.client("ann", Some("system:masters"), Timestamp::now()).unwrap();
+        check(&Client::new(ClientConfig { tls, ..ClientConfig::new(vec![api], "ann") })).await;
+        agent.shutdown().await;
+        server.shutdown().await;
+    });
+}

@@ -1,0 +1,23 @@
+//! Tests of the program and its roles on a real machine, with hollow nodes.
+#![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
+
+mod access;
+mod certificates;
+mod docs;
+mod kept;
+mod oidc;
+mod packaging;
+mod processes;
+mod store;
+mod up;
+
+use seaworthy::PodRange;
+use std::sync::atomic::{AtomicU32, Ordering};
+
+/// Returns loopback addresses for pods that no other test of this process uses. Those of [`kept`] are above 127.200/16.
+fn pod_range() -> PodRange {
+    static COUNT: AtomicU32 = AtomicU32::new(0);
+    // Another process that runs these tests at the same time starts elsewhere.
+    let index = std::process::id().wrapping_mul(101).wrapping_add(COUNT.fetch_add(1, Ordering::Relaxed));
+    format!("127.{}.0.0/16", index % 200 + 1).parse().expect("it is a CIDR")
+}

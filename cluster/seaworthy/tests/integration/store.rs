@@ -1,0 +1,91 @@
+//! Tests `seaworthy store` and `seaworthy kv` as users type them.
+
+use std::net::{TcpListener, TcpStream};
+use std::path::PathBuf;
+use std::process::{Child, Command, Stdio};
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+use store::{Client, ClientConfig, PutRequest};
+
+const SEAWORTHY: &str = env!("CARGO_BIN_EXE_seaworthy");
+/// Time limit. Compilers may be running on the same machine.
+const WITHIN: Duration = Duration::from_secs(60);
+
+/// A single member. Dropping it kills it and removes its directory.
+struct Store {
+    dir: PathBuf,
+    endpoint: String,
+    process: Child,
+}
+
+impl Store {
+    fn start(more: &[&str]) -> Self {
+        static COUNT: AtomicU32 = AtomicU32::new(0);
+        let name = format!("store-{}-{}", std::process::id(), COUNT.fetch_add(1, Ordering::Relaxed));
+        let dir = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(name);
+        let free = || TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+        let (peer, endpoint) = (free(), free());
+        // Limits the number of open files as a small machine does for a service.
+        let mut command = Command::new("sh");
+        command.args(["-c", "ulimit -n 64 && exec \"$0\" \"$@\"", SEAWORTHY, "store"]);
+        command.args(["--name", "s1", "--member", &format!("s1={peer},{endpoint}"), "--data-dir"]).arg(&dir);
+        let process = command.args(more).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
+        Self { dir, endpoint, process }
+    }
+
+    /// Returns the output of `seaworthy kv`, or `None` if it fails.
+    fn kv(&self, arguments: &[&str]) -> Option<String> {
+        let output =
+            Command::new(SEAWORTHY).args(["kv", "--endpoints", &self.endpoint]).args(arguments).output().unwrap();
+        output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
+    }
+
+    /// Repeats a command until its output has this text.
+    fn until(&self, arguments: &[&str], text: &str) {
+        let began = Instant::now();
+        while !self.kv(arguments).is_some_and(|said| said.contains(text)) {
+            assert!(began.elapsed() < WITHIN, "{arguments:?} never says {text:?}, but {:?}", self.kv(arguments));
+            sleep(Duration::from_millis(50));
+        }
+    }
+}
+
+impl Drop for Store {
+    fn drop(&mut self) {
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+        let _ = std::fs::remove_dir_all(&self.dir);
+    }
+}
+
+#[test]
+fn history_is_forgotten_when_somebody_asks_and_when_it_is_old() {
+    let store = Store::start(&["--compact-after", "1"]);
+    store.until(&["put", "color", "blue"], "revision 2");
+    store.until(&["put", "color", "red"], "revision 3");
+    assert_eq!(store.kv(&["compact", "3"]).unwrap(), "compacted; the oldest readable revision is 3\n");
+    assert_eq!(store.kv(&["get", "color", "--revision", "2"]), None);
+    store.until(&["put", "color", "green"], "revision 4");
+    store.until(&["status"], "compacted 4");
+    assert!(store.kv(&["get", "color"]).unwrap().contains("green"));
+}
+
+#[test]
+fn a_store_that_may_open_no_more_files_goes_on_and_recovers() {
+    let store = Store::start(&["--snapshot-entries", "1"]);
+    store.until(&["put", "color", "blue"], "revision 2");
+    let endpoint = store.endpoint.clone();
+    rt::task::block_on(async move {
+        let client = Client::new(vec![endpoint.clone()], ClientConfig::default());
+        let put = || client.put(PutRequest { key: "a".into(), value: "b".into(), ..PutRequest::default() });
+        put().await.unwrap();
+        let strangers: Vec<TcpStream> = (0..100).map(|_| TcpStream::connect(&endpoint).unwrap()).collect();
+        // A snapshot is due after each write, but cannot be made.
+        for _ in 0..50 {
+            put().await.unwrap();
+        }
+        drop(strangers);
+    });
+    store.until(&["get", "a"], "b");
+}

@@ -1,0 +1,12 @@
+//! Tests of the store on real and on simulated machines.
+
+mod client;
+mod client_silence;
+mod common;
+mod data_dir;
+mod local;
+mod loopback;
+mod member;
+mod snapshot_file;
+mod wal;
+mod wal_crash;

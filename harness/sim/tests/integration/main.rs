@@ -1,0 +1,5 @@
+//! Tests of whole trials in both simulators.
+
+mod aims;
+mod trial;
+mod turmoil;
