@@ -1,7 +1,7 @@
-//! Turns the records of trials into reports: tables, JSON, JUnit XML, Markdown, an HTML page, and a one-line summary.
+//! Turns the records of trials into reports: a verdict, tables, JSON, JUnit XML, Markdown and an HTML page.
 //!
 //! ```text
-//! worker processes: judged Record -> Summary --merge--> Summary of the run -> table, json, exit_code
+//! worker processes: judged Record -> Summary --merge--> Summary of the run -> verdict, table, json, exit_code
 //!                   a failed Record -> failure_line, Timeline
 //!                   any Record -> situations, to compare policies
 //! Run, Summary, Previous -> Report -> report.json, junit.xml, summary.md;  with Timelines -> index.html
@@ -17,6 +17,7 @@ mod coverage;
 mod escape;
 mod failure;
 mod findings;
+mod healing;
 mod json;
 mod junit;
 mod markdown;
@@ -27,11 +28,13 @@ mod situations;
 mod summary;
 mod table;
 mod timeline;
+mod verdict;
 
 pub use coverage::{Component, Coverage, Phase};
 pub use failure::{Failure, failure_line};
 pub use findings::{Finding, Previous};
-pub use page::{Shrunk, Trial, trial_page};
+pub use healing::Healing;
+pub use page::{Sample, Shrunk, Trial, trial_page};
 pub use run::{Run, Seeds};
 pub use situations::situations;
 pub use summary::{CRASH, Clusters, DIVERGENCE, Operations, Struck, Summary, Tally, VACUOUS_FROM, exit_code};
@@ -48,20 +51,11 @@ pub struct Report<'a> {
 
 impl Report<'_> {
     /// Returns the overall result in one line.
-    fn verdict(&self) -> String {
-        let Summary { trials, held, .. } = *self.summary;
-        let came = match exit_code(self.summary) {
-            0 if trials == 0 => "No trial was run".to_owned(),
-            0 if trials == 1 => "The trial held".to_owned(),
-            0 => format!("All {trials} trials held"),
-            14 => format!("All {trials} trials held, but at least one guarantee was never tested"),
-            _ if held == trials => format!("All {trials} trials held, but two runs of the same seed differed"),
-            _ if trials == 1 => "The trial failed".to_owned(),
-            _ => format!("{} of {trials} trials failed", trials - held),
-        };
+    pub fn headline(&self) -> String {
+        let (result, trials) = (self.summary.headline(), self.summary.trials);
         match self.run.interrupted {
-            true => format!("{came}; interrupted before the other {}", self.run.asked.saturating_sub(trials)),
-            false => came,
+            true => format!("{result}; interrupted before the other {}", self.run.asked.saturating_sub(trials)),
+            false => result,
         }
     }
 

@@ -16,7 +16,7 @@ const MAX_FAILURES: usize = 10;
 impl Report<'_> {
     /// Returns the content of `summary.md`.
     pub fn markdown(&self) -> String {
-        let mut out = format!("## {}\n\n", md(&self.verdict()));
+        let mut out = format!("## {}\n\n", md(&self.headline()));
         self.figures(&mut out);
         self.findings(&mut out);
         self.failures(&mut out);

@@ -5,6 +5,7 @@
 
 use crate::coverage::{self, Coverage};
 use crate::failure::Failure;
+use crate::healing::{self, Healing};
 use faults::{Needs, Simulators};
 use record::{
     Answer, Callee, GUARANTEES, Guarantee, GuaranteeRow, Kind, Ns, Observation, Operation, Outcome, Record, Scope,
@@ -35,6 +36,8 @@ pub struct Summary {
     pub guarantees: BTreeMap<Guarantee, Tally>,
     /// Results by name of the kind of fault. Kinds that never struck are missing.
     pub faults: BTreeMap<String, Struck>,
+    /// Times to heal, by family of faults. Families that never struck are missing.
+    pub healing: BTreeMap<String, Healing>,
     /// Hits by kind of fault, component and phase.
     pub coverage: Coverage,
     /// Number of times that each mark was emitted; 0 for expected marks that never were.
@@ -163,6 +166,7 @@ impl Summary {
         if !record.panics.is_empty() {
             self.failing.entry(CRASH.to_owned()).or_default().insert(record.seed);
         }
+        healing::add(&mut self.healing, record);
         coverage::add(&mut self.coverage, record);
         for strike in &record.strikes {
             let struck = self.faults.entry(strike.kind.name().to_owned()).or_default();
@@ -202,6 +206,9 @@ impl Summary {
             let struck = self.faults.entry(kind.clone()).or_default();
             struck.struck += more.struck;
             struck.busy += more.busy;
+        }
+        for (family, more) in &other.healing {
+            self.healing.entry(family.clone()).or_default().merge(more);
         }
         coverage::merge(&mut self.coverage, &other.coverage);
         for (mark, times) in &other.marks {
@@ -486,6 +493,7 @@ pub(crate) mod tests {
             checkpoints: vec![],
             panics: vec![],
             verdicts: verdicts.collect(),
+            outages: vec![],
         }
     }
 
@@ -568,7 +576,9 @@ pub(crate) mod tests {
 
     #[test]
     fn a_summary_crosses_processes_unchanged() {
-        let mut summary = Summary::of(&record(1), 7);
+        let outage =
+            record::Outage { strike: 0, recovery: record::Recovery::Election, from_ns: 20, until_ns: Some(25) };
+        let mut summary = Summary::of(&Record { outages: vec![outage], ..record(1) }, 7);
         summary.merge(&Summary::crashed(2));
         let json = serde_json::to_string(&summary).unwrap();
         assert_eq!(serde_json::from_str::<Summary>(&json).unwrap(), summary);

@@ -1,4 +1,4 @@
-//! The tables at the end of a run, for a terminal.
+//! The tables that `--verbose` prints at the end of a run.
 
 use crate::summary::{Clusters, Operations, Summary};
 use std::collections::BTreeMap;
@@ -6,9 +6,10 @@ use tabled::builder::Builder;
 use tabled::settings::object::Columns;
 use tabled::settings::{Alignment, Style};
 
-const RED: &str = "\u{1b}[31m";
+pub(crate) const GREEN: &str = "\u{1b}[32m";
+pub(crate) const RED: &str = "\u{1b}[31m";
 const YELLOW: &str = "\u{1b}[33m";
-const PLAIN: &str = "\u{1b}[0m";
+pub(crate) const PLAIN: &str = "\u{1b}[0m";
 
 /// Maximum number of failing seeds in the table. The JSON report has more.
 const MAX_SEEDS: usize = 5;

@@ -33,7 +33,7 @@ impl<'a> Habits<'a> {
         if let Some(named) = &self.config.habits {
             return named.contains(&habit);
         }
-        let (name, permille) = self.odds(habit);
+        let Some((name, permille)) = self.odds(habit) else { return false };
         if let Some(theme) = Theme::of(self.config, self.seed).filter(|_| !habit.is_of_store()) {
             let permille = if theme.often.contains(&habit) { OFTEN_PERMILLE } else { OFF_THEME_PERMILLE };
             return theme.always.contains(&habit) || stream(self.seed, name, 0).chance(permille);
@@ -50,10 +50,10 @@ impl<'a> Habits<'a> {
     }
 
     /// Returns the name of a habit's random stream, and its probability in thousandths. Habits that take room or time from
-    /// others are rarer.
-    fn odds(self, habit: Habit) -> (&'static str, u32) {
+    /// others are rarer. Returns `None` for a habit that only scenarios ask for.
+    fn odds(self, habit: Habit) -> Option<(&'static str, u32)> {
         let extensions = self.config.cluster.as_ref().map_or(0, |cluster| cluster.extensions_permille);
-        match habit {
+        Some(match habit {
             Habit::Maintenance => ("habit maintenance", 800),
             Habit::Patience => ("habit patience", 400),
             Habit::ReservedNode => ("habit reserved node", 120),
@@ -95,7 +95,8 @@ impl<'a> Habits<'a> {
             Habit::MemoryPressure => ("habit memory pressure", 100),
             Habit::Meddling => ("habit meddling", 200),
             Habit::AssortedObjects => ("habit assorted objects", 300),
-        }
+            Habit::SteadyDeployment => return None,
+        })
     }
 
     /// Returns whether users keep changing their Deployments.

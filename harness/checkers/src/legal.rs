@@ -95,6 +95,7 @@ pub fn empty() -> Record {
         checkpoints: vec![],
         panics: vec![],
         verdicts: vec![],
+        outages: vec![],
     }
 }
 

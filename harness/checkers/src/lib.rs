@@ -4,6 +4,7 @@
 //! Record -> History { log: changes of each revision, transactions: origin of each revision,
 //!                     timeline: majorities that were able to work }
 //!        -> c1 .. c12 -> Verdict { times tested, violations, largest time }
+//!        -> elections, cluster::pod_outages -> Outage { cause, start, end }
 //! ```
 //!
 //! Each checker is a pure function of the record, in `O(n log n)`. It trusts only what the harness observed itself,
@@ -14,7 +15,7 @@
 //! flagged by the guarantee that it breaks (`one_wrong_thing_is_flagged`).
 
 use faults::Ns;
-use record::{ClusterEvent, Record, Verdict};
+use record::{ClusterEvent, Outage, Record, Verdict};
 
 mod c10_leases_expire;
 mod c12_preconditions_hold;
@@ -27,6 +28,7 @@ mod c6_majorities_progress;
 mod c7_watches_miss_nothing;
 mod c9_leases_last;
 mod cluster;
+mod elections;
 mod findings;
 #[cfg(test)]
 mod history_builder;
@@ -43,8 +45,17 @@ mod wrong;
 
 pub use cluster::{effective_writes_of, twin_of};
 
+/// Judges a record, and stores its verdicts and outages in it.
+pub fn assess(record: &mut Record) {
+    (record.verdicts, record.outages) = verdicts_and_outages(record);
+}
+
 /// Judges the record by every guarantee, in order of [`record::Guarantee`].
 pub fn judge(record: &Record) -> Vec<Verdict> {
+    verdicts_and_outages(record).0
+}
+
+fn verdicts_and_outages(record: &Record) -> (Vec<Verdict>, Vec<Outage>) {
     let h = History::new(record);
     let checks = [
         c1_strict_serializability::check,
@@ -58,10 +69,11 @@ pub fn judge(record: &Record) -> Vec<Verdict> {
         c10_leases_expire::check,
         c12_preconditions_hold::check,
     ];
-    let mut verdicts: Vec<Verdict> = checks.iter().map(|check| check(&h)).collect();
-    verdicts.extend(cluster::judge(record, &h.log));
+    let (mut verdicts, mut outages) = cluster::judge(record, &h.log);
+    verdicts.extend(checks.iter().map(|check| check(&h)));
     verdicts.sort_by_key(|verdict| verdict.guarantee);
-    verdicts
+    outages.extend(elections::outages(record));
+    (verdicts, outages)
 }
 
 /// Judges the record by C1 only: writes and consistent reads are strictly serializable.

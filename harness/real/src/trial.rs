@@ -317,6 +317,7 @@ fn record(order: &Order, struck: Struck, heard: Observed, seen: Samples, asked: 
         checkpoints: Vec::new(),
         panics: heard.panics,
         verdicts: Vec::new(),
+        outages: Vec::new(),
     }
 }
 

@@ -178,6 +178,7 @@ mod tests {
             log_hash: u64::MAX - 1,
             checkpoints: vec![1, u64::MAX],
             panics: vec![],
+            outages: vec![],
             verdicts: vec![Verdict {
                 guarantee: Guarantee::C1,
                 tested: 1,

@@ -7,11 +7,11 @@ use faults::Ns;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// Defines [`Guarantee`] and [`GUARANTEES`] from rows of id, scope, side with its bound, and promise.
+/// Defines [`Guarantee`] and [`GUARANTEES`] from rows of id, subject, side with its bound, and promise.
 macro_rules! guarantees {
     (@bound) => { None };
     (@bound $bound:ident) => { Some($bound) };
-    ($($id:ident $scope:ident $side:ident $(($bound:ident))? $text:literal;)*) => {
+    ($($id:ident $subject:ident $side:ident $(($bound:ident))? $text:literal;)*) => {
         /// The id of a guarantee in code, records and reports.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
         pub enum Guarantee {
@@ -23,7 +23,8 @@ macro_rules! guarantees {
             id: Guarantee::$id,
             text: $text,
             side: Side::$side,
-            scope: Scope::$scope,
+            subject: Subject::$subject,
+            scope: Subject::$subject.scope(),
             bound_ns: guarantees!(@bound $($bound)?),
         },)*];
     };
@@ -37,79 +38,79 @@ guarantees! {
     C5 Store Safety "A term has at most one leader.";
     C6 Store Liveness(PROGRESS_NS) "While a majority is able and connected, writes commit.";
     C7 Store Safety "A watch brings every change once and in order.";
-    C8 Cluster Liveness(CONVERGE_NS) "Every cache comes to equal the store.";
+    C8 Controllers Liveness(CONVERGE_NS) "Every cache comes to equal the store.";
     C9 Store Safety "A lease outlives each acknowledged keep-alive by its TTL.";
     C10 Store Liveness(PROGRESS_NS) "A lease that nobody keeps alive ends in time.";
-    C11 Cluster Safety "What a deposed leader writes is refused.";
-    C11B Cluster Safety "No two processes believe that they lead at once.";
+    C11 Controllers Safety "What a deposed leader writes is refused.";
+    C11B Controllers Safety "No two processes believe that they lead at once.";
     C12 Store Safety "A transaction whose precondition fails never applies.";
-    C13 Cluster Safety "At most one pod of a StatefulSet's identity runs.";
-    C14 Cluster Safety "A container that is not restarted starts at most once.";
-    C15 Cluster Safety "Succeeded and Failed are final.";
-    C16 Cluster Safety "A pod's node is written once.";
-    C17 Cluster Safety "Bindings never exceed what a node can allocate.";
-    C18 Cluster Liveness(CONVERGE_NS) "A pod that fits a ready node is bound in time.";
-    C19 Cluster Liveness(CONVERGE_NS) "Replicas come to be ready, and are never too many.";
-    C20 Cluster Safety "A rolling update keeps enough pods, and not too many.";
-    C21 Cluster Liveness(CONVERGE_NS) "A rollout completes, or says that it cannot.";
-    C22 Cluster Safety "A Job counts each of its successes once.";
-    C23 Cluster Safety "A tick starts at most one Job, and a finished Job no pod.";
-    C24 Cluster Safety "A node has at most one pod of a DaemonSet, surge aside.";
-    C25 Cluster Safety "Evictions never exceed what their budget allows.";
-    C26 Cluster Safety "A volume has one node, and stays while it is used.";
-    C27 Cluster Safety "A bound claim keeps its volume, and shares it with none.";
-    C28 Cluster Safety "Addresses are unique among the living.";
-    C29 Cluster Safety "What has a living owner is not collected.";
-    C30 Cluster Liveness(CONVERGE_NS) "Dependents of a missing owner go away in time.";
-    C31 Cluster Safety "Finalizers hold, and a namespace that goes is empty.";
-    C32 Cluster Liveness(CONVERGE_NS) "Endpoints and proxies come to equal the ready pods.";
-    C33 Cluster Safety "Nodes are tainted no faster than their zone allows.";
-    C34 Cluster Safety "A taint evicts once it is tolerated no more, not before.";
-    C35 Cluster Safety "A restart of an agent or its runtime changes no container.";
-    C36 Cluster Liveness(CONVERGE_NS) "A deleted pod is gone in time.";
-    C37 Cluster Safety "An ordered StatefulSet waits for its lower ordinals.";
-    C38 Cluster Liveness(FAILOVER_NS) "Pods of a lost node come to run elsewhere.";
-    C39 Cluster Safety "A container is asked to end before it is made to.";
-    C40 Cluster Liveness(CONVERGE_NS) "After the faults requests settle: no retry storm.";
-    C41 Cluster Liveness(QUEUE_NS) "Queues stay short, and no key waits without end.";
-    C42 Cluster Safety "Creations stay within what was asked for and lost.";
-    C43 Cluster Safety "A Service leads only to its present endpoints.";
-    C44 Cluster Safety "No connection comes about that policies forbid.";
-    C45 Cluster Liveness(CONVERGE_NS) "Load balancers come to list exactly the ready nodes.";
-    C46 Cluster Safety "Rights count once given, and soon end once taken.";
-    C47 Cluster Safety "No pod is created beyond a quota.";
-    C48 Cluster Liveness(CONVERGE_NS) "What really runs comes to be what the API says.";
-    C49 Cluster Liveness(CONVERGE_NS) "What is being deleted goes away in time.";
-    C50 Tests Safety "Conformance tests pass, whatever strikes meanwhile.";
-    C51 Cluster Liveness(CONVERGE_NS) "A node comes to be ready if and only if its agent runs.";
-    C52 Cluster Safety "Tokens count until they end, and no longer.";
-    C53 Cluster Safety "A pod succeeds or goes only after its containers did.";
-    C54 Cluster Safety "An autoscaler keeps its bounds and does not flap.";
-    C55 Cluster Liveness(CONVERGE_NS) "StatefulSets, DaemonSets and Jobs never stand still.";
-    C56 Cluster Safety "A volume keeps its data wherever its pod goes.";
-    C57 Cluster Safety "A field has the owners that managedFields names.";
-    C58 Cluster Safety "A conversion loses nothing.";
-    C59 Cluster Safety "Only what webhooks and schemas admitted is stored.";
-    C60 Cluster Safety "Custom objects go first, and a name has one definition.";
-    C61 Cluster Safety "The pages of a list show one revision, or end in 410.";
-    C62 Cluster Safety "A node keeps the rules of a Service while it exists.";
-    C63 Cluster Liveness(CONVERGE_NS) "Filters between pods come to equal the policies.";
-    C64 Cluster Safety "Containers see whole, recent ConfigMaps and Secrets.";
-    C65 Cluster Liveness(REFRESH_NS) "The files of pods come to match the API.";
-    C66 Cluster Safety "No controller or scheduler overlooks work.";
-    C67 Cluster Liveness(CONVERGE_NS) "The status of a workload comes to count its pods.";
-    C68 Cluster Liveness(CONVERGE_NS) "The status of a pod comes to show its containers.";
-    C69 Cluster Safety "Containers start in order, and are stopped for a reason.";
-    C70 Cluster Safety "Pods are bound and preempted as their rules allow.";
-    C71 Cluster Safety "A Job keeps its limits, and ends for a reason.";
-    C72 Cluster Safety "Only users change specs, and no counter goes back.";
-    C73 Cluster Safety "The answer to a write is not older than the request.";
-    C74 Cluster Safety "Reads and watches of the API show the store's history.";
-    C75 Cluster Safety "Preconditions hold, and no patch is lost.";
-    C76 Cluster Liveness(CONVERGE_NS) "Derived objects come to match their sources.";
-    C77 Cluster Safety "A pod is admitted or refused by the rules in force.";
-    C78 Cluster Safety "A node grants the resizes that fit, and no others.";
-    C79 Cluster Safety "A full node evicts only the pods that fill it.";
+    C13 Workloads Safety "At most one pod of a StatefulSet's identity runs.";
+    C14 Nodes Safety "A container that is not restarted starts at most once.";
+    C15 Nodes Safety "Succeeded and Failed are final.";
+    C16 Scheduling Safety "A pod's node is written once.";
+    C17 Scheduling Safety "Bindings never exceed what a node can allocate.";
+    C18 Scheduling Liveness(CONVERGE_NS) "A pod that fits a ready node is bound in time.";
+    C19 Workloads Liveness(CONVERGE_NS) "Replicas come to be ready, and are never too many.";
+    C20 Workloads Safety "A rolling update keeps enough pods, and not too many.";
+    C21 Workloads Liveness(CONVERGE_NS) "A rollout completes, or says that it cannot.";
+    C22 Workloads Safety "A Job counts each of its successes once.";
+    C23 Workloads Safety "A tick starts at most one Job, and a finished Job no pod.";
+    C24 Workloads Safety "A node has at most one pod of a DaemonSet, surge aside.";
+    C25 Workloads Safety "Evictions never exceed what their budget allows.";
+    C26 Volumes Safety "A volume has one node, and stays while it is used.";
+    C27 Volumes Safety "A bound claim keeps its volume, and shares it with none.";
+    C28 Network Safety "Addresses are unique among the living.";
+    C29 Controllers Safety "What has a living owner is not collected.";
+    C30 Controllers Liveness(CONVERGE_NS) "Dependents of a missing owner go away in time.";
+    C31 Api Safety "Finalizers hold, and a namespace that goes is empty.";
+    C32 Network Liveness(CONVERGE_NS) "Endpoints and proxies come to equal the ready pods.";
+    C33 Nodes Safety "Nodes are tainted no faster than their zone allows.";
+    C34 Nodes Safety "A taint evicts once it is tolerated no more, not before.";
+    C35 Nodes Safety "A restart of an agent or its runtime changes no container.";
+    C36 Nodes Liveness(CONVERGE_NS) "A deleted pod is gone in time.";
+    C37 Workloads Safety "An ordered StatefulSet waits for its lower ordinals.";
+    C38 Nodes Liveness(FAILOVER_NS) "Pods of a lost node come to run elsewhere.";
+    C39 Nodes Safety "A container is asked to end before it is made to.";
+    C40 Controllers Liveness(CONVERGE_NS) "After the faults requests settle: no retry storm.";
+    C41 Controllers Liveness(QUEUE_NS) "Queues stay short, and no key waits without end.";
+    C42 Controllers Safety "Creations stay within what was asked for and lost.";
+    C43 Network Safety "A Service leads only to its present endpoints.";
+    C44 Network Safety "No connection comes about that policies forbid.";
+    C45 Network Liveness(CONVERGE_NS) "Load balancers come to list exactly the ready nodes.";
+    C46 Api Safety "Rights count once given, and soon end once taken.";
+    C47 Api Safety "No pod is created beyond a quota.";
+    C48 Nodes Liveness(CONVERGE_NS) "What really runs comes to be what the API says.";
+    C49 Controllers Liveness(CONVERGE_NS) "What is being deleted goes away in time.";
+    C50 Conformance Safety "Conformance tests pass, whatever strikes meanwhile.";
+    C51 Nodes Liveness(CONVERGE_NS) "A node comes to be ready if and only if its agent runs.";
+    C52 Api Safety "Tokens count until they end, and no longer.";
+    C53 Nodes Safety "A pod succeeds or goes only after its containers did.";
+    C54 Workloads Safety "An autoscaler keeps its bounds and does not flap.";
+    C55 Workloads Liveness(CONVERGE_NS) "StatefulSets, DaemonSets and Jobs never stand still.";
+    C56 Volumes Safety "A volume keeps its data wherever its pod goes.";
+    C57 Api Safety "A field has the owners that managedFields names.";
+    C58 Api Safety "A conversion loses nothing.";
+    C59 Api Safety "Only what webhooks and schemas admitted is stored.";
+    C60 Api Safety "Custom objects go first, and a name has one definition.";
+    C61 Api Safety "The pages of a list show one revision, or end in 410.";
+    C62 Network Safety "A node keeps the rules of a Service while it exists.";
+    C63 Network Liveness(CONVERGE_NS) "Filters between pods come to equal the policies.";
+    C64 Volumes Safety "Containers see whole, recent ConfigMaps and Secrets.";
+    C65 Volumes Liveness(REFRESH_NS) "The files of pods come to match the API.";
+    C66 Controllers Safety "No controller or scheduler overlooks work.";
+    C67 Workloads Liveness(CONVERGE_NS) "The status of a workload comes to count its pods.";
+    C68 Nodes Liveness(CONVERGE_NS) "The status of a pod comes to show its containers.";
+    C69 Nodes Safety "Containers start in order, and are stopped for a reason.";
+    C70 Scheduling Safety "Pods are bound and preempted as their rules allow.";
+    C71 Workloads Safety "A Job keeps its limits, and ends for a reason.";
+    C72 Api Safety "Only users change specs, and no counter goes back.";
+    C73 Api Safety "The answer to a write is not older than the request.";
+    C74 Api Safety "Reads and watches of the API show the store's history.";
+    C75 Api Safety "Preconditions hold, and no patch is lost.";
+    C76 Controllers Liveness(CONVERGE_NS) "Derived objects come to match their sources.";
+    C77 Api Safety "A pod is admitted or refused by the rules in force.";
+    C78 Nodes Safety "A node grants the resizes that fit, and no others.";
+    C79 Nodes Safety "A full node evicts only the pods that fill it.";
 }
 
 /// Longest election timeout of the store's members.
@@ -156,12 +157,58 @@ pub struct GuaranteeRow {
     /// The promise, in one sentence.
     pub text: &'static str,
     pub side: Side,
+    pub subject: Subject,
     pub scope: Scope,
     /// Largest allowed value of [`crate::Verdict::largest_ns`]. `None` for a guarantee without a time bound.
     pub bound_ns: Option<Ns>,
 }
 
 /// The part of the system that a guarantee is about.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Subject {
+    Store,
+    Api,
+    Controllers,
+    Workloads,
+    Scheduling,
+    Nodes,
+    Network,
+    Volumes,
+    Conformance,
+}
+
+impl Subject {
+    /// Returns the name that reports show.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Store => "store",
+            Self::Api => "API",
+            Self::Controllers => "controllers",
+            Self::Workloads => "workloads",
+            Self::Scheduling => "scheduling",
+            Self::Nodes => "nodes and pods",
+            Self::Network => "network",
+            Self::Volumes => "volumes",
+            Self::Conformance => "conformance",
+        }
+    }
+
+    const fn scope(self) -> Scope {
+        match self {
+            Self::Store => Scope::Store,
+            Self::Api
+            | Self::Controllers
+            | Self::Workloads
+            | Self::Scheduling
+            | Self::Nodes
+            | Self::Network
+            | Self::Volumes => Scope::Cluster,
+            Self::Conformance => Scope::Tests,
+        }
+    }
+}
+
+/// The trials in which a guarantee is judged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scope {
     /// The store. Judged in every trial.

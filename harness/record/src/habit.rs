@@ -86,6 +86,8 @@ pub enum Habit {
     ScarceResources,
     /// Pods use far more memory than they request, until their nodes evict them.
     MemoryPressure,
+    /// A Deployment has a pod on every node, and nobody changes it.
+    SteadyDeployment,
 }
 
 /// The namespace of [`Habit::AssortedObjects`], and the prefix of the names of its ClusterRoles.

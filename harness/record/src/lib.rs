@@ -23,6 +23,7 @@ mod guarantees;
 mod habit;
 mod history;
 mod operator;
+mod outage;
 mod reads;
 mod scenario;
 mod twin;
@@ -36,13 +37,14 @@ pub use faults::{Kind, Ns, Strike};
 pub use file::{ReadError, read, write, write_whole};
 pub use guarantees::{
     CONVERGE_NS, ELECTION_NS, FAILOVER_NS, GUARANTEES, Guarantee, GuaranteeRow, PROGRESS_NS, QUEUE_NS, REFRESH_NS,
-    Scope, Side,
+    Scope, Side, Subject,
 };
 pub use habit::{ASSORTED, AdmissionRule, ENFORCE_LABEL, EXCLUSIVE_CLAIM, GUARDED, Habit};
 pub use history::*;
 pub use operator::{OperatorOrders, StrikeKind};
+pub use outage::{Outage, Recovery};
 pub use reads::*;
-pub use scenario::{Base, ScenarioError, read_scenario};
+pub use scenario::{Base, ScenarioError, parse_scenario, read_scenario};
 pub use twin::*;
 pub use value::{Unpacker, Value, object_json, pack};
 
@@ -88,6 +90,9 @@ pub struct Record {
     pub panics: Vec<Panic>,
     /// Results of the checkers, in order of [`Guarantee`]. Empty until the record is judged.
     pub verdicts: Vec<Verdict>,
+    /// Outages that the faults caused. Empty until the record is judged.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub outages: Vec<Outage>,
 }
 
 impl Record {

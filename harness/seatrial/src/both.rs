@@ -1,6 +1,6 @@
 //! `run --backend both`: runs the same seeds in both simulators, and lists their disagreements.
 //!
-//! Each simulator gets its own tables and report. A failure that only one of them finds is worth a look: either the
+//! Each simulator gets its own verdict and report. A failure that only one of them finds is worth a look: either the
 //! product has a bug that only this simulator's order of events reveals, or the simulator has one.
 
 use crate::cli::{Backend, Run, Setting};

@@ -29,7 +29,7 @@ Exit codes:
  130  interrupted before any trial failed
 
 To get started:
-  cargo trial run";
+  cargo trial run --scenario self-healing";
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -132,6 +132,7 @@ pub const DEFAULT_SEEDS: u64 = 4;
 #[command(after_help = "\
 Examples:
   cargo trial run                            four standard trials of a whole orchestrator, seeds 1 to 4
+  cargo trial run --scenario self-healing    one fault of each family, and the loss of a node
   cargo trial run --scenario store --seeds 50   the store alone, which takes seconds
   cargo trial run --seeds 200 --jobs 8       seeds 1 to 200, eight at a time
   cargo trial run --seed 17                  only seed 17
@@ -141,7 +142,7 @@ Examples:
   cargo trial run --json > trials.json
   cargo trial run --out nightly              write the report to nightly/index.html
 
-Press Ctrl-C to stop early and get the table and report for the trials completed so far. Press it again to quit immediately.")]
+Press Ctrl-C to stop early and get the verdict and report for the trials completed so far. Press it again to quit immediately.")]
 pub struct Run {
     /// Number of seeds [default: 4, or 1 with --seed]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=10_000_000))]
@@ -158,9 +159,12 @@ pub struct Run {
     /// trials
     #[arg(long, value_name = "DIR", default_value = "target/trials")]
     pub out: PathBuf,
-    /// Print JSON instead of the table
+    /// Print JSON instead of the verdict
     #[arg(long)]
     pub json: bool,
+    /// Also print the tables of all guarantees and faults, and a line for every failed trial
+    #[arg(long, short, conflicts_with = "json")]
+    pub verbose: bool,
     /// Stop starting trials after the first failure
     #[arg(long)]
     pub until_failure: bool,
@@ -211,6 +215,9 @@ pub struct Replay {
     /// File for an HTML page with the trial's timeline [default: none]
     #[arg(long, value_name = "FILE")]
     pub html: Option<PathBuf>,
+    /// Also print the result of each guarantee, with its violations
+    #[arg(long, short)]
+    pub verbose: bool,
 }
 
 #[derive(Debug, Args)]
@@ -371,6 +378,9 @@ pub struct Nightly {
     /// Directory for reports, and for records and logs of failed trials
     #[arg(long, value_name = "DIR", default_value = "target/nightly")]
     pub out: PathBuf,
+    /// Also print the tables of all guarantees and faults
+    #[arg(long, short)]
+    pub verbose: bool,
 }
 
 /// Limit for the number of a night. It keeps all seeds small enough for readers of JSON to represent them exactly.
@@ -448,7 +458,7 @@ Examples:
                                              the same with three nodes and real containers, as root
 
 With --minutes, servers and agents are killed, terminated, paused and resumed, and then run for two minutes without faults. Only
-guarantees that can be observed from outside are checked; the table lists the others. At the end, the simulator runs a trial with
+guarantees that can be observed from outside are checked; the verdict names the others. At the end, the simulator runs a trial with
 the same faults, and the output shows whether the two agree.
 
 As root, and with Debian's packages iproute2 and nftables, each process has its own network namespace, and partitions silently
@@ -482,9 +492,12 @@ pub struct Real {
     /// Path of a `seaworthy` binary [default: built by cargo]
     #[arg(long, value_name = "FILE")]
     pub program: Option<PathBuf>,
-    /// Print JSON instead of the table
+    /// Print JSON instead of the verdict
     #[arg(long)]
     pub json: bool,
+    /// Also print the tables of all guarantees and faults
+    #[arg(long, short, conflicts_with = "json")]
+    pub verbose: bool,
 }
 
 #[derive(Debug, Args)]

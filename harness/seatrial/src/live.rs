@@ -12,9 +12,9 @@
 use crate::cli::Real;
 use crate::exit::Exit;
 use crate::observe::Observer;
+use crate::output::Output;
 use crate::trial::{self, BUILD, Clock, seconds};
 use crate::{cargo, machine, orchestra, run};
-use anstream::println;
 use anyhow::{Context, bail};
 use faults::{Fault, FaultAction, Kind, Ns, Schedule, Target, Trigger};
 use real::{Cluster, Program, SLOT_NS};
@@ -85,13 +85,13 @@ pub fn real(arguments: &Real) -> anyhow::Result<Exit> {
     };
     let repeat =
         format!("cargo trial real --kills {} --rate {} --seed {}", arguments.kills, arguments.rate, arguments.seed);
+    let output = Output::of(arguments.json, arguments.verbose);
     if let Some(line) = reports::failure_line(&record, &repeat) {
-        // With --json, standard output is for machines alone.
-        if arguments.json { eprintln!("{line}") } else { println!("{line}") }
+        output.line(&line);
     }
     let mut summary = Summary::of(&record, machine::cpu_ns() - begun_ns);
     summary.of_real_processes(&[Kind::Kill]);
-    run::print(&summary, arguments.json);
+    output.summary(&summary, &summary.headline(), &|_| repeat.clone());
     let exit = Exit::of(&summary);
     let exit = if exit == Exit::HELD && !stopped { Exit::CRASH } else { exit };
     if exit == Exit::HELD {
@@ -161,9 +161,10 @@ async fn trial(arguments: &Real, program: Program, folder: &Path) -> anyhow::Res
         checkpoints: Vec::new(),
         panics: Vec::new(),
         verdicts: Vec::new(),
+        outages: Vec::new(),
         config,
     };
-    record.verdicts = checkers::judge(&record);
+    checkers::assess(&mut record);
     Ok((record, stopped))
 }
 

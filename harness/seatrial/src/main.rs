@@ -22,6 +22,7 @@ mod nightly;
 mod observe;
 mod operator;
 mod orchestra;
+mod output;
 mod pool;
 mod progress;
 mod replay;

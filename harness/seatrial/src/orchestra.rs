@@ -10,9 +10,9 @@
 
 use crate::cli::Real;
 use crate::exit::Exit;
+use crate::output::Output;
 use crate::trial::{self, BUILD, JudgedTrial};
-use crate::{cargo, machine, run};
-use anstream::println;
+use crate::{cargo, machine};
 use anyhow::{Context, bail};
 use real::{NOT_JUDGED, Order, RECORD_FILE, Runtime};
 use record::{Config, Guarantee, Record, Verdict};
@@ -69,33 +69,32 @@ pub fn real(arguments: &Real, minutes: u32, program: PathBuf) -> anyhow::Result<
     let path = folder.join(RECORD_FILE);
     let mut record = record::read(&path, "").context("cannot read the trial's record")?;
     BUILD.clone_into(&mut record.build);
-    record.verdicts = judged(&record);
+    assess(&mut record);
     let mut summary = Summary::of(&record, machine::cpu_ns() - begun_ns);
     NOT_JUDGED.iter().for_each(|(guarantees, why)| summary.leave_out(guarantees, why));
     summary.of_real_processes(&runtime.kinds(network.is_some()));
-    let say = |line: &str| {
-        // With --json, standard output is for machines alone.
-        if arguments.json { eprintln!("{line}") } else { println!("{line}") }
-    };
+    let output = Output::of(arguments.json, arguments.verbose);
     let with = match runtime {
         Runtime::Hollow => String::new(),
         Runtime::Containerd => format!(" --runtime {}", runtime.name()),
     };
     let repeat = format!("cargo trial real --minutes {minutes}{with} --seed {}", arguments.seed);
-    run::print(&summary, arguments.json);
+    output.summary(&summary, &summary.headline(), &|_| repeat.clone());
     if record.slack_ns > real::SLACK_NS {
         let seconds = Duration::from_nanos(record.slack_ns).as_secs_f64();
-        say(&format!("this machine was busy: checkers allowed {seconds:.1} s between a change and its observation"));
+        output.line(&format!(
+            "this machine was busy: checkers allowed {seconds:.1} s between a change and its observation"
+        ));
     }
-    // After the long table, so that the end of a log shows it.
+    // The verdict cuts long descriptions, and a real trial does not repeat.
     if let Some(line) = reports::failure_line(&record, &repeat) {
-        say(&line);
+        output.line(&line);
     }
 
     let simulated = simulated(&order)?;
-    say(&compare(&record.verdicts, &simulated.record.verdicts));
+    output.line(&compare(&record.verdicts, &simulated.record.verdicts));
     if let Some(line) = reports::failure_line(&simulated.record, "the same command") {
-        say(&format!("in the simulator: {line}"));
+        output.line(&format!("in the simulator: {line}"));
     }
     let exit = match Exit::of(&summary) {
         Exit::HELD => Exit::of(&Summary::of(&simulated.record, simulated.cost.cpu_ns)),
@@ -158,10 +157,9 @@ fn run_order(own: &Path, runner: &Path, order: &Order) -> anyhow::Result<Option<
 }
 
 /// Judges a trial with real processes, without the guarantees that cannot be judged there.
-fn judged(record: &Record) -> Vec<Verdict> {
-    let mut verdicts = checkers::judge(record);
-    verdicts.retain(|verdict| !NOT_JUDGED.iter().any(|(guarantees, _)| guarantees.contains(&verdict.guarantee)));
-    verdicts
+fn assess(record: &mut Record) {
+    checkers::assess(record);
+    record.verdicts.retain(|verdict| !NOT_JUDGED.iter().any(|(guarantees, _)| guarantees.contains(&verdict.guarantee)));
 }
 
 /// Runs the same trial in the simulator, with the same users, cluster and faults, and with clients of the store in

@@ -33,7 +33,11 @@ pub fn replay(arguments: &Replay) -> anyhow::Result<Exit> {
     if let Some(line) = reports::failure_line(&record, &repeat) {
         println!("{line}");
     }
-    verdicts(&record).iter().for_each(|line| println!("{line}"));
+    if arguments.verbose {
+        verdicts(&record).iter().for_each(|line| println!("{line}"));
+    }
+    let summary = Summary::of(&record, 0);
+    println!("{}\n", summary.verdict(&summary.headline(), &|_| repeat.clone()));
     if let Some(theme) = Theme::of(&config, seed) {
         println!("theme: {}", theme.name);
     }
@@ -47,7 +51,7 @@ pub fn replay(arguments: &Replay) -> anyhow::Result<Exit> {
         println!("{difference}");
         return Ok(Exit::DIVERGENCE);
     }
-    Ok(Exit::of(&Summary::of(&record, 0)))
+    Ok(Exit::of(&summary))
 }
 
 /// Writes a trial's log and nothing else.

@@ -8,7 +8,7 @@
 use crate::trial::BUILD;
 use anyhow::Context;
 use record::Case;
-use reports::{Previous, Report, Run, Shrunk, Summary, Timeline, Trial};
+use reports::{Previous, Report, Run, Sample, Shrunk, Summary, Timeline, Trial};
 use std::path::{Path, PathBuf};
 
 /// Maximum number of failed trials that are drawn: each takes about 200 kB of a page that phones open, too.
@@ -18,7 +18,7 @@ const MAX_DRAWN: usize = 10;
 ///
 /// # Errors
 /// Fails if the folder cannot be made, or if a file cannot be written.
-pub fn write(out: &Path, run: &Run, summary: &Summary) -> anyhow::Result<PathBuf> {
+pub fn write(out: &Path, run: &Run, summary: &Summary, sample: Option<&Sample>) -> anyhow::Result<PathBuf> {
     std::fs::create_dir_all(out).with_context(|| format!("cannot create {}", out.display()))?;
     let facts = out.join("report.json");
     // A new folder has none, and one of another format counts as none.
@@ -30,7 +30,7 @@ pub fn write(out: &Path, run: &Run, summary: &Summary) -> anyhow::Result<PathBuf
     let files = [
         (out.join("junit.xml"), report.junit()),
         (out.join("summary.md"), report.markdown()),
-        (page.clone(), report.page(&trials)),
+        (page.clone(), report.page(&trials, sample)),
         // Last, so that after a failure the next run still compares itself with the run before.
         (facts, report.json() + "\n"),
     ];
@@ -69,7 +69,7 @@ mod tests {
         let mut page = |build: &str| {
             build.clone_into(&mut record.build);
             record::write(&out.join("5.json"), &record).unwrap();
-            fs::read_to_string(write(&out, &Run::default(), &summary).unwrap()).unwrap()
+            fs::read_to_string(write(&out, &Run::default(), &summary, None).unwrap()).unwrap()
         };
         let (own, other) = (page(BUILD), page("another"));
         fs::remove_dir_all(&out).unwrap();

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! seeds -> pool -> worker: run, judge; if it failed, run again with its log and write both
-//!           ^ <- TrialResult { summary of one trial, failures }  -> lines for people, summary, table, report, exit code
+//!           ^ <- TrialResult { summary of one trial, failures }  -> lines for people, summary, verdict, report, exit code
 //! ```
 //!
 //! Ctrl-C ends the run early: workers are stopped, and the results so far are reported as usual.
@@ -11,19 +11,18 @@
 
 use crate::cli::{self, Run};
 use crate::exit::Exit;
+use crate::output::Output;
 use crate::pool::{self, CpuTime, JobResult, WorkerPool};
 use crate::progress::Progress;
 use crate::trial::{self, BUILD, CRASH, Clock, JudgedTrial};
 use crate::{MARKS, both, interrupt, machine, report};
-use anstream::println;
 use anyhow::Context;
 use mutants::RunSummary;
 use record::{Config, Record};
-use reports::{Run as Asked, Seeds, Summary};
+use reports::{Report, Run as Asked, Sample, Seeds, Summary};
 use serde::{Deserialize, Serialize};
 use sim::DiskLies;
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::IsTerminal;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -46,6 +45,8 @@ pub struct Job {
     pub canary: bool,
     /// True for a trial that has failed and is run again, for its record and log.
     pub again: bool,
+    /// True for the trial whose timeline the report shows if nothing fails.
+    pub sample: bool,
 }
 
 /// The disk's lies that make a canary fail: after a loss of power, neither the content nor the names of synced files
@@ -55,7 +56,15 @@ pub const CANARY_LIES: DiskLies = DiskLies { synced_is_lost: true, synced_names_
 impl Job {
     /// Returns the job for the trial of a seed.
     pub fn of_seed(config: &Config, seed: u64, out: &Path) -> Self {
-        Self { seed, config: config.clone(), out: out.to_owned(), for_board: false, canary: false, again: false }
+        Self {
+            seed,
+            config: config.clone(),
+            out: out.to_owned(),
+            for_board: false,
+            canary: false,
+            again: false,
+            sample: false,
+        }
     }
 
     fn trial(&self) -> sim::Trial {
@@ -77,6 +86,8 @@ pub struct TrialResult {
     pub log_hash: u64,
     /// The situations that it reached, if the job is for the board of mutants.
     pub situations: BTreeSet<String>,
+    /// The timeline, if the job asked for it and the trial held.
+    pub sample: Option<Sample>,
 }
 
 /// Runs the trials and prints the results.
@@ -116,17 +127,22 @@ pub fn tried(
     let cpu_time = CpuTime::default();
     let spent = || arguments.budget.is_some_and(|budget| cpu_time.ns() >= budget * 1_000_000_000);
     let for_board = arguments.brief.is_some();
-    let job = |seed| Job { for_board, ..Job::of_seed(config, seed, out) };
+    let output = Output::of(arguments.json, arguments.verbose);
+    let mut announced = BTreeSet::new();
+    let job = |seed| Job { for_board, sample: seed == seeds.start && !for_board, ..Job::of_seed(config, seed, out) };
     let jobs = seeds.clone().map(|seed| (seed, job(seed)));
     pool::run_metered(worker, pool, &cpu_time, jobs, |seed, done| {
         progress.step();
+        let has_died = matches!(done, JobResult::Died(_));
         let mut told = match done {
             JobResult::Answered(told) => told,
             JobResult::Died(why) => died(&job(seed), &why),
         };
-        if let Some(line) = &told.headline {
-            // With --json, standard output is for machines alone.
-            progress.suspend(|| if arguments.json { eprintln!("{line}") } else { println!("{line}") });
+        // The verdict sums up the failures. Until then, the first failed trial and the first dead worker are enough.
+        if let Some(line) = &told.headline
+            && (announced.insert(has_died) || output != Output::Verdict)
+        {
+            progress.suspend(|| output.line(line));
         }
         let over = (arguments.until_failure && told.headline.is_some()) || spent();
         situations.append(&mut told.situations);
@@ -143,7 +159,7 @@ pub fn tried(
         brief(path, situations.len() as u64, &results, &cpu_time)?;
     }
     let out = arguments.brief.is_none().then_some(out);
-    Ok((conclude(out, arguments.json, &asked, &results)?, results))
+    Ok((conclude(out, output, &asked, &results)?, results))
 }
 
 /// The start of a run.
@@ -202,7 +218,7 @@ pub fn hung_after(config: &Config) -> Duration {
 /// Fails if the report cannot be written.
 pub fn conclude(
     out: Option<&Path>,
-    json: bool,
+    output: Output,
     asked: &Asked,
     results: &BTreeMap<u64, TrialResult>,
 ) -> anyhow::Result<Exit> {
@@ -213,22 +229,14 @@ pub fn conclude(
         MARKS.iter().filter(|(_, place)| orchestrates || STORE_FOLDERS.iter().any(|it| place.starts_with(it)));
     summary.expect_marks(expected.map(|(text, _)| *text));
     summary.leave_out_failover_if_short();
-    print(&summary, json);
+    let headline = Report { run: asked, summary: &summary, previous: None }.headline();
+    output.summary(&summary, &headline, &|seed| asked.replay(seed));
     if let Some(out) = out {
-        let page = report::write(out, asked, &summary)?;
-        // With --json, standard output is for machines alone.
-        if json { eprintln!("report: {}", page.display()) } else { println!("report: {}", page.display()) }
+        let sample = results.values().find_map(|told| told.sample.as_ref());
+        let page = report::write(out, asked, &summary, sample)?;
+        output.line(&format!("report: {}", page.display()));
     }
     Ok(if asked.interrupted { Exit::of_some(&summary) } else { Exit::of(&summary) })
-}
-
-/// Prints the summary as tables, in colour on a terminal, or as JSON.
-pub fn print(summary: &Summary, json: bool) {
-    if json {
-        println!("{}", summary.json());
-    } else {
-        println!("{}", summary.tables(std::io::stdout().is_terminal()));
-    }
 }
 
 /// Returns the result of a trial whose worker did not answer.
@@ -240,6 +248,7 @@ pub fn died(job: &Job, why: &str) -> TrialResult {
         headline: Some(format!("{CRASH} of seed {seed}: {why}; repeat it with: {repeat}")),
         log_hash: 0,
         situations: BTreeSet::new(),
+        sample: None,
     }
 }
 
@@ -267,7 +276,8 @@ fn attempt(job: &Job, repeat: fn(&Job) -> anyhow::Result<TrialResult>) -> anyhow
         line.push_str(" (but running it again gave a different log)");
         summary.merge(&Summary::diverged(job.seed));
     }
-    Ok(TrialResult { summary, failed: trial::failed(&record), headline, log_hash: record.log_hash, situations })
+    let sample = (job.sample && headline.is_none()).then(|| Sample::of(&record));
+    Ok(TrialResult { summary, failed: trial::failed(&record), headline, log_hash: record.log_hash, situations, sample })
 }
 
 /// Writes `STEM.json` and `STEM.log`.

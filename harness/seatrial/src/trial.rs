@@ -112,10 +112,10 @@ pub fn is_file(scenario: &str) -> bool {
     Path::new(scenario).extension().is_some_and(|extension| extension.eq_ignore_ascii_case("toml"))
 }
 
-/// Returns the scenarios on which a user's own can be based.
+/// Returns the scenarios on which a user's own can be based. One with faults of its own is a file, which users copy instead.
 fn bases() -> Vec<Base> {
     let all = sim::SCENARIOS.iter().filter_map(|(name, _)| sim::scenario(name));
-    all.map(|config| (config.clone(), sim::swarm(&config))).collect()
+    all.filter(|config| config.rules.is_none()).map(|config| (config.clone(), sim::swarm(&config))).collect()
 }
 
 /// Runs the trial on a thread of its own, and its twin if it is to have one, and judges it on this thread.
@@ -135,7 +135,7 @@ pub fn judged(trial: sim::Trial) -> JudgedTrial {
         cost.cpu_ns += twin.cost.cpu_ns;
     }
     let begun_ns = machine::cpu_ns();
-    record.verdicts = checkers::judge(&record);
+    checkers::assess(&mut record);
     let checkers_ns = machine::cpu_ns() - begun_ns;
     JudgedTrial { record, log, cost, checkers_ns }
 }

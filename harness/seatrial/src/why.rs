@@ -10,7 +10,7 @@
 //! decided before; if it fails in hardly any, it was not decided yet.
 //!
 //! **Invariant:** nothing is reported about a trial that does not fail in its own order
-//! (`what_does_not_fail_is_not_shrunk` in tests/commands.rs).
+//! (`what_does_not_fail_is_not_shrunk` in tests/integration/commands.rs).
 
 use crate::cli::{self, Why};
 use crate::exit::Exit;

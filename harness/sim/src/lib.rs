@@ -235,7 +235,7 @@ const CLUSTER_ON_PERMILLE: u32 = 300;
 const CLUSTER_QUIET_ON_PERMILLE: u32 = 50;
 
 /// Names and descriptions of all scenarios.
-pub const SCENARIOS: [(&str, &str); 9] = [
+pub const SCENARIOS: [(&str, &str); 10] = [
     ("store", "a store of 3 (now and then 4) members under all kinds of faults, 30 operations per second"),
     ("store-5", "the same with 5 members, so that two may be lost"),
     ("busy", "a store of 3 members under all kinds of faults, 300 operations per second"),
@@ -246,6 +246,7 @@ pub const SCENARIOS: [(&str, &str); 9] = [
     ),
     ("harbour", "the same, to which nothing happens"),
     ("squall", "a small one of 3 + 4 hosts, in three minutes; each seed concentrates on one part of the product"),
+    ("self-healing", "a small one that suffers one fault of each family, and then loses a node"),
     ("conformance", "a small one to which nothing happens: all of Kubernetes' conformance tests that it can run"),
     ("conformance-storm", "the same under faults that spare containers: some of the tests, others for each seed"),
 ];
@@ -277,6 +278,7 @@ pub fn scenario(name: &str) -> Option<Config> {
         "calm" => Some(Config { faults: false, ..store }),
         "deployments" => Some(deployments(store)),
         "squall" => Some(squall(store)),
+        "self-healing" => Some(self_healing(name, store)),
         "conformance" => Some(Config { faults: false, calm_ns: SUITE_NS, ..suite(store, 0) }),
         "conformance-storm" => Some(suite(store, TESTS_PER_STORM)),
         "harbour" => Some(Config { faults: false, ..deployments(store) }),
@@ -300,6 +302,14 @@ fn squall(store: Config) -> Config {
         cluster: Some(cluster),
         ..store
     }
+}
+
+/// Returns the trial that shows a recovery from each family of faults. It is a file, so that users can copy and edit it.
+fn self_healing(name: &str, store: Config) -> Config {
+    let text = include_str!("self-healing.toml");
+    let base = Config { scenario: "squall".to_owned(), ..squall(store) };
+    let swarm = swarm(&base);
+    record::parse_scenario(name.as_ref(), text, &[(base, swarm)]).expect("a built-in scenario is valid")
 }
 
 /// Returns a trial that runs conformance tests: this many, or all if it is 0.
@@ -379,6 +389,7 @@ fn empty_record(trial: &Trial) -> Record {
         checkpoints: vec![],
         panics: vec![],
         verdicts: vec![],
+        outages: vec![],
     }
 }
 

@@ -167,7 +167,7 @@ impl Drop for Folder {
 
 fn page(folder: &Path) -> String {
     let (summary, trials) = tests::twenty();
-    let html = Report { run: &tests::run(), summary: &summary, previous: None }.page(&trials);
+    let html = Report { run: &tests::run(), summary: &summary, previous: None }.page(&trials, None);
     let path = folder.join("index.html");
     fs::write(&path, html).expect("a file");
     format!("file://{}", path.display())

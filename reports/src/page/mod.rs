@@ -1,7 +1,7 @@
 //! A run or a single trial as a self-contained HTML page that loads nothing from the network.
 //!
-//! The page answers a reader's questions in their usual order: did everything hold, which failures are new, what
-//! happened in them, and how much was tested.
+//! The page answers a reader's questions in their usual order: did everything hold, how fast did the cluster heal, what
+//! happened in a trial, which failures are new, and how much was tested.
 
 #[cfg(test)]
 mod browser;
@@ -9,11 +9,12 @@ mod tables;
 #[cfg(test)]
 pub(crate) mod tests;
 mod trial;
+mod verdict;
 
-pub use trial::{Shrunk, Trial, trial_page};
+pub use trial::{Sample, Shrunk, Trial, trial_page};
 
 use crate::Report;
-use crate::escape::esc;
+use crate::escape::{esc, shortened};
 use crate::findings::{self, Finding, News};
 use crate::summary::{Operations, exit_code};
 use crate::table::percent;
@@ -23,16 +24,21 @@ const STYLE: &str = include_str!("style.css");
 const SCRIPT: &str = include_str!("script.js");
 
 impl Report<'_> {
-    /// Returns the content of `index.html`, with the timelines of these trials in this order.
-    pub fn page(&self, trials: &[Trial]) -> String {
+    /// Returns the content of `index.html`, with the timelines of these failed trials. If there is none, it shows `sample`.
+    pub fn page(&self, trials: &[Trial], sample: Option<&Sample>) -> String {
         let mut body = String::new();
         self.head(&mut body);
-        self.findings_html(&mut body);
+        verdict::verdict(&mut body, self.summary);
         self.failures_html(&mut body, trials);
+        if let Some(sample) = sample.filter(|_| trials.is_empty()) {
+            sample.write(&mut body, self.run);
+        }
+        self.findings_html(&mut body);
+        self.tiles(&mut body);
         tables::guarantees(&mut body, self.summary);
         tables::coverage(&mut body, self.summary);
         tables::marks(&mut body, self.summary);
-        document(&format!("Sea trials: {}", self.verdict()), &body)
+        document(&format!("Sea trials: {}", self.headline()), &body)
     }
 
     fn head(&self, out: &mut String) {
@@ -44,16 +50,25 @@ impl Report<'_> {
             14 => "warn",
             _ => "bad",
         };
-        let (verdict, setting) = (esc(self.verdict()), esc(run.tried()));
+        let (verdict, setting) = (esc(self.headline()), esc(run.tried()));
         let _ = writeln!(out, "<header class=\"{tone}\">\n<h1>{verdict}</h1>");
         let (seeds, begun) = (esc(run.seeds.named(5)), run.begun().replace('T', " "));
         let _ = writeln!(
             out,
             "<p>Scenario <b>{setting}</b>, seeds {seeds}, started {begun} UTC, {:.0} s of wall-clock time, \
-             build <code>{}</code></p>\n</header>",
+             build <code>{}</code></p>",
             run.took_s,
             esc(&run.build)
         );
+        for (seed, text) in summary.examples() {
+            let (text, command) = (esc(shortened(&text, trial::MAX_HEADLINE)), esc(run.replay(seed)));
+            let _ = writeln!(out, "<p class=\"failure\">{text} <code>{command}</code></p>");
+        }
+        out.push_str("</header>\n");
+    }
+
+    fn tiles(&self, out: &mut String) {
+        let summary = self.summary;
         out.push_str("<div class=\"tiles\">\n");
         let Operations { total, succeeded, overlapping, .. } = summary.operations;
         let failed = summary.trials - summary.held;

@@ -48,7 +48,8 @@
     const zoom = () => {
       const seen = (scroll.clientWidth - names.offsetWidth) / 2;
       const middle = (scroll.scrollLeft + seen) / width();
-      picture.setAttribute("width", Math.round(picture.dataset.width * 2 ** (slider.value / 10)));
+      const unzoomed = Math.max(picture.dataset.width, 2 * seen);
+      picture.setAttribute("width", Math.floor(unzoomed * 2 ** (slider.value / 10)));
       look(middle);
     };
     slider.addEventListener("input", zoom);

@@ -10,7 +10,7 @@ use std::fmt::Write;
 
 pub(super) fn guarantees(out: &mut String, summary: &Summary) {
     out.push_str(
-        "<section id=\"guarantees\">\n<h2>Guarantees</h2>\n<div class=\"wide\"><table>\n<thead><tr><th></th><th>Guarantee</th>\
+        "<section id=\"guarantees\">\n<h2>All guarantees</h2>\n<div class=\"wide\"><table>\n<thead><tr><th></th><th>Guarantee</th>\
          <th>Trials</th><th class=\"n\">Held</th><th class=\"n\">Failed</th><th class=\"n\">Vacuous</th>\
          <th class=\"n\">Tested</th><th class=\"n\">Longest</th><th class=\"n\">Bound</th></tr></thead>\n<tbody>\n",
     );
@@ -44,7 +44,7 @@ pub(super) fn guarantees(out: &mut String, summary: &Summary) {
 }
 
 /// Returns a bar with parts for the trials that held, failed or did not test the guarantee.
-fn shares(tally: Tally) -> String {
+pub(super) fn shares(tally: Tally) -> String {
     let all = tally.held + tally.failed + tally.vacuous;
     let part = |class: &str, trials: u64| {
         let percent = if all == 0 { 0.0 } else { trials as f64 * 100.0 / all as f64 };

@@ -113,17 +113,14 @@ fn a_page_says_what_failed_first_and_how_to_repeat_it() {
             {"what": "C9", "trials": 1, "seeds": [77]}],
     });
     let previous = Previous::parse(&before.to_string()).unwrap();
-    let html = Report { run: &run(), summary: &summary, previous: Some(&previous) }.page(&trials);
+    let html = Report { run: &run(), summary: &summary, previous: Some(&previous) }.page(&trials, None);
     let words = words(&html);
     let order = [
         "4 of 20 trials failed",
         "Scenario store --rate 40 , seeds 1 to 20, started 2026-11-26 21:23:13 UTC",
-        "Compared with the run of 2026-11-26 21:23:13 UTC, seeds 1 to 20, same sources.",
-        "new C6 While a majority is able and connected, writes commit. 3 3 , 10 , 17",
-        "new crash Product code panicked, or a worker died. 4 3 , 10 , 17 , 20",
-        "known C2 Later reads have each acknowledged write, or a newer one. 3 3 , 10 , 17",
-        "resolved C7 A watch brings every change once and in order. 2 4, 5",
-        "not retested C9 A lease outlives each acknowledged keep-alive by its TTL. 1 77",
+        "C2 failed at 55.000 s of seed 3:",
+        "store 7 of 10 FAILED: C2 C6; not judged: C12",
+        "Time to heal",
         "C2 seed 3 at 55.000 s:",
         "cargo trial replay --seed 3 --rate 40 cargo trial shrink target/trials/3.json",
         "kill 1.000 s after “",
@@ -133,6 +130,12 @@ fn a_page_says_what_failed_first_and_how_to_repeat_it() {
         "20.000 s kill strikes s1 until 40.000 s (fault 0)",
         "C2 seed 10 at 55.000 s:",
         "Seed 20 left no record",
+        "Compared with the run of 2026-11-26 21:23:13 UTC, seeds 1 to 20, same sources.",
+        "new C6 While a majority is able and connected, writes commit. 3 3 , 10 , 17",
+        "new crash Product code panicked, or a worker died. 4 3 , 10 , 17 , 20",
+        "known C2 Later reads have each acknowledged write, or a newer one. 3 3 , 10 , 17",
+        "resolved C7 A watch brings every change once and in order. 2 4, 5",
+        "not retested C9 A lease outlives each acknowledged keep-alive by its TTL. 1 77",
         "C1 Reads and writes happen one after the other, in real time. 19 0 0 190",
         "C12 A transaction whose precondition fails never applies. 0 0 19 0",
         "kill 19 19",
@@ -149,7 +152,7 @@ fn nothing_of_a_record_becomes_markup_and_nothing_is_fetched() {
     let (summary, trials) = twenty();
     let run = Run { folder: HOSTILE.into(), setting: HOSTILE.into(), build: HOSTILE.into(), ..run() };
     let pages =
-        [Report { run: &run, summary: &summary, previous: None }.page(&trials), trial_page(&hostile(3), HOSTILE)];
+        [Report { run: &run, summary: &summary, previous: None }.page(&trials, None), trial_page(&hostile(3), HOSTILE)];
     for html in pages {
         assert!(html.contains("&lt;script&gt;window.hacked"));
         assert!(!html.contains("<script>window") && !html.contains("<img"));
@@ -160,9 +163,25 @@ fn nothing_of_a_record_becomes_markup_and_nothing_is_fetched() {
 }
 
 #[test]
+fn a_run_that_held_shows_a_timeline_with_its_outages() {
+    let outage = record::Outage { strike: 0, recovery: record::Recovery::Election, from_ns: S, until_ns: Some(3 * S) };
+    let trial = Record { outages: vec![outage], ..record(1) };
+    let sample = Sample::of(&trial);
+    let html = Report { run: &run(), summary: &Summary::of(&trial, 7), previous: None }.page(&[], Some(&sample));
+    let text = words(&html);
+    let (verdict, timeline) = text.split_once("Timeline of seed 1").expect("a timeline");
+    assert!(verdict.contains("processes 1 new store leader after 2.0 s (2.0 s)"), "{verdict}");
+    assert!(timeline.contains("kill at 1.000 s: new store leader after 2.0 s"), "{timeline}");
+
+    let (summary, trials) = twenty();
+    let html = Report { run: &run(), summary: &summary, previous: None }.page(&trials, Some(&sample));
+    assert!(!html.contains("Timeline of seed 1"), "failed trials take its place");
+}
+
+#[test]
 fn a_trial_that_is_not_drawn_says_how_to_draw_it() {
     let (summary, _) = twenty();
-    let html = Report { run: &run(), summary: &summary, previous: None }.page(&[]);
+    let html = Report { run: &run(), summary: &summary, previous: None }.page(&[], None);
     assert!(html.contains("<code>cargo trial replay --seed 3 --rate 40 --html 3.html</code>."));
     assert!(!html.contains("<svg class=\"picture\""));
 }
@@ -172,9 +191,9 @@ fn a_run_that_was_interrupted_or_tried_nothing_says_so() {
     let interrupted = Run { interrupted: true, seeds: Seeds::of(1..=2), ..run() };
     let mut summary = Summary::of(&record(1), 7);
     summary.add(&record(2), 7);
-    let html = Report { run: &interrupted, summary: &summary, previous: None }.page(&[]);
+    let html = Report { run: &interrupted, summary: &summary, previous: None }.page(&[], None);
     assert!(html.contains("<header class=\"warn\">\n<h1>All 2 trials held; interrupted before the other 18</h1>"));
-    let html = Report { run: &interrupted, summary: &Summary::default(), previous: None }.page(&[]);
+    let html = Report { run: &interrupted, summary: &Summary::default(), previous: None }.page(&[], None);
     assert!(html.contains("<h1>No trial was run; interrupted before the other 20</h1>"), "{html}");
 }
 

@@ -2,16 +2,19 @@
 //! failure.
 
 use super::document;
+use super::verdict::verdict;
 use crate::escape::{esc, shortened};
 use crate::failure::Failure;
 use crate::run::Run;
+use crate::summary::Summary;
 use crate::timeline::{Timeline, at};
 use faults::{Fault, Trigger};
 use record::{Record, Verdict};
+use serde::{Deserialize, Serialize};
 use std::fmt::Write;
 
 /// Maximum number of characters of a failure's description in the list of trials.
-const MAX_HEADLINE: usize = 180;
+pub(super) const MAX_HEADLINE: usize = 180;
 
 /// A trial that is shown with its timeline.
 #[derive(Clone, Debug)]
@@ -28,6 +31,29 @@ pub struct Shrunk {
     pub fails: String,
     /// The remaining faults.
     pub faults: Vec<Fault>,
+}
+
+/// The timeline of a trial that held. Its worker draws it, because such a trial leaves no record.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Sample {
+    seed: u64,
+    html: String,
+}
+
+impl Sample {
+    /// Draws a judged trial.
+    pub fn of(record: &Record) -> Self {
+        Self { seed: record.seed, html: Timeline::of(record).html() }
+    }
+
+    pub(super) fn write(&self, out: &mut String, run: &Run) {
+        let (Self { seed, html }, command) = (self, esc(run.replay(self.seed)));
+        let _ = writeln!(
+            out,
+            "<section id=\"sample\">\n<h2>Timeline of seed {seed}</h2>\n<p class=\"note\">Servers are s1, s2, …, clients c1, … \
+             and nodes n1, … Repeat it with <code>{command}</code></p>\n{html}</section>"
+        );
+    }
 }
 
 /// Returns a page about one judged trial, failed or not. `repeat` is the command that repeats it.
@@ -52,6 +78,7 @@ pub fn trial_page(record: &Record, repeat: &str) -> String {
     let trial = Trial { timeline: Timeline::of(record), shrunk: None };
     picture(&mut body, &trial);
     body.push_str("</section>\n");
+    verdict(&mut body, &Summary::of(record, 0));
     verdicts(&mut body, &record.verdicts);
     document(&title, &body)
 }
@@ -139,7 +166,7 @@ fn shrunk(out: &mut String, shrunk: &Shrunk, replay: &str) {
 
 fn verdicts(out: &mut String, verdicts: &[Verdict]) {
     out.push_str(
-        "<section>\n<h2>Guarantees</h2>\n<div class=\"wide\"><table>\n<thead><tr><th></th><th>Guarantee</th><th></th>\
+        "<section>\n<h2>All guarantees</h2>\n<div class=\"wide\"><table>\n<thead><tr><th></th><th>Guarantee</th><th></th>\
          <th class=\"n\">Tested</th></tr></thead>\n<tbody>\n",
     );
     for verdict in verdicts {

@@ -10,6 +10,7 @@
 mod clients;
 mod members;
 mod nodes;
+mod outages;
 mod svg;
 #[cfg(test)]
 mod tests;
@@ -91,6 +92,7 @@ pub(crate) struct Mark {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Sort {
     Fault,
+    Outage,
     Leader,
     Process,
     Container,
@@ -100,13 +102,22 @@ pub(crate) enum Sort {
 }
 
 impl Sort {
-    pub const ALL: [Self; 7] =
-        [Self::Fault, Self::Leader, Self::Process, Self::Container, Self::Operation, Self::Write, Self::Call];
+    pub const ALL: [Self; 8] = [
+        Self::Fault,
+        Self::Outage,
+        Self::Leader,
+        Self::Process,
+        Self::Container,
+        Self::Operation,
+        Self::Write,
+        Self::Call,
+    ];
 
     /// Returns the CSS class.
     pub fn class(self) -> &'static str {
         match self {
             Self::Fault => "fault",
+            Self::Outage => "heal",
             Self::Leader => "lead",
             Self::Process => "proc",
             Self::Container => "cont",
@@ -120,6 +131,7 @@ impl Sort {
     pub fn name(self) -> &'static str {
         match self {
             Self::Fault => "faults",
+            Self::Outage => "healing",
             Self::Leader => "leaders",
             Self::Process => "down",
             Self::Container => "containers",
@@ -142,7 +154,8 @@ impl Timeline {
     /// Returns the timeline of a judged record.
     pub fn of(record: &Record) -> Self {
         let first = Failure::first_of(record);
-        let mut lanes = members::lanes(record);
+        let mut lanes = Vec::from_iter(outages::lane(record));
+        lanes.extend(members::lanes(record));
         lanes.extend(clients::lanes(record));
         lanes.extend(nodes::lanes(record));
         let centre = match &first {
@@ -245,7 +258,7 @@ fn eve(lanes: &[Lane], at_ns: Ns) -> Vec<(Ns, String)> {
     for mark in lanes.iter().flat_map(|lane| &lane.marks) {
         let told = match mark.sort {
             Sort::Fault | Sort::Leader | Sort::Process => true,
-            Sort::Container | Sort::Operation | Sort::Write | Sort::Call => false,
+            Sort::Outage | Sort::Container | Sort::Operation | Sort::Write | Sort::Call => false,
         };
         if told && mark.from_ns <= at_ns {
             events.push((mark.from_ns, mark.title.clone()));

@@ -41,7 +41,9 @@ impl Timeline {
         let tops = self.tops();
         let height = tops.last().map_or(HEAD, |(top, lane)| top + tall(lane) + GAP);
         let seconds = self.ended_ns as f64 / 1e9;
-        let width = (seconds * PIXELS_PER_SECOND).clamp(WIDTHS.0, WIDTHS.1);
+        // A trial that held is shown whole: the style sheet stretches it to the width of the page.
+        let widest = if self.first.is_some() { WIDTHS.1 } else { WIDTHS.0 };
+        let width = (seconds * PIXELS_PER_SECOND).clamp(WIDTHS.0, widest);
         out.push_str(
             "<div class=\"scroll\" tabindex=\"0\" role=\"group\" aria-label=\"timeline, scrolls sideways\">\n",
         );
@@ -95,7 +97,7 @@ impl Timeline {
                 let _ = writeln!(out, "<button type=\"button\" class=\"next\">Next of {}</button>", self.flags.len());
             }
         }
-        out.push_str("<label class=\"zoom\">Zoom <input type=\"range\" min=\"0\" max=\"50\" value=\"0\"></label>\n");
+        out.push_str("<label class=\"zoom\">Zoom <input type=\"range\" min=\"0\" max=\"70\" value=\"0\"></label>\n");
         let sorts = self.sorts();
         let asked = sorts.iter().any(|sort| matches!(sort, Sort::Operation | Sort::Write | Sort::Call));
         let outcomes = OUTCOMES.into_iter().filter(|_| asked);
@@ -148,7 +150,11 @@ impl Timeline {
         let (class, title) = (sort.class(), esc(title));
         let _ = write!(out, "<g class=\"m {class} {shade}\">");
         let _ = write!(out, "<rect x=\"{x}\" y=\"{y}\" width=\"{width}\" height=\"{height}\"/>");
-        if !label.is_empty() && (mark.until_ns - mark.from_ns) * LEAST_LABELLED >= self.ended_ns {
+        if *sort == Sort::Outage {
+            // Most outages are too short to hold their label.
+            let (end, base) = (self.x(mark.until_ns), y + height - 2);
+            let _ = write!(out, "<text x=\"{end}\" y=\"{base}\" dx=\"4\">{}</text>", esc(label));
+        } else if !label.is_empty() && (mark.until_ns - mark.from_ns) * LEAST_LABELLED >= self.ended_ns {
             // A nested SVG cuts off the part of a label that is longer than the mark.
             let (label, base) = (esc(label), height.saturating_sub(3));
             let _ = write!(

@@ -135,7 +135,11 @@ fn tolerations(app: u32) -> Value {
     if !soon {
         return json!([]);
     }
-    let seconds = 10 + app % 4 * 10;
+    lost_node_tolerations(10 + app % 4 * 10)
+}
+
+/// Returns tolerations with which a pod stays on a lost node for this long.
+pub(super) fn lost_node_tolerations(seconds: u32) -> Value {
     let tolerates = |condition: &str| json!({"key": format!("node.kubernetes.io/{condition}"), "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": seconds});
     json!([tolerates("not-ready"), tolerates("unreachable")])
 }

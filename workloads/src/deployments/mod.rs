@@ -37,6 +37,7 @@ mod rush;
 mod script;
 mod services;
 mod shape;
+mod steady_deployment;
 mod tenancy;
 mod user;
 mod visit;
@@ -144,7 +145,7 @@ type Person = fn(Setting, Client) -> BoxFuture<'static, ()>;
 /// Starts those who do what is a habit of this trial.
 fn people_with_habits(setting: &Setting) -> Vec<JoinHandle<()>> {
     let mut tasks = Vec::new();
-    let people: [(Habit, &'static str, Person); 15] = [
+    let people: [(Habit, &'static str, Person); 16] = [
         (Habit::Maintenance, "operator", |setting, api| Box::pin(maintenance::node_operator(setting, api))),
         (Habit::Maintenance, "operator", |setting, api| Box::pin(maintenance::pod_operator(setting, api))),
         (Habit::Meddling, "meddler", |setting, api| Box::pin(meddling::meddle(setting, api))),
@@ -160,6 +161,7 @@ fn people_with_habits(setting: &Setting) -> Vec<JoinHandle<()>> {
         (Habit::ChangingServices, "services", |setting, api| Box::pin(services::change(setting, api))),
         (Habit::ChangingServices, "services", |setting, api| Box::pin(services::compete_for_port(setting, api))),
         (Habit::ChangingServices, "services", |setting, api| Box::pin(services::migrate(setting, api))),
+        (Habit::SteadyDeployment, "steady", |setting, api| Box::pin(steady_deployment::create(setting, api))),
     ];
     for (_, name, person) in people.into_iter().filter(|(habit, ..)| setting.has(*habit)) {
         tasks.push(rt::task::spawn(name, person(setting.clone(), setting.client(0))));

@@ -7,7 +7,7 @@ use super::facts::{
     is_ready, node_name, pod_node, skew_ns, tolerates, tolerations,
 };
 use super::places::{NodeRequests, is_simple};
-use super::{Object, Pod, ReplicaSet, World};
+use super::{Object, Pod, World};
 use crate::findings::Findings;
 use api::core::v1::Taint;
 use faults::{Kind, Ns};
@@ -120,16 +120,14 @@ fn time_ns(tolerated_ns: Ns) -> Ns {
     FAILOVER_NS - DEFAULT_NS + tolerated_ns
 }
 
+/// Returns whether a fault of this kind takes its nodes away from the cluster.
+pub(super) fn loses_nodes(kind: Kind) -> bool {
+    matches!(kind, Kind::NodePartition | Kind::NodePowerLoss | Kind::NodeLost | Kind::ZoneLost | Kind::NodePause)
+}
+
 fn lost<'a>(world: &World<'a>) -> Vec<LostNode<'a>> {
     let mut lost = Vec::new();
-    for strike in &world.record.strikes {
-        let loses = matches!(
-            strike.kind,
-            Kind::NodePartition | Kind::NodePowerLoss | Kind::NodeLost | Kind::ZoneLost | Kind::NodePause
-        );
-        if !loses {
-            continue;
-        }
+    for strike in world.record.strikes.iter().filter(|strike| loses_nodes(strike.kind)) {
         let zone = |number: &u32| {
             let node = world.timeline.at_time(&format!("{NODES}{}", node_name(*number)), strike.from_ns);
             node.and_then(Object::node).map(zone_of)
@@ -196,7 +194,7 @@ impl Owner<'_> {
 }
 
 /// Returns the state of a pod at `at_ns`.
-fn at<'a>(life: &PodLife<'a>, at_ns: Ns) -> Option<&'a Pod> {
+pub(super) fn at<'a>(life: &PodLife<'a>, at_ns: Ns) -> Option<&'a Pod> {
     let gone = life.gone.is_some_and(|(gone_ns, _)| gone_ns <= at_ns);
     let known = life.versions.iter().take_while(|version| version.at_ns <= at_ns).last();
     known.filter(|_| !gone).map(|version| version.pod)
@@ -217,14 +215,8 @@ fn wanted(timeline: &Timeline<'_>, pods: &[&PodLife<'_>], uid: &str, loss: &Time
     let from_ns = loss.lost.from_ns;
     let mut alive = pods.iter().filter_map(|life| at(life, from_ns));
     let pod = alive.find(|pod| is_active(pod) && pod_node(pod) == loss.lost.node)?;
-    let owner =
-        pod.metadata.owner_references.iter().flatten().find(|owner| owner.uid == uid && owner.kind == "ReplicaSet")?;
-    let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
-    let key = format!("/registry/apps/replicasets/{namespace}/{}", owner.name);
-    let same = |object: Option<&Object>| {
-        let Some(Object::ReplicaSet(set)) = object else { return None };
-        wants(set).filter(|_| set.metadata.uid.as_deref() == Some(uid))
-    };
+    let key = replica_set_key(pod, uid)?;
+    let same = |object: Option<&Object>| wants(object, uid);
     let wanted = same(timeline.at_time(&key, from_ns)).filter(|wanted| *wanted > 0)?;
     let times = from_ns..=loss.deadline_ns();
     let changes = timeline.history(&key).iter().filter(|commit| times.contains(&commit.at_ns));
@@ -236,9 +228,18 @@ fn wanted(timeline: &Timeline<'_>, pods: &[&PodLife<'_>], uid: &str, loss: &Time
     (elsewhere < wanted && lost + elsewhere >= wanted).then_some(wanted)
 }
 
-/// Returns the number of pods that a ReplicaSet wants, or `None` if it is being deleted.
-fn wants(set: &ReplicaSet) -> Option<usize> {
-    if set.metadata.deletion_timestamp.is_some() {
+/// Returns the registry key of the pod's owner with this UID, if that is a ReplicaSet.
+pub(super) fn replica_set_key(pod: &Pod, uid: &str) -> Option<String> {
+    let owner =
+        pod.metadata.owner_references.iter().flatten().find(|owner| owner.uid == uid && owner.kind == "ReplicaSet")?;
+    let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
+    Some(format!("/registry/apps/replicasets/{namespace}/{}", owner.name))
+}
+
+/// Returns the number of pods that an object wants, if it is the ReplicaSet with this UID and is not being deleted.
+pub(super) fn wants(object: Option<&Object>, uid: &str) -> Option<usize> {
+    let Some(Object::ReplicaSet(set)) = object else { return None };
+    if set.metadata.uid.as_deref() != Some(uid) || set.metadata.deletion_timestamp.is_some() {
         return None;
     }
     usize::try_from(set.spec.as_ref().and_then(|spec| spec.replicas).unwrap_or(1)).ok()

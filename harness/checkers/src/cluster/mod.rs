@@ -93,6 +93,7 @@ mod knowledge;
 mod mirrors;
 mod objects;
 mod places;
+mod pod_outages;
 mod policies;
 mod runs;
 mod troubles;
@@ -105,7 +106,7 @@ pub use twin::{effective_writes_of, twin_of};
 use crate::log::Log;
 use facts::{PodLife, Timeline};
 use faults::Ns;
-use record::{Cluster, Guarantee, Record, SAMPLE_NS, Verdict};
+use record::{Cluster, Guarantee, Outage, Record, SAMPLE_NS, Verdict};
 use std::collections::BTreeSet;
 
 /// A trial of an orchestrator, in the form that its checkers need.
@@ -163,9 +164,10 @@ const EXCUSED_BY_USERS: [Guarantee; 14] = {
     [C13, C25, C29, C31, C42, C53, C55, C66, C67, C68, C69, C70, C71, C72]
 };
 
-/// Judges a trial by all guarantees of an orchestrator. Returns nothing for a trial without one.
-pub(crate) fn judge(record: &Record, log: &Log<'_>) -> Vec<Verdict> {
-    World::with(record, log, verdicts).unwrap_or_default()
+/// Judges a trial by all guarantees of an orchestrator, and measures the outages of its pods. Returns nothing for a trial
+/// without one.
+pub(crate) fn judge(record: &Record, log: &Log<'_>) -> (Vec<Verdict>, Vec<Outage>) {
+    World::with(record, log, |world| (verdicts(world), pod_outages::outages(world))).unwrap_or_default()
 }
 
 fn verdicts(world: &World<'_>) -> Vec<Verdict> {

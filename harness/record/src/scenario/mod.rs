@@ -52,10 +52,14 @@ pub enum ScenarioError {
 pub fn read_scenario(path: &Path, bases: &[Base]) -> Result<Config, ScenarioError> {
     let text = fs::read_to_string(path)
         .map_err(|error| ScenarioError::Unreadable { path: path.to_owned(), error: error.to_string() })?;
-    parse(path, &text, bases)
+    parse_scenario(path, &text, bases)
 }
 
-fn parse(path: &Path, text: &str, bases: &[Base]) -> Result<Config, ScenarioError> {
+/// Parses the text of a scenario. `path` is its name in records and errors.
+///
+/// # Errors
+/// Returns the line and the reason.
+pub fn parse_scenario(path: &Path, text: &str, bases: &[Base]) -> Result<Config, ScenarioError> {
     let wrong = |at: usize, text_: String| ScenarioError::Invalid {
         path: path.to_owned(),
         line: text[..at.min(text.len())].matches('\n').count() + 1,

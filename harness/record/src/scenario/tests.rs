@@ -31,7 +31,7 @@ fn bases() -> Vec<Base> {
 }
 
 fn read(text: &str) -> Result<Config, ScenarioError> {
-    parse(Path::new("s.toml"), text, &bases())
+    parse_scenario(Path::new("s.toml"), text, &bases())
 }
 
 fn good(text: &str) -> Config {

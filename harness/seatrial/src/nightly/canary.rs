@@ -9,6 +9,7 @@
 
 use crate::exit::Exit;
 use crate::machine;
+use crate::output::Output;
 use crate::pool::{self, JobResult, WorkerPool};
 use crate::run::{self, Job, RunStart, TrialResult};
 use crate::trial::BUILD;
@@ -78,7 +79,7 @@ pub fn sing(out: &Path) -> anyhow::Result<Result<String, String>> {
         return Ok(Err(format!("the canary's worker did not respond: {why}")));
     }
     let asked = begun.asked(&config, out, &results);
-    let exit = run::conclude(Some(out), false, &asked, &results)?;
+    let exit = run::conclude(Some(out), Output::Verdict, &asked, &results)?;
     Ok(heard(&results, exit, out))
 }
 
@@ -133,6 +134,7 @@ mod tests {
             headline: Some("C2 failed".to_owned()),
             log_hash: 0,
             situations: BTreeSet::new(),
+            sample: None,
         };
         let silence = |told: Option<TrialResult>, exit| {
             let results = told.map(|told| (1, told)).into_iter().collect();

@@ -16,6 +16,7 @@ mod report;
 
 use crate::cli::{self, NIGHTS, Nightly, Setting};
 use crate::exit::Exit;
+use crate::output::Output;
 use crate::pool::{self, JobResult, WorkerPool};
 use crate::run::{self, Job, RunStart, TrialResult};
 use crate::{interrupt, machine, trial};
@@ -247,8 +248,9 @@ fn run_all(arguments: &Nightly, schedule: Schedule, stop: &AtomicBool) -> anyhow
         state.under_way.values().for_each(|(at, _, _)| waiting[*at] += 1);
         let (at, seed) = state.schedule.next(&waiting, Instant::now())?;
         state.under_way.insert(number, (at, seed, Instant::now()));
-        let config = &state.schedule.scenarios[at].config;
-        Some((number, Job::of_seed(config, seed, &arguments.out.join(folder(&config.scenario)))))
+        let ScenarioTrials { config, results, .. } = &state.schedule.scenarios[at];
+        let job = Job::of_seed(config, seed, &arguments.out.join(folder(&config.scenario)));
+        Some((number, Job { sample: results.is_empty(), ..job }))
     });
     pool::run(
         || machine::worker(&program, "worker"),
@@ -290,7 +292,7 @@ fn conclude(arguments: &Nightly, begun: RunStart, trials: &ScenarioTrials) -> an
     }
     let out = arguments.out.join(folder(&trials.config.scenario));
     let asked = begun.asked(&trials.config, &out, &trials.results);
-    run::conclude(Some(&out), false, &asked, &trials.results).map(drop)
+    run::conclude(Some(&out), Output::of(false, arguments.verbose), &asked, &trials.results).map(drop)
 }
 
 /// Returns the folder for a scenario's report: the scenario's name, or the path of its file in one word.
@@ -346,6 +348,7 @@ mod tests {
             headline: None,
             log_hash: 0,
             situations: BTreeSet::new(),
+            sample: None,
         }
     }
 

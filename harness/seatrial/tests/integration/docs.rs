@@ -1,6 +1,6 @@
 //! The commands of the documentation are understood.
 
-#[path = "../../xtask/src/commands.rs"]
+#[path = "../../../xtask/src/commands.rs"]
 mod commands;
 
 use std::process::Command;

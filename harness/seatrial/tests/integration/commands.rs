@@ -1,7 +1,5 @@
 //! Tests the testbed as its users see it: output and exit codes.
 
-#![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
-
 use record::{CASE_FORMAT, Case, Record};
 use rustix::process::{Pid, Signal};
 use std::fs;
@@ -117,6 +115,8 @@ fn a_replay_that_goes_as_its_record_says_is_judged_and_logged() {
     let folder = Folder::new("same");
     let ended = replayed(&folder, &written(&folder, |_| ()));
     assert_eq!(ended.code, Some(0), "{ended:?}");
+    assert!(ended.out.starts_with("The trial held") && !ended.out.contains("C1   held"), "{ended:?}");
+    let ended = folder.run(&["replay", "5.json", "--verbose"]);
     assert!(ended.out.contains("C1   held, tested"), "{ended:?}");
     assert!(fs::read_to_string(folder.0.join("5.log")).unwrap().lines().count() > 1000);
 }
@@ -171,6 +171,31 @@ fn a_run_leaves_a_report_and_compares_itself_with_the_one_before() {
     assert_eq!(names, ["index.html", "junit.xml", "report.json", "summary.md"], "and nothing half written");
 }
 
+#[test]
+fn the_first_trial_judges_a_failover_in_every_seed_and_shows_it_on_one_screen() {
+    let folder = Folder::new("healing");
+    let ended = folder.run(&["run", "--scenario", "self-healing", "--seeds", "2", "--out", "out"]);
+    assert_eq!(ended.code, Some(0), "{ended:?}");
+    assert!(ended.out.lines().count() <= 24 && ended.out.lines().all(|line| line.len() <= 100), "{ended:?}");
+    let (_, failover) = ended.out.split_once(" 2  pods ran elsewhere after ").expect(&ended.out);
+    let seconds: u32 = failover.split(' ').next().unwrap().parse().unwrap();
+    // Kubernetes gives a node 50 s from its last heartbeat, which is up to 10 s old. The pods tolerate another 20 s.
+    assert!((60..90).contains(&seconds), "{ended:?}");
+
+    let text = |name: &str| fs::read_to_string(folder.0.join("out").join(name)).unwrap();
+    let facts: serde_json::Value = serde_json::from_str(&text("report.json")).unwrap();
+    let c38 = facts["guarantees"].as_array().unwrap().iter().find(|row| row["id"] == "C38").unwrap();
+    assert_eq!(c38["held"], 2, "{c38}");
+    assert!(text("index.html").contains("Timeline of seed 1"));
+}
+
+#[test]
+fn verbose_adds_the_tables_without_colours_in_a_pipe() {
+    let ended = Folder::new("verbose").run(&["run", "--scenario", "calm", "--seeds", "1", "--verbose"]);
+    assert!(ended.out.contains(" C1  | Reads and writes") && ended.out.contains("\nThe trial held"), "{ended:?}");
+    assert!(!ended.out.contains('\u{1b}'), "{ended:?}");
+}
+
 /// Waits until `is_so` returns true, for as long as a loaded machine may take.
 fn wait_until(what: &str, is_so: impl Fn() -> bool) {
     let begun = Instant::now();
@@ -205,7 +230,7 @@ fn a_run_that_is_interrupted_ends_its_workers_and_reports_what_was_done() {
     let ended = Ended::from(&child.wait_with_output().unwrap());
     assert_eq!(ended.code, Some(130), "{ended:?}");
     assert!(ended.err.contains("interrupted: reporting the trials completed so far"), "{ended:?}");
-    assert!(ended.out.contains("C1 ") && ended.out.contains("trials  "), "{ended:?}");
+    assert!(ended.out.contains("; interrupted before the other "), "{ended:?}");
     for worker in at_work {
         assert!(!Path::new("/proc").join(&worker).exists(), "worker {worker} lives on");
     }

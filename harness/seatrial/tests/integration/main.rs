@@ -1,0 +1,6 @@
+//! Tests that run the testbed as a program.
+
+#![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
+
+mod commands;
+mod docs;

@@ -1,0 +1,54 @@
+//! The verdict at the top of a page.
+
+use super::tables::shares;
+use crate::escape::esc;
+use crate::summary::{Summary, Tally};
+use std::fmt::Write;
+
+/// Writes the guarantees by subject and the times to heal, side by side.
+pub(super) fn verdict(out: &mut String, summary: &Summary) {
+    if summary.trials == 0 {
+        return;
+    }
+    out.push_str("<div class=\"verdict\">\n");
+    subjects(out, summary);
+    if !summary.healing.is_empty() {
+        healing(out, summary);
+    }
+    out.push_str("</div>\n");
+}
+
+fn subjects(out: &mut String, summary: &Summary) {
+    out.push_str(
+        "<section><table>\n<thead><tr><th><h2>Guarantees</h2></th><th class=\"n\">Held</th><th></th><th></th></tr></thead>\n<tbody>\n",
+    );
+    for (subject, results) in summary.subjects() {
+        let [held, failed, vacuous] = [&results.held, &results.failed, &results.not_judged].map(|ids| ids.len() as u64);
+        let _ = writeln!(
+            out,
+            "<tr class=\"{}\"><th>{}</th><td class=\"n\">{}</td><td>{}</td><td class=\"note f\">{}</td></tr>",
+            if failed > 0 { "bad" } else { "" },
+            subject.name(),
+            results.share(),
+            shares(Tally { held, failed, vacuous, ..Tally::default() }),
+            results.exceptions()
+        );
+    }
+    out.push_str("</tbody></table></section>\n");
+}
+
+fn healing(out: &mut String, summary: &Summary) {
+    out.push_str(
+        "<section><table>\n<thead><tr><th><h2>Time to heal</h2></th><th class=\"n\">Faults</th><th>Median (longest)</th></tr>\
+         </thead>\n<tbody>\n",
+    );
+    for (family, healing) in summary.families() {
+        let (family, faults, times) = (esc(family), healing.faults, healing.describe());
+        let _ = writeln!(out, "<tr><th>{family}</th><td class=\"n\">{faults}</td><td>{times}</td></tr>");
+    }
+    out.push_str("</tbody></table>\n");
+    if let Some(unfinished) = summary.unfinished() {
+        let _ = writeln!(out, "<p class=\"note\">{unfinished}</p>");
+    }
+    out.push_str("</section>\n");
+}

@@ -1,0 +1,243 @@
+//! The verdict of a run: failures, guarantees by subject, and the time to heal. The terminal and the page show the same rows.
+//!
+//! **Invariant:** however much failed, the text fits one screen. Only a command may be wider, because it is never cut
+//! (`the_worst_run_fits_one_screen`).
+
+use crate::escape::{one_line, shortened};
+use crate::findings;
+use crate::healing::{Healing, LOST_NODES};
+use crate::summary::{CRASH, DIVERGENCE, Summary, exit_code};
+use crate::table::{GREEN, PLAIN, RED};
+use crate::timeline::at;
+use record::{GUARANTEES, Guarantee, Scope, Subject};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Width of a screen, in characters.
+const COLUMNS: usize = 100;
+
+/// Maximum number of failures that are shown with their commands.
+const MAX_FAILURES: usize = 3;
+
+const BOLD: &str = "\u{1b}[1m";
+
+/// The guarantees of one subject, by their result over all trials.
+#[derive(Debug, Default)]
+pub(crate) struct Results {
+    pub held: Vec<Guarantee>,
+    pub failed: Vec<Guarantee>,
+    /// Those that no trial put to the test.
+    pub not_judged: Vec<Guarantee>,
+}
+
+impl Results {
+    /// Returns how many held, such as `7 of 9`.
+    pub fn share(&self) -> String {
+        format!("{} of {}", self.held.len(), self.held.len() + self.failed.len() + self.not_judged.len())
+    }
+
+    /// Names those that did not hold.
+    pub fn exceptions(&self) -> String {
+        let list = |(label, ids): (&str, &Vec<Guarantee>)| {
+            (!ids.is_empty()).then(|| ids.iter().fold(label.to_owned(), |text, id| format!("{text} {id}")))
+        };
+        let lists = [("FAILED:", &self.failed), ("not judged:", &self.not_judged)];
+        lists.into_iter().filter_map(list).collect::<Vec<_>>().join("; ")
+    }
+}
+
+impl Summary {
+    /// Returns the verdict for a terminal, with ANSI colours. `repeat` gives the command that repeats the trial of a seed.
+    pub fn verdict(&self, headline: &str, repeat: &dyn Fn(u64) -> String) -> String {
+        let colour = if exit_code(self) == 0 && self.trials > 0 { GREEN } else { RED };
+        if self.trials == 0 {
+            return line(colour, headline);
+        }
+        let faults: u64 = self.faults.values().map(|it| it.struck).sum();
+        let (seconds, time) =
+            (self.simulated_ns / 1_000_000_000, if self.real.is_some() { "real" } else { "simulated" });
+        let plural = if faults == 1 { "" } else { "s" };
+        let head = line(colour, &format!("{headline} ({faults} fault{plural} in {seconds} s of {time} time)"));
+        let parts = [vec![head], self.failure_lines(repeat), self.subject_lines(), self.healing_lines()];
+        parts.iter().filter(|lines| !lines.is_empty()).map(|lines| lines.join("\n")).collect::<Vec<_>>().join("\n\n")
+    }
+
+    /// Returns the overall result in one line.
+    pub fn headline(&self) -> String {
+        let Self { trials, held, .. } = *self;
+        match exit_code(self) {
+            0 if trials == 0 => "No trial was run".to_owned(),
+            0 if trials == 1 => "The trial held".to_owned(),
+            0 => format!("All {trials} trials held"),
+            14 => format!("All {trials} trials held, but at least one guarantee was never tested"),
+            _ if held == trials => format!("All {trials} trials held, but two runs of the same seed differed"),
+            _ if trials == 1 => "The trial failed".to_owned(),
+            _ => format!("{} of {trials} trials failed", trials - held),
+        }
+    }
+
+    fn failure_lines(&self, repeat: &dyn Fn(u64) -> String) -> Vec<String> {
+        let examples = self.examples();
+        let lines = examples.iter().flat_map(|(seed, text)| [line(RED, text), format!("  {}", repeat(*seed))]);
+        lines.chain(self.other_failures().map(|text| line("", &text))).collect()
+    }
+
+    /// Returns the seed and the description of a few failures, each of another kind.
+    pub(crate) fn examples(&self) -> Vec<(u64, String)> {
+        // These come first because no row of guarantees shows them.
+        let lost = [DIVERGENCE, CRASH].into_iter().filter_map(|what| {
+            let seed = *self.failing.get(what)?.intersection(&self.lost_seeds).next()?;
+            Some((seed, format!("{what} of seed {seed}: {}", findings::sentence(what))))
+        });
+        let mut kinds = BTreeSet::new();
+        let recorded = self.failures.iter().filter(|it| kinds.insert(&it.what)).map(|it| {
+            (it.seed, format!("{} failed at {} of seed {}: {}", it.what, at(it.at_ns), it.seed, one_line(&it.text)))
+        });
+        lost.chain(recorded).take(MAX_FAILURES).collect()
+    }
+
+    /// Names the failing seeds that are not among the examples.
+    fn other_failures(&self) -> Option<String> {
+        let mut seeds: BTreeSet<u64> = self.failing.values().flatten().copied().collect();
+        let more = if self.trials - self.held > seeds.len() as u64 { " …" } else { "" };
+        for (seed, _) in self.examples() {
+            seeds.remove(&seed);
+        }
+        let seeds: Vec<String> = seeds.iter().map(u64::to_string).collect();
+        (!seeds.is_empty()).then(|| format!("Other failing seeds: {}{more}", seeds.join(" ")))
+    }
+
+    fn subject_lines(&self) -> Vec<String> {
+        let rows = self.subjects().into_iter().map(|(subject, results)| {
+            let colour = if results.failed.is_empty() { "" } else { RED };
+            row(colour, &format!("  {}", subject.name()), &results.share(), &results.exceptions())
+        });
+        [row(BOLD, "Guarantees", "held", "")].into_iter().chain(rows).collect()
+    }
+
+    /// Returns the results of each subject that these trials have, those with failures first.
+    pub(crate) fn subjects(&self) -> Vec<(Subject, Results)> {
+        let applicable = GUARANTEES.iter().filter(|row| match row.scope {
+            Scope::Store => true,
+            Scope::Cluster => self.clusters.is_some(),
+            Scope::Tests => self.guarantees.contains_key(&row.id),
+        });
+        let mut subjects: BTreeMap<Subject, Results> = BTreeMap::new();
+        for row in applicable {
+            let results = subjects.entry(row.subject).or_default();
+            match self.guarantees.get(&row.id) {
+                Some(tally) if tally.failed > 0 => results.failed.push(row.id),
+                Some(tally) if tally.held > 0 && !self.not_judged.contains_key(&row.id) => results.held.push(row.id),
+                Some(_) | None => results.not_judged.push(row.id),
+            }
+        }
+        let mut subjects: Vec<_> = subjects.into_iter().collect();
+        subjects.sort_by_key(|(_, results)| results.failed.is_empty());
+        subjects
+    }
+
+    fn healing_lines(&self) -> Vec<String> {
+        let head = (!self.healing.is_empty()).then(|| row(BOLD, "Time to heal", "faults", "median (longest)"));
+        let families = self.families().into_iter();
+        let rows = families.map(|(name, it)| row("", &format!("  {name}"), &it.faults.to_string(), &it.describe()));
+        head.into_iter().chain(rows).chain(self.unfinished().map(|text| line("", &format!("  {text}")))).collect()
+    }
+
+    /// Returns the families of faults that struck: lost nodes first, and those without an outage last.
+    pub(crate) fn families(&self) -> Vec<(&String, &Healing)> {
+        let mut families: Vec<_> = self.healing.iter().collect();
+        families.sort_by_key(|(name, healing)| (*name != LOST_NODES, healing.outages.is_empty()));
+        families
+    }
+
+    /// Returns a sentence about the outages that have no time to heal, if there are any.
+    pub(crate) fn unfinished(&self) -> Option<String> {
+        let count: u64 = self.healing.values().map(|it| it.unfinished).sum();
+        (count > 0).then(|| format!("Outages that outlasted their trial and are not in these times: {count}"))
+    }
+}
+
+fn row(colour: &str, name: &str, figure: &str, text: &str) -> String {
+    line(colour, format!("{name:<16} {figure:>8}  {text}").trim_end())
+}
+
+/// Cuts a line to the width of a screen, and colours it unless `colour` is empty.
+fn line(colour: &str, text: &str) -> String {
+    let text = shortened(text, COLUMNS - 1);
+    if colour.is_empty() { text } else { format!("{colour}{text}{PLAIN}") }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::summary::Tally;
+    use crate::summary::tests::{record, untested, violated};
+    use expect_test::expect;
+    use record::{Kind, Outage, Record, Recovery, Strike};
+
+    fn text(summary: &Summary) -> String {
+        let text = summary.verdict(&summary.headline(), &|seed| format!("cargo trial replay --seed {seed}"));
+        [RED, GREEN, BOLD, PLAIN].iter().fold(text, |text, code| text.replace(code, ""))
+    }
+
+    fn strike(trial: &mut Record, kind: Kind, recovery: Recovery, healed_ms: Option<u64>) {
+        let until_ns = healed_ms.map(|ms| ms * 1_000_000);
+        trial.outages.push(Outage { strike: trial.strikes.len(), recovery, from_ns: 0, until_ns });
+        trial.strikes.push(Strike { kind, ..trial.strikes[0].clone() });
+    }
+
+    #[test]
+    fn failures_come_first_and_untested_guarantees_do_not_count_as_held() {
+        let mut summary = Summary::crashed(4);
+        for (seed, healed_ms) in [(1, 1_450), (2, 9_000), (3, 1_100)] {
+            let mut trial = record(seed);
+            untested(&mut trial, Guarantee::C7);
+            strike(&mut trial, Kind::Kill, Recovery::Election, Some(healed_ms));
+            strike(&mut trial, Kind::NodeLost, Recovery::Failover, Some(70_000 + healed_ms / 1000 * 1000));
+            if seed > 1 {
+                violated(&mut trial, Guarantee::C2, 5_000_000_000, "a write\nwas lost");
+                strike(&mut trial, Kind::ContainerCrash, Recovery::PodsReady, None);
+            }
+            summary.merge(&Summary::of(&trial, 1));
+        }
+        expect![[r#"
+            3 of 4 trials failed (14 faults in 300 s of simulated time)
+
+            crash of seed 4: Product code panicked, or a worker died.
+              cargo trial replay --seed 4
+            C2 failed at 5.000 s of seed 2: a write was lost
+              cargo trial replay --seed 2
+            Other failing seeds: 3
+
+            Guarantees           held
+              store           8 of 10  FAILED: C2; not judged: C7
+
+            Time to heal       faults  median (longest)
+              lost nodes            3  pods ran elsewhere after 71 s (79 s)
+              processes             6  new store leader after 1.5 s (9.0 s)
+              containers            2  not healed
+              disks                 3  no outage measured
+              Outages that outlasted their trial and are not in these times: 2"#]]
+        .assert_eq(&text(&summary));
+        assert_eq!(text(&Summary::default()), "No trial was run");
+    }
+
+    #[test]
+    fn the_worst_run_fits_one_screen() {
+        let mut summary = Summary { clusters: Some(<_>::default()), ..Summary::diverged(1) };
+        summary.guarantees.extend(GUARANTEES.iter().map(|row| (row.id, Tally { failed: 1, ..Tally::default() })));
+        for seed in 1_000_000..1_000_050 {
+            let mut trial = record(seed);
+            let guarantee = trial.verdicts[seed as usize % 10].guarantee;
+            violated(&mut trial, guarantee, 5, &"löng\n".repeat(100));
+            for kind in Kind::all() {
+                for recovery in [Recovery::Failover, Recovery::Election, Recovery::PodsReady] {
+                    strike(&mut trial, kind, recovery, (seed % 2 == 0).then_some(400_000));
+                }
+            }
+            summary.add(&trial, 1);
+        }
+        let text = text(&summary);
+        assert!(text.lines().count() <= 31 && text.lines().all(|line| line.chars().count() <= COLUMNS), "{text}");
+        assert!(!text.split_once("Guarantees").unwrap().1.contains('…'), "no result is cut: {text}");
+    }
+}
