@@ -7,16 +7,19 @@
 //!
 //! Everything here is pure: no clock, no randomness, no I/O. Callers pass the time as a [`Timestamp`].
 
+pub mod amounts;
 pub mod cron;
 pub mod csi;
 pub mod definition;
 pub mod document;
 pub mod go;
+pub mod ingress;
 pub mod kinds;
 pub mod matching;
 pub mod names;
 pub mod object;
 pub mod patch;
+pub mod pod;
 pub mod protobuf;
 pub mod quantity;
 pub mod quota;

@@ -9,6 +9,7 @@
 use crate::endpointslice::SERVICE_NAME;
 use api::core::v1::{LoadBalancerIngress, LoadBalancerStatus, Node, Service, ServiceStatus};
 use api::discovery::v1::EndpointSlice;
+use api::ingress::is_built_in;
 use api::meta::v1::{Condition, Time};
 use api::networking::v1::{
     Ingress, IngressClass, IngressLoadBalancerIngress, IngressLoadBalancerStatus, IngressStatus,
@@ -80,7 +81,7 @@ fn watch_ingresses() -> Vec<Watch> {
 
 fn reconcile_ingress(caches: &Caches, key: &Key, _: Now) -> Plan {
     let Some(ingress) = caches.get::<Ingress>(&key.namespace, &key.name) else { return Plan::nothing() };
-    if ingress.is_terminating() || !ingress::is_ours(ingress, caches.all::<IngressClass>().map(|class| &**class)) {
+    if ingress.is_terminating() || !is_built_in(ingress, caches.all::<IngressClass>().map(|class| &**class)) {
         return Plan::nothing();
     }
     let wanted = addresses(caches.all::<Node>().map(|node| &**node), |_| true);

@@ -1,5 +1,7 @@
 //! Properties of pods that several controllers need. Upstream's `podutil` and `controller_utils`.
 
+pub(crate) use api::pod::{is_terminal, phase};
+
 use api::core::v1::{ContainerStatus, Pod, PodCondition, PodTemplateSpec};
 use api::{ObjectExt, ObjectMeta, SignedDuration, Timestamp};
 use client::Plan;
@@ -10,19 +12,9 @@ use std::time::Duration;
 /// somebody can correct it.
 pub(crate) const BURST: usize = 500;
 
-/// Returns a pod's phase, or an empty text if it has none yet.
-pub fn phase(pod: &Pod) -> &str {
-    pod.status.as_ref().and_then(|status| status.phase.as_deref()).unwrap_or_default()
-}
-
 /// Returns the node that a pod is bound to, or an empty text if there is none yet.
 pub fn node(pod: &Pod) -> &str {
     pod.spec.as_ref().and_then(|spec| spec.node_name.as_deref()).unwrap_or_default()
-}
-
-/// Returns whether a pod's containers have ended for good: phase Succeeded or Failed.
-pub fn is_terminal(pod: &Pod) -> bool {
-    matches!(phase(pod), "Succeeded" | "Failed")
 }
 
 /// Returns whether a pod counts as a replica: neither ended nor being deleted.
@@ -81,11 +73,7 @@ pub(crate) fn container_statuses(pod: &Pod) -> impl Iterator<Item = &ContainerSt
 pub fn restarts(pod: &Pod) -> (i32, i32) {
     let Some(status) = &pod.status else { return (0, 0) };
     let regular = status.container_statuses.iter().flatten().map(|container| container.restart_count).max();
-    let is_sidecar = |name: &str| {
-        let inits = pod.spec.as_ref().and_then(|spec| spec.init_containers.as_ref());
-        let init = inits.into_iter().flatten().find(|container| container.name == name);
-        init.is_some_and(|container| container.restart_policy.as_deref() == Some("Always"))
-    };
+    let is_sidecar = |name: &str| pod.spec.iter().flat_map(api::pod::sidecars).any(|sidecar| sidecar.name == name);
     let inits = status.init_container_statuses.iter().flatten();
     let sidecars = inits.filter(|container| is_sidecar(&container.name)).map(|container| container.restart_count).max();
     (regular.unwrap_or(0), sidecars.unwrap_or(0))

@@ -6,8 +6,8 @@
 //! client ──HTTP/1.1, HTTP/2, TLS──▶ ports 80 and 443 of a node ──▶ proxy ──HTTP/1.1──▶ pod
 //! ```
 //!
-//! It serves the Ingresses of the class `seaworthy`; see [`is_ours`]. While the API server is away, it goes on with what
-//! it knows. Everything that is wrong with an Ingress is told by an Event on it, and the rest of it works.
+//! It serves the Ingresses of the class `seaworthy`; see [`api::ingress`]. While the API server is away, it goes on with
+//! what it knows. Everything that is wrong with an Ingress is told by an Event on it, and the rest of it works.
 //!
 //! Annotations with the prefix `nginx.ingress.kubernetes.io/` that it honours:
 //!
@@ -27,14 +27,11 @@
 //! address of a load balancer in front of the nodes counts as that of the client. A request that must not be repeated,
 //! such as a POST, fails with 502 if its pod ends the connection without an answer.
 
-mod class;
 mod follow;
 mod notices;
 mod proxy;
 mod server;
 mod table;
-
-pub use class::{CLASS, CONTROLLER, is_ours};
 
 use client::Client;
 use follow::Follower;

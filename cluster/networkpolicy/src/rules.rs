@@ -263,8 +263,7 @@ impl Endpoint {
     /// is finished.
     pub(crate) fn of(pod: &Pod, node: &str) -> Option<Endpoint> {
         let spec = pod.spec.as_ref()?;
-        let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
-        if spec.host_network == Some(true) || matches!(phase, Some("Succeeded" | "Failed")) {
+        if spec.host_network == Some(true) || api::pod::is_terminal(pod) {
             return None;
         }
         let containers = spec.containers.iter().chain(spec.init_containers.iter().flatten());

@@ -4,15 +4,14 @@
 //! previous value, whatever amounts a user wrote.
 
 use api::QuantityText;
-use api::core::v1::{Container, PodSpec, PodStatus};
+use api::core::v1::{PodSpec, PodStatus};
 use api::quantity::Quantity;
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 /// CPU that scores assume for a container without a request, in thousandths: upstream's `DefaultMilliCPURequest`.
-pub const DEFAULT_CPU_MILLI: i128 = 100;
+const DEFAULT_CPU_MILLI: i64 = 100;
 /// Memory that scores assume for a container without a request, in bytes: upstream's `DefaultMemoryRequest`.
-pub const DEFAULT_MEMORY: i128 = 200 * 1024 * 1024;
+const DEFAULT_MEMORY: i64 = 200 * 1024 * 1024;
 
 /// Amounts of each resource.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -62,11 +61,14 @@ impl Resource {
 pub type List = BTreeMap<String, QuantityText>;
 
 impl Amounts {
-    /// Parses a list. Invalid quantities count as 0; the API server does not accept them.
+    /// Parses a list. Skips invalid quantities; the API server does not accept them.
     pub fn of(list: Option<&List>) -> Self {
+        Self::rounded(&api::amounts::parse(list))
+    }
+
+    fn rounded(quantities: &api::amounts::Amounts) -> Self {
         let mut amounts = Self::default();
-        for (name, text) in list.into_iter().flatten() {
-            let quantity = Quantity::parse(&text.0).unwrap_or_default();
+        for (name, quantity) in quantities {
             match name.as_str() {
                 "cpu" => amounts.cpu_milli = quantity.milli_value().into(),
                 "memory" => amounts.memory = quantity.value().into(),
@@ -102,11 +104,6 @@ impl Amounts {
         self.scalars.retain(|_, amount| *amount != 0);
     }
 
-    /// Raises each resource to the amount in `other`, if that is larger.
-    pub fn max(&mut self, other: &Self) {
-        self.each(other, |mine, theirs| *mine = (*mine).max(theirs));
-    }
-
     /// Returns whether all amounts are 0.
     pub fn is_zero(&self) -> bool {
         self.cpu_milli == 0 && self.memory == 0 && self.ephemeral == 0 && self.scalars.values().all(|it| *it == 0)
@@ -135,103 +132,22 @@ pub fn is_scalar(name: &str) -> bool {
     name.contains('/') || name.starts_with("hugepages-") || name.starts_with("attachable-volumes-")
 }
 
-/// Returns the resources that a pod requests: upstream's `PodRequests`.
-///
-/// The result is the larger of two amounts: the sum of all containers, and the most that any init container needs while
-/// it runs, including sidecars started before it. Requests of the pod as a whole override these; overhead is added at
-/// the end.
-pub fn pod_requests(spec: &PodSpec, status: Option<&PodStatus>) -> Amounts {
-    requests(spec, |container| Amounts::of(held(container, status).as_deref()))
-}
-
-/// Returns the same for scores, with defaults for containers without requests.
-pub fn pod_nonzero(spec: &PodSpec, status: Option<&PodStatus>) -> Nonzero {
-    let amounts = requests(spec, |container| {
-        let list = held(container, status);
-        let list = list.as_deref();
-        let mut amounts = Amounts::of(list);
-        let missing = |name: &str| list.is_none_or(|list| !list.contains_key(name));
-        if missing("cpu") {
-            amounts.cpu_milli = DEFAULT_CPU_MILLI;
-        }
-        if missing("memory") {
-            amounts.memory = DEFAULT_MEMORY;
-        }
-        amounts
-    });
-    Nonzero { cpu_milli: amounts.cpu_milli, memory: amounts.memory }
-}
-
-/// Returns whether an init container keeps running alongside the other containers.
-pub fn is_sidecar(container: &Container) -> bool {
-    container.restart_policy.as_deref() == Some("Always")
-}
-
-/// Returns the requests that a container holds on its node. During a resize, that is the most of what it asks for, was
-/// granted and has. A resize that the node has refused for good holds nothing.
-fn held<'a>(container: &'a Container, status: Option<&'a PodStatus>) -> Option<Cow<'a, List>> {
-    let asked = container.resources.as_ref().and_then(|resources| resources.requests.as_ref());
-    let statuses = status.into_iter().flat_map(|it| [&it.container_statuses, &it.init_container_statuses]);
-    let own = statuses.flatten().flatten().find(|it| it.name == container.name);
-    let reported = own.and_then(|it| Some([it.resources.as_ref()?.requests.as_ref(), it.allocated_resources.as_ref()]));
-    let Some(reported) = reported.filter(|lists| lists.iter().flatten().any(|list| Some(*list) != asked)) else {
-        return asked.map(Cow::Borrowed);
-    };
-    let mut conditions = status.into_iter().flat_map(|it| it.conditions.iter().flatten());
-    let is_refused = conditions.any(|it| it.type_ == "PodResizePending" && it.reason.as_deref() == Some("Infeasible"));
-    let amount = |text: &QuantityText| Quantity::parse(&text.0).unwrap_or_default();
-    let mut most = asked.filter(|_| !is_refused).cloned().unwrap_or_default();
-    for (name, text) in reported.into_iter().flatten().flatten() {
-        if most.get(name).is_none_or(|known| amount(known) < amount(text)) {
-            most.insert(name.clone(), text.clone());
-        }
-    }
-    Some(Cow::Owned(most))
-}
-
-fn requests(spec: &PodSpec, of: impl Fn(&Container) -> Amounts) -> Amounts {
-    let mut sum = Amounts::default();
-    for container in &spec.containers {
-        sum.add(&of(container));
-    }
-    let (mut sidecars, mut initial) = (Amounts::default(), Amounts::default());
-    for container in spec.init_containers.iter().flatten() {
-        let mut needed = of(container);
-        if is_sidecar(container) {
-            sum.add(&needed);
-            sidecars.add(&needed);
-            initial.max(&sidecars);
-        } else {
-            needed.add(&sidecars);
-            initial.max(&needed);
-        }
-    }
-    sum.max(&initial);
-    let whole = spec.resources.as_ref().and_then(|resources| resources.requests.as_ref());
-    override_by(&mut sum, whole);
-    sum.add(&Amounts::of(spec.overhead.as_ref()));
-    sum
-}
-
-/// Replaces the containers' requests by those of the pod as a whole, which can have CPU, memory and huge pages.
-fn override_by(sum: &mut Amounts, whole: Option<&List>) {
-    let Some(list) = whole else { return };
-    let amounts = Amounts::of(whole);
-    if list.contains_key("cpu") {
-        sum.cpu_milli = amounts.cpu_milli;
-    }
-    if list.contains_key("memory") {
-        sum.memory = amounts.memory;
-    }
-    for (name, amount) in amounts.scalars.into_iter().filter(|(name, _)| name.starts_with("hugepages-")) {
-        sum.scalars.insert(name, amount);
-    }
+/// Returns the requests of a pod for filters, and for scores.
+pub fn pod_requests(spec: &PodSpec, status: Option<&PodStatus>) -> (Amounts, Nonzero) {
+    let requests = api::pod::requests(spec, status);
+    // With pod-level requests, a default applies only to a resource that no part of the pod requests, as upstream.
+    let is_pod_level = !api::pod::requests_of(spec.resources.as_ref()).is_empty();
+    let defaults = [("cpu", Quantity::of_milli(DEFAULT_CPU_MILLI)), ("memory", Quantity::of(DEFAULT_MEMORY))];
+    let defaults = defaults.into_iter().filter(|(name, _)| !(is_pod_level && requests.contains_key(*name)));
+    let defaults = defaults.map(|(name, amount)| (name.to_owned(), amount)).collect();
+    let scored = Amounts::rounded(&api::pod::requests_with_defaults(spec, status, &defaults));
+    (Amounts::rounded(&requests), Nonzero { cpu_milli: scored.cpu_milli, memory: scored.memory })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use api::core::v1::ResourceRequirements;
+    use api::core::v1::{Container, ResourceRequirements};
     use expect_test::{Expect, expect};
 
     fn resources(text: &str) -> Option<ResourceRequirements> {
@@ -257,7 +173,7 @@ mod tests {
                 }
             }
         }
-        let (asked, scored) = (pod_requests(&spec, None), pod_nonzero(&spec, None));
+        let (asked, scored) = pod_requests(&spec, None);
         let scalars: String = asked.scalars.iter().map(|(name, amount)| format!(" {name}={amount}")).collect();
         let text =
             format!("{}m {}B{scalars} scored {}m {}B", asked.cpu_milli, asked.memory, scored.cpu_milli, scored.memory);
@@ -283,6 +199,12 @@ mod tests {
     }
 
     #[test]
+    fn with_pod_level_requests_only_resources_that_nobody_requests_get_defaults() {
+        check("memory=1 cpu=1 p:cpu=4", expect!["4000m 1B scored 4000m 1B"]);
+        check("cpu=1 p:cpu=4", expect!["4000m 0B scored 4000m 209715200B"]);
+    }
+
+    #[test]
     fn nothing_asked_scores_as_something_but_an_explicit_zero_does_not() {
         check("cpu=0,memory=0", expect!["0m 0B scored 0m 0B"]);
         check("x=1", expect!["0m 0B scored 100m 209715200B"]);
@@ -298,7 +220,7 @@ mod tests {
                 "containerStatuses": [{"name": "c", "resources": requests(has), "allocatedResources": {"cpu": has}}],
             });
             let status = serde_json::from_value(status).unwrap();
-            pod_requests(&serde_json::from_value(spec).unwrap(), Some(&status)).cpu_milli
+            pod_requests(&serde_json::from_value(spec).unwrap(), Some(&status)).0.cpu_milli
         };
         assert_eq!([held("1", "3", ""), held("3", "1", "Deferred"), held("64", "1", "Infeasible")], [3000, 3000, 1000]);
     }

@@ -121,10 +121,11 @@ impl PodInfo {
         let node = affinity.and_then(|it| it.node_affinity.as_ref());
         let node_requirement = NodeRequirement::of_pod(spec);
         let terms = pod_terms(&pod, spec);
+        let (requests, nonzero) = amounts::pod_requests(spec, pod.status.as_ref());
         Self {
             uid: pod.uid().into(),
-            requests: amounts::pod_requests(spec, pod.status.as_ref()),
-            nonzero: amounts::pod_nonzero(spec, pod.status.as_ref()),
+            requests,
+            nonzero,
             priority: class.priority,
             may_preempt: class.may_preempt,
             ports: host_ports(spec),
@@ -178,8 +179,7 @@ impl PodInfo {
 
     /// Returns whether the pod has ended, and so uses no resources of its node.
     pub fn is_terminal(&self) -> bool {
-        let phase = self.pod.status.as_ref().and_then(|status| status.phase.as_deref());
-        matches!(phase, Some("Succeeded" | "Failed"))
+        api::pod::is_terminal(&self.pod)
     }
 
     /// Returns whether the pod uses a claim.
@@ -321,8 +321,7 @@ fn all_containers(spec: &PodSpec) -> impl Iterator<Item = &Container> {
 /// Returns the host ports of containers and sidecars. Other init containers have ended before their ports could
 /// conflict.
 fn host_ports(spec: &PodSpec) -> Vec<HostPort> {
-    let sidecars = spec.init_containers.iter().flatten().filter(|it| amounts::is_sidecar(it));
-    let ports = spec.containers.iter().chain(sidecars).flat_map(|it| it.ports.iter().flatten());
+    let ports = api::pod::long_running_containers(spec).flat_map(|it| it.ports.iter().flatten());
     let text = |field: &Option<String>, default: &str| match field.as_deref() {
         None | Some("") => default.to_owned(),
         Some(text) => text.to_owned(),

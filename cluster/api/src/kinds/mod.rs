@@ -39,7 +39,6 @@ mod warnings;
 pub(crate) use amounts::{is_extended, is_native};
 pub use fields::{check_field, field, selectable_fields, selectable_paths};
 pub use pod::{bind, fill_amounts, write_amounts_alike};
-pub(crate) use pod::{is_of_pods, qos_class};
 pub use service::{NODE_PORTS, node_port_out_of_range};
 pub use warnings::{on_any_request, on_write, stored_only};
 

@@ -1,6 +1,6 @@
 //! What claims use: storage of PersistentVolumeClaims, and devices of ResourceClaims.
 
-use super::Amounts;
+use crate::amounts::{Amounts, add, parse};
 use crate::core::v1::PersistentVolumeClaim;
 use crate::k8s_openapi::api::resource::v1::ResourceClaim;
 use crate::quantity::Quantity;
@@ -46,9 +46,9 @@ pub(super) fn volume_usage(claim: &PersistentVolumeClaim) -> Amounts {
 /// volume already.
 fn storage(claim: &PersistentVolumeClaim) -> Option<Quantity> {
     let resources = claim.spec.as_ref().and_then(|spec| spec.resources.as_ref());
-    let asked = super::parse(resources.and_then(|resources| resources.requests.as_ref())).remove("storage")?;
+    let asked = parse(resources.and_then(|resources| resources.requests.as_ref())).remove("storage")?;
     let allocated = claim.status.as_ref().and_then(|status| status.allocated_resources.as_ref());
-    let allocated = super::parse(allocated).remove("storage").filter(|allocated| *allocated > asked);
+    let allocated = parse(allocated).remove("storage").filter(|allocated| *allocated > asked);
     Some(allocated.unwrap_or(asked).round_up())
 }
 
@@ -77,7 +77,7 @@ pub(super) fn device_usage(claim: &ResourceClaim) -> Amounts {
             *before = number.max(*before);
         }
         let most = most.into_iter().map(|(class, number)| (format!("{class}{OF_DEVICE_CLASS}"), Quantity::of(number)));
-        super::add(&mut usage, &most.collect());
+        add(&mut usage, &most.collect());
     }
     usage
 }

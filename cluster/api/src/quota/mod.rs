@@ -14,16 +14,14 @@ pub mod pods;
 #[cfg(test)]
 mod tests;
 
+use crate::Timestamp;
+use crate::amounts::{Amounts, parse};
 use crate::core::v1::{PersistentVolumeClaim, Pod, ResourceQuota, ResourceQuotaSpec, Service};
 use crate::core::v1::{ScopedResourceSelectorRequirement, ServiceSpec};
 use crate::k8s_openapi::api::resource::v1::ResourceClaim;
 use crate::quantity::Quantity;
 use crate::resource::{Resource, Source};
-use crate::{QuantityText, Timestamp};
-use std::collections::{BTreeMap, BTreeSet};
-
-/// Quantities by the name of their resource.
-pub type Amounts = BTreeMap<String, Quantity>;
+use std::collections::BTreeSet;
 
 /// Prefix of the resources that count the objects of a kind.
 const COUNT: &str = "count/";
@@ -169,25 +167,6 @@ fn alias(resource: &Resource) -> Option<&'static str> {
         ("", "ResourceQuota") => Some("resourcequotas"),
         ("", "Secret") => Some("secrets"),
         _ => None,
-    }
-}
-
-/// Parses a list of resources. Skips invalid quantities; the API server refuses them.
-pub fn parse(list: Option<&BTreeMap<String, QuantityText>>) -> Amounts {
-    let parsed = |(name, text): (&String, &QuantityText)| Some((name.clone(), Quantity::parse(&text.0).ok()?));
-    list.into_iter().flatten().filter_map(parsed).collect()
-}
-
-/// Returns a list of resources as it is in API objects.
-pub fn texts(amounts: &Amounts) -> BTreeMap<String, QuantityText> {
-    amounts.iter().map(|(name, amount)| (name.clone(), amount.to_text())).collect()
-}
-
-/// Adds `more` to `sum`.
-pub fn add(sum: &mut Amounts, more: &Amounts) {
-    for (name, amount) in more {
-        let before = sum.entry(name.clone()).or_default();
-        *before = before.add(*amount);
     }
 }
 

@@ -6,8 +6,8 @@ use crate::answer::list;
 use crate::storage::keys;
 use crate::storage::stored::{Stored, map_at, meta_text};
 use crate::write::pending_txn::PendingTxn;
+use api::amounts::{Amounts, parse, texts};
 use api::core::v1::{Container, LimitRange, LimitRangeItem, PersistentVolumeClaim, Pod, PodSpec};
-use api::quota::{Amounts, parse, pods, texts};
 use api::resource::{self, Subresource};
 use api::{Quantity, Resource, Status, kinds};
 use serde::Deserialize;
@@ -147,8 +147,8 @@ fn together(messages: Vec<String>) -> Option<String> {
 /// Returns what is wrong with the containers of a pod, and with the pod as a whole.
 fn of_pod(range: &LimitRange, spec: &PodSpec) -> Vec<String> {
     let mut wrong = Vec::new();
-    let requests = |container: &Container| pods::requests_of(container.resources.as_ref());
-    let limits = |container: &Container| pods::limits_of(container.resources.as_ref());
+    let requests = |container: &Container| api::pod::requests_of(container.resources.as_ref());
+    let limits = |container: &Container| api::pod::limits_of(container.resources.as_ref());
     for item in items(range) {
         match item.type_.as_str() {
             "Container" => {
@@ -157,10 +157,10 @@ fn of_pod(range: &LimitRange, spec: &PodSpec) -> Vec<String> {
                 }
             }
             "Pod" => {
-                let mut sums = (pods::together(spec, requests), pods::together(spec, limits));
+                let mut sums = (api::pod::aggregate(spec, &requests), api::pod::aggregate(spec, &limits));
                 let is_of_pod = |(name, _): &(String, Quantity)| matches!(&**name, "cpu" | "memory");
-                sums.0.extend(pods::requests_of(spec.resources.as_ref()).into_iter().filter(is_of_pod));
-                sums.1.extend(pods::limits_of(spec.resources.as_ref()).into_iter().filter(is_of_pod));
+                sums.0.extend(api::pod::requests_of(spec.resources.as_ref()).into_iter().filter(is_of_pod));
+                sums.1.extend(api::pod::limits_of(spec.resources.as_ref()).into_iter().filter(is_of_pod));
                 Checked { item, requests: &sums.0, limits: &sums.1 }.check(&mut wrong);
             }
             _ => {}
@@ -373,7 +373,8 @@ mod tests {
         let bounds = range("PersistentVolumeClaim", &[("min", "storage=1Gi"), ("max", "storage=5Gi")]);
         let check = |storage: &str, expected: Expect| {
             let requests = spec(&format!("{storage}/")).containers.remove(0).resources;
-            expected.assert_eq(&together(of_claim(&bounds, &pods::requests_of(requests.as_ref()))).unwrap_or_default());
+            expected
+                .assert_eq(&together(of_claim(&bounds, &api::pod::requests_of(requests.as_ref()))).unwrap_or_default());
         };
         check("storage=2Gi", expect![""]);
         check("storage=1Mi", expect!["minimum storage usage per PersistentVolumeClaim is 1Gi, but request is 1Mi"]);

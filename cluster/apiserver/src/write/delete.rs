@@ -227,7 +227,7 @@ fn shorten(object: &mut Value, options: &DeleteOptions) -> Grace {
 /// Returns the grace period of a pod in seconds: 0 unless a node runs it.
 fn grace_of_pod(pod: &Value, options: &DeleteOptions) -> i64 {
     let text = |path: &str| pod.pointer(path).and_then(Value::as_str).unwrap_or_default();
-    if text("/spec/nodeName").is_empty() || matches!(text("/status/phase"), "Succeeded" | "Failed") {
+    if text("/spec/nodeName").is_empty() || api::pod::is_terminal_phase(Some(text("/status/phase"))) {
         return 0;
     }
     let own = pod.pointer("/spec/terminationGracePeriodSeconds").and_then(Value::as_i64).unwrap_or_default();

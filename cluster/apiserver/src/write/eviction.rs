@@ -57,8 +57,7 @@ pub enum Verdict {
 /// # Errors
 /// 429 if the budget does not allow it now, 500 if several budgets apply to the pod.
 pub fn decide(pod: &Pod, budgets: &[PodDisruptionBudget], now: Timestamp) -> Result<Verdict, Status> {
-    let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref()).unwrap_or_default();
-    if pod.is_terminating() || matches!(phase, "Succeeded" | "Failed" | "Pending") {
+    if pod.is_terminating() || api::pod::is_terminal(pod) || api::pod::phase(pod) == "Pending" {
         return Ok(Verdict::Free);
     }
     let mut guarding = budgets.iter().filter(|budget| guards(budget, pod));

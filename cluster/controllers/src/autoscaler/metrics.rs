@@ -223,8 +223,7 @@ fn request(pod: &Pod, resource: &str, container: Option<&str>) -> Result<f64, St
     if let Some(whole) = of(&spec.resources).filter(|_| container.is_none()) {
         return Ok(whole);
     }
-    let sidecars = spec.init_containers.iter().flatten().filter(|it| it.restart_policy.as_deref() == Some("Always"));
-    let meant = spec.containers.iter().chain(sidecars).filter(|it| container.is_none_or(|name| name == it.name));
+    let meant = api::pod::long_running_containers(spec).filter(|it| container.is_none_or(|name| name == it.name));
     let missing =
         |container: &str| format!("missing request for {resource} in container {container} of Pod {}", pod.name());
     meant.map(|container| of(&container.resources).ok_or_else(|| missing(&container.name))).sum()

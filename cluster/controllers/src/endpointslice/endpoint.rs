@@ -81,9 +81,7 @@ pub(super) fn find_port(pod: &Pod, port: &ServicePort) -> Option<i32> {
         Some(IntOrString::String(name)) => name,
     };
     let spec = pod.spec.as_ref()?;
-    let is_sidecar = |policy: &Option<String>| policy.as_deref() == Some("Always");
-    let inits = spec.init_containers.iter().flatten().filter(|container| is_sidecar(&container.restart_policy));
-    let ports = spec.containers.iter().chain(inits).flat_map(|container| container.ports.iter().flatten());
+    let ports = api::pod::long_running_containers(spec).flat_map(|container| container.ports.iter().flatten());
     let protocol = protocol(port);
     let fits = |found: &&ContainerPort| {
         found.name.as_deref() == Some(name.as_str()) && found.protocol.as_deref().unwrap_or("TCP") == protocol

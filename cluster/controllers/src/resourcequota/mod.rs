@@ -21,9 +21,10 @@
 mod tests;
 
 use crate::lag;
+use api::amounts::{self, Amounts};
 use api::core::v1::{PersistentVolumeClaim, Pod, ResourceQuota, ResourceQuotaStatus, Service};
 use api::k8s_openapi::api::resource::v1::ResourceClaim;
-use api::quota::{self, Amounts, Footprint, pods};
+use api::quota::{self, Footprint, pods};
 use api::{Object, ObjectExt, ObjectMeta, Resource, Timestamp};
 use client::{Caches, Key, Now, Plan, Row, Watch, Write};
 use std::sync::Arc;
@@ -70,7 +71,7 @@ fn is_enforced(quota: &ResourceQuota) -> bool {
 
 /// Returns whether the status has the limits of the spec. It may lack a usage, because an empty one is not stored.
 fn has_current_limits(quota: &ResourceQuota) -> bool {
-    quota::enforced(quota) == quota::parse(quota.spec.as_ref().and_then(|spec| spec.hard.as_ref()))
+    quota::enforced(quota) == amounts::parse(quota.spec.as_ref().and_then(|spec| spec.hard.as_ref()))
 }
 
 /// Returns whether admission knows a limit for a resource.
@@ -98,7 +99,7 @@ fn freed_by_pod(caches: &Caches, pod: &Pod) -> Vec<Key> {
     if quotas.is_empty()
         || is_gone(caches, Pod::resource(), &pod.metadata)
         || pods::ends(pod).is_some()
-        || pods::is_resizing(pod)
+        || api::pod::is_resizing(pod)
     {
         return quotas;
     }
@@ -162,7 +163,7 @@ fn count(caches: &Caches, quota: &ResourceQuota, kinds: &[&Arc<Resource>], now: 
     let mut used: Amounts = limited(quota).filter(is_tracked).map(|name| (name.clone(), api::Quantity::ZERO)).collect();
     let mut add = |footprint: Footprint| {
         if footprint.is_selected(&spec) {
-            quota::add(&mut used, &footprint.usage);
+            amounts::add(&mut used, &footprint.usage);
         }
     };
     for kind in kinds {
@@ -185,13 +186,13 @@ fn count(caches: &Caches, quota: &ResourceQuota, kinds: &[&Arc<Resource>], now: 
 /// enforced and so cannot be trusted.
 fn plan(quota: &ResourceQuota, counted: &Amounts) -> Plan {
     let hard = quota.spec.as_ref().and_then(|spec| spec.hard.clone()).unwrap_or_default();
-    let before = quota::parse(quota.status.as_ref().and_then(|status| status.used.as_ref()));
+    let before = amounts::parse(quota.status.as_ref().and_then(|status| status.used.as_ref()));
     let mut used = before.clone();
     used.extend(counted.clone());
     used.retain(|name, _| hard.contains_key(name) && is_in_status(quota, name));
     if has_current_limits(quota) && used == before {
         return Plan::nothing();
     }
-    let status = ResourceQuotaStatus { hard: Some(hard), used: Some(quota::texts(&used)) };
+    let status = ResourceQuotaStatus { hard: Some(hard), used: Some(amounts::texts(&used)) };
     Plan::write(Write::update_status(&ResourceQuota { status: Some(status), ..quota.clone() }))
 }

@@ -30,7 +30,7 @@ fn look(caches: &Caches, wall: Timestamp) -> Plan {
 fn check(fake: &mut Fake, expected: Expect) {
     fake.settle(look);
     let quota = fake.caches.get::<ResourceQuota>("a", "q").unwrap();
-    let used = quota::parse(quota.status.as_ref().and_then(|status| status.used.as_ref()));
+    let used = amounts::parse(quota.status.as_ref().and_then(|status| status.used.as_ref()));
     let used: Vec<String> = used.iter().map(|(name, amount)| format!("{name}={amount}")).collect();
     expected.assert_eq(&used.join(" "));
     assert!(is_enforced(quota));
@@ -86,7 +86,7 @@ fn a_recount_waits_for_what_is_charged_already() {
     let mut charged = ResourceQuota::clone(fake.caches.get::<ResourceQuota>("a", "q").unwrap());
     charged.metadata.resource_version = Some(revision.to_string());
     charged.status.get_or_insert_default().used =
-        Some(quota::texts(&[("pods".to_owned(), api::Quantity::of(1))].into()));
+        Some(amounts::texts(&[("pods".to_owned(), api::Quantity::of(1))].into()));
     fake.caches.store_mut::<ResourceQuota>().put(Arc::new(charged));
     let plan = look(&fake.caches, fake.now);
     assert!(plan.is_empty());

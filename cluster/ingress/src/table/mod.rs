@@ -24,8 +24,8 @@ mod tests;
 pub(crate) use path::decode;
 pub(crate) use settings::Settings;
 
-use crate::class::is_ours;
 use api::discovery::v1::EndpointSlice;
+use api::ingress::is_built_in;
 use api::networking::v1::{Ingress, IngressClass};
 use api::{ObjectExt, Timestamp};
 use certificates::{Certificate, Certificates};
@@ -244,7 +244,7 @@ impl Table {
             let known = self.ingresses.range(from..).map(|(id, _)| id).take_while(|id| id.0 == *namespace);
             let mut gone: BTreeSet<Id> = known.cloned().collect();
             for ingress in caches.list::<Ingress>(namespace) {
-                if is_ours(ingress, caches.all::<IngressClass>().map(|class| &**class)) {
+                if is_built_in(ingress, caches.all::<IngressClass>().map(|class| &**class)) {
                     let id = (namespace.clone(), ingress.name().into());
                     gone.remove(&id);
                     let compiled = compile(ingress, caches, &mut self.certificates);

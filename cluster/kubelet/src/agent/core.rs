@@ -9,7 +9,7 @@ use super::{AgentConfig, Message};
 use crate::admission::NodeFacts;
 use crate::pod::{Hook, Record, Volumes};
 use crate::runtime::{Listing, PodId};
-use api::core::v1::{Node, Pod, PodSpec, PodStatus};
+use api::core::v1::{Node, Pod, PodSpec};
 use api::{ObjectExt, ObjectMeta};
 use client::{Caches, Change, Clock, Following, Now};
 use mark::sometimes;
@@ -296,7 +296,7 @@ impl Core {
         if self.tools.records.get(&uid).is_none() {
             let mut record = Record::new(&pod, &listed.listing, now.wall);
             let is_new = record.containers.is_empty() && record.verdict.is_none();
-            if is_new && !pod.is_terminating() && !is_terminal(pod.status.as_ref()) {
+            if is_new && !pod.is_terminating() && !api::pod::is_terminal(&pod) {
                 self.admit(&pod, &mut record);
             }
             self.tools.records.put(record);
@@ -471,10 +471,6 @@ impl Core {
             self.attend(&mut shared.lock(), &uid);
         }
     }
-}
-
-fn is_terminal(status: Option<&PodStatus>) -> bool {
-    matches!(status.and_then(|status| status.phase.as_deref()), Some("Succeeded" | "Failed"))
 }
 
 /// Sorts pods by age, oldest first, as Kubernetes does. They compete for the node's resources in this order.

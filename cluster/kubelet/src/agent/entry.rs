@@ -9,6 +9,7 @@ use crate::probe::{Kind, Report, Totals};
 use crate::runtime::{ContainerState, Listing};
 use api::ObjectExt;
 use api::core::v1::{Pod, PodStatus};
+use api::pod::is_terminal_phase;
 use client::Now;
 use mark::sometimes;
 use rt::task::AbortOnDrop;
@@ -54,7 +55,7 @@ impl Entry {
     /// Returns whether the pod counts against the node's resources.
     pub(super) fn holds_resources(&self, verdict: Option<&Verdict>) -> bool {
         let rejected = matches!(verdict, Some(Verdict::Rejected { .. }));
-        !rejected && !self.ended && !matches!(self.status.phase.as_deref(), Some("Succeeded" | "Failed"))
+        !rejected && !self.ended && !is_terminal_phase(self.status.phase.as_deref())
     }
 }
 

@@ -12,6 +12,7 @@ use crate::upkeep::evict;
 use crate::upkeep::measure::Measured;
 use crate::upkeep::threshold::Condition;
 use api::core::v1::{ContainerImage, Pod};
+use api::pod::is_terminal_phase;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -113,7 +114,7 @@ impl Core {
 
 /// Returns whether nothing of a pod runs or will run again.
 fn is_over(entry: &Entry) -> bool {
-    entry.ended && matches!(entry.status.phase.as_deref(), Some("Succeeded" | "Failed"))
+    entry.ended && is_terminal_phase(entry.status.phase.as_deref())
 }
 
 /// The state of a pod that upkeep needs.

@@ -13,6 +13,7 @@ use super::effects::COMPONENT;
 use super::records::Records;
 use crate::pod::{merged, same};
 use api::core::v1::{Pod, PodStatus};
+use api::pod::is_terminal_phase;
 use api::{Object, ObjectExt};
 use client::{Client, Clock, DeleteOptions, Error};
 use mark::sometimes;
@@ -196,6 +197,12 @@ async fn write(client: &Client, mut base: Arc<Pod>, job: &Job) -> Outcome {
                     }
                     continue;
                 }
+                // Unlike an outage, this does not end by itself, and the pod's status in the API stays stale.
+                Err(error) if is_invalid(&error) => {
+                    let (namespace, pod) = (job.pod.namespace(), job.pod.name());
+                    tracing::warn!(%error, namespace, pod, "the API server refuses a pod's status as invalid");
+                    return Outcome::Failed;
+                }
                 Err(error) => {
                     tracing::debug!(%error, pod = job.pod.name(), "cannot update a pod's status");
                     return Outcome::Failed;
@@ -205,6 +212,11 @@ async fn write(client: &Client, mut base: Arc<Pod>, job: &Job) -> Outcome {
         return if job.delete { confirm(client, base).await } else { Outcome::Done(base) };
     }
     Outcome::Failed
+}
+
+/// Returns whether the API server could not parse or validate an object.
+pub(super) fn is_invalid(error: &Error) -> bool {
+    matches!(error.code(), 400 | 422)
 }
 
 /// Reads the pod again. Returns `None` if it is gone, even if another pod has its name now.
@@ -218,7 +230,7 @@ async fn fresh(client: &Client, pod: &Pod) -> Result<Option<Pod>, Error> {
 
 /// Keeps a terminal phase in `theirs`, whoever wrote it.
 fn guarded(mut ours: PodStatus, theirs: &PodStatus) -> PodStatus {
-    let terminal = matches!(theirs.phase.as_deref(), Some("Succeeded" | "Failed"));
+    let terminal = is_terminal_phase(theirs.phase.as_deref());
     if terminal && ours.phase != theirs.phase {
         sometimes!("terminal phase of a pod kept against a later status");
         ours.phase.clone_from(&theirs.phase);

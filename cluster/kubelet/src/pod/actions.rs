@@ -8,6 +8,7 @@ use super::record::{Facts, Record, Verdict};
 use super::status;
 use crate::runtime::Listing;
 use api::core::v1::{Container, Pod, PodStatus};
+use api::pod::is_terminal_phase;
 use client::{Note, Now};
 use std::net::IpAddr;
 use std::time::Duration;
@@ -145,7 +146,7 @@ pub fn pod_actions(view: &View<'_>) -> Decision {
         life.run();
     }
     let status = status::status(&life, ending);
-    if life.record.verdict.is_none() && matches!(status.phase.as_deref(), Some("Succeeded" | "Failed")) {
+    if life.record.verdict.is_none() && is_terminal_phase(status.phase.as_deref()) {
         life.record.verdict = Some(Verdict::Over {
             succeeded: status.phase.as_deref() == Some("Succeeded"),
             reason: status.reason.clone().unwrap_or_default(),

@@ -176,7 +176,7 @@ impl<'a> DecisionBuilder<'a> {
             Some(Verdict::Over { succeeded: false, reason: reason.to_owned(), message: message.to_owned() })
         };
         let phase = status.and_then(|status| status.phase.as_deref());
-        if let (Some(status), Some("Succeeded" | "Failed")) = (status, phase) {
+        if let Some(status) = status.filter(|_| api::pod::is_terminal_phase(phase)) {
             self.record.verdict = Some(Verdict::Over {
                 succeeded: phase == Some("Succeeded"),
                 reason: text(status.reason.as_ref()),

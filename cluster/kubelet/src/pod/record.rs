@@ -5,6 +5,7 @@
 
 use crate::runtime::{Container, ContainerState, Exit, Image, Listing};
 use api::core::v1::{ContainerStatus, Pod, ResourceRequirements};
+use api::pod::is_terminal_phase;
 use api::{ObjectExt, Timestamp};
 use client::Now;
 use mark::sometimes;
@@ -299,7 +300,7 @@ impl Record {
                     ContainerRecord { starts: container.attempt + 1, last: known.last.clone(), ..Default::default() };
             }
         }
-        let terminal = matches!(status.phase.as_deref(), Some("Succeeded" | "Failed"));
+        let terminal = is_terminal_phase(status.phase.as_deref());
         let acknowledged = status.start_time.is_some();
         if acknowledged && !terminal && listing.containers.is_empty() && spec::policy_is_never(pod) {
             sometimes!("pod that must not start twice lost with its node's disk");

@@ -59,7 +59,7 @@ impl<'a> Named<'a> {
 pub fn containers(pod: &Pod) -> Vec<Named<'_>> {
     let Some(spec) = &pod.spec else { return Vec::new() };
     let initial = spec.init_containers.iter().flatten().map(|container| {
-        let kind = if container.restart_policy.as_deref() == Some("Always") { Kind::Sidecar } else { Kind::Init };
+        let kind = if api::pod::is_sidecar(container) { Kind::Sidecar } else { Kind::Init };
         Named { container, kind }
     });
     initial.chain(spec.containers.iter().map(|container| Named { container, kind: Kind::Regular })).collect()

@@ -8,13 +8,13 @@ use super::record::{
     ContainerRecord, FailureKind, Hook, Resize, SANDBOX, UNKNOWN_CODE, UNKNOWN_REASON, VOLUMES, Verdict, unknown_exit,
 };
 use super::spec::{Kind, Named};
-use crate::resources;
 use crate::runtime::Exit;
 use api::core::v1::{
     ContainerState, ContainerStateRunning, ContainerStateTerminated, ContainerStateWaiting, ContainerStatus, HostIP,
     Pod, PodCondition, PodIP, PodStatus, ResourceRequirements,
 };
 use api::object::seconds;
+use api::pod::{QosClass, is_terminal_phase};
 use api::{Time, Timestamp};
 use client::Note;
 use client::plan::reference;
@@ -54,7 +54,7 @@ pub(super) fn status(life: &DecisionBuilder<'_>, ending: bool) -> PodStatus {
         phase: Some(phase(life, &initial, &regular, ending).to_owned()),
         observed_generation: life.view.pod.metadata.generation,
         start_time: Some(seconds(life.record.started)),
-        qos_class: Some(resources::qos_class(life.view.pod).to_owned()),
+        qos_class: Some(QosClass::of(life.view.pod).name().to_owned()),
         host_ip: Some(life.view.node_ip.to_string()),
         host_ips: Some(vec![HostIP { ip: life.view.node_ip.to_string() }]),
         resource_claim_statuses: life.view.pod.status.as_ref().and_then(|it| it.resource_claim_statuses.clone()),
@@ -65,7 +65,7 @@ pub(super) fn status(life: &DecisionBuilder<'_>, ending: bool) -> PodStatus {
         status.pod_ip = Some(ip.to_string());
         status.pod_ips = Some(vec![PodIP { ip: ip.to_string() }]);
     }
-    let terminal = matches!(status.phase.as_deref(), Some("Succeeded" | "Failed"));
+    let terminal = is_terminal_phase(status.phase.as_deref());
     if let Some(Verdict::Over { reason, message, .. }) = &life.record.verdict
         && terminal
     {
@@ -90,7 +90,7 @@ fn rejected(life: &DecisionBuilder<'_>, reason: &str, message: &str) -> PodStatu
         message: Some(message.to_owned()),
         observed_generation: life.view.pod.metadata.generation,
         start_time: Some(seconds(life.record.started)),
-        qos_class: Some(resources::qos_class(life.view.pod).to_owned()),
+        qos_class: Some(QosClass::of(life.view.pod).name().to_owned()),
         conditions: life.view.pod.status.as_ref().and_then(|status| status.conditions.clone()),
         ..PodStatus::default()
     }
@@ -108,7 +108,7 @@ fn phase<'a>(
     let api = life.view.pod.status.as_ref().and_then(|status| status.phase.as_deref());
     match &life.record.verdict {
         // A phase that is terminal in the API stays as it is.
-        Some(verdict) if !runs || matches!(api, Some("Succeeded" | "Failed")) => return verdict.phase(),
+        Some(verdict) if !runs || is_terminal_phase(api) => return verdict.phase(),
         Some(_) | None => {}
     }
     let state = |status: &ContainerStatus| status.state.clone().unwrap_or_default();

@@ -159,7 +159,7 @@ pub(crate) fn container(start: Start<'_>, node: &AgentConfig) -> Result<Containe
 /// Returns whether other containers wait for this one's end. They do not wait for sidecars, which restart.
 fn is_initial(pod: &Pod, container: &Container) -> bool {
     let mut initial = pod.spec.iter().flat_map(|spec| spec.init_containers.iter().flatten());
-    container.restart_policy.as_deref() != Some("Always") && initial.any(|it| it.name == container.name)
+    !api::pod::is_sidecar(container) && initial.any(|it| it.name == container.name)
 }
 
 /// Returns the id of the container whose processes an ephemeral container sees.

@@ -7,6 +7,7 @@ use crate::runtime::Resources;
 use crate::upkeep::cgroups;
 use api::QuantityText;
 use api::core::v1::{Container, Pod, ResourceRequirements};
+use api::pod::QosClass;
 use std::collections::BTreeMap;
 
 /// Score of processes that are killed last when the node runs out of memory: Kubernetes' score for guaranteed pods.
@@ -55,11 +56,12 @@ fn given(amounts: &Option<BTreeMap<String, QuantityText>>, name: &str) -> Option
 /// node runs out of memory.
 fn oom_score(pod: &Pod, container: &Container, node: &AgentConfig) -> i64 {
     let spec = pod.spec.as_ref();
-    let class = resources::qos_class(pod);
-    if class == "Guaranteed" || spec.and_then(|spec| spec.priority_class_name.as_deref()) == Some(NODE_CRITICAL) {
+    let class = QosClass::of(pod);
+    if class == QosClass::Guaranteed || spec.and_then(|spec| spec.priority_class_name.as_deref()) == Some(NODE_CRITICAL)
+    {
         return GUARANTEED;
     }
-    if class == "BestEffort" {
+    if class == QosClass::BestEffort {
         return BEST_EFFORT;
     }
     let of = |resources: Option<&ResourceRequirements>| {

@@ -11,6 +11,7 @@ use crate::resources::{self, Amounts};
 use crate::runtime::Resources;
 use api::ObjectExt;
 use api::core::v1::Pod;
+use api::pod::QosClass;
 use std::collections::BTreeMap;
 
 /// The manager of cgroups. The container runtime must use the same one.
@@ -36,19 +37,19 @@ const MIN_QUOTA_US: i64 = 1000;
 pub const PODS: &[&str] = &["kubepods"];
 
 /// Returns the names on the path to the cgroup of a QoS class.
-pub fn class(qos_class: &str) -> Vec<String> {
+pub fn class(qos_class: QosClass) -> Vec<String> {
     let mut names: Vec<String> = PODS.iter().map(|name| (*name).to_owned()).collect();
     match qos_class {
-        "Burstable" => names.push("burstable".to_owned()),
-        "BestEffort" => names.push("besteffort".to_owned()),
-        _ => {}
+        QosClass::Burstable => names.push("burstable".to_owned()),
+        QosClass::BestEffort => names.push("besteffort".to_owned()),
+        QosClass::Guaranteed => {}
     }
     names
 }
 
 /// Returns the names on the path to a pod's cgroup.
 pub fn pod(pod: &Pod) -> Vec<String> {
-    let mut names = class(resources::qos_class(pod));
+    let mut names = class(QosClass::of(pod));
     names.push(format!("pod{}", pod.uid()));
     names
 }
@@ -92,8 +93,8 @@ pub fn cgroup_parent(it: &Pod, driver: CgroupDriver) -> String {
 
 /// Returns the shares and limits of a pod's cgroup. It has a limit only if every container has one.
 pub fn pod_limits(pod: &Pod) -> Resources {
-    let class = resources::qos_class(pod);
-    if class == "BestEffort" {
+    let class = QosClass::of(pod);
+    if class == QosClass::BestEffort {
         return Resources { cpu_shares: MIN_SHARES, ..Resources::default() };
     }
     let (requests, limits) = (resources::requests(pod), resources::limits(pod));
@@ -112,10 +113,10 @@ pub fn pod_limits(pod: &Pod) -> Resources {
 
 /// Returns the shares of the cgroups of the two lower QoS classes, for the running pods.
 pub fn class_limits<'a>(pods: impl Iterator<Item = &'a Pod>) -> [(Vec<String>, Resources); 2] {
-    let burstable = pods.filter(|pod| resources::qos_class(pod) == "Burstable");
+    let burstable = pods.filter(|pod| QosClass::of(pod) == QosClass::Burstable);
     let milli = burstable.map(|pod| resources::requests(pod).get("cpu").copied().unwrap_or(0)).sum();
     let limited = |cpu_shares| Resources { cpu_shares, ..Resources::default() };
-    [(class("Burstable"), limited(shares(milli))), (class("BestEffort"), limited(MIN_SHARES))]
+    [(class(QosClass::Burstable), limited(shares(milli))), (class(QosClass::BestEffort), limited(MIN_SHARES))]
 }
 
 /// Returns the shares and limits of the cgroup of all pods: everything that is not reserved for others.

@@ -6,10 +6,11 @@
 use super::measure::{ContainerUsage, PodUsage, to_signed};
 use super::threshold::{Condition, Observed, Signal, Threshold};
 use crate::admission::Refusal;
-use crate::resources::{amount, limits, qos_class, requests};
+use crate::resources::{amount, limits, requests};
 use api::ObjectExt;
 use api::core::v1::{Pod, Taint};
 use api::matching::tolerates;
+use api::pod::QosClass;
 use api::quantity::Quantity;
 use rt::fs::Usage;
 use std::cmp::Reverse;
@@ -137,7 +138,9 @@ pub fn admit(pod: &Pod, conditions: &BTreeSet<Condition>) -> Result<(), Refusal>
         let key = "node.kubernetes.io/memory-pressure".to_owned();
         let taint = Taint { key, effect: "NoSchedule".to_owned(), ..Taint::default() };
         let tolerations = pod.spec.iter().flat_map(|spec| spec.tolerations.iter().flatten());
-        if qos_class(pod) != "BestEffort" || tolerations.into_iter().any(|toleration| tolerates(toleration, &taint)) {
+        if QosClass::of(pod) != QosClass::BestEffort
+            || tolerations.into_iter().any(|toleration| tolerates(toleration, &taint))
+        {
             return Ok(());
         }
     }

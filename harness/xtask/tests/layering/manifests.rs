@@ -29,7 +29,7 @@ pub const LAYERS: &[Layer] = &[
         folder: "cluster/apiserver",
         may_use: &["mark", "rt", "streams", "rbac", "api", "store", "apply", "crd", "admission"],
     },
-    Layer { folder: "cluster/controllers", may_use: &["mark", "rt", "api", "client", "ingress"] },
+    Layer { folder: "cluster/controllers", may_use: &["mark", "rt", "api", "client"] },
     Layer { folder: "cluster/scheduler", may_use: &["mark", "rt", "api", "client"] },
     Layer { folder: "cluster/dns", may_use: &["mark", "rt", "api", "client"] },
     Layer { folder: "cluster/proxy", may_use: &["mark", "rt", "linux", "api", "client", "dns"] },

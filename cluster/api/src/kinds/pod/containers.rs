@@ -51,7 +51,7 @@ pub(super) fn validate(spec: &PodSpec, path: &Path<'_>, errors: &mut Errors) {
             errors.duplicate(&path.child("name"), &container.name);
         }
         validate_host_ports(std::slice::from_ref(container), &init, errors);
-        if container.restart_policy.as_deref() == Some("Always") {
+        if crate::pod::is_sidecar(container) {
             handlers::validate(container, shared.grace_seconds, &path, errors);
         } else {
             for (name, given) in [

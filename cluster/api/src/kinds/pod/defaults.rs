@@ -7,7 +7,7 @@ use crate::core::v1::{
     Container, EmptyDirVolumeSource, EphemeralContainer, LifecycleHandler, Pod, PodIP, PodSecurityContext, PodSpec,
     PodStatus, Probe, Volume,
 };
-use crate::quota::pods;
+use crate::pod::{aggregate, is_pod_level_resource, requests_of};
 use std::collections::BTreeMap;
 
 /// Mode of files in volumes that are made from API objects: `0644`.
@@ -68,7 +68,7 @@ pub fn fill_amounts(spec: &mut PodSpec) {
         }
     }
     let asked = if spec.resources.is_some() {
-        pods::together(spec, |container| pods::requests_of(container.resources.as_ref()))
+        aggregate(spec, &|container| requests_of(container.resources.as_ref()))
     } else {
         BTreeMap::new()
     };
@@ -76,19 +76,17 @@ pub fn fill_amounts(spec: &mut PodSpec) {
         && let Some(limits) = resources.limits.as_ref().filter(|limits| !limits.is_empty())
     {
         // The sum of the containers' requests has priority over the limits.
-        let asked = asked.into_iter().filter(|(name, _)| is_of_pods(name)).map(|(name, sum)| (name, sum.to_text()));
-        let limits =
-            limits.iter().filter(|(name, _)| is_of_pods(name)).map(|(name, limit)| (name.clone(), limit.clone()));
+        let asked =
+            asked.into_iter().filter(|(name, _)| is_pod_level_resource(name)).map(|(name, sum)| (name, sum.to_text()));
+        let limits = limits
+            .iter()
+            .filter(|(name, _)| is_pod_level_resource(name))
+            .map(|(name, limit)| (name.clone(), limit.clone()));
         let requests = resources.requests.get_or_insert_default();
         for (name, amount) in asked.chain(limits) {
             requests.entry(name).or_insert(amount);
         }
     }
-}
-
-/// Returns whether a resource can be requested for a pod as a whole.
-pub(crate) fn is_of_pods(name: &str) -> bool {
-    matches!(name, "cpu" | "memory") || name.starts_with("hugepages-")
 }
 
 /// Keeps `podIP` equal to the first of `podIPs`. If they differ, `podIP` wins, because old agents only know that one.
@@ -243,42 +241,5 @@ pub(in super::super) fn is_unset(port: Option<&IntOrString>) -> bool {
         None => true,
         Some(IntOrString::Int(number)) => *number == 0,
         Some(IntOrString::String(name)) => name.is_empty(),
-    }
-}
-
-/// Returns the quality-of-service class. The kubelet evicts by it when its node runs out of resources.
-pub(crate) fn qos_class(spec: &PodSpec) -> &'static str {
-    let mut requests: BTreeMap<&str, i128> = BTreeMap::new();
-    let mut limits: BTreeMap<&str, i128> = BTreeMap::new();
-    let mut all_limited = true;
-    let of_pod = spec.resources.as_ref().filter(|resources| {
-        resources.requests.as_ref().is_some_and(|map| !map.is_empty())
-            || resources.limits.as_ref().is_some_and(|map| !map.is_empty())
-    });
-    let of_containers =
-        spec.containers.iter().chain(spec.init_containers.iter().flatten()).map(|c| c.resources.as_ref());
-    let asked: Vec<_> = of_pod.map_or_else(|| of_containers.collect(), |resources| vec![Some(resources)]);
-    for resources in asked {
-        let mut limited = 0;
-        for (from, into, is_limit) in [
-            (resources.and_then(|resources| resources.requests.as_ref()), &mut requests, false),
-            (resources.and_then(|resources| resources.limits.as_ref()), &mut limits, true),
-        ] {
-            for (name, text) in from.into_iter().flatten() {
-                let amount = amounts::amount(text).nanos();
-                if matches!(name.as_str(), "cpu" | "memory") && amount > 0 {
-                    *into.entry(name).or_default() += amount;
-                    limited += i32::from(is_limit);
-                }
-            }
-        }
-        all_limited &= limited == 2;
-    }
-    if requests.is_empty() && limits.is_empty() {
-        "BestEffort"
-    } else if all_limited && requests == limits {
-        "Guaranteed"
-    } else {
-        "Burstable"
     }
 }

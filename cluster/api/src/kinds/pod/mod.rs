@@ -16,7 +16,6 @@ mod volumes;
 pub(super) use containers::{validate_port, validate_port_number};
 pub use defaults::fill_amounts;
 pub(super) use defaults::{fill_spec, is_unset};
-pub(crate) use defaults::{is_of_pods, qos_class};
 pub(super) use scheduling::{validate_effect, validate_node_selector, validate_tolerations};
 pub(super) use spec::validate_template;
 
@@ -25,6 +24,7 @@ use super::fields::Field;
 use super::{Kind, amounts, differs, next_generation};
 use crate::core::v1::{Binding, Pod, PodCondition, PodSpec, PodStatus, PodTemplateSpec};
 use crate::object::seconds;
+use crate::pod::QosClass;
 use crate::quantity::Quantity;
 use crate::resource::Resource;
 use crate::status::{FieldError, Status};
@@ -66,7 +66,7 @@ impl Kind for Pod {
         scheduling::merge_label_keys(spec, &labels);
         let mut status = PodStatus {
             phase: Some("Pending".to_owned()),
-            qos_class: Some(defaults::qos_class(spec).to_owned()),
+            qos_class: Some(QosClass::compute(spec).name().to_owned()),
             ..PodStatus::default()
         };
         if !list(&spec.scheduling_gates).is_empty() {

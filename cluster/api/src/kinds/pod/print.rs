@@ -2,7 +2,8 @@
 
 use super::super::Kind;
 use super::super::errors::{list, text};
-use crate::core::v1::{Container, ContainerState, ContainerStatus, Pod, PodStatus};
+use crate::core::v1::{ContainerState, ContainerStatus, Pod, PodStatus};
+use crate::pod::{is_terminal_phase, long_running_containers};
 use crate::table::{Column, age};
 use crate::{ObjectExt, Timestamp};
 use serde_json::Value;
@@ -72,10 +73,6 @@ fn has_condition(status: &PodStatus, kind: &str) -> bool {
     found.is_some_and(|condition| condition.status == "True")
 }
 
-fn is_sidecar(container: Option<&Container>) -> bool {
-    container.is_some_and(|container| container.restart_policy.as_deref() == Some("Always"))
-}
-
 /// Returns the reason why a container ended, or its signal or exit code if there is none.
 fn ended(state: &ContainerState) -> Option<String> {
     let ended = state.terminated.as_ref()?;
@@ -99,11 +96,11 @@ impl Shown {
         if list(&status.conditions).iter().any(|c| gated(&c.type_, text(&c.reason))) {
             "SchedulingGated".clone_into(&mut reason);
         }
-        let total = spec.containers.len() + init.iter().filter(|container| is_sidecar(Some(container))).count();
+        let total = long_running_containers(&spec).count();
         let (mut all, mut sidecars, mut ready) = (Restarts::default(), Restarts::default(), 0);
         let mut initializing = false;
         for (i, container) in list(&status.init_container_statuses).iter().enumerate() {
-            let sidecar = is_sidecar(init.iter().find(|spec| spec.name == container.name));
+            let sidecar = crate::pod::sidecars(&spec).any(|sidecar| sidecar.name == container.name);
             all.add(container);
             if sidecar {
                 sidecars.add(container);
@@ -150,7 +147,7 @@ impl Shown {
         if pod.is_terminating() {
             if text(&status.reason) == "NodeLost" {
                 "Unknown".clone_into(&mut reason);
-            } else if !matches!(phase, "Failed" | "Succeeded") {
+            } else if !is_terminal_phase(Some(phase)) {
                 "Terminating".clone_into(&mut reason);
             }
         }

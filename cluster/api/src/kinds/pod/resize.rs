@@ -1,8 +1,9 @@
 //! The subresource `resize`, which changes the resources of a pod's containers while they run.
 
 use super::super::errors::{Errors, Path, SPEC, list};
-use super::{defaults, spec};
+use super::spec;
 use crate::core::v1::{Container, Pod, PodSpec, ResourceRequirements};
+use crate::pod::{QosClass, is_sidecar};
 use crate::{ObjectExt, ObjectMeta};
 
 /// Annotation of a mirror pod, with which the API shows a pod that the kubelet read from a file.
@@ -39,9 +40,9 @@ pub(super) fn validate(new: &Pod, old: &Pod, errors: &mut Errors) {
     if before.resources.as_ref().is_some_and(|shared| shared.requests.is_some() || shared.limits.is_some()) {
         errors.forbidden(&SPEC, "pods with pod-level resources cannot be resized");
     }
-    let class = defaults::qos_class(spec);
-    if class != defaults::qos_class(before) {
-        errors.text(&SPEC, class, "Pod QOS Class may not change as a result of resizing");
+    let class = QosClass::compute(spec);
+    if class != QosClass::compute(before) {
+        errors.text(&SPEC, class.name(), "Pod QOS Class may not change as a result of resizing");
     }
     for (name, new, old) in [
         ("containers", &spec.containers[..], &before.containers[..]),
@@ -60,7 +61,7 @@ pub(super) fn validate(new: &Pod, old: &Pod, errors: &mut Errors) {
 fn validate_container(new: &Container, old: &Container, initial: bool, path: &Path<'_>, errors: &mut Errors) {
     let (new_resources, old_resources) =
         (new.resources.clone().unwrap_or_default(), old.resources.clone().unwrap_or_default());
-    if initial && old.restart_policy.as_deref() != Some("Always") {
+    if initial && !is_sidecar(old) {
         if new_resources != old_resources {
             errors.forbidden(path, "resources for non-sidecar init containers are immutable");
         }

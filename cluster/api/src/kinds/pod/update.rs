@@ -208,11 +208,7 @@ pub(super) fn validate_status(new: &Pod, old: &Pod, errors: &mut Errors) {
     errors.unchanged(&STATUS.child("qosClass"), text(&status.qos_class), text(&before.qos_class));
     let policy = text(&old_spec.restart_policy);
     let none = BTreeSet::new();
-    let sidecars: BTreeSet<&str> = list(&old_spec.init_containers)
-        .iter()
-        .filter(|container| container.restart_policy.as_deref() == Some("Always"))
-        .map(|container| container.name.as_str())
-        .collect();
+    let sidecars: BTreeSet<&str> = crate::pod::sidecars(old_spec).map(|container| container.name.as_str()).collect();
     // A container with its own restart policy can be restarted whatever the pod's policy is.
     let own: BTreeSet<&str> = old_spec
         .containers

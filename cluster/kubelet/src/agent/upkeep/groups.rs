@@ -7,6 +7,7 @@ use crate::resources::Amounts;
 use crate::upkeep::cgroups::{self, CgroupDriver};
 use crate::upkeep::measure::Measured;
 use api::ObjectExt;
+use api::pod::QosClass;
 use linux::cgroups::Version;
 use std::collections::BTreeSet;
 
@@ -33,7 +34,7 @@ impl UpkeepLoop {
                 (resource, amount.saturating_sub(reserved).max(0))
             })
             .collect();
-        let all = (cgroups::class("Guaranteed"), cgroups::node_limits(&unreserved));
+        let all = (cgroups::class(QosClass::Guaranteed), cgroups::node_limits(&unreserved));
         for (names, resources) in [all].into_iter().chain(cgroups::class_limits(running())) {
             if let Err(error) = groups.make(&names, &resources).await {
                 tracing::warn!(%error, group = names.join("/"), "cannot configure a cgroup");
@@ -52,7 +53,7 @@ impl UpkeepLoop {
         let Ok(layout) = self.linux.cgroups.layout().await else { return BTreeSet::new() };
         let Some(root) = layout.separate.get("memory").or(layout.unified.as_ref()) else { return BTreeSet::new() };
         let mut found = BTreeSet::new();
-        for class in ["Guaranteed", "Burstable", "BestEffort"] {
+        for class in QosClass::ALL {
             let class = cgroups::path(&cgroups::class(class), driver);
             let folders = rt::fs::read_dir(&format!("{root}{class}")).await.unwrap_or_default();
             let pods = folders.into_iter().filter(|folder| cgroups::is_of_pod(&folder.name));
@@ -77,7 +78,7 @@ impl UpkeepLoop {
         if !self.linux.cgroups.layout().await.is_ok_and(|layout| layout.version() == Version::V2) {
             return;
         }
-        let pods = cgroups::path(&cgroups::class("Guaranteed"), driver);
+        let pods = cgroups::path(&cgroups::class(QosClass::Guaranteed), driver);
         let Ok(pods) = self.linux.cgroups.usage(&pods).await else { return };
         let Ok(counts) = rt::fs::read_at(COUNTS, 0, COUNTS_BYTES).await else { return };
         let counts = String::from_utf8_lossy(&counts);

@@ -1,23 +1,23 @@
-//! Which Ingresses this controller serves.
+//! Which Ingresses the built-in ingress controller serves. Its proxies and the writer of their status must agree.
 
-use api::ObjectExt;
-use api::networking::v1::{Ingress, IngressClass};
+use crate::ObjectExt;
+use crate::networking::v1::{Ingress, IngressClass};
 
 /// Value of `spec.controller` in the IngressClasses of this controller.
-pub const CONTROLLER: &str = "seaworthy.dev/ingress";
+const CONTROLLER: &str = "seaworthy.dev/ingress";
 /// Name of the class that is this controller's even if there is no such IngressClass.
-pub const CLASS: &str = "seaworthy";
+const CLASS: &str = "seaworthy";
 
 /// Annotation that named the class before `spec.ingressClassName`, and still comes before it.
 const CLASS_ANNOTATION: &str = "kubernetes.io/ingress.class";
 /// Annotation of the class of Ingresses that name none.
 const DEFAULT_ANNOTATION: &str = "ingressclass.kubernetes.io/is-default-class";
 
-/// Returns whether an Ingress is served by this controller. `classes` are all IngressClasses.
+/// Returns whether an Ingress is served by the built-in controller. `classes` are all IngressClasses.
 ///
 /// The Ingress names a class of this controller, or none while the default class is one. Of several default classes,
 /// the newest counts, as in the API server's admission.
-pub fn is_ours<'a>(ingress: &Ingress, classes: impl IntoIterator<Item = &'a IngressClass>) -> bool {
+pub fn is_built_in<'a>(ingress: &Ingress, classes: impl IntoIterator<Item = &'a IngressClass>) -> bool {
     let named = ingress.annotations().get(CLASS_ANNOTATION).filter(|name| !name.is_empty());
     let named = named.or(ingress.spec.as_ref().and_then(|spec| spec.ingress_class_name.as_ref()));
     let mut classes = classes.into_iter();
@@ -39,8 +39,8 @@ fn has_our_controller(class: &IngressClass) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use api::networking::v1::{IngressClassSpec, IngressSpec};
-    use api::{ObjectMeta, Timestamp, object::seconds};
+    use crate::networking::v1::{IngressClassSpec, IngressSpec};
+    use crate::{ObjectMeta, Timestamp, object::seconds};
 
     /// Parses a class in the notation `name@created=controller`, with `*` before the name of a default one.
     fn class_of(text: &str) -> IngressClass {
@@ -71,7 +71,7 @@ mod tests {
             ..Ingress::default()
         };
         let classes: Vec<_> = classes.split_whitespace().map(class_of).collect();
-        assert_eq!(is_ours(&ingress, &classes), expected, "{field} {old} {classes:?}");
+        assert_eq!(is_built_in(&ingress, &classes), expected, "{field} {old} {classes:?}");
     }
 
     #[test]

@@ -1,0 +1,44 @@
+//! Facts about a pod on which all components must agree: its phase, sidecars, resources and QoS class.
+//!
+//! The functions expect pods with the API server's defaults, in which a limit implies a request.
+
+mod qos;
+mod resources;
+#[cfg(test)]
+mod tests;
+
+pub use qos::QosClass;
+pub use resources::{aggregate, is_resizing, limits, limits_of, requests, requests_of, requests_with_defaults};
+pub(crate) use resources::{has_pod_level_resources, is_pod_level_resource};
+
+use crate::core::v1::{Container, Pod, PodSpec};
+
+/// Returns a pod's phase, or an empty string if it has none yet.
+pub fn phase(pod: &Pod) -> &str {
+    pod.status.as_ref().and_then(|status| status.phase.as_deref()).unwrap_or_default()
+}
+
+/// Returns whether a pod is in a terminal phase: none of its containers will run again.
+pub fn is_terminal(pod: &Pod) -> bool {
+    is_terminal_phase(Some(phase(pod)))
+}
+
+/// Returns whether a `status.phase` is `Succeeded` or `Failed`.
+pub fn is_terminal_phase(phase: Option<&str>) -> bool {
+    matches!(phase, Some("Succeeded" | "Failed"))
+}
+
+/// Returns whether an init container keeps running beside the regular containers (KEP-753).
+pub fn is_sidecar(init_container: &Container) -> bool {
+    init_container.restart_policy.as_deref() == Some("Always")
+}
+
+/// Returns the sidecars in the order in which they start.
+pub fn sidecars(spec: &PodSpec) -> impl Iterator<Item = &Container> {
+    spec.init_containers.iter().flatten().filter(|container| is_sidecar(container))
+}
+
+/// Returns the containers that run once the pod is initialized: the regular ones, then the sidecars.
+pub fn long_running_containers(spec: &PodSpec) -> impl Iterator<Item = &Container> {
+    spec.containers.iter().chain(sidecars(spec))
+}
