@@ -1,5 +1,7 @@
 //! Go's ways to print values, which appear in upstream's messages.
 
+pub mod url;
+
 use serde_json::Value;
 use std::fmt::{self, Display, Write};
 

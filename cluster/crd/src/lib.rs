@@ -29,7 +29,6 @@ mod schema;
 pub mod strategy;
 #[cfg(test)]
 mod tests;
-mod url;
 mod version;
 
 pub use definition::{Conversion, Definition, Names, Service, Webhook};

@@ -54,7 +54,7 @@ impl CriState {
     /// Calls containerd's service of tasks. Succeeds if the task or its process is gone.
     async fn call_tasks(&self, method: &str, id: &str, request: &impl Message) -> Result<(), RuntimeError> {
         let method = format!("containerd.services.tasks.v1.Tasks/{method}");
-        let answer = self.client.call::<_, Empty>(&method, request, CALL).await;
+        let answer = self.client.call::<Empty>(&method, request, CALL).await;
         ignore_not_found(answer.map_err(|error| Subject::Id(id).error(error)))
     }
 }

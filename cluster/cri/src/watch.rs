@@ -10,7 +10,7 @@ use crate::proto::{
     ContainerEventResponse, ContainerEventType, ContainerState, ContainerStates, Empty, Envelope,
     ListContainersRequest, ListPodSandboxRequest, PodSandboxState, SandboxStates, SubscribeRequest, TaskExit,
 };
-use grpc::{Answers, CallError};
+use grpc::{CallError, Responses};
 use kubelet::runtime::RuntimeError;
 use prost::Message;
 use rt::time::{Instant, sleep};
@@ -95,7 +95,7 @@ pub(crate) async fn run(shared: Arc<CriState>) {
 /// A subscription to the runtime's exit events.
 #[derive(Default)]
 struct Ends {
-    answers: Option<Answers>,
+    answers: Option<Responses>,
     refused: Option<Instant>,
     /// True if the events come from containerd's own service, which all of its versions have.
     of_containerd: bool,
@@ -131,7 +131,7 @@ impl Ends {
     }
 }
 
-async fn next_exit(answers: &mut Answers) -> Result<(), CallError> {
+async fn next_exit(answers: &mut Responses) -> Result<(), CallError> {
     loop {
         let envelope: Envelope = answers.next().await?.ok_or_else(over)?;
         let event = envelope.event.and_then(|event| TaskExit::decode(event.value.as_slice()).ok());
@@ -141,7 +141,7 @@ async fn next_exit(answers: &mut Answers) -> Result<(), CallError> {
     }
 }
 
-async fn next_stop(answers: &mut Answers) -> Result<(), CallError> {
+async fn next_stop(answers: &mut Responses) -> Result<(), CallError> {
     loop {
         let event: ContainerEventResponse = answers.next().await?.ok_or_else(over)?;
         if event.container_event_type() == ContainerEventType::Stopped {

@@ -11,14 +11,12 @@
 //! translate    turns a pod's spec into settings for a runtime: pure (ContainerSettings)
 //! probe        startup, liveness and readiness probes over the network
 //! upkeep       decides about evictions, garbage, logs, cgroups: pure
-//! grpc_health  gRPC's health protocol, for probes and for the answers of hollow containers
 //! ```
 
 mod admission;
 pub mod agent;
 pub mod csi;
 pub mod devices;
-mod grpc_health;
 pub mod hollow;
 pub mod pod;
 mod probe;

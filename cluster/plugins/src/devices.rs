@@ -1,6 +1,6 @@
 //! Device plug-ins of the version `v1beta1`: their registration at `device-plugins/kubelet.sock`, and the calls to them.
 
-use crate::{FOLDER_MODE, unary};
+use crate::FOLDER_MODE;
 use grpc::Client;
 use kubelet::Folders;
 use kubelet::devices::{Allocation, Choice, DevicePlugin, DevicePlugins, Offer};
@@ -38,15 +38,15 @@ pub async fn serve_devices(folders: Folders, plugins: DevicePlugins) {
             continue;
         };
         let (folder, plugins, followers) = (folder.clone(), plugins.clone(), followers.clone());
-        let answer = move |message: &[u8]| {
-            let request = RegisterRequest::decode(message).map_err(|error| error.to_string())?;
+        let register = move |request: RegisterRequest| {
             check(&request)?;
             let follow = follow(format!("{folder}/{}", request.endpoint), request.resource.clone(), plugins.clone());
             rt::lock(&followers).insert(request.resource, rt::task::spawn("plugins-device", follow).abort_on_drop());
             Ok(())
         };
         connections.retain(|connection| !connection.is_finished());
-        connections.push(rt::task::spawn("plugins-registration", unary::serve(stream, answer)).abort_on_drop());
+        let serve = grpc::registration::serve(Box::new(stream), register);
+        connections.push(rt::task::spawn("plugins-registration", serve).abort_on_drop());
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! plugins_registry/*.sock ─registry─▶ csi ─▶ kubelet::csi::Drivers ◀─ agent
-//! device-plugins/kubelet.sock ─unary─▶ devices ─▶ kubelet::devices::DevicePlugins ◀─ agent
+//! device-plugins/kubelet.sock ─registration─▶ devices ─▶ kubelet::devices::DevicePlugins ◀─ agent
 //! ```
 //!
 //! The messages have only the fields that the agent uses. Their numbers are those of the CSI specification and of the
@@ -11,7 +11,6 @@
 mod csi;
 mod devices;
 mod registry;
-mod unary;
 
 pub use devices::serve_devices;
 pub use registry::watch_drivers;

@@ -97,7 +97,7 @@ async fn register(socket: Socket, drivers: Drivers, owners: Owners) {
 
 async fn try_to_register(socket: &Socket, drivers: &Drivers, owners: &Owners) -> Result<(), String> {
     let registrar = Client::new("the plug-in", &socket.0);
-    let plugin = registrar.call::<_, PluginInfo>("pluginregistration.Registration/GetInfo", &(), LIMIT).await;
+    let plugin = registrar.call::<PluginInfo>("pluginregistration.Registration/GetInfo", &(), LIMIT).await;
     let plugin = plugin.map_err(|error| error.to_string())?;
     let registered = async {
         check(&plugin)?;

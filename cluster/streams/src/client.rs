@@ -9,6 +9,8 @@ use crate::session::{Streams, resize_document};
 use crate::spdy::{self, Frame};
 use crate::wire::{ERROR, RESIZE, STDERR, STDIN, STDOUT, STREAM_TYPES};
 use crate::{Duplex, Error, Session, Size, status};
+use http::header::{CONNECTION, CONTENT_LENGTH, HOST, UPGRADE};
+use http::{Request, StatusCode};
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::io;
@@ -19,8 +21,8 @@ use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream, ReadBuf, ReadHalf, WriteHalf};
 use tokio::sync::{Mutex, mpsc, oneshot, watch};
 
-/// Maximum size of the response to the request, and of the text that explains a refusal.
-const MAX_ANSWER_BYTES: usize = 16 * 1024;
+/// Maximum size of the text that explains a refusal.
+const MAX_REFUSAL_BYTES: usize = 16 * 1024;
 
 /// Maximum size of a message on the error stream.
 const MAX_ERROR_BYTES: usize = 64 * 1024;
@@ -41,11 +43,12 @@ type SpdyWriter<T> = Mutex<spdy::Writer<WriteHalf<T>>>;
 ///
 /// # Errors
 /// The runtime refuses, or is not a streaming server.
-pub async fn open_session<T>(io: T, target: &str, streams: Streams) -> Result<(Session, Driver), Error>
-where
-    T: AsyncRead + AsyncWrite + Send + 'static,
-{
-    let (reader, writer) = upgrade(io, target, "v4.channel.k8s.io").await?;
+pub async fn open_session(
+    io: impl Duplex + 'static,
+    target: &str,
+    streams: Streams,
+) -> Result<(Session, Driver), Error> {
+    let (reader, writer) = upgrade_to_spdy(Box::new(io), target, "v4.channel.k8s.io").await?;
     let wanted = [streams.stdin, streams.stdout, streams.stderr, true, streams.tty];
     let mut spdy = spdy::Writer::new(writer);
     // Opens the streams in upstream's order, the error stream first. A client's streams have odd numbers.
@@ -184,13 +187,10 @@ impl SessionStreams {
 ///
 /// # Errors
 /// The runtime refuses, or is not a streaming server.
-pub async fn open_port<T>(io: T, target: &str, port: u16) -> Result<(Box<dyn Duplex>, Driver), Error>
-where
-    T: AsyncRead + AsyncWrite + Send + 'static,
-{
+pub async fn open_port(io: impl Duplex + 'static, target: &str, port: u16) -> Result<(Box<dyn Duplex>, Driver), Error> {
     const ERROR_ID: u32 = 1;
     const DATA_ID: u32 = 3;
-    let (mut reader, writer) = upgrade(io, target, PORT_FORWARD).await?;
+    let (mut reader, writer) = upgrade_to_spdy(Box::new(io), target, PORT_FORWARD).await?;
     let mut spdy = spdy::Writer::new(writer);
     let number = port.to_string();
     for (id, kind) in [(ERROR_ID, "error"), (DATA_ID, "data")] {
@@ -315,50 +315,31 @@ async fn leave<T: AsyncWrite>(writer: &SpdyWriter<T>) {
     let _ = writer.shutdown().await;
 }
 
-/// Sends the request for an upgrade and reads the response.
-async fn upgrade<T: AsyncRead + AsyncWrite>(
-    io: T,
+/// Upgrades a connection to SPDY.
+async fn upgrade_to_spdy(
+    io: Box<dyn Duplex>,
     target: &str,
     protocol: &str,
-) -> Result<(spdy::Reader<ReadHalf<T>>, WriteHalf<T>), Error> {
-    if target.contains(|c: char| c.is_whitespace() || c.is_control()) {
-        return Err(Error::Protocol(format!("{target:?} is not a valid path")));
-    }
-    let (reader, mut writer) = tokio::io::split(io);
-    let request = format!(
-        "POST {target} HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\nUpgrade: SPDY/3.1\r\n\
-         {STREAM_PROTOCOL}: {protocol}\r\nContent-Length: 0\r\n\r\n"
-    );
-    writer.write_all(request.as_bytes()).await?;
-    writer.flush().await?;
-    let mut input = Input::new(reader);
-    answer_head(&mut input).await?;
-    Ok((spdy::Reader::new(input), writer))
+) -> Result<(spdy::Reader<ReadHalf<Box<dyn Duplex>>>, WriteHalf<Box<dyn Duplex>>), Error> {
+    let request = Request::post(target).header(HOST, "localhost").header(STREAM_PROTOCOL, protocol);
+    let response = request_upgrade(io, request.header(CONTENT_LENGTH, 0), "SPDY/3.1").await?;
+    let (reader, writer) = tokio::io::split(response.upgrade().await?);
+    Ok((spdy::Reader::new(Input::new(reader)), writer))
 }
 
-/// Reads the head of the response to a request for an upgrade, which must accept it.
-pub(crate) async fn answer_head(input: &mut Input<impl AsyncRead + Unpin>) -> Result<String, Error> {
-    let head = loop {
-        if let Some(end) = input.peek().windows(4).position(|window| window == b"\r\n\r\n") {
-            break input.take(end + 4);
-        }
-        let there = input.peek().len();
-        if there > MAX_ANSWER_BYTES {
-            return Err(Error::Protocol("the response is not HTTP".to_owned()));
-        }
-        input.need(there + 1).await?;
-    };
-    let head = String::from_utf8_lossy(&head).into_owned();
-    let code = head.split(' ').nth(1).and_then(|code| code.parse().ok()).unwrap_or(0);
-    if code == 101 {
-        return Ok(head);
+/// Requests an upgrade to `protocol`, and returns the response if it accepts.
+pub(crate) async fn request_upgrade(
+    io: Box<dyn Duplex>,
+    request: http::request::Builder,
+    protocol: &str,
+) -> Result<rt::http::Response, Error> {
+    let request = request.header(CONNECTION, "Upgrade").header(UPGRADE, protocol).body(());
+    let request = request.map_err(|error| Error::Protocol(format!("invalid request: {error}")))?;
+    let response = rt::http::send(io, request).await?;
+    if response.status() == StatusCode::SWITCHING_PROTOCOLS {
+        return Ok(response);
     }
-    let header =
-        |line: &str| line.split_once(':').map(|(name, value)| (name.to_ascii_lowercase(), value.trim().to_owned()));
-    let length = head.lines().filter_map(header).find(|(name, _)| name == "content-length");
-    let length = length.and_then(|(_, length)| length.parse().ok()).unwrap_or(0).min(MAX_ANSWER_BYTES);
-    // Half an explanation is better than none.
-    let _ = input.fill(length).await;
-    let message = String::from_utf8_lossy(&input.take(length)).trim().to_owned();
-    Err(Error::Refused { code, message })
+    let code = response.status().as_u16();
+    let body = response.body(MAX_REFUSAL_BYTES).await.unwrap_or_default();
+    Err(Error::Refused { code, message: String::from_utf8_lossy(&body).trim().to_owned() })
 }

@@ -38,6 +38,7 @@ pub use log::serve_log;
 pub use messages::{COMMAND_PROTOCOL, Messages, Output, open_messages};
 pub use negotiate::{Negotiated, Refusal, StreamPurpose, negotiate};
 pub use ports::{Forwarded, serve_ports};
+pub use rt::http::Duplex;
 pub use session::{Streams, serve_session};
 
 use std::future::Future;
@@ -45,11 +46,6 @@ use std::io;
 use std::pin::Pin;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::mpsc;
-
-/// A connection that carries bytes both ways, in order.
-pub trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
 
 /// A source of bytes.
 pub type Reader = Box<dyn AsyncRead + Send + Unpin>;

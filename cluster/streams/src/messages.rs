@@ -1,21 +1,20 @@
 //! The client's side of WebSocket, for whoever reads what a server sends: the output of a command, or a log.
 
-use crate::client::answer_head;
+use crate::client::request_upgrade;
 use crate::input::Input;
 use crate::websocket::{End, Incoming, Reader, accept};
 use crate::wire::{ERROR, STDERR, STDOUT};
-use crate::{Error, status};
+use crate::{Duplex, Error, status};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::{Bytes, BytesMut};
-use http::HeaderMap;
-use std::fmt::Write;
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadHalf, WriteHalf};
+use http::{HeaderMap, Request};
+use tokio::io::{AsyncWriteExt, ReadHalf, WriteHalf};
 
 /// Messages of a server. Dropping it closes the connection.
-pub struct Messages<T> {
-    reader: Reader<ReadHalf<T>>,
-    writer: WriteHalf<T>,
+pub struct Messages {
+    reader: Reader<ReadHalf<Box<dyn Duplex>>>,
+    writer: WriteHalf<Box<dyn Duplex>>,
 }
 
 /// What a command wrote, and how it ended.
@@ -35,41 +34,32 @@ pub const COMMAND_PROTOCOL: &str = "v5.channel.k8s.io";
 ///
 /// # Errors
 /// `Refused` if the server does not speak `protocol` at this path.
-pub async fn open_messages<T>(
-    io: T,
+pub async fn open_messages(
+    io: impl Duplex + 'static,
     target: &str,
     protocol: &str,
     headers: &HeaderMap,
     nonce: [u8; 16],
-) -> Result<Messages<T>, Error>
-where
-    T: AsyncRead + AsyncWrite,
-{
-    let (reader, mut writer) = tokio::io::split(io);
+) -> Result<Messages, Error> {
     let key = STANDARD.encode(nonce);
-    let mut request = format!(
-        "GET {target} HTTP/1.1\r\nConnection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n\
-         Sec-WebSocket-Key: {key}\r\nSec-WebSocket-Protocol: {protocol}\r\n"
-    );
+    let mut request = Request::get(target)
+        .header("sec-websocket-version", 13)
+        .header("sec-websocket-key", &key)
+        .header("sec-websocket-protocol", protocol);
     for (name, value) in headers {
-        // Writing to a text does not fail.
-        let _ = write!(request, "{name}: {}\r\n", String::from_utf8_lossy(value.as_bytes()));
+        request = request.header(name, value);
     }
-    writer.write_all((request + "\r\n").as_bytes()).await?;
-    writer.flush().await?;
-    let mut input = Input::new(reader);
-    let head = answer_head(&mut input).await?;
-    let has = |name: &str, expected: &str| {
-        let mut lines = head.lines().filter_map(|line| line.split_once(':'));
-        lines.any(|(its, value)| its.eq_ignore_ascii_case(name) && value.trim() == expected)
-    };
+    let response = request_upgrade(Box::new(io), request, "websocket").await?;
+    let agreed = response.headers();
+    let has = |name: &str, expected: &str| agreed.get(name).is_some_and(|value| value == expected);
     if !has("sec-websocket-accept", &accept(&key)) || !has("sec-websocket-protocol", protocol) {
         return Err(Error::Protocol(format!("the server does not agree to {protocol}")));
     }
-    Ok(Messages { reader: Reader::of(End::Server, input), writer })
+    let (reader, writer) = tokio::io::split(response.upgrade().await?);
+    Ok(Messages { reader: Reader::of(End::Server, Input::new(reader)), writer })
 }
 
-impl<T: AsyncRead + AsyncWrite> Messages<T> {
+impl Messages {
     /// Returns the next message, or `None` when the server has closed the connection.
     ///
     /// # Errors

@@ -103,7 +103,7 @@ impl Context {
     ///
     /// # Errors
     /// The server does not agree to it.
-    pub async fn messages(&self, path: &str, protocol: &str) -> Outcome<Messages<TcpStream>> {
+    pub async fn messages(&self, path: &str, protocol: &str) -> Outcome<Messages> {
         let api = &self.settings.api;
         let address = api.endpoints.first().ok_or("no API server is known")?;
         let mut headers = HeaderMap::new();

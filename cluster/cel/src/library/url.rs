@@ -1,6 +1,7 @@
 //! Kubernetes' functions of URLs. A URL is absolute or an absolute path. It is split as Go does it, which unlike a
 //! browser normalises nothing but the scheme.
 
+use api::go::url::{escaped_path, split_port};
 use std::collections::BTreeMap;
 
 use super::{Args, Function};
@@ -85,7 +86,8 @@ impl Url {
                 return Err("net/url: invalid userinfo".into());
             }
         }
-        url.escaped_path = escape_path(path)?;
+        unescape(path)?;
+        url.escaped_path = escaped_path(path);
         Ok(url)
     }
 }
@@ -110,25 +112,6 @@ fn parse_host(host: &str) -> Result<String, String> {
         return Err(format!("invalid character {:?} in host name", char::from(c).to_string()));
     }
     Ok(String::from_utf8_lossy(&unescape(host)?).into_owned())
-}
-
-/// Splits a host into its name, without brackets, and its port.
-fn split_port(host: &str) -> (&str, &str) {
-    let split = host.rsplit_once(':').filter(|(_, port)| port.bytes().all(|c| c.is_ascii_digit()));
-    let (name, port) = split.unwrap_or((host, ""));
-    (name.strip_prefix('[').and_then(|name| name.strip_suffix(']')).unwrap_or(name), port)
-}
-
-/// Keeps a path that is escaped already, and escapes any other anew.
-fn escape_path(path: &str) -> Result<String, String> {
-    let bytes = unescape(path)?;
-    if path.bytes().all(|c| is_among(c, b"-_.~$&+,/:;=@!'()*[]%")) {
-        return Ok(path.into());
-    }
-    Ok(bytes
-        .into_iter()
-        .map(|c| if is_among(c, b"-_.~$&+,/:;=@") { char::from(c).into() } else { format!("%{c:02X}") })
-        .collect())
 }
 
 fn unescape(text: &str) -> Result<Vec<u8>, String> {

@@ -1,6 +1,6 @@
 //! The formats of strings that Kubernetes validates. They are as lax as upstream's: a value that it accepts is valid.
 
-use crate::url::Url;
+use api::go::url::Url;
 use api::names;
 use std::net::Ipv6Addr;
 

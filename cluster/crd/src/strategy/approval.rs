@@ -2,8 +2,8 @@
 
 use crate::errors::{Errors, ROOT};
 use crate::json::text;
-use crate::url::Url;
 use api::go::Quoted;
+use api::go::url::Url;
 use serde_json::Value;
 
 const ANNOTATION: &str = "api-approved.kubernetes.io";

@@ -47,8 +47,8 @@ pub(super) async fn pre_stop(tools: &Tools, pod: &Pod, stop: &Stop, ip: IpAddr) 
     let Some(named) = containers(pod).into_iter().find(|it| it.name() == stop.container) else { return };
     let hook = named.container.lifecycle.as_ref().and_then(|lifecycle| lifecycle.pre_stop.as_ref());
     let Some(hook) = hook else { return };
-    let look = Check::of_hook(hook, named.container, ip);
-    if let Ok(Err(error)) = timeout(stop.grace, perform(&look, &*tools.runtime, &stop.id)).await {
+    let check = Check::of_hook(hook, named.container, ip);
+    if let Ok(Err(error)) = timeout(stop.grace, perform(&check, &*tools.runtime, &stop.id)).await {
         tracing::debug!(error, pod = pod.name(), container = stop.container, "preStop hook failed");
         let message = "PreStopHook failed".to_owned();
         tools.recorder.record(&note(pod, &stop.container, true, "FailedPreStopHook", message));

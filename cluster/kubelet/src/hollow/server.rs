@@ -5,7 +5,7 @@
 
 use super::faults::{HollowFaults, Target};
 use super::programs::Program;
-use crate::grpc_health::{self, Health};
+use grpc::health::{Lookup, ServingStatus};
 use rt::net::{TcpListener, TcpStream};
 use rt::task::AbortOnDrop;
 use rt::time::{Instant, sleep, timeout};
@@ -67,9 +67,9 @@ pub(super) struct Server {
 }
 
 impl Server {
-    pub(super) fn start(listener: TcpListener, face: Arc<ServerState>) -> Server {
+    pub(super) fn start(listener: TcpListener, state: Arc<ServerState>) -> Server {
         let (drain, draining) = oneshot::channel();
-        let task = rt::task::spawn("hollow-server", serve(listener, face, draining));
+        let task = rt::task::spawn("hollow-server", serve(listener, state, draining));
         Server { drain: Some(drain), _task: task.abort_on_drop() }
     }
 
@@ -79,7 +79,7 @@ impl Server {
     }
 }
 
-async fn serve(listener: TcpListener, face: Arc<ServerState>, mut draining: oneshot::Receiver<()>) {
+async fn serve(listener: TcpListener, state: Arc<ServerState>, mut draining: oneshot::Receiver<()>) {
     let mut connections: Vec<AbortOnDrop<()>> = Vec::new();
     loop {
         let accepted = tokio::select! {
@@ -91,10 +91,10 @@ async fn serve(listener: TcpListener, face: Arc<ServerState>, mut draining: ones
             Ok((stream, _)) => {
                 connections.retain(|connection| !connection.is_finished());
                 if connections.len() < MAX_CONNECTIONS {
-                    let face = face.clone();
+                    let state = state.clone();
                     let task = rt::task::spawn("hollow-connection", async move {
                         // A broken connection concerns only the peer.
-                        drop(converse(stream, &face).await);
+                        drop(converse(stream, &state).await);
                     });
                     connections.push(task.abort_on_drop());
                 }
@@ -108,22 +108,23 @@ async fn serve(listener: TcpListener, face: Arc<ServerState>, mut draining: ones
 }
 
 /// Answers the requests on a connection, one after the other.
-async fn converse(mut stream: TcpStream, face: &ServerState) -> io::Result<()> {
+async fn converse(mut stream: TcpStream, state: &ServerState) -> io::Result<()> {
     let mut buffer = Vec::with_capacity(1024);
     loop {
         let Some(request) = read_request(&mut stream, &mut buffer).await? else { return Ok(()) };
         if request.http2 {
             let stream = preceded(HTTP2_PREFACE, buffer, stream);
-            return grpc_health::serve(stream, IDLE, |service| health(service, face)).await;
+            let lookup: Lookup<'_> = Box::new(|service| Box::pin(health(service, state)));
+            return grpc::health::serve(Box::new(stream), IDLE, lookup).await.map_err(io::Error::other);
         }
-        if face.hangs() {
+        if state.hangs() {
             return pending().await;
         }
-        let slow = face.slow();
+        let slow = state.slow();
         if !slow.is_zero() {
             sleep(slow).await;
         }
-        stream.write_all(answer(&request, face).as_bytes()).await?;
+        stream.write_all(answer(&request, state).as_bytes()).await?;
         stream.flush().await?;
         if request.close {
             return stream.shutdown().await;
@@ -132,18 +133,18 @@ async fn converse(mut stream: TcpStream, face: &ServerState) -> io::Result<()> {
 }
 
 /// Returns the health of a service of this server; `None` if there is no service of that name.
-async fn health(service: String, face: &ServerState) -> Option<Health> {
-    if face.hangs() {
+async fn health(service: String, state: &ServerState) -> Option<ServingStatus> {
+    if state.hangs() {
         return pending().await;
     }
-    let slow = face.slow();
+    let slow = state.slow();
     if !slow.is_zero() {
         sleep(slow).await;
     }
     match service.as_str() {
-        "liveness" => Some(Health::Serving),
-        "" | "readiness" if face.is_ready() => Some(Health::Serving),
-        "" | "readiness" => Some(Health::NotServing),
+        "liveness" => Some(ServingStatus::Serving),
+        "" | "readiness" if state.is_ready() => Some(ServingStatus::Serving),
+        "" | "readiness" => Some(ServingStatus::NotServing),
         _ => None,
     }
 }
@@ -206,11 +207,11 @@ async fn more(stream: &mut TcpStream, buffer: &mut Vec<u8>) -> io::Result<bool> 
     }
 }
 
-fn answer(request: &Request, face: &ServerState) -> String {
+fn answer(request: &Request, state: &ServerState) -> String {
     let path = request.path.split('?').next().unwrap_or_default();
     let (line, body) = match path {
-        "/healthz" | "/readyz" if !face.is_ready() => ("503 Service Unavailable", "{\"ready\":false}"),
-        _ => ("200 OK", face.body.as_str()),
+        "/healthz" | "/readyz" if !state.is_ready() => ("503 Service Unavailable", "{\"ready\":false}"),
+        _ => ("200 OK", state.body.as_str()),
     };
     let close = if request.close { "Connection: close\r\n" } else { "" };
     let shown = if request.head_only { "" } else { body };

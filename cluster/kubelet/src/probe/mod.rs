@@ -1,9 +1,9 @@
-//! Probes: [`Count`] draws conclusions from their results (pure), and [`look`] checks containers over the network.
+//! Probes: [`Count`] draws conclusions from their results (pure), and [`Check`] runs them against containers.
 
+mod check;
 mod http;
-mod look;
 
-pub use look::{Check, perform};
+pub use check::{Check, perform};
 
 use crate::runtime::ContainerRuntime;
 use api::core::v1::{Container, Pod, Probe};
@@ -66,7 +66,7 @@ pub struct Count {
     kind: Kind,
     success: u32,
     failure: u32,
-    /// The latest result, and its number of times in a row.
+    /// The latest result, and how many times in a row it occurred.
     run: Option<(bool, u32)>,
     verdict: Option<bool>,
 }
@@ -185,7 +185,7 @@ pub fn watch<M: From<Report> + Send + 'static>(
     let limit = seconds(probe.timeout_seconds, 1).max(Duration::from_secs(1));
     let first = seconds(probe.initial_delay_seconds, 0).saturating_sub(subject.age);
     let first = if subject.before { first + random.jitter(period) } else { first };
-    let look = Check::of(probe, named.container, subject.ip);
+    let check = Check::of(probe, named.container, subject.ip);
     let count = Arc::new(Mutex::new(Count::new(kind, probe, subject.verdict)));
     let next = Instant::now() + first;
     let pod_uid = subject.pod.metadata.uid.clone().unwrap_or_default();
@@ -198,14 +198,14 @@ pub fn watch<M: From<Report> + Send + 'static>(
         failure: None,
         warning: None,
     };
-    let task = Watching { look, count, next, period, limit, report, totals: subject.totals };
+    let task = Watching { check, count, next, period, limit, report, totals: subject.totals };
     Some(rt::task::supervise("kubelet-probe", move || task.clone().run(runtime.clone(), reports.clone())))
 }
 
 /// A running probe.
 #[derive(Clone)]
 struct Watching {
-    look: Check,
+    check: Check,
     /// Outlives the task, so that what was reported is known after a panic.
     count: Arc<Mutex<Count>>,
     next: Instant,
@@ -220,7 +220,7 @@ impl Watching {
     async fn run<M: From<Report>>(mut self, runtime: Arc<dyn ContainerRuntime>, reports: mpsc::Sender<M>) {
         while !lock(&self.count).is_decided() {
             sleep_until(self.next).await;
-            let found = self.look.run(&*runtime, &self.report.id, self.limit).await;
+            let found = self.check.run(&*runtime, &self.report.id, self.limit).await;
             self.totals.count(&self.report.container, self.report.kind, found.is_ok());
             let verdict = lock(&self.count).take(found.is_ok());
             let (warning, failure) = match found {

@@ -1,10 +1,13 @@
-//! Adapters that let hyper run over [`crate::net`], and the connections of servers.
+//! Adapters that let hyper run over [`crate::net`], the connections of servers, and single requests.
 //!
 //! HTTP/1.1 connections need neither an executor nor a timer as long as no hyper timeout is set: use
 //! [`crate::time::timeout`] for anything that may take long. HTTP/2 connections need the [`Executor`].
 
+mod client;
 mod server;
 
+pub use crate::tls::Duplex;
+pub use client::{Response, send};
 pub use server::{Answer, Connections};
 
 use crate::task;

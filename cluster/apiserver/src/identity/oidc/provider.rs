@@ -6,8 +6,6 @@ use crate::identity::auth::User;
 use api::Timestamp;
 use bytes::Bytes;
 use http::{Request, StatusCode, Uri, header};
-use http_body_util::{BodyExt, Empty, Limited};
-use hyper::client::conn::http1;
 use rt::lock;
 use rt::net::TcpStream;
 use rt::time::{Instant, sleep, timeout};
@@ -160,23 +158,18 @@ impl Provider {
         let host = uri.host().filter(|_| uri.scheme_str() == Some("https")).ok_or("it is not an https URL")?;
         let address = format!("{host}:{}", uri.port_u16().unwrap_or(443));
         let stream = TcpStream::connect_secured(&address, &self.config.tls).await.map_err(|error| error.to_string())?;
-        let handshake = http1::handshake(rt::http::Io::new(stream)).await;
-        let (mut sender, connection) = handshake.map_err(|error| error.to_string())?;
-        let connection = async move {
-            if let Err(error) = connection.await {
-                tracing::debug!(%error, "a connection to the OIDC provider ended");
-            }
-        };
-        let _connection = rt::task::spawn("api-oidc-connection", connection).abort_on_drop();
         let path = uri.path_and_query().map_or("/", |path| path.as_str());
         let authority = uri.authority().map_or("", |authority| authority.as_str());
         let request = Request::get(path).header(header::HOST, authority).header(header::ACCEPT, "application/json");
-        let request = request.body(Empty::<Bytes>::new()).map_err(|error| error.to_string())?;
-        let answer = sender.send_request(request).await.map_err(|error| error.to_string())?;
+        let request = request.body(()).map_err(|error| error.to_string())?;
+        let answer = rt::http::send(Box::new(stream), request).await.map_err(|error| error.to_string())?;
         if answer.status() != StatusCode::OK {
             return Err(format!("the provider answers {}", answer.status()));
         }
-        let body = Limited::new(answer.into_body(), MAX_BYTES).collect().await.map_err(|error| error.to_string())?;
-        Ok(body.to_bytes())
+        let body = answer.body(MAX_BYTES + 1).await.map_err(|error| error.to_string())?;
+        if body.len() > MAX_BYTES {
+            return Err(format!("the response is longer than {MAX_BYTES} bytes"));
+        }
+        Ok(body.into())
     }
 }

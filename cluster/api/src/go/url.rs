@@ -1,20 +1,22 @@
-//! URLs as Go's `net/url` accepts them, as far as validation looks into them.
+//! URLs as Go's `net/url` accepts them and escapes them.
 
-use api::go::Quoted;
+use super::Quoted;
+use percent_encoding::{percent_decode_str, percent_encode_byte};
 
 /// The parts of a URL, not unescaped. The scheme is in lower case.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Url<'a> {
+pub struct Url<'a> {
     pub scheme: String,
     pub user: Option<&'a str>,
     pub host: &'a str,
+    pub path: &'a str,
     pub query: &'a str,
     pub fragment: &'a str,
 }
 
 impl<'a> Url<'a> {
     /// Parses an absolute or relative URL. The error is Go's.
-    pub(crate) fn parse(text: &'a str) -> Result<Self, String> {
+    pub fn parse(text: &'a str) -> Result<Self, String> {
         let (rest, fragment) = text.split_once('#').unwrap_or((text, ""));
         let url = Self::split(rest, false).map_err(|why| format!("parse {}: {why}", Quoted(rest)))?;
         check_escapes(fragment).map_err(|why| format!("parse {}: {why}", Quoted(text)))?;
@@ -22,7 +24,7 @@ impl<'a> Url<'a> {
     }
 
     /// Parses the target of an HTTP request: an absolute URL or an absolute path.
-    pub(crate) fn parse_request(text: &'a str) -> Option<Self> {
+    pub fn parse_request(text: &'a str) -> Option<Self> {
         if text == "*" { Some(Self::default()) } else { Self::split(text, true).ok() }
     }
 
@@ -59,8 +61,40 @@ impl<'a> Url<'a> {
             check_host(url.host)?;
         }
         check_escapes(path)?;
-        Ok(url)
+        Ok(Self { path, ..url })
     }
+}
+
+/// Splits a host into its name, without brackets, and its port.
+pub fn split_port(host: &str) -> (&str, &str) {
+    let split = host.rsplit_once(':').filter(|(_, port)| port.bytes().all(|c| c.is_ascii_digit()));
+    let (name, port) = split.unwrap_or((host, ""));
+    (name.strip_prefix('[').and_then(|name| name.strip_suffix(']')).unwrap_or(name), port)
+}
+
+/// Keeps the path of a URL if it is escaped already, and escapes it anew otherwise: `URL.EscapedPath`.
+pub fn escaped_path(path: &str) -> String {
+    if path.bytes().all(|c| is_plain_in_path(c) || b"!'()*[]%".contains(&c)) {
+        return path.to_owned();
+    }
+    escape_literal_path(&percent_decode_str(path).collect::<Vec<_>>())
+}
+
+/// Escapes a path in which `%`, `?` and `#` have no special meaning.
+pub fn escape_literal_path(path: &[u8]) -> String {
+    let mut escaped = String::with_capacity(path.len());
+    for &c in path {
+        if is_plain_in_path(c) {
+            escaped.push(c.into());
+        } else {
+            escaped.push_str(percent_encode_byte(c));
+        }
+    }
+    escaped
+}
+
+fn is_plain_in_path(c: u8) -> bool {
+    c.is_ascii_alphanumeric() || b"-_.~$&+,/:;=@".contains(&c)
 }
 
 fn check_host(host: &str) -> Result<(), String> {

@@ -1,23 +1,26 @@
 //! A single check of a container by HTTP, TCP, gRPC or a command, and the actions of hooks.
 
 use super::http::Get;
-use crate::grpc_health::{self, GrpcError, Health};
 use crate::runtime::ContainerRuntime;
 use api::IntOrString;
 use api::core::v1::{Container, HTTPGetAction, LifecycleHandler, Probe};
+use grpc::health::{self, ServingStatus};
+use grpc::{CallError, code};
 use rt::net::TcpStream;
 use rt::time::{Instant, timeout};
 use std::io;
 use std::net::IpAddr;
 use std::time::Duration;
 
+/// The `User-Agent` of probes.
+const PROBE_AGENT: &str = "kube-probe/1.35";
 /// Time limit of a hook's action. In Kubernetes, only the grace period limits it.
 const HOOK_LIMIT: Duration = Duration::from_secs(600);
 
 /// A check that a probe makes, or the action of a hook.
 #[derive(Clone, Debug)]
 pub enum Check {
-    /// Sends a request and checks the status of the answer.
+    /// Sends a request and checks the status of the response.
     Http(Get),
     /// Connects to `host:port`.
     Tcp(String),
@@ -42,7 +45,7 @@ impl Check {
         if let Some(exec) = &probe.exec {
             Check::Exec(exec.command.clone().unwrap_or_default())
         } else if let Some(get) = &probe.http_get {
-            http(get, container, ip, "kube-probe/1.35")
+            http(get, container, ip, PROBE_AGENT)
         } else if let Some(tcp) = &probe.tcp_socket {
             tcp_to(tcp.host.as_deref(), &tcp.port, container, ip)
         } else if let Some(grpc) = &probe.grpc {
@@ -80,26 +83,28 @@ impl Check {
         limit: Duration,
     ) -> Result<Option<String>, String> {
         if let Check::Http(get) = self {
-            return match http_status(get, limit).await? {
-                200..300 => Ok(None),
-                300..400 => Ok(Some("Probe terminated redirects".to_owned())),
-                code => Err(format!("HTTP probe failed with statuscode: {code}")),
+            return match get.send(limit).await? {
+                (200..300, _) => Ok(None),
+                (300..400, body) => {
+                    Ok(Some(format!("Probe terminated redirects, Response body: {}", String::from_utf8_lossy(&body))))
+                }
+                (code, _) => Err(format!("HTTP probe failed with statuscode: {code}")),
             };
         }
         self.act(runtime, id, limit).await.map(|()| None)
     }
 
-    /// Does the action of a hook, for at most `limit`. Any answer to an HTTP request counts as success.
+    /// Does the action of a hook, for at most `limit`. Any response to an HTTP request counts as success.
     async fn act(&self, runtime: &dyn ContainerRuntime, id: &str, limit: Duration) -> Result<(), String> {
         match self {
-            Check::Http(get) => match http_status(get, limit).await {
+            Check::Http(get) => match (get.send(limit).await, get.without_tls()) {
                 // Falls back to plain HTTP as Kubernetes does, which used to send such requests without TLS.
-                Err(_) if get.is_secure() => http_status(&get.plain(), limit).await.map(|_| ()),
-                other => other.map(|_| ()),
+                (Err(_), Some(plain)) => plain.send(limit).await.map(|_| ()),
+                (outcome, _) => outcome.map(|_| ()),
             },
             Check::Tcp(address) => match timeout(limit, TcpStream::connect(address)).await {
                 Ok(Ok(_)) => Ok(()),
-                Ok(Err(error)) => Err(dialled(address, &error)),
+                Ok(Err(error)) => Err(dial_error(address, &error)),
                 Err(_) => Err(format!("dial tcp {address}: i/o timeout")),
             },
             Check::Grpc { address, service } => grpc(address, service, limit).await,
@@ -123,23 +128,11 @@ impl Check {
 ///
 /// # Errors
 /// The problem, as text for people.
-pub async fn perform(look: &Check, runtime: &dyn ContainerRuntime, id: &str) -> Result<(), String> {
-    look.act(runtime, id, HOOK_LIMIT).await
+pub async fn perform(check: &Check, runtime: &dyn ContainerRuntime, id: &str) -> Result<(), String> {
+    check.act(runtime, id, HOOK_LIMIT).await
 }
 
-/// Sends a request and returns the status of the answer.
-async fn http_status(get: &Get, limit: Duration) -> Result<u16, String> {
-    match timeout(limit, get.send()).await {
-        Ok(Ok(status)) => Ok(status),
-        Ok(Err(error)) => Err(format!("Get \"{}\": {error}", get.url())),
-        Err(_) => Err(format!(
-            "Get \"{}\": context deadline exceeded (Client.Timeout exceeded while awaiting headers)",
-            get.url()
-        )),
-    }
-}
-
-pub(super) fn dialled(address: &str, error: &io::Error) -> String {
+pub(super) fn dial_error(address: &str, error: &io::Error) -> String {
     match error.kind() {
         io::ErrorKind::ConnectionRefused => format!("dial tcp {address}: connect: connection refused"),
         io::ErrorKind::TimedOut => format!("dial tcp {address}: i/o timeout"),
@@ -182,7 +175,7 @@ async fn grpc(address: &str, service: &str, limit: Duration) -> Result<(), Strin
     let deadline = Instant::now() + limit;
     let stream = match timeout(limit, TcpStream::connect(address)).await {
         Ok(Ok(stream)) => stream,
-        Ok(Err(error)) => return Err(format!("error: failed to connect service: {}", dialled(address, &error))),
+        Ok(Err(error)) => return Err(format!("error: failed to connect service: {}", dial_error(address, &error))),
         Err(_) => {
             return Err(format!(
                 "timeout: failed to connect service {address:?} within {limit:?}: context deadline exceeded"
@@ -190,12 +183,15 @@ async fn grpc(address: &str, service: &str, limit: Duration) -> Result<(), Strin
         }
     };
     let left = deadline - Instant::now();
-    match timeout(left, grpc_health::check(stream, address, service)).await {
-        Ok(Ok(Health::Serving)) => Ok(()),
+    match timeout(left, health::check(Box::new(stream), address, PROBE_AGENT, service)).await {
+        Ok(Ok(ServingStatus::Serving)) => Ok(()),
         Ok(Ok(status)) => Err(format!("service unhealthy (responded with {:?})", status.name())),
-        Ok(Err(GrpcError::Status { code: grpc_health::UNIMPLEMENTED, message })) => Err(format!(
+        Ok(Err(CallError::Status { code: code::UNIMPLEMENTED, message })) => Err(format!(
             "error: this server does not implement the grpc health protocol (grpc.health.v1.Health): {message}"
         )),
+        Ok(Err(CallError::Status { code, message })) => {
+            Err(format!("error: health rpc probe failed: rpc error: code = {} desc = {message}", code::name(code)))
+        }
         Ok(Err(error)) => Err(format!("error: health rpc probe failed: {error}")),
         Err(_) => Err(format!("timeout: health rpc did not complete within {limit:?}")),
     }

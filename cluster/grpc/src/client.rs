@@ -1,0 +1,184 @@
+//! A client that shares one HTTP/2 connection to a Unix socket among its calls.
+//!
+//! After the connection breaks, the next call reconnects. Failed attempts are followed by exponential backoff.
+
+use crate::{CallError, Responses, call, wire};
+use bytes::Bytes;
+use h2::client::SendRequest;
+use prost::Message;
+use rt::http::Duplex;
+use rt::net::UnixStream;
+use rt::task::{AbortOnDrop, BoxFuture};
+use rt::time::{Instant, timeout};
+use std::time::Duration;
+use tokio::sync::Mutex;
+
+/// Maximum size of a response, as in the upstream kubelet.
+const MAX_MESSAGE_BYTES: usize = 16 << 20;
+/// HTTP/2 flow control window. The listing of a full node fits without a pause.
+const WINDOW_BYTES: u32 = 1 << 20;
+/// Time limit for connecting. A process that takes longer to accept a connection hangs.
+const DIAL_LIMIT: Duration = Duration::from_secs(5);
+/// Backoff after the first failed attempt to connect. It doubles up to the longest. Both are upstream's.
+const FIRST_PAUSE: Duration = Duration::from_millis(100);
+const LONGEST_PAUSE: Duration = Duration::from_secs(3);
+/// Largest value of a `grpc-timeout` header.
+const MAX_TIMEOUT_MS: u128 = 99_999_999;
+
+/// A gRPC client for one socket.
+pub struct Client {
+    /// Name of the server in messages.
+    peer: &'static str,
+    socket: String,
+    metadata: Vec<(&'static str, &'static str)>,
+    connection: Mutex<Connection>,
+}
+
+#[derive(Default)]
+struct Connection {
+    open: Option<Open>,
+    /// Number of the latest connection, from 1.
+    number: u64,
+    pause: Option<Pause>,
+}
+
+struct Open {
+    number: u64,
+    sender: SendRequest<Bytes>,
+    driver: AbortOnDrop<()>,
+}
+
+/// A backoff after a failed attempt to connect, and the error that caused it.
+struct Pause {
+    until: Instant,
+    length: Duration,
+    error: String,
+}
+
+impl Client {
+    /// Returns a client that connects at its first call. `peer` names the server in messages.
+    pub fn new(peer: &'static str, socket: &str) -> Self {
+        Self { peer, socket: socket.to_owned(), metadata: Vec::new(), connection: Mutex::default() }
+    }
+
+    /// Adds a key and a value to the metadata of every call.
+    #[must_use]
+    pub fn with_metadata(mut self, pair: (&'static str, &'static str)) -> Self {
+        self.metadata.push(pair);
+        self
+    }
+
+    /// Calls a method, such as `runtime.v1.RuntimeService/Version`, and waits for its response.
+    pub async fn call<R: Message + Default>(
+        &self,
+        method: &str,
+        request: &impl Message,
+        limit: Duration,
+    ) -> Result<R, CallError> {
+        wire::decode(self.call_encoded(method, wire::encode(request), limit).await?)
+    }
+
+    /// Calls a method that returns a stream of responses.
+    pub async fn stream(&self, method: &str, request: &impl Message) -> Result<Responses, CallError> {
+        self.send(method, wire::encode(request), None).await
+    }
+
+    fn call_encoded<'a>(
+        &'a self,
+        method: &'a str,
+        message: Bytes,
+        limit: Duration,
+    ) -> BoxFuture<'a, Result<Bytes, CallError>> {
+        Box::pin(async move {
+            let exchange = async { self.send(method, message, Some(limit)).await?.single().await };
+            let late = || format!("{method} timed out after {} s", limit.as_secs());
+            timeout(limit, exchange).await.unwrap_or_else(|_| Err(CallError::Unanswered(late())))
+        })
+    }
+
+    fn send<'a>(
+        &'a self,
+        method: &'a str,
+        message: Bytes,
+        limit: Option<Duration>,
+    ) -> BoxFuture<'a, Result<Responses, CallError>> {
+        Box::pin(async move {
+            let (number, sender) = self.sender().await?;
+            let sender = match sender.ready().await {
+                Ok(sender) => sender,
+                Err(error) => {
+                    // Nothing was sent yet: the server was restarted since the last call.
+                    tracing::debug!(%error, peer = self.peer, "reconnecting");
+                    self.forget(number).await;
+                    self.sender().await?.1.ready().await?
+                }
+            };
+            let mut head = call::head("localhost", method, "seaworthy");
+            for (key, value) in &self.metadata {
+                head = head.header(*key, *value);
+            }
+            if let Some(limit) = limit {
+                head = head.header("grpc-timeout", format!("{}m", limit.as_millis().min(MAX_TIMEOUT_MS)));
+            }
+            call::start(sender, head, message, MAX_MESSAGE_BYTES)
+        })
+    }
+
+    /// Returns the connection and its number. Connects first if there is none.
+    async fn sender(&self) -> Result<(u64, SendRequest<Bytes>), CallError> {
+        let mut connection = self.connection.lock().await;
+        if let Some(open) = &connection.open
+            && !open.driver.is_finished()
+        {
+            return Ok((open.number, open.sender.clone()));
+        }
+        connection.open = None;
+        if let Some(pause) = &connection.pause
+            && Instant::now() < pause.until
+        {
+            return Err(CallError::Unanswered(pause.error.clone()));
+        }
+        match self.dial().await {
+            Ok((sender, driver)) => {
+                connection.number += 1;
+                connection.pause = None;
+                let number = connection.number;
+                connection.open = Some(Open { number, sender: sender.clone(), driver });
+                Ok((number, sender))
+            }
+            Err(error) => {
+                let before = connection.pause.take();
+                let length = before.map_or(FIRST_PAUSE, |pause| (pause.length * 2).min(LONGEST_PAUSE));
+                let error = format!("cannot connect to {} at {}: {error}", self.peer, self.socket);
+                connection.pause = Some(Pause { until: Instant::now() + length, length, error: error.clone() });
+                Err(CallError::Unanswered(error))
+            }
+        }
+    }
+
+    async fn dial(&self) -> Result<(SendRequest<Bytes>, AbortOnDrop<()>), String> {
+        let connected = async {
+            let stream = UnixStream::connect(&self.socket).await.map_err(|error| error.to_string())?;
+            let mut settings = h2::client::Builder::new();
+            settings.initial_window_size(WINDOW_BYTES).initial_connection_window_size(4 * WINDOW_BYTES);
+            settings
+                .enable_push(false)
+                .handshake(Box::new(stream) as Box<dyn Duplex>)
+                .await
+                .map_err(|error| error.to_string())
+        };
+        let connected = timeout(DIAL_LIMIT, connected).await;
+        let (sender, connection) = connected.unwrap_or_else(|_| Err("connecting timed out".to_owned()))?;
+        let driver = rt::task::spawn("grpc-connection", async move {
+            if let Err(error) = connection.await {
+                tracing::debug!(%error, "a gRPC connection ended");
+            }
+        });
+        Ok((sender, driver.abort_on_drop()))
+    }
+
+    async fn forget(&self, number: u64) {
+        let mut connection = self.connection.lock().await;
+        connection.open.take_if(|open| open.number == number);
+    }
+}
