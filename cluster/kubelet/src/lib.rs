@@ -1,10 +1,9 @@
-//! The node agent, which does the work of Kubernetes' kubelet, and a simulated container runtime for it.
+//! The node agent, which does the work of Kubernetes' kubelet. Its runtimes are the crates `cri` and `hollow`.
 //!
 //! ```text
 //! pod          decides what to do next about a pod: pure            (pod_actions)
 //! agent        runs these decisions; Node, Lease, pod statuses      (Agent)
 //! runtime      interface to a container runtime                     (trait ContainerRuntime)
-//! hollow       simulated runtime, whose containers answer HTTP      (Hollow, HollowFaults)
 //! csi          mounts the volumes of CSI drivers                    (trait Driver)
 //! devices      gives containers the devices of plug-ins             (trait DevicePlugin)
 //! server       the agent's own port: logs, terminals, ports, metrics
@@ -17,13 +16,12 @@ mod admission;
 pub mod agent;
 pub mod csi;
 pub mod devices;
-pub mod hollow;
 pub mod pod;
 mod probe;
 mod resources;
 pub mod runtime;
 pub mod server;
-mod state_file;
+pub mod state_file;
 mod translate;
 pub mod upkeep;
 mod volumes;
@@ -31,13 +29,6 @@ mod volumes;
 pub use agent::{
     Agent, AgentConfig, AgentView, Capacity, ContainerView, Folders, MachineInfo, PodGuard, PodView, StartError,
 };
-pub use hollow::{Hollow, HollowConfig, HollowFaults, Programs, StandardPrograms};
 pub use runtime::ContainerRuntime;
 pub use translate::ContainerSettings;
 pub use volumes::remove_pods;
-
-/// Returns the present time of the wall clock.
-pub(crate) fn wall() -> api::Timestamp {
-    let unix_ns = rt::time::Timestamp::now().unix_ns;
-    api::Timestamp::from_nanosecond(i128::from(unix_ns)).unwrap_or(api::Timestamp::UNIX_EPOCH)
-}

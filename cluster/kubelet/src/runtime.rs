@@ -24,7 +24,7 @@ pub use rt::task::BoxFuture;
 /// A container runtime. Its methods may be called at any time, from several tasks.
 ///
 /// **Invariant:** the start of a container is on disk before the container does anything
-/// (`an_intent_is_durable_before_a_container_starts` in tests/agent.rs).
+/// (`an_intent_is_durable_before_a_container_starts`).
 pub trait ContainerRuntime: Send + Sync + 'static {
     /// Returns name and version, such as `containerd://1.6.20`.
     fn version(&self) -> String;

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! **Invariant:** after a power loss, the content is that of the last write that returned, or of the one under way
-//! (`hollow` tests in tests/agent.rs).
+//! (`an_intent_is_durable_before_a_container_starts`).
 
 use bytes::Bytes;
 use mark::sometimes;
@@ -115,7 +115,7 @@ impl Saver {
 }
 
 /// A value in memory that is saved to a state file as JSON.
-pub struct Kept<T> {
+pub(crate) struct Kept<T> {
     saver: Saver,
     /// The value, and a number that rises with each change.
     value: Mutex<(T, u64)>,
@@ -135,7 +135,7 @@ impl<T: Default + Serialize + DeserializeOwned> Kept<T> {
         Ok(Kept { saver: Saver::new(file), value: Mutex::new((value, 0)) })
     }
 
-    /// Looks at the value.
+    /// Reads the value in memory.
     pub fn read<R>(&self, read: impl FnOnce(&T) -> R) -> R {
         read(&rt::lock(&self.value).0)
     }

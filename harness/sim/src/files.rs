@@ -2,8 +2,7 @@
 //!
 //! Files are read at the paths that Kubernetes has for them, without asking the agent.
 
-use kubelet::HollowFaults;
-use kubelet::hollow::{ContainerSpec, Program, Programs};
+use hollow::{ContainerSpec, HollowFaults, Program, Programs};
 use kubelet::upkeep::threshold::Signal;
 use linux::machine::Facts;
 use linux::simulated::{Config, Kernel};

@@ -14,7 +14,7 @@ use crate::kernels;
 use crate::stage::{Process, Stage, ip};
 use crate::suite;
 use faults::Ns;
-use kubelet::hollow::{Fault, HollowFaults, RuntimeTrouble, StandardPrograms};
+use hollow::{Fault, HollowFaults, RuntimeTrouble, StandardPrograms};
 use mark::sometimes;
 use proxy::{ProxyConfig, ProxyView};
 use record::{Cached, ClusterEvent, Config, EffectiveWrite, EndState, Habit};

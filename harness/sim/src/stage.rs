@@ -18,7 +18,7 @@ use crate::view::ViewFault;
 use crate::{Cost, Outcome, Swerve, Trial, empty_record};
 use faults::storm::{Sign, Turn};
 use faults::{FaultAction, Ns, Schedule};
-use kubelet::hollow::Fault;
+use hollow::Fault;
 use record::{ClusterEvent, ClusterHistory, Config, Record};
 use rt::lock;
 use rt::task::BoxFuture;

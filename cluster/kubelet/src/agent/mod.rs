@@ -302,7 +302,8 @@ impl Agent {
             tasks.extend(keeper.start());
         }
         if let Some(listener) = listener {
-            let server = Server::new(config.clone(), shared.clone(), tools.runtime.clone(), tools.client.clone());
+            let reviews = Arc::new(tools.client.clone());
+            let server = Server::new(config.clone(), shared.clone(), tools.runtime.clone(), reviews);
             tasks.push(spawn("kubelet-server", server.run(listener)).abort_on_drop());
         }
         let core = core::Core::new(config, tools, shared.clone(), writer, sender, clock);

@@ -435,7 +435,7 @@ impl Leases {
         let spec = lease.spec.get_or_insert_with(LeaseSpec::default);
         spec.holder_identity = Some(self.config.node.clone());
         spec.lease_duration_seconds = i32::try_from(self.config.lease_duration.as_secs()).ok();
-        spec.renew_time = Some(MicroTime(crate::wall()));
+        spec.renew_time = Some(MicroTime(client::clock::wall()));
         lease
     }
 }

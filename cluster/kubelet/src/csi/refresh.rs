@@ -110,7 +110,7 @@ impl Mounter {
         };
         self.say(pod, outcome.is_err(), reason, message.clone());
         self.say(&claim, outcome.is_err(), reason, message);
-        let claim = after_expansion(claim, size, &outcome, crate::wall());
+        let claim = after_expansion(claim, size, &outcome, client::clock::wall());
         self.client.update_status(&claim).await.map(drop).map_err(|error| error.to_string())
     }
 }

@@ -36,7 +36,7 @@ const MASTERS: &str = "system:masters";
 const AUTHENTICATED_GROUP: &str = "system:authenticated";
 
 /// A source of answers about users: the API server, except in tests.
-pub(super) trait Reviews: Send + Sync + 'static {
+pub trait Reviews: Send + Sync + 'static {
     /// Returns the user of a token; `None` if the token is invalid.
     fn user<'a>(&'a self, token: &'a str) -> BoxFuture<'a, Result<Option<UserInfo>, String>>;
 

@@ -25,18 +25,16 @@ mod reply;
 mod route;
 mod sessions;
 mod summary;
-#[cfg(test)]
-mod tests;
 mod usage;
 
-pub(crate) use pods::{KnownPod, Pods};
+pub use access::Reviews;
+pub use pods::{KnownPod, Pods};
 pub use usage::{NodeUsage, Usage};
 
 use crate::AgentConfig;
 use crate::runtime::ContainerRuntime;
-use access::{Access, Reviews};
+use access::Access;
 use api::Timestamp;
-use client::Client;
 use http::{Request, Response};
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
@@ -89,7 +87,7 @@ pub(crate) async fn listen(wanted: SocketAddr) -> Option<TcpListener> {
 }
 
 /// The node agent's server.
-pub(crate) struct Server {
+pub struct Server {
     config: AgentConfig,
     pods: Arc<dyn Pods>,
     runtime: Arc<dyn ContainerRuntime>,
@@ -99,27 +97,19 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    pub(crate) fn new(
-        config: AgentConfig,
-        pods: Arc<dyn Pods>,
-        runtime: Arc<dyn ContainerRuntime>,
-        client: Client,
-    ) -> Self {
-        Self::with_reviews(config, pods, runtime, Arc::new(client))
-    }
-
-    fn with_reviews(
+    /// Creates a server that asks `reviews` who its clients are and what they may do.
+    pub fn new(
         config: AgentConfig,
         pods: Arc<dyn Pods>,
         runtime: Arc<dyn ContainerRuntime>,
         reviews: Arc<dyn Reviews>,
     ) -> Self {
         let access = Access::new(&config.node, reviews);
-        Self { config, pods, runtime, access, rates: Rates::default(), started_at: crate::wall() }
+        Self { config, pods, runtime, access, rates: Rates::default(), started_at: client::clock::wall() }
     }
 
     /// Accepts connections forever. Dropping the future closes them all.
-    pub(crate) async fn run(self, listener: TcpListener) {
+    pub async fn run(self, listener: TcpListener) {
         let server = Arc::new(self);
         let mut connections: Vec<AbortOnDrop<()>> = Vec::new();
         loop {
@@ -250,5 +240,22 @@ impl Server {
         let memory = u64::try_from(self.config.capacity.memory_bytes).unwrap_or(0);
         let measured = usage::measure(&*self.pods, &*self.runtime, memory).await;
         measured.map_err(|error| Reply::text(500, format!("cannot read container statistics: {error}")))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn another_port_is_taken_if_one_is_not_free() {
+        rt::task::block_on(async {
+            let held = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let wanted = held.local_addr().unwrap();
+            let instead = listen(wanted).await.unwrap().local_addr().unwrap();
+            assert!(instead.ip() == wanted.ip() && instead.port() != wanted.port());
+            // This address is reserved for documentation, so no machine has it.
+            assert!(listen(SocketAddr::from(([192, 0, 2, 1], 0))).await.is_none());
+        });
     }
 }

@@ -7,7 +7,7 @@ use api::core::v1::{Pod, PodStatus};
 use std::sync::Arc;
 
 /// The pods that an agent manages.
-pub(crate) trait Pods: Send + Sync + 'static {
+pub trait Pods: Send + Sync + 'static {
     /// Returns the pod with this name, if the API has it.
     fn find(&self, namespace: &str, name: &str) -> Option<KnownPod>;
 
@@ -22,15 +22,15 @@ pub(crate) trait Pods: Send + Sync + 'static {
 
 /// A pod as its agent knows it.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct KnownPod {
+pub struct KnownPod {
     /// The pod in the API.
-    pub(crate) pod: Arc<Pod>,
+    pub pod: Arc<Pod>,
     /// The status that the agent has decided.
-    pub(crate) status: PodStatus,
+    pub status: PodStatus,
     /// The runtime's listing of the pod.
-    pub(crate) listing: Listing,
+    pub listing: Listing,
     /// Totals of the pod's probe results.
-    pub(crate) probed: Arc<Totals>,
+    pub probed: Arc<Totals>,
 }
 
 impl KnownPod {

@@ -39,6 +39,7 @@ pub const LAYERS: &[Layer] = &[
     Layer { folder: "cluster/kubelet", may_use: &["mark", "rt", "linux", "streams", "api", "client", "grpc"] },
     Layer { folder: "cluster/grpc", may_use: &["rt"] },
     Layer { folder: "cluster/cri", may_use: &["mark", "rt", "linux", "streams", "api", "grpc", "kubelet"] },
+    Layer { folder: "cluster/hollow", may_use: &["mark", "rt", "streams", "api", "client", "grpc", "kubelet"] },
     Layer { folder: "cluster/plugins", may_use: &["rt", "api", "grpc", "kubelet"] },
     Layer {
         folder: "cluster/seaworthy",
@@ -60,6 +61,7 @@ pub const LAYERS: &[Layer] = &[
             "ingress",
             "kubelet",
             "cri",
+            "hollow",
             "plugins",
             "linux",
         ],
@@ -89,6 +91,7 @@ pub const LAYERS: &[Layer] = &[
             "ingress",
             "kubelet",
             "cri",
+            "hollow",
             "linux",
             "seaworthy",
             "faults",

@@ -41,7 +41,7 @@ pub(super) async fn answer(
     target: &Target<'_>,
     query: &Query,
 ) -> Reply {
-    let options = match Options::parse(query, crate::wall()) {
+    let options = match Options::parse(query, client::clock::wall()) {
         Ok(options) => options,
         Err((code, text)) => return Reply::text(code, text),
     };

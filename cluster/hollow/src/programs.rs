@@ -1,6 +1,6 @@
 //! The behaviour of hollow containers: [`Programs`] chooses a [`Program`] for each container's configuration.
 
-use super::state::ContainerSpec;
+use crate::state::ContainerSpec;
 use std::time::Duration;
 
 /// A choice of behaviour for containers. [`StandardPrograms`] suits most simulations; others can have their own.
@@ -86,7 +86,7 @@ impl Program {
     }
 }
 
-/// The programs of the tables in the documentation of [`hollow`](crate::hollow).
+/// The programs of the tables in the documentation of this crate.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct StandardPrograms;
 

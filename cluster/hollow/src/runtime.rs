@@ -1,13 +1,13 @@
 //! [`Hollow`] as a [`ContainerRuntime`].
 
-use super::addresses::PodCidr;
-use super::state::{ContainerRecord, Phase};
-use super::{Hollow, hollow_image};
-use crate::runtime::{
+use crate::addresses::PodCidr;
+use crate::state::{ContainerRecord, Phase};
+use crate::{Hollow, hollow_image};
+use client::clock::wall;
+use kubelet::runtime::{
     BoxFuture, ContainerConfig, ContainerRuntime, ContainerStats, Credentials, ExecOutput, FilesystemUsage, Image,
     Listing, LogPart, PodId, Resources, RuntimeError, SandboxConfig, Terminal,
 };
-use crate::wall;
 use rt::net::TcpStream;
 use rt::time::sleep;
 use std::collections::BTreeMap;

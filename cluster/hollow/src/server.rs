@@ -3,8 +3,8 @@
 //! HTTP/1.1 is implemented here rather than by a library, because it must cost next to nothing: each node gets some
 //! tens of requests per simulated second.
 
-use super::faults::{HollowFaults, Target};
-use super::programs::Program;
+use crate::faults::{HollowFaults, Target};
+use crate::programs::Program;
 use grpc::health::{Lookup, ServingStatus};
 use rt::net::{TcpListener, TcpStream};
 use rt::task::AbortOnDrop;
@@ -30,23 +30,23 @@ const MAX_CONNECTIONS: usize = 512;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// The identity and health that a container's servers show.
-pub(super) struct ServerState {
-    pub(super) target: Target,
-    pub(super) program: Program,
-    pub(super) faults: HollowFaults,
-    pub(super) body: String,
+pub(crate) struct ServerState {
+    pub(crate) target: Target,
+    pub(crate) program: Program,
+    pub(crate) faults: HollowFaults,
+    pub(crate) body: String,
     /// Time when this process began to run the container, for behaviour that changes with time.
-    pub(super) since: Instant,
+    pub(crate) since: Instant,
     /// Time for which the container had run before that.
-    pub(super) ran: Duration,
+    pub(crate) ran: Duration,
 }
 
 impl ServerState {
-    pub(super) fn hangs(&self) -> bool {
+    pub(crate) fn hangs(&self) -> bool {
         self.program.hangs || self.faults.lasting(&self.target).hang
     }
 
-    pub(super) fn is_ready(&self) -> bool {
+    pub(crate) fn is_ready(&self) -> bool {
         let lasting = self.faults.lasting(&self.target);
         let flaps = lasting.flap.or(self.program.flaps).filter(|every| !every.is_zero());
         let age = self.ran + self.since.elapsed();
@@ -61,20 +61,20 @@ impl ServerState {
 }
 
 /// A server on one port, which runs until this is dropped.
-pub(super) struct Server {
+pub(crate) struct Server {
     drain: Option<oneshot::Sender<()>>,
     _task: AbortOnDrop<()>,
 }
 
 impl Server {
-    pub(super) fn start(listener: TcpListener, state: Arc<ServerState>) -> Server {
+    pub(crate) fn start(listener: TcpListener, state: Arc<ServerState>) -> Server {
         let (drain, draining) = oneshot::channel();
         let task = rt::task::spawn("hollow-server", serve(listener, state, draining));
         Server { drain: Some(drain), _task: task.abort_on_drop() }
     }
 
     /// Stops accepting connections, and continues with the existing ones.
-    pub(super) fn drain(&mut self) {
+    pub(crate) fn drain(&mut self) {
         self.drain = None;
     }
 }

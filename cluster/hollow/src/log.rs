@@ -2,9 +2,9 @@
 //!
 //! **Limit:** a log is lost with its container, and with the process that runs the container.
 
-use crate::runtime::LogPart;
 use api::Timestamp;
 use bytes::Bytes;
+use kubelet::runtime::LogPart;
 
 /// Size limit. A hollow container logs one line when it starts and one when it ends, so only one that is adopted again
 /// and again gets there.
@@ -12,13 +12,13 @@ const MAX_BYTES: usize = 16 * 1024;
 
 /// Log lines in the CRI's format.
 #[derive(Default)]
-pub(super) struct Log {
+pub(crate) struct Log {
     bytes: Vec<u8>,
     generation: u64,
 }
 
 impl Log {
-    pub(super) fn say(&mut self, at: Timestamp, text: &str) {
+    pub(crate) fn say(&mut self, at: Timestamp, text: &str) {
         if self.bytes.len() > MAX_BYTES {
             self.bytes.clear();
             self.generation += 1;
@@ -26,7 +26,7 @@ impl Log {
         self.bytes.extend_from_slice(format!("{at:.9} stdout F {text}\n").as_bytes());
     }
 
-    pub(super) fn read(&self, from: u64, limit: usize) -> LogPart {
+    pub(crate) fn read(&self, from: u64, limit: usize) -> LogPart {
         let size = self.bytes.len();
         let from = usize::try_from(from).unwrap_or(size).min(size);
         let to = size.min(from.saturating_add(limit));

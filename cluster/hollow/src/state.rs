@@ -1,7 +1,7 @@
 //! The state that the hollow runtime keeps on disk.
 
-use crate::runtime::{Container, ContainerConfig, ContainerState, Exit, Listing, PodId, Sandbox, SandboxConfig};
 use api::Timestamp;
+use kubelet::runtime::{Container, ContainerConfig, ContainerState, Exit, Listing, PodId, Sandbox, SandboxConfig};
 use mark::sometimes;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -9,50 +9,50 @@ use std::net::IpAddr;
 
 /// The whole state.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(super) struct State {
+pub(crate) struct State {
     /// Id of the boot in which this was written.
-    pub(super) boot_id: String,
+    pub(crate) boot_id: String,
     /// Sandboxes by id.
-    pub(super) sandboxes: BTreeMap<String, SandboxRecord>,
+    pub(crate) sandboxes: BTreeMap<String, SandboxRecord>,
     /// Containers by id.
-    pub(super) containers: BTreeMap<String, ContainerRecord>,
+    pub(crate) containers: BTreeMap<String, ContainerRecord>,
     /// The address that was assigned last. Kept so that each address rests before it is used again.
     #[serde(default)]
-    pub(super) last_ip: Option<IpAddr>,
+    pub(crate) last_ip: Option<IpAddr>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct SandboxRecord {
-    pub(super) config: SandboxSpec,
-    pub(super) ready: bool,
+pub(crate) struct SandboxRecord {
+    pub(crate) config: SandboxSpec,
+    pub(crate) ready: bool,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct ContainerRecord {
-    pub(super) config: ContainerSpec,
-    pub(super) phase: Phase,
+pub(crate) struct ContainerRecord {
+    pub(crate) config: ContainerSpec,
+    pub(crate) phase: Phase,
 }
 
 /// The parts of a sandbox's configuration that a hollow one needs.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct SandboxSpec {
-    pub(super) pod_uid: String,
-    pub(super) namespace: String,
-    pub(super) name: String,
-    pub(super) attempt: u32,
-    pub(super) ip: IpAddr,
-    pub(super) host_network: bool,
+pub(crate) struct SandboxSpec {
+    pub(crate) pod_uid: String,
+    pub(crate) namespace: String,
+    pub(crate) name: String,
+    pub(crate) attempt: u32,
+    pub(crate) ip: IpAddr,
+    pub(crate) host_network: bool,
 }
 
 impl SandboxSpec {
-    pub(super) fn new(config: &SandboxConfig, ip: IpAddr) -> Self {
+    pub(crate) fn new(config: &SandboxConfig, ip: IpAddr) -> Self {
         let PodId { uid, namespace, name } = config.pod.clone();
         let host_network = config.namespaces.host_network;
         SandboxSpec { pod_uid: uid, namespace, name, attempt: config.attempt, ip, host_network }
     }
 
     /// Returns whether this is the sandbox's own address.
-    pub(super) fn has_address(&self, ip: IpAddr) -> bool {
+    pub(crate) fn has_address(&self, ip: IpAddr) -> bool {
         !self.host_network && self.ip == ip
     }
 }
@@ -85,7 +85,7 @@ pub struct ContainerSpec {
 }
 
 impl ContainerSpec {
-    pub(super) fn new(config: &ContainerConfig, ip: IpAddr) -> Self {
+    pub(crate) fn new(config: &ContainerConfig, ip: IpAddr) -> Self {
         let ContainerConfig { sandbox_id, pod, name, attempt, image, command, args, env, ports, is_initial, .. } =
             config.clone();
         let tcp = ports.into_iter().filter(|port| matches!(port.protocol.as_deref(), None | Some("TCP")));
@@ -110,7 +110,7 @@ impl ContainerSpec {
 
 /// The phase of a container's life.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Phase {
+pub(crate) enum Phase {
     Created,
     /// It is about to start. From the moment when this is on disk, it may have started.
     Starting {
@@ -127,7 +127,7 @@ pub(super) enum Phase {
 impl State {
     /// Returns the state after a restart of the process. In the same boot, running containers keep running. After a
     /// reboot, all are dead, and their exit status is unknown.
-    pub(super) fn after_restart(mut self, boot_id: &str, now: Timestamp) -> State {
+    pub(crate) fn after_restart(mut self, boot_id: &str, now: Timestamp) -> State {
         if self.boot_id != boot_id {
             self.boot_id = boot_id.to_owned();
             for sandbox in self.sandboxes.values_mut() {
@@ -151,7 +151,7 @@ impl State {
 
     /// Lists one pod, or all. A container that has ended shows as running while it is `live`, which is until its end is
     /// on disk.
-    pub(super) fn listing(&self, pod_uid: Option<&str>, live: impl Fn(&str) -> bool) -> Listing {
+    pub(crate) fn listing(&self, pod_uid: Option<&str>, live: impl Fn(&str) -> bool) -> Listing {
         let wanted = |uid: &str| pod_uid.is_none_or(|wanted| wanted == uid);
         let sandboxes = self.sandboxes.iter().filter(|(_, sandbox)| wanted(&sandbox.config.pod_uid));
         let containers = self.containers.iter().filter(|(_, container)| wanted(&container.config.pod_uid));
@@ -191,7 +191,7 @@ fn shown(id: &str, container: &ContainerRecord, live: bool) -> Container {
 }
 
 /// Returns the content id of a hollow image. It is made from the image's name, because there is no content.
-pub(super) fn image_id(image: &str) -> String {
+pub(crate) fn image_id(image: &str) -> String {
     format!(
         "{}@crc32c:{:08x}",
         image.rsplit_once(':').map_or(image, |(name, _)| name),

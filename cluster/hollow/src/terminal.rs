@@ -9,8 +9,8 @@
 //!
 //! In a program that hangs, no command ever returns.
 
-use super::{HollowState, not_found};
-use crate::runtime::{ExecOutput, RuntimeError, Terminal};
+use crate::{HollowState, not_found};
+use kubelet::runtime::{ExecOutput, RuntimeError, Terminal};
 use std::future::{Future, pending};
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +22,7 @@ const PIPE_BYTES: usize = 64 * 1024;
 
 impl HollowState {
     /// Runs a command to its end.
-    pub(super) async fn exec(&self, id: &str, command: &[String]) -> Result<ExecOutput, RuntimeError> {
+    pub(crate) async fn exec(&self, id: &str, command: &[String]) -> Result<ExecOutput, RuntimeError> {
         let (face, spec) = {
             let inner = self.lock();
             let live =
@@ -56,7 +56,7 @@ impl HollowState {
     }
 
     /// Connects a client to a new command, or to the container's own process, which has no output.
-    pub(super) fn open(self: &Arc<Self>, id: &str, terminal: &Terminal) -> Result<Session, RuntimeError> {
+    pub(crate) fn open(self: &Arc<Self>, id: &str, terminal: &Terminal) -> Result<Session, RuntimeError> {
         let control = {
             let inner = self.lock();
             let live =

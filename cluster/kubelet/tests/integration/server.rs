@@ -1,9 +1,5 @@
 //! Tests of the server on loopback, with the hollow runtime: requests of clients and the answers to them.
 
-use super::access::Reviews;
-use super::*;
-use crate::hollow::{Hollow, HollowConfig, HollowFaults, StandardPrograms};
-use crate::runtime::{BoxFuture, ContainerConfig, PodId, SandboxConfig};
 use api::ObjectMeta;
 use api::authentication::v1::UserInfo;
 use api::authorization::v1::ResourceAttributes;
@@ -12,7 +8,14 @@ use api::core::v1::{
     PodSpec, PodStatus,
 };
 use expect_test::{Expect, expect};
-use std::net::Ipv4Addr;
+use hollow::{Hollow, HollowConfig, HollowFaults, StandardPrograms};
+use kubelet::runtime::{BoxFuture, ContainerConfig, PodId, SandboxConfig};
+use kubelet::server::{KnownPod, Pods, Reviews, Server};
+use kubelet::{AgentConfig, ContainerRuntime};
+use rt::net::{TcpListener, TcpStream};
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 const WEB: u16 = 18_080;
@@ -98,11 +101,11 @@ fn with_server<F: Future<Output = ()>>(number: u32, test: impl FnOnce(SocketAddr
         let id = hollow.create_container(&container, &sandbox).await.unwrap();
         hollow.start_container(&id).await.unwrap();
         wait_until_listening(SocketAddr::new(hollow.listing().sandboxes[0].ips[0], WEB)).await;
-        let listener = listen(SocketAddr::new(ip, 0)).await.unwrap();
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let pods = Arc::new(OnePod { hollow: hollow.clone(), id });
         let config = AgentConfig::new("n1", ip, &path);
-        let server = Server::with_reviews(config, pods, hollow.clone(), Arc::new(Administrator));
+        let server = Server::new(config, pods, hollow.clone(), Arc::new(Administrator));
         let _server = rt::task::spawn("server", server.run(listener)).abort_on_drop();
         test(address, hollow).await;
         rt::fs::remove_dir_all(&path).await.unwrap();
@@ -153,18 +156,6 @@ fn by_websocket(protocol: &str) -> String {
         "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n\
          Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\nSec-WebSocket-Protocol: {protocol}\r\n"
     )
-}
-
-#[test]
-fn another_port_is_taken_if_one_is_not_free() {
-    rt::task::block_on(async {
-        let held = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let wanted = held.local_addr().unwrap();
-        let instead = listen(wanted).await.unwrap().local_addr().unwrap();
-        assert!(instead.ip() == wanted.ip() && instead.port() != wanted.port());
-        // This address is reserved for documentation, so no machine has it.
-        assert!(listen(SocketAddr::from(([192, 0, 2, 1], 0))).await.is_none());
-    });
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Calls of the hollow runtime as the client of a real one sees them: refused, lost, unanswered or delayed.
 
-use super::{Hollow, RuntimeTrouble};
-use crate::runtime::{BoxFuture, RuntimeError};
+use crate::{Hollow, RuntimeTrouble};
+use kubelet::runtime::{BoxFuture, RuntimeError};
 use mark::sometimes;
 use rt::time::sleep;
 use std::future::Future;
@@ -16,7 +16,7 @@ const LONGEST_DELAY: Duration = Duration::from_secs(2);
 
 /// The outcome of one call under faults.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Fate {
+enum Outcome {
     Answered,
     /// It fails at once and has no effect.
     Refused,
@@ -28,20 +28,20 @@ enum Fate {
     SlowAnswer,
 }
 
-impl Fate {
+impl Outcome {
     fn draw(trouble: RuntimeTrouble) -> Self {
         match trouble {
-            RuntimeTrouble { down: true, .. } => Fate::Refused,
+            RuntimeTrouble { down: true, .. } => Outcome::Refused,
             // Most calls succeed, so that the later calls of a sequence are reached and fail too.
             RuntimeTrouble { flaky: true, mute: false, .. } => match rt::random::stream("hollow-calls").below(16) {
-                0 => Fate::Refused,
-                1 => Fate::Stuck,
-                2 => Fate::Unanswered,
-                3 => Fate::SlowRequest,
-                4..=6 => Fate::SlowAnswer,
-                _ => Fate::Answered,
+                0 => Outcome::Refused,
+                1 => Outcome::Stuck,
+                2 => Outcome::Unanswered,
+                3 => Outcome::SlowRequest,
+                4..=6 => Outcome::SlowAnswer,
+                _ => Outcome::Answered,
             },
-            RuntimeTrouble { .. } => Fate::Answered,
+            RuntimeTrouble { .. } => Outcome::Answered,
         }
     }
 
@@ -51,24 +51,24 @@ impl Fate {
         call: impl Future<Output = Result<T, RuntimeError>>,
     ) -> Result<T, RuntimeError> {
         match self {
-            Fate::Refused => {
+            Outcome::Refused => {
                 sometimes!("hollow runtime away when it is called");
                 return Err(RuntimeError::Refused("dial unix: connect: connection refused".to_owned()));
             }
-            Fate::SlowRequest => {
+            Outcome::SlowRequest => {
                 sleep(delay()).await;
                 return call.await;
             }
-            Fate::SlowAnswer => {
+            Outcome::SlowAnswer => {
                 let answer = call.await;
                 sleep(delay()).await;
                 return answer;
             }
-            Fate::Stuck => {}
-            Fate::Answered | Fate::Unanswered => {
+            Outcome::Stuck => {}
+            Outcome::Answered | Outcome::Unanswered => {
                 let answer = call.await?;
                 // Read after the call, so that the fault also strikes calls that are under way.
-                if self == Fate::Answered && !runtime.0.faults.runtime().mute {
+                if self == Outcome::Answered && !runtime.0.faults.runtime().mute {
                     return Ok(answer);
                 }
                 sometimes!("answer of the hollow runtime lost after the effect");
@@ -85,23 +85,23 @@ fn delay() -> Duration {
 
 impl Hollow {
     /// Makes a call under the present faults of the runtime.
-    pub(super) fn call<'a, T: Send + 'a>(
+    pub(crate) fn call<'a, T: Send + 'a>(
         &'a self,
         call: impl Future<Output = Result<T, RuntimeError>> + Send + 'a,
     ) -> BoxFuture<'a, Result<T, RuntimeError>> {
-        Box::pin(Fate::draw(self.0.faults.runtime()).apply(self, call))
+        Box::pin(Outcome::draw(self.0.faults.runtime()).apply(self, call))
     }
 
     /// Starts a container under the present faults. A start that is stuck goes on after its client has given up, as in containerd.
-    pub(super) fn call_start<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<(), RuntimeError>> {
-        let fate = Fate::draw(self.0.faults.runtime());
-        if let Fate::Stuck = fate {
+    pub(crate) fn call_start<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<(), RuntimeError>> {
+        let outcome = Outcome::draw(self.0.faults.runtime());
+        if let Outcome::Stuck = outcome {
             let (state, id) = (Arc::downgrade(&self.0), id.to_owned());
             drop(rt::task::spawn("hollow-late-start", async move {
                 sleep(CALL_LIMIT + delay()).await;
                 state.upgrade()?.start(&id).await.ok()
             }));
         }
-        Box::pin(fate.apply(self, self.0.start(id)))
+        Box::pin(outcome.apply(self, self.0.start(id)))
     }
 }

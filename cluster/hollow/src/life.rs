@@ -1,13 +1,13 @@
 //! The life of a hollow container: its task, and the signals that end it.
 
-use super::HollowState;
-use super::faults::{ImmediateFault, Running, Target};
-use super::programs::{End, Program};
-use super::server::{Server, ServerState};
-use super::state::{ContainerSpec, Phase};
-use crate::runtime::Exit;
-use crate::wall;
+use crate::HollowState;
+use crate::faults::{ImmediateFault, Running, Target};
+use crate::programs::{End, Program};
+use crate::server::{Server, ServerState};
+use crate::state::{ContainerSpec, Phase};
 use api::{SignedDuration, Timestamp};
+use client::clock::wall;
+use kubelet::runtime::Exit;
 use mark::sometimes;
 use rt::net::TcpListener;
 use rt::task::AbortOnDrop;
@@ -18,15 +18,15 @@ use std::time::Duration;
 use tokio::sync::Notify;
 
 /// A container that runs in this process.
-pub(super) struct Live {
-    pub(super) control: Arc<Control>,
-    pub(super) face: Arc<ServerState>,
+pub(crate) struct Live {
+    pub(crate) control: Arc<Control>,
+    pub(crate) face: Arc<ServerState>,
     _task: AbortOnDrop<()>,
 }
 
 /// The signals to a container, and the notification about its end.
 #[derive(Default)]
-pub(super) struct Control {
+pub(crate) struct Control {
     orders: Mutex<Orders>,
     changed: Notify,
     /// Notified once the container has ended.
@@ -43,7 +43,7 @@ struct Orders {
 
 impl Control {
     /// Sends SIGTERM. Only the first one counts; returns whether this is it.
-    pub(super) fn terminate(&self) -> bool {
+    pub(crate) fn terminate(&self) -> bool {
         let first = {
             let mut orders = self.lock();
             let first = orders.terminate.is_none();
@@ -55,14 +55,14 @@ impl Control {
     }
 
     /// Sends SIGKILL. Returns whether this is the first one.
-    pub(super) fn kill(&self) -> bool {
+    pub(crate) fn kill(&self) -> bool {
         let first = !std::mem::replace(&mut self.lock().kill, true);
         self.changed.notify_waiters();
         first
     }
 
     /// Waits until the container has ended.
-    pub(super) async fn ended(&self) {
+    pub(crate) async fn ended(&self) {
         loop {
             let over = self.over.notified();
             if self.lock().over {
@@ -104,7 +104,7 @@ impl Ending {
 
 impl HollowState {
     /// Runs a container from now on. `adopted` is true if it ran already before this process started.
-    pub(super) fn launch(self: &Arc<Self>, id: &str, started_at: Timestamp, adopted: bool) {
+    pub(crate) fn launch(self: &Arc<Self>, id: &str, started_at: Timestamp, adopted: bool) {
         let Some(config) = self.lock().state.containers.get(id).map(|container| container.config.clone()) else {
             return;
         };

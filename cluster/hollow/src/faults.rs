@@ -80,17 +80,17 @@ pub enum Fault {
 
 /// Faults of a container that last until they are cleared.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct LastingFaults {
-    pub(super) hang: bool,
-    pub(super) unready: bool,
-    pub(super) slow: Option<Duration>,
-    pub(super) flap: Option<Duration>,
-    pub(super) ignore_term: bool,
+pub(crate) struct LastingFaults {
+    pub(crate) hang: bool,
+    pub(crate) unready: bool,
+    pub(crate) slow: Option<Duration>,
+    pub(crate) flap: Option<Duration>,
+    pub(crate) ignore_term: bool,
 }
 
 /// A fault that ends a container now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum ImmediateFault {
+pub(crate) enum ImmediateFault {
     Crash(i32),
     OutOfMemory,
 }
@@ -162,7 +162,7 @@ impl HollowFaults {
         self.lock().runtime = trouble;
     }
 
-    pub(super) fn runtime(&self) -> RuntimeTrouble {
+    pub(crate) fn runtime(&self) -> RuntimeTrouble {
         self.lock().runtime
     }
 
@@ -173,25 +173,25 @@ impl HollowFaults {
     }
 
     /// Forgets all running containers, because a new process starts without any.
-    pub(super) fn begin_anew(&self) {
+    pub(crate) fn begin_anew(&self) {
         let mut inner = self.lock();
         inner.running.clear();
         inner.shots.clear();
     }
 
-    pub(super) fn has_registry(&self) -> bool {
+    pub(crate) fn has_registry(&self) -> bool {
         !self.lock().registry_is_gone
     }
 
-    pub(super) fn refuses_pull(&self, image: &str) -> bool {
+    pub(crate) fn refuses_pull(&self, image: &str) -> bool {
         self.lock().pulls.iter().any(|beginning| image.starts_with(beginning))
     }
 
-    pub(super) fn begins(&self, target: &Target, running: Running) {
+    pub(crate) fn begins(&self, target: &Target, running: Running) {
         self.lock().running.insert(target.clone(), running);
     }
 
-    pub(super) fn ends(&self, target: &Target, id: &str) {
+    pub(crate) fn ends(&self, target: &Target, id: &str) {
         let mut inner = self.lock();
         if inner.running.get(target).is_some_and(|running| running.id == id) {
             inner.running.remove(target);
@@ -200,21 +200,21 @@ impl HollowFaults {
     }
 
     /// Forgets the lasting faults of a pod's containers, which never come back.
-    pub(super) fn forget(&self, pod_uid: &str) {
+    pub(crate) fn forget(&self, pod_uid: &str) {
         let mut inner = self.lock();
         inner.lasting.retain(|target, _| target.pod_uid != pod_uid);
         inner.running.retain(|target, _| target.pod_uid != pod_uid);
     }
 
-    pub(super) fn lasting(&self, target: &Target) -> LastingFaults {
+    pub(crate) fn lasting(&self, target: &Target) -> LastingFaults {
         self.lock().lasting.get(target).copied().unwrap_or_default()
     }
 
-    pub(super) fn take_shot(&self, target: &Target) -> Option<ImmediateFault> {
+    pub(crate) fn take_shot(&self, target: &Target) -> Option<ImmediateFault> {
         self.lock().shots.remove(target)
     }
 
-    pub(super) fn changed(&self) -> tokio::sync::futures::Notified<'_> {
+    pub(crate) fn changed(&self) -> tokio::sync::futures::Notified<'_> {
         self.0.changed.notified()
     }
 

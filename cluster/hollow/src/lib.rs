@@ -70,11 +70,11 @@ pub use faults::{Fault, HollowFaults, Running, RuntimeTrouble, Target};
 pub use programs::{End, Program, Programs, StandardPrograms};
 pub use state::ContainerSpec;
 
-use crate::runtime::{ContainerConfig, Exit, Image, Listing, RuntimeError, SandboxConfig};
-use crate::state_file::{Found, Saver, StateFile};
-use crate::wall;
 use addresses::PodCidr;
 use client::Backoff;
+use client::clock::wall;
+use kubelet::runtime::{ContainerConfig, Exit, Image, Listing, RuntimeError, SandboxConfig};
+use kubelet::state_file::{Found, Saver, StateFile};
 use life::Live;
 use log::Log;
 use mark::sometimes;
