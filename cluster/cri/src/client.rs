@@ -11,7 +11,7 @@ use kubelet::upkeep::cgroups::CgroupDriver;
 use linux::Linux;
 use linux::cgroups::Cgroups;
 use prost::Message;
-use rt::task::AbortOnDrop;
+use rt::task::{AbortOnDrop, BoxFuture};
 use rt::time::{Instant, sleep};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -91,32 +91,34 @@ impl Cri {
     ///
     /// # Errors
     /// Returns an error if the runtime does not answer within [`CriConfig::patience`].
-    pub async fn open(config: CriConfig, linux: &Linux) -> Result<Self, OpenError> {
-        let shared = Arc::new(CriState {
-            client: Client::new("the container runtime", &config.socket).with_metadata(NAMESPACE),
-            network: config.network,
-            cgroups: linux.cgroups.clone(),
-            changes: Changes::default(),
-            known: Mutex::default(),
-        });
-        let began = Instant::now();
-        while let Err(error) = shared.learn_version().await {
-            if began.elapsed() >= config.patience {
-                return Err(OpenError::Silent(error.to_string()));
+    pub fn open(config: CriConfig, linux: &Linux) -> BoxFuture<'_, Result<Self, OpenError>> {
+        Box::pin(async move {
+            let shared = Arc::new(CriState {
+                client: Client::new("the container runtime", &config.socket).with_metadata(NAMESPACE),
+                network: config.network,
+                cgroups: linux.cgroups.clone(),
+                changes: Changes::default(),
+                known: Mutex::default(),
+            });
+            let began = Instant::now();
+            while let Err(error) = shared.learn_version().await {
+                if began.elapsed() >= config.patience {
+                    return Err(OpenError::Silent(error.to_string()));
+                }
+                sleep(LOOK_EVERY).await;
             }
-            sleep(LOOK_EVERY).await;
-        }
-        shared.learn_cgroup_driver().await;
-        if health::refresh(&shared).await.is_err() {
-            // Upstream's words. The next health check replaces them soon.
-            let trouble = "container runtime status check may not have completed yet";
-            shared.known().trouble = Some(trouble.to_owned());
-        }
-        let tasks = vec![
-            rt::task::spawn("cri-watch", watch::run(shared.clone())).abort_on_drop(),
-            rt::task::spawn("cri-health", health::run(shared.clone())).abort_on_drop(),
-        ];
-        Ok(Self { shared, tasks })
+            shared.learn_cgroup_driver().await;
+            if health::refresh(&shared).await.is_err() {
+                // Upstream's words. The next health check replaces them soon.
+                let trouble = "container runtime status check may not have completed yet";
+                shared.known().trouble = Some(trouble.to_owned());
+            }
+            let tasks = vec![
+                rt::task::spawn("cri-watch", watch::run(shared.clone())).abort_on_drop(),
+                rt::task::spawn("cri-health", health::run(shared.clone())).abort_on_drop(),
+            ];
+            Ok(Self { shared, tasks })
+        })
     }
 
     /// Returns the runtime's cgroup driver. The agent has to name the cgroups of pods accordingly.

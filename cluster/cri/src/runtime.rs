@@ -229,16 +229,18 @@ impl Cri {
     ///
     /// # Errors
     /// Returns an error if a sandbox cannot be listed or removed. Some pods may have ended then.
-    pub async fn end_pods(&self, uids: &[String]) -> Result<usize, RuntimeError> {
-        let mut ended = 0;
-        for uid in uids {
-            // Listing one pod at a time, because a listing also ends containers that the runtime has lost track of.
-            for sandbox in self.list(Some(uid)).await?.sandboxes {
-                self.remove_sandbox(&sandbox.id).await?;
-                ended += 1;
+    pub fn end_pods<'a>(&'a self, uids: &'a [String]) -> BoxFuture<'a, Result<usize, RuntimeError>> {
+        Box::pin(async move {
+            let mut ended = 0;
+            for uid in uids {
+                // Listing one pod at a time, because a listing also ends containers that the runtime has lost track of.
+                for sandbox in self.list(Some(uid)).await?.sandboxes {
+                    self.remove_sandbox(&sandbox.id).await?;
+                    ended += 1;
+                }
             }
-        }
-        Ok(ended)
+            Ok(ended)
+        })
     }
 }
 

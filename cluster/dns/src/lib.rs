@@ -40,7 +40,7 @@ pub use view::{DnsStatus, DnsView};
 use client::Client;
 use forward::Forwarder;
 use futures::stream::{FuturesUnordered, StreamExt};
-use rt::task::spawn;
+use rt::task::{BoxFuture, spawn};
 use server::Server;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -126,44 +126,46 @@ pub enum DnsError {
 ///
 /// # Errors
 /// [`DnsError`], at once if the server cannot start.
-pub async fn run(config: DnsConfig, client: Client) -> Result<Infallible, DnsError> {
-    let DnsConfig { listen, reached_at, domain, upstream, stub_zones, view } = config;
-    let addresses = listen.iter().map(SocketAddr::ip).collect();
-    let zone = Zone::new(&domain, addresses).map_err(|_| DnsError::Domain(domain))?;
-    let zones = parse_stub_zones(stub_zones, &zone)?;
-    if listen.is_empty() {
-        return Err(DnsError::NoAddress);
-    }
-    let mut sockets = Vec::new();
-    for address in listen {
-        if address.ip().is_unspecified() {
-            return Err(DnsError::Unspecific(address));
+pub fn run(config: DnsConfig, client: Client) -> BoxFuture<'static, Result<Infallible, DnsError>> {
+    Box::pin(async move {
+        let DnsConfig { listen, reached_at, domain, upstream, stub_zones, view } = config;
+        let addresses = listen.iter().map(SocketAddr::ip).collect();
+        let zone = Zone::new(&domain, addresses).map_err(|_| DnsError::Domain(domain))?;
+        let zones = parse_stub_zones(stub_zones, &zone)?;
+        if listen.is_empty() {
+            return Err(DnsError::NoAddress);
         }
-        sockets.push(server::listen(address).await.map_err(|source| DnsError::Listen { address, source })?);
-    }
-    let listening: Vec<SocketAddr> = sockets.iter().map(|(_, _, address)| *address).collect();
-    let own = [listening.clone(), reached_at].concat();
-    let server = Arc::new(Server {
-        zone: Mutex::new(zone),
-        forwarder: Forwarder::new(zones, view.clone()),
-        random: Mutex::new(rt::random::stream("dns")),
-        view: view.clone(),
-    });
-    // Servers are known before the first question.
-    let upstream = follow::Upstreams::new(server.clone(), upstream, own).await;
-    let mut parts = FuturesUnordered::new();
-    parts.push(spawn("dns-upstream", upstream.follow()).abort_on_drop());
-    parts.push(spawn("dns-cluster", follow::cluster(server.clone(), client)).abort_on_drop());
-    for (socket, listener, _) in sockets {
-        parts.push(spawn("dns-udp", server.clone().serve_udp(socket)).abort_on_drop());
-        parts.push(spawn("dns-tcp", server.clone().serve_tcp(listener)).abort_on_drop());
-    }
-    tracing::info!(?listening, "DNS answers");
-    view.change(|status| status.listening = listening);
-    match parts.next().await {
-        Some(Ok(never)) => match never {},
-        Some(Err(_)) | None => Err(DnsError::Failed),
-    }
+        let mut sockets = Vec::new();
+        for address in listen {
+            if address.ip().is_unspecified() {
+                return Err(DnsError::Unspecific(address));
+            }
+            sockets.push(server::listen(address).await.map_err(|source| DnsError::Listen { address, source })?);
+        }
+        let listening: Vec<SocketAddr> = sockets.iter().map(|(_, _, address)| *address).collect();
+        let own = [listening.clone(), reached_at].concat();
+        let server = Arc::new(Server {
+            zone: Mutex::new(zone),
+            forwarder: Forwarder::new(zones, view.clone()),
+            random: Mutex::new(rt::random::stream("dns")),
+            view: view.clone(),
+        });
+        // Servers are known before the first question.
+        let upstream = follow::Upstreams::new(server.clone(), upstream, own).await;
+        let mut parts = FuturesUnordered::new();
+        parts.push(spawn("dns-upstream", upstream.follow()).abort_on_drop());
+        parts.push(spawn("dns-cluster", follow::cluster(server.clone(), client)).abort_on_drop());
+        for (socket, listener, _) in sockets {
+            parts.push(spawn("dns-udp", server.clone().serve_udp(socket)).abort_on_drop());
+            parts.push(spawn("dns-tcp", server.clone().serve_tcp(listener)).abort_on_drop());
+        }
+        tracing::info!(?listening, "DNS answers");
+        view.change(|status| status.listening = listening);
+        match parts.next().await {
+            Some(Ok(never)) => match never {},
+            Some(Err(_)) | None => Err(DnsError::Failed),
+        }
+    })
 }
 
 fn parse_stub_zones(

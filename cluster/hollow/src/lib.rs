@@ -79,7 +79,7 @@ use life::Live;
 use log::Log;
 use mark::sometimes;
 use rt::random::Random;
-use rt::task::AbortOnDrop;
+use rt::task::{AbortOnDrop, BoxFuture};
 use state::{ContainerRecord, Phase, SandboxRecord, SandboxSpec, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -164,43 +164,49 @@ impl Hollow {
     ///
     /// # Errors
     /// Any error of the disk. Damaged state is no error: it is ignored, as if the disk were new.
-    pub async fn open(config: HollowConfig, programs: Arc<dyn Programs>, faults: HollowFaults) -> io::Result<Hollow> {
-        let (file, found) = StateFile::open(&config.data_dir, FILE).await?;
-        let state = match found {
-            Found::Content(content) => serde_json::from_slice(&content).unwrap_or_default(),
-            Found::Nothing | Found::Damaged => State::default(),
-        };
-        let state: State = state.after_restart(&config.boot_id, wall());
-        let images = state.containers.values().map(|container| container.config.image.clone()).collect();
-        let inner = Inner {
-            state,
-            version: 1,
-            live: BTreeMap::new(),
-            logs: BTreeMap::new(),
-            changed: BTreeSet::new(),
-            images,
-            ids: rt::random::stream("hollow-ids"),
-            trouble: None,
-            has_recovered: false,
-            recovery: None,
-            cidr: None,
-        };
-        let shared = HollowState {
-            config,
-            programs,
-            faults,
-            saver: Saver::new(file),
-            inner: Mutex::new(inner),
-            changed: Notify::new(),
-            unsaved: Notify::new(),
-        };
-        shared.faults.begin_anew();
-        let hollow = Hollow(Arc::new(shared));
-        hollow.0.durable().await.map_err(|error| io::Error::other(error.to_string()))?;
-        let recovery = rt::task::spawn("hollow-recovery", Arc::clone(&hollow.0).recover());
-        hollow.0.lock().recovery = Some(recovery.abort_on_drop());
-        hollow.take_up();
-        Ok(hollow)
+    pub fn open(
+        config: HollowConfig,
+        programs: Arc<dyn Programs>,
+        faults: HollowFaults,
+    ) -> BoxFuture<'static, io::Result<Hollow>> {
+        Box::pin(async move {
+            let (file, found) = StateFile::open(&config.data_dir, FILE).await?;
+            let state = match found {
+                Found::Content(content) => serde_json::from_slice(&content).unwrap_or_default(),
+                Found::Nothing | Found::Damaged => State::default(),
+            };
+            let state: State = state.after_restart(&config.boot_id, wall());
+            let images = state.containers.values().map(|container| container.config.image.clone()).collect();
+            let inner = Inner {
+                state,
+                version: 1,
+                live: BTreeMap::new(),
+                logs: BTreeMap::new(),
+                changed: BTreeSet::new(),
+                images,
+                ids: rt::random::stream("hollow-ids"),
+                trouble: None,
+                has_recovered: false,
+                recovery: None,
+                cidr: None,
+            };
+            let shared = HollowState {
+                config,
+                programs,
+                faults,
+                saver: Saver::new(file),
+                inner: Mutex::new(inner),
+                changed: Notify::new(),
+                unsaved: Notify::new(),
+            };
+            shared.faults.begin_anew();
+            let hollow = Hollow(Arc::new(shared));
+            hollow.0.durable().await.map_err(|error| io::Error::other(error.to_string()))?;
+            let recovery = rt::task::spawn("hollow-recovery", Arc::clone(&hollow.0).recover());
+            hollow.0.lock().recovery = Some(recovery.abort_on_drop());
+            hollow.take_up();
+            Ok(hollow)
+        })
     }
 
     /// Lists all sandboxes and containers, for a view.

@@ -86,38 +86,40 @@ impl IngressView {
 ///
 /// The ports open as soon as the API server has answered for the first time. A port that is in use is reported and tried
 /// again, while the other one is served.
-pub async fn run(config: IngressConfig, client: Client) {
-    let IngressConfig { http, https, node, until, view } = config;
-    let (stopping, stopped) = watch::channel(false);
-    let stop = Stop(stopped);
-    let proxy = Arc::new(Proxy::new(https.port()));
-    let serve = async {
-        let follower = tokio::select! {
-            biased;
-            () = stop.wait() => return,
-            follower = Follower::start(client, &node, proxy.clone()) => follower,
+pub fn run(config: IngressConfig, client: Client) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let IngressConfig { http, https, node, until, view } = config;
+        let (stopping, stopped) = watch::channel(false);
+        let stop = Stop(stopped);
+        let proxy = Arc::new(Proxy::new(https.port()));
+        let serve = async {
+            let follower = tokio::select! {
+                biased;
+                () = stop.wait() => return,
+                follower = Follower::start(client, &node, proxy.clone()) => follower,
+            };
+            let plain = Port { proxy: proxy.clone(), tls: None };
+            let secured = Port { proxy: proxy.clone(), tls: Some(follower.tls()) };
+            let plain = plain.run(http, stop.clone(), |address| view.0.send_modify(|open| open[0] = Some(address)));
+            let secured = secured.run(https, stop.clone(), |address| {
+                proxy.set_https_port(address.port());
+                view.0.send_modify(|open| open[1] = Some(address));
+            });
+            tokio::select! {
+                biased;
+                ((), ()) = async { tokio::join!(plain, secured) } => {}
+                () = follower.run() => {}
+            }
         };
-        let plain = Port { proxy: proxy.clone(), tls: None };
-        let secured = Port { proxy: proxy.clone(), tls: Some(follower.tls()) };
-        let plain = plain.run(http, stop.clone(), |address| view.0.send_modify(|open| open[0] = Some(address)));
-        let secured = secured.run(https, stop.clone(), |address| {
-            proxy.set_https_port(address.port());
-            view.0.send_modify(|open| open[1] = Some(address));
-        });
+        let stop = async {
+            until.await;
+            stopping.send_replace(true);
+            std::future::pending().await
+        };
         tokio::select! {
             biased;
-            ((), ()) = async { tokio::join!(plain, secured) } => {}
-            () = follower.run() => {}
+            () = serve => {}
+            () = stop => {}
         }
-    };
-    let stop = async {
-        until.await;
-        stopping.send_replace(true);
-        std::future::pending().await
-    };
-    tokio::select! {
-        biased;
-        () = serve => {}
-        () = stop => {}
-    }
+    })
 }

@@ -12,6 +12,7 @@
 use bytes::Bytes;
 use mark::sometimes;
 use rt::disk::Dir;
+use rt::task::BoxFuture;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::io::{self, ErrorKind};
@@ -44,44 +45,48 @@ impl StateFile {
     ///
     /// # Errors
     /// Any error of the disk. A damaged file is no error here: the caller knows what its loss means.
-    pub async fn open(path: &str, name: &str) -> io::Result<(StateFile, Found)> {
-        let dir = Dir::open(path).await?;
-        let found = match dir.open_file(name).await {
-            Ok(file) => {
-                let bytes = file.read_at(0, MAX_BYTES).await?;
-                match content(&bytes) {
-                    Some(content) => Found::Content(content.to_vec()),
-                    None => {
-                        sometimes!("state file of the node agent damaged");
-                        Found::Damaged
+    pub fn open<'a>(path: &'a str, name: &'a str) -> BoxFuture<'a, io::Result<(StateFile, Found)>> {
+        Box::pin(async move {
+            let dir = Dir::open(path).await?;
+            let found = match dir.open_file(name).await {
+                Ok(file) => {
+                    let bytes = file.read_at(0, MAX_BYTES).await?;
+                    match content(&bytes) {
+                        Some(content) => Found::Content(content.to_vec()),
+                        None => {
+                            sometimes!("state file of the node agent damaged");
+                            Found::Damaged
+                        }
                     }
                 }
-            }
-            Err(error) if error.kind() == ErrorKind::NotFound => Found::Nothing,
-            Err(error) => return Err(error),
-        };
-        Ok((StateFile { dir, name: name.to_owned() }, found))
+                Err(error) if error.kind() == ErrorKind::NotFound => Found::Nothing,
+                Err(error) => return Err(error),
+            };
+            Ok((StateFile { dir, name: name.to_owned() }, found))
+        })
     }
 
     /// Replaces the content. Returns once the new content is on disk.
     ///
     /// # Errors
     /// Any error of the disk. The file then holds the old content or the new one, and the write may be tried again.
-    pub async fn write(&self, content: &[u8]) -> io::Result<()> {
-        let unfinished = format!("{}.tmp", self.name);
-        // Create a new file each time: after a failed sync, the old one cannot be trusted.
-        match self.dir.remove(&unfinished).await {
-            Ok(()) => {}
-            Err(error) if error.kind() == ErrorKind::NotFound => {}
-            Err(error) => return Err(error),
-        }
-        let file = self.dir.create(&unfinished).await?;
-        let mut bytes = format!("{HEADER}{:08x}\n", crc32c::crc32c(content)).into_bytes();
-        bytes.extend_from_slice(content);
-        file.write_at(0, Bytes::from(bytes)).await?;
-        file.sync_data().await?;
-        self.dir.rename(&unfinished, &self.name).await?;
-        self.dir.sync().await
+    pub fn write<'a>(&'a self, content: &'a [u8]) -> BoxFuture<'a, io::Result<()>> {
+        Box::pin(async move {
+            let unfinished = format!("{}.tmp", self.name);
+            // Create a new file each time: after a failed sync, the old one cannot be trusted.
+            match self.dir.remove(&unfinished).await {
+                Ok(()) => {}
+                Err(error) if error.kind() == ErrorKind::NotFound => {}
+                Err(error) => return Err(error),
+            }
+            let file = self.dir.create(&unfinished).await?;
+            let mut bytes = format!("{HEADER}{:08x}\n", crc32c::crc32c(content)).into_bytes();
+            bytes.extend_from_slice(content);
+            file.write_at(0, Bytes::from(bytes)).await?;
+            file.sync_data().await?;
+            self.dir.rename(&unfinished, &self.name).await?;
+            self.dir.sync().await
+        })
     }
 }
 

@@ -102,21 +102,23 @@ impl Policies {
     ///
     /// # Errors
     /// A sentence that says what the pod waits for. It must not start; try again later.
-    pub async fn protect(&self, pod: &Pod, addresses: &[IpAddr]) -> Result<(), String> {
-        if pod.spec.as_ref().and_then(|spec| spec.host_network) == Some(true) {
-            return Ok(());
-        }
-        let policies = [(NetworkPolicy::resource().clone(), version(pod))];
-        let known = timeout(WAIT_LIMIT, self.following.catch_up(&policies)).await;
-        known.map_err(|_| "waiting for the API server to say which network policies select the pod".to_owned())?;
-        let (done, protected) = oneshot::channel();
-        let start = Start { pod: pod.clone(), addresses: addresses.to_vec(), done };
-        let protected = async {
-            self.starts.send(start).await.ok()?;
-            protected.await.ok()
-        };
-        let late = || "waiting for the rules of the pod's network policies".to_owned();
-        timeout(WAIT_LIMIT, protected).await.ok().flatten().ok_or_else(late)?
+    pub fn protect<'a>(&'a self, pod: &'a Pod, addresses: &'a [IpAddr]) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(async move {
+            if pod.spec.as_ref().and_then(|spec| spec.host_network) == Some(true) {
+                return Ok(());
+            }
+            let policies = [(NetworkPolicy::resource().clone(), version(pod))];
+            let known = timeout(WAIT_LIMIT, self.following.catch_up(&policies)).await;
+            known.map_err(|_| "waiting for the API server to say which network policies select the pod".to_owned())?;
+            let (done, protected) = oneshot::channel();
+            let start = Start { pod: pod.clone(), addresses: addresses.to_vec(), done };
+            let protected = async {
+                self.starts.send(start).await.ok()?;
+                protected.await.ok()
+            };
+            let late = || "waiting for the rules of the pod's network policies".to_owned();
+            timeout(WAIT_LIMIT, protected).await.ok().flatten().ok_or_else(late)?
+        })
     }
 }
 

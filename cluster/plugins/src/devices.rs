@@ -25,29 +25,33 @@ const CONNECT: (Duration, u32) = (Duration::from_millis(500), 20);
 type Followers = Arc<Mutex<BTreeMap<String, AbortOnDrop<()>>>>;
 
 /// Takes the registrations of plug-ins and keeps `plugins` in step with their devices, forever.
-pub async fn serve_devices(folders: Folders, plugins: DevicePlugins) {
-    let folder = format!("{}/device-plugins", folders.root);
-    let listener = match listen(&folder).await {
-        Ok(listener) => listener,
-        Err(error) => return tracing::warn!(%error, folder, "device plug-ins cannot register on this node"),
-    };
-    let (followers, mut connections) = (Followers::default(), Vec::<AbortOnDrop<()>>::new());
-    loop {
-        let Ok(stream) = listener.accept().await else {
-            sleep(CONNECT.0).await;
-            continue;
+pub fn serve_devices(folders: Folders, plugins: DevicePlugins) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let folder = format!("{}/device-plugins", folders.root);
+        let listener = match listen(&folder).await {
+            Ok(listener) => listener,
+            Err(error) => return tracing::warn!(%error, folder, "device plug-ins cannot register on this node"),
         };
-        let (folder, plugins, followers) = (folder.clone(), plugins.clone(), followers.clone());
-        let register = move |request: RegisterRequest| {
-            check(&request)?;
-            let follow = follow(format!("{folder}/{}", request.endpoint), request.resource.clone(), plugins.clone());
-            rt::lock(&followers).insert(request.resource, rt::task::spawn("plugins-device", follow).abort_on_drop());
-            Ok(())
-        };
-        connections.retain(|connection| !connection.is_finished());
-        let serve = grpc::registration::serve(Box::new(stream), register);
-        connections.push(rt::task::spawn("plugins-registration", serve).abort_on_drop());
-    }
+        let (followers, mut connections) = (Followers::default(), Vec::<AbortOnDrop<()>>::new());
+        loop {
+            let Ok(stream) = listener.accept().await else {
+                sleep(CONNECT.0).await;
+                continue;
+            };
+            let (folder, plugins, followers) = (folder.clone(), plugins.clone(), followers.clone());
+            let register = move |request: RegisterRequest| {
+                check(&request)?;
+                let follow =
+                    follow(format!("{folder}/{}", request.endpoint), request.resource.clone(), plugins.clone());
+                rt::lock(&followers)
+                    .insert(request.resource, rt::task::spawn("plugins-device", follow).abort_on_drop());
+                Ok(())
+            };
+            connections.retain(|connection| !connection.is_finished());
+            let serve = grpc::registration::serve(Box::new(stream), register);
+            connections.push(rt::task::spawn("plugins-registration", serve).abort_on_drop());
+        }
+    })
 }
 
 /// Removes the sockets of plug-ins, which is their signal to register again, and listens.

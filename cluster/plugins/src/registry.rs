@@ -6,7 +6,7 @@ use grpc::Client;
 use kubelet::Folders;
 use kubelet::csi::Drivers;
 use rt::fs::{self, Kind};
-use rt::task::AbortOnDrop;
+use rt::task::{AbortOnDrop, BoxFuture};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -45,33 +45,37 @@ type Socket = (String, u64, i64);
 type Owners = Arc<Mutex<BTreeMap<String, Socket>>>;
 
 /// Keeps `drivers` in step with the sockets, forever.
-pub async fn watch_drivers(folders: Folders, drivers: Drivers) {
-    let folder = format!("{}/plugins_registry", folders.root);
-    for path in [folder.clone(), format!("{}/plugins", folders.root), format!("{}/pods", folders.root)] {
-        // The pods of drivers mount these folders.
-        if let Err(error) = fs::create_dir_all(&path, FOLDER_MODE).await {
-            tracing::warn!(%error, path, "cannot create a folder for CSI drivers");
-        }
-    }
-    let owners = Owners::default();
-    let mut tasks: BTreeMap<Socket, AbortOnDrop<()>> = BTreeMap::new();
-    loop {
-        if let Ok(sockets) = sockets(&folder).await {
-            tasks.retain(|socket, _| sockets.contains(socket));
-            rt::lock(&owners).retain(|name, socket| {
-                if !sockets.contains(socket) {
-                    tracing::info!(driver = name, "a CSI driver has left");
-                    drivers.deregister(name);
-                }
-                sockets.contains(socket)
-            });
-            for socket in sockets {
-                let task = register(socket.clone(), drivers.clone(), owners.clone());
-                tasks.entry(socket).or_insert_with(|| rt::task::spawn("plugins-registration", task).abort_on_drop());
+pub fn watch_drivers(folders: Folders, drivers: Drivers) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let folder = format!("{}/plugins_registry", folders.root);
+        for path in [folder.clone(), format!("{}/plugins", folders.root), format!("{}/pods", folders.root)] {
+            // The pods of drivers mount these folders.
+            if let Err(error) = fs::create_dir_all(&path, FOLDER_MODE).await {
+                tracing::warn!(%error, path, "cannot create a folder for CSI drivers");
             }
         }
-        rt::time::sleep(LIST_EVERY).await;
-    }
+        let owners = Owners::default();
+        let mut tasks: BTreeMap<Socket, AbortOnDrop<()>> = BTreeMap::new();
+        loop {
+            if let Ok(sockets) = sockets(&folder).await {
+                tasks.retain(|socket, _| sockets.contains(socket));
+                rt::lock(&owners).retain(|name, socket| {
+                    if !sockets.contains(socket) {
+                        tracing::info!(driver = name, "a CSI driver has left");
+                        drivers.deregister(name);
+                    }
+                    sockets.contains(socket)
+                });
+                for socket in sockets {
+                    let task = register(socket.clone(), drivers.clone(), owners.clone());
+                    tasks
+                        .entry(socket)
+                        .or_insert_with(|| rt::task::spawn("plugins-registration", task).abort_on_drop());
+                }
+            }
+            rt::time::sleep(LIST_EVERY).await;
+        }
+    })
 }
 
 async fn sockets(folder: &str) -> std::io::Result<BTreeSet<Socket>> {

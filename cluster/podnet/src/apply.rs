@@ -10,6 +10,7 @@ use api::core::v1::Node;
 use client::{Change, Client, Informers, Subscription};
 use linux::Linux;
 use linux::network::Range;
+use rt::task::BoxFuture;
 use rt::time::{Instant, sleep, timeout};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -23,41 +24,43 @@ const COLLECT: Duration = Duration::from_millis(100);
 
 /// Keeps the routes to the pods of all nodes up to date, for ever. They stay as they are when the future is dropped;
 /// [`remove`] removes them. With [`PodNetwork::None`], it removes what an earlier agent has left, and returns.
-pub async fn run(config: PodNetworkConfig, client: Client, linux: Linux) {
-    if config.network == PodNetwork::None {
-        // Without the programs that make routes and rules, there are none.
-        if let Err(error) = remove(&config.pods, &linux).await
-            && error.kind() != io::ErrorKind::NotFound
-        {
-            tracing::warn!(%error, "cannot remove the routes to the pods of other nodes");
-        }
-        return;
-    }
-    let mut informers = Informers::new(client);
-    informers.follow::<Node>();
-    let following = informers.start();
-    let mut subscription = following.subscribe();
-    let ways = Ways::default();
-    let _asking = rt::task::spawn("podnet-reach", reach::run(ways.clone(), config.port, config.view.clone()));
-    let _asking = _asking.abort_on_drop();
-    let mut forwarding = Forwarding::default();
-    let mut members = BTreeMap::new();
-    config.view.set_up(forwarding.keep(&config, &linux).await);
-    // Until all Nodes were listed, the routes to any of them may still be needed.
-    following.synced().await;
-    loop {
-        next(&mut subscription, &mut members).await;
-        let mut troubles = forwarding.keep(&config, &linux).await;
-        let members: Vec<Member> = members.values().cloned().collect();
-        match apply(&config, &members, &linux).await {
-            Ok(plan) => {
-                troubles.extend(plan.troubles);
-                *rt::lock(&ways) = plan.ways;
+pub fn run(config: PodNetworkConfig, client: Client, linux: Linux) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        if config.network == PodNetwork::None {
+            // Without the programs that make routes and rules, there are none.
+            if let Err(error) = remove(&config.pods, &linux).await
+                && error.kind() != io::ErrorKind::NotFound
+            {
+                tracing::warn!(%error, "cannot remove the routes to the pods of other nodes");
             }
-            Err(trouble) => troubles.push(trouble),
+            return;
         }
-        config.view.set_up(troubles);
-    }
+        let mut informers = Informers::new(client);
+        informers.follow::<Node>();
+        let following = informers.start();
+        let mut subscription = following.subscribe();
+        let ways = Ways::default();
+        let _asking = rt::task::spawn("podnet-reach", reach::run(ways.clone(), config.port, config.view.clone()));
+        let _asking = _asking.abort_on_drop();
+        let mut forwarding = Forwarding::default();
+        let mut members = BTreeMap::new();
+        config.view.set_up(forwarding.keep(&config, &linux).await);
+        // Until all Nodes were listed, the routes to any of them may still be needed.
+        following.synced().await;
+        loop {
+            next(&mut subscription, &mut members).await;
+            let mut troubles = forwarding.keep(&config, &linux).await;
+            let members: Vec<Member> = members.values().cloned().collect();
+            match apply(&config, &members, &linux).await {
+                Ok(plan) => {
+                    troubles.extend(plan.troubles);
+                    *rt::lock(&ways) = plan.ways;
+                }
+                Err(trouble) => troubles.push(trouble),
+            }
+            config.view.set_up(troubles);
+        }
+    })
 }
 
 /// Waits until a node has changed in a way that matters, or until it is time to look for what was lost.
@@ -108,14 +111,16 @@ async fn apply(config: &PodNetworkConfig, members: &[Member], linux: &Linux) -> 
 ///
 /// # Errors
 /// The error output of the program that failed, or the name of the package that has it.
-pub async fn remove(pods: &[Range], linux: &Linux) -> io::Result<()> {
-    let links = linux.network.links(TUNNEL).await?;
-    linux.network.change_links(&changes(&BTreeSet::new(), &links)).await?;
-    linux.network.remove_table(TABLE).await?;
-    for range in pods {
-        linux.network.disallow_forwarding(*range).await?;
-    }
-    Ok(())
+pub fn remove<'a>(pods: &'a [Range], linux: &'a Linux) -> BoxFuture<'a, io::Result<()>> {
+    Box::pin(async move {
+        let links = linux.network.links(TUNNEL).await?;
+        linux.network.change_links(&changes(&BTreeSet::new(), &links)).await?;
+        linux.network.remove_table(TABLE).await?;
+        for range in pods {
+            linux.network.disallow_forwarding(*range).await?;
+        }
+        Ok(())
+    })
 }
 
 /// Returns the size of the largest packet that a pod may send on a machine with the address `ip`, or `None` if that is
@@ -124,10 +129,12 @@ pub async fn remove(pods: &[Range], linux: &Linux) -> io::Result<()> {
 ///
 /// # Errors
 /// Those of [`links`](linux::network::Network::links).
-pub async fn pod_mtu(network: PodNetwork, ip: IpAddr, linux: &Linux) -> io::Result<Option<u32>> {
-    if network == PodNetwork::None {
-        return Ok(None);
-    }
-    let links = linux.network.links(TUNNEL).await?;
-    Ok(interface_of(&links, ip).map(|interface| tunnel_mtu(ip, interface.mtu)))
+pub fn pod_mtu(network: PodNetwork, ip: IpAddr, linux: &Linux) -> BoxFuture<'_, io::Result<Option<u32>>> {
+    Box::pin(async move {
+        if network == PodNetwork::None {
+            return Ok(None);
+        }
+        let links = linux.network.links(TUNNEL).await?;
+        Ok(interface_of(&links, ip).map(|interface| tunnel_mtu(ip, interface.mtu)))
+    })
 }

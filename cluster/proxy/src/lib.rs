@@ -43,6 +43,7 @@ use api::discovery::v1::EndpointSlice;
 use client::{Client, Informers};
 use dns::Slices;
 use rt::net::{Names, Range, Redirects};
+use rt::task::BoxFuture;
 use rt::time::Instant;
 use std::collections::BTreeSet;
 use std::io;
@@ -116,12 +117,14 @@ impl ProxyView {
 }
 
 /// Keeps the host's tables up to date for ever. They stay as they are when the future is dropped.
-pub async fn run(config: ProxyConfig, client: Client) {
-    tokio::select! {
-        biased;
-        () = follow(&config, client) => {}
-        never = config.network.keep() => match never {},
-    }
+pub fn run(config: ProxyConfig, client: Client) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        tokio::select! {
+            biased;
+            () = follow(&config, client) => {}
+            never = config.network.keep() => match never {},
+        }
+    })
 }
 
 async fn follow(config: &ProxyConfig, client: Client) {

@@ -252,6 +252,6 @@ impl fmt::Debug for Nftables {
 ///
 /// # Errors
 /// The error output of nft; `NotFound`, naming the package to install, without nft.
-pub async fn remove(network: &dyn Network, table: &str) -> io::Result<()> {
-    network.remove_table(table).await
+pub fn remove<'a>(network: &'a dyn Network, table: &'a str) -> BoxFuture<'a, io::Result<()>> {
+    Box::pin(async move { network.remove_table(table).await })
 }

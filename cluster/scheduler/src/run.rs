@@ -22,7 +22,7 @@ use client::{Change, Client, Clock, Fence, Following, LeaseConfig, Recorder, Ter
 use mark::sometimes;
 use rt::lock;
 use rt::random::Random;
-use rt::task::AbortOnDrop;
+use rt::task::{AbortOnDrop, BoxFuture};
 use rt::time::sleep_until;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -78,8 +78,10 @@ pub struct SchedulerView {
 /// Schedules pods while this process is the leader. Returns only after [`SchedulerHandle::stop`].
 ///
 /// If leadership is lost, everything is dropped at once, and this process becomes a candidate again.
-pub async fn run(config: SchedulerConfig, client: Client) {
-    config.handle.run(client, config.lease.clone(), |term| lead(term, &config)).await;
+pub fn run(config: SchedulerConfig, client: Client) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        config.handle.run(client, config.lease.clone(), |term| lead(term, &config)).await;
+    })
 }
 
 /// Schedules pods for one term, until it finds that a newer leader writes.

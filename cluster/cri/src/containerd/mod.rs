@@ -24,6 +24,7 @@ mod pause;
 mod process;
 
 use pause::IMAGE;
+use rt::task::BoxFuture;
 
 use crate::client::{Cri, CriConfig, OpenError};
 use crate::cni::PodNetwork;
@@ -129,8 +130,8 @@ fn cni_conf_dir(config: &ContainerdConfig) -> String {
 ///
 /// # Errors
 /// Returns what is missing and how to get it.
-pub async fn check(linux: &Linux) -> Result<(), StartError> {
-    needs::check(&*linux.processes).await.map(|_| ()).map_err(StartError::Needs)
+pub fn check(linux: &Linux) -> BoxFuture<'_, Result<(), StartError>> {
+    Box::pin(async move { needs::check(&*linux.processes).await.map(|_| ()).map_err(StartError::Needs) })
 }
 
 /// Finds or starts a node's containerd, and connects to it. While the [`Cri`] exists, containerd is restarted whenever
@@ -138,76 +139,80 @@ pub async fn check(linux: &Linux) -> Result<(), StartError> {
 ///
 /// # Errors
 /// Returns what the machine lacks, before changing anything, or the reason why containerd does not run.
-pub async fn start(config: &ContainerdConfig, linux: &Linux) -> Result<Cri, StartError> {
-    let found = needs::check(&*linux.processes).await.map_err(StartError::Needs)?;
-    let layout = linux.cgroups.layout().await.map_err(|error| StartError::Needs(error.to_string()))?;
-    let systemd = layout.version() == Version::V2 && fs::metadata(SYSTEMD).await.is_ok();
-    let facts = Facts {
-        dir: config.dir.clone(),
-        run_dir: config.run_dir.clone(),
-        cni_bin_dir: found.cni_bin_dir,
-        cni_conf_dir: cni_conf_dir(config),
-        systemd_cgroups: systemd,
-        restricted_oom_score: found.restricted_oom_score,
-    };
-    let changed = write(config, &facts).await?;
-    let keeper = Supervisor::new(config, linux);
-    keeper.start(changed).await?;
-    let network = config.cni_conf_dir.is_none().then(|| PodNetwork {
-        conf_dir: cni_conf_dir(config),
-        data_dir: format!("{}/cni", config.run_dir),
-        cluster_cidrs: config.cluster_cidrs.clone(),
-        mtu: config.pod_mtu,
-    });
-    let connection = CriConfig { socket: config.socket(), network, patience: PATIENCE };
-    let architecture = linux.machine.facts().await.map(|facts| facts.architecture).unwrap_or_default();
-    let opening = async {
-        let opened = Cri::open(connection, linux).await;
-        let cri = opened.map_err(|OpenError::Silent(error)| StartError::Containerd(error))?;
-        let (began, mut failures) = (Instant::now(), 0);
-        loop {
-            let process = keeper.process();
-            let Err(error) = images::import(&cri, config, &*linux.processes, &architecture).await else {
-                return Ok(cri);
-            };
-            // A killed process closes its connections a moment before it counts as ended.
-            sleep(LOOK_EVERY).await;
-            if keeper.is_still(process).await {
-                failures += 1;
-                if failures == IMPORT_ATTEMPTS {
+pub fn start<'a>(config: &'a ContainerdConfig, linux: &'a Linux) -> BoxFuture<'a, Result<Cri, StartError>> {
+    Box::pin(async move {
+        let found = needs::check(&*linux.processes).await.map_err(StartError::Needs)?;
+        let layout = linux.cgroups.layout().await.map_err(|error| StartError::Needs(error.to_string()))?;
+        let systemd = layout.version() == Version::V2 && fs::metadata(SYSTEMD).await.is_ok();
+        let facts = Facts {
+            dir: config.dir.clone(),
+            run_dir: config.run_dir.clone(),
+            cni_bin_dir: found.cni_bin_dir,
+            cni_conf_dir: cni_conf_dir(config),
+            systemd_cgroups: systemd,
+            restricted_oom_score: found.restricted_oom_score,
+        };
+        let changed = write(config, &facts).await?;
+        let keeper = Supervisor::new(config, linux);
+        keeper.start(changed).await?;
+        let network = config.cni_conf_dir.is_none().then(|| PodNetwork {
+            conf_dir: cni_conf_dir(config),
+            data_dir: format!("{}/cni", config.run_dir),
+            cluster_cidrs: config.cluster_cidrs.clone(),
+            mtu: config.pod_mtu,
+        });
+        let connection = CriConfig { socket: config.socket(), network, patience: PATIENCE };
+        let architecture = linux.machine.facts().await.map(|facts| facts.architecture).unwrap_or_default();
+        let opening = async {
+            let opened = Cri::open(connection, linux).await;
+            let cri = opened.map_err(|OpenError::Silent(error)| StartError::Containerd(error))?;
+            let (began, mut failures) = (Instant::now(), 0);
+            loop {
+                let process = keeper.process();
+                let Err(error) = images::import(&cri, config, &*linux.processes, &architecture).await else {
+                    return Ok(cri);
+                };
+                // A killed process closes its connections a moment before it counts as ended.
+                sleep(LOOK_EVERY).await;
+                if keeper.is_still(process).await {
+                    failures += 1;
+                    if failures == IMPORT_ATTEMPTS {
+                        return Err(error);
+                    }
+                    sleep(IMPORT_PAUSE).await;
+                } else if began.elapsed() >= PATIENCE {
                     return Err(error);
                 }
-                sleep(IMPORT_PAUSE).await;
-            } else if began.elapsed() >= PATIENCE {
-                return Err(error);
+                tracing::warn!(%error, "retrying the import of images");
             }
-            tracing::warn!(%error, "retrying the import of images");
-        }
-    };
-    let mut cri = tokio::select! {
-        biased;
-        opened = opening => opened?,
-        error = keeper.keep_until_it_fails() => return Err(StartError::Containerd(error)),
-    };
-    cri.keep(rt::task::spawn("containerd", keeper.run()).abort_on_drop());
-    Ok(cri)
+        };
+        let mut cri = tokio::select! {
+            biased;
+            opened = opening => opened?,
+            error = keeper.keep_until_it_fails() => return Err(StartError::Containerd(error)),
+        };
+        cri.keep(rt::task::spawn("containerd", keeper.run()).abort_on_drop());
+        Ok(cri)
+    })
 }
 
 /// Stops a node's containers and its containerd, and keeps its images. Returns the number of sandboxes that it had.
 ///
 /// # Errors
 /// Returns an error if a sandbox cannot be listed or removed.
-pub async fn end(cri: Cri, config: &ContainerdConfig, linux: &Linux) -> Result<usize, StartError> {
-    use kubelet::ContainerRuntime;
-    let failed = |error: kubelet::runtime::RuntimeError| StartError::Containerd(error.to_string());
-    let sandboxes = cri.list(None).await.map_err(failed)?.sandboxes;
-    for sandbox in &sandboxes {
-        cri.remove_sandbox(&sandbox.id).await.map_err(failed)?;
-    }
-    drop(cri);
-    let keeper = Supervisor::new(config, linux);
-    keeper.stop().await;
-    Ok(sandboxes.len())
+pub fn end<'a>(cri: Cri, config: &'a ContainerdConfig, linux: &'a Linux) -> BoxFuture<'a, Result<usize, StartError>> {
+    Box::pin(async move {
+        use kubelet::ContainerRuntime;
+        let failed = |error: kubelet::runtime::RuntimeError| StartError::Containerd(error.to_string());
+        let sandboxes = cri.list(None).await.map_err(failed)?.sandboxes;
+        for sandbox in &sandboxes {
+            cri.remove_sandbox(&sandbox.id).await.map_err(failed)?;
+        }
+        drop(cri);
+        let keeper = Supervisor::new(config, linux);
+        keeper.stop().await;
+        Ok(sandboxes.len())
+    })
 }
 
 /// Writes the configuration. Returns whether containerd has to be restarted to read it.

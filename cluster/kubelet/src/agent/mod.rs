@@ -52,7 +52,7 @@ use linux::Linux;
 use listing::{Listed, Questions};
 use mark::sometimes;
 use records::Records;
-use rt::task::{AbortOnDrop, spawn};
+use rt::task::{AbortOnDrop, BoxFuture, spawn};
 use rt::tls::ServerTls;
 use std::collections::BTreeMap;
 use std::io;
@@ -246,69 +246,72 @@ impl Agent {
     /// # Errors
     /// Fails if the agent's records or the facts about this machine cannot be read. An unreachable API is no error: the
     /// agent keeps trying.
-    pub async fn start(
+    pub fn start(
         linux: Option<Linux>,
         mut config: AgentConfig,
         client: Client,
         runtime: Arc<dyn ContainerRuntime>,
-    ) -> Result<Agent, StartError> {
-        describe_machine(linux.as_ref(), &mut config).await.map_err(StartError::Machine)?;
-        let listener = match config.listen {
-            Some(wanted) => server::listen(wanted).await,
-            None => None,
-        };
-        config.listen = listener.as_ref().and_then(|listener| listener.local_addr().ok());
-        let error = |source| StartError::Records { path: config.data_dir.clone(), source };
-        let (tools, following) = open_tools(linux.as_ref(), &config, client, runtime).await.map_err(error)?;
-        let clock = client::Clock::new();
-        let (sender, messages) = mpsc::channel(MESSAGES);
-        let writer = Writer::new();
-        let shared = view::AgentState::new(&config.node, tools.records.clone(), writer.clone(), tools.runtime.clone());
-        let stop = Arc::new(Notify::new());
-        let beat = node::NodeStatusLoop {
-            config: config.clone(),
-            client: tools.client.clone(),
-            shared: shared.clone(),
-            mounter: tools.mounter.clone(),
-            devices: tools.devices.clone(),
-            clock,
-        };
-        let informers = following.clone();
-        let beat = move || {
-            let nodes = informers.subscribe_to(&[api::resource::of::<api::core::v1::Node>()]);
-            beat.clone().run(nodes)
-        };
-        let leases = node::Leases { config: config.clone(), client: tools.client.clone() };
-        let (statuses, saved, asked, told) =
-            (writer.clone(), tools.records.clone(), tools.client.clone(), sender.clone());
-        let writing = move || statuses.clone().run(asked.clone(), saved.clone(), told.clone(), clock);
-        let mut tasks = serve_volumes_and_devices(linux.as_ref(), &tools, &following);
-        tasks.extend([
-            rt::task::supervise("kubelet-status", writing),
-            rt::task::supervise("kubelet-node", beat),
-            rt::task::supervise("kubelet-lease", move || leases.clone().run()),
-        ]);
-        if let Some(linux) = linux {
-            let keeper = upkeep::UpkeepLoop {
-                config: config.clone(),
-                runtime: tools.runtime.clone(),
-                recorder: tools.recorder.clone(),
-                shared: shared.clone(),
-                sender: sender.clone(),
-                clock,
-                linux,
-                groups: tools.groups.clone(),
+    ) -> BoxFuture<'static, Result<Agent, StartError>> {
+        Box::pin(async move {
+            describe_machine(linux.as_ref(), &mut config).await.map_err(StartError::Machine)?;
+            let listener = match config.listen {
+                Some(wanted) => server::listen(wanted).await,
+                None => None,
             };
-            tasks.extend(keeper.start());
-        }
-        if let Some(listener) = listener {
-            let reviews = Arc::new(tools.client.clone());
-            let server = Server::new(config.clone(), shared.clone(), tools.runtime.clone(), reviews);
-            tasks.push(spawn("kubelet-server", server.run(listener)).abort_on_drop());
-        }
-        let core = core::Core::new(config, tools, shared.clone(), writer, sender, clock);
-        let core = spawn("kubelet-pods", core.run(following, messages, stop.clone()));
-        Ok(Agent { shared, stop, core, tasks })
+            config.listen = listener.as_ref().and_then(|listener| listener.local_addr().ok());
+            let error = |source| StartError::Records { path: config.data_dir.clone(), source };
+            let (tools, following) = open_tools(linux.as_ref(), &config, client, runtime).await.map_err(error)?;
+            let clock = client::Clock::new();
+            let (sender, messages) = mpsc::channel(MESSAGES);
+            let writer = Writer::new();
+            let shared =
+                view::AgentState::new(&config.node, tools.records.clone(), writer.clone(), tools.runtime.clone());
+            let stop = Arc::new(Notify::new());
+            let beat = node::NodeStatusLoop {
+                config: config.clone(),
+                client: tools.client.clone(),
+                shared: shared.clone(),
+                mounter: tools.mounter.clone(),
+                devices: tools.devices.clone(),
+                clock,
+            };
+            let informers = following.clone();
+            let beat = move || {
+                let nodes = informers.subscribe_to(&[api::resource::of::<api::core::v1::Node>()]);
+                beat.clone().run(nodes)
+            };
+            let leases = node::Leases { config: config.clone(), client: tools.client.clone() };
+            let (statuses, saved, asked, told) =
+                (writer.clone(), tools.records.clone(), tools.client.clone(), sender.clone());
+            let writing = move || statuses.clone().run(asked.clone(), saved.clone(), told.clone(), clock);
+            let mut tasks = serve_volumes_and_devices(linux.as_ref(), &tools, &following);
+            tasks.extend([
+                rt::task::supervise("kubelet-status", writing),
+                rt::task::supervise("kubelet-node", beat),
+                rt::task::supervise("kubelet-lease", move || leases.clone().run()),
+            ]);
+            if let Some(linux) = linux {
+                let keeper = upkeep::UpkeepLoop {
+                    config: config.clone(),
+                    runtime: tools.runtime.clone(),
+                    recorder: tools.recorder.clone(),
+                    shared: shared.clone(),
+                    sender: sender.clone(),
+                    clock,
+                    linux,
+                    groups: tools.groups.clone(),
+                };
+                tasks.extend(keeper.start());
+            }
+            if let Some(listener) = listener {
+                let reviews = Arc::new(tools.client.clone());
+                let server = Server::new(config.clone(), shared.clone(), tools.runtime.clone(), reviews);
+                tasks.push(spawn("kubelet-server", server.run(listener)).abort_on_drop());
+            }
+            let core = core::Core::new(config, tools, shared.clone(), writer, sender, clock);
+            let core = spawn("kubelet-pods", core.run(following, messages, stop.clone()));
+            Ok(Agent { shared, stop, core, tasks })
+        })
     }
 
     /// Returns a snapshot of the agent's state.

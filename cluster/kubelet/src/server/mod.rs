@@ -44,7 +44,7 @@ use query::Query;
 use reply::{Body, Reply};
 use route::{Metrics, Route};
 use rt::net::{TcpListener, TcpStream};
-use rt::task::AbortOnDrop;
+use rt::task::{AbortOnDrop, BoxFuture};
 use rt::time::{sleep, timeout};
 use rt::tls::Subject;
 use sessions::{After, With};
@@ -109,26 +109,28 @@ impl Server {
     }
 
     /// Accepts connections forever. Dropping the future closes them all.
-    pub async fn run(self, listener: TcpListener) {
-        let server = Arc::new(self);
-        let mut connections: Vec<AbortOnDrop<()>> = Vec::new();
-        loop {
-            match listener.accept().await {
-                Ok((stream, peer)) => {
-                    connections.retain(|connection| !connection.is_finished());
-                    if connections.len() < MAX_CONNECTIONS {
-                        let serve = server.clone().serve(stream);
-                        connections.push(rt::task::spawn("kubelet-connection", serve).abort_on_drop());
-                    } else {
-                        tracing::warn!(%peer, "refused a client: the limit of {MAX_CONNECTIONS} connections is reached");
+    pub fn run(self, listener: TcpListener) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let server = Arc::new(self);
+            let mut connections: Vec<AbortOnDrop<()>> = Vec::new();
+            loop {
+                match listener.accept().await {
+                    Ok((stream, peer)) => {
+                        connections.retain(|connection| !connection.is_finished());
+                        if connections.len() < MAX_CONNECTIONS {
+                            let serve = server.clone().serve(stream);
+                            connections.push(rt::task::spawn("kubelet-connection", serve).abort_on_drop());
+                        } else {
+                            tracing::warn!(%peer, "refused a client: the limit of {MAX_CONNECTIONS} connections is reached");
+                        }
+                    }
+                    Err(error) => {
+                        tracing::warn!(%error, "cannot accept client connections");
+                        sleep(ACCEPT_PAUSE).await;
                     }
                 }
-                Err(error) => {
-                    tracing::warn!(%error, "cannot accept client connections");
-                    sleep(ACCEPT_PAUSE).await;
-                }
             }
-        }
+        })
     }
 
     /// Serves one connection to its end: its requests, and the session that the last request may have opened.

@@ -52,6 +52,7 @@ use linux::mounts::Mounts;
 use mark::sometimes;
 use plan::Found;
 use rt::fs;
+use rt::task::BoxFuture;
 use rt::time::sleep;
 use sources::Round;
 use std::collections::{BTreeMap, BTreeSet};
@@ -98,31 +99,33 @@ struct PodVolumes {
 ///
 /// # Errors
 /// Fails if something is still in use, or with any error of the file system. Some files may be gone then.
-pub async fn remove_pods(folders: &Folders, mounts: &dyn Mounts) -> io::Result<()> {
-    let list = async |folder: &str| match fs::read_dir(folder).await {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
-        other => other,
-    };
-    let pods = list(folders.pod("").trim_end_matches('/')).await?;
-    for pod in &pods {
-        let layout = Layout::new(folders, &pod.name);
-        apply::remove(mounts, &layout).await?;
-        apply::remove_dir(&layout.pod).await?;
-    }
-    apply::unmount(mounts, &csi::staging_root(folders)).await?;
-    for logs in list(&folders.pod_logs).await? {
-        if logs::uid_of(&logs.name).is_some_and(|uid| pods.iter().any(|pod| pod.name == uid)) {
-            apply::remove_dir(&format!("{}/{}", folders.pod_logs, logs.name)).await?;
+pub fn remove_pods<'a>(folders: &'a Folders, mounts: &'a dyn Mounts) -> BoxFuture<'a, io::Result<()>> {
+    Box::pin(async move {
+        let list = async |folder: &str| match fs::read_dir(folder).await {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+            other => other,
+        };
+        let pods = list(folders.pod("").trim_end_matches('/')).await?;
+        for pod in &pods {
+            let layout = Layout::new(folders, &pod.name);
+            apply::remove(mounts, &layout).await?;
+            apply::remove_dir(&layout.pod).await?;
         }
-    }
-    for link in list(&folders.container_logs).await? {
-        let path = format!("{}/{}", folders.container_logs, link.name);
-        let Ok(log) = fs::read_link(&path).await else { continue };
-        if log.starts_with(&folders.pod_logs) && fs::metadata(&log).await.is_err() {
-            fs::remove_file(&path).await?;
+        apply::unmount(mounts, &csi::staging_root(folders)).await?;
+        for logs in list(&folders.pod_logs).await? {
+            if logs::uid_of(&logs.name).is_some_and(|uid| pods.iter().any(|pod| pod.name == uid)) {
+                apply::remove_dir(&format!("{}/{}", folders.pod_logs, logs.name)).await?;
+            }
         }
-    }
-    Ok(())
+        for link in list(&folders.container_logs).await? {
+            let path = format!("{}/{}", folders.container_logs, link.name);
+            let Ok(log) = fs::read_link(&path).await else { continue };
+            if log.starts_with(&folders.pod_logs) && fs::metadata(&log).await.is_err() {
+                fs::remove_file(&path).await?;
+            }
+        }
+        Ok(())
+    })
 }
 
 impl Volumes {

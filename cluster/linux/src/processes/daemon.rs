@@ -4,6 +4,7 @@
 
 use super::{Exit, Process, Processes, Program, Signal};
 use rt::fs;
+use rt::task::BoxFuture;
 use rt::time::{Instant, sleep};
 use std::io;
 use std::sync::{Arc, Mutex};
@@ -40,13 +41,15 @@ impl Daemon {
     }
 
     /// Looks up the process that was noted last, by this agent or an earlier one.
-    pub async fn find(&self) {
-        let note = fs::read(&self.note, NOTE_BYTES).await.unwrap_or_default();
-        let found = match parse(&String::from_utf8_lossy(&note)) {
-            Some(process) if self.processes.is_running(process).await => Some(process),
-            _ => None,
-        };
-        *rt::lock(&self.process) = found;
+    pub fn find(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let note = fs::read(&self.note, NOTE_BYTES).await.unwrap_or_default();
+            let found = match parse(&String::from_utf8_lossy(&note)) {
+                Some(process) if self.processes.is_running(process).await => Some(process),
+                _ => None,
+            };
+            *rt::lock(&self.process) = found;
+        })
     }
 
     /// Returns whether the process runs.
@@ -66,43 +69,49 @@ impl Daemon {
     ///
     /// # Errors
     /// Those of [`Processes::start`], and those of writing the note.
-    pub async fn start(&self) -> io::Result<()> {
-        let process = self.processes.start(&self.program).await?;
-        *rt::lock(&self.process) = Some(process);
-        let unfinished = format!("{}.tmp", self.note);
-        let text = format!("{} {}\n", process.pid, process.started);
-        let noted = async {
-            if let Some((folder, _)) = self.note.rsplit_once('/') {
-                fs::create_dir_all(folder, DIR_MODE).await?;
-            }
-            fs::write(&unfinished, text, NOTE_MODE).await?;
-            fs::rename(&unfinished, &self.note).await
-        };
-        noted.await.map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", self.note)))
+    pub fn start(&self) -> BoxFuture<'_, io::Result<()>> {
+        Box::pin(async move {
+            let process = self.processes.start(&self.program).await?;
+            *rt::lock(&self.process) = Some(process);
+            let unfinished = format!("{}.tmp", self.note);
+            let text = format!("{} {}\n", process.pid, process.started);
+            let noted = async {
+                if let Some((folder, _)) = self.note.rsplit_once('/') {
+                    fs::create_dir_all(folder, DIR_MODE).await?;
+                }
+                fs::write(&unfinished, text, NOTE_MODE).await?;
+                fs::rename(&unfinished, &self.note).await
+            };
+            noted.await.map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", self.note)))
+        })
     }
 
     /// Empties the program's log if it has grown beyond `limit` bytes.
-    pub async fn trim_log(&self, limit: u64) {
-        let log = &self.program.log;
-        if fs::metadata(log).await.is_ok_and(|log| log.length > limit) {
-            // If it fails, the next look tries again.
-            let _ = fs::write(log, "", LOG_MODE).await;
-        }
+    pub fn trim_log(&self, limit: u64) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let log = &self.program.log;
+            if fs::metadata(log).await.is_ok_and(|log| log.length > limit) {
+                // If it fails, the next look tries again.
+                let _ = fs::write(log, "", LOG_MODE).await;
+            }
+        })
     }
 
     /// Asks the process to end, and kills it after `limit`. Returns when it has ended.
-    pub async fn stop(&self, limit: Duration) {
-        let Some(process) = self.process() else { return };
-        let began = Instant::now();
-        // It may have ended just now.
-        let _ = self.processes.signal(process, Signal::Terminate).await;
-        while self.is_running().await {
-            sleep(LOOK_SOON).await;
-            if began.elapsed() >= limit {
-                let _ = self.processes.signal(process, Signal::Kill).await;
+    pub fn stop(&self, limit: Duration) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let Some(process) = self.process() else { return };
+            let began = Instant::now();
+            // It may have ended just now.
+            let _ = self.processes.signal(process, Signal::Terminate).await;
+            while self.is_running().await {
+                sleep(LOOK_SOON).await;
+                if began.elapsed() >= limit {
+                    let _ = self.processes.signal(process, Signal::Kill).await;
+                }
             }
-        }
-        *rt::lock(&self.process) = None;
+            *rt::lock(&self.process) = None;
+        })
     }
 }
 

@@ -74,15 +74,17 @@ impl fmt::Display for Finding {
 }
 
 /// Checks this machine, and then makes the further `trials` one after another. Returns faults first.
-pub async fn check(config: &CheckConfig, trials: Vec<Trial<'_>>, linux: &Linux) -> Vec<Finding> {
-    let facts = facts::examine(config, linux).await;
-    let mut findings = findings::findings(config, &facts);
-    // Without root, they would all fail for the same reason.
-    if facts.is_root {
-        for Trial(trial) in trials {
-            findings.extend(trial.await.err().map(Finding::fault));
+pub fn check<'a>(config: &'a CheckConfig, trials: Vec<Trial<'a>>, linux: &'a Linux) -> BoxFuture<'a, Vec<Finding>> {
+    Box::pin(async move {
+        let facts = facts::examine(config, linux).await;
+        let mut findings = findings::findings(config, &facts);
+        // Without root, they would all fail for the same reason.
+        if facts.is_root {
+            for Trial(trial) in trials {
+                findings.extend(trial.await.err().map(Finding::fault));
+            }
         }
-    }
-    findings.sort_by_key(|finding| !finding.is_fault);
-    findings
+        findings.sort_by_key(|finding| !finding.is_fault);
+        findings
+    })
 }

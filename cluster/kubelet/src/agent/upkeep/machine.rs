@@ -6,6 +6,7 @@ use crate::upkeep::measure::to_signed;
 use crate::upkeep::threshold::Signal;
 use linux::Linux;
 use linux::machine::Facts;
+use rt::task::BoxFuture;
 use std::io;
 
 /// The kernel's folder for huge pages, with a subfolder for each size.
@@ -29,11 +30,13 @@ impl MachineInfo {
     ///
     /// # Errors
     /// Fails if the kernel's facts or the file system for volumes cannot be read.
-    pub async fn read(linux: &Linux, folders: &Folders) -> io::Result<MachineInfo> {
-        let facts = linux.machine.facts().await?;
-        rt::fs::create_dir_all(&folders.root, 0o755).await?;
-        let storage_bytes = to_signed(rt::fs::space(&folders.root).await?.bytes.total);
-        Ok(MachineInfo { facts, storage_bytes, huge_pages: huge_pages().await })
+    pub fn read<'a>(linux: &'a Linux, folders: &'a Folders) -> BoxFuture<'a, io::Result<MachineInfo>> {
+        Box::pin(async move {
+            let facts = linux.machine.facts().await?;
+            rt::fs::create_dir_all(&folders.root, 0o755).await?;
+            let storage_bytes = to_signed(rt::fs::space(&folders.root).await?.bytes.total);
+            Ok(MachineInfo { facts, storage_bytes, huge_pages: huge_pages().await })
+        })
     }
 
     /// Returns the machine's capacity, with room for `pods` pods.
