@@ -36,13 +36,13 @@ pub struct CriConfig {
     /// Pod network to set up for the runtime. If `None`, the host's own configuration is used.
     pub network: Option<PodNetwork>,
     /// Time to wait for a runtime that does not answer yet.
-    pub patience: Duration,
+    pub connect_timeout: Duration,
 }
 
 impl CriConfig {
     /// Returns the configuration for a runtime that the host has set up.
     pub fn new(socket: &str) -> Self {
-        Self { socket: socket.to_owned(), network: None, patience: Duration::from_secs(30) }
+        Self { socket: socket.to_owned(), network: None, connect_timeout: Duration::from_secs(30) }
     }
 }
 
@@ -90,7 +90,7 @@ impl Cri {
     /// Waits for a runtime and connects to it.
     ///
     /// # Errors
-    /// Returns an error if the runtime does not answer within [`CriConfig::patience`].
+    /// Returns an error if the runtime does not answer within [`CriConfig::connect_timeout`].
     pub fn open(config: CriConfig, linux: &Linux) -> BoxFuture<'_, Result<Self, OpenError>> {
         Box::pin(async move {
             let shared = Arc::new(CriState {
@@ -102,7 +102,7 @@ impl Cri {
             });
             let began = Instant::now();
             while let Err(error) = shared.learn_version().await {
-                if began.elapsed() >= config.patience {
+                if began.elapsed() >= config.connect_timeout {
                     return Err(OpenError::Silent(error.to_string()));
                 }
                 sleep(LOOK_EVERY).await;

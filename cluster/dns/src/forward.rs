@@ -24,7 +24,7 @@ use tokio::sync::watch;
 /// Most clients that wait for other servers, as in CoreDNS' default configuration. Each question has a socket.
 const WAITING: usize = 1000;
 /// Time after which a client gets an answer that is no longer valid, if there is one (RFC 8767, section 5).
-const PATIENCE: Duration = Duration::from_millis(1800);
+const SERVE_STALE_AFTER: Duration = Duration::from_millis(1800);
 /// Time for which a server that did not respond is asked after the others.
 const LAST_FOR: Duration = Duration::from_secs(10);
 
@@ -78,7 +78,7 @@ impl Forwarder {
         // If its task has failed, nobody answers.
         let found = async { answer.wait_for(Option::is_some).await.ok().and_then(|found| found.clone()) };
         let found = match &stale {
-            Some(_) => timeout(PATIENCE, found).await.unwrap_or_default(),
+            Some(_) => timeout(SERVE_STALE_AFTER, found).await.unwrap_or_default(),
             None => found.await,
         };
         match (found, stale) {

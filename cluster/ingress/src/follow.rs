@@ -19,7 +19,7 @@ const SYNC_EVERY: Duration = Duration::from_millis(50);
 /// Time between two checks for mistakes to tell and connections to close; up to as much is added at random.
 const CHECK_EVERY: Duration = Duration::from_secs(2);
 /// Time after which an API server that does not answer is reported.
-const PATIENCE: Duration = Duration::from_secs(15);
+const SYNC_WARNING_AFTER: Duration = Duration::from_secs(15);
 /// Validity of the self-signed certificate, which is created anew at each start: longer than any process runs.
 const SELF_SIGNED_FOR: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 
@@ -46,7 +46,7 @@ impl Follower {
         informers.follow_fields::<Secret>("type=kubernetes.io/tls");
         let following = informers.start();
         let subscription = following.subscribe();
-        if timeout(PATIENCE, following.synced()).await.is_err() {
+        if timeout(SYNC_WARNING_AFTER, following.synced()).await.is_err() {
             tracing::warn!("Ingresses are not served yet: the API server does not tell of them");
             following.synced().await;
         }

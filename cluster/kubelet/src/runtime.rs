@@ -407,7 +407,7 @@ pub struct Security {
     /// Paths that are hidden from it.
     pub masked_paths: Vec<String>,
     pub read_only_paths: Vec<String>,
-    /// Profile for system calls.
+    /// Seccomp profile.
     pub seccomp: Profile,
     /// AppArmor profile; `None` leaves it to the runtime, which has its own profile only where the kernel has AppArmor.
     pub apparmor: Option<Profile>,

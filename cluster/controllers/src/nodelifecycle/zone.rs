@@ -148,15 +148,15 @@ impl Zones {
     }
 
     /// Queues a node for its taint, and grants it if the node is first and the interval has passed. If the first one
-    /// does not ask within `patience` after its time, others may overtake it.
-    pub(super) fn ask(&mut self, zone: &str, node: &str, now: Duration, patience: Duration) -> Turn {
+    /// does not ask within `grace` after its time, others may overtake it.
+    pub(super) fn ask(&mut self, zone: &str, node: &str, now: Duration, grace: Duration) -> Turn {
         let Some(zone) = self.zones.get_mut(zone).filter(|_| !self.all_down) else { return Turn::Never };
         let place = zone.line.iter().position(|name| name == node).unwrap_or_else(|| {
             zone.line.push_back(node.to_owned());
             zone.line.len() - 1
         });
         let Some(interval) = zone.bucket.interval else { return Turn::Never };
-        let late = now >= zone.bucket.next_at + patience;
+        let late = now >= zone.bucket.next_at + grace;
         if now >= zone.bucket.next_at && (place == 0 || late) {
             zone.line.remove(place);
             zone.bucket.next_at = now + interval;
@@ -203,10 +203,8 @@ mod tests {
                 for (index, (_, unready)) in zone_counts.iter().enumerate() {
                     for node in 0..*unready {
                         let name = format!("z{index}n{node}");
-                        let patience = config.node_monitor_period;
-                        if !tainted.contains(&name)
-                            && zones.ask(&format!("z{index}"), &name, now, patience) == Turn::Now
-                        {
+                        let grace = config.node_monitor_period;
+                        if !tainted.contains(&name) && zones.ask(&format!("z{index}"), &name, now, grace) == Turn::Now {
                             writeln!(log, "{second} {name}").unwrap();
                             tainted.push(name);
                         }
@@ -284,15 +282,15 @@ mod tests {
 
     #[test]
     fn a_first_in_line_that_does_not_come_is_overtaken() {
-        let (config, patience) = (Config::default(), Duration::from_secs(5));
+        let (config, grace) = (Config::default(), Duration::from_secs(5));
         let mut zones = Zones::default();
         let count = Count { ready: 9, unready: 2, tainted: 1 };
         zones.update(&BTreeMap::from([("z".to_owned(), count)]), &config, Duration::ZERO);
         let second = Duration::from_secs;
-        assert_eq!(zones.ask("z", "a", second(1), patience), Turn::After(second(9)));
-        assert_eq!(zones.ask("z", "b", second(1), patience), Turn::After(second(19)));
-        assert_eq!(zones.ask("z", "b", second(12), patience), Turn::After(second(10)));
-        assert_eq!(zones.ask("z", "b", second(15), patience), Turn::Now);
-        assert_eq!(zones.ask("z", "a", second(25), patience), Turn::Now);
+        assert_eq!(zones.ask("z", "a", second(1), grace), Turn::After(second(9)));
+        assert_eq!(zones.ask("z", "b", second(1), grace), Turn::After(second(19)));
+        assert_eq!(zones.ask("z", "b", second(12), grace), Turn::After(second(10)));
+        assert_eq!(zones.ask("z", "b", second(15), grace), Turn::Now);
+        assert_eq!(zones.ask("z", "a", second(25), grace), Turn::Now);
     }
 }

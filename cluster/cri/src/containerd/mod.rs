@@ -40,7 +40,7 @@ use std::io;
 use std::time::Duration;
 
 /// Time to wait for containerd. Loading the state of many containers takes a while.
-const PATIENCE: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// Pause between a failed import of images and the check whether containerd still runs.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// Number of failed imports with one containerd process before giving up, and the pause between them. An import can
@@ -161,7 +161,7 @@ pub fn start<'a>(config: &'a ContainerdConfig, linux: &'a Linux) -> BoxFuture<'a
             cluster_cidrs: config.cluster_cidrs.clone(),
             mtu: config.pod_mtu,
         });
-        let connection = CriConfig { socket: config.socket(), network, patience: PATIENCE };
+        let connection = CriConfig { socket: config.socket(), network, connect_timeout: START_TIMEOUT };
         let architecture = linux.machine.facts().await.map(|facts| facts.architecture).unwrap_or_default();
         let opening = async {
             let opened = Cri::open(connection, linux).await;
@@ -180,7 +180,7 @@ pub fn start<'a>(config: &'a ContainerdConfig, linux: &'a Linux) -> BoxFuture<'a
                         return Err(error);
                     }
                     sleep(IMPORT_PAUSE).await;
-                } else if began.elapsed() >= PATIENCE {
+                } else if began.elapsed() >= START_TIMEOUT {
                     return Err(error);
                 }
                 tracing::warn!(%error, "retrying the import of images");

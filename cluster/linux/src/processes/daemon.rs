@@ -12,7 +12,7 @@ use std::time::Duration;
 
 /// Interval of checks whether a process that was told to stop has ended.
 const LOOK_SOON: Duration = Duration::from_millis(20);
-/// Maximum size of the note: two numbers.
+/// Maximum size of the PID file: a PID and a start time.
 const NOTE_BYTES: usize = 100;
 const NOTE_MODE: u32 = 0o644;
 const LOG_MODE: u32 = 0o600;

@@ -29,13 +29,13 @@ pub trait Processes: Send + Sync {
     /// not an error here.
     fn run<'a>(&'a self, program: &'a Program, input: &'a [u8], limit: Duration) -> BoxFuture<'a, io::Result<Output>>;
 
-    /// Returns whether `process` still runs. Another process that has its number by now does not count.
+    /// Returns whether `process` still runs. Another process that has its PID by now does not count.
     fn is_running(&self, process: Process) -> BoxFuture<'_, bool>;
 
     /// Sends a signal.
     ///
     /// # Errors
-    /// `NotFound` if `process` has ended, even if another process has its number by now.
+    /// `NotFound` if `process` has ended, even if another process has its PID by now.
     fn signal(&self, process: Process, signal: Signal) -> BoxFuture<'_, io::Result<()>>;
 
     /// Returns how a process has ended, or `None` while it runs.
@@ -62,7 +62,7 @@ pub struct Program {
     pub detached: bool,
 }
 
-/// Identity of a process until the next boot. The kernel reuses numbers, but not with the same start time.
+/// Identity of a process until the next boot. The kernel reuses PIDs, but not with the same start time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Process {
     pub pid: u32,

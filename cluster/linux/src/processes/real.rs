@@ -60,7 +60,7 @@ impl Processes for Real {
         blocking("signal", move || {
             let gone = || io::Error::new(ErrorKind::NotFound, format!("process {} is not running", process.pid));
             let pid = i32::try_from(process.pid).ok().and_then(Pid::from_raw).ok_or_else(gone)?;
-            // The descriptor stays with this process even if its number is reused, so check its identity after opening
+            // The descriptor stays with this process even if its PID is reused, so check its identity after opening
             // it.
             let held = pidfd_open(pid, PidfdFlags::empty()).map_err(|_| gone())?;
             if !runs(process) {
@@ -119,8 +119,8 @@ mod tests {
             let successor = Process { started: process.started + 1, ..process };
             assert!(!processes.is_running(successor).await);
             assert_eq!(processes.signal(successor, Signal::Kill).await.unwrap_err().kind(), ErrorKind::NotFound);
-            // The child leads a session, which has its number, only once `setsid` has run. Until then its session may
-            // be one from outside a container, whose number is 0.
+            // The child leads a session, whose ID is its PID, only once `setsid` has run. Until then its session may
+            // be one from outside a container, whose ID is 0.
             while session_of(process.pid) != Some(process.pid) {
                 rt::task::yield_now().await;
             }

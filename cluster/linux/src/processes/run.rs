@@ -87,7 +87,7 @@ pub(crate) async fn run(program: &Program, input: &[u8], limit: Duration) -> io:
         }
         Ok(Err(error)) => Err(io::Error::other(format!("{name}: {error}"))),
         Err(_) => {
-            // Nobody has waited for the process yet, so its number still belongs to it.
+            // Nobody has waited for the process yet, so its PID still belongs to it.
             let _ = kill_process(pid, Signal::KILL);
             Err(io::Error::new(ErrorKind::TimedOut, format!("{name} was killed after {limit:?}")))
         }
