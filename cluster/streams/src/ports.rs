@@ -66,17 +66,17 @@ pub async fn serve_ports<T, C, F>(
     sleep: impl Fn(Duration) -> F,
 ) -> Result<(), Error>
 where
-    T: AsyncRead + AsyncWrite + Send,
+    T: Duplex + 'static,
     C: Future<Output = io::Result<Box<dyn Duplex>>> + Send,
     F: Future<Output = ()>,
 {
     match negotiated.protocol {
-        Protocol::Spdy { .. } => by_spdy(io, forwarded, &connect).await,
+        Protocol::Spdy { .. } => by_spdy(Box::new(io), forwarded, &connect).await,
         Protocol::Tunnel => {
             let (inner, outer) = tokio::io::duplex(TUNNEL_BYTES);
             let linger = async { sleep(LINGER).await };
             let (served, carried) =
-                tokio::join!(by_spdy(inner, forwarded, &connect), websocket::tunnel(io, outer, linger));
+                tokio::join!(by_spdy(Box::new(inner), forwarded, &connect), websocket::tunnel(io, outer, linger));
             served.and(carried)
         }
         Protocol::Plain => {
@@ -107,9 +107,12 @@ struct Connection {
 /// Connections by the numbers of their data streams.
 type Connections = StdMutex<BTreeMap<u32, Connection>>;
 
-async fn by_spdy<T, C>(io: T, forwarded: &Forwarded, connect: &(impl Fn(u16) -> C + Sync)) -> Result<(), Error>
+async fn by_spdy<C>(
+    io: Box<dyn Duplex>,
+    forwarded: &Forwarded,
+    connect: &(impl Fn(u16) -> C + Sync),
+) -> Result<(), Error>
 where
-    T: AsyncRead + AsyncWrite + Send,
     C: Future<Output = io::Result<Box<dyn Duplex>>> + Send,
 {
     let (reader, writer) = tokio::io::split(io);
