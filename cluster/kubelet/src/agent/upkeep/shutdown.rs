@@ -34,7 +34,7 @@ const SETTINGS: &str = "/etc/systemd/logind.conf.d";
 /// A connection to the system bus.
 struct Bus {
     reader: OwnedReadHalf,
-    /// UpkeepPod open, because the bus drops clients that close it.
+    /// Kept open, because the bus drops clients that close it.
     _writer: OwnedWriteHalf,
     heard: Reader,
 }

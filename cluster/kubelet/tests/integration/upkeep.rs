@@ -1,6 +1,6 @@
 //! Tests of a node agent that keeps its node healthy, on a simulated machine.
 
-use super::common::{Scene, first, phase_of, s, web, with_configured_node, with_node_on};
+use crate::scene::{Scene, first, phase_of, s, web, with_configured_node, with_node_on};
 use api::core::v1::{Node, NodeCondition, Pod};
 use kubelet::AgentConfig;
 use kubelet::upkeep::Upkeep;

@@ -1,9 +1,9 @@
 //! Tests of the hollow runtime alone, on a simulated host with a faulty disk.
 #![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
 
-use kubelet::hollow::{Fault, HollowFaults, Target};
+use hollow::{Fault, Hollow, HollowConfig, HollowFaults, StandardPrograms, Target};
+use kubelet::ContainerRuntime;
 use kubelet::runtime::{ContainerConfig, ContainerState, PodId, SandboxConfig};
-use kubelet::{ContainerRuntime, Hollow, HollowConfig, StandardPrograms};
 use rt::time::sleep;
 use simulator::{Config, DiskFaults};
 use std::future::pending;

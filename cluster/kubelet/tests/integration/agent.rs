@@ -1,19 +1,12 @@
 //! Tests of the node agent with the hollow runtime, on a simulated host, against an API server in memory.
-#![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
 
-mod common;
-#[path = "scenes/upkeep.rs"]
-mod upkeep;
-#[path = "scenes/volumes.rs"]
-mod volumes;
-
+use crate::scene::{Scene, first, is_ready, ms, phase_of, s, web, web_probed, with_node};
 use api::coordination::v1::Lease;
 use api::core::v1::{
     ConfigMapKeySelector, ContainerStateWaiting, EnvVar, EnvVarSource, EphemeralContainer, ExecAction, GRPCAction,
     Lifecycle, LifecycleHandler, Node, Pod, Probe,
 };
-use common::{Scene, first, is_ready, ms, phase_of, s, web, web_probed, with_node};
-use kubelet::hollow::{Fault, RuntimeTrouble};
+use hollow::{Fault, RuntimeTrouble};
 use rt::time::sleep;
 use serde_json::json;
 use simulator::{DiskFaults, TaskFault};
@@ -511,4 +504,18 @@ fn the_same_seed_gives_the_same_history() {
     };
     assert_eq!(history(5), history(5));
     assert_ne!(history(5), history(6), "container ids differ");
+}
+
+/// The API server makes this pod `Burstable`, and refuses every status with another class.
+#[test]
+fn a_pod_with_a_cpu_limit_of_zero_is_burstable() {
+    with_node(1, |scene| async move {
+        let mut pod = web("a", "hollow/web:1", "Always", &[]);
+        let spec = pod.spec.as_mut().unwrap();
+        spec.containers[0].resources =
+            serde_json::from_value(json!({"limits": {"cpu": "0", "memory": "64Mi"}})).unwrap();
+        api::kinds::fill_amounts(spec);
+        scene.api.create_pod(&pod);
+        assert_eq!(scene.ready("a").await.status.unwrap().qos_class.as_deref(), Some("Burstable"));
+    });
 }

@@ -1,7 +1,7 @@
 //! Tests of a node agent's volumes on a simulated host: their files while objects of the API change, agents restart and
 //! the power fails.
 
-use super::common::{Scene, is_ready, s, web, with_node_on};
+use crate::scene::{Scene, is_ready, s, web, with_node_on};
 use api::core::v1::{Pod, Volume, VolumeMount};
 use linux::machine::{Facts, Load};
 use linux::simulated::{Config, Kernel};

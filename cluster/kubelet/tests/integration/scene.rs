@@ -2,12 +2,11 @@
 //!
 //! The API server supports create, get, list, watch, update, status updates and graceful deletion of all objects, and
 //! keeps resource versions. It does nothing else.
-#![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
 
 use api::core::v1::{Container, ContainerPort, EnvVar, HTTPGetAction, Node, NodeSpec, Pod, PodSpec, Probe};
 use api::{IntOrString, ObjectMeta};
-use kubelet::hollow::{HollowFaults, Target};
-use kubelet::{Agent, AgentConfig, AgentView, Hollow, HollowConfig, PodGuard, StandardPrograms};
+use hollow::{Hollow, HollowConfig, HollowFaults, StandardPrograms, Target};
+use kubelet::{Agent, AgentConfig, AgentView, PodGuard};
 use linux::simulated::Kernel;
 use rt::net::{TcpListener, TcpStream};
 use rt::task::BoxFuture;
