@@ -250,7 +250,7 @@ fn a_grpc_probe_asks_for_health() {
         scene.until("unready too", s(30), |scene| scene.api.pod("c").filter(|pod| !is_ready(pod))).await;
         assert!(scene.heard("service unhealthy (responded with \"NOT_SERVING\")"));
         assert!(!is_ready(&scene.api.pod("b").unwrap()), "no server knows that service");
-        assert!(scene.heard("rpc error: code = 5"));
+        assert!(scene.heard("rpc error: code = NotFound"));
         scene.faults.clear(&scene.target("a"));
         scene.ready("a").await;
         scene.faults.inject(&scene.target("a"), Fault::Hang);
