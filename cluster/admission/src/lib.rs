@@ -1,5 +1,8 @@
 //! Admission webhooks and ValidatingAdmissionPolicies as pure functions: what they match, are asked, and decide.
 //!
+//! The module `admission` of the crate `apiserver` calls these functions and the webhooks. It also has the built-in
+//! admission plugins, such as LimitRanger and PodSecurity.
+//!
 //! ```text
 //! stored objects ──rebuilt──▶ Configuration ──could_match──▶ no: nothing else to do
 //!                                  │

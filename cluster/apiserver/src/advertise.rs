@@ -12,13 +12,12 @@
 //! This needs an address at which pods reach the server. Most trials give none: their clients are configured with
 //! the addresses of all servers.
 
-use crate::answer::list::find;
+use crate::admission::caller::Caller;
 use crate::core::Core;
-use crate::request::route::Target;
+use crate::request::route::{Target, find};
 use crate::storage::keys;
 use crate::storage::store::status;
-use crate::write::caller::Caller;
-use crate::write::pending_txn::PendingTxn;
+use crate::txn::pending::PendingTxn;
 use crate::write::update::Edit;
 use api::Status;
 use bytes::Bytes;

@@ -1,7 +1,7 @@
 //! The HTTP API: one generic core over the table of resources, on a replicated store.
 //!
 //! ```text
-//! request: connection ─▶ identity ─▶ seat ─┬─ read ──▶ answer: list, table ◀── pinned tree of the store
+//! server: connection ──▶ access ──▶ seat ──┬─ read ──▶ answer: list, table ◀── pinned tree of the store
 //!                                          ├─ write ─▶ write: admission, a decision ─▶ one transaction
 //!                                          ├─ watch ─▶ answer: watch ◀── hub ◀── changes in the store
 //!                                          └─ logs, commands, ports, proxies ─▶ connect ══▶ agents, pods
@@ -15,40 +15,69 @@
 //!
 //! The crate `api` defines the kinds and their rules. This crate knows only a few kinds: Services, to which it assigns
 //! addresses, and those that admission and eviction check.
+//!
+//! # Order of the modules
+//!
+//! | modules | subject |
+//! |---|---|
+//! | `server` | connections, and the dispatch of each request |
+//! | `bootstrap`, `advertise`, `reconcilers` | objects that the server writes itself |
+//! | `aggregation`, `connect` | requests that another server answers |
+//! | `write`, `answer` | the verbs that write, and those that read |
+//! | `admission` | built-in plugins, webhooks and policies |
+//! | `conversion`, `backend` | calls to webhooks, agents, pods and services |
+//! | `access` | authentication, impersonation and reviews |
+//! | `core` | the state that requests share, and the loop that retries a write |
+//! | `changes`, `usage`, `view` | parts of that state: watch feeds, resource usage, counters |
+//! | `model`, `reply`, `request` | the rules for a target, responses, parsed requests |
+//! | `catalog`, `config`, `identity` | served kinds, settings, credentials and permissions |
+//! | `txn`, `storage`, `ids` | transactions, keys and stored objects, UIDs |
+//!
+//! **Invariant:** a module uses only those that follow it in this table (`a_request_flows_one_way`).
 
+mod access;
 mod admission;
 mod advertise;
 mod aggregation;
 mod answer;
+mod backend;
 mod bootstrap;
 mod catalog;
+mod changes;
 mod config;
 mod connect;
+mod conversion;
 mod core;
-mod custom_resources;
 mod identity;
+mod ids;
 mod model;
+mod reconcilers;
+mod reply;
 mod request;
+mod server;
 mod storage;
+mod txn;
+mod usage;
 mod view;
 mod write;
 
 pub use self::core::Core;
-pub use answer::reply::Body;
-pub use bootstrap::policy::{CERTIFICATES_BACKDATED, reconcile as reconcile_policy};
+pub use bootstrap::policy::reconcile as reconcile_policy;
 pub use config::{AdmissionPluginError, AdmissionPlugins, Build, Config, ServiceCidr, ServiceCidrError};
 pub use identity::auth::{
     AllowAll, Attributes, Authenticator, Authorizer, ConnectionInfo, Grant, Peer, PeerAuthenticator, User, UserRules,
 };
 pub use identity::authorizer::ClusterAuthorizer;
+pub use identity::before_roles::CERTIFICATES_BACKDATED;
 pub use identity::credentials::Credentials;
 pub use identity::oidc::OidcConfig;
 pub use identity::token::TokenConfig;
+pub use reply::Body;
 pub use request::extension::{Extension, ExtensionRequest, ExtensionResponse};
 pub use request::fairness::{Flow, Level, LevelView};
-pub use request::handler::handle;
 pub use request::request_metrics::{BUCKETS_MS, Durations, RequestKind};
-pub use request::server::{ApiServer, StartError, background};
+pub use server::handler::handle;
+pub use server::{ApiServer, StartError, background};
 pub use storage::keys::object as object_key;
 pub use storage::memory::MemoryStore;
 pub use storage::store::{BoxFuture, Store};

@@ -1,7 +1,7 @@
 //! The server's access to the rules for each kind: those of `api` for built-in kinds, and those of `crd` for definitions
 //! and their objects.
 
-use crate::custom_resources::CustomVersion;
+use crate::catalog::custom::CustomVersion;
 use crate::request::route::Target;
 use crate::storage::stored::meta_text;
 use api::definition::CustomResourceDefinition;

@@ -1,11 +1,9 @@
 //! Counters of an API server, for observers outside it.
 
-use crate::core::Core;
 use crate::request::fairness::LevelView;
 use crate::request::request_metrics::{Durations, RequestKind};
 use rt::lock;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -74,26 +72,5 @@ impl Counters {
             revision,
             levels,
         }
-    }
-}
-
-/// A counter's increment, which lasts until this is dropped.
-#[derive(Debug)]
-pub struct Held {
-    core: Arc<Core>,
-    which: fn(&Counters) -> &AtomicU64,
-}
-
-impl Held {
-    /// Increments the counter that `which` selects.
-    pub fn new(core: Arc<Core>, which: fn(&Counters) -> &AtomicU64) -> Self {
-        which(&core.counters).fetch_add(1, Ordering::Relaxed);
-        Self { core, which }
-    }
-}
-
-impl Drop for Held {
-    fn drop(&mut self) {
-        (self.which)(&self.core.counters).fetch_sub(1, Ordering::Relaxed);
     }
 }

@@ -6,8 +6,7 @@
 use crate::admission::{AdmissionRequest, Change};
 use crate::identity::auth::{Attributes, User};
 use crate::request::route::Target;
-use crate::storage::stored::{Stored, map_at};
-use crate::write::create::seconds;
+use crate::storage::stored::{Stored, map_at, seconds};
 use api::resource::Subresource;
 use api::status::FieldError;
 use api::{ByteString, Resource, Status, Timestamp};

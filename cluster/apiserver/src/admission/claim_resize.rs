@@ -4,7 +4,7 @@
 use super::{AdmissionRequest, Change};
 use crate::storage::keys;
 use crate::storage::stored::Stored;
-use crate::write::pending_txn::PendingTxn;
+use crate::txn::pending::PendingTxn;
 use api::core::v1::PersistentVolumeClaim;
 use api::volume::storage_class;
 use api::{Quantity, Status, resource};

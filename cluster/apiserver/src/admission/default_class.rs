@@ -1,7 +1,7 @@
 //! The default StorageClass and IngressClass, for objects that name none: upstream's admission plugins
 //! `DefaultStorageClass` and `DefaultIngressClass`.
 
-use crate::answer::list;
+use crate::storage::lookup;
 use crate::storage::stored::{Stored, map_at, meta};
 use api::volume::{CLASS_ANNOTATION, DEFAULT_CLASS, newest_default};
 use api::{ObjectMeta, Resource, resource};
@@ -48,7 +48,7 @@ struct Class {
 /// ones the first by name.
 fn find(tree: &Tree, classes: &Arc<Resource>, marks: &[&str]) -> Option<String> {
     let may_be = |class: &Stored| class.json().is_ok_and(|json| memmem::find(json, b"/is-default-class").is_some());
-    let read = list::objects(tree, classes, "")
+    let read = lookup::objects(tree, classes, "")
         .into_iter()
         .filter(may_be)
         .filter_map(|class| Some(class.read::<Class>().ok()?.metadata));

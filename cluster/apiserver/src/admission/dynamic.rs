@@ -6,17 +6,16 @@
 //! **Invariant:** no write is stored without the review that the configuration at its revision asks for
 //! (`a_lagging_server_does_not_skip_a_new_webhook`).
 
-use crate::answer::discovery::hash;
-use crate::answer::list::{object, objects};
+use crate::admission::attempt::Attempt;
+use crate::backend::webhook;
 use crate::catalog::Catalog;
-use crate::connect::webhook;
 use crate::identity::auth::{Attributes, User};
+use crate::ids::{hash, new_uid};
 use crate::model;
 use crate::request::body::Expected;
 use crate::request::route::Target;
+use crate::storage::lookup::{object, objects};
 use crate::storage::stored::remove_meta;
-use crate::write::attempt::Attempt;
-use crate::write::create::new_uid;
 use admission::{
     Client, Decision, MatchedWebhook, Objects, Operation, Outcome, ParamKind, Params, Request, Step, Warnings,
 };

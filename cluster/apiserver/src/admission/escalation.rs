@@ -1,8 +1,8 @@
 //! Keeps users from giving away rights that they do not have, as upstream's storage of roles and bindings does.
 
 use crate::admission::{AdmissionRequest, Change};
-use crate::answer::list;
 use crate::identity::auth::{Attributes, User};
+use crate::storage::lookup;
 use crate::storage::stored::{Stored, remove_meta};
 use api::{Status, resource};
 use rbac::{MASTERS, PolicyRule, RoleRef, describe, uncovered};
@@ -75,7 +75,7 @@ fn check_binding(request: &AdmissionRequest<'_>, new: &Stored) -> Result<(), Sta
     if may(request, "bind", &roles.plural, &role_ref.name) {
         return Ok(());
     }
-    let role = list::object(request.tree, roles, &request.target.namespace, &role_ref.name);
+    let role = lookup::object(request.tree, roles, &request.target.namespace, &role_ref.name);
     let role: Role = role.ok_or_else(|| Status::not_found(roles, &role_ref.name))?.read()?;
     cover(request, &role.rules.unwrap_or_default()).map_err(|why| forbidden(request, new, &why))
 }

@@ -2,10 +2,9 @@
 //! resources of containers, pods and PersistentVolumeClaims.
 
 use crate::admission::{AdmissionRequest, Change};
-use crate::answer::list;
-use crate::storage::keys;
 use crate::storage::stored::{Stored, map_at, meta_text};
-use crate::write::pending_txn::PendingTxn;
+use crate::storage::{keys, lookup};
+use crate::txn::pending::PendingTxn;
 use api::amounts::{Amounts, parse, texts};
 use api::core::v1::{Container, LimitRange, LimitRangeItem, PersistentVolumeClaim, Pod, PodSpec};
 use api::resource::{self, Subresource};
@@ -126,7 +125,7 @@ fn is_terminating(object: &Stored) -> Result<bool, Status> {
 
 /// Returns the LimitRanges of a namespace, in order of their names. Skips those that cannot be read.
 fn ranges(tree: &Tree, namespace: &str) -> Vec<LimitRange> {
-    list::objects(tree, limit_ranges(), namespace).iter().filter_map(|range| range.read().ok()).collect()
+    lookup::objects(tree, limit_ranges(), namespace).iter().filter_map(|range| range.read().ok()).collect()
 }
 
 fn items(range: &LimitRange) -> impl Iterator<Item = &LimitRangeItem> {
@@ -204,7 +203,7 @@ impl Checked<'_> {
         wrong.extend(parse(item.min.as_ref()).iter().filter_map(|(name, min)| self.below(name, *min)));
         wrong.extend(parse(item.max.as_ref()).iter().filter_map(|(name, max)| self.above(name, *max)));
         let ratios = parse(item.max_limit_request_ratio.as_ref());
-        wrong.extend(ratios.iter().filter_map(|(name, ratio)| self.apart(name, *ratio)));
+        wrong.extend(ratios.iter().filter_map(|(name, ratio)| self.above_ratio(name, *ratio)));
     }
 
     fn below(&self, name: &str, min: Quantity) -> Option<String> {
@@ -231,9 +230,9 @@ impl Checked<'_> {
         }
     }
 
-    /// Checks how many times the request the limit is.
+    /// Checks the ratio of limit to request against `maxLimitRequestRatio`.
     #[expect(clippy::cast_precision_loss, reason = "upstream compares floating point numbers, too")]
-    fn apart(&self, name: &str, max: Quantity) -> Option<String> {
+    fn above_ratio(&self, name: &str, max: Quantity) -> Option<String> {
         let [requested, limited, _] = comparable_to(self.requests.get(name), self.limits.get(name), max);
         let head = format!("{name} max limit to request ratio per {} is {max}", self.item.type_);
         if requested == 0 {

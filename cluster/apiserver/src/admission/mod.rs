@@ -5,9 +5,14 @@
 //! will be stored. Whatever a decision depends on, such as a quota's usage, is compared or updated in the object's own
 //! transaction.
 //!
+//! This module has the built-in admission plugins, which read the store. The crate `admission` has the pure logic of
+//! the webhooks and policies that users configure; [`dynamic`] gives it their objects and makes its HTTP calls.
+//!
 //! **Invariant:** nothing is created in a namespace that is being deleted: a create compares the namespace's revision
 //! in its own transaction (`nothing_is_created_in_a_namespace_that_is_being_deleted`).
 
+pub mod attempt;
+pub mod caller;
 pub mod certificates;
 mod claim_resize;
 mod default_class;
@@ -18,9 +23,8 @@ mod mountable_secrets;
 mod node_restriction;
 mod owner_references;
 mod pod_security;
-pub mod policy_status;
 mod priority;
-pub mod quota;
+mod quota;
 mod runtime_class;
 mod service_account;
 
@@ -32,7 +36,7 @@ use crate::identity::auth::User;
 use crate::request::route::Target;
 use crate::storage::keys;
 use crate::storage::stored::{Stored, map_at};
-use crate::write::pending_txn::PendingTxn;
+use crate::txn::pending::PendingTxn;
 use api::Status;
 use api::resource::{self, Resource};
 use serde::Deserialize;

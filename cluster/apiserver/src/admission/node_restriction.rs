@@ -3,8 +3,8 @@
 //! The authorizer has checked what a node reads, and the names in paths. What it writes shows only here.
 
 use crate::admission::{AdmissionRequest, Change};
-use crate::answer::list;
 use crate::identity::references;
+use crate::storage::lookup;
 use crate::storage::stored::{Stored, meta, meta_text};
 use api::authentication::v1::BoundObjectReference;
 use api::core::v1::Pod;
@@ -135,7 +135,7 @@ fn check_mirror_pod(request: &AdmissionRequest<'_>, node: &str, new: &Stored) ->
         return refused(format!("node {node:?} must not set blockOwnerDeletion on an owner reference"));
     }
     let nodes = resource::of::<api::core::v1::Node>();
-    let uid = list::object(request.tree, nodes, "", node).ok_or_else(|| Status::not_found(nodes, node))?;
+    let uid = lookup::object(request.tree, nodes, "", node).ok_or_else(|| Status::not_found(nodes, node))?;
     let uid = text_at(&uid, "metadata", "uid")?;
     if owner.uid != uid {
         return refused(format!("node {node} UID mismatch: expected {} got {uid}", owner.uid));
@@ -248,7 +248,7 @@ pub fn check_token(
         return refused("node requested token with a pod binding without a uid");
     }
     let pods = resource::of::<Pod>();
-    let stored = list::object(request.tree, pods, &target.namespace, &pod);
+    let stored = lookup::object(request.tree, pods, &target.namespace, &pod);
     let stored = stored.ok_or_else(|| Status::not_found(pods, &pod))?;
     let fields = stored.pick(&["metadata.uid", "spec.nodeName", "spec.volumes"])?;
     if meta_text(&fields, "uid") != uid {

@@ -1,10 +1,9 @@
 //! Priorities of pods, and the one class that is the default: upstream's admission plugin `Priority`.
 
 use super::{AdmissionRequest, Change};
-use crate::answer::list;
-use crate::storage::keys;
 use crate::storage::stored::{map_at, meta_text};
-use crate::write::pending_txn::PendingTxn;
+use crate::storage::{keys, lookup};
+use crate::txn::pending::PendingTxn;
 use api::scheduling::v1::PriorityClass;
 use api::{Resource, Status, resource};
 use memchr::memmem;
@@ -27,7 +26,7 @@ pub fn admit(tree: &Tree, pods: &Arc<Resource>, pod: &mut Value) -> Result<(), S
     let class: Option<PriorityClass> = if class_name.is_empty() {
         default_class(tree)?
     } else {
-        let found = list::object(tree, classes(), "", class_name);
+        let found = lookup::object(tree, classes(), "", class_name);
         let missing = || forbidden(format!("no PriorityClass with name {class_name} was found"));
         Some(found.ok_or_else(missing)?.read()?)
     };
@@ -87,7 +86,7 @@ pub fn check_class(request: &AdmissionRequest<'_>, change: Change<'_>, txn: &mut
 /// the lowest value counts.
 fn default_class(tree: &Tree) -> Result<Option<PriorityClass>, Status> {
     let mut lowest: Option<PriorityClass> = None;
-    for class in list::objects(tree, classes(), "") {
+    for class in lookup::objects(tree, classes(), "") {
         // Parses only what may be the default, because every new pod asks.
         if memmem::find(class.json()?, b"\"globalDefault\":true").is_none() {
             continue;

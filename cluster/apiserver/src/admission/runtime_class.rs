@@ -1,6 +1,6 @@
 //! Fields that a pod takes from its RuntimeClass, as in upstream's admission plugin `RuntimeClass`.
 
-use crate::answer::list;
+use crate::storage::lookup;
 use crate::storage::stored::{map_at, meta_text};
 use api::core::v1::Toleration;
 use api::node::v1::{RuntimeClass, Scheduling};
@@ -23,7 +23,7 @@ pub fn admit(tree: &Tree, pods: &Arc<Resource>, pod: &mut Value) -> Result<(), S
         None
     } else {
         let classes = resource::find("node.k8s.io", "RuntimeClass").expect("runtime classes are in the table");
-        let found = list::object(tree, classes, "", class_name);
+        let found = lookup::object(tree, classes, "", class_name);
         let found = found.ok_or_else(|| forbidden(format!("pod rejected: RuntimeClass {class_name:?} not found")))?;
         Some(found.read()?)
     };

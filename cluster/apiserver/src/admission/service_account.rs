@@ -6,15 +6,13 @@
 
 use super::mountable_secrets::MountableSecrets;
 use super::{AdmissionRequest, Change};
-use crate::answer::discovery::hash;
-use crate::answer::list;
 use crate::identity::references::{MIRROR, names_secret};
-use crate::identity::token_request::MOUNTED_SECONDS;
+use crate::identity::token::MOUNTED_SECONDS;
+use crate::ids::hash;
 use crate::model;
-use crate::storage::keys;
-use crate::storage::stored::{PLAIN, map_at, meta, meta_text};
-use crate::write::create::seconds;
-use crate::write::pending_txn::PendingTxn;
+use crate::storage::stored::{PLAIN, map_at, meta, meta_text, seconds};
+use crate::storage::{keys, lookup};
+use crate::txn::pending::PendingTxn;
 use api::core::v1::{LocalObjectReference, ObjectReference, Pod, PodSpec};
 use api::resource::Subresource;
 use api::{Resource, Status, Timestamp, resource};
@@ -56,7 +54,7 @@ struct AccountMeta {
 impl Account {
     /// Reads an account for a pod.
     fn find(tree: &Tree, namespace: &str, name: &str) -> Result<Self, String> {
-        let found = list::object(tree, accounts(), namespace, name).ok_or_else(|| {
+        let found = lookup::object(tree, accounts(), namespace, name).ok_or_else(|| {
             mark::sometimes!("pod refused: its service account is not there");
             // Upstream uses the singular here.
             format!("serviceaccount {name:?} not found")

@@ -3,13 +3,12 @@
 //! Every server checks every APIService, each in a task of its own, so that one that hangs delays no other.
 
 use super::{ApiService, name_user};
-use crate::answer::list::find;
-use crate::connect::no_body;
+use crate::admission::caller::Caller;
+use crate::backend::no_body;
 use crate::core::Core;
 use crate::identity::auth::User;
-use crate::request::route::Target;
-use crate::write::caller::Caller;
-use crate::write::create::seconds;
+use crate::request::route::{Target, find};
+use crate::storage::stored::seconds;
 use crate::write::update::Edit;
 use api::Status;
 use api::resource::Subresource;

@@ -4,12 +4,11 @@
 //! The front proxy has an authority of its own, because its certificate can speak for any user: no request for a
 //! certificate of the cluster's authority must ever yield one. Its key is in the store, where all servers find it.
 
-use crate::answer::list::find;
+use crate::admission::caller::Caller;
 use crate::core::{Core, Decision};
-use crate::request::route::Target;
+use crate::request::route::{Target, find};
 use crate::storage::keys;
-use crate::write::caller::Caller;
-use crate::write::pending_txn::PendingTxn;
+use crate::txn::pending::PendingTxn;
 use crate::write::update::Edit;
 use api::Status;
 use rt::time::Timestamp;

@@ -1,9 +1,10 @@
 //! Discovery of the API groups and resources that this server serves, in the legacy and in the aggregated form.
 
 use crate::answer::foreign_discovery as foreign;
-use crate::answer::reply::{Body, Reply};
 use crate::catalog::Catalog;
 use crate::config::Build;
+use crate::ids::hash;
+use crate::reply::{Body, Reply};
 use crate::request::accept::media_types;
 use crate::request::route::Target;
 use crate::storage::stored::write;
@@ -267,11 +268,6 @@ pub fn tagged_bytes(bytes: Vec<u8>, content_type: &'static str, none_match: &str
         return reply.with_header(header::ETAG, &tag);
     }
     Reply::document(200, content_type, bytes).with_header(header::ETAG, &tag).with_header(header::VARY, "Accept")
-}
-
-/// Computes an FNV-1a hash, which is only good for telling documents apart.
-pub fn hash(bytes: &[u8]) -> u64 {
-    bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3))
 }
 
 /// Returns the groups of this server and those of aggregated ones, each with its versions.

@@ -1,7 +1,7 @@
 //! Health checks: whether the server is alive, and whether it is ready.
 
-use crate::answer::reply::Reply;
 use crate::core::Core;
+use crate::reply::Reply;
 use crate::request::query::Query;
 
 /// Names of the checks. `/livez` runs only the first, the others run both.

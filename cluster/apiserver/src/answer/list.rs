@@ -3,24 +3,23 @@
 //! The continue token of a page names the revision of the list and the key at which the page ended. So any server can
 //! return the next page: the store's tree still has that revision unless it is compacted.
 
-use crate::answer::facts::Selector;
-use crate::answer::reply::Reply;
 use crate::answer::table;
+use crate::changes::facts::Selector;
 use crate::core::Core;
 use crate::model;
+use crate::reply::Reply;
 use crate::request::accept::Form;
 use crate::request::query::{AskedVersion, ListOptions, VersionMatch};
-use crate::request::route::Target;
+use crate::request::route::{Target, find};
 use crate::storage::keys;
 use crate::storage::stored::{Stored, write};
-use api::{Resource, Status, kinds};
+use api::{Status, kinds};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
-use std::sync::Arc;
-use store::mvcc::{Span, Tree};
+use store::mvcc::Tree;
 use store::{RangeRequest, RefusedKind};
 
 /// Upstream's message when the remaining pages of a list are compacted.
@@ -179,7 +178,7 @@ impl Core {
             self.facts.matches(selector, key, stored)
         } else {
             // Old states must not replace current ones in the cache.
-            crate::answer::facts::Facts::read(stored).is_ok_and(|facts| selector.matches(&facts))
+            crate::changes::facts::Facts::read(stored).is_ok_and(|facts| selector.matches(&facts))
         }
     }
 
@@ -223,22 +222,6 @@ pub fn too_large(wanted: i64, current: i64) -> Status {
     let mut status = Status::timeout(message).cause("ResourceVersionTooLarge", "Too large resource version", "");
     status.details.retry_after_seconds = Some(1);
     status
-}
-
-/// Returns the object that a target names.
-pub fn find(tree: &Tree, target: &Target) -> Option<Stored> {
-    object(tree, &target.resource, &target.namespace, &target.name)
-}
-
-/// Returns an object by its name.
-pub fn object(tree: &Tree, resource: &Arc<Resource>, namespace: &str, name: &str) -> Option<Stored> {
-    tree.get(&keys::object(resource, namespace, name)).map(|kv| Stored::of(resource, kv))
-}
-
-/// Returns the objects of a collection, in order of namespace and name. An empty namespace means all namespaces.
-pub fn objects(tree: &Tree, resource: &Arc<Resource>, namespace: &str) -> Vec<Stored> {
-    let (first, end) = keys::collection(resource, namespace);
-    tree.latest(&Span::new(first, end)).map(|version| Stored::of(resource, &version.kv)).collect()
 }
 
 /// Returns the range of keys for a list or watch: a single key if a field selector gives the name.

@@ -1,14 +1,11 @@
-//! Requests that read, and the forms of all responses.
+//! Requests that read: objects, lists, watches, discovery, OpenAPI, health and resource usage.
 
 pub mod discovery;
-pub mod event;
-pub mod facts;
 mod foreign_discovery;
 pub mod health;
-pub mod hub;
 pub mod list;
 pub mod openapi;
-pub mod reply;
+pub mod openid;
 pub mod table;
 pub mod usage;
 pub mod watch;

@@ -1,8 +1,8 @@
 //! Conversion of objects and lists to the form that a client requested.
 
 use crate::answer::list::{Page, list_metadata};
-use crate::answer::reply::Reply;
 use crate::model;
+use crate::reply::Reply;
 use crate::request::accept::Form;
 use crate::request::route::Target;
 use crate::storage::stored::{ManagedFields, Stored, meta, write};

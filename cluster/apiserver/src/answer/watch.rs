@@ -13,19 +13,18 @@
 //! **Invariant:** a watch gets every change that its selector matches, each once and in order, or ends with 410
 //! (`a_watch_tells_all_that_happens_to_what_it_selects`).
 
-use crate::answer::event::{EventType, ObjectChange, event_type, line};
-use crate::answer::facts::Selector;
-use crate::answer::hub::{Pull, Subscription};
 use crate::answer::list::{span, too_large};
-use crate::answer::reply::Reply;
 use crate::answer::table;
-use crate::core::Core;
+use crate::changes::event::{EventType, ObjectChange, event_type, line};
+use crate::changes::facts::Selector;
+use crate::changes::hub::{Pull, Subscription};
+use crate::core::{Core, Held};
 use crate::model;
+use crate::reply::Reply;
 use crate::request::accept::Form;
 use crate::request::query::{AskedVersion, ListOptions};
 use crate::request::route::Target;
 use crate::storage::stored::{Stored, write};
-use crate::view::Held;
 use api::Status;
 use bytes::Bytes;
 use rt::time::{Instant, sleep_until};
@@ -289,7 +288,7 @@ impl Watch {
             return event_type(change.before.is_some(), change.after.is_some());
         }
         let [before, after] = change.facts(&self.core.facts);
-        let meant = |facts: &Option<Arc<crate::answer::facts::Facts>>| {
+        let meant = |facts: &Option<Arc<crate::changes::facts::Facts>>| {
             facts.as_ref().is_some_and(|facts| self.selector.matches(facts))
         };
         event_type(meant(before), meant(after))

@@ -4,11 +4,10 @@
 pub mod policy;
 
 use crate::admission::NAMESPACES;
+use crate::admission::caller::Caller;
 use crate::aggregation::front_proxy;
-use crate::answer::list::find;
 use crate::core::Core;
-use crate::request::route::Target;
-use crate::write::caller::Caller;
+use crate::request::route::{Target, find};
 use api::Status;
 use rt::time::sleep;
 use serde_json::{Value, json};

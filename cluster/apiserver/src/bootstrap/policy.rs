@@ -8,44 +8,27 @@
 //!
 //! **Invariant:** a cluster gets that binding at most once, and a new one never (`only_an_older_cluster_keeps_its_rights`).
 
-use crate::answer::list;
 use crate::core::Core;
-use crate::identity::auth::User;
+use crate::identity::before_roles::{BEFORE_ROLES, Introduction, NODES_BEFORE_ROLES};
+use crate::ids::new_uid;
 use crate::model;
-use crate::storage::keys;
 use crate::storage::store::status;
-use crate::storage::stored::{PLAIN, map_at};
-use crate::write::create::{new_uid, seconds};
-use crate::write::pending_txn::PendingTxn;
+use crate::storage::stored::{PLAIN, map_at, seconds};
+use crate::storage::{keys, lookup};
+use crate::txn::pending::PendingTxn;
 use api::{Resource, Status, resource};
 use rbac::policy::{self, AGGREGATE, DefaultRole, Policy};
-use rbac::{Binding, PolicyRule, node_name, uncovered};
-use serde::{Deserialize, Serialize};
+use rbac::{Binding, PolicyRule, uncovered};
 use serde_json::{Map, Value, json};
 use std::sync::Arc;
-use std::time::Duration;
 use store::mvcc::Tree;
 
-/// Certificates are valid from this long before they are issued, for machines whose clocks are behind.
-pub const CERTIFICATES_BACKDATED: Duration = Duration::from_secs(3600);
-
-/// Name of the role and the binding for holders of older certificates, and their group.
-const BEFORE_ROLES: &str = "seaworthy:before-roles";
-/// The same for nodes whose agent is older.
-const NODES_BEFORE_ROLES: &str = "seaworthy:nodes-before-roles";
 /// The default role of the network of nodes, which the agents of older versions run under the node's own name.
 const NODE_NETWORK: &str = "seaworthy:node-network";
 
 const LABEL: (&str, &str) = ("kubernetes.io/bootstrapping", "rbac-defaults");
 const AUTO_UPDATE: &str = "rbac.authorization.kubernetes.io/autoupdate";
 const GROUP: &str = "rbac.authorization.k8s.io";
-
-/// What a cluster remembers of its first start with roles.
-#[derive(Debug, Serialize, Deserialize)]
-struct Introduction {
-    /// Time of that start in seconds since 1970, if the cluster already existed.
-    upgraded: Option<i64>,
-}
 
 /// Creates missing default roles and bindings, and completes the others. Those of a namespace come once it exists.
 ///
@@ -144,7 +127,7 @@ impl Plan<'_> {
             return Ok(());
         }
         let key = keys::object(resource, namespace, name);
-        let Some(stored) = list::object(self.tree, resource, namespace, name) else {
+        let Some(stored) = lookup::object(self.tree, resource, namespace, name) else {
             let mut object = expected;
             complete(&mut object);
             return self.create(resource, (namespace, name), object);
@@ -200,7 +183,7 @@ impl Plan<'_> {
 
     fn create_missing(&mut self, kind: &str, name: &str, object: Value) -> Result<(), Status> {
         let resource = resource::find(GROUP, kind).expect("roles and bindings are in the table of resources");
-        match list::object(self.tree, resource, "", name) {
+        match lookup::object(self.tree, resource, "", name) {
             Some(_) => Ok(()),
             None => self.create(resource, ("", name), object),
         }
@@ -299,15 +282,6 @@ fn extend(object: &mut Value, field: &str, wanted: Option<&Value>) {
 fn map_value<'a>(object: &'a mut Value, field: &str) -> Option<&'a mut Value> {
     map_at(object, field)?;
     object.get_mut(field)
-}
-
-/// Returns the group that a user is in because of a certificate that was issued before the cluster had roles.
-pub fn group_of_older(tree: &Tree, user: &User, valid_from: Option<rt::time::Timestamp>) -> Option<&'static str> {
-    let kv = tree.get(keys::INTRODUCTION.as_bytes())?;
-    let upgraded = serde_json::from_slice::<Introduction>(&kv.value).ok()?.upgraded?;
-    let issued = valid_from?.unix_ns / 1_000_000_000 + i64::try_from(CERTIFICATES_BACKDATED.as_secs()).ok()?;
-    let group = if node_name(user).is_some() { NODES_BEFORE_ROLES } else { BEFORE_ROLES };
-    (issued <= upgraded).then_some(group)
 }
 
 #[cfg(test)]

@@ -9,38 +9,31 @@
 //! This server does not know the protocol that is spoken after an upgrade. A request has a seat in `fairness` until its
 //! response begins. After that, only the end of this server limits its time.
 
-mod backend;
 mod links;
 mod options;
-mod place;
-pub mod service;
-pub mod webhook;
 
-pub use backend::{Backend, ForwardedBody, Security};
-
-use self::backend::{Through, end_to_end, upgrade_of};
-use self::place::Named;
-use crate::answer::list::object;
-use crate::answer::reply::{Body, Reply};
+use crate::admission::attempt::Attempt;
+use crate::admission::caller::Caller;
+use crate::backend::node::{agent, agent_address, in_pod};
+use crate::backend::place::{self, Named};
+use crate::backend::{Backend, Security, end_to_end, no_body, service, upgrade_of};
 use crate::core::Core;
+use crate::reply::{Body, ForwardedBody, Reply};
+use crate::request::body::Upload;
 use crate::request::query::Query;
 use crate::request::route::{Target, split_proxy};
+use crate::storage::lookup;
 use crate::storage::store::BoxFuture;
-use crate::write::attempt::Attempt;
-use crate::write::caller::Caller;
 use admission::Operation;
-use api::core::v1::{Node, Pod};
-use api::resource::{self, Connect, Resource};
+use api::core::v1::Pod;
+use api::resource::Connect;
 use api::{ObjectExt, Status};
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, Response, StatusCode, header, request};
-use http_body_util::combinators::UnsyncBoxBody;
-use http_body_util::{BodyExt, Empty, Limited};
+use http_body_util::{BodyExt, Limited};
 use hyper::upgrade::OnUpgrade;
 use rt::http::Io;
 use rt::time::timeout;
-use serde::de::DeserializeOwned;
-use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -52,17 +45,11 @@ use tokio::sync::mpsc;
 /// Maximum size of an agent's explanation why there is no log, the same as upstream's.
 const MAX_EXPLANATION_BYTES: usize = 50_000;
 
-/// Maximum size of a text that this server requests from an agent. The metrics of a full node are a tenth of it.
-const MAX_TEXT_BYTES: usize = 4 << 20;
-
 /// Maximum size of one read from an upgraded connection.
 const CHUNK_BYTES: usize = 32 * 1024;
 
 /// Time that a client has to hang up after the backend has.
 const LINGER: Duration = Duration::from_secs(10);
-
-/// The body of a request to forward, which is still arriving.
-pub type Upload = UnsyncBoxBody<Bytes, hyper::Error>;
 
 /// The work that continues on the same connection after the response.
 pub type Upgraded = BoxFuture<'static, ()>;
@@ -115,64 +102,17 @@ pub async fn answer(
     }
 }
 
-fn read<T: DeserializeOwned>(tree: &Tree, kind: &str, namespace: &str, name: &str) -> Result<T, Status> {
-    let resource = row(kind)?;
-    object(tree, resource, namespace, name).ok_or_else(|| Status::not_found(resource, name))?.typed()
-}
-
-fn row(kind: &str) -> Result<&'static Arc<Resource>, Status> {
-    resource::find("", kind).ok_or_else(|| Status::internal(format!("unknown kind {kind}")))
-}
-
-fn agent(tree: &Tree, node: &str) -> Result<Backend, Status> {
-    agent_address(tree, node).map(Backend::agent)
-}
-
-fn agent_address(tree: &Tree, node: &str) -> Result<SocketAddr, Status> {
-    place::agent(&read::<Node>(tree, "Node", "", node)?)
-}
-
-/// Returns what listens in a pod, which its node's agent reaches even if this server does not.
-fn in_pod(core: &Core, tree: &Tree, pod: &Pod, address: SocketAddr) -> Backend {
-    let name = (pod.namespace().to_owned(), pod.name().to_owned());
-    // Pods on loopback are on this machine.
-    let node = Some(place::node_of(pod)).filter(|node| !node.is_empty() && !core.config.loopback_pods);
-    let agent = node.and_then(|node| agent_address(tree, node).ok());
-    Backend { through: agent.map(|agent| Through { agent, pod: name, port: address.port() }), ..Backend::new(address) }
-}
-
-/// Requests a text from the agent of a node.
-///
-/// # Errors
-/// The reason why there is none, for a log.
-pub async fn ask_agent(core: &Core, node: &Node, path: &str) -> Result<String, String> {
-    let address = place::agent(node).map_err(|status| status.message)?;
-    let backend = Backend::agent(address);
-    let request =
-        backend.request(Method::GET, path, &HeaderMap::new(), no_body()).map_err(|error| error.to_string())?;
-    let answer = backend.send(core, request).await?;
-    let code = answer.status();
-    let body = Limited::new(answer.into_body(), MAX_TEXT_BYTES).collect().await.map_err(|error| error.to_string())?;
-    let text = String::from_utf8_lossy(&body.to_bytes()).into_owned();
-    if code.is_success() { Ok(text) } else { Err(format!("{code}: {text}")) }
-}
-
 /// Returns upstream's status for a backend that cannot be reached.
 fn unreached(error: String) -> Status {
     mark::sometimes!("agent of a node not reached by the API server");
     Status::new(500, "InternalError", format!("error dialing backend: {error}"))
 }
 
-/// Returns the body of a request that has none.
-pub fn no_body() -> Upload {
-    Empty::new().map_err(|never| match never {}).boxed_unsync()
-}
-
 /// Returns a container's log, which may go on for as long as the container runs.
 async fn log(core: &Core, tree: &Tree, target: &Target, asked: ForwardedRequest<'_>) -> Result<Connected, Status> {
     let query = asked.query;
     let parameters = place::log_parameters(query)?;
-    let pod: Pod = read(tree, "Pod", &target.namespace, &target.name)?;
+    let pod: Pod = lookup::typed(tree, &target.namespace, &target.name)?;
     let container = place::container(&pod, query.text("container"))?;
     let node = place::node_of(&pod);
     if node.is_empty() {
@@ -243,7 +183,7 @@ async fn session(
     path: &str,
     asked: ForwardedRequest<'_>,
 ) -> Result<Connected, Status> {
-    let pod: Pod = read(tree, "Pod", &target.namespace, &target.name)?;
+    let pod: Pod = lookup::typed(tree, &target.namespace, &target.name)?;
     let what = if path == "portForward" {
         place::port_parameters(asked.query)
     } else {
@@ -358,7 +298,7 @@ async fn proxy(
         }
         "Service" => service::pod_behind(core, tree, &target.namespace, named)?,
         _ => {
-            let pod: Pod = read(tree, kind, &target.namespace, named.name)?;
+            let pod: Pod = lookup::typed(tree, &target.namespace, named.name)?;
             in_pod(core, tree, &pod, place::pod_address(&pod, named.port, loopback)?)
         }
     };

@@ -242,3 +242,106 @@ impl Authorizer for ClusterAuthorizer {
         self.current().roles.has_roles()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::storage::memory::MemoryStore;
+    use crate::storage::stored::encode;
+    use crate::txn::pending::PendingTxn;
+    use rt::random::Random;
+    use serde_json::{Value, json};
+    use std::collections::BTreeSet;
+
+    const NAMES: [&str; 2] = ["a", "b"];
+    const NAMESPACE: &str = "shop";
+
+    fn any_name(random: &mut Random) -> &'static str {
+        NAMES[random.below(2) as usize]
+    }
+
+    /// Returns an object of any followed kind. Every object, node and user that it refers to has one of two names.
+    fn any_object(kind: &str, random: &mut Random) -> Value {
+        let [first, second, third] = [(); 3].map(|()| any_name(random));
+        match kind {
+            "Role" | "ClusterRole" => json!({
+                "rules": [{"verbs": ["get"], "apiGroups": [""], "resources": ["secrets"], "resourceNames": [first]}],
+            }),
+            "RoleBinding" | "ClusterRoleBinding" => json!({
+                "roleRef": {"kind": kind.trim_end_matches("Binding"), "name": first},
+                "subjects": [{"kind": "User", "name": second}],
+            }),
+            "Pod" => json!({"spec": {
+                "nodeName": first,
+                "imagePullSecrets": [{"name": second}],
+                "volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": third}}],
+            }}),
+            "PersistentVolume" => json!({"spec": {"claimRef": {"namespace": NAMESPACE, "name": first}}}),
+            _ => json!({"spec": {"nodeName": first}}),
+        }
+    }
+
+    /// Creates, replaces or deletes an object.
+    async fn change(store: &MemoryStore, resource: &Resource, random: &mut Random) {
+        let (namespace, name) = (if resource.namespaced { NAMESPACE } else { "" }, any_name(random));
+        let key = keys::object(resource, namespace, name);
+        // The node and the volumes of a bound pod are immutable.
+        let is_immutable = resource.is::<Pod>() && store.latest().get(&key).is_some();
+        let mut txn = PendingTxn::new();
+        if is_immutable || random.below(4) == 0 {
+            txn.remove(key);
+        } else {
+            let mut object = any_object(&resource.kind, random);
+            object["metadata"] = json!({"namespace": namespace, "name": name});
+            txn.put(key, encode(resource, &object));
+        }
+        store.txn(txn.into_txn()).await.unwrap();
+    }
+
+    /// Returns the objects that each user and each node may get.
+    fn permissions(authorizer: &ClusterAuthorizer) -> BTreeSet<String> {
+        let users = NAMES.map(|name| User::new(name, &[]));
+        let nodes = NAMES.map(|name| User::new(&format!("system:node:{name}"), &["system:nodes"]));
+        let collections = [
+            ("", "secrets", NAMESPACE),
+            ("", "persistentvolumes", ""),
+            ("storage.k8s.io", "volumeattachments", ""),
+            ("resource.k8s.io", "resourceslices", ""),
+        ];
+        let mut allowed = BTreeSet::new();
+        for user in users.iter().chain(&nodes) {
+            for (group, resource, namespace) in collections {
+                for name in NAMES {
+                    let asked = Attributes { verb: "get", group, resource, namespace, name, ..Attributes::default() };
+                    if authorizer.authorize(user, &asked).is_ok() {
+                        allowed.insert(format!("{} {resource}/{name}", user.name));
+                    }
+                }
+            }
+        }
+        allowed
+    }
+
+    #[test]
+    fn changes_lead_to_what_a_new_server_reads() {
+        rt::task::block_on(async {
+            let (store, mut random) = (Arc::new(MemoryStore::new()), Random::from_seed(1));
+            let running = ClusterAuthorizer::new(store.clone());
+            let mut ever_allowed = BTreeSet::new();
+            for step in 0..500 {
+                for _ in 0..=random.below(3) {
+                    let followed = &running.followed[random.below(running.followed.len() as u64) as usize];
+                    change(&store, &followed.resource, &mut random).await;
+                }
+                if random.below(20) == 0 {
+                    store.compact(store.latest().revision()).await.unwrap();
+                }
+                let expected = permissions(&ClusterAuthorizer::new(store.clone()));
+                assert_eq!(permissions(&running), expected, "at step {step}");
+                ever_allowed.extend(expected);
+            }
+            // Two users can get two Secrets, and two nodes can get eight objects.
+            assert_eq!(ever_allowed.len(), 2 * 2 + 2 * 8, "{ever_allowed:#?}");
+        });
+    }
+}

@@ -1,10 +1,10 @@
 //! Bootstrap tokens: `ID.SECRET`, by which a new node asks for its certificate. They are Secrets `bootstrap-token-ID` in
 //! `kube-system`.
 
-use crate::answer::list;
 use crate::identity::auth::User;
 use crate::identity::credentials::{AUTHENTICATED, is_same_secret};
 use crate::identity::token::UNKNOWN;
+use crate::storage::lookup;
 use api::core::v1::Secret;
 use api::{ObjectExt, Timestamp, resource};
 use store::mvcc::Tree;
@@ -25,7 +25,7 @@ pub fn parts(token: &str) -> Option<(&str, &str)> {
 /// The reason why it stands for nobody.
 pub fn user(tree: &Tree, id: &str, key: &str, now: Timestamp) -> Result<User, String> {
     let name = format!("bootstrap-token-{id}");
-    let stored = list::object(tree, resource::of::<Secret>(), "kube-system", &name).ok_or(UNKNOWN)?;
+    let stored = lookup::object(tree, resource::of::<Secret>(), "kube-system", &name).ok_or(UNKNOWN)?;
     let secret: Secret = stored.read().map_err(|status| status.message)?;
     check(&secret, id, key, now).map_err(|why| {
         // Clients do not learn more than that the token is invalid.

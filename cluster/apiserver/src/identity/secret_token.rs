@@ -3,11 +3,10 @@
 //! A controller fills the Secrets (`tokens` in the crate `controllers`). Each use compares the token with the Secret's
 //! present content.
 
-use crate::answer::list;
-use crate::core::Core;
 use crate::identity::auth::User;
 use crate::identity::credentials::is_same_secret;
-use crate::identity::token::{Reference, TokenConfig, TokenError, UNKNOWN, user_of_account};
+use crate::identity::token::{Reference, TokenConfig, user_of_account};
+use crate::storage::lookup;
 use api::{ByteString, Status, resource};
 use rbac::SERVICE_ACCOUNT_PREFIX;
 use serde::de::IgnoredAny;
@@ -21,8 +20,9 @@ pub const ISSUER: &str = "kubernetes/serviceaccount";
 /// Label of Secrets whose token is not accepted any more.
 const INVALID_SINCE: &str = "kubernetes.io/legacy-token-invalid-since";
 
+/// The claims of a token that is kept in a Secret.
 #[derive(Serialize, Deserialize)]
-struct Claims {
+pub struct Claims {
     iss: String,
     #[serde(rename = "kubernetes.io/serviceaccount/namespace")]
     namespace: String,
@@ -69,18 +69,8 @@ impl TokenConfig {
     }
 }
 
-impl Core {
-    /// Returns the service account that such a token belongs to.
-    ///
-    /// # Errors
-    /// The reason why it belongs to none, in upstream's words.
-    pub(crate) async fn account_of_secret(&self, token: &str) -> Result<User, TokenError> {
-        let claims: Claims = self.config.tokens.signed(token).ok_or(UNKNOWN)?;
-        self.look_up(|tree| user(&claims, token, tree)).await
-    }
-}
-
-fn user(claims: &Claims, token: &str, tree: &Tree) -> Result<User, String> {
+/// Returns the user of verified claims, if their Secret in `tree` still contains the token.
+pub fn user(claims: &Claims, token: &str, tree: &Tree) -> Result<User, String> {
     let Claims { namespace, secret: name, account, account_uid, sub, .. } = claims;
     if *sub != format!("{SERVICE_ACCOUNT_PREFIX}{namespace}:{account}") {
         return Err("sub claim is invalid".to_owned());
@@ -111,6 +101,6 @@ fn user(claims: &Claims, token: &str, tree: &Tree) -> Result<User, String> {
 
 fn read(tree: &Tree, kind: &str, namespace: &str, name: &str) -> Result<Option<Object>, String> {
     let resource = resource::find("", kind).expect("Secrets and service accounts are in the table of resources");
-    let stored = list::object(tree, resource, namespace, name);
+    let stored = lookup::object(tree, resource, namespace, name);
     stored.map(|stored| stored.read()).transpose().map_err(|status| status.message)
 }

@@ -10,11 +10,9 @@
 //! **Invariant:** a token becomes invalid with its service account and with the object that it is bound to
 //! (`a_token_ends_with_what_it_names` in tests/api/tokens.rs).
 
-use crate::answer::list;
-use crate::core::Core;
 use crate::identity::auth::User;
 use crate::identity::credentials::AUTHENTICATED;
-use crate::storage::store::status;
+use crate::storage::lookup;
 use api::{Status, Time, Timestamp, resource};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -24,6 +22,10 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use store::mvcc::Tree;
+
+/// Lifetime requested by pods into which admission mounts a token. Old clients in pods read the token only once, so it
+/// is in fact valid for a year. Its use after this time counts as a mistake.
+pub const MOUNTED_SECONDS: i64 = 3_607;
 
 /// Message for an unknown token.
 pub const UNKNOWN: &str = "invalid bearer token";
@@ -208,36 +210,8 @@ pub fn claimed_issuer(token: &str) -> Option<String> {
     serde_json::from_slice::<Issuer>(&claims).ok().map(|claims| claims.iss)
 }
 
-impl Core {
-    /// Returns the service account that a token belongs to, and the token's claims.
-    ///
-    /// # Errors
-    /// The reason why it belongs to none.
-    pub async fn service_account(&self, token: &str, audiences: &[String]) -> Result<(User, Claims), TokenError> {
-        let (tokens, now) = (&self.config.tokens, self.now());
-        let claims = tokens.verify(token, audiences, now)?;
-        // Objects may be deleted for as long as clocks may differ.
-        let since = now.as_second() - tokens.leeway_seconds;
-        let user = self.look_up(|tree| user(&claims, tree, since)).await?;
-        Ok((user, claims))
-    }
-
-    /// Returns the user that `find` finds in the local tree or, since that may lack what another server has just stored, in a
-    /// current one.
-    ///
-    /// # Errors
-    /// Those of `find` over a current tree.
-    pub(crate) async fn look_up(&self, find: impl Fn(&Tree) -> Result<User, String>) -> Result<User, TokenError> {
-        if let Ok(user) = find(&self.store.latest()) {
-            return Ok(user);
-        }
-        let current = self.store.tree().await.map_err(|error| TokenError::Unconfirmed(status(error)))?;
-        Ok(find(&current)?)
-    }
-}
-
 /// Returns the user of verified claims, if the objects that they name exist in `tree` or were to go after `since`.
-fn user(claims: &Claims, tree: &Tree, since: i64) -> Result<User, String> {
+pub fn user(claims: &Claims, tree: &Tree, since: i64) -> Result<User, String> {
     let Binding { namespace, node, pod, secret, serviceaccount, .. } = &claims.kubernetes;
     let deleted = format!("service account {namespace}/{} has been deleted", serviceaccount.name);
     check(tree, "ServiceAccount", namespace, serviceaccount, since, &deleted)?;
@@ -278,7 +252,7 @@ pub(crate) fn user_of_account(namespace: &str, account: &Reference) -> User {
 /// a while.
 fn check(tree: &Tree, kind: &str, namespace: &str, named: &Reference, since: i64, gone: &str) -> Result<(), String> {
     let resource = resource::find("", kind).expect("what tokens are bound to is in the table of resources");
-    let stored = list::object(tree, resource, namespace, &named.name).ok_or_else(|| gone.to_owned())?;
+    let stored = lookup::object(tree, resource, namespace, &named.name).ok_or_else(|| gone.to_owned())?;
     let Live { metadata } = stored.read().map_err(|status| status.message)?;
     if metadata.uid != named.uid {
         return Err(format!("{} UID ({}) does not match claim ({})", resource.singular, metadata.uid, named.uid));

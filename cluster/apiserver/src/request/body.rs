@@ -8,6 +8,8 @@ use api::patch::{self, PatchKind};
 use api::resource::Subresource;
 use api::schema::{self, ParseError, Type, find_or_custom};
 use api::{Resource, Status, protobuf, yaml};
+use bytes::Bytes;
+use http_body_util::combinators::UnsyncBoxBody;
 use serde_json::Value;
 
 /// Maximum size of a body, the same as upstream's.
@@ -264,3 +266,6 @@ pub fn decode_configuration(body: &[u8], validation: FieldValidation) -> Result<
 pub fn too_large() -> Status {
     Status::new(413, "RequestEntityTooLarge", format!("Request entity is too large: limit is {MAX_BODY_BYTES}"))
 }
+
+/// The body of a request to forward, which is still arriving.
+pub type Upload = UnsyncBoxBody<Bytes, hyper::Error>;

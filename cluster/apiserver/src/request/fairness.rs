@@ -14,9 +14,8 @@
 //! **Invariant:** a level never executes more requests than it has seats, and no seat is lost
 //! (`whoever_gives_up_leaves_no_seat_behind`).
 
-use crate::answer::discovery::hash;
 use crate::identity::auth::{Attributes, User};
-use crate::write::create::new_uid;
+use crate::ids::{hash, new_uid};
 use api::Status;
 use http::HeaderName;
 use mark::sometimes;

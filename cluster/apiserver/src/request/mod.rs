@@ -1,14 +1,10 @@
-//! The way of a request from its connection to the verb that answers it.
+//! The parts of a request, parsed and classified: path, query, media types, body and priority level.
 
 pub mod accept;
 pub mod body;
-pub mod connection;
 pub mod extension;
 pub mod fairness;
-pub mod handler;
 pub mod query;
 pub mod request_metrics;
 pub mod route;
-pub mod server;
 pub mod unknown;
-mod writes;

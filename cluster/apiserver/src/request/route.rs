@@ -5,12 +5,15 @@
 //! └group, version └namespace └resource └subresource
 //! ```
 
-use crate::aggregation::ApiService;
 use crate::catalog::Catalog;
-use crate::custom_resources::CustomVersion;
+use crate::catalog::api_service::ApiService;
+use crate::catalog::custom::CustomVersion;
+use crate::storage::lookup;
+use crate::storage::stored::Stored;
 use api::kinds::versions::{self, Version};
 use api::resource::{Resource, Source, Subresource};
 use std::sync::Arc;
+use store::mvcc::Tree;
 
 /// The target of a path.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -245,6 +248,11 @@ pub fn decode(text: &str) -> Option<String> {
 
 fn hex(digit: u8) -> Option<u8> {
     char::from(digit).to_digit(16).and_then(|value| u8::try_from(value).ok())
+}
+
+/// Returns the object that a target names.
+pub fn find(tree: &Tree, target: &Target) -> Option<Stored> {
+    lookup::object(tree, &target.resource, &target.namespace, &target.name)
 }
 
 #[cfg(test)]

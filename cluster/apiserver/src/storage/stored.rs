@@ -334,6 +334,11 @@ pub fn texts(value: Option<&Value>) -> Vec<String> {
     items.filter_map(Value::as_str).map(str::to_owned).collect()
 }
 
+/// Converts a time to the form that it has in objects.
+pub fn seconds(now: api::Timestamp) -> Value {
+    serde_json::to_value(api::object::seconds(now)).unwrap_or_default()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,14 +1,13 @@
 //! Binding: the scheduler's choice of a node for a pod, which is made once.
 
 use crate::admission;
-use crate::answer::list::find;
+use crate::admission::attempt::Attempt;
+use crate::admission::caller::Caller;
 use crate::core::{Core, Decision};
 use crate::model;
 use crate::request::body::BINDING;
-use crate::request::route::Target;
+use crate::request::route::{Target, find};
 use crate::storage::stored::meta_text;
-use crate::write::attempt::Attempt;
-use crate::write::caller::Caller;
 use ::admission::Operation;
 use api::Status;
 use serde_json::Value;

@@ -1,13 +1,14 @@
 //! Creation of objects.
 
+use crate::admission::attempt::Attempt;
+use crate::admission::caller::Caller;
 use crate::admission::dynamic::Review;
 use crate::admission::{self, certificates};
 use crate::core::{Core, Decision};
+use crate::ids::new_uid;
 use crate::model;
 use crate::request::route::Target;
-use crate::storage::stored::{PLAIN, Stored, document_of, meta_text, remove_meta, set_meta};
-use crate::write::attempt::Attempt;
-use crate::write::caller::Caller;
+use crate::storage::stored::{PLAIN, Stored, document_of, meta_text, remove_meta, seconds, set_meta};
 use crate::write::managed::Owners;
 use crate::write::services::Allocator;
 use ::admission::Operation;
@@ -253,11 +254,6 @@ pub fn is_service(resource: &Resource) -> bool {
     resource.group.is_empty() && resource.kind == "Service"
 }
 
-/// Converts a time to the form that it has in objects.
-pub fn seconds(now: api::Timestamp) -> Value {
-    serde_json::to_value(api::object::seconds(now)).unwrap_or_default()
-}
-
 /// Generates a name with this prefix that is very unlikely to be taken.
 fn generate_name(prefix: &str, random: &mut Random) -> String {
     let mut name: String = prefix.chars().take(NAME_MAX - NAME_RANDOM).collect();
@@ -266,23 +262,6 @@ fn generate_name(prefix: &str, random: &mut Random) -> String {
         name.push(char::from(NAME_LETTERS[place as usize]));
     }
     name
-}
-
-/// Generates a UID: RFC 9562, version 4.
-pub fn new_uid(random: &mut Random) -> String {
-    let mut bytes = [0; 16];
-    random.fill(&mut bytes);
-    bytes[6] = bytes[6] & 0x0f | 0x40;
-    bytes[8] = bytes[8] & 0x3f | 0x80;
-    // Formats by hand for speed: each response has several UIDs.
-    let mut text = String::with_capacity(36);
-    for (place, byte) in bytes.into_iter().enumerate() {
-        if matches!(place, 4 | 6 | 8 | 10) {
-            text.push('-');
-        }
-        text.extend([byte >> 4, byte & 15].map(|digit| char::from(b"0123456789abcdef"[usize::from(digit)])));
-    }
-    text
 }
 
 #[cfg(test)]

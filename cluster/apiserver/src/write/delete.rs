@@ -9,18 +9,17 @@
 //! ```
 
 use crate::admission;
-use crate::answer::facts::Selector;
-use crate::answer::list::find;
+use crate::admission::attempt::Attempt;
+use crate::admission::caller::Caller;
+use crate::changes::facts::Selector;
 use crate::core::{Core, Decision};
 use crate::model;
 use crate::request::query::{ListOptions, Query, check_dry_run, invalid_options};
-use crate::request::route::Target;
+use crate::request::route::{Target, find};
 use crate::storage::keys;
-use crate::storage::stored::{Stored, map_at, meta, meta_text, set_meta, texts, with_ownership};
-use crate::write::attempt::Attempt;
-use crate::write::caller::Caller;
-use crate::write::create::{is_service, seconds};
-use crate::write::pending_txn::PendingTxn;
+use crate::storage::stored::{Stored, map_at, meta, meta_text, seconds, set_meta, texts, with_ownership};
+use crate::txn::pending::PendingTxn;
+use crate::write::create::is_service;
 use ::admission::Operation;
 use api::definition::CustomResourceDefinition;
 use api::status::FieldError;

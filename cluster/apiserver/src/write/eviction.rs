@@ -14,15 +14,14 @@
 //! Upstream first updates the budget and then deletes the pod, so a crash in between costs the budget one disruption
 //! until its controller notices. Here both happen or neither.
 
-use crate::answer::list::{self, find};
+use crate::admission::attempt::Attempt;
+use crate::admission::caller::Caller;
 use crate::core::{Core, Decision};
 use crate::request::body::EVICTION;
 use crate::request::query::Query;
-use crate::request::route::Target;
-use crate::storage::keys;
+use crate::request::route::{Target, find};
 use crate::storage::stored::meta_text;
-use crate::write::attempt::Attempt;
-use crate::write::caller::Caller;
+use crate::storage::{keys, lookup};
 use crate::write::delete::{self, DeleteOptions, Deletion};
 use admission::Operation;
 use api::core::v1::{Pod, PodCondition};
@@ -208,7 +207,7 @@ impl Attempt<'_> {
         match decide(&pod, &budgets_of(tree, &target.namespace)?, now)? {
             Verdict::Free => {}
             Verdict::Counted(budget) => {
-                let before = list::object(tree, budgets(), budget.namespace(), budget.name());
+                let before = lookup::object(tree, budgets(), budget.namespace(), budget.name());
                 let before = before.ok_or_else(|| Status::not_found(budgets(), budget.name()))?;
                 let key = keys::object(budgets(), budget.namespace(), budget.name());
                 change.expect(key.clone(), before.revision);
@@ -233,7 +232,7 @@ fn delete_options(eviction: &Value) -> Result<DeleteOptions, Status> {
 }
 
 fn budgets_of(tree: &Tree, namespace: &str) -> Result<Vec<PodDisruptionBudget>, Status> {
-    list::objects(tree, budgets(), namespace).iter().map(|budget| budget.typed()).collect()
+    lookup::objects(tree, budgets(), namespace).iter().map(|budget| budget.typed()).collect()
 }
 
 fn read<T: serde::de::DeserializeOwned>(object: &Value) -> Result<T, Status> {

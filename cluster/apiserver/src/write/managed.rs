@@ -3,10 +3,10 @@
 //! Managed fields are stored beside the object in a packed form, which a write updates by comparing the old and new
 //! JSON. They are expanded only for clients that want them; the cluster's own components do not.
 
+use crate::admission::attempt::Attempt;
 use crate::model;
 use crate::request::body::Expected;
 use crate::storage::stored::{Stored, with_ownership};
-use crate::write::attempt::Attempt;
 use api::Status;
 use api::resource::Subresource;
 use apply::{Applied, Apply, Schema, Update, Writer};

@@ -13,10 +13,10 @@
 //! (`services_of_several_servers_never_share_an_address`).
 
 use crate::config::ServiceCidr;
+use crate::ids::new_uid;
 use crate::storage::keys;
-use crate::storage::stored::{Stored, encode, map_at, meta_text};
-use crate::write::create::{new_uid, seconds};
-use crate::write::pending_txn::PendingTxn;
+use crate::storage::stored::{Stored, encode, map_at, meta_text, seconds};
+use crate::txn::pending::PendingTxn;
 use api::resource::{self, Resource};
 use api::status::FieldError;
 use api::{Status, Timestamp};

@@ -6,23 +6,22 @@
 //! apply: merged configuration ──┘                                                  or removal once nothing holds it
 //! ```
 
+use crate::admission::attempt::Attempt;
+use crate::admission::caller::Caller;
 use crate::admission::dynamic::Review;
 use crate::admission::{self, certificates};
-use crate::answer::list::find;
 use crate::core::{Core, Decision, MODIFIED};
 use crate::identity::auth::Attributes;
 use crate::model;
 use crate::request::accept::PatchForm;
 use crate::request::body::Expected;
 use crate::request::query::FieldValidation;
-use crate::request::route::Target;
+use crate::request::route::{Target, find};
 use crate::storage::stored::{PLAIN, Stored, document_of, meta, meta_text, remove_meta, set_meta};
-use crate::write::attempt::Attempt;
-use crate::write::caller::Caller;
+use crate::txn::pending::PendingTxn;
 use crate::write::create::{Creation, Naming, check_name, is_service, place};
 use crate::write::delete;
 use crate::write::managed::Owners;
-use crate::write::pending_txn::PendingTxn;
 use ::admission::Operation;
 use api::Status;
 use api::resource::Subresource;

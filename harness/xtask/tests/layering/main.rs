@@ -8,6 +8,7 @@
 //!
 //! The `violations` functions are pure, so each rule is also tested with code that breaks it.
 
+mod apiserver;
 mod documentation;
 mod manifests;
 mod sources;

@@ -103,6 +103,12 @@ fn unbiased(after: &[Token]) -> bool {
     }
 }
 
+/// Returns the line and the first segment of each path that begins with `crate::`.
+pub fn crate_paths(text: &str) -> Vec<(usize, String)> {
+    let own = paths(&tokens(text)).into_iter().filter(|path| path.words[0] == "crate");
+    own.filter_map(|path| Some((path.line, path.words.get(1)?.clone()))).collect()
+}
+
 /// An item that is named by a path.
 #[derive(Debug)]
 struct Named {

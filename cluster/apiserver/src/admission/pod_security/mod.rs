@@ -17,7 +17,7 @@ mod restricted;
 use super::{AdmissionRequest, Change, namespaces};
 use crate::storage::keys;
 use crate::storage::stored::Stored;
-use crate::write::pending_txn::PendingTxn;
+use crate::txn::pending::PendingTxn;
 use api::Status;
 use api::core::v1::{Pod, PodSpec, PodTemplateSpec};
 use api::resource::Subresource;

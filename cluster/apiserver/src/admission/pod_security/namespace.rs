@@ -5,7 +5,7 @@ use super::policy::{Level, LevelVersion};
 use super::read_policy;
 use crate::admission::AdmissionRequest;
 use crate::admission::owner_references::owners;
-use crate::answer::list;
+use crate::storage::lookup;
 use crate::storage::stored::Stored;
 use api::core::v1::Pod;
 use api::{Status, resource};
@@ -53,7 +53,7 @@ fn is_stricter(old: LevelVersion, new: LevelVersion) -> bool {
 fn in_order(tree: &Tree, namespace: &str) -> Result<Vec<Stored>, Status> {
     let pods = resource::find("", "Pod").expect("pods are in the table of resources");
     let (mut first_of_each, mut others, mut seen) = (Vec::new(), Vec::new(), BTreeSet::new());
-    for pod in list::objects(tree, pods, namespace) {
+    for pod in lookup::objects(tree, pods, namespace) {
         let controller = owners(&pod)?.into_iter().find(|owner| owner.controller == Some(true));
         let is_first = controller.is_none_or(|owner| seen.insert(owner.uid));
         if is_first { first_of_each.push(pod) } else { others.push(pod) }

@@ -7,10 +7,11 @@
 mod metadata;
 pub mod v2;
 
-use crate::answer::discovery::{VERSION, groups_and_versions, has_deletecollection, hash, kind_of, of, tagged};
-use crate::answer::reply::Reply;
+use crate::answer::discovery::{VERSION, groups_and_versions, has_deletecollection, kind_of, of, tagged};
 use crate::catalog::Catalog;
-use crate::custom_resources::CustomVersion;
+use crate::catalog::custom::CustomVersion;
+use crate::ids::hash;
+use crate::reply::Reply;
 use crate::request::accept::patch_types;
 use api::Status;
 use api::kinds::stored_only;

@@ -7,8 +7,8 @@
 
 use super::{described, document};
 use crate::answer::discovery::{VERSION, tagged_bytes};
-use crate::answer::reply::Reply;
 use crate::catalog::Catalog;
+use crate::reply::Reply;
 use crate::request::accept::media_types;
 use crate::storage::stored::write;
 use api::protobuf::{put_bytes, put_number};
@@ -301,7 +301,7 @@ fn schema(described: &Value) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::answer::reply::Body;
+    use crate::reply::Body;
 
     #[test]
     fn the_document_has_every_group_in_the_older_form() {

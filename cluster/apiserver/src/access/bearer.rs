@@ -1,0 +1,140 @@
+//! Who sends a request: the order in which credentials are looked at.
+//!
+//! ```text
+//! client certificate ─▶ token of a service account ─▶ fixed tokens ─▶ token of the provider, bootstrap token ─▶ anonymous
+//! ```
+//!
+//! A client learns only that its token is refused. The log says why, at level info, without the token.
+
+use crate::core::Core;
+use crate::identity::auth::{ConnectionInfo, User};
+use crate::identity::before_roles::group_of_older;
+use crate::identity::credentials::bearer;
+use crate::identity::token::{self, Claims, TokenError, UNKNOWN, claimed_issuer};
+use crate::identity::{bootstrap_token, secret_token};
+use crate::storage::store::status;
+use api::Status;
+use store::mvcc::Tree;
+
+impl Core {
+    /// Returns the user of a request.
+    ///
+    /// # Errors
+    /// 401 if the user is unknown.
+    pub async fn authenticate(&self, connection: &ConnectionInfo<'_>) -> Result<User, Status> {
+        let is_certified = connection.subject.is_some_and(|subject| !subject.common_name.is_empty());
+        let token = bearer(connection).filter(|_| !is_certified);
+        if let Some(token) = token.filter(|token| self.is_of_account(token)) {
+            return self.known(token, connection.path).await;
+        }
+        match (self.authenticator.authenticate(connection), token) {
+            (Ok(mut user), _) => {
+                let valid_from = connection.subject.filter(|_| is_certified).and_then(|subject| subject.valid_from);
+                user.groups.extend(group_of_older(&self.store.latest(), &user, valid_from).map(str::to_owned));
+                Ok(user)
+            }
+            (Err(_), Some(token)) => self.known(token, connection.path).await,
+            (Err(refused), None) => Err(refused),
+        }
+    }
+
+    /// Catches up with the other servers unless this one did so moments ago, because a token may have ended
+    /// meanwhile. What is no object, such as metrics, is served to known users all the same.
+    ///
+    /// # Errors
+    /// 503 if there is still no connection.
+    pub(crate) async fn catch_up(&self) -> Result<(), Status> {
+        if !self.freshness.holds(&*self.store) {
+            mark::sometimes!("server that may lag catches up before it accepts a token");
+            self.freshness.confirm(&*self.store).await?;
+        }
+        Ok(())
+    }
+
+    async fn known(&self, token: &str, path: &str) -> Result<User, Status> {
+        if path.starts_with("/api") {
+            self.catch_up().await?;
+        }
+        match self.user_of_token(token, &self.config.tokens.audiences).await {
+            Ok((user, _)) => Ok(user),
+            Err(TokenError::Unconfirmed(status)) => Err(status),
+            Err(TokenError::Refused(why)) => {
+                let why = if why == UNKNOWN { "no key or Secret of this cluster stands for it" } else { &*why };
+                tracing::info!(why, "refused a token");
+                Err(Status::unauthorized())
+            }
+        }
+    }
+
+    /// Returns the user that a token belongs to, unless it is one that the authenticator knows, and the audiences that the
+    /// token is for.
+    ///
+    /// # Errors
+    /// The reason why it belongs to nobody.
+    pub async fn user_of_token(&self, token: &str, wanted: &[String]) -> Result<(User, Vec<String>), TokenError> {
+        let tokens = &self.config.tokens;
+        let issuer = claimed_issuer(token);
+        let provider =
+            self.oidc.as_ref().filter(|provider| issuer.as_deref().is_some_and(|issuer| provider.is(issuer)));
+        match issuer {
+            Some(issuer) if issuer == tokens.issuer => {
+                self.service_account(token, wanted).await.map(|(user, claims)| (user, claims.aud))
+            }
+            Some(issuer) if issuer == secret_token::ISSUER => {
+                self.account_of_secret(token).await.map(|user| (user, tokens.audiences.clone()))
+            }
+            _ => {
+                let user = match provider {
+                    Some(provider) => provider.user(token, self.now()).await?,
+                    None => {
+                        let now = self.now();
+                        let (id, key) = bootstrap_token::parts(token).ok_or(UNKNOWN)?;
+                        self.look_up(|tree| bootstrap_token::user(tree, id, key, now)).await?
+                    }
+                };
+                Ok((user, tokens.audiences.clone()))
+            }
+        }
+    }
+
+    /// Returns whether a token claims to be one of a service account of this cluster.
+    fn is_of_account(&self, token: &str) -> bool {
+        claimed_issuer(token)
+            .is_some_and(|issuer| issuer == self.config.tokens.issuer || issuer == secret_token::ISSUER)
+    }
+
+    /// Returns the service account that a token belongs to, and the token's claims.
+    ///
+    /// # Errors
+    /// The reason why it belongs to none.
+    pub async fn service_account(&self, token: &str, audiences: &[String]) -> Result<(User, Claims), TokenError> {
+        let (tokens, now) = (&self.config.tokens, self.now());
+        let claims = tokens.verify(token, audiences, now)?;
+        // Objects may be deleted for as long as clocks may differ.
+        let since = now.as_second() - tokens.leeway_seconds;
+        let user = self.look_up(|tree| token::user(&claims, tree, since)).await?;
+        Ok((user, claims))
+    }
+
+    /// Returns the user that `find` finds in the local tree or, since that may lack what another server has just stored, in a
+    /// current one.
+    ///
+    /// # Errors
+    /// Those of `find` over a current tree.
+    async fn look_up(&self, find: impl Fn(&Tree) -> Result<User, String>) -> Result<User, TokenError> {
+        if let Ok(user) = find(&self.store.latest()) {
+            return Ok(user);
+        }
+        let current = self.store.tree().await.map_err(|error| TokenError::Unconfirmed(status(error)))?;
+        Ok(find(&current)?)
+    }
+
+    /// Returns the service account that a token from a Secret belongs to.
+    ///
+    /// # Errors
+    /// The reason why it belongs to none, in upstream's words.
+    async fn account_of_secret(&self, token: &str) -> Result<User, TokenError> {
+        let claims: secret_token::Claims = self.config.tokens.signed(token).ok_or(UNKNOWN)?;
+        self.look_up(|tree| secret_token::user(&claims, token, tree)).await
+    }
+}

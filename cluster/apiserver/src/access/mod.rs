@@ -1,0 +1,5 @@
+//! Authentication, impersonation and access reviews. They apply the rules of `identity` to a tree that is new enough.
+
+pub mod bearer;
+pub mod impersonation;
+pub mod review;

@@ -1,0 +1,28 @@
+//! The sender of a write.
+
+use crate::admission::dynamic::Reviews;
+use crate::identity::auth::User;
+use crate::txn::fence::Fence;
+use rbac::MASTERS;
+use std::sync::LazyLock;
+
+/// The sender of a write.
+#[derive(Clone, Copy, Debug)]
+pub struct Caller<'a> {
+    pub user: &'a User,
+    /// The number with which a leader writes.
+    pub fence: Option<&'a Fence>,
+    /// The parameter `fieldManager`; may be empty.
+    pub field_manager: &'a str,
+    pub user_agent: &'a str,
+    /// `None` for the server's own writes, which no webhook or policy can refuse.
+    pub reviews: Option<&'a Reviews>,
+}
+
+impl Caller<'static> {
+    /// Returns the API server itself, under upstream's name.
+    pub fn server() -> Self {
+        static SERVER: LazyLock<User> = LazyLock::new(|| User::new("system:apiserver", &[MASTERS]));
+        Self { user: &SERVER, fence: None, field_manager: "", user_agent: "kube-apiserver", reviews: None }
+    }
+}

@@ -1,0 +1,70 @@
+//! OpenID Connect Discovery 1.0, as far as upstream serves it: others verify service account tokens by it.
+
+use crate::config::Config;
+use crate::reply::Reply;
+use crate::storage::stored::write;
+use api::Status;
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use http::header::CACHE_CONTROL;
+use serde_json::{Value, json};
+use std::net::{IpAddr, SocketAddr};
+
+/// Path of the public keys.
+const KEYS: &str = "/openid/v1/jwks";
+
+/// Caching policy for clients, the same as upstream's.
+const CACHE: &str = "public, max-age=3600";
+
+/// Returns the document at `/.well-known/openid-configuration`.
+///
+/// # Errors
+/// 404 if this server has no key.
+pub fn configuration(config: &Config) -> Result<Reply, Status> {
+    config.tokens.key.public().ok_or_else(nowhere)?;
+    let body = json!({
+        "issuer": config.tokens.issuer,
+        "jwks_uri": format!("https://{}{KEYS}", address(config)),
+        "response_types_supported": ["id_token"],
+        "subject_types_supported": ["public"],
+        "id_token_signing_alg_values_supported": ["ES256"],
+    });
+    Ok(document("application/json", &body))
+}
+
+/// Returns the document at `/openid/v1/jwks`.
+///
+/// # Errors
+/// 404 if this server has no key.
+pub fn keys(config: &Config) -> Result<Reply, Status> {
+    let key = config.tokens.key.public().ok_or_else(nowhere)?;
+    let body = json!({"keys": [{
+        "use": "sig",
+        "kty": "EC",
+        "kid": config.tokens.key_id(),
+        "crv": "P-256",
+        "alg": "ES256",
+        "x": URL_SAFE_NO_PAD.encode(key.x),
+        "y": URL_SAFE_NO_PAD.encode(key.y),
+    }]});
+    Ok(document("application/jwk-set+json", &body))
+}
+
+/// Returns the address at which clients reach this server.
+fn address(config: &Config) -> String {
+    let listen = config.listen.parse::<SocketAddr>().ok();
+    match (config.advertise, listen) {
+        (Some(ip), Some(listen)) => SocketAddr::new(IpAddr::V4(ip), listen.port()).to_string(),
+        (None, _) | (_, None) => config.listen.clone(),
+    }
+}
+
+fn document(content_type: &'static str, body: &Value) -> Reply {
+    let mut bytes = Vec::new();
+    write(body, &mut bytes);
+    Reply::document(200, content_type, bytes).with_header(CACHE_CONTROL, CACHE)
+}
+
+fn nowhere() -> Status {
+    Status::new(404, "NotFound", "the server could not find the requested resource")
+}

@@ -1,0 +1,92 @@
+//! Choice of an endpoint behind a service.
+
+use super::Backend;
+use super::node::in_pod;
+use super::place::{self, Named};
+use crate::core::Core;
+use crate::storage::lookup;
+use api::core::v1::{Pod, Service};
+use api::discovery::v1::{Endpoint, EndpointSlice};
+use api::service::is_ready;
+use api::{ObjectExt, Status, resource};
+use std::net::{IpAddr, SocketAddr};
+use store::mvcc::Tree;
+
+const SERVICE_NAME: &str = "kubernetes.io/service-name";
+
+/// Returns a ready pod behind a service, chosen at random. Anybody who may use a proxy can ask for this, so endpoints that
+/// are written by hand do not count: they must not lead this server elsewhere.
+///
+/// # Errors
+/// 404 without the service, 503 without such a pod.
+pub fn pod_behind(core: &Core, tree: &Tree, namespace: &str, named: Named<'_>) -> Result<Backend, Status> {
+    let service = lookup::typed(tree, namespace, named.name)?;
+    choose(core, tree, &service, named.port, false)
+}
+
+/// Returns any ready endpoint or the external name of a service that an administrator has named, in a webhook or APIService.
+///
+/// # Errors
+/// 404 without the service, 503 without an endpoint.
+pub fn endpoint_of(core: &Core, namespace: &str, name: &str, port: u16) -> Result<Backend, Status> {
+    let tree = core.store.latest();
+    let missing = |_| Status::new(404, "NotFound", format!("service {name:?} not found"));
+    let service: Service = lookup::typed(&tree, namespace, name).map_err(missing)?;
+    let external = service.spec.as_ref().filter(|spec| spec.type_.as_deref() == Some("ExternalName"));
+    match external.and_then(|spec| spec.external_name.as_ref()) {
+        Some(host) => Ok(Backend::new(format!("{host}:{port}"))),
+        None => choose(core, &tree, &service, &port.to_string(), true),
+    }
+}
+
+fn choose(core: &Core, tree: &Tree, service: &Service, port: &str, without_pod: bool) -> Result<Backend, Status> {
+    let (namespace, name) = (service.namespace(), service.name());
+    let mut port = port.to_owned();
+    if let Ok(number) = port.parse::<i32>() {
+        let ports = service.spec.as_ref().and_then(|spec| spec.ports.as_deref()).unwrap_or_default();
+        let found = ports.iter().find(|port| port.port == number);
+        let found =
+            found.ok_or_else(|| Status::unavailable(format!("no service port {number} found for service {name:?}")))?;
+        port = found.name.clone().unwrap_or_default();
+    }
+    let mut addresses = Vec::new();
+    for slice in slices(tree, namespace, name)? {
+        let ports = slice.ports.iter().flatten();
+        let number = ports.filter(|its| its.name.as_deref().unwrap_or_default() == port).find_map(|its| its.port);
+        let Some(number) = number.and_then(|number| u16::try_from(number).ok()) else { continue };
+        let ready = slice.endpoints.iter().filter(|endpoint| is_ready(endpoint));
+        addresses.extend(ready.filter_map(|endpoint| {
+            let (pod, ip) = match pod(tree, namespace, endpoint) {
+                Some((pod, ip)) => (Some(pod), ip),
+                None => (None, endpoint.addresses.first().filter(|_| without_pod)?.parse().ok()?),
+            };
+            Some((pod, SocketAddr::new(ip, number))).filter(|_| place::is_allowed(ip, core.config.loopback_pods))
+        }));
+    }
+    if addresses.is_empty() {
+        return Err(Status::unavailable(format!("no endpoints available for service {name:?}")));
+    }
+    let place = core.random().below(addresses.len() as u64);
+    let (pod, address) = addresses.swap_remove(usize::try_from(place).unwrap_or_default());
+    Ok(pod.map_or_else(|| Backend::new(address), |pod| in_pod(core, tree, &pod, address)))
+}
+
+fn slices(tree: &Tree, namespace: &str, service: &str) -> Result<Vec<EndpointSlice>, Status> {
+    let mut slices = Vec::new();
+    for stored in lookup::objects(tree, resource::of::<EndpointSlice>(), namespace) {
+        let slice: EndpointSlice = stored.typed()?;
+        if slice.labels().get(SERVICE_NAME).is_some_and(|its| its == service) {
+            slices.push(slice);
+        }
+    }
+    Ok(slices)
+}
+
+/// Returns an endpoint's pod and address if it has a pod with that address.
+fn pod(tree: &Tree, namespace: &str, endpoint: &Endpoint) -> Option<(Pod, IpAddr)> {
+    let of = endpoint.target_ref.as_ref().filter(|of| of.kind.as_deref() == Some("Pod"))?;
+    let pod: Pod = lookup::typed(tree, namespace, of.name.as_deref()?).ok()?;
+    let ip = pod.status.as_ref()?.pod_ip.as_ref()?;
+    let ip = endpoint.addresses.contains(ip).then(|| ip.parse().ok())??;
+    Some((pod, ip))
+}

@@ -1,0 +1,5 @@
+//! The changes in the store, decoded once and distributed to watches.
+
+pub mod event;
+pub mod facts;
+pub mod hub;

@@ -1,0 +1,323 @@
+//! State that all requests share, and the way in which a request that changes something is decided and carried out.
+//!
+//! ```text
+//!                 ┌─── current tree ◀── a precondition failed ──┐
+//!                 ▼                                             │
+//! local tree ─▶ decide ─▶ change with its preconditions ─▶ transaction ─▶ done
+//!                 └─ refused over a tree that may lag ─▶ decide again over a current one
+//! ```
+//!
+//! **Invariant:** a response that was decided over a tree that may lag is sent only once a transaction has confirmed it
+//! (`a_lagging_server_refuses_nothing_wrongly`).
+
+pub mod connections;
+
+use crate::catalog::{Catalog, Catalogs};
+use crate::changes::facts::FactsCache;
+use crate::changes::hub::Hub;
+use crate::config::Config;
+use crate::core::connections::Connections;
+use crate::identity::auth::{Attributes, Authenticator, Authorizer, Grant, User, forbidden};
+use crate::identity::freshness::Freshness;
+use crate::identity::oidc::Provider;
+use crate::request::extension::Extension;
+use crate::request::fairness::Fairness;
+use crate::storage::store::{Store, status};
+use crate::txn::batches::Batches;
+use crate::txn::expiry::EventLease;
+use crate::txn::fence::Fence;
+use crate::txn::pending::PendingTxn;
+use crate::txn::quota;
+use crate::usage::Usage;
+use crate::view::{ApiServerView, Counters};
+use api::{Resource, Status, Timestamp};
+use rt::lock;
+use rt::random::Random;
+use std::fmt;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::time::Duration;
+use store::mvcc::Tree;
+use store::{ClientError, RefusedKind};
+use tokio::sync::watch;
+
+/// Number of transactions that a request tries while others keep changing what it names no version of.
+const ATTEMPTS: usize = 120;
+
+/// Pauses of a write that waits for the first count of a quota. The count usually takes milliseconds, and a chart that creates
+/// a quota and then its objects must not fail in between.
+const QUOTA_PAUSES_MS: [u64; 5] = [10, 40, 150, 600, 1200];
+
+/// Maximum size of a transaction's puts: the store's limit, less the overhead around them.
+const MAX_PUT_BYTES: usize = store::MAX_REQUEST_BYTES - 16 * 1024;
+
+/// Upstream's message for an object that has changed since the client read it.
+pub const MODIFIED: &str =
+    "the object has been modified; please apply your changes to the latest version and try again";
+
+/// State that all requests share.
+pub struct Core {
+    pub config: Config,
+    /// The store of all objects.
+    pub store: Arc<dyn Store>,
+    pub(crate) catalogs: Arc<Catalogs>,
+    /// Open connections to webhooks.
+    pub(crate) connections: Connections,
+    /// Distribution of changes to watches.
+    pub hub: Arc<Hub>,
+    /// Cache of the fields that selectors match.
+    pub facts: FactsCache,
+    pub authenticator: Arc<dyn Authenticator>,
+    pub authorizer: Arc<dyn Authorizer>,
+    pub(crate) freshness: Freshness,
+    /// The outside provider of identities, if there is one.
+    pub(crate) oidc: Option<Provider>,
+    /// Handler for paths that the API does not know, once it is set.
+    pub extension: OnceLock<Arc<dyn Extension>>,
+    /// Priority and fairness: queues of requests that wait for a seat.
+    pub fairness: Fairness,
+    /// Counters of requests and responses.
+    pub counters: Counters,
+    /// Resource usage of nodes and pods.
+    pub(crate) usage: Usage,
+    /// Set when the server stops, so that long-running responses end.
+    pub(crate) closing: watch::Sender<bool>,
+    /// The lease that Events are bound to.
+    event_lease: EventLease,
+    /// Queues of writes that charge the same quotas.
+    batches: Batches,
+    random: Mutex<Random>,
+}
+
+/// The reason why a request is not allowed.
+#[derive(Debug)]
+pub enum Refusal {
+    /// The user has no right to it; the text may be empty.
+    Denied(String),
+    /// This server cannot find out at present.
+    Unconfirmed(Status),
+}
+
+impl Refusal {
+    /// Returns the response to a refused request.
+    pub fn into_status(self, user: &User, asked: &Attributes<'_>) -> Status {
+        match self {
+            Refusal::Denied(why) => forbidden(user, asked, &why),
+            Refusal::Unconfirmed(status) => status,
+        }
+    }
+}
+
+/// A request's decision: the change to make, if any, and its result.
+#[derive(Debug)]
+pub enum Decision<T> {
+    /// Make this change.
+    Write(PendingTxn, T),
+    /// Change nothing: the state is already as it should be, or this is a dry run.
+    Keep(T),
+}
+
+impl fmt::Debug for Core {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Core").field("config", &self.config).finish_non_exhaustive()
+    }
+}
+
+impl Core {
+    /// Returns a view of the server's counters and queues.
+    pub fn view(&self) -> ApiServerView {
+        self.counters.view(self.store.latest().revision(), self.fairness.view())
+    }
+
+    /// Creates the state over a store, and reads the store's current tree.
+    pub fn new(
+        config: Config,
+        store: Arc<dyn Store>,
+        authenticator: Arc<dyn Authenticator>,
+        authorizer: Arc<dyn Authorizer>,
+    ) -> Self {
+        let catalogs = Arc::<Catalogs>::default();
+        let hub = Arc::new(Hub::new(&store.latest(), Arc::clone(&catalogs)));
+        Self {
+            fairness: Fairness::new(config.max_requests_in_flight),
+            oidc: config.oidc.clone().map(Provider::new),
+            config,
+            store,
+            catalogs,
+            connections: Connections::default(),
+            hub,
+            facts: FactsCache::default(),
+            authenticator,
+            authorizer,
+            extension: OnceLock::new(),
+            counters: Counters::default(),
+            usage: Usage::default(),
+            closing: watch::Sender::new(false),
+            event_lease: EventLease::default(),
+            batches: Batches::default(),
+            freshness: Freshness::default(),
+            random: Mutex::new(rt::random::stream("apiserver")),
+        }
+    }
+
+    /// Returns the catalog of the local tree.
+    pub(crate) fn catalog(&self) -> Arc<Catalog> {
+        self.catalogs.at(&self.store.latest())
+    }
+
+    /// Decides whether a user may perform a request, and returns the reason.
+    ///
+    /// The local tree may lag: a right may just have been given through another server, so a refusal counts only over a
+    /// current tree. A right may have been taken away, so it counts only over a tree that was current moments ago.
+    /// Administrators and paths such as `/livez` need no confirmation.
+    ///
+    /// # Errors
+    /// See [`Refusal`].
+    pub async fn authorize(&self, user: &User, asked: &Attributes<'_>) -> Result<Grant, Refusal> {
+        let is_fresh = self.freshness.holds(&*self.store);
+        let seen = self.store.latest().revision();
+        let decided = self.authorizer.authorize(user, asked);
+        match &decided {
+            Ok(Grant::Always) => return decided.map_err(Refusal::Denied),
+            Ok(_) if !asked.is_resource() || is_fresh => return decided.map_err(Refusal::Denied),
+            Ok(_) => mark::sometimes!("right confirmed by a server that may lag"),
+            Err(_) => {}
+        }
+        let tree = self.freshness.confirm(&*self.store).await.map_err(Refusal::Unconfirmed)?;
+        if tree.revision() == seen {
+            return decided.map_err(Refusal::Denied);
+        }
+        mark::sometimes!("authorization decided again over a current tree");
+        self.authorizer.authorize(user, asked).map_err(Refusal::Denied)
+    }
+
+    /// Returns the current time of this host's clock.
+    pub fn now(&self) -> Timestamp {
+        let ns = i128::from(rt::time::Timestamp::now().unix_ns);
+        Timestamp::from_nanosecond(ns).unwrap_or(Timestamp::UNIX_EPOCH)
+    }
+
+    /// Returns the lease to bind an object to, or 0 if objects of its kind do not expire.
+    pub(crate) async fn lease_of(&self, resource: &Resource) -> Result<i64, Status> {
+        self.event_lease.lease_of(&*self.store, self.config.event_ttl, resource).await
+    }
+
+    /// Returns the random generator for names, UIDs and addresses.
+    pub fn random(&self) -> MutexGuard<'_, Random> {
+        lock(&self.random)
+    }
+
+    /// Decides a request and carries the decision out. Returns the decision's result, and the revision that it belongs
+    /// to. `decide` waits only for webhooks and the authorizer, and is called again for each newer tree.
+    ///
+    /// `decide` refuses a request for an outdated version. Other conflicts are retried many times, because the client has
+    /// not caused them: quotas or webhooks have changed, or the object of a patch that names no version.
+    ///
+    /// # Errors
+    /// The refusal by `decide` over a current tree; 409 if others are always faster; errors of the store.
+    pub async fn transact<T, F: Future<Output = Result<Decision<T>, Status>>>(
+        &self,
+        fence: Option<&Fence>,
+        about: (&Resource, &str),
+        decide: impl FnMut(Tree) -> F,
+    ) -> Result<(T, i64), Status> {
+        let done = self.try_transact(ATTEMPTS, fence, about, decide).await?;
+        done.ok_or_else(|| Status::conflict(about.0, about.1, MODIFIED))
+    }
+
+    /// Does the same as [`transact`](Self::transact), but returns `None` once others were faster in `max_attempts`
+    /// transactions.
+    ///
+    /// # Errors
+    /// The refusal by `decide` over a current tree; errors of the store.
+    pub async fn try_transact<T, F: Future<Output = Result<Decision<T>, Status>>>(
+        &self,
+        max_attempts: usize,
+        fence: Option<&Fence>,
+        about: (&Resource, &str),
+        mut decide: impl FnMut(Tree) -> F,
+    ) -> Result<Option<(T, i64)>, Status> {
+        let mut tree = self.store.latest();
+        let mut current = false;
+        let mut attempts = 0;
+        let mut pauses = QUOTA_PAUSES_MS.iter().copied().map(Duration::from_millis);
+        while attempts < max_attempts {
+            let guarded = decide(tree.clone()).await.and_then(|decision| guard(decision, fence, &tree, about));
+            match guarded {
+                Ok(Decision::Write(change, given)) => {
+                    check_size(&change)?;
+                    attempts += 1;
+                    // The store changes its tree in place if nobody shares it. Otherwise it copies a path for each key.
+                    drop(tree);
+                    let revision = self.batches.commit(&self.store, change).await.map_err(|error| {
+                        if error == ClientError::Refused(RefusedKind::LeaseNotFound) {
+                            self.event_lease.forget();
+                        }
+                        status(error)
+                    })?;
+                    if let Some(revision) = revision {
+                        return Ok(Some((given, revision)));
+                    }
+                    mark::sometimes!("write decided again because another was faster");
+                }
+                Ok(Decision::Keep(given)) if current => return Ok(Some((given, tree.revision()))),
+                Err(refused) if current => {
+                    let Some(pause) = pauses.next().filter(|_| quota::awaits_count(&refused)) else {
+                        return Err(refused);
+                    };
+                    mark::sometimes!("write waits for the first count of a quota");
+                    rt::time::sleep(pause).await;
+                }
+                Ok(Decision::Keep(_)) | Err(_) => {}
+            }
+            tree = self.store.tree().await.map_err(status)?;
+            current = true;
+        }
+        mark::sometimes!("write given up because others are always faster");
+        Ok(None)
+    }
+}
+
+fn guard<T>(
+    decision: Decision<T>,
+    fence: Option<&Fence>,
+    tree: &Tree,
+    about: (&Resource, &str),
+) -> Result<Decision<T>, Status> {
+    match (decision, fence) {
+        (Decision::Write(mut change, given), Some(fence)) => {
+            fence.guard(tree, &mut change, about)?;
+            Ok(Decision::Write(change, given))
+        }
+        (decision, _) => Ok(decision),
+    }
+}
+
+fn check_size(change: &PendingTxn) -> Result<(), Status> {
+    if change.bytes() > MAX_PUT_BYTES {
+        let message = format!("Request entity is too large: limit is {MAX_PUT_BYTES}");
+        return Err(Status::new(413, "RequestEntityTooLarge", message));
+    }
+    Ok(())
+}
+
+/// A counter's increment, which lasts until this is dropped.
+#[derive(Debug)]
+pub struct Held {
+    core: Arc<Core>,
+    which: fn(&Counters) -> &AtomicU64,
+}
+
+impl Held {
+    /// Increments the counter that `which` selects.
+    pub fn new(core: Arc<Core>, which: fn(&Counters) -> &AtomicU64) -> Self {
+        which(&core.counters).fetch_add(1, Ordering::Relaxed);
+        Self { core, which }
+    }
+}
+
+impl Drop for Held {
+    fn drop(&mut self) {
+        (self.which)(&self.core.counters).fetch_sub(1, Ordering::Relaxed);
+    }
+}

@@ -1,0 +1,330 @@
+//! Responses: a document, a stream of watch events, or the response of a backend.
+
+use crate::request::accept::{Encoding, YAML};
+use api::kinds::versions::Version;
+use api::{Status, yaml};
+use bytes::Bytes;
+use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode, header};
+use hyper::body::{Body as HttpBody, Frame, Incoming, SizeHint};
+use rt::task::{AbortOnDrop, BoxFuture};
+use rt::time::Instant;
+use serde::Serialize;
+use serde_json::Value;
+use std::fmt;
+use std::future::Future;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+use streams::Gzip;
+use tokio::sync::mpsc;
+
+/// Minimum size of responses that are compressed, the same as upstream's.
+const GZIP_BYTES: usize = 128 * 1024;
+/// The fastest level, as upstream uses.
+const GZIP_LEVEL: i32 = 1;
+
+/// A response to be sent.
+#[derive(Debug)]
+pub struct Reply {
+    /// HTTP status code.
+    pub code: u16,
+    /// Headers that do not follow from the body.
+    pub headers: HeaderMap,
+    pub body: Body,
+}
+
+/// The body of a response.
+pub enum Body {
+    /// A complete body.
+    Whole(Option<Bytes>),
+    /// A body that is produced bit by bit.
+    Stream(Stream),
+    /// A body that arrives from an agent, a pod or a service.
+    ForwardedBody(Box<ForwardedBody>),
+}
+
+/// A body that is produced only as it is read: reading polls `producer`, which sends its chunks one by one.
+pub struct Stream {
+    /// The time by which it ends, if there is one.
+    ends_by: Option<Instant>,
+    producer: BoxFuture<'static, ()>,
+    ended: bool,
+    chunks: mpsc::Receiver<Bytes>,
+    /// The version into which objects are converted.
+    version: Option<&'static Version>,
+}
+
+impl Reply {
+    /// Creates a response from serialized JSON.
+    pub fn json(code: u16, body: Vec<u8>) -> Self {
+        Self::document(code, "application/json", body)
+    }
+
+    /// Creates a response with a value as JSON.
+    pub fn value(code: u16, value: &impl Serialize) -> Self {
+        let mut body = Vec::new();
+        crate::storage::stored::write(value, &mut body);
+        Self::json(code, body)
+    }
+
+    /// Sets the time by which a stream ends even if nobody reads it.
+    pub fn ending(mut self, at: Instant) -> Self {
+        if let Body::Stream(stream) = &mut self.body {
+            stream.ends_by = Some(at);
+        }
+        self
+    }
+
+    /// Creates a response of plain text.
+    pub fn text(code: u16, text: String) -> Self {
+        Self::document(code, "text/plain; charset=utf-8", text.into_bytes())
+    }
+
+    /// Creates a response with a document of any type.
+    pub fn document(code: u16, content_type: &'static str, body: Vec<u8>) -> Self {
+        Self::new(code, content_type, Body::Whole(Some(body.into())))
+    }
+
+    /// Creates a response with a stream. `make` gets the sender for its chunks.
+    pub fn stream<F>(make: impl FnOnce(mpsc::Sender<Bytes>) -> F) -> Self
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        // With room for a single chunk, nothing is produced that is not read.
+        let (sender, chunks) = mpsc::channel(1);
+        let producer = Box::pin(make(sender));
+        Self::new(
+            200,
+            "application/json",
+            Body::Stream(Stream { ends_by: None, producer, ended: false, chunks, version: None }),
+        )
+    }
+
+    fn new(code: u16, content_type: &'static str, body: Body) -> Self {
+        let mut headers = HeaderMap::new();
+        headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
+        headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-cache, private"));
+        Self { code, headers, body }
+    }
+
+    /// Adds a header, unless its value is invalid in HTTP.
+    pub fn with_header(mut self, name: HeaderName, value: &str) -> Self {
+        if let Ok(value) = HeaderValue::from_str(value) {
+            self.headers.append(name, value);
+        }
+        self
+    }
+
+    /// Adds warnings for the person who made the request.
+    pub fn with_warnings(self, warnings: &[String]) -> Self {
+        warnings.iter().fold(self, |reply, warning| {
+            let text: String = warning.chars().map(|c| if c.is_control() { ' ' } else { c }).collect();
+            let quoted = text.replace('\\', "\\\\").replace('"', "\\\"");
+            reply.with_header(header::WARNING, &format!("299 - \"{quoted}\""))
+        })
+    }
+
+    /// Converts the objects in the response to a version that is not the stored one.
+    pub fn in_version(mut self, version: Option<&'static Version>) -> Self {
+        let Some(version) = version else { return self };
+        match &mut self.body {
+            Body::Whole(Some(json)) => {
+                let mut out = Vec::with_capacity(json.len());
+                write_in_version(version, json, &mut out);
+                *json = out.into();
+            }
+            Body::Stream(stream) => stream.version = Some(version),
+            Body::Whole(None) | Body::ForwardedBody(_) => {}
+        }
+        self
+    }
+
+    /// Converts a JSON document to this format. Other bodies stay as they are.
+    pub fn encoded(self, encoding: Encoding) -> Self {
+        let is_json = self.headers.get(header::CONTENT_TYPE).is_some_and(|it| it.as_bytes() == b"application/json");
+        let (Encoding::Yaml, true, Body::Whole(Some(json))) = (encoding, is_json, &self.body) else { return self };
+        let Ok(value) = serde_json::from_slice(json) else { return self };
+        let mut headers = self.headers;
+        headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(YAML));
+        Self { code: self.code, headers, body: Body::Whole(Some(yaml::write(&value).into())) }
+    }
+
+    /// Compresses a large body. The client must accept gzip.
+    pub fn compressed(mut self) -> Self {
+        let Body::Whole(Some(bytes)) = &self.body else { return self };
+        if bytes.len() < GZIP_BYTES || self.code != 200 || self.headers.contains_key(header::CONTENT_ENCODING) {
+            return self;
+        }
+        // If compression fails, the body is sent uncompressed.
+        let Ok(compressed) = Gzip::new(GZIP_LEVEL).push(bytes, true) else { return self };
+        self.body = Body::Whole(Some(compressed.into()));
+        self.with_header(header::CONTENT_ENCODING, "gzip").with_header(header::VARY, "Accept-Encoding")
+    }
+
+    /// Converts the response to the form that hyper sends.
+    pub fn into_response(self) -> Response<Body> {
+        let mut response = Response::new(self.body);
+        *response.status_mut() = StatusCode::from_u16(self.code).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+        *response.headers_mut() = self.headers;
+        response
+    }
+}
+
+impl From<Status> for Reply {
+    fn from(status: Status) -> Self {
+        let reply = Self::value(status.code, &status.body());
+        match status.details.retry_after_seconds {
+            Some(seconds) if seconds > 0 => reply.with_header(header::RETRY_AFTER, &seconds.to_string()),
+            Some(_) | None => reply,
+        }
+    }
+}
+
+impl Body {
+    /// Returns the time by which the body ends, if there is one.
+    pub fn ends_by(&self) -> Option<Instant> {
+        match self {
+            Body::Stream(stream) => stream.ends_by,
+            Body::Whole(_) | Body::ForwardedBody(_) => None,
+        }
+    }
+}
+
+impl HttpBody for Body {
+    type Data = Bytes;
+    /// Only a forwarded body can fail, if the connection to the backend breaks.
+    type Error = hyper::Error;
+
+    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
+        match self.get_mut() {
+            Body::Whole(bytes) => Poll::Ready(bytes.take().map(|bytes| Ok(Frame::data(bytes)))),
+            Body::Stream(stream) => stream.poll_chunk(cx).map(|chunk| chunk.map(|bytes| Ok(Frame::data(bytes)))),
+            Body::ForwardedBody(passed) => Pin::new(passed).poll_frame(cx),
+        }
+    }
+
+    fn is_end_stream(&self) -> bool {
+        match self {
+            Body::Whole(bytes) => bytes.is_none(),
+            Body::Stream(_) => false,
+            Body::ForwardedBody(passed) => passed.is_end_stream(),
+        }
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        match self {
+            Body::Whole(bytes) => SizeHint::with_exact(bytes.as_ref().map_or(0, |bytes| bytes.len() as u64)),
+            Body::Stream(_) => SizeHint::default(),
+            Body::ForwardedBody(passed) => passed.size_hint(),
+        }
+    }
+}
+
+impl Stream {
+    /// Returns the next chunk, which consists of whole lines.
+    fn poll_chunk(&mut self, cx: &mut Context<'_>) -> Poll<Option<Bytes>> {
+        let chunk = self.poll_produced(cx);
+        let Some(version) = self.version else { return chunk };
+        chunk.map(|chunk| {
+            let chunk = chunk?;
+            let mut out = Vec::with_capacity(chunk.len());
+            for line in chunk.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {
+                write_in_version(version, line, &mut out);
+                out.push(b'\n');
+            }
+            Some(out.into())
+        })
+    }
+
+    fn poll_produced(&mut self, cx: &mut Context<'_>) -> Poll<Option<Bytes>> {
+        loop {
+            if let Poll::Ready(chunk) = self.chunks.poll_recv(cx) {
+                return Poll::Ready(chunk);
+            }
+            if self.ended {
+                // The sender of chunks is gone with the producer.
+                return Poll::Ready(None);
+            }
+            match self.producer.as_mut().poll(cx) {
+                Poll::Ready(()) => self.ended = true,
+                // The producer may have sent a chunk before it had to wait.
+                Poll::Pending => return self.chunks.poll_recv(cx),
+            }
+        }
+    }
+}
+
+/// Appends a JSON document, converted. Anything else is appended as it is.
+fn write_in_version(version: &Version, json: &[u8], out: &mut Vec<u8>) {
+    match serde_json::from_slice::<Value>(json) {
+        Ok(document) => crate::storage::stored::write(&version.document(document), out),
+        Err(_) => out.extend_from_slice(json),
+    }
+}
+
+impl fmt::Debug for Body {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Body::Whole(bytes) => f.debug_tuple("Whole").field(bytes).finish(),
+            Body::Stream(_) => f.write_str("Stream"),
+            Body::ForwardedBody(_) => f.write_str("ForwardedBody"),
+        }
+    }
+}
+
+/// The body of a backend's response, which is still arriving.
+pub struct ForwardedBody {
+    pub(crate) body: Incoming,
+    /// Completes when the server stops.
+    pub(crate) ending: BoxFuture<'static, ()>,
+    /// The task that drives the connection.
+    pub(crate) connection: Option<AbortOnDrop<()>>,
+}
+
+impl HttpBody for ForwardedBody {
+    type Data = Bytes;
+    type Error = hyper::Error;
+
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
+        if self.ending.as_mut().poll(cx).is_ready() {
+            mark::sometimes!("API server stopped with a stream under way");
+            return Poll::Ready(None);
+        }
+        Pin::new(&mut self.body).poll_frame(cx)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use http_body_util::BodyExt;
+
+    #[test]
+    fn a_stream_is_made_as_it_is_read() {
+        rt::task::block_on(async {
+            let reply = Reply::stream(|chunks| async move {
+                for n in 0..5_u8 {
+                    if chunks.send(vec![n].into()).await.is_err() {
+                        return;
+                    }
+                }
+            });
+            let body = reply.body.collect().await.unwrap().to_bytes();
+            assert_eq!(&body[..], [0, 1, 2, 3, 4]);
+        });
+    }
+
+    #[test]
+    fn a_failure_says_when_to_come_back_and_warnings_are_quoted() {
+        let reply = Reply::from(Status::too_many_requests("later", 10)).with_warnings(&["unknown field \"a\"".into()]);
+        assert_eq!((reply.code, &reply.headers[header::RETRY_AFTER]), (429, &HeaderValue::from_static("10")));
+        assert_eq!(reply.headers[header::WARNING], "299 - \"unknown field \\\"a\\\"\"");
+    }
+}

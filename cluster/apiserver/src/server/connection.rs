@@ -1,0 +1,59 @@
+//! A client's connection.
+
+use crate::core::Held;
+use crate::identity::auth::Peer;
+use crate::server::Listener;
+use crate::server::handler::serve as answer;
+use http_body_util::BodyExt;
+use rt::http::{Answer, Connections};
+use rt::net::TcpStream;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Time after which a connection without requests is closed: longer than clients keep idle connections.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Maximum number of concurrent HTTP/2 requests on one connection, most of them watches; the same as upstream's.
+const MAX_STREAMS: u32 = 1_000;
+
+/// Bytes of a response that an HTTP/2 stream buffers for a client that reads slowly.
+const STREAM_BUFFER: usize = 64 << 10;
+
+/// Maximum size of a request's headers over HTTP/2, including the path with its selectors; about what hyper accepts
+/// over HTTP/1.1.
+const MAX_HEADERS: u32 = 400 << 10;
+
+/// Serves a connection to its end. Errors are not reported, since they are the client's business.
+pub(crate) async fn serve(front: Listener, stream: TcpStream, address: SocketAddr) {
+    if stream.set_nodelay(true).is_err() {
+        return;
+    }
+    let stream = match stream.secure(&front.core.config.tls).await {
+        Ok(stream) => stream,
+        Err(error) => {
+            tracing::debug!(%address, %error, "TLS handshake with a client failed");
+            return;
+        }
+    };
+    let subject = stream.peer_subject().cloned().map(Arc::new);
+    let peer = Peer { address, subject, is_refused: stream.is_certificate_refused() };
+    let Listener { core, closing } = front;
+    let _held = Held::new(Arc::clone(&core), |counters| &counters.connections);
+    let mut connections = Connections::new(IDLE_TIMEOUT);
+    connections
+        .http2
+        .max_concurrent_streams(MAX_STREAMS)
+        .max_send_buf_size(STREAM_BUFFER)
+        .max_header_list_size(MAX_HEADERS);
+    let answer = move |request: http::Request<_>| {
+        let (core, peer) = (Arc::clone(&core), peer.clone());
+        async move {
+            let (response, upgraded) = answer(&core, &peer, request.map(BodyExt::boxed_unsync)).await;
+            Answer { ends_by: response.body().ends_by(), response, upgraded }
+        }
+    };
+    if let Err(error) = connections.serve(stream, answer, async move { closing.wait().await }).await {
+        tracing::debug!(%error, "a client's connection ended");
+    }
+}

@@ -1,0 +1,482 @@
+//! Handling of one request, from its path to its response.
+//!
+//! ```text
+//! request ─▶ authenticate ─▶ impersonate ─▶ authorize ─▶ read body ─▶ wait for a seat ─▶ verb ─▶ response
+//!            401             403            403          4xx          429
+//! ```
+//!
+//! No part of a body is read before its sender is authorized.
+
+use crate::access::{impersonation, review};
+use crate::admission::dynamic::Reviews;
+use crate::answer::{discovery, health, openapi, openid, table, usage};
+use crate::catalog::Catalog;
+use crate::connect::{self, Connected, ForwardedRequest, Upgraded};
+use crate::core::Core;
+use crate::identity::auth::{Attributes, ConnectionInfo, Peer, User};
+use crate::ids::new_uid;
+use crate::model;
+use crate::reply::{Body, Reply};
+use crate::request::accept::{self, Form};
+use crate::request::body::{Expected, MAX_BODY_BYTES, Upload, too_large};
+use crate::request::extension::{ExtensionRequest, ExtensionResponse};
+use crate::request::fairness::{self, Flow, Level, Seat};
+use crate::request::query::{ListOptions, Query};
+use crate::request::request_metrics::RequestKind;
+use crate::request::route::{self, Route, Target, find};
+use crate::request::unknown;
+use api::resource::{Connect, Source, Subresource};
+use api::selector::Fields;
+use api::{Resource, Status, kinds};
+use bytes::Bytes;
+use http::{HeaderMap, HeaderName, Method, Request, Response, header};
+use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
+use hyper::upgrade::OnUpgrade;
+use rt::time::{Instant, timeout};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Time limit for receiving a body: the largest one needs as long over a slow link.
+const BODY_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Upstream's header that identifies a request in the logs of both sides, and the maximum length of an ID that a client
+/// may choose.
+const AUDIT_ID: HeaderName = HeaderName::from_static("audit-id");
+const AUDIT_ID_BYTES: usize = 64;
+
+/// A request, partly parsed.
+pub(super) struct Call<'a> {
+    /// The API as it was when the request was routed.
+    catalog: Arc<Catalog>,
+    method: &'a Method,
+    path: &'a str,
+    pub(super) query: Query,
+    pub(super) headers: &'a HeaderMap,
+    /// Empty until the request is authorized.
+    pub(super) body: Bytes,
+    /// Set if a person may read warnings, which nodes and the control plane do not.
+    pub(super) is_read: bool,
+    pub(super) reviews: &'a Reviews,
+}
+
+/// Answers a request whose body has arrived.
+pub async fn handle(core: &Arc<Core>, peer: &Peer, request: Request<Bytes>) -> Response<Body> {
+    let whole = |body| Full::new(body).map_err(|never| match never {}).boxed_unsync();
+    serve(core, peer, request.map(whole)).await.0
+}
+
+/// Answers a request, and returns the work that follows the response on the same connection.
+pub async fn serve(core: &Arc<Core>, peer: &Peer, request: Request<Upload>) -> (Response<Body>, Option<Upgraded>) {
+    let (mut parts, body) = request.into_parts();
+    let client = parts.extensions.remove::<OnUpgrade>();
+    let path = parts.uri.path();
+    let catalog = core.catalog();
+    let route = route::parse(&catalog, path);
+    let query = Query::parse(parts.uri.query().unwrap_or_default());
+    let (query, unreadable) = match query {
+        Ok(query) => (query, None),
+        // The backend that the request is forwarded to parses it.
+        Err(_) if is_proxied(&route) => (Query::default(), None),
+        Err(status) => (Query::default(), Some(status)),
+    };
+    let (method, headers, reviews) = (&parts.method, &parts.headers, &Reviews::default());
+    let call = Call { catalog, method, path, query, headers, body: Bytes::new(), is_read: false, reviews };
+    let verb = verb(&call, &route);
+    let (kind, began) = (RequestKind::of(&route, verb, &call.query), Instant::now());
+    let encoding = accept::encoding(&call.header(header::ACCEPT));
+    let compresses = accept::takes_gzip(&call.header(header::ACCEPT_ENCODING));
+    let audit_id = call.audit_id(core);
+    let mut turn = Turn::default();
+    let answered = async {
+        turn = admit(core, peer, &call, &route, verb).await?;
+        if let Some(status) = unreadable {
+            return Err(status);
+        }
+        if matches!(
+            route,
+            Route::Aggregated(_) | Route::Target(Target { subresource: Some(Subresource::Connect(_)), .. })
+        ) {
+            // A connection may last long, so it holds its seat only until it has begun.
+            let _seat = turn.begins(core).await?;
+            let asked = ForwardedRequest { head: &parts, query: &call.query, body, client };
+            return Box::pin(forward(core, &turn.user, &call, &route, verb, asked)).await;
+        }
+        let is_read = !["system:kube-", "system:node:"].iter().any(|prefix| turn.user.name.starts_with(prefix));
+        let call = Call { body: read(body, call.headers).await?, is_read, ..call };
+        // Held until the response is made. For a watch, that is only its beginning.
+        let _seat = turn.begins(core).await?;
+        let reply = match answer(core, &turn.user, &call, &route, verb).await {
+            Err(status) if may_be_outdated(&route, &status) => {
+                Box::pin(again(core, peer, call, &route, status)).await?
+            }
+            answered => answered?,
+        };
+        Ok(Connected::from(reply.encoded(encoding)))
+    };
+    let Connected { reply, upgraded } =
+        answered.await.unwrap_or_else(|status| Reply::from(status).encoded(encoding).into());
+    core.counters.answered(kind, reply.code, began.elapsed());
+    let deprecation = match &route {
+        Route::Target(Target { custom: Some(custom), .. }) => custom.rules().deprecation_warning.as_slice(),
+        _ => &[],
+    };
+    let reply = reply.with_warnings(deprecation).with_warnings(&reviews.warnings());
+    let reply = if compresses { reply.compressed() } else { reply };
+    (turn.describe(reply).with_header(AUDIT_ID, &audit_id).into_response(), upgraded)
+}
+
+fn is_proxied(route: &Route) -> bool {
+    matches!(
+        route,
+        Route::Aggregated(_) | Route::Target(Target { subresource: Some(Subresource::Connect(Connect::Proxy)), .. })
+    )
+}
+
+/// Lets a node, a pod, a service or an aggregated API server answer a request.
+async fn forward(
+    core: &Arc<Core>,
+    user: &User,
+    call: &Call<'_>,
+    route: &Route,
+    verb: &str,
+    asked: ForwardedRequest<'_>,
+) -> Result<Connected, Status> {
+    match route {
+        Route::Aggregated(service) if !verb.is_empty() => service.forward(core, user, asked).await,
+        Route::Target(target @ Target { subresource: Some(Subresource::Connect(connect)), .. }) if !verb.is_empty() => {
+            connect::answer(core, target, *connect, &call.caller(user, None), asked).await
+        }
+        _ => Err(not_allowed()),
+    }
+}
+
+/// Returns whether a refusal had no effect, and can be due to a definition that this server has not seen yet.
+fn may_be_outdated(route: &Route, refusal: &Status) -> bool {
+    let is_defined = matches!(
+        route,
+        Route::Nowhere
+            | Route::Disabled(_)
+            | Route::Group(_)
+            | Route::Resources { .. }
+            | Route::Target(Target { custom: Some(_), .. })
+    );
+    is_defined && (refusal.code < 500 || refusal.code == 503)
+}
+
+/// Answers a refused request again if a current catalog gives its path another meaning. So a kind that one server has
+/// reported as established is served by all.
+async fn again(
+    core: &Arc<Core>,
+    peer: &Peer,
+    call: Call<'_>,
+    before: &Route,
+    refusal: Status,
+) -> Result<Reply, Status> {
+    if !call.path.starts_with("/apis/") {
+        return Err(refusal);
+    }
+    let catalog = core.catalogs.at(&core.store.tree().await.map_err(crate::storage::store::status)?);
+    if Arc::ptr_eq(&catalog, &call.catalog) {
+        return Err(refusal);
+    }
+    let route = route::parse(&catalog, call.path);
+    if matches!(route, Route::Aggregated(_)) || (route == *before && matches!(route, Route::Target(_))) {
+        return Err(refusal);
+    }
+    mark::sometimes!("request routed again by a current catalog");
+    let call = Call { catalog, ..call };
+    let verb = verb(&call, &route);
+    let turn = admit(core, peer, &call, &route, verb).await?;
+    answer(core, &turn.user, &call, &route, verb).await
+}
+
+/// Reads a body to its end.
+async fn read(body: Upload, headers: &HeaderMap) -> Result<Bytes, Status> {
+    let told = headers.get(header::CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse::<usize>().ok());
+    if told.is_some_and(|length| length > MAX_BODY_BYTES) {
+        return Err(too_large());
+    }
+    match timeout(BODY_TIMEOUT, Limited::new(body, MAX_BODY_BYTES).collect()).await {
+        Ok(Ok(body)) => Ok(body.to_bytes()),
+        Ok(Err(error)) if error.is::<LengthLimitError>() => {
+            mark::sometimes!("body of a request is too large");
+            Err(too_large())
+        }
+        Ok(Err(error)) => Err(Status::bad_request(error.to_string())),
+        Err(_) => Err(Status::bad_request("timed out while reading the request body")),
+    }
+}
+
+/// Returns the verb by which a request is authorized, or an empty string if the path does not support the method.
+fn verb(call: &Call<'_>, route: &Route) -> &'static str {
+    if let Route::Review { .. } = route {
+        return if *call.method == Method::POST { "create" } else { "" };
+    }
+    let Route::Target(target) = route else {
+        return match *call.method {
+            Method::GET => "get",
+            Method::HEAD => "head",
+            Method::POST => "post",
+            Method::PUT => "put",
+            Method::PATCH => "patch",
+            Method::DELETE => "delete",
+            _ => "",
+        };
+    };
+    let collection = target.name.is_empty();
+    let watch = target.legacy_watch || (collection && call.query.flag("watch"));
+    match (call.method.as_str(), target.subresource) {
+        ("GET", None) if watch => "watch",
+        ("GET", None) if collection => "list",
+        ("GET", None | Some(Subresource::Status | Subresource::Scale | Subresource::EphemeralContainers)) => "get",
+        ("GET", Some(Subresource::Approval)) => "get",
+        ("PUT", Some(Subresource::Approval)) => "update",
+        ("PATCH", Some(Subresource::Approval)) => "patch",
+        ("POST", None) if collection && (!target.resource.namespaced || !target.namespace.is_empty()) => "create",
+        ("POST", Some(Subresource::Binding | Subresource::Eviction | Subresource::Token)) => "create",
+        ("PUT", None) if !collection => "update",
+        ("PUT", Some(Subresource::Status | Subresource::Scale | Subresource::Finalize)) => "update",
+        ("PUT", Some(Subresource::EphemeralContainers | Subresource::Resize)) => "update",
+        ("GET", Some(Subresource::Resize)) => "get",
+        ("PATCH", Some(Subresource::Resize)) => "patch",
+        ("PATCH", None) if !collection => "patch",
+        ("PATCH", Some(Subresource::Status | Subresource::Scale | Subresource::EphemeralContainers)) => "patch",
+        (method, Some(Subresource::Connect(connect))) => connect_verb(method, connect),
+        ("DELETE", None) if !collection => "delete",
+        ("DELETE", None) if discovery::has_deletecollection(&target.resource) => "deletecollection",
+        _ => "",
+    }
+}
+
+fn connect_verb(method: &str, connect: Connect) -> &'static str {
+    match (method, connect) {
+        ("GET", _) => "get",
+        ("POST", Connect::Attach | Connect::Exec | Connect::PortForward | Connect::Proxy) => "create",
+        ("HEAD", Connect::Proxy) => "get",
+        ("PUT", Connect::Proxy) => "update",
+        ("PATCH", Connect::Proxy) => "patch",
+        ("DELETE", Connect::Proxy) => "delete",
+        // The API has no such verb, so only users who may do anything are authorized.
+        ("OPTIONS", Connect::Proxy) => "options",
+        _ => "",
+    }
+}
+
+fn not_allowed() -> Status {
+    Status::new(405, "MethodNotAllowed", "the server does not allow this method on the requested resource")
+}
+
+/// The user of an authorized request, and its place in the queues.
+#[derive(Default)]
+struct Turn {
+    user: User,
+    /// `None` for requests that are exempt from waiting.
+    queue: Option<(Level, Flow)>,
+    is_known: bool,
+}
+
+impl Turn {
+    /// Waits for a seat. The request may be answered as long as the seat is held.
+    async fn begins(&mut self, core: &Core) -> Result<Option<Seat>, Status> {
+        match &self.queue {
+            None => Ok(None),
+            Some((level, flow)) => Ok(Some(core.fairness.enter(*level, flow.clone()).await?)),
+        }
+    }
+
+    /// Adds headers to a response that name the FlowSchema and the level, as upstream does.
+    fn describe(&self, reply: Reply) -> Reply {
+        if !self.is_known {
+            return reply;
+        }
+        let (level, schema) =
+            self.queue.as_ref().map_or(("exempt", "exempt"), |(level, flow)| (level.name(), flow.schema()));
+        reply
+            .with_header(fairness::FLOW_SCHEMA, &fairness::uid("FlowSchema", schema))
+            .with_header(fairness::PRIORITY_LEVEL, &fairness::uid("PriorityLevelConfiguration", level))
+    }
+}
+
+/// Authenticates and authorizes a request.
+async fn admit(core: &Core, peer: &Peer, call: &Call<'_>, route: &Route, verb: &'static str) -> Result<Turn, Status> {
+    let Peer { address, subject, is_refused } = peer;
+    let connection =
+        ConnectionInfo { peer: *address, headers: call.headers, path: call.path, subject: subject.as_deref() };
+    let user = core.authenticate(&connection).await?;
+    if *is_refused && user == User::anonymous() {
+        return Err(Status::unauthorized());
+    }
+    let user = impersonation::acting_user(core, user, call.headers).await?;
+    let selector = match verb {
+        "list" | "watch" | "deletecollection" => Fields::parse(call.query.text("fieldSelector")).unwrap_or_default(),
+        _ => Fields::default(),
+    };
+    let mut attributes = Attributes { verb, path: call.path, ..Attributes::default() };
+    if let Route::Target(target) = route {
+        attributes.group = &target.addressed().group;
+        attributes.resource = &target.addressed().plural;
+        attributes.subresource = target.subresource.map_or("", Subresource::name);
+        attributes.namespace = &target.namespace;
+        attributes.name = match selector.exact("metadata.name") {
+            Some(name) if target.name.is_empty() => name,
+            Some(_) | None => &target.name,
+        };
+        let equal = selector.requirements.iter().filter(|required| required.equal);
+        attributes.fields = equal.map(|required| (&*required.field, &*required.value)).collect();
+    }
+    if let Route::Review { review, namespace } = route {
+        (attributes.group, attributes.resource, attributes.namespace) = (&review.group, &review.plural, namespace);
+    }
+    if matches!(route, Route::Nowhere | Route::Aggregated(_) | Route::Disabled(_)) {
+        let unknown = unknown::attributes(call.method.as_str(), call.path, call.query.flag("watch"));
+        attributes = unknown.unwrap_or(attributes);
+    }
+    let verb = attributes.verb;
+    // WebSockets begin with a GET, whatever is done through them. A user who may only read must not run commands.
+    let writes = verb == "get" && ["attach", "exec", "portforward"].contains(&attributes.subresource);
+    let verbs = if writes { &[verb, "create"][..] } else { &[verb] };
+    for verb in verbs {
+        let attributes = Attributes { verb, ..attributes.clone() };
+        if let Err(refusal) = core.authorize(&user, &attributes).await {
+            mark::sometimes!("request forbidden");
+            let status = refusal.into_status(&user, &attributes);
+            tracing::info!(groups = ?user.groups, "{}", status.message);
+            if !core.authorizer.has_roles() {
+                return Err(Status::unavailable("the default roles of this cluster do not exist yet; try again"));
+            }
+            return Err(status);
+        }
+    }
+    let queue = fairness::classify(&user, &attributes);
+    Ok(Turn { user, queue, is_known: true })
+}
+
+async fn answer(
+    core: &Arc<Core>,
+    user: &User,
+    call: &Call<'_>,
+    route: &Route,
+    verb: &'static str,
+) -> Result<Reply, Status> {
+    if matches!(route, Route::Nowhere) {
+        let asked = ExtensionRequest { method: call.method.as_str(), path: call.path, user, body: &call.body };
+        if let Some(answer) = core.extension.get().and_then(|extension| extension.answer(asked)) {
+            let ExtensionResponse { content_type, body } = answer.await?;
+            return Ok(Reply::document(200, content_type, body));
+        }
+        return Err(Status::new(404, "NotFound", "the server could not find the requested resource"));
+    }
+    if let Route::Disabled(target) = route {
+        return Err(Status::not_found(&target.resource, &target.name));
+    }
+    let is_object = matches!(route, Route::Target(_) | Route::Review { .. });
+    // Load balancers check health by HEAD.
+    let reads = *call.method == Method::GET || (*call.method == Method::HEAD && matches!(route, Route::Health { .. }));
+    if verb.is_empty() || !(is_object || reads) {
+        return Err(not_allowed());
+    }
+    let accept = call.header(header::ACCEPT);
+    let none_match = call.header(header::IF_NONE_MATCH);
+    match route {
+        Route::Root => Ok(discovery::paths(&call.catalog)),
+        Route::CoreVersions => discovery::core_versions(&call.catalog, &accept, &none_match),
+        Route::Groups => discovery::groups(&call.catalog, &accept, &none_match),
+        Route::Group(group) => discovery::group(&call.catalog, group),
+        Route::Resources { group, version } => discovery::resources(&call.catalog, group, version),
+        Route::Version => Ok(discovery::version(&core.config.build)),
+        Route::Health { endpoint, check } => Ok(health::answer(core, endpoint, check, &call.query)),
+        Route::OpenApiV2 => Ok(openapi::v2::reply(&call.catalog, &accept, &none_match)),
+        Route::OpenApiIndex => Ok(openapi::index(&call.catalog)),
+        Route::OpenApiGroup { group, version } => openapi::group(&call.catalog, group, version, &none_match),
+        Route::OpenIdConfiguration => openid::configuration(&core.config),
+        Route::OpenIdKeys => openid::keys(&core.config),
+        Route::Target(target) => {
+            let reply = call.on(core, user, target, verb).await?;
+            let reply = reply.in_version(target.other_version());
+            Ok(match kinds::on_any_request(&target.resource) {
+                Some(warning) => reply.with_warnings(&[warning.to_owned()]),
+                None => reply,
+            })
+        }
+        Route::Review { review, namespace } => call.review(core, user, review, namespace).await,
+        Route::Nowhere | Route::Aggregated(_) | Route::Disabled(_) => Err(Status::internal("no resource at this path")),
+    }
+}
+
+impl Call<'_> {
+    pub(super) fn header(&self, name: header::HeaderName) -> String {
+        let texts: Vec<&str> = self.headers.get_all(name).iter().filter_map(|value| value.to_str().ok()).collect();
+        texts.join(",")
+    }
+
+    /// Returns the ID of the request in logs: the client's own, or a new unique one.
+    fn audit_id(&self, core: &Core) -> String {
+        let mut id = self.header(AUDIT_ID);
+        id.truncate(id.floor_char_boundary(AUDIT_ID_BYTES));
+        if id.is_empty() { new_uid(&mut core.random()) } else { id }
+    }
+
+    pub(super) fn form(&self) -> Result<Form, Status> {
+        accept::form(&self.header(header::ACCEPT), true)?.including(self.query.text("includeObject"))
+    }
+
+    async fn on(&self, core: &Arc<Core>, user: &User, target: &Target, verb: &str) -> Result<Reply, Status> {
+        if target.resource.source == Source::Measurement {
+            let reads = matches!(verb, "get" | "list");
+            return if reads { usage::answer(core, target, &self.query).await } else { Err(not_allowed()) };
+        }
+        match (verb, target.subresource) {
+            ("get", Some(Subresource::Scale)) => self.get_scale(core, target).await,
+            ("get", _) => {
+                let version = crate::request::query::AskedVersion::parse(self.query.text("resourceVersion"))?;
+                let reply = core.get(target, version, self.form()?).await?;
+                Ok(reply.with_warnings(kinds::stored_only(&target.resource).as_slice()))
+            }
+            ("list", _) => {
+                let options = self.list_options(target)?;
+                core.list(target, &options, self.form()?).await
+            }
+            ("watch", _) => self.watch(core, target).await,
+            _ => Box::pin(self.write(core, user, target, verb)).await,
+        }
+    }
+
+    async fn review(&self, core: &Core, user: &User, review: &Arc<Resource>, namespace: &str) -> Result<Reply, Status> {
+        self.query.dry_run("CreateOptions")?;
+        let form = accept::form(&self.header(header::ACCEPT), false)?;
+        let (question, warnings) = self.decode(&Expected::object(review), "CreateOptions")?;
+        let answer = review::answer(core, user, review, namespace, question).await?;
+        let answer = table::converted(&Target::collection(review, ""), answer, form, false, core.now());
+        Ok(Reply::value(201, &answer).with_warnings(&warnings))
+    }
+
+    async fn watch(&self, core: &Arc<Core>, target: &Target) -> Result<Reply, Status> {
+        let mut options = self.list_options(target)?;
+        if !target.name.is_empty() {
+            options.fields = api::selector::Fields::equal("metadata.name", &target.name);
+        }
+        let form = accept::stream_form(&self.header(header::ACCEPT))?.including(self.query.text("includeObject"))?;
+        core.watch(target, &options, form).await
+    }
+
+    async fn get_scale(&self, core: &Arc<Core>, target: &Target) -> Result<Reply, Status> {
+        let version = crate::request::query::AskedVersion::parse(self.query.text("resourceVersion"))?;
+        let tree = core.tree_for(version).await?;
+        let stored = find(&tree, target).ok_or_else(|| Status::not_found(&target.resource, &target.name))?;
+        Ok(Reply::value(200, &model::scale(target, &core.present_one(target, stored).await?.decode()?)?))
+    }
+
+    /// Parses the options of a list or watch. Fields in selectors get the names that they have in stored objects.
+    pub(super) fn list_options(&self, target: &Target) -> Result<ListOptions, Status> {
+        let mut options = ListOptions::parse(&self.query, target.legacy_watch)?;
+        if let Some(version) = target.other_version() {
+            for requirement in &mut options.fields.requirements {
+                requirement.field = version.stored_label(&requirement.field);
+            }
+        }
+        if let Some(custom) = &target.custom {
+            options.custom_fields = custom.take_own_fields(&mut options.fields);
+        }
+        Ok(options)
+    }
+}

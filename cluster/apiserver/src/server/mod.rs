@@ -1,0 +1,272 @@
+//! The server: accepts connections, runs each in a task (see [`connection`]), and runs the background tasks.
+
+mod connection;
+pub mod handler;
+mod writes;
+
+use crate::config::Config;
+use crate::core::Core;
+use crate::identity::auth::{Authenticator, Authorizer};
+use crate::request::extension::Extension;
+use crate::storage::store::Store;
+use crate::view::ApiServerView;
+use crate::{advertise, aggregation, bootstrap, reconcilers};
+use rt::lock;
+use rt::net::TcpListener;
+use rt::task::{AbortOnDrop, BoxFuture};
+use rt::time::{sleep, timeout};
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use std::{fmt, io};
+use tokio::sync::{Notify, watch};
+
+/// Maximum number of open connections. Each watch takes one. A thousand nodes with eight watches each fit on one server
+/// if all others fail.
+const MAX_CONNECTIONS: usize = 16_384;
+
+/// Pause after an error in accepting a connection, such as too many open files.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// Time limit of a graceful stop for requests in progress: somewhat more than the store takes for one.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(6);
+
+/// A running API server. Dropping it stops it at once.
+pub struct ApiServer {
+    core: Arc<Core>,
+    address: SocketAddr,
+    closing: Arc<Closing>,
+    accept: Mutex<Option<AbortOnDrop<()>>>,
+    bootstrapped: watch::Receiver<bool>,
+    advertising: Mutex<Option<AbortOnDrop<()>>>,
+    _tasks: Vec<AbortOnDrop<()>>,
+}
+
+/// The reason why an API server cannot start.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    /// The server cannot listen on its address.
+    #[error("cannot listen on {address}: {error}; choose another address, or stop the program that uses it")]
+    Listen {
+        /// Address from the configuration.
+        address: String,
+        error: io::Error,
+    },
+}
+
+/// Signal that the server stops.
+#[derive(Debug, Default)]
+pub(crate) struct Closing {
+    begun: AtomicBool,
+    news: Notify,
+}
+
+impl ApiServer {
+    /// Starts a server. It listens when this returns, but the store may still have to elect a leader.
+    ///
+    /// # Errors
+    /// The server cannot listen. Nothing is left running.
+    pub async fn start(
+        config: Config,
+        store: Arc<dyn Store>,
+        authenticator: Arc<dyn Authenticator>,
+        authorizer: Arc<dyn Authorizer>,
+    ) -> Result<Self, StartError> {
+        let listen = config.listen.clone();
+        let failed = |error| StartError::Listen { address: listen.clone(), error };
+        let listener = TcpListener::bind(&listen).await.map_err(failed)?;
+        let address = listener.local_addr().map_err(failed)?;
+        let second = match config.listen_too {
+            Some(ip) => {
+                let listen = SocketAddr::from((ip, address.port())).to_string();
+                let bound = TcpListener::bind(&listen).await;
+                Some(bound.map_err(|error| StartError::Listen { address: listen, error })?)
+            }
+            None => None,
+        };
+        let core = Arc::new(Core::new(config, store, authenticator, authorizer));
+        let closing = Arc::new(Closing::default());
+        let mut tasks = background(&core);
+        let front = Listener { core: Arc::clone(&core), closing: Arc::clone(&closing) };
+        let accept = async move {
+            match second {
+                Some(second) => drop(tokio::join!(front.clone().run(listener), front.run(second))),
+                None => front.run(listener).await,
+            }
+        };
+        let accept = rt::task::spawn("api-accept", accept).abort_on_drop();
+        let (made, bootstrapped) = watch::channel(!core.config.bootstrap);
+        if core.config.bootstrap {
+            let core = Arc::clone(&core);
+            let port = address.port();
+            let make = async move {
+                bootstrap::run(&core, port).await;
+                made.send_replace(true);
+                bootstrap::keep(&core, port).await;
+            };
+            tasks.push(rt::task::spawn("api-bootstrap", make).abort_on_drop());
+        }
+        let advertising = core.config.advertise.map(|ip| {
+            let core = Arc::clone(&core);
+            let advertise = async move { advertise::run(&core, ip, address.port()).await };
+            rt::task::spawn("api-advertise", advertise).abort_on_drop()
+        });
+        tracing::info!(%address, "API server started");
+        Ok(Self {
+            core,
+            address,
+            closing,
+            accept: Mutex::new(Some(accept)),
+            bootstrapped,
+            advertising: Mutex::new(advertising),
+            _tasks: tasks,
+        })
+    }
+
+    /// Returns the address that it listens on.
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    /// Waits until the objects exist that every cluster has, if this server has to create them.
+    pub async fn bootstrapped(&self) {
+        // An error means that the server is gone.
+        let _ = self.bootstrapped.clone().wait_for(|made| *made).await;
+    }
+
+    /// Returns a view of the server's counters and queues.
+    pub fn view(&self) -> ApiServerView {
+        self.core.view()
+    }
+
+    /// Returns the number of requests that it has answered.
+    pub fn total_requests(&self) -> u64 {
+        self.core.counters.total()
+    }
+
+    /// Sets the handler for paths that the API does not know. Only the first call has an effect.
+    pub fn extend(&self, extension: Arc<dyn Extension>) {
+        let _ = self.core.extension.set(extension);
+    }
+
+    /// Returns the state that answers requests, for use without sockets.
+    pub fn core(&self) -> &Arc<Core> {
+        &self.core
+    }
+
+    /// Stops gracefully: accepts no more requests, ends long-running ones such as watches and terminals, and answers
+    /// the others, for a few seconds at most. The port is free when this returns.
+    pub async fn shutdown(&self) {
+        self.closing.begun.store(true, Ordering::Release);
+        self.closing.news.notify_waiters();
+        self.core.hub.end();
+        self.core.closing.send_replace(true);
+        let advertising = lock(&self.advertising).take();
+        if let (Some(task), Some(ip)) = (advertising, self.core.config.advertise) {
+            drop(task);
+            advertise::withdraw(&self.core, ip, self.address.port()).await;
+        }
+        let accept = lock(&self.accept).take();
+        if let Some(accept) = accept {
+            let _ = accept.await;
+        }
+    }
+}
+
+impl fmt::Debug for ApiServer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ApiServer").field("address", &self.address).finish_non_exhaustive()
+    }
+}
+
+/// Starts the tasks that every server has, whether it listens or not: distribution of changes to watches, compaction, and
+/// the statuses of the objects that extend the API.
+pub fn background(core: &Arc<Core>) -> Vec<AbortOnDrop<()>> {
+    let supervise = |name, run: for<'a> fn(&'a Arc<Core>) -> BoxFuture<'a, ()>| {
+        let core = Arc::clone(core);
+        rt::task::supervise(name, move || {
+            let core = Arc::clone(&core);
+            async move { run(&core).await }
+        })
+    };
+    let mut tasks = vec![
+        supervise("api-hub", |core| Box::pin(core.hub.run(&*core.store, &core.facts))),
+        supervise("api-compactor", |core| Box::pin(bootstrap::compact(core))),
+        supervise("api-definitions", |core| Box::pin(reconcilers::definitions::run(core))),
+        supervise("api-policies", |core| Box::pin(reconcilers::policy_status::run(core))),
+        supervise("api-services", |core| Box::pin(aggregation::availability::run(core))),
+    ];
+    if core.oidc.is_some() {
+        let core = Arc::clone(core);
+        let fetch = async move {
+            if let Some(provider) = &core.oidc {
+                provider.run().await;
+            }
+        };
+        tasks.push(rt::task::spawn("api-oidc", fetch).abort_on_drop());
+    }
+    tasks
+}
+
+/// State that every connection needs.
+#[derive(Clone)]
+pub(crate) struct Listener {
+    pub(crate) core: Arc<Core>,
+    pub(crate) closing: Arc<Closing>,
+}
+
+impl Closing {
+    /// Waits until the server stops.
+    pub(crate) async fn wait(&self) {
+        // Register before checking the flag, so that no notification in between is missed.
+        let news = self.news.notified();
+        if !self.begun.load(Ordering::Acquire) {
+            news.await;
+        }
+    }
+}
+
+impl Listener {
+    /// Accepts clients until the server stops, then waits for the connections in progress.
+    async fn run(self, listener: TcpListener) {
+        let mut connections: Vec<AbortOnDrop<()>> = Vec::new();
+        let mut tidy_at = 64;
+        loop {
+            let accepted = tokio::select! {
+                biased;
+                () = self.closing.wait() => break,
+                accepted = listener.accept() => accepted,
+            };
+            match accepted {
+                Ok((stream, peer)) => {
+                    if connections.len() >= tidy_at {
+                        connections.retain(|connection| !connection.is_finished());
+                        // The next cleanup comes when the number of connections has doubled, which keeps the average
+                        // cost low.
+                        tidy_at = (connections.len() * 2).clamp(64, MAX_CONNECTIONS);
+                    }
+                    if connections.len() < MAX_CONNECTIONS {
+                        let serve = connection::serve(self.clone(), stream, peer);
+                        connections.push(rt::task::spawn("api-connection", serve).abort_on_drop());
+                    } else {
+                        tracing::warn!(%peer, "refused a client: the limit of {MAX_CONNECTIONS} connections is reached");
+                    }
+                }
+                Err(error) => {
+                    tracing::warn!(%error, "cannot accept client connections");
+                    sleep(ACCEPT_PAUSE).await;
+                }
+            }
+        }
+        drop(listener);
+        let all = async {
+            for connection in connections {
+                let _ = connection.await;
+            }
+        };
+        if timeout(SHUTDOWN_TIMEOUT, all).await.is_err() {
+            mark::sometimes!("API server stopped with requests under way");
+        }
+    }
+}
