@@ -10,11 +10,12 @@ use serde_json::{Map, Value};
 ///
 /// # Errors
 /// The object is not a struct with these fields, or cannot be written as JSON.
-pub fn write<T: Serialize>(object: &T, without: &str, out: &mut Vec<u8>) -> Result<(), serde_json::Error> {
+pub(crate) fn write<T: Serialize>(object: &T, without: &str, out: &mut Vec<u8>) -> Result<(), serde_json::Error> {
     object.serialize(Document { without, out })
 }
 
-/// Does the same as [`write`] for an object of any kind, but omits the version in its metadata.
+/// Does the same as [`write_document`](crate::codec::Document::write_document) for an object of any kind, but omits
+/// the version in its metadata.
 pub fn write_value(resource: &Resource, object: &Value, out: &mut Vec<u8>) {
     let (empty, mut first) = (Map::new(), true);
     let object = object.as_object().unwrap_or(&empty);

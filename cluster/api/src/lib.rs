@@ -8,6 +8,7 @@
 //! Everything here is pure: no clock, no randomness, no I/O. Callers pass the time as a [`Timestamp`].
 
 pub mod amounts;
+pub mod codec;
 pub mod cron;
 pub mod csi;
 pub mod definition;
@@ -18,6 +19,7 @@ pub mod kinds;
 pub mod matching;
 pub mod names;
 pub mod object;
+mod partial;
 pub mod patch;
 pub mod pod;
 pub mod protobuf;
@@ -46,6 +48,7 @@ pub use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 pub use meta::v1::{ObjectMeta, Time};
 pub use object::{Object, ObjectExt, is_node_ready};
+pub use partial::PartialObjectMetadata;
 pub use quantity::Quantity;
 pub use resource::Resource;
 pub use status::Status;

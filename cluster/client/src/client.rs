@@ -7,7 +7,7 @@
 //! ```
 
 use crate::backoff::Backoff;
-use crate::codec::{self, Codec, parse};
+use crate::codec::{self, Codec, malformed};
 use crate::endpoints::Endpoints;
 use crate::error::{Error, is_refusal, status_of};
 use crate::fence::{Belief, Fence};
@@ -19,9 +19,10 @@ use crate::watch::{Events, Lines, WatchStream};
 use crate::wire::{List, revision_of};
 use crate::write::Write;
 use api::authentication::v1::TokenRequest;
+use api::codec::{Decode, Encode};
 use api::core::v1::ServiceAccount;
 use api::resource::Subresource;
-use api::{Object, ObjectExt, Resource};
+use api::{Object, ObjectExt, PartialObjectMetadata, Resource};
 use bytes::Bytes;
 use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST, HeaderMap, HeaderValue, USER_AGENT};
 use http::{Method, Request, Response};
@@ -237,7 +238,7 @@ impl Client {
     /// `Status` of code 409 and reason `AlreadyExists` if its name is taken.
     pub async fn create<T: Object>(&self, new: &T) -> Result<T, Error> {
         let path = T::resource().path(new.namespace(), "");
-        object(&self.change(ApiRequest::new(Method::POST, path, JSON, object_json(new)?)).await?)
+        object(&self.change(ApiRequest::new(Method::POST, path, JSON, codec::json(new).into())).await?)
     }
 
     /// Replaces an object if it still has the version of `changed`.
@@ -246,7 +247,7 @@ impl Client {
     /// `Status` of code 409 if it has changed.
     pub async fn update<T: Object>(&self, changed: &T) -> Result<T, Error> {
         let path = T::resource().path(changed.namespace(), changed.name());
-        object(&self.change(ApiRequest::new(Method::PUT, path, JSON, object_json(changed)?)).await?)
+        object(&self.change(ApiRequest::new(Method::PUT, path, JSON, codec::json(changed).into())).await?)
     }
 
     /// Replaces an object's status if the object still has the version of `changed`.
@@ -255,7 +256,7 @@ impl Client {
     /// `Status` of code 409 if it has changed.
     pub async fn update_status<T: Object>(&self, changed: &T) -> Result<T, Error> {
         let path = T::resource().path(changed.namespace(), changed.name()) + "/" + Subresource::Status.name();
-        object(&self.change(ApiRequest::new(Method::PUT, path, JSON, body(codec::status_json(changed))?)).await?)
+        object(&self.change(ApiRequest::new(Method::PUT, path, JSON, codec::status_json(changed).into())).await?)
     }
 
     /// Requests a token for the ServiceAccount `name`.
@@ -269,9 +270,9 @@ impl Client {
         request: &TokenRequest,
     ) -> Result<TokenRequest, Error> {
         let path = ServiceAccount::resource().path(namespace, name) + "/" + Subresource::Token.name();
-        let call = ApiRequest::new(Method::POST, path, JSON, body(serde_json::to_vec(request))?);
+        let call = ApiRequest::new(Method::POST, path, JSON, request.to_json().into());
         // A surplus token does no harm.
-        parse(&self.change(ApiRequest { repeatable: true, ..call }).await?)
+        TokenRequest::from_json(&self.change(ApiRequest { repeatable: true, ..call }).await?).map_err(malformed)
     }
 
     /// Merges `patch` into an object (RFC 7386). `metadata.uid` and `metadata.resourceVersion` in it are preconditions.
@@ -382,8 +383,8 @@ impl Client {
         options: &ListOptions,
     ) -> BoxFuture<'a, Result<List<Erased>, Error>> {
         let path = codec.resource.path(namespace, "") + &options.query();
-        let decode = codec.list;
-        Box::pin(async move { decode(&self.read(path).await?) })
+        let codec = Arc::clone(codec);
+        Box::pin(async move { codec.list(&self.read(path).await?) })
     }
 
     /// Type-erased [`Client::watch`].
@@ -616,29 +617,23 @@ fn no_endpoint() -> Error {
 }
 
 fn object<T: Object>(body: &[u8]) -> Result<T, Error> {
-    (codec::of::<T>().object)(body).map(take)
+    (codec::of::<T>().object)(body).map(take).map_err(malformed)
 }
 
 fn metadata(body: &[u8]) -> Result<api::ObjectMeta, Error> {
-    parse::<Bare>(body).map(|bare| bare.metadata)
+    PartialObjectMetadata::from_json(body).map(|partial| partial.metadata).map_err(malformed)
 }
 
 fn written(body: Bytes) -> Result<Written, Error> {
-    let version = parse::<BareVersion>(&body)?.metadata.and_then(|metadata| metadata.resource_version);
+    let BareVersion { metadata } = serde_json::from_slice(&body).map_err(malformed)?;
+    let version = metadata.and_then(|metadata| metadata.resource_version);
     let resource_version = revision_of(version.as_deref().unwrap_or_default());
     Ok(Written { resource_version, body })
 }
 
-fn object_json<T: Object>(object: &T) -> Result<Bytes, Error> {
-    body(codec::json(object))
-}
-
 fn patch_json<P: Serialize>(patch: &P) -> Result<Bytes, Error> {
-    body(serde_json::to_vec(patch))
-}
-
-fn body(json: serde_json::Result<Vec<u8>>) -> Result<Bytes, Error> {
-    json.map(Bytes::from).map_err(|error| Error::Unreachable(format!("cannot encode the object as JSON: {error}")))
+    let json = serde_json::to_vec(patch).map(Bytes::from);
+    json.map_err(|error| Error::Unreachable(format!("cannot encode the object as JSON: {error}")))
 }
 
 /// The version in the metadata of an object or a Status.
@@ -651,10 +646,4 @@ struct BareVersion {
 struct VersionOf {
     #[serde(rename = "resourceVersion")]
     resource_version: Option<String>,
-}
-
-#[derive(Deserialize)]
-struct Bare {
-    #[serde(default)]
-    metadata: api::ObjectMeta,
 }

@@ -1,19 +1,14 @@
-//! Encoding and decoding of objects, for each kind.
-//!
-//! For every type, serde generates thousands of lines of machine code, again in each crate that uses it. This table
-//! keeps that code in this crate: typed functions look their entry up and stay small.
+//! The codecs of [`api::codec`] as a table, for code that handles objects without knowing their type.
 
 use crate::cache::{Kind, Store};
 use crate::error::Error;
 use crate::held::{Erased, hold};
-use crate::partial::PartialObjectMetadata;
-use crate::watch;
-use crate::wire::{List, WatchEvent, revision_of};
+use crate::scanner::Scanner;
+use crate::wire::{List, revision_of};
+use api::codec::{Decode, Document};
 use api::meta::v1::ListMeta;
-use api::{Object, ObjectExt, Resource};
+use api::{Object, ObjectExt, PartialObjectMetadata, Resource};
 use mark::sometimes;
-use serde::Deserialize;
-use serde::de::DeserializeOwned;
 use std::any::{Any, TypeId};
 use std::sync::{Arc, LazyLock};
 
@@ -22,35 +17,49 @@ pub(crate) struct Codec {
     of: TypeId,
     pub(crate) resource: Arc<Resource>,
     /// Parses an object from JSON.
-    pub(crate) object: fn(&[u8]) -> Result<Erased, Error>,
-    /// Parses a list, or a page of it, from JSON.
-    pub(crate) list: fn(&[u8]) -> Result<List<Erased>, Error>,
-    /// Parses a line of a watch.
-    pub(crate) event: fn(&[u8]) -> Result<WatchEvent<Erased>, Error>,
+    pub(crate) object: fn(&[u8]) -> serde_json::Result<Erased>,
     /// Encodes an object, which is passed as its own type `T`, as JSON.
-    json: fn(&dyn Any) -> serde_json::Result<Vec<u8>>,
+    json: fn(&dyn Any) -> Vec<u8>,
     /// Encodes an object without its spec.
-    status_json: fn(&dyn Any) -> serde_json::Result<Vec<u8>>,
+    status_json: fn(&dyn Any) -> Vec<u8>,
     /// Creates an empty store for a resource.
     pub(crate) store: fn(Arc<Resource>) -> Arc<dyn Kind>,
 }
 
 impl Codec {
-    fn new<T: Object>(resource: &Arc<Resource>) -> Self {
+    fn new<T: Document>(resource: &Arc<Resource>) -> Self {
         Self {
             of: TypeId::of::<T>(),
             resource: Arc::clone(resource),
-            object: |body| parse::<T>(body).map(hold),
-            list: |body| list::<T>(body).map(|list| list.map(hold)),
-            event: |line| watch::decode::<T>(line).map(|event| event.map(hold)),
-            json: |object| serde_json::to_vec(object.downcast_ref::<T>().expect("a codec is used for its own type")),
+            object: |json| T::from_json(json).map(hold),
+            json: |object| object.downcast_ref::<T>().expect("a codec is used for its own type").to_json(),
             status_json: |object| {
-                let object = object.downcast_ref::<T>().expect("a codec is used for its own type");
-                let mut json = Vec::with_capacity(2048);
-                api::document::write(object, "spec", &mut json).map(|()| json)
+                let mut json = Vec::new();
+                object.downcast_ref::<T>().expect("a codec is used for its own type").write_document("spec", &mut json);
+                json
             },
             store: |resource| Arc::new(Store::<T>::new(resource)),
         }
+    }
+
+    /// Parses a list, or a page of it. Skips objects that cannot be parsed, so that one does not hide all others.
+    pub(crate) fn list(&self, body: &[u8]) -> Result<List<Erased>, Error> {
+        let (mut metadata, mut items) = (ListMeta::default(), Vec::new());
+        let scanned = Scanner::fields(body, |name, value| match name {
+            "metadata" => ListMeta::from_json(value.raw()?).map(|parsed| metadata = parsed),
+            "items" => value.elements().map(|elements| items = elements),
+            _ => value.raw().map(drop),
+        });
+        scanned.map_err(malformed)?;
+        let warn = |error: &serde_json::Error| {
+            sometimes!("object in a list could not be read");
+            tracing::warn!(%error, kind = %self.resource.kind, "skipping an object that cannot be decoded");
+        };
+        Ok(List {
+            items: items.into_iter().filter_map(|item| (self.object)(item).inspect_err(warn).ok()).collect(),
+            resource_version: revision_of(metadata.resource_version.as_deref().unwrap_or_default()),
+            continue_token: metadata.continue_.filter(|token| !token.is_empty()),
+        })
     }
 }
 
@@ -76,48 +85,45 @@ fn find(of: TypeId, kind: &'static str) -> &'static Arc<Codec> {
 }
 
 /// Encodes an object as JSON.
-pub(crate) fn json<T: Object>(object: &T) -> serde_json::Result<Vec<u8>> {
+pub(crate) fn json<T: Object>(object: &T) -> Vec<u8> {
     (of::<T>().json)(object)
 }
 
 /// Encodes an object for an update of its status. Leaves out the spec, because the API server keeps the stored one.
-pub(crate) fn status_json<T: Object>(object: &T) -> serde_json::Result<Vec<u8>> {
+pub(crate) fn status_json<T: Object>(object: &T) -> Vec<u8> {
     (of::<T>().status_json)(object)
 }
 
-pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Error> {
-    serde_json::from_slice(body).map_err(|error| Error::Malformed(error.to_string()))
+/// Returns the error for a response that cannot be parsed.
+pub(crate) fn malformed(error: serde_json::Error) -> Error {
+    Error::Malformed(error.to_string())
 }
 
-#[derive(Deserialize)]
-#[serde(bound = "T: DeserializeOwned")]
-struct WireList<T> {
-    #[serde(default)]
-    metadata: ListMeta,
-    #[serde(default = "Vec::new")]
-    items: Vec<T>,
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use api::core::v1::ConfigMap;
 
-/// Parses a list. Skips objects that cannot be parsed, so that one bad object does not hide all others.
-fn list<T: Object>(body: &[u8]) -> Result<List<T>, Error> {
-    let list = match serde_json::from_slice::<WireList<T>>(body) {
-        Ok(list) => list,
-        Err(error) => {
-            let WireList { metadata, items } = one_by_one(body, &error, T::KIND)?;
-            WireList { metadata, items: items.iter().filter_map(|item| serde_json::from_slice(item).ok()).collect() }
+    const LIST: &str = r#"{ "count": 3, "items" : [ {"metadata": {"name": "a]\"},"}}, {"data": 7}, 1,
+        {"metadata": {"name": "b"}} ], "metadata": {"resourceVersion": "7", "continue": "next"}, "more": true}"#;
+
+    fn list(body: &str) -> Option<String> {
+        let List { items, resource_version, continue_token } = of::<ConfigMap>().list(body.as_bytes()).ok()?;
+        let names: Vec<_> = items.iter().map(|item| item.name()).collect();
+        Some(format!("{} at {resource_version}, {continue_token:?}", names.join(" ")))
+    }
+
+    #[test]
+    fn a_list_has_its_readable_objects() {
+        assert_eq!(list(LIST).unwrap(), r#"a]"}, b at 7, Some("next")"#);
+        assert_eq!(list("{\"items\":[]}\n").unwrap(), " at 0, None");
+    }
+
+    #[test]
+    fn a_truncated_or_malformed_list_is_an_error() {
+        let malformed = ["[]", "{}{}", r#"{"items":[{},]}"#, r#"{"items":[{}{}]}"#, r#"{"items"[]}"#, r#"{"a":1,}"#];
+        for body in (0..LIST.len()).map(|length| &LIST[..length]).chain(malformed) {
+            assert_eq!(list(body), None, "{body}");
         }
-    };
-    let resource_version = revision_of(list.metadata.resource_version.as_deref().unwrap_or_default());
-    let continue_token = list.metadata.continue_.filter(|token| !token.is_empty());
-    Ok(List { items: list.items, resource_version, continue_token })
-}
-
-/// Splits a list into the JSON of its objects, after parsing it as a whole has failed. Each is then parsed in the usual
-/// way.
-fn one_by_one(body: &[u8], error: &serde_json::Error, kind: &str) -> Result<WireList<Vec<u8>>, Error> {
-    let list: WireList<serde_json::Value> = parse(body)?;
-    sometimes!("object in a list could not be read");
-    tracing::warn!(%error, kind, "skipping objects that cannot be decoded");
-    let items = list.items.into_iter().map(|item| item.to_string().into_bytes()).collect();
-    Ok(WireList { metadata: list.metadata, items })
+    }
 }

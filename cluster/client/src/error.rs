@@ -1,6 +1,7 @@
 //! Errors of requests, distinguished by how a caller can react.
 
 use api::Status;
+use api::codec::Decode;
 use api::meta::v1;
 
 /// Error of a request.
@@ -125,7 +126,7 @@ fn reason(code: u16, text: &str) -> &'static str {
 pub(crate) fn status_of(code: u16, body: &[u8]) -> Status {
     /// Limit of the bytes shown of a body that is not a Status.
     const SHOWN: usize = 256;
-    match serde_json::from_slice::<v1::Status>(body) {
+    match v1::Status::from_json(body) {
         Ok(status) => from_wire(code, status),
         Err(_) => {
             let text = String::from_utf8_lossy(&body[..body.len().min(SHOWN)]).into_owned();

@@ -10,6 +10,7 @@
 use crate::codec::Codec;
 use crate::error::Error;
 use crate::held::Erased;
+use crate::watch;
 use crate::wire::WatchEvent;
 use bytes::Bytes;
 use rt::lock;
@@ -36,10 +37,10 @@ static RECENT: Mutex<Vec<Option<Entry>>> = Mutex::new(Vec::new());
 /// Decodes a line of a watch, or returns the cached event.
 ///
 /// # Errors
-/// Those of the codec's `event`.
+/// Those of [`watch::decode`].
 pub(crate) fn decode(codec: &Arc<Codec>, line: &Bytes) -> Result<WatchEvent<Erased>, Error> {
     if line.len() > LONGEST {
-        return (codec.event)(line);
+        return watch::decode(codec, line);
     }
     let place = usize::try_from(crc32c::crc32c(line)).unwrap_or(0) % SLOTS;
     if let Some(Some(entry)) = recent().get(place)
@@ -48,7 +49,7 @@ pub(crate) fn decode(codec: &Arc<Codec>, line: &Bytes) -> Result<WatchEvent<Eras
     {
         return Ok(entry.event.clone());
     }
-    let event = (codec.event)(line)?;
+    let event = watch::decode(codec, line)?;
     // An object that cannot be parsed counts as deleted, which has to be logged each time.
     if matches!(event, WatchEvent::Added(_) | WatchEvent::Modified(_)) {
         let mut recent = recent();

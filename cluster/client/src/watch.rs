@@ -4,19 +4,18 @@ use crate::codec::Codec;
 use crate::error::{Error, from_wire};
 use crate::event_cache;
 use crate::held::{Erased, take};
+use crate::scanner::Scanner;
 use crate::transport::{Connection, Silence};
 use crate::wire::{WatchEvent, revision_of};
+use api::codec::{Decode, Encode};
 use api::meta::v1;
-use api::{Object, ObjectExt};
+use api::{Object, ObjectExt, PartialObjectMetadata};
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use mark::sometimes;
 use rt::task::BoxFuture;
 use rt::time::{Instant, timeout};
-use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
-use std::borrow::Cow;
 use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,7 +42,7 @@ impl<T: Object> WatchStream<T> {
     /// connection broke, or if no data came within the idle timeout. No event follows an error.
     pub async fn next(&mut self) -> Option<Result<WatchEvent<T>, Error>> {
         let line = self.events.lines.next_line().await?;
-        let event = line.and_then(|line| (self.events.codec.event)(&line));
+        let event = line.and_then(|line| decode(&self.events.codec, &line));
         self.events.lines.over |= event.is_err();
         Some(event.map(|event| event.map(take)))
     }
@@ -185,69 +184,71 @@ impl Lines {
     }
 }
 
-#[derive(Deserialize)]
-#[serde(bound = "T: DeserializeOwned")]
-struct Wire<'a, T> {
-    #[serde(rename = "type", borrow)]
-    kind: Cow<'a, str>,
-    object: T,
-}
-
-/// The metadata, which can be read even if the rest of an object is invalid.
-#[derive(Deserialize, Serialize)]
-struct Bare {
-    #[serde(default)]
-    metadata: v1::ObjectMeta,
-}
-
-/// Decodes an event.
-pub(crate) fn decode<T: Object>(line: &[u8]) -> Result<WatchEvent<T>, Error> {
-    match serde_json::from_slice::<Wire<'_, T>>(line) {
-        Ok(event) => match &*event.kind {
-            "ADDED" => Ok(WatchEvent::Added(event.object)),
-            "MODIFIED" => Ok(WatchEvent::Modified(event.object)),
-            "DELETED" => Ok(WatchEvent::Deleted(event.object)),
-            "BOOKMARK" => Ok(WatchEvent::Bookmark(revision_of(event.object.resource_version()))),
-            other => Err(Error::Malformed(format!("unknown type of watch event: {other:?}"))),
-        },
-        Err(error) => {
-            let object = serde_json::from_slice(&decode_other(line, &error)?).map_err(|error| malformed(&error))?;
-            Ok(WatchEvent::Deleted(object))
+/// Decodes an event. An invalid object does not exist for this process, so it is reported as deleted. It then neither
+/// ends the watch nor leaves an outdated version in the cache.
+pub(crate) fn decode(codec: &Codec, line: &[u8]) -> Result<WatchEvent<Erased>, Error> {
+    if let Some(change) = decode_compact(codec, line) {
+        return Ok(change);
+    }
+    let (mut kind, mut object) = (String::new(), &b""[..]);
+    let scanned = Scanner::fields(line, |name, value| match name {
+        "type" => value.parse().map(|parsed| kind = parsed),
+        "object" => value.raw().map(|raw| object = raw),
+        _ => value.raw().map(drop),
+    });
+    scanned.map_err(malformed)?;
+    let metadata = || PartialObjectMetadata::from_json(object).map_err(malformed);
+    let change = match &*kind {
+        "BOOKMARK" => return Ok(WatchEvent::Bookmark(revision_of(metadata()?.resource_version()))),
+        "ERROR" => {
+            let status = v1::Status::from_json(object).map_err(malformed)?;
+            return Err(Error::Status(Box::new(from_wire(200, status))));
         }
+        other => change_of(other.as_bytes()),
+    };
+    let change = change.ok_or_else(|| Error::Malformed(format!("unknown type of watch event: {kind:?}")))?;
+    (codec.object)(object).map(change).or_else(|error| {
+        let partial = metadata()?;
+        sometimes!("object in a watch could not be read");
+        tracing::warn!(%error, name = partial.name(), "cannot decode an object; treating it as deleted");
+        (codec.object)(&partial.to_json()).map(WatchEvent::Deleted).map_err(malformed)
+    })
+}
+
+/// Decodes a valid change in a single pass, if the line has the layout that API servers write.
+fn decode_compact(codec: &Codec, line: &[u8]) -> Option<WatchEvent<Erased>> {
+    let rest = line.strip_prefix(br#"{"type":""#)?;
+    let (kind, rest) = rest.split_at(memchr::memchr(b'"', rest)?);
+    let object = rest.strip_prefix(br#"","object":"#)?.strip_suffix(b"}")?;
+    let change = change_of(kind)?;
+    (codec.object)(object).ok().map(change)
+}
+
+/// Returns the constructor for a type of event that carries an object.
+fn change_of(kind: &[u8]) -> Option<fn(Erased) -> WatchEvent<Erased>> {
+    match kind {
+        b"ADDED" => Some(WatchEvent::Added),
+        b"MODIFIED" => Some(WatchEvent::Modified),
+        b"DELETED" => Some(WatchEvent::Deleted),
+        _ => None,
     }
 }
 
-/// Decodes an event that contains no valid object of the kind: an error, or an invalid object. For this process an
-/// invalid object does not exist, so it is reported as deleted. One bad object therefore neither ends the watch nor
-/// leaves an outdated version in the cache. Returns the object as JSON, with only its metadata.
-fn decode_other(line: &[u8], error: &serde_json::Error) -> Result<Vec<u8>, Error> {
-    if let Ok(event) = serde_json::from_slice::<Wire<'_, v1::Status>>(line)
-        && event.kind == "ERROR"
-    {
-        return Err(Error::Status(Box::new(from_wire(200, event.object))));
-    }
-    let bare = serde_json::from_slice::<Wire<'_, Bare>>(line).map_err(|_| malformed(error))?;
-    if bare.kind == "ERROR" {
-        return Err(malformed(error));
-    }
-    sometimes!("object in a watch could not be read");
-    tracing::warn!(%error, name = bare.object.metadata.name, "cannot decode an object; treating it as deleted");
-    serde_json::to_vec(&bare.object).map_err(|error| malformed(&error))
-}
-
-fn malformed(error: &serde_json::Error) -> Error {
+fn malformed(error: serde_json::Error) -> Error {
     Error::Malformed(format!("invalid watch event: {error}"))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::codec;
     use api::core::v1::ConfigMap;
+    use api::definition::CustomResourceDefinition;
     use expect_test::{Expect, expect};
 
     fn check(line: &str, expected: Expect) {
         let told = |kind: &str, map: &ConfigMap| format!("{kind} {} at {}", map.name(), map.resource_version());
-        let event = match decode::<ConfigMap>(line.as_bytes()) {
+        let event = match decode(codec::of::<ConfigMap>(), line.as_bytes()).map(|event| event.map(take)) {
             Ok(WatchEvent::Added(map)) => told("added", &map),
             Ok(WatchEvent::Modified(map)) => told("modified", &map),
             Ok(WatchEvent::Deleted(map)) => told("deleted", &map),
@@ -263,6 +264,7 @@ mod tests {
         check(&format!(r#"{{"type":"ADDED","object":{object}}}"#), expect!["added a at 7"]);
         check(&format!(r#"{{"object":{object},"type":"MODIFIED"}}"#), expect!["modified a at 7"]);
         check(&format!(r#"{{"type":"DELETED","object":{object}}}"#), expect!["deleted a at 7"]);
+        check(&format!(r#"{{"type":"ADDED","object":{object},"more":{{}}}}"#), expect!["added a at 7"]);
         let bookmark = r#"{"kind":"ConfigMap","apiVersion":"v1","metadata":{"resourceVersion":"9"}}"#;
         check(&format!(r#"{{"type":"BOOKMARK","object":{bookmark}}}"#), expect!["bookmark at 9"]);
         check(
@@ -274,7 +276,11 @@ mod tests {
     #[test]
     fn an_error_has_its_status() {
         let status = r#"{"kind":"Status","apiVersion":"v1","code":410,"reason":"Expired","message":"too old"}"#;
-        check(&format!(r#"{{"type":"ERROR","object":{status}}}"#), expect!["410 too old"]);
+        let line = format!(r#"{{"type":"ERROR","object":{status}}}"#);
+        check(&line, expect!["410 too old"]);
+        // This type does not check `kind`, so it can be parsed from a Status.
+        let error = decode(codec::of::<CustomResourceDefinition>(), line.as_bytes()).err().unwrap();
+        assert_eq!(error.code(), 410);
     }
 
     #[test]

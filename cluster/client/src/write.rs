@@ -201,12 +201,11 @@ fn whole<T: Object>(object: &T) -> Arc<str> {
 
 /// Encodes a patch, or the object of a subresource, as JSON.
 fn json<T: Serialize>(value: &T) -> Arc<str> {
-    text(serde_json::to_vec(value))
+    // Only maps whose keys are not strings fail to encode, and neither API types nor patches have any.
+    text(serde_json::to_vec(value).expect("an API object has a form in JSON"))
 }
 
-fn text(json: serde_json::Result<Vec<u8>>) -> Arc<str> {
-    // Only maps whose keys are not strings fail to encode, and neither API types nor patches have any.
-    let json = json.expect("an API object has a form in JSON");
+fn text(json: Vec<u8>) -> Arc<str> {
     String::from_utf8(json).expect("JSON is text").into()
 }
 

@@ -5,7 +5,14 @@
 //!            └ 400                                                                  └ 422
 //! ```
 //!
-//! Each kind implements [`Kind`]. The defaults of that trait are the rules for metadata alone.
+//! The rules of a kind are in one of two places:
+//!
+//! - **Rows of `facts/rules.tsv`**, which [`rules`] applies to plain JSON, are for rules about single fields: a default,
+//!   a range, a list of values, immutability. They compile no code for the kind, so a new kind starts there. A row can
+//!   name a function for a rule that the table cannot express.
+//! - **A module that implements [`Kind`]** on the Rust type is for kinds whose rules mostly relate several fields, such
+//!   as Pod and Service, or that are written very often, such as Lease and Event. The defaults of the trait are the
+//!   rules for metadata alone.
 //!
 //! The API server does the parts that need a server: names from `generateName`, UIDs, creation times, versions, cluster
 //! IPs, node ports, admission, and the check that the namespace exists.
@@ -42,12 +49,13 @@ pub use pod::{bind, fill_amounts, write_amounts_alike};
 pub use service::{NODE_PORTS, node_port_out_of_range};
 pub use warnings::{on_any_request, on_write, stored_only};
 
+use crate::codec::{Decode, Document};
 use crate::meta::v1::ObjectMeta;
 use crate::resource::{Resource, Subresource};
 use crate::schema;
 use crate::status::Status;
 use crate::table::{Column, age};
-use crate::{Object, ObjectExt, QuantityText, Timestamp, names, with_every_kind};
+use crate::{ObjectExt, QuantityText, Timestamp, names, with_every_kind};
 use errors::Errors;
 use fields::Field;
 use meta::NameCheck;
@@ -63,7 +71,7 @@ const AGE: Column = Column::new("Age", "string", "Time since the object was crea
 const PLAIN_COLUMNS: &[Column] = &[Column::names(), AGE];
 
 /// The rules of a kind. The defaults apply to kinds without rules of their own.
-pub(crate) trait Kind: Object {
+pub(crate) trait Kind: Document {
     /// True if the kind's rules are those of `facts/rules.tsv`. All other items of this trait then have no effect.
     const IN_TABLE: bool = false;
     /// The check for its names.
@@ -272,7 +280,7 @@ pub fn columns(resource: &Resource) -> &'static [Column] {
 pub fn row(resource: &Resource, object: &Value, now: Timestamp) -> Vec<Value> {
     let Some(row) = find(resource) else { return rules::of(resource).cells(object, now) };
     (row.cells)(object, now).unwrap_or_else(|| {
-        let meta = ObjectMeta::deserialize_from(object).unwrap_or_default();
+        let meta = untyped::parse(&object["metadata"]);
         let mut cells = vec![Value::from(meta.name.unwrap_or_default())];
         let created = meta.creation_timestamp.map(|time| time.0);
         for column in &columns(resource)[1..] {
@@ -304,17 +312,18 @@ pub fn allows_unconditional_update(resource: &Resource) -> bool {
 }
 
 fn defaults<T: Kind>(resource: &Resource, object: &Value) -> Result<Value, Status> {
-    serde_json::to_value(read::<T>(resource, object)?).map_err(Status::internal)
+    Ok(read::<T>(resource, object)?.to_value())
 }
 
 fn create<T: Kind>(resource: &Resource, object: Value) -> Result<Value, Status> {
     let object: T = created(resource, &object)?;
-    serde_json::to_value(object).map_err(Status::internal)
+    Ok(object.to_value())
 }
 
 fn create_stored<T: Kind>(resource: &Resource, object: &Value, out: &mut Vec<u8>) -> Result<(), Status> {
     let object: T = created(resource, object)?;
-    write(object, out)
+    write(object, out);
+    Ok(())
 }
 
 fn created<T: Kind>(resource: &Resource, object: &Value) -> Result<T, Status> {
@@ -334,19 +343,19 @@ fn update<T: Kind>(
     subresource: Option<Subresource>,
 ) -> Result<Value, Status> {
     let new: T = read(resource, &new)?;
-    let old = T::deserialize(old).map_err(|error| unreadable(resource, &error))?;
+    let old = T::from_value(old).map_err(|error| unreadable(resource, &error))?;
     let object = updated(resource, new, old, subresource)?;
-    serde_json::to_value(object).map_err(Status::internal)
+    Ok(object.to_value())
 }
 
 fn update_stored<T: Kind>(resource: &Resource, update: &Update<'_>, out: &mut Vec<u8>) -> Result<bool, Status> {
-    let old: T = serde_json::from_slice(update.old).map_err(|error| unreadable(resource, &error))?;
+    let old = T::from_json(update.old).map_err(|error| unreadable(resource, &error))?;
     (update.check)(old.metadata())?;
     let mut new: T = read(resource, update.new)?;
     new.metadata_mut().managed_fields = None;
     let object = updated(resource, new, old, update.subresource)?;
     let released = meta::is_released(object.metadata());
-    write(object, out)?;
+    write(object, out);
     Ok(released)
 }
 
@@ -393,16 +402,15 @@ fn updated<T: Kind>(
 }
 
 fn cells<T: Kind>(object: &Value, now: Timestamp) -> Option<Vec<Value>> {
-    T::deserialize(object).ok().map(|object| object.cells(now))
+    T::from_value(object).ok().map(|object| object.cells(now))
 }
 
-/// Parses a body with its quantities and sets defaults. Always takes a reference: a second input type would make every
-/// kind's parser compile again, which takes a third longer.
+/// Parses a body with its quantities and sets defaults.
 fn read<T: Kind>(resource: &Resource, object: &Value) -> Result<T, Status> {
-    let mut object = match T::deserialize(object) {
+    let mut object = match T::from_value(object) {
         Ok(object) => object,
         Err(error) => {
-            let read = with_zero_times(object).and_then(|object| T::deserialize(&object).ok());
+            let read = with_zero_times(object).and_then(|object| T::from_value(&object).ok());
             read.ok_or_else(|| misread(resource, &error.to_string()))?
         }
     };
@@ -440,9 +448,9 @@ fn checked<T: Kind>(resource: &Resource, object: T, errors: Errors) -> Result<T,
 }
 
 /// Appends an object to `out` as a document without its version.
-fn write<T: Kind>(mut object: T, out: &mut Vec<u8>) -> Result<(), Status> {
+fn write<T: Kind>(mut object: T, out: &mut Vec<u8>) {
     object.metadata_mut().resource_version = None;
-    crate::document::write(&object, "", out).map_err(Status::internal)
+    object.write_document("", out);
 }
 
 fn unreadable(resource: &Resource, error: &serde_json::Error) -> Status {
@@ -478,16 +486,6 @@ fn misread(resource: &Resource, error: &str) -> Status {
     cannot_handle(resource, &format!("json: cannot unmarshal {found} into Go value of type {expected}"))
 }
 
-trait DeserializeFrom: Sized {
-    fn deserialize_from(object: &Value) -> Result<Self, serde_json::Error>;
-}
-
-impl DeserializeFrom for ObjectMeta {
-    fn deserialize_from(object: &Value) -> Result<Self, serde_json::Error> {
-        object.get("metadata").map_or_else(|| Ok(ObjectMeta::default()), serde::Deserialize::deserialize)
-    }
-}
-
 /// Returns whether two values differ in the form that upstream writes, in which some zero values equal absent ones.
 /// `type_name` is their type in the type table of `schema`.
 fn differs<S: PartialEq + Serialize>(new: &S, old: &S, type_name: &str) -> bool {
@@ -495,7 +493,8 @@ fn differs<S: PartialEq + Serialize>(new: &S, old: &S, type_name: &str) -> bool 
 }
 
 fn as_written(value: &impl Serialize, type_name: &str) -> Value {
-    let value = serde_json::to_value(value).unwrap_or_default();
+    // By way of text, for which `codec` has compiled the serializer already.
+    let value = serde_json::to_vec(value).and_then(|json| Value::from_json(&json)).unwrap_or_default();
     let decoded = schema::find(type_name).and_then(|ty| schema::decode(ty, value.clone()).ok());
     decoded.map_or(value, |decoded| decoded.value)
 }

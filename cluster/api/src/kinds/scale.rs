@@ -4,11 +4,11 @@ use super::meta::selector_text;
 use super::replicas::selector_of;
 use crate::apps::v1::{Deployment, ReplicaSet, StatefulSet};
 use crate::autoscaling::v1::{Scale, ScaleSpec, ScaleStatus};
+use crate::codec::{Decode, Encode};
 use crate::core::v1::ReplicationController;
 use crate::meta::v1::{LabelSelector, ObjectMeta};
 use crate::resource::Resource;
 use crate::status::{FieldError, Status};
-use serde::Deserialize;
 use serde_json::Value;
 
 /// The kind Scale, for messages. It is not in the table of resources because it is not stored.
@@ -25,26 +25,26 @@ fn read(resource: &Resource, object: &Value) -> Result<Replicas, Status> {
     let unreadable = |error: serde_json::Error| Status::internal(format_args!("stored object cannot be read: {error}"));
     Ok(match resource.names() {
         ("apps", "Deployment") => {
-            let Deployment { metadata, spec, status } = Deployment::deserialize(object).map_err(unreadable)?;
+            let Deployment { metadata, spec, status } = Deployment::from_value(object).map_err(unreadable)?;
             let spec = spec.unwrap_or_default();
             let present = status.and_then(|status| status.replicas).unwrap_or_default();
             Replicas { metadata, wanted: spec.replicas.unwrap_or(1), present, selector: spec.selector }
         }
         ("apps", "ReplicaSet") => {
-            let ReplicaSet { metadata, spec, status } = ReplicaSet::deserialize(object).map_err(unreadable)?;
+            let ReplicaSet { metadata, spec, status } = ReplicaSet::from_value(object).map_err(unreadable)?;
             let spec = spec.unwrap_or_default();
             let present = status.map(|status| status.replicas).unwrap_or_default();
             Replicas { metadata, wanted: spec.replicas.unwrap_or(1), present, selector: spec.selector }
         }
         ("apps", "StatefulSet") => {
-            let StatefulSet { metadata, spec, status } = StatefulSet::deserialize(object).map_err(unreadable)?;
+            let StatefulSet { metadata, spec, status } = StatefulSet::from_value(object).map_err(unreadable)?;
             let spec = spec.unwrap_or_default();
             let present = status.map(|status| status.replicas).unwrap_or_default();
             Replicas { metadata, wanted: spec.replicas.unwrap_or(1), present, selector: spec.selector }
         }
         ("", "ReplicationController") => {
             let ReplicationController { metadata, spec, status } =
-                ReplicationController::deserialize(object).map_err(unreadable)?;
+                ReplicationController::from_value(object).map_err(unreadable)?;
             let spec = spec.unwrap_or_default();
             let present = status.map(|status| status.replicas).unwrap_or_default();
             let selector = selector_of(spec.selector.as_ref());
@@ -73,7 +73,7 @@ pub fn get(resource: &Resource, object: &Value) -> Result<Value, Status> {
         spec: Some(ScaleSpec { replicas: Some(replicas.wanted) }),
         status: Some(ScaleStatus { replicas: replicas.present, selector: (selector != "<none>").then_some(selector) }),
     };
-    serde_json::to_value(scale).map_err(Status::internal)
+    Ok(scale.to_value())
 }
 
 /// Sets an object's replicas from a Scale, and its version if the Scale has one, so that a change in between causes a
@@ -82,7 +82,7 @@ pub fn get(resource: &Resource, object: &Value) -> Result<Value, Status> {
 /// # Errors
 /// 400 if the Scale is malformed or names another object, 422 if it is invalid, 409 if its UID is a former object's.
 pub fn apply(resource: &Resource, scale: &Value, object: &mut Value) -> Result<(), Status> {
-    let scale = Scale::deserialize(scale).map_err(|error| {
+    let scale = Scale::from_value(scale).map_err(|error| {
         Status::bad_request(format!("Scale in version \"v1\" cannot be handled as a Scale: json: {error}"))
     })?;
     let old = read(resource, object)?;

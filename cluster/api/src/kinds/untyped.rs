@@ -3,13 +3,13 @@
 use super::errors::{Errors, list};
 use super::meta;
 use crate::ObjectMeta;
+use crate::codec::Decode;
 use crate::status::FieldError;
-use serde::Deserialize;
 use serde_json::Value;
 
 /// Parses metadata that has been through [`crate::schema::decode`]. Anything else counts as empty.
 pub fn parse(metadata: &Value) -> ObjectMeta {
-    ObjectMeta::deserialize(metadata).unwrap_or_default()
+    ObjectMeta::from_value(metadata).unwrap_or_default()
 }
 
 /// Validates metadata. `check` validates names. All paths begin with `metadata`.

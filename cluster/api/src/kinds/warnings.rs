@@ -2,10 +2,10 @@
 
 use super::errors::{Path, SPEC, text};
 use super::{ROWS, amounts, find, rules};
+use crate::codec::Decode;
 use crate::core::v1::{Container, ContainerPort, EnvVar, PodSpec, PodTemplateSpec, Service, Volume};
 use crate::meta::v1::ObjectMeta;
 use crate::resource::Resource;
-use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -82,8 +82,8 @@ pub(super) fn of_template(template: &Value, path: &Path<'_>, warnings: &mut Vec<
 }
 
 /// Parses a part of an object. An invalid part reads as empty, because validation refuses it anyway.
-fn read<T: DeserializeOwned + Default>(value: Option<&Value>) -> T {
-    value.and_then(|value| T::deserialize(value).ok()).unwrap_or_default()
+fn read<T: Decode + Default>(value: Option<&Value>) -> T {
+    value.and_then(|value| T::from_value(value).ok()).unwrap_or_default()
 }
 
 fn of_service(service: &Service, warnings: &mut Vec<String>) {

@@ -15,11 +15,11 @@ use api::authorization::v1::{
     ResourceRule, SelfSubjectAccessReview, SelfSubjectRulesReview, SubjectAccessReview, SubjectAccessReviewSpec,
     SubjectAccessReviewStatus, SubjectRulesReviewStatus,
 };
+use api::codec::{Decode, Encode};
 use api::meta::v1::Time;
 use api::selector::Fields;
 use api::status::FieldError;
 use api::{Resource, Status};
-use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 /// Returns the review with its answer. `namespace` is that of its path.
@@ -38,14 +38,14 @@ pub async fn answer(
             let mut review: SelfSubjectReview = read(question)?;
             review.metadata.creation_timestamp = Some(Time(core.now()));
             review.status = Some(SelfSubjectReviewStatus { user_info: Some(who(user)) });
-            written(&review)
+            Ok(review.to_value())
         }
         "SelfSubjectAccessReview" => {
             let mut review: SelfSubjectAccessReview = read(question)?;
             let spec = &review.spec;
             let (resource, path) = (spec.resource_attributes.as_ref(), spec.non_resource_attributes.as_ref());
             review.status = Some(access(core, user, resource, path).await?);
-            written(&review)
+            Ok(review.to_value())
         }
         "TokenReview" => {
             let mut review: TokenReview = read(question)?;
@@ -54,12 +54,12 @@ pub async fn answer(
                 return Err(Status::bad_request("token is required for TokenReview in authentication"));
             }
             review.status = Some(token(core, &review.spec).await?);
-            written(&review)
+            Ok(review.to_value())
         }
         "SubjectAccessReview" => {
             let mut asked: SubjectAccessReview = read(question)?;
             asked.status = Some(of_subject(core, review, &asked.spec).await?);
-            written(&asked)
+            Ok(asked.to_value())
         }
         "LocalSubjectAccessReview" => {
             let mut asked: LocalSubjectAccessReview = read(question)?;
@@ -71,7 +71,7 @@ pub async fn answer(
                 return Err(Status::invalid(review, "", &[error]));
             }
             asked.status = Some(of_subject(core, review, &asked.spec).await?);
-            written(&asked)
+            Ok(asked.to_value())
         }
         _ => {
             let mut review: SelfSubjectRulesReview = read(question)?;
@@ -81,7 +81,7 @@ pub async fn answer(
                 return Err(Status::bad_request("no namespace on request"));
             }
             review.status = Some(rules(core.authorizer.rules(user, namespace)));
-            written(&review)
+            Ok(review.to_value())
         }
     }
 }
@@ -228,10 +228,6 @@ fn rules(UserRules { rules, incomplete }: UserRules) -> SubjectRulesReviewStatus
     }
 }
 
-fn read<T: DeserializeOwned>(question: Value) -> Result<T, Status> {
-    serde_json::from_value(question).map_err(|error| Status::bad_request(error.to_string()))
-}
-
-fn written(review: &impl serde::Serialize) -> Result<Value, Status> {
-    serde_json::to_value(review).map_err(|error| Status::internal(error.to_string()))
+fn read<T: Decode>(question: Value) -> Result<T, Status> {
+    T::from_value(&question).map_err(|error| Status::bad_request(error.to_string()))
 }

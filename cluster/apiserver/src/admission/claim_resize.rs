@@ -19,7 +19,7 @@ pub fn check(request: &AdmissionRequest<'_>, change: Change<'_>, txn: &mut Pendi
     if !new.resource.is::<PersistentVolumeClaim>() || target.subresource.is_some() {
         return Ok(());
     }
-    let (old, new): (PersistentVolumeClaim, PersistentVolumeClaim) = (old.read()?, new.read()?);
+    let (old, new): (PersistentVolumeClaim, PersistentVolumeClaim) = (old.parse()?, new.parse()?);
     if size(&new) <= size(&old) {
         return Ok(());
     }

@@ -4,9 +4,8 @@
 use crate::storage::lookup;
 use crate::storage::stored::{Stored, map_at, meta};
 use api::volume::{CLASS_ANNOTATION, DEFAULT_CLASS, newest_default};
-use api::{ObjectMeta, Resource, resource};
+use api::{PartialObjectMetadata, Resource, resource};
 use memchr::memmem;
-use serde::Deserialize;
 use serde_json::Value;
 use std::sync::Arc;
 use store::mvcc::Tree;
@@ -39,11 +38,6 @@ fn set(tree: &Tree, object: &mut Value, field: &str, annotation: &str, (classes,
     }
 }
 
-#[derive(Deserialize)]
-struct Class {
-    metadata: ObjectMeta,
-}
-
 /// Returns the name of the class that has one of these annotations. Of several the newest counts, and of equally old
 /// ones the first by name.
 fn find(tree: &Tree, classes: &Arc<Resource>, marks: &[&str]) -> Option<String> {
@@ -51,13 +45,14 @@ fn find(tree: &Tree, classes: &Arc<Resource>, marks: &[&str]) -> Option<String> 
     let read = lookup::objects(tree, classes, "")
         .into_iter()
         .filter(may_be)
-        .filter_map(|class| Some(class.read::<Class>().ok()?.metadata));
+        .filter_map(|class| Some(class.parse::<PartialObjectMetadata>().ok()?.metadata));
     newest_default(read.collect::<Vec<_>>().iter(), marks)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use api::ObjectMeta;
     use serde_json::json;
 
     /// Returns the default among classes in the form `name:year`, with `-` before those that are not marked.

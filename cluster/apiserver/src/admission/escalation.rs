@@ -106,7 +106,7 @@ fn cover(request: &AdmissionRequest<'_>, wanted: &[PolicyRule]) -> Result<(), St
 fn is_only_collected(old: Option<&Stored>, new: &Stored) -> Result<bool, Status> {
     let Some(old) = old else { return Ok(false) };
     let rest = |stored: &Stored| -> Result<Value, Status> {
-        let mut object: Value = stored.read()?;
+        let mut object: Value = stored.parse()?;
         ["ownerReferences", "finalizers"].into_iter().for_each(|field| drop(remove_meta(&mut object, field)));
         Ok(object)
     };

@@ -6,10 +6,10 @@ use crate::storage::stored::{Stored, map_at, meta_text};
 use crate::storage::{keys, lookup};
 use crate::txn::pending::PendingTxn;
 use api::amounts::{Amounts, parse, texts};
+use api::codec::Decode;
 use api::core::v1::{Container, LimitRange, LimitRangeItem, PersistentVolumeClaim, Pod, PodSpec};
 use api::resource::{self, Subresource};
 use api::{Quantity, Resource, Status, kinds};
-use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -28,7 +28,7 @@ pub fn set_defaults(tree: &Tree, pod: &mut Value) {
         return;
     }
     // Validation refuses what cannot be read later, with its path.
-    let Some(Ok(mut spec)) = pod.get("spec").map(PodSpec::deserialize) else { return };
+    let Some(Ok(mut spec)) = pod.get("spec").map(PodSpec::from_value) else { return };
     // Upstream admits pods after their own defaults are set, and so do requests that follow from limits come first here.
     kinds::fill_amounts(&mut spec);
     let notes: Vec<String> = ranges.iter().filter_map(|range| merge(range, &mut spec)).collect();
@@ -101,10 +101,10 @@ pub fn check(request: &AdmissionRequest<'_>, change: Change<'_>, txn: &mut Pendi
         return Ok(());
     }
     let wrong = if target.resource.is::<Pod>() {
-        let spec = new.read::<Pod>()?.spec.unwrap_or_default();
+        let spec = new.parse::<Pod>()?.spec.unwrap_or_default();
         ranges.iter().find_map(|range| together(of_pod(range, &spec)))
     } else {
-        let claim: PersistentVolumeClaim = new.read()?;
+        let claim: PersistentVolumeClaim = new.parse()?;
         let resources = claim.spec.and_then(|spec| spec.resources);
         let requests = parse(resources.and_then(|resources| resources.requests).as_ref());
         ranges.iter().find_map(|range| together(of_claim(range, &requests)))
@@ -125,7 +125,7 @@ fn is_terminating(object: &Stored) -> Result<bool, Status> {
 
 /// Returns the LimitRanges of a namespace, in order of their names. Skips those that cannot be read.
 fn ranges(tree: &Tree, namespace: &str) -> Vec<LimitRange> {
-    lookup::objects(tree, limit_ranges(), namespace).iter().filter_map(|range| range.read().ok()).collect()
+    lookup::objects(tree, limit_ranges(), namespace).iter().filter_map(|range| range.parse().ok()).collect()
 }
 
 fn items(range: &LimitRange) -> impl Iterator<Item = &LimitRangeItem> {

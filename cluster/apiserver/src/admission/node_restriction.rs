@@ -111,7 +111,7 @@ fn check_pod(request: &AdmissionRequest<'_>, node: &str, Change { old, new }: Ch
 
 /// Checks a new pod: a node may only show pods that it runs by itself.
 fn check_mirror_pod(request: &AdmissionRequest<'_>, node: &str, new: &Stored) -> Checked {
-    let pod: Pod = new.read()?;
+    let pod: Pod = new.parse()?;
     let refused = |why: String| Ok(Err(why));
     if !pod.metadata.annotations.iter().any(|annotations| annotations.contains_key(references::MIRROR)) {
         let mirror = references::MIRROR;
@@ -199,7 +199,7 @@ fn check_claim(node: &str, subresource: Option<Subresource>, Change { old, new }
         return Ok(Err("may only update PVC status".to_owned()));
     };
     let rest = |claim: &Stored| -> Result<Value, Status> {
-        let mut claim: Value = claim.read()?;
+        let mut claim: Value = claim.parse()?;
         if let Some(status) = claim.get_mut("status").and_then(Value::as_object_mut) {
             for field in ["capacity", "conditions", "allocatedResourceStatuses", "allocatedResources"] {
                 status.remove(field);

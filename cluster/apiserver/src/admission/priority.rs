@@ -28,7 +28,7 @@ pub fn admit(tree: &Tree, pods: &Arc<Resource>, pod: &mut Value) -> Result<(), S
     } else {
         let found = lookup::object(tree, classes(), "", class_name);
         let missing = || forbidden(format!("no PriorityClass with name {class_name} was found"));
-        Some(found.ok_or_else(missing)?.read()?)
+        Some(found.ok_or_else(missing)?.parse()?)
     };
     let priority = class.as_ref().map_or(NO_PRIORITY, |class| class.value);
     let policy = class.as_ref().and_then(|class| class.preemption_policy.as_deref()).unwrap_or("PreemptLowerPriority");
@@ -69,7 +69,7 @@ pub fn keep(old: &Value, new: &mut Value) {
 /// 403 if there is another one.
 pub fn check_class(request: &AdmissionRequest<'_>, change: Change<'_>, txn: &mut PendingTxn) -> Result<(), Status> {
     let Some(new) = change.new.filter(|new| new.resource.is::<PriorityClass>()) else { return Ok(()) };
-    if new.read::<PriorityClass>()?.global_default != Some(true) {
+    if new.parse::<PriorityClass>()?.global_default != Some(true) {
         return Ok(());
     }
     let name = &request.target.name;
@@ -91,7 +91,7 @@ fn default_class(tree: &Tree) -> Result<Option<PriorityClass>, Status> {
         if memmem::find(class.json()?, b"\"globalDefault\":true").is_none() {
             continue;
         }
-        let class: PriorityClass = class.read()?;
+        let class: PriorityClass = class.parse()?;
         if class.global_default == Some(true) && lowest.as_ref().is_none_or(|lowest| class.value < lowest.value) {
             lowest = Some(class);
         }

@@ -75,10 +75,10 @@ fn measure(request: &AdmissionRequest<'_>, old: Option<&Stored>, new: &Stored) -
     let now = request.core.now();
     let of = |stored: &Stored| -> Result<Footprint, Status> {
         Ok(match resource.names() {
-            ("", "Pod") => Footprint::of_pod(&stored.read::<Pod>()?, now),
-            ("", "Service") => Footprint::of_service(&stored.read::<Service>()?),
-            ("", "PersistentVolumeClaim") => Footprint::of_volume_claim(&stored.read::<PersistentVolumeClaim>()?),
-            ("resource.k8s.io", "ResourceClaim") => Footprint::of_device_claim(&stored.read::<ResourceClaim>()?),
+            ("", "Pod") => Footprint::of_pod(&stored.parse::<Pod>()?, now),
+            ("", "Service") => Footprint::of_service(&stored.parse::<Service>()?),
+            ("", "PersistentVolumeClaim") => Footprint::of_volume_claim(&stored.parse::<PersistentVolumeClaim>()?),
+            ("resource.k8s.io", "ResourceClaim") => Footprint::of_device_claim(&stored.parse::<ResourceClaim>()?),
             _ => Footprint::of_others(resource, 1),
         })
     };
@@ -90,7 +90,7 @@ fn measure(request: &AdmissionRequest<'_>, old: Option<&Stored>, new: &Stored) -
             // No other field that an update can change matters to quotas.
             return Ok(None);
         }
-        pod = Some(Box::new(new.read::<Pod>()?));
+        pod = Some(Box::new(new.parse::<Pod>()?));
     }
     let new = match &pod {
         Some(pod) => Footprint::of_pod(pod, now),

@@ -25,7 +25,7 @@ pub fn admit(tree: &Tree, pods: &Arc<Resource>, pod: &mut Value) -> Result<(), S
         let classes = resource::find("node.k8s.io", "RuntimeClass").expect("runtime classes are in the table");
         let found = lookup::object(tree, classes, "", class_name);
         let found = found.ok_or_else(|| forbidden(format!("pod rejected: RuntimeClass {class_name:?} not found")))?;
-        Some(found.read()?)
+        Some(found.parse()?)
     };
     let (overhead, scheduling) = class.map(|class| (class.overhead, class.scheduling)).unwrap_or_default();
     set_overhead(spec, overhead.map(|overhead| overhead.pod_fixed.unwrap_or_default())).map_err(forbidden)?;

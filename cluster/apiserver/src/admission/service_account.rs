@@ -13,6 +13,7 @@ use crate::model;
 use crate::storage::stored::{PLAIN, map_at, meta, meta_text, seconds};
 use crate::storage::{keys, lookup};
 use crate::txn::pending::PendingTxn;
+use api::codec::Decode;
 use api::core::v1::{LocalObjectReference, ObjectReference, Pod, PodSpec};
 use api::resource::Subresource;
 use api::{Resource, Status, Timestamp, resource};
@@ -122,7 +123,7 @@ pub fn admit(tree: &Tree, pods: &Arc<Resource>, pod: &mut Value) -> Result<(), S
     }
     // Validation refuses a spec that cannot be read, with the path of the mistake.
     if let Some(mountable) = account.mountable()
-        && let Ok(spec) = PodSpec::deserialize(&Value::Object(spec.clone()))
+        && let Ok(spec) = PodSpec::from_value(&Value::Object(spec.clone()))
     {
         mountable.check(&spec).map_err(|why| forbidden(&why))?;
     }
@@ -140,7 +141,7 @@ pub fn check_ephemeral(request: &AdmissionRequest<'_>, change: Change<'_>) -> Re
         return Ok(());
     };
     let forbidden = |why: String| Status::forbidden(&target.resource, &target.name, &why);
-    let Some(spec) = new.read::<Pod>()?.spec else { return Ok(()) };
+    let Some(spec) = new.parse::<Pod>()?.spec else { return Ok(()) };
     let Some(account) = spec.service_account_name.filter(|name| !name.is_empty()) else {
         return Err(forbidden(format!("no service account specified for pod {}/{}", target.namespace, target.name)));
     };
@@ -152,7 +153,7 @@ pub fn check_ephemeral(request: &AdmissionRequest<'_>, change: Change<'_>) -> Re
 /// Refuses mirror pods that refer to objects of the cluster: a program on the node must not get at these through them.
 fn check_mirror(pod: &Value) -> Result<(), &'static str> {
     // Validation refuses a pod that cannot be read, with the path of the mistake.
-    let Ok(pod) = Pod::deserialize(pod) else { return Ok(()) };
+    let Ok(pod) = Pod::from_value(pod) else { return Ok(()) };
     let Some(spec) = &pod.spec else { return Ok(()) };
     if [&spec.service_account_name, &spec.service_account].into_iter().flatten().any(|name| !name.is_empty()) {
         return Err("a mirror pod may not reference service accounts");

@@ -16,11 +16,11 @@ use crate::request::query::{ListOptions, Query};
 use crate::request::route::Target;
 use crate::usage::readings::{History, Key, Readings, Used};
 use crate::usage::{Known, Usage};
+use api::codec::Encode;
 use api::core::v1::Node;
-use api::{ObjectExt, ObjectMeta, Quantity, Status, Time, Timestamp, resource};
+use api::{ObjectExt, ObjectMeta, PartialObjectMetadata, Quantity, Status, Time, Timestamp, resource};
 use rt::task::AbortOnDrop;
 use rt::time::{Instant, sleep, timeout};
-use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -135,7 +135,7 @@ pub async fn answer(core: &Arc<Core>, target: &Target, query: &Query) -> Result<
     let used = Measured::of(&core.usage.lock());
     let mut items = Vec::new();
     for stored in selected {
-        let Ok(metadata) = ObjectMeta::deserialize(&stored.decode()?["metadata"]) else { continue };
+        let PartialObjectMetadata { metadata } = stored.parse()?;
         items.extend(if is_nodes { used.node(metadata) } else { used.pod(metadata) });
     }
     let kind = &*target.resource.kind;
@@ -194,7 +194,7 @@ fn item(metadata: ObjectMeta, used: &Used) -> Value {
     let at = Time(Timestamp::from_millisecond(used.at_ms).unwrap_or(Timestamp::UNIX_EPOCH));
     let metadata =
         ObjectMeta { name, namespace, labels, creation_timestamp: Some(at.clone()), ..ObjectMeta::default() };
-    json!({"metadata": metadata, "timestamp": at, "window": format!("{}s", used.window_ms as f64 / 1e3)})
+    json!({"metadata": metadata.to_value(), "timestamp": at, "window": format!("{}s", used.window_ms as f64 / 1e3)})
 }
 
 fn usage(used: &Used) -> Value {

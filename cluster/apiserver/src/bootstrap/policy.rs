@@ -132,7 +132,7 @@ impl Plan<'_> {
             complete(&mut object);
             return self.create(resource, (namespace, name), object);
         };
-        let existing: Value = stored.read()?;
+        let existing: Value = stored.parse()?;
         if let Some(completed) = completed(&existing, &expected) {
             tracing::info!(kind, name, "completed a default role or binding");
             self.change.expect(key.clone(), stored.revision);

@@ -175,7 +175,7 @@ impl Catalog {
 
 impl Defined {
     fn read(stored: Stored, before: Option<&Self>) -> Result<Self, api::Status> {
-        let summary: CustomResourceDefinition = stored.read()?;
+        let summary: CustomResourceDefinition = stored.parse()?;
         let kind = match before.filter(|before| before.kind.is_defined_by(&summary)) {
             Some(before) => Arc::clone(&before.kind),
             None => Arc::new(CustomKind::new(&summary, &stored.read()?, stored.revision)),

@@ -197,13 +197,13 @@ fn take_pod(state: &mut State, (namespace, name): Place<'_>, stored: Option<&Sto
         has("\"nodeName\"")
     };
     if changes {
-        state.nodes.set_pod(namespace, name, Some(references::of_pod(&stored.read::<Pod>()?)));
+        state.nodes.set_pod(namespace, name, Some(references::of_pod(&stored.parse::<Pod>()?)));
     }
     Ok(())
 }
 
 fn take_volume(state: &mut State, (_, name): Place<'_>, stored: Option<&Stored>) -> Result<(), Status> {
-    let volume = stored.map(Stored::read::<PersistentVolume>).transpose()?;
+    let volume = stored.map(Stored::parse::<PersistentVolume>).transpose()?;
     state.nodes.set_volume(name, volume.as_ref().and_then(references::of_volume));
     Ok(())
 }

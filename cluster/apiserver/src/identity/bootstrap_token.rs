@@ -26,7 +26,7 @@ pub fn parts(token: &str) -> Option<(&str, &str)> {
 pub fn user(tree: &Tree, id: &str, key: &str, now: Timestamp) -> Result<User, String> {
     let name = format!("bootstrap-token-{id}");
     let stored = lookup::object(tree, resource::of::<Secret>(), "kube-system", &name).ok_or(UNKNOWN)?;
-    let secret: Secret = stored.read().map_err(|status| status.message)?;
+    let secret: Secret = stored.parse().map_err(|status| status.message)?;
     check(&secret, id, key, now).map_err(|why| {
         // Clients do not learn more than that the token is invalid.
         tracing::info!(secret = name, why, "refused a bootstrap token");

@@ -2,7 +2,8 @@
 
 use crate::storage::keys;
 use crate::storage::stored::Stored;
-use api::{Object, ObjectExt, Resource, Status};
+use api::codec::Document;
+use api::{ObjectExt, Resource, Status};
 use std::sync::Arc;
 use store::mvcc::{Span, Tree};
 
@@ -21,7 +22,7 @@ pub fn objects(tree: &Tree, resource: &Arc<Resource>, namespace: &str) -> Vec<St
 ///
 /// # Errors
 /// 404 if there is none, 500 if it cannot be parsed.
-pub fn typed<T: Object>(tree: &Tree, namespace: &str, name: &str) -> Result<T, Status> {
+pub fn typed<T: Document>(tree: &Tree, namespace: &str, name: &str) -> Result<T, Status> {
     let resource = T::resource();
     object(tree, resource, namespace, name).ok_or_else(|| Status::not_found(resource, name))?.typed()
 }

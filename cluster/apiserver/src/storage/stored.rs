@@ -11,11 +11,12 @@
 //! An object with managed fields begins with 0x02. Its JSON is followed by a line feed and the fields in the compact form
 //! of the crate `apply`. They are expanded only for clients that want them, and nothing else has to skip over them.
 
+use api::codec::{Decode, Document};
 use api::document::{self, head};
 use api::{Resource, Status};
 use bytes::Bytes;
 use memchr::memchr;
-use serde::de::{DeserializeOwned, DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
+use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_json::{Map, Value};
 use std::borrow::Cow;
 use std::fmt;
@@ -134,14 +135,15 @@ impl Stored {
     /// # Errors
     /// Those of [`Self::write`].
     pub fn decode(&self) -> Result<Value, Status> {
-        let mut object: Value = self.read()?;
+        let mut object: Value = self.parse()?;
         if self.revision > 0 {
             set_meta(&mut object, "resourceVersion", self.revision.to_string().into());
         }
         Ok(object)
     }
 
-    /// Deserializes the object, without its version.
+    /// Deserializes the fields that a small struct names. For a Kubernetes type use [`Self::parse`], which does not
+    /// compile its parser again.
     ///
     /// # Errors
     /// Those of [`Self::write`], and 500 if the object does not have this type.
@@ -149,13 +151,22 @@ impl Stored {
         serde_json::from_slice(self.json()?).map_err(|error| self.unknown(error))
     }
 
-    /// Deserializes the object, with its version.
+    /// Parses the object, without its version.
     ///
     /// # Errors
-    /// Those of [`Self::write`], or the object does not fit the type.
-    pub fn typed<T: DeserializeOwned>(&self) -> Result<T, Status> {
-        // From a reference, as in `api`: for an owned value, serde would generate the code of each type again.
-        T::deserialize(&self.decode()?).map_err(Status::internal)
+    /// Those of [`Self::read`].
+    pub fn parse<T: Decode>(&self) -> Result<T, Status> {
+        T::from_json(self.json()?).map_err(|error| self.unknown(error))
+    }
+
+    /// Parses the object, with its version.
+    ///
+    /// # Errors
+    /// Those of [`Self::read`].
+    pub fn typed<T: Document>(&self) -> Result<T, Status> {
+        let mut object: T = self.parse()?;
+        object.metadata_mut().resource_version = (self.revision > 0).then(|| self.revision.to_string());
+        Ok(object)
     }
 
     /// Parses only the fields at these paths, whose names are separated by dots.

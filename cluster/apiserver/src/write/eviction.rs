@@ -24,6 +24,7 @@ use crate::storage::stored::meta_text;
 use crate::storage::{keys, lookup};
 use crate::write::delete::{self, DeleteOptions, Deletion};
 use admission::Operation;
+use api::codec::{Decode, Encode};
 use api::core::v1::{Pod, PodCondition};
 use api::meta::v1::{Condition, Time};
 use api::policy::v1::PodDisruptionBudget;
@@ -211,13 +212,13 @@ impl Attempt<'_> {
                 let before = before.ok_or_else(|| Status::not_found(budgets(), budget.name()))?;
                 let key = keys::object(budgets(), budget.namespace(), budget.name());
                 change.expect(key.clone(), before.revision);
-                change.put(key, before.replaced(&value(&*budget)?));
+                change.put(key, before.replaced(&budget.to_value()));
             }
         }
         let key = self.key();
         change.expect(key.clone(), stored.revision);
         disrupted(&mut pod, now);
-        match delete::decide(pods, &value(&pod)?, options, now)? {
+        match delete::decide(pods, &pod.to_value(), options, now)? {
             // The pod is being deleted already. Writing the budget would count it twice.
             Deletion::Pending => return Ok(Decision::Keep(())),
             Deletion::Mark(object) => change.put(key, stored.replaced(&object)),
@@ -235,12 +236,8 @@ fn budgets_of(tree: &Tree, namespace: &str) -> Result<Vec<PodDisruptionBudget>, 
     lookup::objects(tree, budgets(), namespace).iter().map(|budget| budget.typed()).collect()
 }
 
-fn read<T: serde::de::DeserializeOwned>(object: &Value) -> Result<T, Status> {
-    serde::Deserialize::deserialize(object).map_err(Status::internal)
-}
-
-fn value(object: &impl serde::Serialize) -> Result<Value, Status> {
-    serde_json::to_value(object).map_err(Status::internal)
+fn read<T: Decode>(object: &Value) -> Result<T, Status> {
+    T::from_value(object).map_err(Status::internal)
 }
 
 fn budgets() -> &'static Arc<Resource> {

@@ -9,6 +9,7 @@ use crate::request::body::Expected;
 use crate::request::route::Target;
 use crate::storage::lookup;
 use api::authentication::v1::{BoundObjectReference, TokenRequest, TokenRequestStatus};
+use api::codec::{Decode, Encode};
 use api::status::FieldError;
 use api::{Resource, SignedDuration, Status, Time, resource};
 use rbac::SERVICE_ACCOUNT_PREFIX;
@@ -65,8 +66,7 @@ impl Core {
             // Clients send an empty status, whose time is null.
             request.remove("status");
         }
-        let mut request: TokenRequest =
-            serde_json::from_value(request).map_err(|error| Status::bad_request(error.to_string()))?;
+        let mut request = TokenRequest::from_value(&request).map_err(|error| Status::bad_request(error.to_string()))?;
         let Target { resource: accounts, namespace, name, .. } = target;
         let metadata = &mut request.metadata;
         for (field, given, expected) in
@@ -119,7 +119,7 @@ impl Core {
         let expires = now.checked_add(SignedDuration::from_secs(seconds)).map_err(Status::internal)?;
         request.metadata.creation_timestamp = Some(Time(now));
         request.status = Some(TokenRequestStatus { token: tokens.sign(&claims)?, expiration_timestamp: Time(expires) });
-        serde_json::to_value(request).map_err(Status::internal)
+        Ok(request.to_value())
     }
 }
 

@@ -5,6 +5,7 @@ use super::spec::Wanted;
 use crate::name;
 use crate::replicaset::Replicated;
 use api::apps::v1::{Deployment, ReplicaSet, ReplicaSetSpec};
+use api::codec::Encode;
 use api::core::v1::PodTemplateSpec;
 use api::{ObjectExt, ObjectMeta};
 use std::cmp::Reverse;
@@ -152,7 +153,7 @@ fn without_hash(template: &PodTemplateSpec) -> PodTemplateSpec {
 
 /// Returns the hash of a template, which differs for each count of collisions.
 pub fn hash(template: &PodTemplateSpec, collisions: Option<i32>) -> String {
-    let json = serde_json::to_string(&without_hash(template)).expect("a template has a form in JSON");
+    let json = without_hash(template).to_json_string();
     let collisions = collisions.map(|count| count.to_string()).unwrap_or_default();
     name::encode(name::hash(&[&json, &collisions]), HASH_LENGTH)
 }

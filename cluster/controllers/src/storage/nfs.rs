@@ -6,6 +6,7 @@
 use super::{local_path, volumes};
 use crate::fields::{annotate, patch_metadata};
 use crate::lag;
+use api::codec::Encode;
 use api::core::v1::{NFSVolumeSource, Node, PersistentVolume, PersistentVolumeClaim, PersistentVolumeSpec};
 use api::storage::v1::StorageClass;
 use api::volume::NFS_PROVISIONER;
@@ -54,14 +55,14 @@ pub(super) fn delete(caches: &Caches, volume: &PersistentVolume) -> Plan {
     if plan.is_empty()
         && !ready().any(|node| node.annotations().contains_key(&key))
         && let (Some(node), Some(spec)) = (ready().min_by_key(|node| is_hollow(node)), volume.spec.clone())
-        && let Ok(source) = serde_json::to_string(&PersistentVolumeSpec {
+    {
+        let source = PersistentVolumeSpec {
             nfs: spec.nfs,
             mount_options: spec.mount_options,
             ..PersistentVolumeSpec::default()
-        })
-    {
+        };
         let mut request = ObjectMeta::default();
-        annotate(&mut request, &key, source);
+        annotate(&mut request, &key, source.to_json_string());
         // The empty patch fails if the volume has changed, for example to be retained.
         plan.writes = vec![patch_metadata(volume, ObjectMeta::default()), patch_metadata(&**node, request)];
     }

@@ -10,14 +10,13 @@
 use crate::runtime::BoxFuture;
 use api::authentication::v1::{TokenReview, TokenReviewSpec, UserInfo};
 use api::authorization::v1::{ResourceAttributes, SubjectAccessReview, SubjectAccessReviewSpec};
+use api::codec::{Decode, Encode};
 use bytes::Bytes;
 use client::{Client, JSON};
 use http::{HeaderMap, Method, header};
 use rt::lock;
 use rt::time::Instant;
 use rt::tls::Subject;
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -220,13 +219,13 @@ impl Reviews for Client {
     }
 }
 
-async fn ask<T: Serialize + DeserializeOwned>(client: &Client, path: &str, question: &T) -> Result<T, String> {
-    let body = Bytes::from(serde_json::to_vec(question).map_err(|error| error.to_string())?);
+async fn ask<T: Decode + Encode>(client: &Client, path: &str, question: &T) -> Result<T, String> {
+    let body = Bytes::from(question.to_json());
     let answer = client.request(Method::POST, path, JSON, body).await.map_err(|error| error.to_string())?;
     if !(200..300).contains(&answer.code) {
         return Err(format!("the API server responded with status {} to {path}", answer.code));
     }
-    serde_json::from_slice(&answer.body).map_err(|error| error.to_string())
+    T::from_json(&answer.body).map_err(|error| error.to_string())
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use super::pods::KnownPod;
 use crate::AgentConfig;
 use api::ObjectMeta;
+use api::codec::Encode;
 use api::core::v1::{Container, Pod, PodSpec};
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -30,7 +31,7 @@ pub(super) fn running_pods(known: &[KnownPod]) -> Value {
 }
 
 fn list(pods: impl Iterator<Item = Pod>) -> Value {
-    json!({"kind": "PodList", "apiVersion": "v1", "metadata": {}, "items": pods.collect::<Vec<Pod>>()})
+    json!({"kind": "PodList", "apiVersion": "v1", "metadata": {}, "items": pods.map(|pod| pod.to_value()).collect::<Value>()})
 }
 
 /// Returns the settings of Kubernetes' KubeletConfiguration that this agent has.

@@ -7,6 +7,7 @@ use super::kind::{Kind, Layout};
 use super::nfs::Export;
 use super::{Volumes, host_path, ownership, plan};
 use crate::agent::Folders;
+use api::codec::Decode;
 use api::core::v1::{HostPathVolumeSource, Node, PersistentVolume, PersistentVolumeClaim, Pod, Volume};
 use api::volume::{self, NFS_PROVISIONER, PROVISIONED_BY, local_path};
 use api::{ObjectExt, ObjectMeta};
@@ -193,7 +194,7 @@ impl<'a> Deletion<'a> {
             return (value == local_path::DELETE).then_some(Self::Local(volume));
         }
         let volume = key.strip_prefix(NFS_PROVISIONER)?.strip_prefix('/').filter(|name| name.starts_with("pvc-"))?;
-        Some(Self::Nfs(volume, Export::of(&serde_json::from_str(value).ok()?)?))
+        Some(Self::Nfs(volume, Export::of(&Decode::from_json(value.as_bytes()).ok()?)?))
     }
 
     async fn perform(&self, folders: &Folders, linux: &Linux) -> io::Result<()> {

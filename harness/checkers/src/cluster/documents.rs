@@ -4,10 +4,10 @@
 use super::objects::{REGISTRY, unmanaged};
 use super::{Commit, Object};
 use api::ObjectMeta;
+use api::codec::Decode;
 use record::{
     ASSORTED, BOAT_KEYS, CUSTOM_GROUP, EXTENSIONS_NAMESPACE, MapData, READERS_NAMESPACE, Source, length_path,
 };
-use serde::Deserialize;
 use serde_json::Value;
 
 /// Registry prefixes of definitions, and of the configurations of webhooks and policies.
@@ -28,8 +28,8 @@ impl Document {
         if !(extends || map_name(key).is_some() || is_source(key) || is_assorted(key)) {
             return None;
         }
-        let json: Value = serde_json::from_str(json).ok()?;
-        Some(Self { metadata: Box::new(unmanaged(ObjectMeta::deserialize(&json["metadata"]).ok()?)), json })
+        let json = Value::from_json(json.as_bytes()).ok()?;
+        Some(Self { metadata: Box::new(unmanaged(ObjectMeta::from_value(&json["metadata"]).ok()?)), json })
     }
 }
 
@@ -88,7 +88,7 @@ fn is_source(key: &str) -> bool {
 
 /// Returns the data of a ConfigMap.
 pub(crate) fn data(map: &Value) -> MapData {
-    MapData::deserialize(&map["data"]).unwrap_or_default()
+    MapData::from_value(&map["data"]).unwrap_or_default()
 }
 
 /// Returns the items of a JSON array, or none for any other value.

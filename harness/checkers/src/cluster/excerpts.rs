@@ -1,5 +1,5 @@
 //! The few fields that checkers read of StatefulSets, DaemonSets, Jobs, CronJobs, autoscalers, claims and volumes. One type
-//! serves all of these kinds, because the parser of each whole kind takes long to compile.
+//! serves all of these kinds.
 
 use super::facts::{Timeline, pod_node};
 use super::objects::Parts;
@@ -9,6 +9,7 @@ use api::ObjectMeta;
 use api::apps::v1::DaemonSetUpdateStrategy;
 use api::autoscaling::v2::{CrossVersionObjectReference, HorizontalPodAutoscalerBehavior};
 use api::batch::v1::JobCondition;
+use api::codec::Decode;
 use api::core::v1::{ObjectReference, PodTemplateSpec};
 use serde::Deserialize;
 
@@ -37,10 +38,17 @@ pub(crate) struct Excerpt {
     pub(crate) status: Option<Status>,
 }
 
+impl Decode for Excerpt {
+    fn from_json(json: &[u8]) -> serde_json::Result<Self> {
+        serde_json::from_slice(json)
+    }
+}
+
 #[derive(Clone, Debug, Default, Deserialize, PartialEq)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct Spec {
     pub(crate) replicas: i64,
+    #[serde(deserialize_with = "api::codec::field")]
     pub(crate) template: PodTemplateSpec,
     pub(crate) pod_management_policy: String,
     pub(crate) update_strategy: DaemonSetUpdateStrategy,

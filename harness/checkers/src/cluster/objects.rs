@@ -5,6 +5,7 @@ use super::excerpts::{self, Excerpt};
 use super::facts::{controller_uid, pod_node};
 use crate::log::Log;
 use api::apps::v1 as apps;
+use api::codec::Decode;
 use api::coordination::v1 as coordination;
 use api::core::v1 as core;
 use api::discovery::v1::{Endpoint, EndpointSlice};
@@ -12,11 +13,9 @@ use api::networking::v1 as networking;
 use api::policy::v1 as policy;
 use api::quantity::Quantity;
 use api::rbac::v1 as rbac;
-use api::{ObjectMeta, QuantityText};
+use api::{ObjectMeta, PartialObjectMetadata, QuantityText};
 use faults::Ns;
 use record::{Unpacker, WatchEvent};
-use serde::Deserialize;
-use serde::de::DeserializeOwned;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
@@ -86,7 +85,7 @@ pub(crate) struct Parts<K: Parted> {
 }
 
 /// A kind whose objects are stored as [`Parts`].
-pub(crate) trait Parted: DeserializeOwned {
+pub(crate) trait Parted: Decode {
     type Spec: Part;
     type Status: Part;
 
@@ -238,7 +237,7 @@ pub(crate) struct Slice {
 
 impl Slice {
     fn parse(json: &str, before: Option<&Self>) -> Option<Self> {
-        let EndpointSlice { metadata, endpoints, .. } = serde_json::from_slice(json.as_bytes()).ok()?;
+        let EndpointSlice { metadata, endpoints, .. } = Decode::from_json(json.as_bytes()).ok()?;
         let mut endpoints: Vec<_> = endpoints.iter().cloned().map(Rc::new).collect();
         if let Some(before) = before {
             share_each(&mut endpoints, &before.endpoints);
@@ -258,7 +257,7 @@ pub(crate) struct Endpoints {
 
 impl Endpoints {
     fn parse(json: &str, before: Option<&Self>) -> Option<Self> {
-        let core::Endpoints { metadata, subsets } = serde_json::from_slice(json.as_bytes()).ok()?;
+        let core::Endpoints { metadata, subsets } = Decode::from_json(json.as_bytes()).ok()?;
         let addresses = subsets.iter().flatten().flat_map(|subset| subset.addresses.iter().flatten());
         let ready = addresses.filter_map(|address| address.ip.parse().ok()).collect();
         Some(Self { metadata: shared(unmanaged(metadata), before.map(|before| &before.metadata)), ready })
@@ -275,12 +274,12 @@ pub(crate) struct Role {
 
 impl Role {
     fn of_namespace(json: &str) -> Option<Self> {
-        let rbac::Role { metadata, rules } = serde_json::from_slice(json.as_bytes()).ok()?;
+        let rbac::Role { metadata, rules } = Decode::from_json(json.as_bytes()).ok()?;
         Some(Self::new(metadata, rules.as_deref().unwrap_or_default()))
     }
 
     fn of_cluster(json: &str) -> Option<Self> {
-        let rbac::ClusterRole { metadata, rules, .. } = serde_json::from_slice(json.as_bytes()).ok()?;
+        let rbac::ClusterRole { metadata, rules, .. } = Decode::from_json(json.as_bytes()).ok()?;
         Some(Self::new(metadata, rules.as_deref().unwrap_or_default()))
     }
 
@@ -310,7 +309,7 @@ pub(crate) struct RoleBinding {
 
 impl RoleBinding {
     fn parse(json: &str) -> Option<Self> {
-        let rbac::RoleBinding { metadata, role_ref, subjects } = serde_json::from_slice(json.as_bytes()).ok()?;
+        let rbac::RoleBinding { metadata, role_ref, subjects } = Decode::from_json(json.as_bytes()).ok()?;
         let users = subjects.into_iter().flatten().filter(|subject| subject.kind == "User").map(|subject| subject.name);
         Some(Self {
             metadata: Rc::new(unmanaged(metadata)),
@@ -333,7 +332,7 @@ pub(crate) struct Quota {
 
 impl Quota {
     fn parse(json: &str) -> Option<Self> {
-        let core::ResourceQuota { metadata, status, .. } = serde_json::from_slice(json.as_bytes()).ok()?;
+        let core::ResourceQuota { metadata, status, .. } = Decode::from_json(json.as_bytes()).ok()?;
         let used_pods = status.as_ref().and_then(|status| status.used.as_ref()?.get("pods")?.0.parse().ok());
         let pods = status.and_then(|status| status.hard?.get("pods")?.0.parse().ok());
         let namespace = metadata.namespace.clone().unwrap_or_default();
@@ -373,8 +372,7 @@ impl<K: Parted> Parts<K> {
     /// Parses an object, sharing the parts that equal those of `before`. Returns `None` if the JSON does not fit the
     /// kind.
     pub(crate) fn parse(json: &str, before: Option<&Self>) -> Option<Self> {
-        // Parsed in the same way as in `api`, so that its compiled code is reused.
-        let (metadata, spec, status) = serde_json::from_slice::<K>(json.as_bytes()).ok()?.into_parts();
+        let (metadata, spec, status) = K::from_json(json.as_bytes()).ok()?.into_parts();
         let before_spec = before.and_then(|before| before.spec.as_ref());
         let before_status = before.and_then(|before| before.status.as_ref());
         Some(Self {
@@ -468,17 +466,10 @@ impl Object {
             _ => Document::parse(key, json).map(Object::Document),
         };
         known.unwrap_or_else(|| {
-            let bare: CommonFields = serde_json::from_slice(json.as_bytes()).unwrap_or_default();
+            let bare = PartialObjectMetadata::from_json(json.as_bytes()).unwrap_or_default();
             Object::Other(shared(unmanaged(bare.metadata), before!(Other)))
         })
     }
-}
-
-/// The fields that every object has.
-#[derive(Default, Deserialize)]
-struct CommonFields {
-    #[serde(default)]
-    metadata: ObjectMeta,
 }
 
 /// Specs of pods, by the owner's UID and the node. Pods with the same owner on the same node mostly have equal specs.

@@ -16,9 +16,9 @@ use super::workloads::{
 use super::{Commit, Object, Pod, World};
 use crate::findings::Findings;
 use api::ObjectMeta;
+use api::codec::Encode;
 use api::k8s_openapi::Resource;
 use record::{Answer, CONVERGE_NS, EffectiveWrite, FinalObjects, Record, Twin};
-use serde::Serialize;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -72,7 +72,8 @@ fn effective_write(commit: &Commit) -> Option<EffectiveWrite> {
             write("delete", "DELETE", path, options)
         }
         (Some(Object::Deployment(old)), Some(Object::Deployment(new))) if old.spec != new.spec => {
-            write("change", "PATCH", path, json!([{"op": "replace", "path": "/spec", "value": new.spec}]))
+            let spec = new.spec.as_deref().map(Encode::to_value);
+            write("change", "PATCH", path, json!([{"op": "replace", "path": "/spec", "value": spec}]))
         }
         (Some(Object::Node(old)), Some(Object::Node(new))) => {
             let body = json!([{"op": "add", "path": "/spec/unschedulable", "value": is_cordoned(new)}]);
@@ -112,12 +113,12 @@ fn as_created(object: &Object) -> Option<Value> {
 }
 
 /// Returns an object without the fields that the API server and controllers add.
-fn bare<K: Parted<Spec: Serialize> + Resource>(object: &Parts<K>) -> Value {
+fn bare<K: Parted<Spec: Encode> + Resource>(object: &Parts<K>) -> Value {
     let ObjectMeta { name, namespace, labels, .. } = &*object.metadata;
     let metadata = json!({"name": name, "namespace": namespace, "labels": labels});
     let mut value = json!({"apiVersion": K::API_VERSION, "kind": K::KIND, "metadata": metadata});
     if let Some(spec) = &object.spec {
-        value["spec"] = json!(spec);
+        value["spec"] = spec.to_value();
     }
     value
 }

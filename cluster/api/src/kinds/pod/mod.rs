@@ -22,6 +22,7 @@ pub(super) use spec::validate_template;
 use super::errors::{Errors, METADATA, SPEC, list, text};
 use super::fields::Field;
 use super::{Kind, amounts, differs, next_generation};
+use crate::codec::{Decode, Encode};
 use crate::core::v1::{Binding, Pod, PodCondition, PodSpec, PodStatus, PodTemplateSpec};
 use crate::object::seconds;
 use crate::pod::QosClass;
@@ -30,7 +31,6 @@ use crate::resource::Resource;
 use crate::status::{FieldError, Status};
 use crate::table::Column;
 use crate::{ObjectExt, QuantityText, Time, Timestamp};
-use serde::Deserialize;
 use serde_json::Value;
 
 impl Kind for Pod {
@@ -201,8 +201,8 @@ fn visit_spec(spec: &mut PodSpec, visit: &mut dyn FnMut(&mut QuantityText)) {
 /// 400 or 422 for an invalid binding. 409 if the pod is already bound, being deleted, gated, or not the one that was
 /// meant; the scheduler then has to look at the pod again.
 pub fn bind(resource: &Resource, pod: &Value, binding: &Value, now: Timestamp) -> Result<Value, Status> {
-    let binding = Binding::deserialize(binding).map_err(|error| Status::bad_request(error.to_string()))?;
-    let mut pod = Pod::deserialize(pod).map_err(Status::internal)?;
+    let binding = Binding::from_value(binding).map_err(|error| Status::bad_request(error.to_string()))?;
+    let mut pod = Pod::from_value(pod).map_err(Status::internal)?;
     let target = &binding.target;
     let node = text(&target.name).to_owned();
     let mut wrong = Vec::new();
@@ -252,7 +252,7 @@ pub fn bind(resource: &Resource, pod: &Value, binding: &Value, now: Timestamp) -
         }
     }
     set_scheduled(pod.status.get_or_insert_default(), seconds(now));
-    serde_json::to_value(pod).map_err(Status::internal)
+    Ok(pod.to_value())
 }
 
 fn set_scheduled(status: &mut PodStatus, now: Time) {

@@ -1,4 +1,4 @@
-//! Rules of kinds that no controller acts on, as a table. Their objects stay plain JSON.
+//! Rules of the kinds that have no module in [`kinds`](super), as a table. They apply to plain JSON.
 //!
 //! ```text
 //! facts/rules.tsv ──▶ Rules ──▶ defaults, strategy, validation, table columns, selectable fields
@@ -25,14 +25,13 @@ use super::Update;
 use super::errors::{Errors, IMMUTABLE};
 use super::fields::{at, check_label};
 use super::meta::{self, NameCheck};
+use crate::codec::Decode;
 use crate::meta::v1::ObjectMeta;
 use crate::resource::{Resource, Subresource};
 use crate::status::Status;
 use crate::table::Column;
-use crate::{Timestamp, names};
-use crate::{document, schema};
+use crate::{Timestamp, document, names, schema};
 use cells::Cell;
-use serde::Deserialize;
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
@@ -286,7 +285,7 @@ impl Rules {
     /// # Errors
     /// The same as those of [`Rules::prepare_update`], and those of the check.
     pub fn update_document(&self, resource: &Resource, update: &Update<'_>, out: &mut Vec<u8>) -> Result<bool, Status> {
-        let old: Value = serde_json::from_slice(update.old).map_err(|error| super::unreadable(resource, &error))?;
+        let old = Value::from_json(update.old).map_err(|error| super::unreadable(resource, &error))?;
         (update.check)(&metadata_of(&old))?;
         let mut new = update.new.clone();
         if let Some(Value::Object(metadata)) = new.get_mut("metadata") {
@@ -442,7 +441,7 @@ fn has_status(resource: &Resource) -> bool {
 }
 
 fn metadata_of(object: &Value) -> ObjectMeta {
-    ObjectMeta::deserialize(get(object, "metadata")).unwrap_or_default()
+    ObjectMeta::from_value(get(object, "metadata")).unwrap_or_default()
 }
 
 fn set_metadata(object: &mut Value, metadata: &ObjectMeta) -> Result<(), Status> {
@@ -464,8 +463,8 @@ fn checked(resource: &Resource, object: Value, errors: Errors) -> Result<Value, 
 }
 
 /// Parses a part of an object as a type.
-fn typed<T: serde::de::DeserializeOwned>(value: &Value) -> Option<T> {
-    T::deserialize(value).ok()
+fn typed<T: Decode>(value: &Value) -> Option<T> {
+    T::from_value(value).ok()
 }
 
 /// Returns an object that a function can fill, creating it if it is absent.

@@ -19,6 +19,7 @@ use crate::storage::keys;
 use crate::storage::stored::Stored;
 use crate::txn::pending::PendingTxn;
 use api::Status;
+use api::codec::Decode;
 use api::core::v1::{Pod, PodSpec, PodTemplateSpec};
 use api::resource::Subresource;
 use api::status::FieldError;
@@ -65,9 +66,9 @@ fn check_pod(
         txn.expect(key, revision);
     }
     let Some((policy, errors)) = policy_here(request)? else { return Ok(Vec::new()) };
-    let Pod { metadata, spec: Some(spec), .. } = new.read()? else { return Ok(Vec::new()) };
+    let Pod { metadata, spec: Some(spec), .. } = new.parse()? else { return Ok(Vec::new()) };
     if let Some(old) = old
-        && let Pod { spec: Some(old), .. } = old.read()?
+        && let Pod { spec: Some(old), .. } = old.parse()?
         && !has_new_images(&old, &spec)
     {
         return Ok(Vec::new());
@@ -92,7 +93,7 @@ fn check_template(request: &AdmissionRequest<'_>, new: &Stored, path: &str) -> R
         return Ok(Vec::new());
     }
     let object = new.pick(&[path])?;
-    let template = object.pointer(&format!("/{}", path.replace('.', "/"))).map(PodTemplateSpec::deserialize);
+    let template = object.pointer(&format!("/{}", path.replace('.', "/"))).map(PodTemplateSpec::from_value);
     let Some(Ok(PodTemplateSpec { metadata, spec: Some(spec) })) = template else { return Ok(Vec::new()) };
     let annotations = metadata.as_ref().and_then(|metadata| metadata.annotations.as_ref());
     let findings = judge(&policy, &PodView::new(annotations, &spec));

@@ -72,7 +72,7 @@ fn warnings(
     let mut checked = 0;
     let mut found: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for pod in pods.iter().take(MAX_PODS) {
-        let Pod { metadata, spec, .. } = pod.read()?;
+        let Pod { metadata, spec, .. } = pod.parse()?;
         let violated = spec.map(|spec| violations(rule, &PodView::new(metadata.annotations.as_ref(), &spec)));
         if let Some(violated) = violated.filter(|violated| !violated.is_empty()) {
             found.entry(reasons(&violated)).or_default().insert(metadata.name.unwrap_or_default());

@@ -6,6 +6,7 @@ use super::super::super::policy::{validate_at_most_all, validate_int_or_percent}
 use super::super::super::{pod, replicas, warnings};
 use super::super::walk::{Place, at, get, is_empty, items, plain, same};
 use super::super::{object_in, typed};
+use crate::codec::Encode;
 use crate::core::v1::PodTemplateSpec;
 use crate::meta::v1::LabelSelector;
 use crate::{IntOrString, names};
@@ -27,7 +28,7 @@ const JOB_LABELS: [(&str, bool); 4] = [
 pub(super) fn fill_template(value: &mut Value) {
     if let Some(mut template) = typed::<PodTemplateSpec>(value) {
         replicas::fill_template(&mut template);
-        *value = serde_json::to_value(template).unwrap_or_default();
+        *value = template.to_value();
     }
 }
 

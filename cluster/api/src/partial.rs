@@ -2,8 +2,8 @@
 //!
 //! Garbage collection and the deletion of namespaces need no more than that.
 
-use api::ObjectMeta;
-use api::k8s_openapi::{ClusterResourceScope, Metadata, Resource};
+use crate::ObjectMeta;
+use k8s_openapi::{ClusterResourceScope, Metadata, Resource};
 use serde::{Deserialize, Serialize};
 
 /// The metadata of an object of any kind. Upstream's type of the same name.
