@@ -363,10 +363,12 @@ impl Client {
     ///
     /// # Errors
     /// `Status` if it was refused.
-    pub async fn lines(&self, path_and_query: &str, idle_timeout: Duration) -> Result<Lines, Error> {
-        let (endpoint, connection, response) = Box::pin(self.open(path_and_query)).await?;
-        let silence = self.shared.pools[endpoint].silence();
-        Ok(Lines::new(connection, response.into_body(), idle_timeout, endpoint, silence))
+    pub fn lines<'a>(&'a self, path_and_query: &'a str, idle_timeout: Duration) -> BoxFuture<'a, Result<Lines, Error>> {
+        Box::pin(async move {
+            let (endpoint, connection, response) = self.open(path_and_query).await?;
+            let silence = self.shared.pools[endpoint].silence();
+            Ok(Lines::new(connection, response.into_body(), idle_timeout, endpoint, silence))
+        })
     }
 
     /// Switches to the next endpoint, because `endpoint` answers but is of no use. Existing connections to it stay

@@ -121,12 +121,11 @@ type Shared = Arc<Mutex<Box<dyn Controller>>>;
 ///
 /// If leadership is lost, all work is dropped at once, and this process becomes a candidate again. The same happens
 /// if a controller panics and the panic does not end the process.
-pub async fn run_controllers(config: DriverConfig, client: Client, controllers: Vec<Box<dyn Controller>>) {
-    boxed(config, client, controllers).await;
-}
-
-/// Boxes the future, so that callers do not compile the whole driver.
-fn boxed(config: DriverConfig, client: Client, controllers: Vec<Box<dyn Controller>>) -> BoxFuture<'static, ()> {
+pub fn run_controllers(
+    config: DriverConfig,
+    client: Client,
+    controllers: Vec<Box<dyn Controller>>,
+) -> BoxFuture<'static, ()> {
     Box::pin(run(config, client, controllers))
 }
 

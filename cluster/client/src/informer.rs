@@ -26,7 +26,7 @@ use api::resource::{KindKey, Kinds, Resource};
 use mark::sometimes;
 use rt::lock;
 use rt::random::Random;
-use rt::task::AbortOnDrop;
+use rt::task::{AbortOnDrop, BoxFuture};
 use rt::time::{Instant, timeout};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -242,17 +242,19 @@ impl Following {
     }
 
     /// Waits until every kind has been listed once.
-    pub async fn synced(&self) {
-        loop {
-            let changed = self.shared.changed.notified();
-            let mut changed = std::pin::pin!(changed);
-            // Enabled before the check, so that no later change is missed.
-            changed.as_mut().enable();
-            if self.shared.known().synced() {
-                return;
+    pub fn synced(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            loop {
+                let changed = self.shared.changed.notified();
+                let mut changed = std::pin::pin!(changed);
+                // Enabled before the check, so that no later change is missed.
+                changed.as_mut().enable();
+                if self.shared.known().synced() {
+                    return;
+                }
+                changed.await;
             }
-            changed.await;
-        }
+        })
     }
 
     /// Subscribes to changes of all kinds. The first batch contains all cached objects.
@@ -280,38 +282,50 @@ impl Following {
     }
 
     /// Waits until the cache of a kind is complete up to `revision`. Returns at once if the kind is not followed.
-    pub async fn seen(&self, resource: &Resource, revision: i64) {
-        let wait = self.shared.known().wait_revision(resource, revision);
-        self.wait(resource, wait).await;
+    pub fn seen<'a>(&'a self, resource: &'a Resource, revision: i64) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let wait = self.shared.known().wait_revision(resource, revision);
+            self.wait(resource, wait).await;
+        })
     }
 
     /// Waits until the cache shows that the object with this UID is deleted or has a deletion timestamp. Returns at
     /// once if the kind is not followed.
-    pub async fn gone(&self, resource: &Resource, namespace: &str, name: &str, uid: &str) {
-        let wait = self.shared.known().wait_gone(resource, namespace, name, uid);
-        self.wait(resource, wait).await;
+    pub fn gone<'a>(
+        &'a self,
+        resource: &'a Resource,
+        namespace: &'a str,
+        name: &'a str,
+        uid: &'a str,
+    ) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let wait = self.shared.known().wait_gone(resource, namespace, name, uid);
+            self.wait(resource, wait).await;
+        })
     }
 
     /// Waits until the cache of each of these kinds is complete up to a revision. Asks the API server for the present
     /// revision of those that are behind, because the watch of a kind that does not change is silent until its next
     /// bookmark.
-    pub async fn catch_up(&self, needs: &[(Arc<Resource>, i64)]) {
-        for (resource, revision) in needs {
-            if self.requests(resource).is_none() {
-                self.follow_custom_kinds();
-            }
-            loop {
-                let wait = self.shared.known().wait_revision(resource, *revision);
-                let Some(wait) = wait else { break };
-                if let Some(requests) = self.requests(resource) {
-                    requests.ask.notify_one();
+    pub fn catch_up<'a>(&'a self, needs: &'a [(Arc<Resource>, i64)]) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            for (resource, revision) in needs {
+                if self.requests(resource).is_none() {
+                    self.follow_custom_kinds();
                 }
-                // Asks again, because the API server itself may lag.
-                if timeout(ASK_AGAIN, wait).await.is_ok() {
-                    break;
+                loop {
+                    let wait = self.shared.known().wait_revision(resource, *revision);
+                    let Some(wait) = wait else { break };
+                    if let Some(requests) = self.requests(resource) {
+                        requests.ask.notify_one();
+                    }
+                    // Asks again, because the API server itself may lag.
+                    if timeout(ASK_AGAIN, wait).await.is_ok() {
+                        break;
+                    }
                 }
             }
-        }
+        })
     }
 
     async fn wait(&self, resource: &Resource, wait: Option<oneshot::Receiver<()>>) {

@@ -120,6 +120,9 @@ pub(crate) struct HeldLease {
     client: Client,
 }
 
+/// The function that starts the work of a term.
+type Lead<'a> = Box<dyn FnOnce(Term) -> BoxFuture<'a, ()> + Send + 'a>;
+
 impl Elector {
     /// Creates a candidate.
     pub fn new(client: Client, mut config: LeaseConfig) -> Self {
@@ -136,11 +139,11 @@ impl Elector {
     }
 
     /// Leads until `lead` completes or leadership is lost.
-    pub(crate) async fn hold<F, Fut>(&mut self, mut held: HeldLease, lead: F)
-    where
-        F: FnOnce(Term) -> Fut + Send,
-        Fut: Future<Output = ()> + Send,
-    {
+    pub(crate) fn hold<'a>(&'a mut self, held: HeldLease, lead: Lead<'a>) -> BoxFuture<'a, ()> {
+        Box::pin(self.holding(held, lead))
+    }
+
+    async fn holding(&mut self, mut held: HeldLease, lead: Lead<'_>) {
         let believing = Believing::begin(&self.config, &held);
         let term = Term {
             client: held.client.clone(),
@@ -148,7 +151,7 @@ impl Elector {
             revision: revision_of(held.lease.resource_version()),
         };
         let ended = {
-            let mut leading = std::pin::pin!(lead(term));
+            let mut leading = lead(term);
             tokio::select! {
                 biased;
                 () = self.keep(&mut held) => false,

@@ -19,6 +19,7 @@ use crate::txn::pending::PendingTxn;
 use api::{Resource, Status, resource};
 use rbac::policy::{self, AGGREGATE, DefaultRole, Policy};
 use rbac::{Binding, PolicyRule, uncovered};
+use rt::task::BoxFuture;
 use serde_json::{Map, Value, json};
 use std::sync::Arc;
 use store::mvcc::Tree;
@@ -37,24 +38,26 @@ const GROUP: &str = "rbac.authorization.k8s.io";
 ///
 /// # Errors
 /// The store is unavailable.
-pub async fn reconcile(core: &Core) -> Result<(), Status> {
-    for part in [bindings, roles] {
-        let mut attempts = 0;
-        loop {
-            let tree = core.store.tree().await.map_err(status)?;
-            let mut plan = Plan { core, tree: &tree, change: PendingTxn::new(), writes: false };
-            part(&mut plan)?;
-            if !plan.writes || core.store.txn(plan.change.into_txn()).await.map_err(status)?.succeeded {
-                break;
-            }
-            mark::sometimes!("default roles reconciled by several servers at once");
-            attempts += 1;
-            if attempts == ATTEMPTS {
-                return Err(Status::unavailable("others keep changing the default roles"));
+pub fn reconcile(core: &Core) -> BoxFuture<'_, Result<(), Status>> {
+    Box::pin(async move {
+        for part in [bindings, roles] {
+            let mut attempts = 0;
+            loop {
+                let tree = core.store.tree().await.map_err(status)?;
+                let mut plan = Plan { core, tree: &tree, change: PendingTxn::new(), writes: false };
+                part(&mut plan)?;
+                if !plan.writes || core.store.txn(plan.change.into_txn()).await.map_err(status)?.succeeded {
+                    break;
+                }
+                mark::sometimes!("default roles reconciled by several servers at once");
+                attempts += 1;
+                if attempts == ATTEMPTS {
+                    return Err(Status::unavailable("others keep changing the default roles"));
+                }
             }
         }
-    }
-    Ok(())
+        Ok(())
+    })
 }
 
 /// Number of attempts while other servers reconcile, too.

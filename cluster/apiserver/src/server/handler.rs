@@ -32,6 +32,7 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderName, Method, Request, Response, header};
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::upgrade::OnUpgrade;
+use rt::task::BoxFuture;
 use rt::time::{Instant, timeout};
 use std::sync::Arc;
 use std::time::Duration;
@@ -60,9 +61,11 @@ pub(super) struct Call<'a> {
 }
 
 /// Answers a request whose body has arrived.
-pub async fn handle(core: &Arc<Core>, peer: &Peer, request: Request<Bytes>) -> Response<Body> {
-    let whole = |body| Full::new(body).map_err(|never| match never {}).boxed_unsync();
-    serve(core, peer, request.map(whole)).await.0
+pub fn handle<'a>(core: &'a Arc<Core>, peer: &'a Peer, request: Request<Bytes>) -> BoxFuture<'a, Response<Body>> {
+    Box::pin(async move {
+        let whole = |body| Full::new(body).map_err(|never| match never {}).boxed_unsync();
+        serve(core, peer, request.map(whole)).await.0
+    })
 }
 
 /// Answers a request, and returns the work that follows the response on the same connection.

@@ -67,60 +67,62 @@ impl ApiServer {
     ///
     /// # Errors
     /// The server cannot listen. Nothing is left running.
-    pub async fn start(
+    pub fn start(
         config: Config,
         store: Arc<dyn Store>,
         authenticator: Arc<dyn Authenticator>,
         authorizer: Arc<dyn Authorizer>,
-    ) -> Result<Self, StartError> {
-        let listen = config.listen.clone();
-        let failed = |error| StartError::Listen { address: listen.clone(), error };
-        let listener = TcpListener::bind(&listen).await.map_err(failed)?;
-        let address = listener.local_addr().map_err(failed)?;
-        let second = match config.listen_too {
-            Some(ip) => {
-                let listen = SocketAddr::from((ip, address.port())).to_string();
-                let bound = TcpListener::bind(&listen).await;
-                Some(bound.map_err(|error| StartError::Listen { address: listen, error })?)
-            }
-            None => None,
-        };
-        let core = Arc::new(Core::new(config, store, authenticator, authorizer));
-        let closing = Arc::new(Closing::default());
-        let mut tasks = background(&core);
-        let front = Listener { core: Arc::clone(&core), closing: Arc::clone(&closing) };
-        let accept = async move {
-            match second {
-                Some(second) => drop(tokio::join!(front.clone().run(listener), front.run(second))),
-                None => front.run(listener).await,
-            }
-        };
-        let accept = rt::task::spawn("api-accept", accept).abort_on_drop();
-        let (made, bootstrapped) = watch::channel(!core.config.bootstrap);
-        if core.config.bootstrap {
-            let core = Arc::clone(&core);
-            let port = address.port();
-            let make = async move {
-                bootstrap::run(&core, port).await;
-                made.send_replace(true);
-                bootstrap::keep(&core, port).await;
+    ) -> BoxFuture<'static, Result<Self, StartError>> {
+        Box::pin(async move {
+            let listen = config.listen.clone();
+            let failed = |error| StartError::Listen { address: listen.clone(), error };
+            let listener = TcpListener::bind(&listen).await.map_err(failed)?;
+            let address = listener.local_addr().map_err(failed)?;
+            let second = match config.listen_too {
+                Some(ip) => {
+                    let listen = SocketAddr::from((ip, address.port())).to_string();
+                    let bound = TcpListener::bind(&listen).await;
+                    Some(bound.map_err(|error| StartError::Listen { address: listen, error })?)
+                }
+                None => None,
             };
-            tasks.push(rt::task::spawn("api-bootstrap", make).abort_on_drop());
-        }
-        let advertising = core.config.advertise.map(|ip| {
-            let core = Arc::clone(&core);
-            let advertise = async move { advertise::run(&core, ip, address.port()).await };
-            rt::task::spawn("api-advertise", advertise).abort_on_drop()
-        });
-        tracing::info!(%address, "API server started");
-        Ok(Self {
-            core,
-            address,
-            closing,
-            accept: Mutex::new(Some(accept)),
-            bootstrapped,
-            advertising: Mutex::new(advertising),
-            _tasks: tasks,
+            let core = Arc::new(Core::new(config, store, authenticator, authorizer));
+            let closing = Arc::new(Closing::default());
+            let mut tasks = background(&core);
+            let front = Listener { core: Arc::clone(&core), closing: Arc::clone(&closing) };
+            let accept = async move {
+                match second {
+                    Some(second) => drop(tokio::join!(front.clone().run(listener), front.run(second))),
+                    None => front.run(listener).await,
+                }
+            };
+            let accept = rt::task::spawn("api-accept", accept).abort_on_drop();
+            let (made, bootstrapped) = watch::channel(!core.config.bootstrap);
+            if core.config.bootstrap {
+                let core = Arc::clone(&core);
+                let port = address.port();
+                let make = async move {
+                    bootstrap::run(&core, port).await;
+                    made.send_replace(true);
+                    bootstrap::keep(&core, port).await;
+                };
+                tasks.push(rt::task::spawn("api-bootstrap", make).abort_on_drop());
+            }
+            let advertising = core.config.advertise.map(|ip| {
+                let core = Arc::clone(&core);
+                let advertise = async move { advertise::run(&core, ip, address.port()).await };
+                rt::task::spawn("api-advertise", advertise).abort_on_drop()
+            });
+            tracing::info!(%address, "API server started");
+            Ok(Self {
+                core,
+                address,
+                closing,
+                accept: Mutex::new(Some(accept)),
+                bootstrapped,
+                advertising: Mutex::new(advertising),
+                _tasks: tasks,
+            })
         })
     }
 
@@ -130,9 +132,11 @@ impl ApiServer {
     }
 
     /// Waits until the objects exist that every cluster has, if this server has to create them.
-    pub async fn bootstrapped(&self) {
-        // An error means that the server is gone.
-        let _ = self.bootstrapped.clone().wait_for(|made| *made).await;
+    pub fn bootstrapped(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            // An error means that the server is gone.
+            let _ = self.bootstrapped.clone().wait_for(|made| *made).await;
+        })
     }
 
     /// Returns a view of the server's counters and queues.
@@ -157,20 +161,22 @@ impl ApiServer {
 
     /// Stops gracefully: accepts no more requests, ends long-running ones such as watches and terminals, and answers
     /// the others, for a few seconds at most. The port is free when this returns.
-    pub async fn shutdown(&self) {
-        self.closing.begun.store(true, Ordering::Release);
-        self.closing.news.notify_waiters();
-        self.core.hub.end();
-        self.core.closing.send_replace(true);
-        let advertising = lock(&self.advertising).take();
-        if let (Some(task), Some(ip)) = (advertising, self.core.config.advertise) {
-            drop(task);
-            advertise::withdraw(&self.core, ip, self.address.port()).await;
-        }
-        let accept = lock(&self.accept).take();
-        if let Some(accept) = accept {
-            let _ = accept.await;
-        }
+    pub fn shutdown(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            self.closing.begun.store(true, Ordering::Release);
+            self.closing.news.notify_waiters();
+            self.core.hub.end();
+            self.core.closing.send_replace(true);
+            let advertising = lock(&self.advertising).take();
+            if let (Some(task), Some(ip)) = (advertising, self.core.config.advertise) {
+                drop(task);
+                advertise::withdraw(&self.core, ip, self.address.port()).await;
+            }
+            let accept = lock(&self.accept).take();
+            if let Some(accept) = accept {
+                let _ = accept.await;
+            }
+        })
     }
 }
 

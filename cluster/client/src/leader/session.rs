@@ -11,6 +11,7 @@ use crate::audit::Overlooked;
 use crate::client::Client;
 use crate::informer::Following;
 use rt::lock;
+use rt::task::BoxFuture;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::Notify;
@@ -80,14 +81,14 @@ impl<V> LeaderHandle<V> {
     {
         let mut elector = Elector::new(client, lease);
         while let Some(held) = self.unless_stopped(elector.acquire()).await {
-            let lead = |term| {
+            let lead = |term| -> BoxFuture<'_, ()> {
                 let leading = lead(term);
-                async move {
+                Box::pin(async move {
                     let _close = Close(self);
                     self.unless_stopped(leading).await;
-                }
+                })
             };
-            elector.hold(held, lead).await;
+            elector.hold(held, Box::new(lead)).await;
             // Gives others a chance, and prevents a busy loop if `lead` fails at once.
             self.unless_stopped(elector.pause()).await;
         }
