@@ -26,7 +26,7 @@ mod compare;
 mod mirror;
 pub mod patch;
 mod search;
-mod sources;
+pub mod sources;
 mod switch;
 
 use anstream::println;

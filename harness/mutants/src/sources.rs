@@ -85,3 +85,35 @@ impl Fnv {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::fs;
+
+    #[test]
+    fn hash_sees_names_and_contents_and_nothing_else() {
+        let hash_of = |directory: &str, files: &[(&str, &str)]| {
+            let root = std::env::temp_dir().join(format!("sources-{directory}-{}", std::process::id()));
+            for (name, content) in files {
+                fs::create_dir_all(root.join(name).parent().unwrap()).unwrap();
+                fs::write(root.join(name), content).unwrap();
+            }
+            let listed = list(&root).unwrap();
+            let hash = hash(&root, &listed).unwrap();
+            fs::remove_dir_all(root).unwrap();
+            assert!(listed.is_sorted(), "another file system may list in another order: {listed:?}");
+            hash
+        };
+        let (a, b, lock) = (("cluster/a.rs", "1"), ("cluster/b.rs", "2"), ("Cargo.lock", "3"));
+        let original = hash_of("original", &[a, b, lock]);
+        assert_eq!(hash_of("copy", &[lock, b, a]), original);
+        for ignored in ["README.md", "cluster/tests/a.rs", "cluster/.a.rs.swp", "cluster/a.rs~"] {
+            assert_eq!(hash_of("copy", &[a, b, lock, (ignored, "4")]), original, "{ignored}");
+        }
+        for changed in [("cluster/b.rs", "4"), ("cluster/c.rs", "2"), ("cluster/b.r", "s2")] {
+            assert_ne!(hash_of("copy", &[a, changed, lock]), original, "{changed:?}");
+        }
+        assert_ne!(hash_of("copy", &[a, b]), original);
+    }
+}

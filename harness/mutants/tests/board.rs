@@ -3,9 +3,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
 
-#[path = "../src/sources.rs"]
-mod sources;
-
+use mutants::sources;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
