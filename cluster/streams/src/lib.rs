@@ -23,6 +23,8 @@ mod log;
 mod messages;
 mod negotiate;
 mod ports;
+#[cfg(test)]
+mod properties;
 mod session;
 mod spdy;
 mod status;
