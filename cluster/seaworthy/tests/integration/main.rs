@@ -3,6 +3,7 @@
 
 mod access;
 mod certificates;
+mod codecs;
 mod docs;
 mod kept;
 mod oidc;
