@@ -9,7 +9,7 @@
 //! - A delete with a UID is repeated until it succeeds or the object no longer exists.
 //!
 //! **Invariant:** a key is reconciled only after the writes of its last plan are definite and in the caches
-//! (tests/driver.rs: `a_key_waits_until_its_writes_are_in_the_cache`).
+//! (tests/integration/driver.rs: `a_key_waits_until_its_writes_are_in_the_cache`).
 
 use crate::backoff::Backoff;
 use crate::client::Client;

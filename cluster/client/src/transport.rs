@@ -2,7 +2,7 @@
 //! had an effect.
 //!
 //! **Invariant:** a failure is [`Failed::NoEffect`] only if the server cannot have seen the whole request
-//! (`a_write_is_repeated_only_if_it_had_no_effect` in tests/client.rs).
+//! (`a_write_is_repeated_only_if_it_had_no_effect` in tests/integration/client.rs).
 
 use crate::error::{Error, status_of};
 use bytes::Bytes;

@@ -11,8 +11,8 @@
 //! Nothing here decides what a pod needs. Whatever does not need the kernel is a pure function with its tests: parsing
 //! `/proc`, naming the files of a limit in either version of cgroups, choosing the firewall rules to change.
 //!
-//! **Invariant:** the simulated side refuses what the kernel refuses (`tests/simulated.rs`, the tests beside each
-//! parser, and `tests/kernel.rs`, which needs root).
+//! **Invariant:** the simulated side refuses what the kernel refuses (`tests/integration/simulated.rs`, the tests
+//! beside each parser, and `tests/integration/kernel.rs`, which needs root).
 
 pub mod cgroups;
 pub mod machine;

@@ -13,7 +13,7 @@
 //! server that sends without hearing anything goes on until it stops by itself.
 //!
 //! **Invariant:** a pod does not start before the kernel has the rules of all policies that are older than the pod
-//! (`tests/follow.rs`).
+//! (`tests/integration/follow.rs`).
 
 mod compile;
 mod follow;

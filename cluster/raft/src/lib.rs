@@ -26,7 +26,7 @@
 //! **Invariant:** there is at most one leader per term; logs that agree at an index agree before it; a committed entry
 //! is in the log of every later leader; all members commit the same entries; a leader only appends; a read's index
 //! covers every write acknowledged before the read was requested; durable data survives restarts; once faults end,
-//! proposals are committed. `tests/adversary` checks all of these.
+//! proposals are committed. `tests/integration/adversary` checks all of these.
 //!
 //! Limits: the voters are those of [`Config::voters`] or of the newest snapshot, and cannot be changed otherwise.
 //! `quorum.rs` does all counting of votes and acknowledgements.

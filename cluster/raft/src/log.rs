@@ -9,7 +9,8 @@
 //! `durable` and `commit` advance independently of each other. Delivered entries are both.
 //!
 //! **Invariant:** entries are contiguous and their terms never fall; entries at or below `commit` are never replaced;
-//! `commit` never falls and never passes the end. Assertions here check this; `tests/adversary` exercises them.
+//! `commit` never falls and never passes the end. Assertions here check this; `tests/integration/adversary` exercises
+//! them.
 
 use std::collections::VecDeque;
 

@@ -4,7 +4,8 @@
 //! that it still led after that. Rounds are numbered, and all reads that arrive before a Ready is taken share one. A
 //! majority that confirms round n confirms all earlier ones too.
 //!
-//! **Invariant:** a read's index covers every write acknowledged before the read was requested (`tests/adversary`).
+//! **Invariant:** a read's index covers every write acknowledged before the read was requested
+//! (`tests/integration/adversary`).
 
 use std::collections::VecDeque;
 

@@ -13,7 +13,7 @@
 //! take their Leases in a new epoch without waiting for a predecessor.
 //!
 //! **Invariant:** only the API server listens, and hollow nodes and their pods on loopback; nobody is served without a
-//! token or a certificate (`nothing_is_open_wider_than_it_must_be` in tests/up.rs).
+//! token or a certificate (`nothing_is_open_wider_than_it_must_be` in tests/integration/up.rs).
 
 use crate::addresses::PodRange;
 use crate::agent::{Agent, AgentConfig};

@@ -10,7 +10,7 @@
 //! is up. One that may have had an effect is repeated only if that is harmless: reads and keep-alives.
 //!
 //! **Invariant:** a write is sent again only if no member can have accepted it before
-//! (`a_write_of_unknown_outcome_is_not_sent_again` in `tests/client.rs`).
+//! (`a_write_of_unknown_outcome_is_not_sent_again` in `tests/integration/client.rs`).
 
 mod connection;
 mod watch;

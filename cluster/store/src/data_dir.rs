@@ -7,7 +7,7 @@
 //! ```
 //!
 //! **Invariant:** a directory that is refused stays unchanged (`what_is_refused_is_left_as_it_was` in
-//! tests/data_dir.rs).
+//! tests/integration/data_dir.rs).
 
 use crate::wal::Identity;
 use rt::disk::{Dir, DirLock};

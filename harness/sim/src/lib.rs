@@ -14,8 +14,8 @@
 //!
 //! The configuration selects the simulator that runs the hosts. Only the schedule depends on it.
 //!
-//! **Invariant:** equal trials give equal logs (`the_same_trial_gives_the_same_log` in tests/trial.rs, and
-//! `the_same_trial_gives_the_same_log_under_turmoil` in tests/turmoil.rs).
+//! **Invariant:** equal trials give equal logs (`the_same_trial_gives_the_same_log` in tests/integration/trial.rs, and
+//! `the_same_trial_gives_the_same_log_under_turmoil` in tests/integration/turmoil.rs).
 
 mod archive;
 mod audits;

@@ -1,6 +1,6 @@
 //! The commands in the documentation, for the tests of those who understand them.
 //!
-//! Tests of other crates take it in by `#[path = "../../xtask/src/commands.rs"]`.
+//! Tests of other crates include it with `#[path]`.
 
 use std::fs;
 use std::path::{Path, PathBuf};

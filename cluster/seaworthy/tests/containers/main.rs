@@ -7,7 +7,7 @@
 //! Needs root and Debian's packages containerd, runc, containernetworking-plugins, docker-registry and skopeo. If one
 //! is missing, the tests are skipped; with the environment variable `CI` set, they fail.
 //!
-//! This is a separate program because its nodes change the routes and firewall rules of the machine itself, on which
+//! This program needs its own process: its nodes change the routes and firewall rules of the machine itself, on which
 //! no other test may run meanwhile.
 #![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
 

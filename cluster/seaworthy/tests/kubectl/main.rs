@@ -7,7 +7,7 @@
 //! Each session has a cluster of its own, which starts in a fraction of a second. Without kubectl, the tests are
 //! skipped; with the environment variable `CI` set, they fail.
 //!
-//! This is a separate program because it starts processes all the time. Until a child has called exec, it holds the
+//! This program needs its own process: it starts children all the time. Until a child has called exec, it holds the
 //! file locks and listeners of its parent, which would fail the tests that restart a server inside the test process.
 #![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
 

@@ -13,7 +13,7 @@
 //! curl, openssl, python3 and python3-grpcio. If one is missing, the tests are skipped; with the environment variable `CI` set, they fail.
 //! With `--nocapture`, they print how long each step takes.
 //!
-//! This is a separate program because its hosts run until the process ends, and because it takes minutes: plain
+//! This program needs its own process: its hosts run until the process ends. It also takes minutes, so plain
 //! `cargo test` leaves it out.
 #![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
 

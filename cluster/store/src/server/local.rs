@@ -6,9 +6,9 @@
 //! ```
 //!
 //! **Invariant:** errors mean the same as for a client: refused and unavailable requests had no effect, unknown ones
-//! may have had one (`tests/local.rs`: `a_member_that_stops_answers_nobody_and_says_so`).
+//! may have had one (`tests/integration/local.rs`: `a_member_that_stops_answers_nobody_and_says_so`).
 //! **Invariant:** a tree returned by [`Local::tree`] contains every write that any member acknowledged before the call
-//! (`tests/member.rs`: `a_tree_has_whatever_was_acknowledged_before`).
+//! (`tests/integration/member.rs`: `a_tree_has_whatever_was_acknowledged_before`).
 
 use super::flow::unavailable;
 use super::input::{Input, ReplyTo};

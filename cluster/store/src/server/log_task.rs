@@ -5,8 +5,8 @@
 //!                                                         └─▶ Persisted(last number) ─▶ loop
 //! ```
 //!
-//! **Invariant:** a message that promises durability is sent only after its job is durable (`tests/member.rs`:
-//! `what_was_acknowledged_survives_power_loss_of_all`).
+//! **Invariant:** a message that promises durability is sent only after its job is durable
+//! (`tests/integration/member.rs`: `what_was_acknowledged_survives_power_loss_of_all`).
 
 use super::StopReason;
 use super::input::Input;

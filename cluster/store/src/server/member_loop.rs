@@ -14,8 +14,8 @@
 //!
 //! **Invariant:** a request that was handed to Raft is answered only by its entry, or as unknown at its deadline
 //! ([`super::pending`]).
-//! **Invariant:** a vote or an acknowledgement of entries is sent only after it is durable (`tests/member.rs`:
-//! `what_was_acknowledged_survives_power_loss_of_all`).
+//! **Invariant:** a vote or an acknowledgement of entries is sent only after it is durable
+//! (`tests/integration/member.rs`: `what_was_acknowledged_survives_power_loss_of_all`).
 
 use super::input::{Input, ReplyTo, body};
 use super::log_task::{Job, LogQueue};

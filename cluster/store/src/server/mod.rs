@@ -13,7 +13,7 @@
 //! Decisions are made by pure code, separate from the tasks that carry them out: [`flow`] (the route of a request),
 //! [`pending`] and [`read_queue`] (the requests that wait), [`crate::lease`], [`crate::watch`], and Raft itself.
 //!
-//! **Invariant:** a member that fails to write stops and never writes again (`tests/member.rs`:
+//! **Invariant:** a member that fails to write stops and never writes again (`tests/integration/member.rs`:
 //! `a_member_whose_disk_fails_stops_and_says_so`).
 
 mod config;

@@ -20,7 +20,7 @@
 //!   fails with [`WalError::Corrupt`].
 //!
 //! **Invariant:** everything appended before a successful sync is recovered after any crash, and the recovered records
-//! are a prefix of those appended (`tests/wal_crash.rs`; for torn variants of a log's bytes, `wal::tests`).
+//! are a prefix of those appended (`tests/integration/wal_crash.rs`; for torn variants of a log's bytes, `wal::tests`).
 
 mod error;
 mod mend;

@@ -1,4 +1,5 @@
-//! Tests of the handle for a member's own process, on a real disk. `tests/member.rs` uses it in a cluster of three.
+//! Tests of the handle for a member's own process, on a real disk. `tests/integration/member.rs` uses it in a cluster
+//! of three.
 
 use rt::time::timeout;
 use std::collections::BTreeMap;

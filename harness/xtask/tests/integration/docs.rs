@@ -1,6 +1,6 @@
 //! The documentation leads where it says, and its commands are understood.
 
-#[path = "../src/commands.rs"]
+#[path = "../../src/commands.rs"]
 mod commands;
 
 use std::collections::BTreeSet;
@@ -48,7 +48,7 @@ const FOLDERS: [&str; 5] = ["cluster", "faults", "harness", "reports", "workload
 
 #[test]
 fn every_file_that_is_named_exists() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    let root = crate::root();
     let mut missing = Vec::new();
     for page in commands::pages() {
         let text = fs::read_to_string(&page).unwrap();
@@ -66,7 +66,7 @@ fn every_file_that_is_named_exists() {
 
 #[test]
 fn the_readme_fits_on_two_screens() {
-    let readme = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../README.md")).unwrap();
+    let readme = fs::read_to_string(crate::root().join("README.md")).unwrap();
     assert!(readme.lines().count() <= 100);
 }
 

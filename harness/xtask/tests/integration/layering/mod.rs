@@ -10,15 +10,10 @@
 
 mod apiserver;
 mod documentation;
-mod manifests;
-mod sources;
+pub mod manifests;
+pub mod sources;
 
-use std::path::{Path, PathBuf};
-
-/// Returns the root of the workspace.
-fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
-}
+use crate::root;
 
 #[test]
 fn every_crate_depends_only_on_what_its_layer_allows() {

@@ -1,6 +1,6 @@
 //! Checks that the top-level modules of `apiserver` use each other only in the order that its `lib.rs` documents.
 
-use crate::{root, sources};
+use super::{root, sources};
 
 const SOURCES: &str = "cluster/apiserver/src/";
 
