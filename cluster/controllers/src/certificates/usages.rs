@@ -4,7 +4,7 @@
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Usages {
     pub(super) key_usage: u16,
-    pub(super) purposes: Vec<&'static [u8]>,
+    pub(super) purposes: Vec<&'static str>,
 }
 
 /// Usages and their bits, from the highest one on; RFC 5280, section 4.2.1.3.
@@ -21,24 +21,24 @@ const BITS: [(&str, u16); 10] = [
     ("decipher only", 0x0080),
 ];
 
-/// Extended usages and the bytes of their object identifiers, in the order in which upstream lists them.
-const PURPOSES: [(&str, &[u8]); 13] = [
-    ("any", &[0x55, 0x1d, 0x25, 0x00]),
-    ("server auth", &[0x2b, 0x06, 0x01, 0x05, 0x05, 0x07, 0x03, 0x01]),
-    ("client auth", &[0x2b, 0x06, 0x01, 0x05, 0x05, 0x07, 0x03, 0x02]),
-    ("code signing", &[0x2b, 0x06, 0x01, 0x05, 0x05, 0x07, 0x03, 0x03]),
+/// Extended usages and their object identifiers, in the order in which upstream lists them.
+const PURPOSES: [(&str, &str); 13] = [
+    ("any", "2.5.29.37.0"),
+    ("server auth", "1.3.6.1.5.5.7.3.1"),
+    ("client auth", "1.3.6.1.5.5.7.3.2"),
+    ("code signing", "1.3.6.1.5.5.7.3.3"),
     ("email protection", EMAIL),
     ("s/mime", EMAIL),
-    ("ipsec end system", &[0x2b, 0x06, 0x01, 0x05, 0x05, 0x07, 0x03, 0x05]),
-    ("ipsec tunnel", &[0x2b, 0x06, 0x01, 0x05, 0x05, 0x07, 0x03, 0x06]),
-    ("ipsec user", &[0x2b, 0x06, 0x01, 0x05, 0x05, 0x07, 0x03, 0x07]),
-    ("timestamping", &[0x2b, 0x06, 0x01, 0x05, 0x05, 0x07, 0x03, 0x08]),
-    ("ocsp signing", &[0x2b, 0x06, 0x01, 0x05, 0x05, 0x07, 0x03, 0x09]),
-    ("microsoft sgc", &[0x2b, 0x06, 0x01, 0x04, 0x01, 0x82, 0x37, 0x0a, 0x03, 0x03]),
-    ("netscape sgc", &[0x60, 0x86, 0x48, 0x01, 0x86, 0xf8, 0x42, 0x04, 0x01]),
+    ("ipsec end system", "1.3.6.1.5.5.7.3.5"),
+    ("ipsec tunnel", "1.3.6.1.5.5.7.3.6"),
+    ("ipsec user", "1.3.6.1.5.5.7.3.7"),
+    ("timestamping", "1.3.6.1.5.5.7.3.8"),
+    ("ocsp signing", "1.3.6.1.5.5.7.3.9"),
+    ("microsoft sgc", "1.3.6.1.4.1.311.10.3.3"),
+    ("netscape sgc", "2.16.840.1.113730.4.1"),
 ];
 
-const EMAIL: &[u8] = &[0x2b, 0x06, 0x01, 0x05, 0x05, 0x07, 0x03, 0x04];
+const EMAIL: &str = "1.3.6.1.5.5.7.3.4";
 
 /// Reads the usages of a request.
 ///
@@ -52,7 +52,7 @@ pub(super) fn read_usages(names: &[String]) -> Result<Usages, String> {
     }
     let asked = |name: &str| names.iter().any(|asked| asked == name);
     let key_usage = BITS.iter().filter(|(name, _)| asked(name)).fold(0, |bits, (_, bit)| bits | bit);
-    let mut purposes: Vec<&[u8]> = PURPOSES.iter().filter(|(name, _)| asked(name)).map(|(_, id)| *id).collect();
+    let mut purposes: Vec<&str> = PURPOSES.iter().filter(|(name, _)| asked(name)).map(|(_, id)| *id).collect();
     purposes.dedup();
     Ok(Usages { key_usage, purposes })
 }

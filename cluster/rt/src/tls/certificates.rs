@@ -7,7 +7,7 @@ use super::optional_client_cert::OptionalClientCert;
 use super::pinned::Pinned;
 use super::session::{Front, Renewed};
 use super::{
-    Certificate, CertificateRequest, ClientTls, Pair, ServerCertificate, ServerTls, TlsError, Usage, Validity, der,
+    Certificate, CertificateRequest, ClientTls, Pair, ServerCertificate, ServerTls, TlsError, Usage, Validity, x509,
 };
 use crate::time::Timestamp;
 use rcgen::{
@@ -92,7 +92,7 @@ fn moment<T: Add<Duration, Output = T>>(epoch: T, at: Timestamp) -> T {
 
 pub(super) fn read(pem: &str) -> Result<Certificate, TlsError> {
     let first = first(pem)?;
-    der::certificate(&first).map(|parsed| parsed.says).ok_or_else(|| not_understood("a certificate"))
+    x509::certificate(&first).map(|parsed| parsed.fields).ok_or_else(|| not_understood("a certificate"))
 }
 
 pub(super) fn public_key_hash(pem: &str) -> Result<String, TlsError> {
@@ -101,14 +101,8 @@ pub(super) fn public_key_hash(pem: &str) -> Result<String, TlsError> {
 
 /// Returns the SHA-256 hash of a certificate's public key in hexadecimal.
 pub(super) fn hash_of(certificate: &CertificateDer<'_>) -> Result<String, TlsError> {
-    let parsed = der::certificate(certificate).ok_or_else(|| not_understood("a certificate"))?;
-    let suite = provider().cipher_suites.iter().find_map(|suite| match suite.suite() {
-        rustls::CipherSuite::TLS13_AES_128_GCM_SHA256 => suite.tls13(),
-        _ => None,
-    });
-    let suite = suite.ok_or_else(|| TlsError::Failed("SHA-256 is not available".to_owned()))?;
-    let hash = suite.common.hash_provider.hash(parsed.public_key);
-    Ok(hash.as_ref().iter().map(|byte| format!("{byte:02x}")).collect())
+    let parsed = x509::certificate(certificate).ok_or_else(|| not_understood("a certificate"))?;
+    Ok(hex::encode(ring::digest::digest(&ring::digest::SHA256, &parsed.public_key)))
 }
 
 pub(super) fn server(pair: &Pair, clients: &str, http2: bool) -> Result<ServerTls, TlsError> {

@@ -91,11 +91,7 @@ mod tests {
         31af6e8ce94c72e1f9987026f8ddf863d2e054bb4fa847d1245714942ee1695916be3941b3b7ec51c92f0a1395292e415a7a \
         f192dd1fcc39d32893dabcf756e4bb1c881fe7469c2e59c5495d6a99e159fd169dd3137e349b06a83bc07f8bb9874f497523 \
         162128d43d50";
-        let bytes = |hex: &str| {
-            let digits: Vec<char> = hex.chars().filter(char::is_ascii_hexdigit).collect();
-            let byte = |pair: &[char]| u8::from_str_radix(&pair.iter().collect::<String>(), 16).unwrap();
-            digits.chunks(2).map(byte).collect::<Vec<u8>>()
-        };
+        let bytes = |digits: &str| hex::decode(digits.replace(' ', "")).unwrap();
         let key = ForeignKey::Rsa { n: bytes(n), e: vec![1, 0, 1] };
         assert!(key.verifies("RS256", b"message", &bytes(signature)));
         assert!(

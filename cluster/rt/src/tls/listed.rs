@@ -3,7 +3,7 @@
 //! Many webhooks serve the self-signed certificate that is their `caBundle`. Go accepts that, and webpki does not if the
 //! certificate is marked as an authority, as those of `openssl req -x509` are.
 
-use super::der;
+use super::x509;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{WebPkiServerVerifier, verify_server_name};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
@@ -30,7 +30,7 @@ impl ServerCertVerifier for Listed {
         if !self.certificates.iter().any(|listed| listed == end_entity) {
             return self.signed.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now);
         }
-        let validity = der::certificate(end_entity).ok_or(CertificateError::BadEncoding)?.says.validity;
+        let validity = x509::certificate(end_entity).ok_or(CertificateError::BadEncoding)?.fields.validity;
         let now_ns = i128::from(now.as_secs()) * 1_000_000_000;
         if now_ns < i128::from(validity.from.unix_ns) {
             return Err(CertificateError::NotValidYet.into());

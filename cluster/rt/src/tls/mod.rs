@@ -32,7 +32,6 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 mod by_name;
 mod certificates;
-mod der;
 mod foreign_key;
 mod listed;
 mod no_verification;
@@ -41,6 +40,7 @@ mod pinned;
 mod request;
 mod session;
 mod token_key;
+mod x509;
 
 pub use foreign_key::ForeignKey;
 pub use request::{AlternativeName, IssueTerms, SigningRequest};

@@ -1,4 +1,4 @@
-//! Requests for certificates by holders of a key (PKCS#10, RFC 2986), and certificates for them.
+//! Certificate signing requests (PKCS#10, RFC 2986), and the certificates that are issued for them.
 //!
 //! ```text
 //! PEM ─▶ SigningRequest ── the caller decides ─▶ issue(authority, terms) ─▶ certificate in PEM
@@ -8,8 +8,29 @@
 //!
 //! **Limits:** keys are RSA from 2048 bits, P-256, P-384 and Ed25519, signatures those that TLS accepts.
 
+use super::x509::{self, Signed, TbsCertificate};
 use super::{Pair, Subject, TlsError, Validity};
+use crate::random::secret;
+use crate::time::Timestamp;
+use der::asn1::{Any, AnyRef, BitStringRef, Ia5String, ObjectIdentifier, OctetString};
+use der::flagset::FlagSet;
+use der::oid::AssociatedOid;
+use der::{DateTime, Decode, Encode, Sequence, Tag};
+use pem::{EncodeConfig, LineEnding, Pem};
+use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, SigningKey};
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, CertificateSigningRequestDer, alg_id};
+use std::error::Error;
 use std::net::IpAddr;
+use std::time::Duration;
+use x509_cert::Version;
+use x509_cert::attr::Attributes;
+use x509_cert::ext::Extension;
+use x509_cert::ext::pkix::name::GeneralName;
+use x509_cert::ext::pkix::{AuthorityKeyIdentifier, BasicConstraints, ExtendedKeyUsage, KeyUsage, SubjectAltName};
+use x509_cert::request::ExtensionReq;
+use x509_cert::spki::SubjectPublicKeyInfoRef;
+use x509_cert::time::Time;
 
 /// A request for a certificate, signed by the key that it is about.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,10 +38,10 @@ pub struct SigningRequest {
     pub subject: Subject,
     /// Names besides the subject.
     pub names: Vec<AlternativeName>,
-    /// The subject in DER, as it was sent.
-    raw_subject: Vec<u8>,
+    /// The subject as it was sent.
+    raw_subject: Any,
     /// The SubjectPublicKeyInfo structure.
-    public_key: Vec<u8>,
+    public_key: Any,
 }
 
 /// A further name in a certificate or in a request for one.
@@ -38,128 +59,51 @@ pub struct IssueTerms {
     pub validity: Validity,
     /// The uses of the key: bit 0 is the highest one, as in RFC 5280, section 4.2.1.3.
     pub key_usage: u16,
-    /// Object identifiers of the extended uses, as the bytes of their DER value.
-    pub purposes: Vec<&'static [u8]>,
+    /// Object identifiers of the extended key usages, such as `1.3.6.1.5.5.7.3.2`.
+    pub purposes: Vec<&'static str>,
+}
+
+/// The signed contents of a request.
+#[derive(Sequence)]
+struct RequestInfo {
+    version: u8,
+    subject: Any,
+    public_key: Any,
+    #[asn1(context_specific = "0", tag_mode = "IMPLICIT", optional = "true")]
+    attributes: Option<Attributes>,
 }
 
 impl SigningRequest {
     /// Reads a request from PEM, and verifies its signature.
     ///
     /// # Errors
-    /// `Malformed` if it is no request, or was not signed by the key in it.
+    /// `Malformed` if it is not a request, or was not signed by the key in it.
     pub fn from_pem(pem: &[u8]) -> Result<Self, TlsError> {
-        backend::read(pem)
+        let malformed = |why: &str| TlsError::Malformed(why.to_owned());
+        let der = CertificateSigningRequestDer::from_pem_slice(pem)
+            .map_err(|_| malformed("PEM block type must be CERTIFICATE REQUEST"))?;
+        let (request, signed) = Self::parse(&der).ok_or_else(|| malformed("malformed certificate request"))?;
+        verify(&signed, &request.public_key).ok_or_else(|| malformed("the signature of the request is not valid"))?;
+        Ok(request)
+    }
+
+    fn parse(der: &[u8]) -> Option<(Self, Signed<'_>)> {
+        let signed = Signed::from_der(der).ok()?;
+        let RequestInfo { subject, public_key, attributes, .. } = signed.contents.decode_as().ok()?;
+        let mut names = Vec::new();
+        for attribute in attributes.unwrap_or_default().iter().filter(|it| it.oid == ExtensionReq::OID) {
+            // `values` is sorted by now, so the first of several might not be the one that an approver has read.
+            let [extensions] = attribute.values.as_slice() else { return None };
+            names.extend(x509::alternative_names(&extensions.decode_as::<Vec<_>>().ok()?)?);
+        }
+        Some((Self { subject: x509::subject(subject.to_ref())?, names, raw_subject: subject, public_key }, signed))
     }
 
     /// Issues the certificate, and returns it in PEM.
     ///
     /// # Errors
-    /// `Malformed` if `authority` is not one with a P-256 key.
+    /// `Malformed` if `authority` is not a CA with a P-256 key, `Failed` if `terms` cannot be encoded.
     pub fn issue(&self, authority: &Pair, terms: &IssueTerms) -> Result<String, TlsError> {
-        backend::issue(self, authority, terms)
-    }
-}
-
-mod backend {
-    use super::{AlternativeName, IssueTerms, Pair, SigningRequest, TlsError};
-    use crate::random::secret;
-    use crate::tls::der::{
-        self, ALTERNATIVE_NAMES, BIT_STRING, DNS_NAME, EMAIL_ADDRESS, EXTENSIONS, INTEGER, IP_ADDRESS, OBJECT,
-        OCTET_STRING, Reader, SEQUENCE, SET, URI, VERSION, time, value,
-    };
-    use base64::Engine;
-    use base64::engine::general_purpose::STANDARD;
-    use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, SigningKey};
-    use rustls::pki_types::pem::PemObject;
-    use rustls::pki_types::{CertificateDer, CertificateSigningRequestDer};
-    use std::net::IpAddr;
-
-    /// Tag of a request's attributes.
-    const ATTRIBUTES: u8 = 0xa0;
-    /// Tag of the key's id in the extension that names the issuer.
-    const KEY_ID: u8 = 0x80;
-    const BOOLEAN_TRUE: [u8; 3] = [0x01, 0x01, 0xff];
-    /// Object identifier 1.2.840.113549.1.9.14: the attribute with the extensions that are asked for.
-    const EXTENSION_REQUEST: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x09, 0x0e];
-    /// ECDSA with SHA-256, 1.2.840.10045.4.3.2, as a whole AlgorithmIdentifier.
-    const ECDSA_SHA256: [u8; 12] = [0x30, 0x0a, 0x06, 0x08, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x04, 0x03, 0x02];
-    /// Object identifiers 2.5.29.15, 2.5.29.37, 2.5.29.19 and 2.5.29.35.
-    const KEY_USAGE: &[u8] = &[0x55, 0x1d, 0x0f];
-    const EXTENDED_KEY_USAGE: &[u8] = &[0x55, 0x1d, 0x25];
-    const BASIC_CONSTRAINTS: &[u8] = &[0x55, 0x1d, 0x13];
-    const AUTHORITY_KEY_ID: &[u8] = &[0x55, 0x1d, 0x23];
-
-    pub(super) fn read(pem: &[u8]) -> Result<SigningRequest, TlsError> {
-        let malformed = |why: &str| TlsError::Malformed(why.to_owned());
-        let der = CertificateSigningRequestDer::from_pem_slice(pem)
-            .map_err(|_| malformed("PEM block type must be CERTIFICATE REQUEST"))?;
-        let (request, signed) = parse(&der).ok_or_else(|| malformed("malformed certificate request"))?;
-        if signed.is_genuine() { Ok(request) } else { Err(malformed("the signature of the request is not valid")) }
-    }
-
-    /// The parts of a request that prove that its sender has the key.
-    struct Signed<'a> {
-        message: &'a [u8],
-        signature: &'a [u8],
-        /// Algorithm of the signature, without tag and length.
-        algorithm: &'a [u8],
-        key: &'a [u8],
-        /// Algorithm of the key, without tag and length.
-        key_algorithm: &'a [u8],
-    }
-
-    impl Signed<'_> {
-        fn is_genuine(&self) -> bool {
-            let known = rustls::crypto::ring::default_provider().signature_verification_algorithms.all;
-            known.iter().any(|known| {
-                known.signature_alg_id().as_ref() == self.algorithm
-                    && known.public_key_alg_id().as_ref() == self.key_algorithm
-                    && known.verify_signature(self.key, self.message, self.signature).is_ok()
-            })
-        }
-    }
-
-    fn parse(der: &[u8]) -> Option<(SigningRequest, Signed<'_>)> {
-        let mut outer = Reader(der);
-        let mut all = outer.expect(SEQUENCE)?;
-        let message = all.whole()?;
-        let algorithm = all.expect(SEQUENCE)?.0;
-        let signature = bits(all.expect(BIT_STRING)?)?;
-        if !outer.0.is_empty() || !all.0.is_empty() {
-            return None;
-        }
-        let mut info = Reader(message).expect(SEQUENCE)?;
-        info.expect(INTEGER)?;
-        let raw_subject = info.whole()?;
-        let public_key = info.whole()?;
-        let mut key_info = Reader(public_key).expect(SEQUENCE)?;
-        let key_algorithm = key_info.expect(SEQUENCE)?.0;
-        let key = bits(key_info.expect(BIT_STRING)?)?;
-        let mut names = Vec::new();
-        if !info.0.is_empty() {
-            let mut attributes = info.expect(ATTRIBUTES)?;
-            while !attributes.0.is_empty() {
-                let mut attribute = attributes.expect(SEQUENCE)?;
-                if attribute.expect(OBJECT)?.0 == EXTENSION_REQUEST {
-                    names.extend(der::alternative_names(attribute.expect(SET)?.expect(SEQUENCE)?)?);
-                }
-            }
-        }
-        let request = SigningRequest {
-            subject: der::subject(raw_subject)?,
-            names,
-            raw_subject: raw_subject.to_vec(),
-            public_key: public_key.to_vec(),
-        };
-        Some((request, Signed { message, signature, algorithm, key, key_algorithm }))
-    }
-
-    /// Returns the bytes of a bit string that consists of whole ones.
-    fn bits(content: Reader<'_>) -> Option<&[u8]> {
-        content.0.split_first().filter(|(unused, _)| **unused == 0).map(|(_, bytes)| bytes)
-    }
-
-    pub(super) fn issue(request: &SigningRequest, authority: &Pair, terms: &IssueTerms) -> Result<String, TlsError> {
         let unusable = |why: &str| TlsError::Malformed(format!("the cluster's authority cannot be used: {why}"));
         let key = KeyPair::from_pem(&authority.key).map_err(|error| unusable(&error.to_string()))?;
         if key.algorithm() != &PKCS_ECDSA_P256_SHA256 {
@@ -167,92 +111,94 @@ mod backend {
         }
         let issuer = CertificateDer::from_pem_slice(authority.certificate.as_bytes())
             .map_err(|error| unusable(&error.to_string()))?;
-        let issuer = der::certificate(&issuer).ok_or_else(|| unusable("its certificate is invalid"))?;
-        // Positive, whatever the first bit would be.
+        let issuer = x509::certificate(&issuer).ok_or_else(|| unusable("its certificate is invalid"))?;
+        let der = self.sign(&issuer, &key, terms).map_err(|error| TlsError::Failed(error.to_string()))?;
+        Ok(pem::encode_config(&Pem::new("CERTIFICATE", der), EncodeConfig::new().set_line_ending(LineEnding::LF)))
+    }
+
+    fn sign(&self, issuer: &x509::Parsed<'_>, key: &KeyPair, terms: &IssueTerms) -> Result<Vec<u8>, Box<dyn Error>> {
+        // A serial number is positive and has no leading zeros.
         let mut serial = secret::<16>("certificate serial");
         serial[0] = serial[0] & 0x7f | 0x40;
-        let contents = value(
-            SEQUENCE,
-            &[
-                // Version 3.
-                &value(VERSION, &[&value(INTEGER, &[&[2]])]),
-                &value(INTEGER, &[&serial]),
-                &ECDSA_SHA256,
-                issuer.subject,
-                &value(SEQUENCE, &[&time(terms.validity.from), &time(terms.validity.until)]),
-                &request.raw_subject,
-                &request.public_key,
-                &value(EXTENSIONS, &[&value(SEQUENCE, &[&extensions(request, issuer.key_id, terms)])]),
-            ],
-        );
-        let signature = key.sign(&contents).map_err(|error| TlsError::Failed(error.to_string()))?;
-        let certificate = value(SEQUENCE, &[&contents, &ECDSA_SHA256, &value(BIT_STRING, &[&[0], &signature])]);
-        Ok(pem("CERTIFICATE", &certificate))
+        let algorithm = AnyRef::new(Tag::Sequence, &alg_id::ECDSA_SHA256)?;
+        let contents = Any::encode_from(&TbsCertificate {
+            version: Version::V3,
+            serial_number: AnyRef::new(Tag::Integer, &serial)?,
+            algorithm,
+            issuer: issuer.subject,
+            validity: vec![time(terms.validity.from)?.to_ref(), time(terms.validity.until)?.to_ref()],
+            subject: self.raw_subject.to_ref(),
+            public_key: self.public_key.to_ref(),
+            issuer_unique_id: None,
+            subject_unique_id: None,
+            extensions: Some(self.extensions(issuer, terms)?.iter().map(Any::to_ref).collect()),
+        })?;
+        let signature = key.sign(&contents.to_der()?)?;
+        Ok(Signed { contents: contents.to_ref(), algorithm, signature: BitStringRef::from_bytes(&signature)? }
+            .to_der()?)
     }
 
-    fn extensions(request: &SigningRequest, issuer: Option<&[u8]>, terms: &IssueTerms) -> Vec<u8> {
+    fn extensions(&self, issuer: &x509::Parsed<'_>, terms: &IssueTerms) -> der::Result<Vec<Any>> {
         let mut all = Vec::new();
         if terms.key_usage != 0 {
-            let unused = terms.key_usage.trailing_zeros();
-            let bytes = terms.key_usage.to_be_bytes();
-            let bytes = if unused >= 8 { &bytes[..1] } else { &bytes[..] };
-            let usage = value(BIT_STRING, &[&[(unused % 8) as u8], bytes]);
-            all.extend(extension(KEY_USAGE, true, &usage));
+            all.push(extension(true, &KeyUsage(FlagSet::new_truncated(terms.key_usage.reverse_bits())))?);
         }
         if !terms.purposes.is_empty() {
-            let purposes: Vec<u8> = terms.purposes.iter().flat_map(|purpose| value(OBJECT, &[purpose])).collect();
-            all.extend(extension(EXTENDED_KEY_USAGE, false, &value(SEQUENCE, &[&purposes])));
+            let purposes = terms.purposes.iter().copied().map(ObjectIdentifier::new).collect::<Result<_, _>>()?;
+            all.push(extension(false, &ExtendedKeyUsage(purposes))?);
         }
-        // An empty list of constraints: no authority.
-        all.extend(extension(BASIC_CONSTRAINTS, true, &value(SEQUENCE, &[])));
-        if let Some(issuer) = issuer {
-            all.extend(extension(AUTHORITY_KEY_ID, false, &value(SEQUENCE, &[&value(KEY_ID, &[issuer])])));
+        all.push(extension(true, &BasicConstraints { ca: false, path_len_constraint: None })?);
+        if let Some(id) = &issuer.key_id {
+            let id = AuthorityKeyIdentifier { key_identifier: Some(id.0.clone()), ..Default::default() };
+            all.push(extension(false, &id)?);
         }
-        if !request.names.is_empty() {
-            let names: Vec<u8> = request.names.iter().flat_map(name).collect();
-            // Whoever has no other name is known by these alone (RFC 5280, section 4.2.1.6).
-            let alone = request.raw_subject.len() == 2;
-            all.extend(extension(ALTERNATIVE_NAMES, alone, &value(SEQUENCE, &[&names])));
+        if !self.names.is_empty() {
+            let names = self.names.iter().map(general_name).collect::<Result<_, _>>()?;
+            // The extension is critical if the subject is empty (RFC 5280, section 4.2.1.6).
+            all.push(extension(self.raw_subject.value().is_empty(), &SubjectAltName(names))?);
         }
-        all
+        Ok(all)
     }
+}
 
-    fn extension(kind: &[u8], critical: bool, content: &[u8]) -> Vec<u8> {
-        let critical: &[u8] = if critical { &BOOLEAN_TRUE } else { &[] };
-        value(SEQUENCE, &[&value(OBJECT, &[kind]), critical, &value(OCTET_STRING, &[content])])
-    }
+/// Returns `None` unless `public_key` has made the signature.
+fn verify(signed: &Signed<'_>, public_key: &Any) -> Option<()> {
+    let public_key: SubjectPublicKeyInfoRef<'_> = public_key.decode_as().ok()?;
+    let key_algorithm = Any::encode_from(&public_key.algorithm).ok()?;
+    let known = rustls::crypto::ring::default_provider().signature_verification_algorithms.all;
+    let mut verifiers = known.iter().filter(|it| {
+        it.signature_alg_id().as_ref() == signed.algorithm.value()
+            && it.public_key_alg_id().as_ref() == key_algorithm.value()
+    });
+    let (key, message) = (public_key.subject_public_key.as_bytes()?, signed.contents.to_der().ok()?);
+    verifiers.find_map(|it| it.verify_signature(key, &message, signed.signature.as_bytes()?).ok())
+}
 
-    fn name(name: &AlternativeName) -> Vec<u8> {
-        match name {
-            AlternativeName::Dns(name) => value(DNS_NAME, &[name.as_bytes()]),
-            AlternativeName::Email(address) => value(EMAIL_ADDRESS, &[address.as_bytes()]),
-            AlternativeName::Uri(uri) => value(URI, &[uri.as_bytes()]),
-            AlternativeName::Ip(IpAddr::V4(ip)) => value(IP_ADDRESS, &[&ip.octets()]),
-            AlternativeName::Ip(IpAddr::V6(ip)) => value(IP_ADDRESS, &[&ip.octets()]),
-        }
-    }
+fn time(at: Timestamp) -> der::Result<Any> {
+    let since_1970 = Duration::from_nanos(at.unix_ns.try_into().unwrap_or(0));
+    Any::encode_from(&Time::from(DateTime::from_unix_duration(since_1970)?))
+}
 
-    /// Encodes DER as PEM, with upstream's length of lines.
-    pub(super) fn pem(label: &str, der: &[u8]) -> String {
-        let mut text = format!("-----BEGIN {label}-----\n");
-        for line in der.chunks(48) {
-            STANDARD.encode_string(line, &mut text);
-            text.push('\n');
-        }
-        text + &format!("-----END {label}-----\n")
-    }
+fn extension<T: AssociatedOid + Encode>(critical: bool, value: &T) -> der::Result<Any> {
+    Any::encode_from(&Extension { extn_id: T::OID, critical, extn_value: OctetString::new(value.to_der()?)? })
+}
+
+fn general_name(name: &AlternativeName) -> der::Result<GeneralName> {
+    Ok(match name {
+        AlternativeName::Dns(name) => GeneralName::DnsName(Ia5String::new(name)?),
+        AlternativeName::Email(address) => GeneralName::Rfc822Name(Ia5String::new(address)?),
+        AlternativeName::Uri(uri) => GeneralName::UniformResourceIdentifier(Ia5String::new(uri)?),
+        AlternativeName::Ip(ip) => GeneralName::from(*ip),
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::time::Timestamp;
     use crate::tls::{authority, read};
-    use rcgen::{CertificateParams, DnType, KeyPair, PKCS_ECDSA_P384_SHA384, PKCS_ED25519};
-    use rustls::pki_types::CertificateSigningRequestDer;
-    use rustls::pki_types::pem::PemObject;
+    use rcgen::{CertificateParams, DnType, PKCS_ECDSA_P384_SHA384, PKCS_ED25519};
 
-    const CLIENT: &[u8] = &[0x2b, 0x06, 0x01, 0x05, 0x05, 0x07, 0x03, 0x02];
+    const CLIENT: &str = "1.3.6.1.5.5.7.3.2";
 
     fn at(seconds: i64) -> Timestamp {
         Timestamp { unix_ns: seconds * 1_000_000_000 }
@@ -297,12 +243,40 @@ mod tests {
         let mut der = CertificateSigningRequestDer::from_pem_slice(pem.as_bytes()).unwrap().to_vec();
         let name = der.windows(3).position(|bytes| bytes == b"a.b").unwrap();
         der[name] = b'b';
-        let changed = backend::pem("CERTIFICATE REQUEST", &der);
+        let changed = pem::encode(&Pem::new("CERTIFICATE REQUEST", der));
         assert_eq!(why(&changed), "the signature of the request is not valid");
         assert_eq!(why(&pem.replace("REQUEST", "X")), "PEM block type must be CERTIFICATE REQUEST");
         assert_eq!(
             why("-----BEGIN CERTIFICATE REQUEST-----\nMAA=\n-----END CERTIFICATE REQUEST-----\n"),
             "malformed certificate request"
         );
+    }
+
+    #[test]
+    fn requests_of_go_and_openssl_keep_their_subject_and_never_become_a_ca() {
+        let validity = Validity { from: at(0), until: at(4_000_000_000) };
+        let issuer = authority("ca", validity).unwrap();
+        let go = r#"[Dns("a.test"), Email("ann@a.test"), Ip(10.0.0.1), Ip(::1), Uri("spiffe://a.test/b")]"#;
+        for (pem, names) in [
+            (include_str!("testdata/go-unsorted.csr"), go),
+            (include_str!("testdata/openssl.csr"), r#"[Dns("a.test")]"#),
+        ] {
+            let request = SigningRequest::from_pem(pem.as_bytes()).unwrap();
+            assert_eq!(format!("{:?}", request.names), names);
+            let terms = IssueTerms { validity, key_usage: 0xa000, purposes: vec![CLIENT] };
+            let der = pem::parse(request.issue(&issuer, &terms).unwrap()).unwrap().into_contents();
+            let subject = hex::encode(x509::certificate(&der).unwrap().subject.value());
+            assert!(hex::encode(pem::parse(pem).unwrap().contents()).contains(&subject));
+            // OpenSSL's encodings of `critical,digitalSignature,keyEncipherment` and `critical,CA:FALSE`.
+            for extension in ["0603551d0f0101ff0404030205a0", "0603551d130101ff04023000"] {
+                assert!(hex::encode(&der).contains(extension), "{extension}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_request_with_two_common_names_is_refused() {
+        let refused = SigningRequest::from_pem(include_bytes!("testdata/two-common-names.csr"));
+        assert_eq!(refused.unwrap_err().to_string(), "malformed certificate request");
     }
 }

@@ -1,7 +1,7 @@
 //! TLS handshakes, and the streams that they produce.
 
 use super::certificates::HTTP2;
-use super::{ClientTls, Duplex, ServerTls, Subject, der};
+use super::{ClientTls, Duplex, ServerTls, Subject, x509};
 use crate::backend;
 use crate::net::{OwnedReadHalf, OwnedWriteHalf, TcpStream};
 use crate::task::BoxFuture;
@@ -103,8 +103,8 @@ async fn in_time<T>(handshake: impl Future<Output = io::Result<T>>) -> io::Resul
 fn secured(stream: TlsStream<Box<dyn backend::TcpStream>>, is_trusted: bool) -> TcpStream {
     let session = stream.get_ref().1;
     let first = session.peer_certificates().and_then(|shown| shown.first());
-    let peer = first.filter(|_| is_trusted).and_then(|first| der::certificate(first));
-    let peer = peer.map(|parsed| parsed.says.subject);
+    let peer = first.filter(|_| is_trusted).and_then(|first| x509::certificate(first));
+    let peer = peer.map(|parsed| parsed.fields.subject);
     let refused = first.is_some() && peer.is_none();
     let http2 = session.alpn_protocol() == Some(HTTP2);
     TcpStream { socket: Box::new(Stream { stream }), tls: Some(Box::new(Negotiated { peer, refused, http2 })) }

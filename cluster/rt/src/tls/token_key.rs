@@ -3,6 +3,9 @@
 
 use super::{TlsError, supported};
 use crate::backend::{self, Signer};
+use der::Encode;
+use der::asn1::BitStringRef;
+use der::oid::db::rfc5912::{ID_EC_PUBLIC_KEY, SECP_256_R_1};
 use ring::digest::{SHA256, digest};
 use ring::rand::SystemRandom;
 use ring::signature::{
@@ -12,12 +15,7 @@ use rustls::pki_types::PrivatePkcs8KeyDer;
 use rustls::pki_types::pem::PemObject;
 use std::fmt;
 use std::sync::Arc;
-
-/// Bytes before the point of a P-256 key in its X.509 form (RFC 5480): sequence, algorithm, curve, bit string.
-const SPKI_HEAD: [u8; 26] = [
-    0x30, 0x59, 0x30, 0x13, 0x06, 0x07, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x02, 0x01, 0x06, 0x08, 0x2a, 0x86, 0x48, 0xce,
-    0x3d, 0x03, 0x01, 0x07, 0x03, 0x42, 0x00,
-];
+use x509_cert::spki::{AlgorithmIdentifier, SubjectPublicKeyInfo};
 
 /// Key that signs and verifies tokens. On a real machine the default key can do neither.
 #[derive(Clone)]
@@ -107,7 +105,9 @@ impl Signer for EcdsaKeyPair {
         // The first byte marks the point as uncompressed.
         let point = self.public_key().as_ref();
         let (x, y) = (point.get(1..33)?.try_into().ok()?, point.get(33..65)?.try_into().ok()?);
-        let id = digest(&SHA256, &[&SPKI_HEAD, point].concat()).as_ref().try_into().ok()?;
+        let algorithm = AlgorithmIdentifier { oid: ID_EC_PUBLIC_KEY, parameters: Some(SECP_256_R_1) };
+        let info = SubjectPublicKeyInfo { algorithm, subject_public_key: BitStringRef::from_bytes(point).ok()? };
+        let id = digest(&SHA256, &info.to_der().ok()?).as_ref().try_into().ok()?;
         Some(PublicKey { x, y, id })
     }
 }
