@@ -10,10 +10,12 @@
 //! **Invariant:** every fault is healed by `faults_ns` (`schedules_are_sorted_with_unique_ids_and_end_in_time`).
 
 use crate::{Cut, DiskFault, Fault, FaultAction, Kind, Needs, Ns, Schedule, Target, Trigger};
+use fnv::FnvHasher;
 use rand_xoshiro::Xoshiro256PlusPlus;
 use rand_xoshiro::rand_core::{Rng, SeedableRng};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::hash::Hasher;
 
 /// The kinds of faults that may strike in a trial, and their frequencies.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -607,10 +609,10 @@ impl Trigger {
 /// Returns the seed of the stream `name` in a trial: FNV-1a over the name, then splitmix64's finalizer, which mixes all
 /// bits.
 pub(crate) fn stream_seed(seed: u64, name: &str) -> u64 {
-    let mut hash: u64 = 0xcbf2_9ce4_8422_2325 ^ seed.wrapping_mul(0x9e37_79b9_7f4a_7c15);
-    for byte in name.bytes() {
-        hash = (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
-    }
+    let offset_basis = FnvHasher::default().finish();
+    let mut hasher = FnvHasher::with_key(offset_basis ^ seed.wrapping_mul(0x9e37_79b9_7f4a_7c15));
+    hasher.write(name.as_bytes());
+    let mut hash = hasher.finish();
     hash = (hash ^ (hash >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     hash = (hash ^ (hash >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
     hash ^ (hash >> 31)

@@ -2,15 +2,17 @@
 
 use rt::random::Random;
 
-/// Returns the stream `name` of client `number`. Hashes with FNV-1a and splitmix64's finalizer, so that similar names
-/// give unrelated seeds.
+/// Returns the stream `name` of client `number`.
 pub fn stream(seed: u64, name: &str, number: u32) -> Random {
-    let mut hash: u64 = 0xcbf2_9ce4_8422_2325;
-    let bytes = seed.to_le_bytes().into_iter().chain(name.bytes()).chain(number.to_le_bytes());
-    for byte in bytes {
-        hash = (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
+    Random::from_seed(rt::hash::seed(&[&seed.to_le_bytes(), name.as_bytes(), &number.to_le_bytes()].concat()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn streams_never_change() {
+        assert_eq!(stream(7, "user", 2).next_u64(), Random::from_seed(0xf6f8_f3ce_c52b_862a).next_u64());
     }
-    hash = (hash ^ (hash >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    hash = (hash ^ (hash >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    Random::from_seed(hash ^ (hash >> 31))
 }

@@ -228,7 +228,9 @@ fn hash_of(note: &Note, component: &str, host: &str) -> u64 {
     let object = object_of(note);
     let field = note.regarding.field_path.as_deref().unwrap_or_default();
     let kind = if note.warning { "Warning" } else { "Normal" };
-    fnv(&[component, host, &object, field, kind, note.reason, &note.message])
+    let parts = [component, host, &object, field, kind, note.reason, &note.message];
+    // 0xff ends each part, because UTF-8 never contains it.
+    rt::hash::fnv64(parts.iter().flat_map(|part| part.bytes().chain([0xff])).collect::<Vec<u8>>())
 }
 
 /// Returns the name of an event: `object.time`, as in Kubernetes, because kubectl sorts events of the same second by
@@ -237,13 +239,6 @@ fn event_name(note: &Note, first: Timestamp, hash: u64) -> String {
     let name = cut(note.regarding.name.as_deref().unwrap_or_default(), NAME_LIMIT).trim_end_matches(['.', '-']);
     let unix_ns = u64::try_from(first.as_nanosecond()).unwrap_or_default();
     format!("{name}.{unix_ns:016x}{:04x}", hash & 0xffff)
-}
-
-/// Returns the FNV-1a hash of the parts and their boundaries.
-fn fnv(parts: &[&str]) -> u64 {
-    const PRIME: u64 = 0x0000_0100_0000_01b3;
-    let bytes = parts.iter().flat_map(|part| part.bytes().chain([0xff]));
-    bytes.fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(PRIME))
 }
 
 /// Truncates `text` to at most `limit` bytes, at the end of a character.

@@ -301,7 +301,7 @@ fn peers(direction: Direction, pod: IpAddr, peers: &Peers, sets: &BTreeMap<usize
 
 /// Formats a range by its first address, as nft wants it in sets.
 fn aligned(range: Range) -> String {
-    range.at(0).map_or_else(|| range.to_string(), |first| format!("{first}/{}", range.prefix()))
+    range.canonical().to_string()
 }
 
 /// Returns the ranges that no other one contains: nft refuses sets whose elements overlap.

@@ -2,7 +2,7 @@
 //!
 //! **Invariant:** all nodes agree which of two nodes has a range that both claim: the one that registered first.
 
-use crate::member::{Member, first, last};
+use crate::member::Member;
 use crate::plan::others;
 use crate::view::Trouble;
 use crate::{PROTOCOL, PodNetworkConfig, TUNNEL};
@@ -28,7 +28,7 @@ pub(crate) fn claims<'a>(
     let mut troubles = Vec::new();
     for member in members {
         for range in &member.ranges {
-            let Some((first, last)) = first(*range).zip(last(*range)) else { continue };
+            let (first, last) = (range.first(), range.last());
             // Of all that begin before its end, the last one would be the first to overlap it.
             let before = claims.range(..=last).next_back().map(|(_, claim)| claim);
             let conflict = if let Some((other, taken)) = before.filter(|(_, taken)| taken.overlaps(*range)) {
@@ -98,5 +98,5 @@ impl<'a> Machine<'a> {
 
 /// Returns whether a range has one address only.
 pub(crate) fn is_single(range: Range) -> bool {
-    range.prefix() == if range.is_ipv4() { 32 } else { 128 }
+    range.size() == 1
 }

@@ -25,7 +25,8 @@ impl Member {
         let addresses = addresses.filter(|it| it.type_ == "InternalIP").filter_map(|it| it.address.parse().ok());
         let ranges = node.spec.iter().flat_map(|spec| spec.pod_cidrs.iter().flatten());
         // Hollow pods have addresses of the loopback interface, to which no other machine has a way.
-        let ranges = ranges.filter_map(|range| whole(range.parse().ok()?)).filter(|range| !is_loopback(*range));
+        let ranges =
+            ranges.filter_map(|range| range.parse().ok()).map(Range::canonical).filter(|it| !it.first().is_loopback());
         Member {
             name: node.name().to_owned(),
             created: node.metadata.creation_timestamp.as_ref().map(|time| time.0),
@@ -39,26 +40,6 @@ impl Member {
     pub(crate) fn address(&self, is_ipv4: bool) -> Option<IpAddr> {
         self.addresses.iter().copied().find(|ip| ip.is_ipv4() == is_ipv4)
     }
-}
-
-/// Returns the range as the kernel writes it, with its first address.
-pub(crate) fn whole(range: Range) -> Option<Range> {
-    format!("{}/{}", first(range)?, range.prefix()).parse().ok()
-}
-
-/// Returns the first address of a range, which no pod has.
-pub(crate) fn first(range: Range) -> Option<IpAddr> {
-    range.at(0)
-}
-
-/// Returns the last address of a range, which no pod has.
-pub(crate) fn last(range: Range) -> Option<IpAddr> {
-    let bits = if range.is_ipv4() { 32 } else { 128 } - u32::from(range.prefix());
-    range.at(1_u128.checked_shl(bits).map_or(u128::MAX, |size| size - 1))
-}
-
-fn is_loopback(range: Range) -> bool {
-    first(range).is_some_and(|ip| ip.is_loopback())
 }
 
 #[cfg(test)]
@@ -78,7 +59,7 @@ mod tests {
         let member = Member::of(&node);
         assert_eq!(member.ranges.iter().map(Range::to_string).collect::<Vec<_>>(), ["10.42.1.0/24", "fd42:0:0:1::/64"]);
         assert_eq!((member.address(true), member.address(false)), (Some([192, 0, 2, 2].into()), None));
-        let ends: Vec<_> = member.ranges.iter().map(|it| last(*it).unwrap().to_string()).collect();
+        let ends: Vec<_> = member.ranges.iter().map(|it| it.last().to_string()).collect();
         assert_eq!(ends, ["10.42.1.255", "fd42::1:ffff:ffff:ffff:ffff"]);
     }
 }

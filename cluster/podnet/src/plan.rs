@@ -1,7 +1,7 @@
 //! Computes the entries that the kernel should have, and the changes that lead to them. Pure.
 
 use crate::claims::claims;
-use crate::member::{Member, first, last};
+use crate::member::Member;
 use crate::view::Trouble;
 use crate::{PROTOCOL, PodNetwork, PodNetworkConfig, TUNNEL};
 use linux::network::Range;
@@ -75,7 +75,7 @@ pub(crate) fn plan(config: &PodNetworkConfig, members: &[Member], links: &Links)
     plan.troubles = troubles;
     for (member, range) in claims {
         if is_here(member) {
-            sources.extend(first(range));
+            sources.push(range.first());
             plan.entries.insert(route(range, "", None, None));
         } else if let Some((interface, gateway)) = neighbour(config, member, range, links) {
             // Its first address may be another one, which the node is not known by.
@@ -97,8 +97,8 @@ pub(crate) fn plan(config: &PodNetworkConfig, members: &[Member], links: &Links)
 
 impl Plan {
     fn add_way(&mut self, member: &Member, range: Range, interface: &str, node: IpAddr, by_tunnel: bool) {
-        if let Some(probe) = last(range).filter(|_| member.is_ready) {
-            let way = Way { probe, interface: interface.to_owned(), node, by_tunnel };
+        if member.is_ready {
+            let way = Way { probe: range.last(), interface: interface.to_owned(), node, by_tunnel };
             self.ways.entry(member.name.clone()).or_insert(way);
         }
     }
@@ -120,7 +120,8 @@ impl Plan {
     /// Adds the way to a node behind the tunnel.
     fn add_far(&mut self, config: &PodNetworkConfig, member: &Member, range: Range, home: &Interface, own: &[IpAddr]) {
         let is_ipv4 = config.ip.is_ipv4();
-        let (Some(node), Some(gateway)) = (member.address(is_ipv4), first(range)) else {
+        let gateway = range.first();
+        let Some(node) = member.address(is_ipv4) else {
             let family = if is_ipv4 { "IPv4" } else { "IPv6" };
             let text = format!(
                 "the pods of node {} are out of reach, because it has no {family} address as this node does: start its \
@@ -149,10 +150,9 @@ fn mac(ip: IpAddr) -> Mac {
             let [a, b, c, d] = ip.octets();
             [0, a, b, c, d]
         }
-        // FNV-1a. Two of a thousand nodes get the same with a probability of one in two million.
+        // Two of a thousand nodes get the same with a probability of one in two million.
         IpAddr::V6(ip) => {
-            let add = |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
-            let [.., a, b, c, d, e] = ip.octets().into_iter().fold(0xcbf2_9ce4_8422_2325, add).to_be_bytes();
+            let [.., a, b, c, d, e] = rt::hash::fnv64(ip.octets()).to_be_bytes();
             [a, b, c, d, e]
         }
     };

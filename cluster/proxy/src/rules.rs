@@ -339,7 +339,7 @@ fn difference(name: &str, old: &Tables, new: &Tables) -> (String, String, Change
 
 /// Returns a range that begins with its first address, as nft wants it.
 fn canonical(range: Range) -> String {
-    range.at(0).map_or_else(|| range.to_string(), |first| format!("{first}/{}", range.prefix()))
+    range.canonical().to_string()
 }
 
 /// Returns the rules of each chain of one Service.

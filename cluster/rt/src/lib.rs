@@ -17,6 +17,7 @@
 pub mod backend;
 pub mod disk;
 pub mod fs;
+pub mod hash;
 pub mod http;
 pub mod net;
 pub mod random;

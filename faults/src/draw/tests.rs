@@ -371,3 +371,8 @@ fn a_favoured_kind_strikes_often_although_its_family_is_left_out() {
     let struck = (0..200).filter(|seed| !draw(&swarm, *seed, hosts, 70 * SECOND).faults.is_empty()).count();
     assert!((60..110).contains(&struck), "{struck} of 200");
 }
+
+#[test]
+fn seeds_of_streams_never_change() {
+    assert_eq!(stream_seed(7, "kill"), 0xa2e4_7ff6_1e2c_a169);
+}

@@ -153,7 +153,7 @@ fn tar(folder: &Path, archive: &Path, files: &[&str]) -> io::Result<()> {
 }
 
 fn digest(bytes: &[u8]) -> String {
-    Hash::hash(bytes).iter().fold(String::new(), |text, byte| format!("{text}{byte:02x}"))
+    hex::encode(Hash::hash(bytes))
 }
 
 #[cfg(test)]

@@ -25,8 +25,7 @@ impl Signer for HashSigner {
 
 /// Derives bytes from `message`: a random stream seeded with its FNV-1a hash.
 fn derive<const N: usize>(message: &[u8]) -> [u8; N] {
-    let eat = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3);
-    let hash = [0].iter().chain(message).fold(0xcbf2_9ce4_8422_2325, eat);
+    let hash = rt::hash::fnv64([&[0], message].concat());
     let mut bytes = [0; N];
     Random::from_seed(hash).fill(&mut bytes);
     bytes

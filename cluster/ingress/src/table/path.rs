@@ -3,6 +3,8 @@
 //! Both are compared after decoding, with repeated slashes merged, since a pod's server is likely to treat them so too.
 //! The pod gets the path as the client sent it.
 
+use percent_encoding::percent_decode_str;
+
 /// A rule's condition on the path.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct PathMatch {
@@ -55,27 +57,10 @@ impl PathMatch {
 /// Decodes a path and merges its repeated slashes. Returns `None` if it does not begin with a slash, or has an element
 /// `.` or `..`, encoded or not: the pod might read such a path as one that no rule has opened.
 pub(crate) fn decode(path: &str) -> Option<Vec<u8>> {
-    let mut decoded = Vec::with_capacity(path.len());
-    let mut bytes = path.as_bytes();
-    while let [first, rest @ ..] = bytes {
-        let (byte, rest) = match (first, rest) {
-            (b'%', [high, low, rest @ ..]) => match (digit(*high), digit(*low)) {
-                (Some(high), Some(low)) => (high << 4 | low, rest),
-                _ => (b'%', &bytes[1..]),
-            },
-            (byte, rest) => (*byte, rest),
-        };
-        if byte != b'/' || decoded.last() != Some(&b'/') {
-            decoded.push(byte);
-        }
-        bytes = rest;
-    }
+    let mut decoded: Vec<u8> = percent_decode_str(path).collect();
+    decoded.dedup_by(|a, b| *a == b'/' && *b == b'/');
     let is_plain = decoded.split(|byte| *byte == b'/').all(|element| element != b"." && element != b"..");
     (decoded.first() == Some(&b'/') && is_plain).then_some(decoded)
-}
-
-fn digit(byte: u8) -> Option<u8> {
-    char::from(byte).to_digit(16).and_then(|digit| u8::try_from(digit).ok())
 }
 
 /// Returns the length of the slash with which `text` begins, encoded or not.

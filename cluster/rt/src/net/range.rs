@@ -1,62 +1,74 @@
 //! Ranges of IP addresses.
 
+use ipnet::IpNet;
 use std::fmt;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::str::FromStr;
 
-/// A range of addresses: `10.42.0.0/16`.
+/// A range of addresses in CIDR notation: `10.42.0.0/16`. It keeps the address as it was written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Range {
-    /// An address of the range, as it was written.
-    address: IpAddr,
-    /// Number of leading bits that all addresses of the range share.
-    prefix: u8,
-}
+pub struct Range(IpNet);
 
 impl Range {
     /// Returns the range of one address.
     pub fn of(address: IpAddr) -> Range {
-        Range { address, prefix: bits(address) }
+        Range(address.into())
     }
 
     /// Returns whether the range has IPv4 addresses.
     pub fn is_ipv4(self) -> bool {
-        self.address.is_ipv4()
+        self.0.addr().is_ipv4()
     }
 
     /// Returns the number of leading bits that all addresses of the range share.
     pub fn prefix(self) -> u8 {
-        self.prefix
+        self.0.prefix_len()
+    }
+
+    /// Returns the same range, written with its first address.
+    pub fn canonical(self) -> Range {
+        Range(self.0.trunc())
+    }
+
+    /// Returns the network address.
+    pub fn first(self) -> IpAddr {
+        self.0.network()
+    }
+
+    /// Returns the last address, which in IPv4 is for broadcast.
+    pub fn last(self) -> IpAddr {
+        self.0.broadcast()
+    }
+
+    /// Returns the number of addresses, at most `u128::MAX`.
+    pub fn size(self) -> u128 {
+        number(self.0.hostmask()).saturating_add(1)
     }
 
     /// Returns whether `address` is in the range.
     pub fn contains(self, address: IpAddr) -> bool {
-        self.is_ipv4() == address.is_ipv4() && number(self.address) & !self.mask() == number(address) & !self.mask()
+        self.0.contains(&address)
     }
 
     /// Returns whether an address is in both ranges.
     pub fn overlaps(self, other: Range) -> bool {
-        self.contains(other.address) || other.contains(self.address)
+        self.contains(other.first()) || other.contains(self.first())
     }
 
-    /// Returns the address with this number in the range, counted from 0; `None` beyond the last one.
-    pub fn at(self, number_in_range: u128) -> Option<IpAddr> {
-        let found = (number(self.address) & !self.mask()) | number_in_range;
-        (number_in_range <= self.mask()).then(|| match self.address {
-            IpAddr::V4(_) => IpAddr::V4(Ipv4Addr::from(found as u32)),
-            IpAddr::V6(_) => IpAddr::V6(Ipv6Addr::from(found)),
+    /// Returns the address at an offset from the first one, or `None` beyond the last one.
+    pub fn at(self, offset: u128) -> Option<IpAddr> {
+        let found = number(self.first()) | offset;
+        (offset <= number(self.0.hostmask())).then(|| match self.0 {
+            IpNet::V4(_) => IpAddr::V4(Ipv4Addr::from(found as u32)),
+            IpNet::V6(_) => IpAddr::V6(Ipv6Addr::from(found)),
         })
     }
 
-    /// Returns ones in the bits in which addresses of the range differ.
-    fn mask(self) -> u128 {
-        1_u128.checked_shl((bits(self.address) - self.prefix).into()).map_or(u128::MAX, |size| size - 1)
+    /// Returns the offset of an address from the first one, or `None` if it is outside the range.
+    pub fn offset_of(self, address: IpAddr) -> Option<u128> {
+        self.contains(address).then(|| number(address) - number(self.first()))
     }
-}
-
-fn bits(address: IpAddr) -> u8 {
-    if address.is_ipv4() { 32 } else { 128 }
 }
 
 fn number(address: IpAddr) -> u128 {
@@ -70,18 +82,17 @@ impl FromStr for Range {
     type Err = io::Error;
 
     fn from_str(text: &str) -> io::Result<Range> {
-        let wrong =
-            || io::Error::new(io::ErrorKind::InvalidInput, format!("{text:?} is not a range such as 10.42.0.0/16"));
-        let (address, prefix) = text.split_once('/').ok_or_else(wrong)?;
-        let range =
-            Range { address: address.parse().map_err(|_| wrong())?, prefix: prefix.parse().map_err(|_| wrong())? };
-        if range.prefix > bits(range.address) { Err(wrong()) } else { Ok(range) }
+        // The API accepts a length such as `024`, which `IpNet` does not parse.
+        let parse = |(address, length): (&str, &str)| IpNet::new(address.parse().ok()?, length.parse().ok()?).ok();
+        text.split_once('/').and_then(parse).map(Range).ok_or_else(|| {
+            io::Error::new(io::ErrorKind::InvalidInput, format!("{text:?} is not a range such as 10.42.0.0/16"))
+        })
     }
 }
 
 impl fmt::Display for Range {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.address, self.prefix)
+        self.0.fmt(f)
     }
 }
 
@@ -120,5 +131,15 @@ mod tests {
         for wrong in ["10.0.0.0", "10.0.0.0/33", "a/8", "::/129", "10.0.0.0/"] {
             assert!(wrong.parse::<Range>().is_err(), "{wrong}");
         }
+    }
+
+    #[test]
+    fn host_bits_and_leading_zeros_of_the_length_do_not_matter() {
+        let it = range("10.1.2.3/024");
+        assert_eq!((it.canonical(), it.size()), (range("10.1.2.0/24"), 256));
+        assert_eq!(
+            [it.first(), it.last(), [10, 1, 3, 0].into()].map(|ip| it.offset_of(ip)),
+            [Some(0), Some(255), None]
+        );
     }
 }

@@ -162,7 +162,7 @@ impl MemberConfig {
     /// another cluster are refused. Uses FNV-1a, because the id must never change.
     pub fn cluster_id(&self) -> u64 {
         let text: String = self.members.iter().map(|(id, address)| format!("{id}={}\n", address.peer)).collect();
-        text.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3))
+        rt::hash::fnv64(text)
     }
 }
 
@@ -219,5 +219,10 @@ mod tests {
         other.name = "s2".to_owned();
         other.id = 2;
         assert_eq!(three().cluster_id(), other.cluster_id(), "all members of one cluster agree on its id");
+    }
+
+    #[test]
+    fn the_cluster_id_never_changes() {
+        assert_eq!(three().cluster_id(), 0xf606_d424_dd73_1270);
     }
 }

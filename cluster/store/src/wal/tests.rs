@@ -218,8 +218,7 @@ fn the_format_is_frozen() {
     encode(&mut buffer, &mut position, Kind::Snapshot, &SnapshotMeta { index: 4, term: 3, voters: vec![1, 2] });
     encode(&mut buffer, &mut position, Kind::Link, &4_u64);
     let hex = |bytes: &[u8]| {
-        let rows: Vec<String> =
-            bytes.chunks(16).map(|row| row.iter().map(|byte| format!("{byte:02x}")).collect()).collect();
+        let rows: Vec<String> = bytes.chunks(16).map(hex::encode).collect();
         rows.join("\n")
     };
     expect![[r#"
