@@ -5,6 +5,7 @@
 //! due that night, and one that it repeats is due twice.
 
 use crate::Timestamp;
+use crate::go::parse_duration;
 pub use k8s_openapi::jiff::tz::TimeZone;
 
 /// Length of the search for the next tick. February 29 can be eight years away.
@@ -140,8 +141,8 @@ fn next_match(fields: &[Field; 5], zone: &TimeZone, after_s: i64) -> Option<Time
 fn descriptor(schedule: &str) -> Result<Schedule, String> {
     if let Some(duration) = schedule.strip_prefix("@every ") {
         let invalid = || format!("failed to parse duration {schedule}: time: invalid duration {duration:?}");
-        let seconds = go_seconds(duration).ok_or_else(invalid)?;
-        return Ok(Schedule::Every { seconds: (seconds as i64).max(1) });
+        let seconds = parse_duration(duration).ok_or_else(invalid)? / 1_000_000_000;
+        return Ok(Schedule::Every { seconds: seconds.max(1) });
     }
     Schedule::parse(match schedule {
         "@yearly" | "@annually" => "0 0 1 1 *",
@@ -151,27 +152,6 @@ fn descriptor(schedule: &str) -> Result<Schedule, String> {
         "@hourly" => "0 * * * *",
         _ => return Err(format!("unrecognized descriptor: {schedule}")),
     })
-}
-
-/// Returns the seconds of a duration in Go's form, such as `1h30m`.
-pub fn go_seconds(text: &str) -> Option<f64> {
-    const UNITS: [(&str, f64); 7] =
-        [("ns", 1e-9), ("us", 1e-6), ("µs", 1e-6), ("ms", 1e-3), ("s", 1.0), ("m", 60.0), ("h", 3600.0)];
-    let is_numeric = |c: char| c.is_ascii_digit() || c == '.';
-    let mut rest = text.trim_start_matches(['+', '-']);
-    if rest == "0" {
-        return Some(0.0);
-    }
-    let mut seconds = 0.0;
-    loop {
-        let (number, tail) = rest.split_at(rest.find(|c| !is_numeric(c))?);
-        let (unit, tail) = tail.split_at(tail.find(is_numeric).unwrap_or(tail.len()));
-        seconds += number.parse::<f64>().ok()? * UNITS.iter().find(|(name, _)| *name == unit)?.1;
-        if tail.is_empty() {
-            return Some(if text.starts_with('-') { -seconds } else { seconds });
-        }
-        rest = tail;
-    }
 }
 
 /// Parses `*`, `a`, `a-b`, each perhaps with `/step`.

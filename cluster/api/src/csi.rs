@@ -41,7 +41,7 @@ impl VolumeId {
 
 /// Returns the SHA-256 of a text in hexadecimal. Kubernetes uses it to make names from the handles of volumes.
 pub fn digest(text: &str) -> String {
-    hmac_sha256::Hash::hash(text.as_bytes()).iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(hmac_sha256::Hash::hash(text.as_bytes()))
 }
 
 /// Returns the source of a volume that a CSI driver serves. The built-in provisioner has a driver's name, but no driver.

@@ -13,6 +13,7 @@ pub mod cron;
 pub mod csi;
 pub mod definition;
 pub mod document;
+pub mod field;
 pub mod go;
 pub mod ingress;
 pub mod kinds;
@@ -33,6 +34,7 @@ pub mod service;
 pub mod status;
 pub mod table;
 pub mod volume;
+pub mod webhook;
 pub mod yaml;
 
 pub use k8s_openapi;

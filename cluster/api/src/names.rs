@@ -3,6 +3,7 @@
 //! Every check returns a list of errors in upstream's words, which is empty for a valid value. None uses a regular
 //! expression: the alphabets are small, and names are checked on every write.
 
+use ipnet::IpNet;
 use std::net::IpAddr;
 
 /// Length limit of a DNS label, RFC 1123.
@@ -173,13 +174,11 @@ pub fn ip(value: &str) -> Vec<String> {
     }
 }
 
-/// Parses an IP network, such as `10.2.3.0/24`. Returns its address and the length of the prefix.
-pub fn cidr(value: &str) -> Option<(IpAddr, u8)> {
-    let (address, bits) = value.split_once('/')?;
-    let address: IpAddr = address.parse().ok()?;
-    // Rust's parser accepts `+8`, which is no valid length.
-    let bits: u8 = bits.bytes().all(|b| b.is_ascii_digit()).then(|| bits.parse().ok())??;
-    (bits <= if address.is_ipv4() { 32 } else { 128 }).then_some((address, bits))
+/// Parses an IP network, such as `10.2.3.0/24`, as Go's `net.ParseCIDR` does. Keeps the bits after the prefix.
+pub fn cidr(value: &str) -> Option<IpNet> {
+    // Go accepts the length `024`, which `IpNet` does not parse, and refuses `+8`, which `u8` parses.
+    let (address, length) = value.split_once('/').filter(|(_, length)| !length.starts_with('+'))?;
+    IpNet::new(address.parse().ok()?, length.parse().ok()?).ok()
 }
 
 /// Checks the name of an environment variable. Since 1.34, all of printable ASCII except for `=` is allowed.
@@ -362,6 +361,7 @@ mod tests {
         assert!(ip("10.0.0.1").is_empty() && ip("fd00::1").is_empty());
         assert!(!ip("10.0.0.01").is_empty() && !ip("10.0.0").is_empty());
         assert!(cidr("10.0.0.0/33").is_none() && cidr("10.0.0.0/+8").is_none() && cidr("10.0.0.0/24").is_some());
+        assert!(cidr("010.0.0.0/8").is_none() && cidr("10.0.0.0/024") == cidr("10.0.0.0/24"));
     }
 
     #[test]

@@ -1,8 +1,13 @@
 //! `Status`: the API's form of errors, with upstream's codes and reasons.
 
+use crate::go::Quoted;
 use crate::meta::v1::{self, StatusCause, StatusDetails};
 use crate::resource::Resource;
-use std::fmt;
+use std::fmt::{self, Display, Write};
+
+/// Limit on the text of all errors of a request. Each error repeats a path and often a value, so a body could otherwise
+/// cause a response that is thousands of times larger.
+pub const MAX_ERROR_BYTES: usize = 1024 * 1024;
 
 /// An error as the API returns it: HTTP status code, machine-readable reason, message for users, details.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
@@ -16,7 +21,7 @@ pub struct Status {
     pub details: Box<StatusDetails>,
 }
 
-impl fmt::Display for Status {
+impl Display for Status {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.message)
     }
@@ -34,37 +39,59 @@ pub struct FieldError {
 }
 
 impl FieldError {
+    /// Creates any error. The path and the message are cut at [`MAX_ERROR_BYTES`].
+    pub(crate) fn new(field: &dyn Display, reason: &'static str, message: fmt::Arguments<'_>) -> Self {
+        let field = bounded(field);
+        Self { field: if field.is_empty() { "<nil>".to_owned() } else { field }, reason, message: bounded(&message) }
+    }
     /// Creates the error for a missing value.
-    pub fn required(field: impl Into<String>, why: &str) -> Self {
-        let message = if why.is_empty() { "Required value".to_owned() } else { format!("Required value: {why}") };
-        Self { field: field.into(), reason: "FieldValueRequired", message }
+    pub fn required(field: impl Display, why: &str) -> Self {
+        let colon = if why.is_empty() { "" } else { ": " };
+        Self::new(&field, "FieldValueRequired", format_args!("Required value{colon}{why}"))
     }
     /// Creates the error for an invalid value. `value` is written as in JSON: strings have quotes.
-    pub fn invalid(field: impl Into<String>, value: impl fmt::Display, why: &str) -> Self {
-        Self { field: field.into(), reason: "FieldValueInvalid", message: format!("Invalid value: {value}: {why}") }
+    pub fn invalid(field: impl Display, value: impl Display, why: &str) -> Self {
+        Self::new(&field, "FieldValueInvalid", format_args!("Invalid value: {value}: {why}"))
     }
     /// Creates the error for a value that is none of those allowed. `value` is written as in JSON.
-    pub fn not_supported(field: impl Into<String>, value: impl fmt::Display, allowed: &[&str]) -> Self {
-        let allowed: Vec<String> = allowed.iter().map(|text| format!("{text:?}")).collect();
-        let message = format!("Unsupported value: {value}: supported values: {}", allowed.join(", "));
-        Self { field: field.into(), reason: "FieldValueNotSupported", message }
-    }
-    /// Creates the error for a duplicate value. `value` is written as in JSON.
-    pub fn duplicate(field: impl Into<String>, value: impl fmt::Display) -> Self {
-        Self { field: field.into(), reason: "FieldValueDuplicate", message: format!("Duplicate value: {value}") }
+    pub fn not_supported(field: impl Display, value: impl Display, allowed: &[impl AsRef<str>]) -> Self {
+        let allowed: Vec<String> = allowed.iter().map(|text| Quoted(text.as_ref()).to_string()).collect();
+        let message = format_args!("Unsupported value: {value}: supported values: {}", allowed.join(", "));
+        Self::new(&field, "FieldValueNotSupported", message)
     }
     /// Creates the error for a value that may not be there.
-    pub fn forbidden(field: impl Into<String>, why: &str) -> Self {
-        Self { field: field.into(), reason: "FieldValueForbidden", message: format!("Forbidden: {why}") }
+    pub fn forbidden(field: impl Display, why: &str) -> Self {
+        Self::new(&field, "FieldValueForbidden", format_args!("Forbidden: {why}"))
     }
-    /// Creates the error for a value of more than `limit` bytes.
-    pub fn too_long(field: impl Into<String>, limit: usize) -> Self {
-        let message = format!("Too long: may not be more than {limit} bytes");
-        Self { field: field.into(), reason: "FieldValueTooLong", message }
+    /// Creates the error for a value of more than `limit` bytes. A negative limit is not printed.
+    pub fn too_long(field: impl Display, limit: impl TryInto<usize>) -> Self {
+        let why = match limit.try_into() {
+            Ok(1) => "may not be more than 1 byte".to_owned(),
+            Ok(limit) => format!("may not be more than {limit} bytes"),
+            Err(_) => "value is too long".to_owned(),
+        };
+        Self::new(&field, "FieldValueTooLong", format_args!("Too long: {why}"))
     }
 }
 
-impl fmt::Display for FieldError {
+/// Formats a value, and stops at [`MAX_ERROR_BYTES`].
+pub(crate) fn bounded(value: &dyn Display) -> String {
+    struct Bounded(String);
+    impl Write for Bounded {
+        fn write_str(&mut self, text: &str) -> fmt::Result {
+            let end = text.floor_char_boundary(MAX_ERROR_BYTES - self.0.len());
+            self.0.push_str(&text[..end]);
+            if end == text.len() { Ok(()) } else { Err(fmt::Error) }
+        }
+    }
+    let mut out = Bounded(String::new());
+    if write!(out, "{value}").is_err() {
+        out.0.push_str("...");
+    }
+    out.0
+}
+
+impl Display for FieldError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: {}", self.field, self.message)
     }
@@ -144,7 +171,7 @@ impl Status {
         status
     }
     /// Creates a 500: an error of this server.
-    pub fn internal(message: impl fmt::Display) -> Self {
+    pub fn internal(message: impl Display) -> Self {
         Self::new(500, "InternalError", format!("Internal error occurred: {message}"))
     }
     /// Creates a 503: the request cannot be served now, and had no effect.

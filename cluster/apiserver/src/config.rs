@@ -2,6 +2,7 @@
 
 use crate::identity::oidc::OidcConfig;
 use crate::identity::token::TokenConfig;
+use ipnet::IpNet;
 use rt::tls::{ClientTls, ServerTls};
 use std::net::Ipv4Addr;
 use std::str::FromStr;
@@ -172,9 +173,10 @@ impl FromStr for ServiceCidr {
     type Err = ServiceCidrError;
 
     fn from_str(text: &str) -> Result<Self, ServiceCidrError> {
-        let parts = text.split_once('/').and_then(|(base, bits)| Some((base.parse().ok()?, bits.parse().ok()?)));
-        match parts {
-            Some((base, bits @ 12..=24)) if is_for_services(base) => Ok(Self { base: Self { base, bits }.at(0), bits }),
+        match api::names::cidr(text) {
+            Some(IpNet::V4(it)) if (12..=24).contains(&it.prefix_len()) && is_for_services(it.addr()) => {
+                Ok(Self { base: it.network(), bits: it.prefix_len() })
+            }
             Some(_) | None => Err(ServiceCidrError(text.to_owned())),
         }
     }

@@ -51,7 +51,7 @@ pub use fence::Fence;
 pub use http::Method;
 pub use informer::{Following, FollowingView, Informers, KindView, Subscription};
 pub use leader::{Elector, LeaseConfig, Term};
-pub use options::{DeleteOptions, ListOptions, WatchOptions, escaped, query};
+pub use options::{DeleteOptions, ListOptions, WatchOptions, query};
 pub use plan::{Answers, Note, Plan, Waiting};
 pub use request::{JSON, MERGE_PATCH};
 pub use transport::Answer as Response;

@@ -1,6 +1,7 @@
 //! Options of API requests, as plain data, and their encoding in a query.
 
 use crate::write::Propagation;
+use api::go::url;
 use std::time::Duration;
 
 /// Selection of objects to list. An empty string means that an option is not set.
@@ -103,23 +104,7 @@ pub fn query(parameters: &[(&str, &str)]) -> String {
         text.push(if text.is_empty() { '?' } else { '&' });
         text.push_str(name);
         text.push('=');
-        text.push_str(&escaped(value));
-    }
-    text
-}
-
-/// Escapes a value for a query or a segment of a path (RFC 3986).
-pub fn escaped(value: &str) -> String {
-    const HEX: &[u8; 16] = b"0123456789ABCDEF";
-    let mut text = String::with_capacity(value.len());
-    for byte in value.bytes() {
-        if byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_' | b'~') {
-            text.push(char::from(byte));
-        } else {
-            text.push('%');
-            text.push(char::from(HEX[usize::from(byte >> 4)]));
-            text.push(char::from(HEX[usize::from(byte & 15)]));
-        }
+        text.push_str(&url::escape(value));
     }
     text
 }

@@ -34,15 +34,8 @@ pub(crate) const BASE_LENGTH: usize = 63 - SUFFIX_LENGTH;
 /// Returns a hash that is the same on every machine and in every version: FNV-1a over each text and its length, mixed
 /// so that every bit of the input affects all bits.
 pub fn hash(parts: &[&str]) -> u64 {
-    let mut hash: u64 = 0xcbf2_9ce4_8422_2325;
-    let mut take = |byte: u8| {
-        hash ^= u64::from(byte);
-        hash = hash.wrapping_mul(0x0000_0100_0000_01b3);
-    };
-    for part in parts {
-        part.bytes().for_each(&mut take);
-        (part.len() as u64).to_le_bytes().into_iter().for_each(&mut take);
-    }
+    let bytes = parts.iter().flat_map(|part| part.bytes().chain((part.len() as u64).to_le_bytes()));
+    let mut hash = rt::hash::fnv64(bytes.collect::<Vec<u8>>());
     hash ^= hash >> 33;
     hash = hash.wrapping_mul(0xff51_afd7_ed55_8ccd);
     hash ^= hash >> 33;
@@ -144,5 +137,10 @@ mod tests {
         let first = names.next(|_| false);
         assert_ne!(Names::new("web", "uid-1", 7).next(|name| name == first), first);
         assert_eq!(Names::new(&"x".repeat(80), "uid-1", 7).next(|_| false).len(), 63);
+    }
+
+    #[test]
+    fn hashes_never_change() {
+        assert_eq!(hash(&["ab", "c"]), 0xaeb7_1c5b_3f97_797e);
     }
 }

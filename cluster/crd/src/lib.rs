@@ -20,12 +20,12 @@
 
 pub mod conversion;
 mod definition;
-mod errors;
 mod json;
 mod jsonpath;
 pub mod lifecycle;
 mod metadata;
 mod schema;
+mod steps;
 pub mod strategy;
 #[cfg(test)]
 mod tests;

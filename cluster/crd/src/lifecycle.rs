@@ -4,13 +4,13 @@
 //! has them all.
 
 use crate::Names;
-use crate::errors::{Errors, ROOT};
 use crate::json::{entry, flag, list, object, replace, text};
 use crate::metadata::finalizers;
 use crate::schema::{Schema, structural};
 use crate::strategy::approval::{self, Approval};
 use crate::strategy::webhook::check_ca_bundle;
 use api::Timestamp;
+use api::field::{Errors, ROOT};
 use api::go::{Quoted, aggregate};
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -99,7 +99,7 @@ fn accept_names(crd: &Value, others: &[&Value]) -> (Names, Option<(&'static str,
 fn non_structural(spec: &Value) -> Option<Condition> {
     let mut errors = Errors::default();
     if flag(&spec["preserveUnknownFields"]) {
-        errors.invalid(&"spec.preserveUnknownFields", &true, "must be false");
+        errors.invalid(&"spec.preserveUnknownFields", true, "must be false");
     }
     for (i, version) in list(&spec["versions"]).iter().enumerate() {
         let Some(schema) = version["schema"].get("openAPIV3Schema").map(Schema::parse) else { continue };

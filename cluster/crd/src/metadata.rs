@@ -1,7 +1,7 @@
 //! The metadata of definitions and custom objects: the fields that a write keeps, and the order of the checks.
 
-use crate::errors::Errors;
 use crate::json::{entry, remove, text};
+use api::field::Errors;
 use api::kinds::untyped;
 use api::names;
 use api::schema::{self, Decoded};

@@ -2,7 +2,6 @@
 //! with a few files.
 
 use hmac_sha256::Hash;
-use std::fmt::Write;
 
 /// Block size of tar files.
 const BLOCK_BYTES: usize = 512;
@@ -76,11 +75,7 @@ impl ImageArchive {
 }
 
 fn digest(bytes: &[u8]) -> String {
-    Hash::hash(bytes).iter().fold(String::new(), |mut text, byte| {
-        // Writing to a string cannot fail.
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
+    hex::encode(Hash::hash(bytes))
 }
 
 /// Appends a file in POSIX ustar format.

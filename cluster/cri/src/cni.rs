@@ -41,16 +41,9 @@ impl OwnRange {
     /// Parses a range, which must have room for a pod.
     fn parse(text: &str) -> Option<Self> {
         let range: Range = text.trim().parse().ok()?;
-        let bits = if range.is_ipv4() { 32 } else { 128 } - u32::from(range.prefix());
-        let size = 1_u128.checked_shl(bits).unwrap_or(u128::MAX);
-        let last_pod = range.at(size.checked_sub(2).filter(|last| *last >= 2)?)?;
-        Some(Self { range, first: range.at(0)?, gateway: range.at(1)?, first_pod: range.at(2)?, last_pod })
+        let last_pod = range.at(range.size().checked_sub(2).filter(|last| *last >= 2)?)?;
+        Some(Self { range, first: range.first(), gateway: range.at(1)?, first_pod: range.at(2)?, last_pod })
     }
-}
-
-/// Returns the range as plug-ins read it, with its first address.
-fn subnet(range: Range) -> Option<String> {
-    Some(format!("{}/{}", range.at(0)?, range.prefix()))
 }
 
 impl PodNetwork {
@@ -74,7 +67,7 @@ impl PodNetwork {
             let mut cluster = self.cluster_cidrs.iter().filter_map(|it| it.trim().parse::<Range>().ok());
             let cluster = cluster.find(|it| it.prefix() <= own.range.prefix() && it.contains(own.first));
             masquerades |= cluster.is_none();
-            let subnet = subnet(cluster.unwrap_or(own.range)).unwrap_or_default();
+            let subnet = cluster.unwrap_or(own.range).canonical();
             let OwnRange { gateway, first_pod, last_pod, .. } = own;
             let comma = if ranges.is_empty() { "" } else { ", " };
             let range = format!(

@@ -94,6 +94,16 @@ fn systemd_stop_limit(grace_s: u64) -> String {
 
 /// Returns a hash of the fields that cannot change without a restart: FNV-1a over name and image.
 fn hash(config: &ContainerConfig) -> u32 {
-    let bytes = config.name.bytes().chain([0]).chain(config.image.bytes());
-    bytes.fold(0x811c_9dc5, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193))
+    rt::hash::fnv32(format!("{}\0{}", config.name, config.image))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_hash_of_a_container_never_changes() {
+        let config = ContainerConfig { name: "web".into(), image: "nginx".into(), ..ContainerConfig::default() };
+        assert_eq!(hash(&config), 0x9e62_f155);
+    }
 }

@@ -1,14 +1,12 @@
 //! Allocates pod addresses from the node's range.
 
+use rt::net::Range;
 use std::collections::BTreeSet;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::IpAddr;
 
 /// A node's range of pod addresses, such as `10.244.3.0/24`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct PodCidr {
-    first: IpAddr,
-    prefix: u8,
-}
+pub struct PodCidr(Range);
 
 /// Number of addresses at the start that pods cannot have: the network's and the gateway's.
 const RESERVED: u128 = 2;
@@ -16,42 +14,19 @@ const RESERVED: u128 = 2;
 impl PodCidr {
     /// Parses `address/prefix`. Returns `None` if that is not a range.
     pub fn parse(text: &str) -> Option<PodCidr> {
-        let (address, prefix) = text.split_once('/')?;
-        let (first, prefix): (IpAddr, u8) = (address.parse().ok()?, prefix.parse().ok()?);
-        let bits = if first.is_ipv4() { 32 } else { 128 };
-        (prefix <= bits).then_some(PodCidr { first, prefix })
+        text.parse().ok().map(PodCidr)
     }
 
     /// Returns the next free address after `last`. Starts over at the end of the range, so that an address rests before
     /// it is used again. Returns `None` if all are taken.
     pub fn allocate(&self, taken: &BTreeSet<IpAddr>, last: Option<IpAddr>) -> Option<IpAddr> {
-        let bits = if self.first.is_ipv4() { 32 } else { 128 };
-        let size = 1_u128.checked_shl(u32::from(bits - self.prefix)).unwrap_or(u128::MAX);
-        let base = number(self.first) & !(size - 1);
         // The last IPv4 address is for broadcast.
-        let end = size.saturating_sub(u128::from(self.first.is_ipv4()));
-        let from = last
-            .map(number)
-            .filter(|last| *last >= base && *last - base < end)
-            .map_or(RESERVED, |last| last - base + 1);
-        let free = |offset: &u128| !taken.contains(&self.address(base + offset));
+        let end = self.0.size() - u128::from(self.0.is_ipv4());
+        let from =
+            last.and_then(|last| self.0.offset_of(last)).filter(|last| *last < end).map_or(RESERVED, |last| last + 1);
         // If any offset is free, one of the first `taken.len() + 1` is: each taken address covers one offset.
         let wrapped = (from.max(RESERVED)..end).chain(RESERVED..from.min(end));
-        wrapped.take(taken.len() + 1).find(free).map(|offset| self.address(base + offset))
-    }
-
-    fn address(&self, number: u128) -> IpAddr {
-        match self.first {
-            IpAddr::V4(_) => IpAddr::V4(Ipv4Addr::from(u32::try_from(number).unwrap_or(u32::MAX))),
-            IpAddr::V6(_) => IpAddr::V6(Ipv6Addr::from(number)),
-        }
-    }
-}
-
-fn number(address: IpAddr) -> u128 {
-    match address {
-        IpAddr::V4(address) => u128::from(u32::from(address)),
-        IpAddr::V6(address) => u128::from(address),
+        wrapped.take(taken.len() + 1).filter_map(|offset| self.0.at(offset)).find(|ip| !taken.contains(ip))
     }
 }
 

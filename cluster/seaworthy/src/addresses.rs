@@ -4,6 +4,7 @@
 //! where Linux answers for every address without any set-up, so each of them really listens on an address of its own.
 //! Nodes get addresses from the end of the range, pods from its beginning.
 
+use ipnet::{IpNet, Ipv4Net};
 use rt::net::Range;
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr};
@@ -14,10 +15,7 @@ pub const NODE_BITS: u8 = 24;
 
 /// A range from which nodes get blocks for their pods.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct PodRange {
-    base: Ipv4Addr,
-    bits: u8,
-}
+pub struct PodRange(Ipv4Net);
 
 /// Error for a text that is not a usable range of pod addresses, as a sentence for the operator.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -31,7 +29,7 @@ impl Default for PodRange {
     /// Returns 127.64.0.0/10, a quarter of the loopback addresses and far from those that programs pick by hand. It has
     /// room for 16,319 nodes.
     fn default() -> Self {
-        Self { base: Ipv4Addr::new(127, 64, 0, 0), bits: 10 }
+        Self(Ipv4Net::new_assert(Ipv4Addr::new(127, 64, 0, 0), 10))
     }
 }
 
@@ -39,14 +37,12 @@ impl FromStr for PodRange {
     type Err = RangeError;
 
     fn from_str(text: &str) -> Result<Self, RangeError> {
-        let parts =
-            text.split_once('/').and_then(|(base, bits)| Some((base.parse::<Ipv4Addr>().ok()?, bits.parse().ok()?)));
-        match parts {
-            Some((base, bits @ 8..NODE_BITS)) => {
-                let base = Ipv4Addr::from(u32::from(base) & (u32::MAX << (32 - u32::from(bits))));
+        match api::names::cidr(text) {
+            Some(IpNet::V4(network)) if (8..NODE_BITS).contains(&network.prefix_len()) => {
+                let base = network.network();
                 // Addresses that begin with 127.0 belong to the programs of the machine.
                 let ours = !base.is_unspecified() && !base.is_multicast() && base.octets()[..2] != [127, 0];
-                ours.then_some(Self { base, bits }).ok_or_else(|| RangeError(text.to_owned()))
+                ours.then_some(Self(network.trunc())).ok_or_else(|| RangeError(text.to_owned()))
             }
             Some(_) | None => Err(RangeError(text.to_owned())),
         }
@@ -55,7 +51,7 @@ impl FromStr for PodRange {
 
 impl fmt::Display for PodRange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.base, self.bits)
+        self.0.fmt(f)
     }
 }
 
@@ -67,45 +63,40 @@ pub(crate) fn range(of: impl fmt::Display) -> Range {
 impl PodRange {
     /// Returns the default range of real pods, the usual one of Kubernetes clusters.
     pub fn real() -> Self {
-        Self { base: Ipv4Addr::new(10, 244, 0, 0), bits: 16 }
+        Self(Ipv4Net::new_assert(Ipv4Addr::new(10, 244, 0, 0), 16))
     }
 
     /// Returns whether the range is for hollow pods.
     pub fn is_hollow(self) -> bool {
-        self.base.is_loopback()
+        self.0.addr().is_loopback()
     }
 
     /// Returns the number of nodes that the range has room for. Each node needs a block, and a few blocks are kept for
     /// the addresses of the nodes themselves.
     pub fn nodes(self) -> u32 {
-        let blocks = 1 << (NODE_BITS - self.bits);
+        let blocks = 1 << (NODE_BITS - self.0.prefix_len());
         blocks - (blocks >> (32 - NODE_BITS)) - 1
     }
 
     /// Returns the gateway of the first block, an address that no pod gets.
     pub fn gateway(self) -> Ipv4Addr {
-        Ipv4Addr::from(u32::from(self.base) + 1)
+        Ipv4Addr::from(u32::from(self.0.addr()) + 1)
     }
 
     /// Returns the last block of the range, which nodes get last.
     pub fn last_block(self) -> String {
-        let last = u32::from(self.base) | (u32::MAX >> u32::from(self.bits));
-        let first = Ipv4Addr::from(last & (u32::MAX << (32 - u32::from(NODE_BITS))));
-        format!("{first}/{NODE_BITS}")
+        Ipv4Net::new_assert(self.0.broadcast(), NODE_BITS).trunc().to_string()
     }
 
     /// Returns the address of the node with this index, from 0 and below [`PodRange::nodes`].
     pub fn node(self, place: u32) -> IpAddr {
-        let last = u32::from(self.base) | (u32::MAX >> u32::from(self.bits));
-        IpAddr::V4(Ipv4Addr::from(last - 1 - place))
+        IpAddr::V4(Ipv4Addr::from(u32::from(self.0.broadcast()) - 1 - place))
     }
 
     /// Returns an address for a node of which only the name is known. Two names can get the same address, but rarely
     /// do.
     pub fn node_named(self, name: &str) -> IpAddr {
-        // FNV-1a, because the address of a name must never change.
-        let hash = name.bytes().fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
-        self.node(hash % self.nodes())
+        self.node(rt::hash::fnv32(name) % self.nodes())
     }
 }
 
@@ -145,5 +136,10 @@ mod tests {
     fn real_pods_are_not_on_loopback() {
         assert!(PodRange::default().is_hollow() && !PodRange::real().is_hollow());
         assert_eq!("10.1.2.3/16".parse::<PodRange>().unwrap().to_string(), "10.1.0.0/16");
+    }
+
+    #[test]
+    fn the_address_of_a_name_never_changes() {
+        assert_eq!(PodRange::default().node_named("node-1").to_string(), "127.127.221.145");
     }
 }

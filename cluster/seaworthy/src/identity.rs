@@ -387,7 +387,7 @@ impl ClusterSecrets {
 
 /// Returns 256 bits of the system's randomness, in hexadecimal.
 pub(crate) fn secret() -> String {
-    rt::random::secret::<32>("secret").iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(rt::random::secret::<32>("secret"))
 }
 
 /// Returns whether a certificate has to be renewed.

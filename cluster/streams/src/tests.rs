@@ -528,7 +528,7 @@ async fn frames(bytes: &[u8]) -> Result<Vec<Frame>, Error> {
 }
 
 fn bytes_of(hex: &str) -> Vec<u8> {
-    (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap()).collect()
+    hex::decode(hex).unwrap()
 }
 
 #[test]

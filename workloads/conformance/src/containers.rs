@@ -6,6 +6,7 @@ use crate::manifests::is_ready;
 use client::{Method, Token};
 use http::HeaderMap;
 use http::header::{AUTHORIZATION, HOST, HeaderValue};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use rt::net::TcpStream;
 use rt::time::timeout;
 use serde_json::{Value, json};
@@ -187,13 +188,7 @@ pub fn has_ended(pod: &Value) -> bool {
 
 /// Escapes a text for a query.
 pub fn escape(text: &str) -> String {
-    text.bytes().fold(String::new(), |mut escaped, byte| {
-        match byte {
-            b'A'..=b'Z' | b'a'..=b'z' | b'0'..=b'9' | b'-' | b'.' | b'_' | b'~' => escaped.push(char::from(byte)),
-            _ => escaped += &format!("%{byte:02X}"),
-        }
-        escaped
-    })
+    utf8_percent_encode(text, NON_ALPHANUMERIC).collect()
 }
 
 /// Fails unless `text` contains `part`.

@@ -1,8 +1,8 @@
 //! Quantities of resources that containers request and nodes have.
 
-use super::errors::{Errors, Path};
 use crate::QuantityText;
 use crate::core::v1::ResourceRequirements;
+use crate::field::{Errors, Path};
 use crate::names;
 use crate::quantity::Quantity;
 use std::collections::BTreeMap;
@@ -78,9 +78,9 @@ fn is_standard(name: &str) -> bool {
 pub(super) fn validate_resource(name: &str, path: &Path<'_>, errors: &mut Errors) {
     let wrong = names::qualified_name(name);
     if !wrong.is_empty() {
-        errors.texts(path, name, wrong);
+        errors.each(path, name, wrong);
     } else if !name.contains('/') && !is_standard(name) {
-        errors.text(path, name, "must be a standard resource type or fully qualified");
+        errors.invalid_text(path, name, "must be a standard resource type or fully qualified");
     }
 }
 
@@ -88,7 +88,7 @@ pub(super) fn validate_resource(name: &str, path: &Path<'_>, errors: &mut Errors
 pub(super) fn validate_quota_resource(name: &str, path: &Path<'_>, errors: &mut Errors) {
     validate_resource(name, path, errors);
     if !is_quota_resource(name) && !name.contains('/') {
-        errors.text(path, name, "must be a standard resource for quota");
+        errors.invalid_text(path, name, "must be a standard resource for quota");
     }
 }
 
@@ -101,16 +101,16 @@ pub(super) fn is_quota_resource(name: &str) -> bool {
 pub(super) fn validate_container_resource(name: &str, path: &Path<'_>, errors: &mut Errors) {
     let wrong = names::qualified_name(name);
     if !wrong.is_empty() {
-        errors.texts(path, name, wrong);
+        errors.each(path, name, wrong);
     } else if !name.contains('/') {
         if !is_standard(name) {
-            errors.text(path, name, "must be a standard resource type or fully qualified");
+            errors.invalid_text(path, name, "must be a standard resource type or fully qualified");
         }
         if !matches!(name, "cpu" | "memory" | "ephemeral-storage") && !is_huge_pages(name) {
-            errors.text(path, name, "must be a standard resource for containers");
+            errors.invalid_text(path, name, "must be a standard resource for containers");
         }
     } else if !is_native(name) && !is_extended(name) {
-        errors.text(path, name, "doesn't follow extended resource name standard");
+        errors.invalid_text(path, name, "doesn't follow extended resource name standard");
     }
 }
 
@@ -118,7 +118,7 @@ pub(super) fn validate_container_resource(name: &str, path: &Path<'_>, errors: &
 pub(super) fn validate_amount(name: &str, text: &QuantityText, path: &Path<'_>, errors: &mut Errors) {
     let value = amount(text);
     if value.is_negative() {
-        errors.text(path, &text.0, "must be greater than or equal to 0");
+        errors.invalid_text(path, &text.0, "must be greater than or equal to 0");
     }
     const OBJECTS: &[&str] = &[
         "pods",
@@ -133,7 +133,7 @@ pub(super) fn validate_amount(name: &str, text: &QuantityText, path: &Path<'_>, 
     ];
     let whole = is_extended(name) || OBJECTS.contains(&name);
     if whole && !value.is_whole() {
-        errors.text(path, &text.0, "must be an integer");
+        errors.invalid_text(path, &text.0, "must be an integer");
     }
 }
 
@@ -155,11 +155,11 @@ pub(super) fn validate_requirements(requirements: &ResourceRequirements, path: &
         let request = amount(text);
         match limits.get(name) {
             Some(limit) if !may_overcommit(name) && request != amount(limit) => {
-                errors.text(&requests_path, &text.0, &format!("must be equal to {name} limit of {}", limit.0));
+                errors.invalid_text(&requests_path, &text.0, format!("must be equal to {name} limit of {}", limit.0));
             }
             Some(limit) if request > amount(limit) => {
                 let why = format!("must be less than or equal to {name} limit of {}", limit.0);
-                errors.text(&requests_path, &text.0, &why);
+                errors.invalid_text(&requests_path, &text.0, &why);
             }
             Some(_) => {}
             None if may_overcommit(name) => {}

@@ -1,9 +1,9 @@
 //! Configuration of pods: ConfigMaps, Secrets and ServiceAccounts.
 
 use super::Kind;
-use super::errors::{Errors, METADATA, Path, list, text};
 use super::fields::Field;
 use crate::core::v1::{ConfigMap, Secret, ServiceAccount};
+use crate::field::{Errors, METADATA, Path, list, text};
 use crate::table::Column;
 use crate::{ByteString, ObjectExt, Timestamp, names};
 use serde_json::Value;
@@ -17,7 +17,7 @@ const FROZEN: &str = "field is immutable when `immutable` is set";
 
 fn validate_keys<V>(data: Option<&BTreeMap<String, V>>, path: &Path<'_>, errors: &mut Errors) {
     for key in data.into_iter().flat_map(BTreeMap::keys) {
-        errors.texts(&path.key(key), key, names::config_key(key));
+        errors.each(&path.key(key), key, names::config_key(key));
     }
 }
 
@@ -49,9 +49,9 @@ impl Kind for ConfigMap {
         let binary = Path::Root("binaryData");
         validate_keys(self.data.as_ref(), &DATA, errors);
         for key in self.binary_data.iter().flat_map(BTreeMap::keys) {
-            errors.texts(&binary.key(key), key, names::config_key(key));
+            errors.each(&binary.key(key), key, names::config_key(key));
             if self.data.as_ref().is_some_and(|data| data.contains_key(key)) {
-                errors.text(&binary.key(key), key, "duplicate of key present in data");
+                errors.invalid_text(&binary.key(key), key, "duplicate of key present in data");
             }
         }
         let texts: usize = self.data.iter().flatten().map(|(_, value)| value.len()).sum();
@@ -121,7 +121,7 @@ impl Kind for Secret {
         for key in [".dockercfg", ".dockerconfigjson"].into_iter().filter(|key| required.contains(key)) {
             let value = self.data.as_ref().and_then(|data| data.get(key));
             if let Some(Err(error)) = value.map(|value| serde_json::from_slice::<Value>(&value.0)) {
-                errors.text(&DATA.key(key), "<secret contents redacted>", &error.to_string());
+                errors.invalid_text(&DATA.key(key), "<secret contents redacted>", error.to_string());
             }
         }
     }

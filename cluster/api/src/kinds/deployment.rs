@@ -1,10 +1,10 @@
 //! Deployments.
 
-use super::errors::{Errors, IMMUTABLE, Path, SPEC, STATUS, shown, text};
 use super::meta::{LABEL_SELECTOR, selector_text};
 use super::policy::{validate_at_most_all, validate_int_or_percent};
 use super::{Kind, differs, next_generation, pod, replicas};
 use crate::apps::v1::{Deployment, DeploymentStatus, DeploymentStrategy, RollingUpdateDeployment};
+use crate::field::{Errors, IMMUTABLE, Path, SPEC, STATUS, shown, text};
 use crate::table::Column;
 use crate::{IntOrString, ObjectExt, QuantityText, Timestamp, names};
 use serde_json::Value;

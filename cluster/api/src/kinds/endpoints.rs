@@ -1,11 +1,11 @@
 //! Endpoints of Services: EndpointSlices and Endpoints. Also IPAddresses, which record the owner of a cluster IP.
 
-use super::errors::{Errors, IMMUTABLE, Path, SPEC, list, shown, text};
 use super::meta::NameCheck;
 use super::service::validate_reachable_ip;
 use super::{Kind, differs, next_generation, pod};
 use crate::core::v1::{EndpointAddress, Endpoints};
 use crate::discovery::v1::{Endpoint, EndpointSlice};
+use crate::field::{Errors, IMMUTABLE, Path, SPEC, list, shown, text};
 use crate::networking::v1::{IPAddress, ParentReference};
 use crate::table::Column;
 use crate::{ObjectExt, Timestamp, names};
@@ -73,14 +73,14 @@ impl Kind for EndpointSlice {
             let path = path.index(i);
             let name = text(&port.name);
             if !name.is_empty() {
-                errors.texts(&path.child("name"), name, names::dns1123_label(name));
+                errors.each(&path.child("name"), name, names::dns1123_label(name));
             }
             if !seen.insert(name) {
                 errors.duplicate(&path.child("name"), name);
             }
             errors.one_of(&path.child("protocol"), text(&port.protocol), &["SCTP", "TCP", "UDP"]);
             if let Some(protocol) = &port.app_protocol {
-                errors.texts(&path.child("appProtocol"), protocol, names::qualified_name(protocol));
+                errors.each(&path.child("appProtocol"), protocol, names::qualified_name(protocol));
             }
         }
     }
@@ -129,32 +129,36 @@ fn validate_endpoint(endpoint: &Endpoint, of_type: &str, path: &Path<'_>, errors
         let parsed = address.parse::<IpAddr>().ok();
         match of_type {
             "IPv4" if !parsed.is_some_and(|ip| ip.is_ipv4()) => {
-                errors.text(&path, address, "must be a valid IPv4 address")
+                errors.invalid_text(&path, address, "must be a valid IPv4 address")
             }
             "IPv6" if !parsed.is_some_and(|ip| ip.is_ipv6()) => {
-                errors.text(&path, address, "must be a valid IPv6 address")
+                errors.invalid_text(&path, address, "must be a valid IPv6 address")
             }
             "IPv4" | "IPv6" => validate_endpoint_ip(address, &path, errors),
             "FQDN" => {
                 let name = address.strip_suffix('.').unwrap_or(address);
                 let wrong = names::dns1123_subdomain(name);
                 if wrong.is_empty() && !name.contains('.') {
-                    errors.text(&path, address, "should be a domain with at least two segments separated by dots");
+                    errors.invalid_text(
+                        &path,
+                        address,
+                        "should be a domain with at least two segments separated by dots",
+                    );
                 }
-                errors.texts(&path, address, wrong);
+                errors.each(&path, address, wrong);
             }
             _ => {}
         }
     }
     if let Some(node) = &endpoint.node_name {
-        errors.texts(&path.child("nodeName"), node, names::dns1123_subdomain(node));
+        errors.each(&path.child("nodeName"), node, names::dns1123_subdomain(node));
     }
     if let Some(host) = &endpoint.hostname {
-        errors.texts(&path.child("hostname"), host, names::dns1123_label(host));
+        errors.each(&path.child("hostname"), host, names::dns1123_label(host));
     }
     let zones = endpoint.hints.as_ref().map(|hints| list(&hints.for_zones)).unwrap_or_default();
     for (i, zone) in zones.iter().enumerate() {
-        errors.texts(&path.child("hints.forZones").index(i).child("name"), &zone.name, names::label_value(&zone.name));
+        errors.each(&path.child("hints.forZones").index(i).child("name"), &zone.name, names::label_value(&zone.name));
     }
 }
 
@@ -189,14 +193,14 @@ impl Kind for Endpoints {
                 let path = all.index(j);
                 let name = text(&port.name);
                 if !name.is_empty() {
-                    errors.texts(&path.child("name"), name, names::dns1123_label(name));
+                    errors.each(&path.child("name"), name, names::dns1123_label(name));
                 } else if ports.len() > 1 {
                     errors.required(&path.child("name"), "");
                 }
                 pod::validate_port_number(port.port, &path.child("port"), errors);
                 errors.one_of(&path.child("protocol"), text(&port.protocol), &["SCTP", "TCP", "UDP"]);
                 if let Some(protocol) = &port.app_protocol {
-                    errors.texts(&path.child("appProtocol"), protocol, names::qualified_name(protocol));
+                    errors.each(&path.child("appProtocol"), protocol, names::qualified_name(protocol));
                 }
             }
         }
@@ -229,10 +233,10 @@ fn validate_address(address: &EndpointAddress, path: &Path<'_>, errors: &mut Err
     validate_endpoint_ip(&address.ip, &path.child("ip"), errors);
     let host = text(&address.hostname);
     if !host.is_empty() {
-        errors.texts(&path.child("hostname"), host, names::dns1123_label(host));
+        errors.each(&path.child("hostname"), host, names::dns1123_label(host));
     }
     if let Some(node) = &address.node_name {
-        errors.texts(&path.child("nodeName"), node, names::dns1123_subdomain(node));
+        errors.each(&path.child("nodeName"), node, names::dns1123_subdomain(node));
     }
 }
 
@@ -270,18 +274,18 @@ impl Kind for IPAddress {
         };
         let group = text(&parent.group);
         if !group.is_empty() {
-            errors.texts(&path.child("group"), group, names::dns1123_subdomain(group));
+            errors.each(&path.child("group"), group, names::dns1123_subdomain(group));
         }
         for (name, value) in [("resource", parent.resource.as_str()), ("name", parent.name.as_str())] {
             if value.is_empty() {
                 errors.required(&path.child(name), "");
             } else {
-                errors.texts(&path.child(name), value, names::path_segment(value));
+                errors.each(&path.child(name), value, names::path_segment(value));
             }
         }
         let namespace = text(&parent.namespace);
         if !namespace.is_empty() {
-            errors.texts(&path.child("namespace"), namespace, names::path_segment(namespace));
+            errors.each(&path.child("namespace"), namespace, names::path_segment(namespace));
         }
     }
 

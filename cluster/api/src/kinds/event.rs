@@ -1,10 +1,10 @@
 //! Events.
 
 use super::Kind;
-use super::errors::{Errors, Path, text};
 use super::fields::{Field, at};
 use super::meta::NameCheck;
 use crate::core::v1::Event;
+use crate::field::{Errors, Path, text};
 use crate::table::{Column, age};
 use crate::{ObjectExt, Timestamp, names};
 use serde_json::Value;
@@ -57,7 +57,7 @@ impl Kind for Event {
             (Some(_), _) => true,
         };
         if !agrees {
-            errors.text(&path, theirs, "does not match event.namespace");
+            errors.invalid_text(&path, theirs, "does not match event.namespace");
         }
         if self.event_time.is_none() {
             return;
@@ -67,7 +67,7 @@ impl Kind for Event {
         if component.is_empty() {
             errors.required(&path, "");
         }
-        errors.texts(&path, component, names::qualified_name(component));
+        errors.each(&path, component, names::qualified_name(component));
         for (name, value) in
             [("reportingInstance", &self.reporting_instance), ("action", &self.action), ("reason", &self.reason)]
         {
@@ -75,11 +75,11 @@ impl Kind for Event {
             if value.is_empty() {
                 errors.required(&Path::Root(name), "");
             } else if value.len() > MAX_WORD {
-                errors.text(&Path::Root(name), "", &format!("can have at most {MAX_WORD} characters"));
+                errors.invalid_text(&Path::Root(name), "", format!("can have at most {MAX_WORD} characters"));
             }
         }
         if text(&self.message).len() > MAX_MESSAGE {
-            errors.text(&Path::Root("message"), "", &format!("can have at most {MAX_MESSAGE} characters"));
+            errors.invalid_text(&Path::Root("message"), "", format!("can have at most {MAX_MESSAGE} characters"));
         }
     }
 

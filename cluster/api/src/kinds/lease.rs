@@ -1,8 +1,8 @@
 //! Leases.
 
 use super::Kind;
-use super::errors::{Errors, SPEC, text};
 use crate::coordination::v1::Lease;
+use crate::field::{Errors, SPEC, text};
 use crate::table::Column;
 use crate::{ObjectExt, Timestamp};
 use serde_json::Value;

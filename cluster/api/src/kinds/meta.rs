@@ -1,7 +1,7 @@
 //! Metadata: the checks for that of every object, and the fields that an update keeps.
 
-use super::errors::{Errors, IMMUTABLE, METADATA, Path, list, shown, text};
 use crate::ObjectMeta;
+use crate::field::{Errors, IMMUTABLE, METADATA, Path, list, shown, text};
 use crate::meta::v1::{LabelSelector, OwnerReference};
 use crate::names;
 use crate::resource::Resource;
@@ -58,18 +58,18 @@ pub(super) fn validate(meta: &ObjectMeta, resource: &Resource, check: NameCheck,
 pub(super) fn validate_identity(meta: &ObjectMeta, namespaced: bool, check: NameCheck, errors: &mut Errors) {
     let prefix = text(&meta.generate_name);
     if !prefix.is_empty() {
-        errors.texts(&METADATA.child("generateName"), prefix, names::as_prefix(check, prefix, true));
+        errors.each(&METADATA.child("generateName"), prefix, names::as_prefix(check, prefix, true));
     }
     let name = text(&meta.name);
     if name.is_empty() {
         errors.required(&METADATA.child("name"), "name or generateName is required");
     } else {
-        errors.texts(&METADATA.child("name"), name, check(name));
+        errors.each(&METADATA.child("name"), name, check(name));
     }
     let namespace = text(&meta.namespace);
     match (namespaced, namespace.is_empty()) {
         (true, true) => errors.required(&METADATA.child("namespace"), ""),
-        (true, false) => errors.texts(&METADATA.child("namespace"), namespace, names::dns1123_label(namespace)),
+        (true, false) => errors.each(&METADATA.child("namespace"), namespace, names::dns1123_label(namespace)),
         (false, true) => {}
         (false, false) => errors.forbidden(&METADATA.child("namespace"), "not allowed on this type"),
     }
@@ -130,8 +130,8 @@ pub(super) fn validate_common(meta: &ObjectMeta, errors: &mut Errors) {
 /// Validates labels.
 pub(crate) fn validate_labels(labels: &BTreeMap<String, String>, path: &Path<'_>, errors: &mut Errors) {
     for (key, value) in labels {
-        errors.texts(path, key, names::qualified_name(key));
-        errors.texts(path, value, names::label_value(value));
+        errors.each(path, key, names::qualified_name(key));
+        errors.each(path, value, names::label_value(value));
     }
 }
 
@@ -139,7 +139,7 @@ pub(crate) fn validate_labels(labels: &BTreeMap<String, String>, path: &Path<'_>
 pub(crate) fn validate_annotations(annotations: &BTreeMap<String, String>, path: &Path<'_>, errors: &mut Errors) {
     for key in annotations.keys() {
         // Upper case is allowed in the prefix, because some annotations are older than this rule.
-        errors.texts(path, key, names::qualified_name(&key.to_lowercase()));
+        errors.each(path, key, names::qualified_name(&key.to_lowercase()));
     }
     let bytes: usize = annotations.iter().map(|(key, value)| key.len() + value.len()).sum();
     if bytes > names::ANNOTATIONS_MAX_BYTES {
@@ -153,17 +153,17 @@ fn validate_owners(owners: &[OwnerReference], errors: &mut Errors) {
     for owner in owners {
         match owner.api_version.split('/').collect::<Vec<_>>()[..] {
             [""] | [_, ""] => {
-                errors.text(&path.child("apiVersion"), &owner.api_version, "version must not be empty");
+                errors.invalid_text(&path.child("apiVersion"), &owner.api_version, "version must not be empty");
             }
             [_] | [_, _] => {}
             _ => {
                 let why = format!("unexpected GroupVersion string: {}", owner.api_version);
-                errors.text(&path.child("apiVersion"), &owner.api_version, &why);
+                errors.invalid_text(&path.child("apiVersion"), &owner.api_version, &why);
             }
         }
         for (name, value) in [("kind", &owner.kind), ("name", &owner.name), ("uid", &owner.uid)] {
             if value.is_empty() {
-                errors.text(&path.child(name), value, "must not be empty");
+                errors.invalid_text(&path.child(name), value, "must not be empty");
             }
         }
         if owner.api_version == "v1" && owner.kind == "Event" {
@@ -187,7 +187,7 @@ fn validate_owners(owners: &[OwnerReference], errors: &mut Errors) {
 pub(super) fn validate_finalizers(finalizers: &[String], built_in: bool, errors: &mut Errors) {
     let path = METADATA.child("finalizers");
     for (i, name) in finalizers.iter().enumerate() {
-        errors.texts(&path, name, names::qualified_name(name));
+        errors.each(&path, name, names::qualified_name(name));
         if built_in {
             validate_finalizer(name, &path.index(i), errors);
         }
@@ -202,7 +202,7 @@ pub(super) fn validate_finalizers(finalizers: &[String], built_in: bool, errors:
 /// Validates the name of a finalizer. Without a prefix, it has to be one of Kubernetes' own.
 pub(super) fn validate_finalizer(name: &str, path: &Path<'_>, errors: &mut Errors) {
     if !name.contains('/') && !matches!(name, "kubernetes" | "orphan" | "foregroundDeletion") {
-        errors.text(path, name, "name is neither a standard finalizer name nor is it fully qualified");
+        errors.invalid_text(path, name, "name is neither a standard finalizer name nor is it fully qualified");
     }
 }
 
@@ -224,11 +224,11 @@ pub(crate) fn validate_selector(selector: &LabelSelector, path: &Path<'_>, error
                 errors.forbidden(&path.child("values"), why);
             }
             "In" | "NotIn" | "Exists" | "DoesNotExist" => {}
-            other => errors.text(&path.child("operator"), other, "not a valid selector operator"),
+            other => errors.invalid_text(&path.child("operator"), other, "not a valid selector operator"),
         }
-        errors.texts(&path.child("key"), &requirement.key, names::qualified_name(&requirement.key));
+        errors.each(&path.child("key"), &requirement.key, names::qualified_name(&requirement.key));
         for (j, value) in values.iter().enumerate() {
-            errors.texts(&path.child("values").index(j), value, names::label_value(value));
+            errors.each(&path.child("values").index(j), value, names::label_value(value));
         }
     }
 }

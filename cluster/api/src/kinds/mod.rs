@@ -23,7 +23,6 @@ mod amounts;
 mod config;
 mod deployment;
 mod endpoints;
-mod errors;
 mod event;
 mod fields;
 mod lease;
@@ -50,13 +49,13 @@ pub use service::{NODE_PORTS, node_port_out_of_range};
 pub use warnings::{on_any_request, on_write, stored_only};
 
 use crate::codec::{Decode, Document};
+use crate::field::Errors;
 use crate::meta::v1::ObjectMeta;
 use crate::resource::{Resource, Subresource};
 use crate::schema;
 use crate::status::Status;
 use crate::table::{Column, age};
 use crate::{ObjectExt, QuantityText, Timestamp, names, with_every_kind};
-use errors::Errors;
 use fields::Field;
 use meta::NameCheck;
 use serde::Serialize;
@@ -443,7 +442,7 @@ fn with_zero_times(object: &Value) -> Option<Value> {
 
 /// Returns the object if there are no errors.
 fn checked<T: Kind>(resource: &Resource, object: T, errors: Errors) -> Result<T, Status> {
-    let errors = errors.into_vec();
+    let errors = errors.into_unique();
     if errors.is_empty() { Ok(object) } else { Err(Status::invalid(resource, object.name(), &errors)) }
 }
 

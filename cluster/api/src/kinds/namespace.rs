@@ -1,10 +1,10 @@
 //! Namespaces.
 
 use super::Kind;
-use super::errors::{Errors, SPEC, STATUS, list, text};
 use super::fields::Field;
 use super::meta::{NameCheck, validate_finalizer};
 use crate::core::v1::{Namespace, NamespaceStatus};
+use crate::field::{Errors, SPEC, STATUS, list, text};
 use crate::table::Column;
 use crate::{ObjectExt, Timestamp, names};
 use serde_json::Value;
@@ -60,7 +60,7 @@ impl Kind for Namespace {
         let finalizers = self.spec.as_ref().map(|spec| list(&spec.finalizers)).unwrap_or_default();
         let path = SPEC.child("finalizers");
         for (i, name) in finalizers.iter().enumerate() {
-            errors.texts(&path.index(i), name, names::qualified_name(name));
+            errors.each(&path.index(i), name, names::qualified_name(name));
             validate_finalizer(name, &path.index(i), errors);
         }
     }
@@ -69,9 +69,9 @@ impl Kind for Namespace {
         let phase = self.status.as_ref().map(|status| text(&status.phase)).unwrap_or_default();
         let path = STATUS.child("Phase");
         if self.is_terminating() && phase != "Terminating" {
-            errors.text(&path, phase, "may only be 'Terminating' if `deletionTimestamp` is not empty");
+            errors.invalid_text(&path, phase, "may only be 'Terminating' if `deletionTimestamp` is not empty");
         } else if !self.is_terminating() && phase != "Active" {
-            errors.text(&path, phase, "may only be 'Active' if `deletionTimestamp` is empty");
+            errors.invalid_text(&path, phase, "may only be 'Active' if `deletionTimestamp` is empty");
         }
     }
 

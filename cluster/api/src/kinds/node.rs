@@ -1,10 +1,10 @@
 //! Nodes.
 
 use super::amounts;
-use super::errors::{Errors, METADATA, SPEC, STATUS, list, shown, text};
 use super::fields::Field;
 use super::{Kind, pod};
 use crate::core::v1::{Node, Taint};
+use crate::field::{Errors, METADATA, SPEC, STATUS, list, shown, text};
 use crate::table::Column;
 use crate::{ObjectExt, QuantityText, Timestamp, names};
 use serde_json::Value;
@@ -66,7 +66,7 @@ impl Kind for Node {
         for (i, cidr) in cidrs.iter().enumerate() {
             if names::cidr(cidr).is_none() {
                 let why = "must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)";
-                errors.text(&path.index(i), cidr, why);
+                errors.invalid_text(&path.index(i), cidr, why);
             }
             if !seen.insert(cidr) {
                 errors.duplicate(&path.index(i), cidr);
@@ -171,11 +171,11 @@ fn validate_taints(taints: &[Taint], errors: &mut Errors) {
     let mut seen = BTreeSet::new();
     for (i, taint) in taints.iter().enumerate() {
         let path = path.index(i);
-        errors.texts(&path.child("key"), &taint.key, names::qualified_name(&taint.key));
+        errors.each(&path.child("key"), &taint.key, names::qualified_name(&taint.key));
         let value = text(&taint.value);
         let wrong = names::label_value(value);
         if !wrong.is_empty() {
-            errors.text(&path.child("value"), value, &wrong.join(";"));
+            errors.invalid_text(&path.child("value"), value, wrong.join(";"));
         }
         pod::validate_effect(&taint.effect, &path.child("effect"), errors);
         if !seen.insert((taint.effect.as_str(), taint.key.as_str())) {

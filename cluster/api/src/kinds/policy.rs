@@ -1,8 +1,8 @@
 //! Policies for evictions and preemption: PodDisruptionBudgets and PriorityClasses.
 
-use super::errors::{Errors, IMMUTABLE, METADATA, Path, SPEC, STATUS, shown, text};
 use super::meta::validate_selector;
 use super::{Kind, differs, next_generation};
+use crate::field::{Errors, IMMUTABLE, METADATA, Path, SPEC, STATUS, shown, text};
 use crate::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetStatus};
 use crate::scheduling::v1::PriorityClass;
 use crate::table::Column;
@@ -22,7 +22,7 @@ pub(super) fn validate_int_or_percent(value: &IntOrString, path: &Path<'_>, erro
     match value {
         IntOrString::Int(number) => errors.non_negative(path, *number),
         IntOrString::String(percent) if names::percent(percent).is_none() => {
-            errors.text(path, percent, &names::percent_form());
+            errors.invalid_text(path, percent, names::percent_form());
         }
         IntOrString::String(_) => {}
     }
@@ -33,7 +33,7 @@ pub(super) fn validate_at_most_all(value: &IntOrString, path: &Path<'_>, errors:
     if let IntOrString::String(percent) = value
         && names::percent(percent).is_some_and(|percent| percent > 100)
     {
-        errors.text(path, percent, "must not be greater than 100%");
+        errors.invalid_text(path, percent, "must not be greater than 100%");
     }
 }
 
@@ -169,7 +169,7 @@ impl Kind for PriorityClass {
             errors.forbidden(&Path::Root("value"), "may not be changed in an update.");
         }
         if self.preemption_policy != old.preemption_policy {
-            errors.text(&Path::Root("preemptionPolicy"), text(&self.preemption_policy), IMMUTABLE);
+            errors.invalid_text(&Path::Root("preemptionPolicy"), text(&self.preemption_policy), IMMUTABLE);
         }
     }
 

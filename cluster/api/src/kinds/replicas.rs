@@ -1,11 +1,11 @@
 //! ReplicaSets and ReplicationControllers. They only differ in the form of the selector.
 
-use super::errors::{Errors, IMMUTABLE, SPEC, STATUS, shown, text};
 use super::fields::Field;
 use super::meta::{LABEL_SELECTOR, is_empty_selector, selector_text, selects, validate_labels, validate_selector};
 use super::{Kind, differs, next_generation, pod};
 use crate::apps::v1::{ReplicaSet, ReplicaSetStatus};
 use crate::core::v1::{PodSpec, PodTemplateSpec, ReplicationController, ReplicationControllerStatus};
+use crate::field::{Errors, IMMUTABLE, SPEC, STATUS, shown, text};
 use crate::meta::v1::LabelSelector;
 use crate::table::Column;
 use crate::{ObjectExt, QuantityText, Timestamp};

@@ -2,10 +2,10 @@
 
 use super::Kind;
 use super::amounts;
-use super::errors::{Errors, Path, list};
 use super::meta::validate_labels;
 use super::pod::validate_tolerations;
 use crate::core::v1::ResourceRequirements;
+use crate::field::{Errors, Path, list};
 use crate::node::v1::RuntimeClass;
 use crate::table::Column;
 use crate::{ObjectExt, QuantityText, Timestamp, names};
@@ -29,7 +29,7 @@ impl Kind for RuntimeClass {
     }
 
     fn validate(&self, errors: &mut Errors) {
-        errors.texts(&HANDLER, &self.handler, names::dns1123_label(&self.handler));
+        errors.each(&HANDLER, &self.handler, names::dns1123_label(&self.handler));
         if let Some(overhead) = &self.overhead {
             let limits = ResourceRequirements { limits: overhead.pod_fixed.clone(), ..ResourceRequirements::default() };
             amounts::validate_requirements(&limits, &OVERHEAD, errors);

@@ -1,9 +1,9 @@
 //! The checks of metadata for objects that have no type here: custom objects, and the resources embedded in them.
 
-use super::errors::{Errors, list};
 use super::meta;
 use crate::ObjectMeta;
 use crate::codec::Decode;
+use crate::field::{Errors, list};
 use crate::status::FieldError;
 use serde_json::Value;
 
@@ -18,7 +18,7 @@ pub fn validate(metadata: &ObjectMeta, namespaced: bool, check: fn(&str) -> Vec<
     meta::validate_identity(metadata, namespaced, check, &mut errors);
     meta::validate_common(metadata, &mut errors);
     meta::validate_finalizers(list(&metadata.finalizers), false, &mut errors);
-    errors.into_vec()
+    errors.into_unique()
 }
 
 /// Validates an update of metadata: immutable fields, labels, annotations and owners.
@@ -26,5 +26,5 @@ pub fn validate_update(new: &ObjectMeta, old: &ObjectMeta) -> Vec<FieldError> {
     let mut errors = Errors::default();
     meta::validate_changes(new, old, &mut errors);
     meta::validate_common(new, &mut errors);
-    errors.into_vec()
+    errors.into_unique()
 }

@@ -1,9 +1,9 @@
 //! Warnings for users who write valid but questionable objects: upstream's `GetWarningsFor...`.
 
-use super::errors::{Path, SPEC, text};
 use super::{ROWS, amounts, find, rules};
 use crate::codec::Decode;
 use crate::core::v1::{Container, ContainerPort, EnvVar, PodSpec, PodTemplateSpec, Service, Volume};
+use crate::field::{Path, SPEC, text};
 use crate::meta::v1::ObjectMeta;
 use crate::resource::Resource;
 use serde_json::Value;
@@ -62,7 +62,7 @@ pub fn on_write(resource: &Resource, object: &Value) -> Vec<String> {
         ("", "Pod") => {
             let spec = read::<PodSpec>(object.get("spec"));
             let metadata = read::<ObjectMeta>(object.get("metadata"));
-            of_pod(&spec, &metadata, &SPEC, &super::errors::METADATA, &mut warnings);
+            of_pod(&spec, &metadata, &SPEC, &crate::field::METADATA, &mut warnings);
         }
         ("apps", "Deployment" | "ReplicaSet") | ("", "ReplicationController") => {
             of_template(object.pointer("/spec/template").unwrap_or(&Value::Null), &template, &mut warnings);

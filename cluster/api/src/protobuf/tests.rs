@@ -10,8 +10,7 @@ fn ty(name: &str) -> &'static Type {
 
 fn hex(text: &str) -> Vec<u8> {
     let digits: Vec<u8> = text.bytes().filter(u8::is_ascii_hexdigit).collect();
-    let byte = |pair: &[u8]| u8::from_str_radix(std::str::from_utf8(pair).expect("ASCII"), 16).expect("hexadecimal");
-    digits.chunks(2).map(byte).collect()
+    hex::decode(digits).expect("an even number of digits")
 }
 
 fn check(name: &str, bytes: &[u8], expect: Expect) {

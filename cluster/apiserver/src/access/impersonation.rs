@@ -8,8 +8,8 @@
 use crate::core::Core;
 use crate::identity::auth::{Attributes, User};
 use crate::identity::credentials::AUTHENTICATED;
-use crate::request::route;
 use api::Status;
+use api::go::url;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use rbac::{SERVICE_ACCOUNTS, service_account};
 use std::collections::BTreeMap;
@@ -62,7 +62,7 @@ fn wanted(headers: &HeaderMap) -> Result<Option<User>, Status> {
     let mut extra = BTreeMap::new();
     for name in headers.keys().map(HeaderName::as_str) {
         if let Some(key) = name.strip_prefix(EXTRA_PREFIX) {
-            extra.insert(route::decode(key).unwrap_or_else(|| key.to_owned()), all(name)?);
+            extra.insert(url::unescape_text(key).unwrap_or_else(|| key.to_owned()), all(name)?);
         }
     }
     let user = User { name: first(USER)?, uid: first(UID)?, groups: all(GROUPS)?, extra };

@@ -10,7 +10,7 @@ use crate::admission::attempt::Attempt;
 use crate::backend::webhook;
 use crate::catalog::Catalog;
 use crate::identity::auth::{Attributes, User};
-use crate::ids::{hash, new_uid};
+use crate::ids::new_uid;
 use crate::model;
 use crate::request::body::Expected;
 use crate::request::route::Target;
@@ -25,6 +25,7 @@ use api::resource::Subresource;
 use api::{ObjectExt, Resource, Status};
 use bytes::Bytes;
 use futures::future::join_all;
+use rt::hash::fnv64;
 use rt::lock;
 use rt::random::Random;
 use serde_json::{Value, json};
@@ -226,7 +227,7 @@ impl<'a> Review<'a> {
     fn uid(&self, webhook: &str, objects: Objects<'_>) -> String {
         let salt = self.reviews.salt.get_or_init(|| self.attempt.core.random().below(u64::MAX));
         let question = serde_json::to_vec(&(salt, webhook, objects.object, objects.old)).unwrap_or_default();
-        new_uid(&mut Random::from_seed(hash(&question)))
+        new_uid(&mut Random::from_seed(fnv64(&question)))
     }
 
     /// Decodes and defaults an object that a webhook has patched in `version`, and returns it in that of the request.

@@ -8,7 +8,6 @@ use super::mountable_secrets::MountableSecrets;
 use super::{AdmissionRequest, Change};
 use crate::identity::references::{MIRROR, names_secret};
 use crate::identity::token::MOUNTED_SECONDS;
-use crate::ids::hash;
 use crate::model;
 use crate::storage::stored::{PLAIN, map_at, meta, meta_text, seconds};
 use crate::storage::{keys, lookup};
@@ -17,6 +16,7 @@ use api::codec::Decode;
 use api::core::v1::{LocalObjectReference, ObjectReference, Pod, PodSpec};
 use api::resource::Subresource;
 use api::{Resource, Status, Timestamp, resource};
+use rt::hash::fnv64;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
@@ -227,7 +227,7 @@ fn volume_name(account_uid: &str) -> String {
     // The characters of generated names, which cannot spell words.
     const LETTERS: &[u8; 27] = b"bcdfghjklmnpqrstvwxz2456789";
     const LENGTH: usize = 5;
-    let mut rest = hash(account_uid.as_bytes());
+    let mut rest = fnv64(account_uid.as_bytes());
     let mut name = VOLUME.to_owned();
     for _ in 0..LENGTH {
         name.push(char::from(LETTERS[(rest % LETTERS.len() as u64) as usize]));

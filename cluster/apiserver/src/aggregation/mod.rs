@@ -14,6 +14,7 @@ use crate::connect::{self, Connected, ForwardedRequest};
 use crate::core::Core;
 use crate::identity::auth::User;
 use api::Status;
+use api::go::url;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use http::{HeaderMap, HeaderName, HeaderValue};
@@ -92,10 +93,7 @@ fn name_user(user: &User, headers: &mut HeaderMap) -> Result<(), http::Error> {
     }
     user.groups.iter().try_for_each(|group| add(front_proxy::GROUP, group))?;
     for (key, values) in &user.extra {
-        let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
-        let escaped =
-            key.bytes().map(|it| if is_plain(it) { char::from(it).to_string() } else { format!("%{it:02X}") });
-        let name = format!("{}{}", front_proxy::EXTRA, escaped.collect::<String>());
+        let name = format!("{}{}", front_proxy::EXTRA, url::escape(key));
         values.iter().try_for_each(|value| add(&name, value))?;
     }
     Ok(())

@@ -3,7 +3,6 @@
 use crate::answer::foreign_discovery as foreign;
 use crate::catalog::Catalog;
 use crate::config::Build;
-use crate::ids::hash;
 use crate::reply::{Body, Reply};
 use crate::request::accept::media_types;
 use crate::request::route::Target;
@@ -13,6 +12,7 @@ use api::resource::{Connect, Kinds, Resource, Source, Subresource};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use http::header;
+use rt::hash::fnv64;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -262,7 +262,7 @@ pub fn tagged(body: &Value, content_type: &'static str, none_match: &str) -> Rep
 
 /// Does the same as [`tagged`] for a document that is already serialized.
 pub fn tagged_bytes(bytes: Vec<u8>, content_type: &'static str, none_match: &str) -> Reply {
-    let tag = format!("\"{:016x}\"", hash(&bytes));
+    let tag = format!("\"{:016x}\"", fnv64(&bytes));
     if none_match.split(',').any(|known| known.trim() == tag) {
         let reply = Reply { code: 304, headers: http::HeaderMap::new(), body: Body::Whole(None) };
         return reply.with_header(header::ETAG, &tag);

@@ -3,6 +3,7 @@
 
 use crate::request::query::{Query, invalid_options};
 use api::core::v1::{Node, Pod};
+use api::go::url;
 use api::status::FieldError;
 use api::{ObjectExt, Status};
 use std::net::{IpAddr, SocketAddr};
@@ -111,12 +112,7 @@ fn encode(parameters: &[(&str, String)]) -> String {
         query.push(if query.is_empty() { '?' } else { '&' });
         query.push_str(name);
         query.push('=');
-        for byte in value.bytes() {
-            match byte {
-                b'A'..=b'Z' | b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_' | b'.' | b'~' => query.push(char::from(byte)),
-                _ => query.push_str(&format!("%{byte:02X}")),
-            }
-        }
+        query.push_str(&url::escape(value));
     }
     query
 }

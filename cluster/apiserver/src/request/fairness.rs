@@ -15,10 +15,11 @@
 //! (`whoever_gives_up_leaves_no_seat_behind`).
 
 use crate::identity::auth::{Attributes, User};
-use crate::ids::{hash, new_uid};
+use crate::ids::new_uid;
 use api::Status;
 use http::HeaderName;
 use mark::sometimes;
+use rt::hash::fnv64;
 use rt::lock;
 use rt::random::Random;
 use rt::time::timeout;
@@ -49,7 +50,7 @@ pub const PRIORITY_LEVEL: HeaderName = HeaderName::from_static("x-kubernetes-pf-
 
 /// Returns the UID of a built-in FlowSchema or level. It follows from the name, so it is the same on each server.
 pub fn uid(kind: &str, name: &str) -> String {
-    new_uid(&mut Random::from_seed(hash(format!("{kind}/{name}").as_bytes())))
+    new_uid(&mut Random::from_seed(fnv64(format!("{kind}/{name}").as_bytes())))
 }
 
 /// A priority level, which has a share of the server's capacity.

@@ -1,9 +1,9 @@
 //! Query parameters. They are parsed as leniently as upstream does, and refused with upstream's messages.
 
-use crate::request::route;
 use crate::request::route::Target;
 use crate::storage::stored::Stored;
 use api::Status;
+use api::go::url;
 use api::meta::v1::{StatusCause, StatusDetails};
 use api::selector::{Fields, Labels};
 use api::status::FieldError;
@@ -23,8 +23,7 @@ impl Query {
         let mut parameters: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for pair in text.split('&').filter(|pair| !pair.is_empty()) {
             let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
-            let decode = |text: &str| route::decode(&text.replace('+', " "));
-            let (Some(key), Some(value)) = (decode(key), decode(value)) else {
+            let (Some(key), Some(value)) = (url::unescape_query(key), url::unescape_query(value)) else {
                 let message = format!("the query parameter {pair:?} is not percent-encoded UTF-8");
                 return Err(Status::bad_request(message));
             };

@@ -10,6 +10,7 @@ use crate::catalog::api_service::ApiService;
 use crate::catalog::custom::CustomVersion;
 use crate::storage::lookup;
 use crate::storage::stored::Stored;
+use api::go::url::unescape_text;
 use api::kinds::versions::{self, Version};
 use api::resource::{Resource, Source, Subresource};
 use std::sync::Arc;
@@ -144,7 +145,7 @@ impl Target {
 /// Parses a path in the percent-encoded form that a request has.
 pub fn parse(catalog: &Catalog, path: &str) -> Route {
     let path = split_proxy(path).map_or(path, |(own, _)| own);
-    let Some(parts) = path.trim_matches('/').split('/').map(decode).collect::<Option<Vec<String>>>() else {
+    let Some(parts) = path.trim_matches('/').split('/').map(unescape_text).collect::<Option<Vec<String>>>() else {
         return Route::Nowhere;
     };
     let parts: Vec<&str> = parts.iter().map(String::as_str).collect();
@@ -226,28 +227,6 @@ fn target(catalog: &Catalog, group: &str, version: &str, rest: &[&str]) -> Route
         return Route::Nowhere;
     }
     Route::Target(Target { name: name.to_owned(), subresource: below, legacy_watch, ..collection })
-}
-
-/// Decodes percent-encoding. Returns `None` if the result is not UTF-8.
-pub fn decode(text: &str) -> Option<String> {
-    if !text.contains('%') {
-        return Some(text.to_owned());
-    }
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.bytes();
-    while let Some(byte) = rest.next() {
-        if byte == b'%' {
-            let (high, low) = (hex(rest.next()?)?, hex(rest.next()?)?);
-            bytes.push(high << 4 | low);
-        } else {
-            bytes.push(byte);
-        }
-    }
-    String::from_utf8(bytes).ok()
-}
-
-fn hex(digit: u8) -> Option<u8> {
-    char::from(digit).to_digit(16).and_then(|value| u8::try_from(value).ok())
 }
 
 /// Returns the object that a target names.

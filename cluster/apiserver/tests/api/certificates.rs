@@ -7,6 +7,8 @@ use expect_test::{Expect, expect};
 use rt::task::block_on;
 use serde_json::{Value, json};
 
+const CERTIFICATE: &str = "-----BEGIN CERTIFICATE-----\nMAA=\n-----END CERTIFICATE-----\n";
+
 const REQUESTS: &str = "/apis/certificates.k8s.io/v1/certificatesigningrequests";
 const ROLES: &str = "/apis/rbac.authorization.k8s.io/v1";
 
@@ -77,9 +79,9 @@ fn a_request_names_its_sender_and_keeps_what_was_decided() {
                 r#"422 Invalid: CertificateSigningRequest.certificates.k8s.io "r" is invalid: status.certificate: Invalid value: "<certificate data>": must contain at least one CERTIFICATE PEM block"#
             ]],
         );
-        check(issue("-----BEGIN CERTIFICATE-----").await, expect!["200"]);
+        check(issue(CERTIFICATE).await, expect!["200"]);
         check(
-            issue("-----BEGIN CERTIFICATE-----\n").await,
+            issue("-----BEGIN CERTIFICATE-----\nMQA=\n-----END CERTIFICATE-----\n").await,
             expect![[
                 r#"422 Invalid: CertificateSigningRequest.certificates.k8s.io "r" is invalid: status.certificate: Forbidden: updates may not modify existing certificate content"#
             ]],
@@ -115,7 +117,7 @@ fn only_who_may_approve_for_a_signer_approves() {
         assert_eq!(as_user("", "POST", &format!("{ROLES}/clusterrolebindings"), binding).await.code, 201);
 
         let approved = json!({"status": {"conditions": [{"type": "Approved", "status": "True"}]}});
-        let certificate = json!({"status": {"certificate": STANDARD.encode("-----BEGIN CERTIFICATE-----")}});
+        let certificate = json!({"status": {"certificate": STANDARD.encode(CERTIFICATE)}});
         let (approval, status) = (format!("{REQUESTS}/r/approval"), format!("{REQUESTS}/r/status"));
         expect![[r#"403 Forbidden: certificatesigningrequests.certificates.k8s.io "r" is forbidden: user not permitted to approve requests with signerName "kubernetes.io/kube-apiserver-client""#]]
             .assert_eq(&brief(&as_user("bob", "PATCH", &approval, approved.clone()).await));

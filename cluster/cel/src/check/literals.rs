@@ -42,7 +42,7 @@ pub(super) fn mismatch(at: usize, wanted: &Type, actual: &Type) -> Issue {
 fn argument_issue(function: &str, argument: Option<&Expr>) -> Option<Issue> {
     let (constant, at) = (argument?.constant()?, argument?.at);
     let is_valid = match (function, constant.as_text(), constant.as_int()) {
-        ("duration", Some(text), _) => time::parse_duration(text).is_some(),
+        ("duration", Some(text), _) => api::go::parse_duration(text).is_some(),
         ("timestamp", Some(text), _) => time::parse_timestamp(text).is_some(),
         ("timestamp", _, Some(seconds)) => (time::FIRST_SECOND..=time::LAST_SECOND).contains(&seconds),
         ("matches", Some(text), _) => regex::is_well_formed(text),

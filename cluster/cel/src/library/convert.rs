@@ -30,7 +30,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
         _ => Err(no_overload()),
     }),
     Function("duration(string) duration", Unit, |a| {
-        time::parse_duration(parsed_text(a)?)
+        api::go::parse_duration(parsed_text(a)?)
             .map(Value::Duration)
             .ok_or_else(|| unconvertible("google.protobuf.Duration"))
     }),
@@ -101,7 +101,7 @@ pub(crate) fn describe(value: &Value<'_>) -> String {
         Value::Duration(nanos) => time::spell_duration(*nanos),
         Value::Type(ty) => ty.runtime_name().to_owned(),
         Value::Foreign(foreign) if let Foreign::Ip(address) = **foreign => address.to_string(),
-        Value::Foreign(foreign) if let Foreign::Cidr(address, length) = **foreign => format!("{address}/{length}"),
+        Value::Foreign(foreign) if let Foreign::Cidr(network) = **foreign => network.to_string(),
         Value::Bytes(_) | Value::List(_) | Value::Map(_) | Value::Optional(_) | Value::Foreign(_) => value.type_name(),
     }
 }

@@ -20,7 +20,6 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
 pub(crate) use amounts::Amount;
-pub(crate) use url::Url;
 pub(crate) use well_formed::NamedFormat;
 
 use crate::access::Authorize;

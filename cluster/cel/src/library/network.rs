@@ -2,6 +2,8 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
+use ipnet::IpNet;
+
 use super::{Args, Function};
 use crate::cost::Cost::{ContainsCidr, ContainsIp, Scan, ScanTwice, Unit};
 use crate::meter::Outcome;
@@ -26,22 +28,17 @@ pub(super) const FUNCTIONS: &[Function] = &[
         let is_special = address.is_unspecified() || address.is_loopback() || address.is_multicast();
         Ok((!is_special && !is_link_local(address) && address != Ipv4Addr::BROADCAST).into())
     }),
-    Function("cidr(string) net.CIDR", Scan, |a| {
-        cidr(a, 0).map(|(address, length)| Foreign::Cidr(address, length).into())
-    }),
+    Function("cidr(string) net.CIDR", Scan, |a| Ok(Foreign::Cidr(cidr(a, 0)?).into())),
     Function("isCIDR(string) bool", Scan, |a| Ok(cidr(a, 0).is_ok().into())),
-    Function("net.CIDR:ip() net.IP", Unit, |a| Ok(Foreign::Ip(cidr(a, 0)?.0).into())),
-    Function("net.CIDR:prefixLength() int", Unit, |a| Ok(Value::Int(cidr(a, 0)?.1.into()))),
-    Function("net.CIDR:masked() net.CIDR", Unit, |a| {
-        cidr(a, 0).map(|(address, length)| Foreign::Cidr(masked(address, length), length).into())
-    }),
+    Function("net.CIDR:ip() net.IP", Unit, |a| Ok(Foreign::Ip(cidr(a, 0)?.addr()).into())),
+    Function("net.CIDR:prefixLength() int", Unit, |a| Ok(Value::Int(cidr(a, 0)?.prefix_len().into()))),
+    Function("net.CIDR:masked() net.CIDR", Unit, |a| Ok(Foreign::Cidr(cidr(a, 0)?.trunc()).into())),
     Function("net.CIDR:containsIP($) bool for string net.IP", ContainsIp, |a| {
         let address = ip(a, 1).map_err(|_| no_overload())?;
-        Ok(covers(cidr(a, 0)?, address).into())
+        Ok(cidr(a, 0)?.contains(&address).into())
     }),
     Function("net.CIDR:containsCIDR($) bool for string net.CIDR", ContainsCidr, |a| {
-        let (outer, inner) = (cidr(a, 0)?, cidr(a, 1)?);
-        Ok((outer.1 <= inner.1 && covers(outer, inner.0)).into())
+        Ok(cidr(a, 0)?.contains(&cidr(a, 1)?).into())
     }),
 ];
 
@@ -63,10 +60,10 @@ fn ip(args: &Args<'_, '_>, index: usize) -> Outcome<IpAddr> {
     }
 }
 
-/// Returns the address and the prefix length that an argument is or spells.
-fn cidr(args: &Args<'_, '_>, index: usize) -> Outcome<(IpAddr, u8)> {
-    if let Ok(Foreign::Cidr(address, length)) = args.foreign(index) {
-        return Ok((*address, *length));
+/// Returns the network that an argument is or spells. Go's `netip.ParsePrefix` is stricter than the API's validation.
+fn cidr(args: &Args<'_, '_>, index: usize) -> Outcome<IpNet> {
+    if let Ok(Foreign::Cidr(network)) = args.foreign(index) {
+        return Ok(*network);
     }
     const PREFIX: &str = "network address parse error during conversion from string";
     let text = args.text(index)?;
@@ -76,10 +73,10 @@ fn cidr(args: &Args<'_, '_>, index: usize) -> Outcome<(IpAddr, u8)> {
         address.parse().map_err(|_| invalid(&format!("ParseAddr({address:?}): unable to parse IP")))?;
     let length = digits.parse::<u64>().ok().filter(|length| length.to_string() == digits);
     let length = length.ok_or_else(|| invalid(&format!("bad bits after slash: {digits:?}")))?;
-    if length > if address.is_ipv4() { 32 } else { 128 } {
-        return Err(invalid("prefix length out of range").into());
-    }
-    Ok((unmapped(address, text).map_err(|problem| format!("{PREFIX}: {problem}"))?, length as u8))
+    let network = u8::try_from(length).ok().and_then(|length| IpNet::new(address, length).ok());
+    let network = network.ok_or_else(|| invalid("prefix length out of range"))?;
+    unmapped(address, text).map_err(|problem| format!("{PREFIX}: {problem}"))?;
+    Ok(network)
 }
 
 fn unmapped(address: IpAddr, text: &str) -> Result<IpAddr, String> {
@@ -95,15 +92,4 @@ fn is_link_local(address: IpAddr) -> bool {
         IpAddr::V4(address) => address.is_link_local(),
         IpAddr::V6(address) => address.is_unicast_link_local(),
     }
-}
-
-fn masked(address: IpAddr, length: u8) -> IpAddr {
-    match address {
-        IpAddr::V4(address) => Ipv4Addr::from(address.to_bits() & !u32::MAX.unbounded_shr(length.into())).into(),
-        IpAddr::V6(address) => Ipv6Addr::from(address.to_bits() & !u128::MAX.unbounded_shr(length.into())).into(),
-    }
-}
-
-fn covers((network, length): (IpAddr, u8), address: IpAddr) -> bool {
-    masked(network, length) == masked(address, length)
 }

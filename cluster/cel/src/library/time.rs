@@ -1,5 +1,6 @@
 //! Timestamps and durations: their notations, and the parts of a date in a time zone.
 
+use api::go::parse_duration;
 use api::k8s_openapi::jiff::civil::DateTime;
 use api::k8s_openapi::jiff::{SignedDuration, Timestamp};
 
@@ -126,11 +127,6 @@ fn split_digits(text: &str) -> (&str, &str) {
     text.split_at(text.bytes().take_while(u8::is_ascii_digit).count())
 }
 
-/// Splits a leading `.5` into its digits and the rest.
-fn split_fraction(text: &str) -> (&str, &str) {
-    text.strip_prefix('.').map_or(("", text), split_digits)
-}
-
 /// Returns the part of `unit` that the digits after a decimal point stand for.
 fn fraction_of(unit: i64, digits: &str) -> i128 {
     digits.bytes().take(18).rev().fold(0, |sum, digit| (sum + i128::from(digit - b'0') * i128::from(unit)) / 10)
@@ -139,7 +135,7 @@ fn fraction_of(unit: i64, digits: &str) -> i128 {
 /// Parses RFC 3339.
 pub(crate) fn parse_timestamp(text: &str) -> Option<Value<'static>> {
     let (clock, rest) = text.split_at_checked(19)?;
-    let (fraction, zone) = split_fraction(rest);
+    let (fraction, zone) = rest.strip_prefix('.').map_or(("", rest), split_digits);
     if !follows(clock, "0000-00-00T00:00:00") || clock.ends_with("60") || rest.starts_with('.') == fraction.is_empty() {
         return None;
     }
@@ -162,35 +158,6 @@ pub(crate) fn parse_date(text: &str) -> Option<Value<'static>> {
 /// Parses OpenAPI's format `date-time`, whose zone may be missing.
 pub(crate) fn parse_date_time(text: &str) -> Option<Value<'static>> {
     parse_timestamp(text).or_else(|| parse_timestamp(&format!("{text}Z")))
-}
-
-/// Parses Go's notation, such as `-1h30.5m`, as nanoseconds.
-pub(crate) fn parse_duration(text: &str) -> Option<i64> {
-    let mut rest = text.strip_prefix(['-', '+']).unwrap_or(text);
-    if rest == "0" {
-        return Some(0);
-    }
-    let mut total: i128 = 0;
-    loop {
-        let (whole, after) = split_digits(rest);
-        let (fraction, after) = split_fraction(after);
-        let (unit, after) = after.split_at(after.find(|c: char| c == '.' || c.is_ascii_digit()).unwrap_or(after.len()));
-        let unit = match unit {
-            "ns" => 1,
-            "us" | "µs" | "μs" => 1000,
-            "ms" => MILLISECOND,
-            "s" => SECOND,
-            "m" => MINUTE,
-            "h" => HOUR,
-            _ => return None,
-        };
-        let count: u64 = if whole.is_empty() && !fraction.is_empty() { 0 } else { whole.parse().ok()? };
-        total = total.checked_add(i128::from(count) * i128::from(unit) + fraction_of(unit, fraction))?;
-        if after.is_empty() {
-            return (if text.starts_with('-') { -total } else { total }).try_into().ok();
-        }
-        rest = after;
-    }
 }
 
 /// Parses OpenAPI's format `duration`: Go's notation, or counts with words for units, such as `3 days 2h`.

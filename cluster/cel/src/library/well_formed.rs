@@ -1,10 +1,11 @@
 //! Kubernetes' named formats, such as `format.dns1123Label().validate(name)`.
 
+use api::go::url::Url;
 use api::names;
 use base64::Engine;
 use base64::engine::{GeneralPurpose, GeneralPurposeConfig};
 
-use super::{Args, Function, Url, time};
+use super::{Args, Function, time};
 use crate::cost::Cost::{Unit, Validate};
 use crate::meter::Outcome;
 use crate::value::{Foreign, Value, no_overload};
@@ -46,7 +47,7 @@ formats! {
     ("dns1123SubdomainPrefix", 60, |text| names::as_prefix(names::dns1123_subdomain, text, true)),
     ("dns1035LabelPrefix", 30, |text| names::as_prefix(names::dns1035_label, text, true)),
     ("labelValue", 40, names::label_value),
-    ("uri", 1103, |text| Url::parse(text).err().into_iter().collect()),
+    ("uri", 1103, |text| Url::parse_request(text).err().into_iter().collect()),
     ("uuid", 70, |text| unless(is_uuid(text), "does not match the UUID format")),
     ("byte", 84, |text| unless(is_base64(text), "invalid base64")),
     ("date", 71, |text| unless(time::parse_date(text).is_some(), "invalid date")),

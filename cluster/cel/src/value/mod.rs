@@ -3,6 +3,7 @@
 mod collections;
 mod compare;
 
+use api::go::url::Url;
 use std::cmp::Ordering;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -12,7 +13,7 @@ pub(crate) use compare::{compare, concatenate, equal};
 
 use crate::access::{AccessTarget, Decision};
 use crate::library::time::Moment;
-use crate::library::{Amount, NamedFormat, Url};
+use crate::library::{Amount, NamedFormat};
 use crate::meter::Outcome;
 use crate::program::EvalError;
 use crate::types::{Opaque, Type};
@@ -45,7 +46,7 @@ pub(crate) enum Foreign {
     Url(Url),
     Quantity(Amount),
     Ip(IpAddr),
-    Cidr(IpAddr, u8),
+    Cidr(ipnet::IpNet),
     Format(&'static NamedFormat),
     /// A version without its build metadata, which no function shows and comparisons ignore.
     Semver(semver::Version),
@@ -132,7 +133,7 @@ impl<'a> Value<'a> {
                         16
                     }
                 }
-                Foreign::Cidr(_, length) => length.div_ceil(8).into(),
+                Foreign::Cidr(network) => network.prefix_len().div_ceil(8).into(),
                 _ => 1,
             },
             _ => 1,

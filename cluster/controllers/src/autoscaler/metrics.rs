@@ -5,8 +5,9 @@ use api::autoscaling::v2::{
     self, CrossVersionObjectReference, MetricIdentifier, MetricSpec, MetricStatus, MetricTarget, MetricValueStatus,
 };
 use api::core::v1::{Pod, ResourceRequirements};
-use api::{ObjectExt, QuantityText, Resource, SignedDuration, Time, cron, selector};
-use client::{Answers, Caches, escaped, query};
+use api::go::url::escape;
+use api::{ObjectExt, QuantityText, Resource, SignedDuration, Time, go, selector};
+use client::{Answers, Caches, query};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
@@ -92,7 +93,7 @@ impl<'a> Source<'a> {
             let query = query(&[("labelSelector", pods), ("metricLabelSelector", &series(metric))]);
             format!(
                 "/apis/custom.metrics.k8s.io/v1beta2/namespaces/{namespace}/{objects}/{}{query}",
-                escaped(&metric.name)
+                escape(&metric.name)
             )
         };
         Ok(match self {
@@ -105,11 +106,10 @@ impl<'a> Source<'a> {
             }
             Self::Object(source) => {
                 let resource = resource_of(caches, &source.described_object)?.qualified();
-                custom(&format!("{resource}/{}", escaped(&source.described_object.name)), "", &source.metric)
+                custom(&format!("{resource}/{}", escape(&source.described_object.name)), "", &source.metric)
             }
             Self::External(source) => {
-                let (name, query) =
-                    (escaped(&source.metric.name), query(&[("labelSelector", &series(&source.metric))]));
+                let (name, query) = (escape(&source.metric.name), query(&[("labelSelector", &series(&source.metric))]));
                 format!("/apis/external.metrics.k8s.io/v1beta1/namespaces/{namespace}/{name}{query}")
             }
         })
@@ -210,7 +210,7 @@ impl Item {
         let mut meant = self.containers.iter().filter(|it| container.is_none_or(|name| name == it.name)).peekable();
         meant.peek()?;
         let value = meant.map(|container| container.usage.get(resource).map(milli)).sum::<Option<f64>>()?;
-        let window = SignedDuration::try_from_secs_f64(cron::go_seconds(self.window.as_str()?)?).ok()?;
+        let window = SignedDuration::from_nanos(go::parse_duration(self.window.as_str()?)?);
         let since = self.timestamp.as_ref()?.0.checked_sub(window).ok()?;
         Some(Sample { value, cpu_since: (resource == "cpu").then_some(since) })
     }

@@ -19,15 +19,14 @@ use crate::{Config, lag, pod};
 use api::core::v1::{Node, NodeSpec, Pod};
 use api::{ObjectExt, ObjectMeta};
 use client::{Caches, Controller, Key, Now, Plan, Watch, Write};
+use ipnet::{IpNet, Ipv4Net};
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::net::{IpAddr, Ipv4Addr};
 
 /// A range of IPv4 addresses, divided into blocks of equal size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Range {
-    base: u32,
-    bits: u8,
+    network: Ipv4Net,
     block_bits: u8,
 }
 
@@ -54,61 +53,45 @@ impl Range {
     /// # Errors
     /// The text is no range, or cannot be divided into such blocks.
     pub fn parse(text: &str, block_bits: u8) -> Result<Self, RangeError> {
-        let parts = text.split_once('/');
-        let base = parts.and_then(|(base, _)| base.parse::<Ipv4Addr>().ok());
-        let bits = parts.and_then(|(_, bits)| bits.parse::<u8>().ok());
-        let (Some(base), Some(bits @ 1..=32)) = (base, bits) else {
-            return Err(RangeError::NotARange(text.to_owned()));
-        };
+        let network = ipv4_network(text).ok_or_else(|| RangeError::NotARange(text.to_owned()))?;
+        let bits = network.prefix_len();
         // No cluster has more than 65,536 nodes, and a /30 has no address left for a pod.
         if block_bits < bits || block_bits - bits > 16 || block_bits > 30 {
             return Err(RangeError::Blocks(text.to_owned(), block_bits));
         }
-        let base = u32::from(base) & (u32::MAX << (32 - u32::from(bits)));
-        Ok(Self { base, bits, block_bits })
+        Ok(Self { network, block_bits })
     }
 
     fn blocks(self) -> u32 {
-        1 << (self.block_bits - self.bits)
+        1 << (self.block_bits - self.network.prefix_len())
     }
 
     /// Returns the block that contains an address.
     fn block_of(self, address: Ipv4Addr) -> Option<Block> {
-        let offset = u32::from(address).checked_sub(self.base)?;
+        let offset = u32::from(address).checked_sub(self.network.addr().to_bits())?;
         let block = offset >> (32 - u32::from(self.block_bits));
         (block < self.blocks()).then_some(Block(block))
     }
 
     /// Returns the blocks that overlap a CIDR. Empty if it is outside of this range.
     fn blocks_of(self, cidr: &str) -> Vec<Block> {
-        let Some((base, bits)) = cidr.split_once('/') else { return Vec::new() };
-        let (Ok(base), Ok(bits @ 1..=32)) = (base.parse::<Ipv4Addr>(), bits.parse::<u32>()) else { return Vec::new() };
-        let first = u32::from(base) & (u32::MAX << (32 - bits));
-        let last = first | u32::MAX.checked_shr(bits).unwrap_or(0);
-        let end = self.base | (u32::MAX >> u32::from(self.bits));
-        if last < self.base || first > end {
-            return Vec::new();
-        }
-        let shift = 32 - u32::from(self.block_bits);
-        let block = |address: u32| (address.clamp(self.base, end) - self.base) >> shift;
-        (block(first)..=block(last)).map(Block).collect()
+        let Some(cidr) = ipv4_network(cidr) else { return Vec::new() };
+        let first = self.block_of(cidr.network().max(self.network.network()));
+        let last = self.block_of(cidr.broadcast().min(self.network.broadcast()));
+        first.zip(last).map(|(first, last)| (first.0..=last.0).map(Block).collect()).unwrap_or_default()
     }
 
-    fn show(self, block: Block) -> Cidr {
-        let base = self.base + (block.0 << (32 - u32::from(self.block_bits)));
-        Cidr { base: base.into(), bits: self.block_bits }
+    fn show(self, block: Block) -> Ipv4Net {
+        let base = self.network.addr().to_bits() + (block.0 << (32 - u32::from(self.block_bits)));
+        Ipv4Net::new_assert(base.into(), self.block_bits)
     }
 }
 
-/// A CIDR, for printing.
-struct Cidr {
-    base: Ipv4Addr,
-    bits: u8,
-}
-
-impl fmt::Display for Cidr {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.base, self.bits)
+/// Parses an IPv4 CIDR whose prefix is not empty.
+fn ipv4_network(text: &str) -> Option<Ipv4Net> {
+    match api::names::cidr(text)? {
+        IpNet::V4(network) if network.prefix_len() > 0 => Some(network.trunc()),
+        _ => None,
     }
 }
 
@@ -223,7 +206,7 @@ fn cidrs(node: &Node) -> BTreeSet<&str> {
 }
 
 /// Creates the write that gives a node its block, if the node has not changed since it was read without one.
-fn give(node: &Node, cidr: Cidr) -> Write {
+fn give(node: &Node, cidr: Ipv4Net) -> Write {
     let cidr = cidr.to_string();
     let patch = Node {
         metadata: ObjectMeta {

@@ -2,8 +2,8 @@
 
 use super::Schema;
 use super::prune::Unknown;
-use crate::errors::{Errors, Path};
 use crate::metadata;
+use api::field::{Errors, Path, ROOT};
 use api::go::Shown;
 use api::kinds::untyped;
 use api::names;
@@ -42,7 +42,7 @@ pub(crate) fn decode_resource(
 
 /// Does the same as [`decode`] for a value that cannot be refused: drops what is malformed.
 pub(crate) fn repair(schema: &Schema, value: &mut Value) {
-    let repaired = for_resources(schema, value, &Path::Root, &mut |resource, _| {
+    let repaired = for_resources(schema, value, &ROOT, &mut |resource, _| {
         resource.retain(|name, value| value.is_string() || !matches!(&name[..], "apiVersion" | "kind"));
         if let Some(value) = resource.get_mut("metadata") {
             *value = metadata::decode_valid_fields(value.take());
@@ -108,7 +108,7 @@ pub(crate) fn validate_resource(resource: &Value, path: &Path<'_>, errors: &mut 
                 errors.invalid_text(&path, text, format_args!("unexpected GroupVersion string: {text}"));
             }
             Some(Value::String(_)) => {}
-            Some(other) => errors.invalid(&path, &Shown(other), "must be a string"),
+            Some(other) => errors.invalid(&path, Shown(other), "must be a string"),
         }
     }
     let Some(metadata) = resource.get("metadata") else { return };

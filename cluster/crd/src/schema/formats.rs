@@ -34,7 +34,7 @@ pub(crate) fn find(format: &str) -> Option<Check> {
         "password" => |_| true,
         "rgbcolor" => is_rgb_color,
         "ssn" => |text| fits(&text.replace(' ', "-"), "000-00-0000"),
-        "uri" => |text| Url::parse_request(text).is_some(),
+        "uri" => |text| Url::parse_request(text).is_ok(),
         "uuid" => |text| uuid_version(text).is_some(),
         "uuid3" => |text| matches!(uuid_version(text), Some((b'3', _))),
         "uuid4" => |text| uuid_version(text) == Some((b'4', true)),

@@ -1,7 +1,7 @@
 //! Uniqueness in lists whose `x-kubernetes-list-type` is `set` or `map`.
 
 use super::Schema;
-use crate::errors::{Errors, Path};
+use api::field::{Errors, Path};
 use api::go::Shown;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -16,11 +16,7 @@ pub(crate) fn validate(schema: &Schema, value: &Value, path: &Path<'_>, errors: 
         (Value::Array(items), Some("map")) => {
             match items.iter().position(|item| !item.is_object() && !item.is_null()) {
                 Some(i) => {
-                    errors.invalid(
-                        &path.index(i),
-                        &Shown(&items[i]),
-                        "must be an object for an array of list-type map",
-                    );
+                    errors.invalid(&path.index(i), Shown(&items[i]), "must be an object for an array of list-type map");
                 }
                 None => {
                     let keys: Vec<Value> = items.iter().map(|item| key(schema, item)).collect();
@@ -45,7 +41,7 @@ fn report_duplicates(items: &[Value], path: &Path<'_>, errors: &mut Errors) {
         let count = counts.entry(item.to_string()).or_default();
         *count += 1;
         if *count == 2 {
-            errors.duplicate(&path.index(i), &Shown(item));
+            errors.duplicate_value(&path.index(i), Shown(item));
         }
     }
 }

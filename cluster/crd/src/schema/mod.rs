@@ -18,8 +18,8 @@ pub(crate) mod rules;
 pub(crate) mod structural;
 pub(crate) mod values;
 
-use crate::errors::Path;
 use crate::json::{flag, list, optional_text, text, texts};
+use api::field::Path;
 use cel::{Regex, Shape};
 use programs::{Compiled, Rule};
 use serde_json::Value;

@@ -1,7 +1,8 @@
 //! Pruning: drops the fields that a schema does not declare, and nulls that it does not allow.
 
 use super::{Additional, META_FIELDS, Schema};
-use crate::errors::{MAX_ERROR_BYTES, Path, ROOT};
+use api::field::{Path, ROOT};
+use api::status::MAX_ERROR_BYTES;
 use serde_json::Value;
 
 /// The paths of dropped fields, up to [`MAX_ERROR_BYTES`].

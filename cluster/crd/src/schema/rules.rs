@@ -6,7 +6,8 @@
 use super::Schema;
 use super::correlation::{OldItems, is_unchanged};
 use super::programs::{Compiled, Rule};
-use crate::errors::{Errors, Path, Steps};
+use crate::steps::Steps;
+use api::field::{Errors, Path, ROOT};
 use api::go::{Quoted, Shown};
 use cel::{Bindings, CALL_COST_LIMIT, EvalError, Output, Program, REQUEST_COST_BUDGET};
 use serde_json::Value;
@@ -57,7 +58,7 @@ impl<'a> Evaluator<'a> {
 
     /// Evaluates the rules on an object.
     pub(crate) fn object(&mut self, schema: &Schema, value: &Value, old: Option<&Value>, errors: &mut Errors) {
-        self.visit(Node { schema, value, old, path: &Path::Root, ratchets: true, change: None }, errors);
+        self.visit(Node { schema, value, old, path: &ROOT, ratchets: true, change: None }, errors);
     }
 
     /// Evaluates the rules on a default: as an update that keeps it, and then as a new value.

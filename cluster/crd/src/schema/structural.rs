@@ -1,7 +1,8 @@
 //! The conditions for a structural schema: every value has one type, which is declared outside of `anyOf` and its like.
 
 use super::{Additional, Schema};
-use crate::errors::{Errors, Path, Steps};
+use crate::steps::Steps;
+use api::field::{Errors, Path, ROOT};
 use api::status::FieldError;
 
 /// Keywords that a structural schema cannot have, with their names in upstream's message.
@@ -39,7 +40,7 @@ const STEPS_PER_STATE: usize = 25;
 const STEPS_OF_OVERSIZED: usize = 5_000_000;
 
 pub(crate) fn is_structural(schema: &Schema) -> bool {
-    unsupported(schema).is_none() && violations(schema, &Path::Root).is_empty()
+    unsupported(schema).is_none() && violations(schema, &ROOT).is_empty()
 }
 
 /// Returns the first use of a keyword that rules out a structural schema.
@@ -134,7 +135,7 @@ fn check_type(schema: &Schema, place: &str, path: &Path<'_>, errors: &mut Errors
     }
     for keyword in ["x-kubernetes-preserve-unknown-fields", "x-kubernetes-embedded-resource"] {
         if schema.int_or_string && schema.has(keyword) {
-            errors.invalid(&path.child(keyword), &true, "must be false if x-kubernetes-int-or-string is true");
+            errors.invalid(&path.child(keyword), true, "must be false if x-kubernetes-int-or-string is true");
         }
     }
 }

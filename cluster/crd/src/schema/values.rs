@@ -7,7 +7,8 @@
 
 use super::correlation::{OldItems, is_unchanged};
 use super::{Additional, Schema};
-use crate::errors::{Errors, Path, ROOT, Steps};
+use crate::steps::Steps;
+use api::field::{Errors, Path, ROOT};
 use api::go::{Float, Json, Quoted, Shown};
 use serde_json::{Map, Number, Value};
 use std::collections::BTreeSet;
@@ -118,7 +119,7 @@ impl Validator<'_> {
         }
         if !errors.is_full() {
             let print = |value: &Value| value.as_str().map_or_else(|| Json(value).to_string(), str::to_owned);
-            errors.not_supported(&at, &Shown(value), &allowed.iter().map(print).collect::<Vec<_>>());
+            errors.not_supported_value(&at, Shown(value), &allowed.iter().map(print).collect::<Vec<_>>());
         }
     }
 

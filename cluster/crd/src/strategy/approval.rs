@@ -1,7 +1,7 @@
 //! The annotation that a definition needs in the groups of the Kubernetes project.
 
-use crate::errors::{Errors, ROOT};
 use crate::json::text;
+use api::field::{Errors, ROOT};
 use api::go::Quoted;
 use api::go::url::Url;
 use serde_json::Value;
@@ -32,7 +32,7 @@ pub(crate) fn of(crd: &Value) -> Option<(Approval, String)> {
         (Approval::Missing, demand(""))
     } else if value.starts_with("unapproved") {
         (Approval::Unapproved, format!("not approved: {}", Quoted(value)))
-    } else if Url::parse_request(value).is_some_and(|url| !url.host.is_empty()) {
+    } else if Url::parse_request(value).is_ok_and(|url| !url.host.is_empty()) {
         (Approval::Approved, format!("approved in {value}"))
     } else {
         (Approval::Invalid, demand(" with either a URL or a reason starting with \"unapproved\""))

@@ -1,11 +1,11 @@
 //! Validates the defaults of a structural schema: each has to be a valid value of its own node.
 
-use crate::errors::{Errors, Path, ROOT};
 use crate::json::object;
 use crate::schema::prune::{self, Unknown};
 use crate::schema::rules::Evaluator;
 use crate::schema::values::Validator;
 use crate::schema::{META_FIELDS, Schema, embedded};
+use api::field::{Errors, Path, ROOT};
 use api::go::{Shown, aggregate};
 use serde_json::Value;
 
@@ -52,13 +52,13 @@ fn validate_default(
     if let Some(place) = in_meta {
         evaluator.steps.take(place.to_string().len());
         if let Err(why) = check_in_resource(default.clone(), place) {
-            found.invalid(path, &Shown(default), format_args!("must result in valid metadata: {why}"));
+            found.invalid(path, Shown(default), format_args!("must result in valid metadata: {why}"));
         }
     } else {
         let mut pruned = default.clone();
         prune::unknown_fields(schema, &mut pruned, &mut Unknown::ignored());
         if pruned != *default {
-            errors.invalid(path, &Shown(default), "must not have unknown fields");
+            errors.invalid(path, Shown(default), "must not have unknown fields");
         }
         match embedded::decode(schema, &mut value, path, &mut Unknown::ignored()) {
             Ok(()) if schema.id == 0 && value.is_object() => embedded::validate_resource(&value, path, &mut found),
@@ -80,7 +80,7 @@ fn validate_default(
 fn check_in_resource(mut value: Value, mut place: &Path<'_>) -> Result<(), String> {
     loop {
         (value, place) = match place {
-            Path::Root => break,
+            Path::Root(_) => break,
             Path::Index(parent, _) => (Value::Array(vec![value]), parent),
             Path::Child(parent, name) | Path::Dotted(parent, name) | Path::Key(parent, name) => {
                 (object([(name, value)]), parent)

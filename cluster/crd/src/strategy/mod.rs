@@ -17,10 +17,10 @@ pub(crate) mod webhook;
 
 pub use nested::decode_nested_schemas;
 
-use crate::errors::{Errors, ROOT};
 use crate::json::{entry, flag, list, normalize_numbers, object, remove, replace, text};
 use crate::metadata;
 use crate::schema::Schema;
+use api::field::{Errors, ROOT};
 use api::go::{Json, Quoted};
 use api::status::FieldError;
 use serde_json::Value;
@@ -152,7 +152,7 @@ fn validate_rest(crd: &Value, old: Option<&Value>, errors: &mut Errors) {
     if preserves(crd) && !old.is_some_and(preserves) {
         let why =
             "cannot set to true, set x-kubernetes-preserve-unknown-fields to true in spec.versions[*].schema instead";
-        errors.invalid(&"spec.preserveUnknownFields", &true, why);
+        errors.invalid(&"spec.preserveUnknownFields", true, why);
     }
 }
 
@@ -163,13 +163,13 @@ fn validate_accepted_names(crd: &Value, errors: &mut Errors) {
 fn validate_stored_versions(crd: &Value, errors: &mut Errors) {
     let (stored, path) = (&crd["status"]["storedVersions"], ROOT.child("status.storedVersions"));
     if list(stored).is_empty() {
-        return errors.invalid(&path, &Json(stored), "must have at least one stored version");
+        return errors.invalid(&path, Json(stored), "must have at least one stored version");
     }
     let mut unmatched: BTreeMap<&str, usize> = list(stored).iter().map(text).zip(0..).collect();
     for version in list(&crd["spec"]["versions"]) {
         let name = text(&version["name"]);
         if unmatched.remove(name).is_none() && flag(&version["storage"]) {
-            errors.invalid(&path, &Json(stored), format_args!("must have the storage version {name}"));
+            errors.invalid(&path, Json(stored), format_args!("must have the storage version {name}"));
         }
     }
     for (name, i) in unmatched {

@@ -2,8 +2,8 @@
 
 use super::internal;
 use super::schema::Context;
-use crate::errors::{Errors, Path};
 use crate::schema::{Schema, field_path, structural};
+use api::field::{Errors, Path};
 use std::cmp::Reverse;
 
 /// Upstream's limits on the estimated cost of one expression, and of all in a schema.
@@ -38,7 +38,7 @@ pub(super) fn validate_fields(schema: &Schema, path: &Path<'_>, errors: &mut Err
             errors.required(&path.child("messageExpression"), "messageExpression must be non-empty if specified");
         }
         if let Some(reason) = &rule.reason {
-            errors.one_of(&path.child("reason"), reason, &REASONS);
+            errors.supported(&path.child("reason"), reason, &REASONS);
         }
         for (wrong, why) in [
             (is_blank(&rule.field_path), "must be non-empty if specified"),
@@ -70,7 +70,7 @@ pub(super) fn compile(schema: &Schema, path: &Path<'_>, context: Context<'_>, co
                 Some(Ok(program)) => {
                     costs.add(name, program.max_cost().saturating_mul(runs), &path.child(name), errors)
                 }
-                Some(Err(why)) => errors.invalid(&path.child(name), &internal::rule(&rule.json), why),
+                Some(Err(why)) => errors.invalid(&path.child(name), internal::rule(&rule.json), why),
                 None => {}
             }
         }
@@ -83,7 +83,7 @@ pub(super) fn compile(schema: &Schema, path: &Path<'_>, context: Context<'_>, co
             (false, _, Some(optional)) => {
                 errors.invalid(
                     &path.child("optionalOldSelf"),
-                    &optional,
+                    optional,
                     "may not be set if oldSelf is not used in rule",
                 );
             }

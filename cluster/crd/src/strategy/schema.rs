@@ -2,10 +2,10 @@
 
 use super::rules::{self, Costs};
 use super::{defaults, internal};
-use crate::errors::{Errors, Path};
 use crate::schema::programs::bound;
 use crate::schema::rules::Evaluator;
 use crate::schema::{Additional, META_FIELDS, Schema, structural};
+use api::field::{Errors, Path};
 use api::go::{Json, Quoted};
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -28,7 +28,7 @@ pub(super) fn validate_root_for_status(json: &Value, path: &Path<'_>, errors: &m
         }
         if !ALLOWED_WITH_STATUS.split(' ').any(|allowed| allowed == name) {
             let why = format_args!("only [{ALLOWED_WITH_STATUS}] fields are allowed {place}");
-            return errors.invalid(path, &internal::schema(json), why);
+            return errors.invalid(path, internal::schema(json), why);
         }
     }
 }
@@ -136,7 +136,7 @@ impl Walk<'_> {
 
 fn validate_keywords(schema: &Schema, path: &Path<'_>, context: Context<'_>, errors: &mut Errors) {
     if !schema.ty.is_empty() {
-        errors.one_of(&path.child("type"), &schema.ty, &TYPES);
+        errors.supported(&path.child("type"), &schema.ty, &TYPES);
     }
     if let Some((place, name)) = context.no_defaults.filter(|_| schema.default.is_some()) {
         errors.forbidden(&path.child("default"), format_args!("must not be set {place}{name}"));
@@ -167,14 +167,14 @@ fn validate_keywords(schema: &Schema, path: &Path<'_>, context: Context<'_>, err
 fn validate_extensions(schema: &Schema, path: &Path<'_>, errors: &mut Errors) {
     let keyword = "x-kubernetes-preserve-unknown-fields";
     if schema.has(keyword) && !schema.preserve_unknown_fields {
-        errors.invalid(&path.child(keyword), &false, "must be true or undefined");
+        errors.invalid(&path.child(keyword), false, "must be true or undefined");
     }
     if let Some(map_type) = &schema.map_type {
         if schema.ty != "object" {
             let why = "must be object if x-kubernetes-map-type is specified";
             errors.required_or_invalid(&path.child("type"), &schema.ty, why);
         }
-        errors.one_of(&path.child("x-kubernetes-map-type"), map_type, &["atomic", "granular"]);
+        errors.supported(&path.child("x-kubernetes-map-type"), map_type, &["atomic", "granular"]);
     }
     let (list_type, list_type_path) = (schema.list_type.as_deref(), path.child("x-kubernetes-list-type"));
     if let Some(list_type) = list_type {
@@ -184,7 +184,7 @@ fn validate_extensions(schema: &Schema, path: &Path<'_>, errors: &mut Errors) {
         } else if let Some(items) = schema.items.as_ref().filter(|_| list_type == "set") {
             validate_set_items(items, &path.child("items"), errors);
         }
-        errors.one_of(&list_type_path, list_type, &["atomic", "set", "map"]);
+        errors.supported(&list_type_path, list_type, &["atomic", "set", "map"]);
     }
     if schema.is_list_map() {
         validate_list_map(schema, path, errors);
@@ -239,10 +239,10 @@ fn validate_list_map(schema: &Schema, path: &Path<'_>, errors: &mut Errors) {
                 errors.invalid_text(&items_path.child("properties").key(key).child("type"), &items.ty, why);
             }
             Some(_) => {}
-            None => errors.invalid(&keys_path, &Json(&keys), "entries must all be names of item properties"),
+            None => errors.invalid(&keys_path, Json(&keys), "entries must all be names of item properties"),
         }
         if !seen.insert(key) {
-            errors.invalid(&keys_path, &Json(&keys), "must not contain duplicate entries");
+            errors.invalid(&keys_path, Json(&keys), "must not contain duplicate entries");
         }
     }
 }

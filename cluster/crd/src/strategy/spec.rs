@@ -2,12 +2,13 @@
 
 use super::versions::Versions;
 use super::webhook;
-use crate::errors::{Errors, Path, ROOT, Steps};
 use crate::json::{flag, list, text};
 use crate::lifecycle::is_established;
 use crate::metadata;
 use crate::schema::Schema;
 use crate::schema::rules::Evaluator;
+use crate::steps::Steps;
+use api::field::{Errors, Path, ROOT};
 use api::names;
 use serde_json::Value;
 
@@ -21,7 +22,7 @@ pub(super) fn validate(spec: &Value, old: &Value, errors: &mut Errors) {
         [] if !group.contains('.') => errors.invalid_text(&path, group, "should be a domain with at least one dot"),
         reasons => errors.joined(&path, group, reasons),
     }
-    validate_choice(&SPEC.child("scope"), text(&spec["scope"]), &["Cluster", "Namespaced"], errors);
+    errors.one_of(&SPEC.child("scope"), text(&spec["scope"]), &["Cluster", "Namespaced"]);
 
     let versions = Versions::new(spec, &old["spec"]);
     versions.require_schemas(errors);
@@ -29,7 +30,7 @@ pub(super) fn validate(spec: &Value, old: &Value, errors: &mut Errors) {
     let has_defaults = |version: &Value| Schema::parse(&version["schema"]["openAPIV3Schema"]).contains.defaults;
     if preserves && list(&spec["versions"]).iter().any(has_defaults) {
         let why = "must be false in order to use defaults in the schema";
-        errors.invalid(&SPEC.child("preserveUnknownFields"), &true, why);
+        errors.invalid(&SPEC.child("preserveUnknownFields"), true, why);
     }
     // All versions share one budget for their defaults.
     let mut steps = Steps::default();
@@ -85,16 +86,12 @@ pub(super) fn validate_label(path: &Path<'_>, value: &str, errors: &mut Errors) 
     errors.joined(path, value, &names::dns1035_label(value));
 }
 
-fn validate_choice(path: &Path<'_>, value: &str, allowed: &[&str], errors: &mut Errors) {
-    if value.is_empty() { errors.required(path, "") } else { errors.one_of(path, value, allowed) }
-}
-
 fn validate_conversion(conversion: &Value, preserves: bool, old: &Value, errors: &mut Errors) {
     let (strategy, path) = (text(&conversion["strategy"]), SPEC.child("conversion"));
     if preserves && strategy != "None" {
         errors.invalid_text(&path.child("strategy"), strategy, "must be None if spec.preserveUnknownFields is true");
     }
-    validate_choice(&path.child("strategy"), strategy, &["None", "Webhook"], errors);
+    errors.one_of(&path.child("strategy"), strategy, &["None", "Webhook"]);
     let webhook = &conversion["webhook"];
     if strategy == "Webhook" {
         return webhook::validate(webhook, old, &path, errors);

@@ -5,11 +5,11 @@
 
 use super::internal;
 use super::spec::{SPEC, validate_label};
-use crate::errors::{Errors, Path};
 use crate::json::{flag, list, remove, text};
 use crate::schema::rules::Evaluator;
 use crate::schema::{Schema, field_path, structural};
-use api::go::{Json, Quoted, is_printable};
+use api::field::{Errors, Path};
+use api::go::{Json, is_printable};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -55,11 +55,11 @@ impl<'a> Versions<'a> {
         }
         let names: BTreeSet<&str> = self.all.iter().map(|version| text(&version["name"])).collect();
         if names.len() < self.all.len() {
-            errors.invalid(&path, &internal::versions(&self.without_shared()), "must contain unique version names");
+            errors.invalid(&path, internal::versions(&self.without_shared()), "must contain unique version names");
         }
         if self.all.iter().filter(|version| flag(&version["storage"])).count() != 1 {
             let why = "must have exactly one version marked as storage version";
-            errors.invalid(&path, &internal::versions(&self.without_shared()), why);
+            errors.invalid(&path, internal::versions(&self.without_shared()), why);
         }
         if let Some(first) = self.all.first().map(|version| text(&version["name"])).filter(|name| !name.is_empty()) {
             validate_label(&SPEC.child("version"), first, errors);
@@ -136,7 +136,7 @@ fn schema_of(version: &Value) -> &Value {
 
 fn validate_deprecation(version: &Value, path: &Path<'_>, errors: &mut Errors) {
     let Some(warning) = version["deprecationWarning"].as_str() else { return };
-    let mut report = |why: &str| errors.invalid(path, &Json(&version["deprecationWarning"]), why);
+    let mut report = |why: &str| errors.invalid(path, Json(&version["deprecationWarning"]), why);
     if !flag(&version["deprecated"]) {
         return report("can only be set for deprecated versions");
     }
@@ -214,12 +214,12 @@ fn validate_selectable_fields(fields: &[Value], schema: &Schema, path: &Path<'_>
                     errors.invalid_text(&path, value, why);
                 }
                 if !unique.insert(name) {
-                    errors.duplicate(&path, &Quoted(value));
+                    errors.duplicate(&path, value);
                 }
             }
         }
     }
     if unique.len() > MAX_SELECTABLE_FIELDS {
-        errors.too_many(path, unique.len(), MAX_SELECTABLE_FIELDS as i64);
+        errors.too_many(path, unique.len(), MAX_SELECTABLE_FIELDS);
     }
 }

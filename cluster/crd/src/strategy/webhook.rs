@@ -1,14 +1,15 @@
 //! Validates the conversion webhook of a definition.
 
 use crate::conversion::REVIEW_VERSIONS;
-use crate::errors::{Errors, Path};
 use crate::json::{list, text};
 use crate::lifecycle::is_established;
+use api::field::{Errors, Path};
 use api::go::Json;
-use api::go::url::Url;
 use api::names;
+use api::webhook::validate_url;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use der::{AnyRef, Decode};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -27,31 +28,9 @@ pub(super) fn validate(webhook: &Value, old: &Value, path: &Path<'_>, errors: &m
         && let Err(why) = check_ca_bundle(webhook)
     {
         let why = format_args!("unable to load root certificates: {why}");
-        errors.invalid(&config_path.child("caBundle"), &Json(&config["caBundle"]), why);
+        errors.invalid(&config_path.child("caBundle"), Json(&config["caBundle"]), why);
     }
     validate_review_versions(&webhook["conversionReviewVersions"], &path.child("conversionReviewVersions"), errors);
-}
-
-fn validate_url(url: &str, path: &Path<'_>, errors: &mut Errors) {
-    const FORM: &str = "; desired format: https://host[/path]";
-    let url = match Url::parse(url) {
-        Ok(url) => url,
-        Err(why) => return errors.required(path, &format!("url must be a valid URL: {why}{FORM}")),
-    };
-    if url.scheme != "https" {
-        errors.invalid_text(path, &url.scheme, format_args!("'https' is the only allowed URL scheme{FORM}"));
-    }
-    if url.host.is_empty() {
-        errors.invalid_text(path, "", format_args!("host must be specified{FORM}"));
-    }
-    if let Some(user) = url.user {
-        errors.invalid_text(path, user, "user information is not permitted in the URL");
-    }
-    for (part, name) in [(url.fragment, "fragments"), (url.query, "query parameters")] {
-        if !part.is_empty() {
-            errors.invalid_text(path, part, format_args!("{name} are not permitted in the URL"));
-        }
-    }
 }
 
 fn validate_service(service: &Value, path: &Path<'_>, errors: &mut Errors) {
@@ -63,7 +42,7 @@ fn validate_service(service: &Value, path: &Path<'_>, errors: &mut Errors) {
     }
     let port = service["port"].as_i64().unwrap_or_default();
     for why in names::port_number(port) {
-        errors.invalid(&path.child("port"), &port, format_args!("port is not valid: {why}"));
+        errors.invalid(&path.child("port"), port, format_args!("port is not valid: {why}"));
     }
     let (value, path) = (text(&service["path"]), path.child("path"));
     let mut rest = value.chars();
@@ -98,7 +77,7 @@ fn validate_review_versions(versions: &Value, path: &Path<'_>, errors: &mut Erro
     if !REVIEW_VERSIONS.iter().any(|known| seen.contains(known)) {
         errors.invalid(
             path,
-            &Json(versions),
+            Json(versions),
             format_args!("must include at least one of {}", REVIEW_VERSIONS.join(", ")),
         );
     }
@@ -109,26 +88,15 @@ pub(crate) fn ca_bundle(webhook: &Value) -> Vec<u8> {
     STANDARD.decode(text(&webhook["clientConfig"]["caBundle"])).unwrap_or_default()
 }
 
-/// Checks that a webhook's CA bundle is empty or has a certificate. Of that, only the outer frame of DER is checked.
+/// Checks that a webhook's CA bundle is empty or has a certificate. Any sequence of three DER values counts as one.
 pub(crate) fn check_ca_bundle(webhook: &Value) -> Result<(), &'static str> {
     let bundle = ca_bundle(webhook);
     let mut error = "unable to parse bytes as PEM block";
-    for block in String::from_utf8_lossy(&bundle).split("-----BEGIN ").skip(1) {
-        let Some((label, rest)) = block.split_once("-----") else { continue };
-        let body = rest.split_once("-----END ").map(|(body, _)| body.split_whitespace().collect::<String>());
-        match body.and_then(|body| STANDARD.decode(body).ok()) {
-            Some(der) if label == "CERTIFICATE" && is_der_sequence(&der) => return Ok(()),
-            Some(_) if label == "CERTIFICATE" => error = "failed to parse certificate: x509: malformed certificate",
-            Some(_) | None => {}
+    for block in pem::parse_many(&bundle).unwrap_or_default().iter().filter(|block| block.tag() == "CERTIFICATE") {
+        if Vec::<AnyRef<'_>>::from_der(block.contents()).is_ok_and(|parts| parts.len() == 3) {
+            return Ok(());
         }
+        error = "failed to parse certificate: x509: malformed certificate";
     }
     if bundle.is_empty() { Ok(()) } else { Err(error) }
-}
-
-fn is_der_sequence(der: &[u8]) -> bool {
-    match der {
-        [0x30, 0x81, length, rest @ ..] => rest.len() == usize::from(*length),
-        [0x30, 0x82, high, low, rest @ ..] => rest.len() == usize::from(u16::from_be_bytes([*high, *low])),
-        _ => false,
-    }
 }

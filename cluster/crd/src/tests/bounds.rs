@@ -2,9 +2,9 @@
 
 use super::*;
 use crate::Definition;
-use crate::errors::MAX_ERROR_BYTES;
 use crate::json::object;
 use api::Timestamp;
+use api::status::MAX_ERROR_BYTES;
 use expect_test::expect;
 
 fn create(schema: Value, spec: Value) -> Result<Value, Vec<String>> {

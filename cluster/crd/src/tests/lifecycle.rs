@@ -97,7 +97,7 @@ fn a_placeholder_for_the_ca_bundle_delays_establishment() {
     assert_eq!((webhook.service.unwrap().port, &webhook.ca_bundle[..]), (443, &b"\n"[..]));
 
     let base64 = |bytes: &[u8]| base64::Engine::encode(&base64::engine::general_purpose::STANDARD, bytes);
-    let der = [&[0x30, 0x82, 1, 0][..], &[0; 256]].concat();
+    let der = [0x30, 7, 0x30, 0, 0x30, 0, 3, 1, 0];
     let pem = format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n", base64(&der));
     let patch =
         format!("spec: {{conversion: {{webhook: {{clientConfig: {{caBundle: {} }} }} }} }}", base64(pem.as_bytes()));

@@ -10,12 +10,12 @@ pub use table::Column;
 
 use crate::Names;
 use crate::conversion::by_priority;
-use crate::errors::ROOT;
 use crate::json::{flag, list, normalize_numbers, optional_text, remove, replace, text};
 use crate::jsonpath::JsonPath;
 use crate::metadata;
 use crate::schema::prune::{self, Unknown};
 use crate::schema::{Schema, defaults, embedded, structural};
+use api::field::ROOT;
 use scale::ScalePaths;
 use serde_json::Value;
 use std::sync::{Arc, OnceLock};

@@ -1,9 +1,9 @@
 //! The subresource `scale`, whose fields a definition places anywhere in the object.
 
 use super::Version;
-use crate::errors::Errors;
 use crate::json::{entry, object, replace, text};
 use api::Status;
+use api::field::Errors;
 use api::go::{Plain, type_name};
 use api::meta::v1::StatusCause;
 use api::schema::MAX_DEPTH;
@@ -160,10 +160,10 @@ fn find<'a>(mut value: &'a Value, path: &str, expected: &str) -> Result<Option<&
 
 fn validate_replicas(object: &Value, path: &str, errors: &mut Errors) {
     match find(object, path, "int64").map(|found| found.and_then(Value::as_i64).unwrap_or_default()) {
-        Err(why) => errors.invalid(&path, &0, why),
-        Ok(replicas @ ..0) => errors.invalid(&path, &replicas, "should be a non-negative integer"),
+        Err(why) => errors.invalid(&path, 0, why),
+        Ok(replicas @ ..0) => errors.invalid(&path, replicas, "should be a non-negative integer"),
         Ok(replicas) if replicas > i32::MAX.into() => {
-            errors.invalid(&path, &replicas, format_args!("should be less than or equal to {}", i32::MAX));
+            errors.invalid(&path, replicas, format_args!("should be less than or equal to {}", i32::MAX));
         }
         Ok(_) => {}
     }

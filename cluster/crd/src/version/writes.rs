@@ -6,12 +6,13 @@
 //! ```
 
 use super::Version;
-use crate::errors::{Errors, Path, ROOT, Steps};
 use crate::json::{entry, remove, replace, text};
 use crate::metadata;
 use crate::schema::rules::Evaluator;
 use crate::schema::values::Validator;
 use crate::schema::{Schema, embedded, lists};
+use crate::steps::Steps;
+use api::field::{Errors, ROOT};
 use api::go::Quoted;
 use api::names;
 use api::status::FieldError;
@@ -124,7 +125,7 @@ fn validate_lists_and_rules(
 ) -> Vec<String> {
     let duplicates = |object: &Value| {
         let mut errors = Errors::default();
-        lists::validate(schema, object, &Path::Root, &mut errors);
+        lists::validate(schema, object, &ROOT, &mut errors);
         errors
     };
     // Duplicates are ratcheted for the object as a whole.
@@ -136,7 +137,7 @@ fn validate_lists_and_rules(
     if schema.contains.rules && errors.as_slice().iter().any(|error| BLOCKING.contains(&error.reason)) {
         let why = "some validation rules were not checked because the object was invalid; correct the existing errors \
                    to complete validation";
-        errors.invalid(&ROOT, &"null", why);
+        errors.invalid(&ROOT, "null", why);
     } else if !errors.is_full() {
         evaluator.object(schema, object, old, errors);
     }

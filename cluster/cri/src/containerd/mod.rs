@@ -106,9 +106,7 @@ impl ContainerdConfig {
     /// Returns a configuration that keeps persistent data in `dir`, with default settings.
     pub fn new(dir: &str) -> Self {
         // FNV-1a is stable, so that a later agent finds the same folder.
-        let hash = dir
-            .bytes()
-            .fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3));
+        let hash = rt::hash::fnv64(dir);
         Self { dir: dir.to_owned(), run_dir: format!("{RUN_DIR}/{hash:016x}"), ..Self::default() }
     }
 
@@ -246,4 +244,14 @@ async fn write(config: &ContainerdConfig, facts: &Facts) -> Result<bool, StartEr
     }
     files::replace(&config.dir, process::CONFIG, &text).await.map_err(io(&path))?;
     Ok(true)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_run_directory_never_changes() {
+        assert!(ContainerdConfig::new("/data").run_dir.ends_with("/2e61291ce2d9239e"));
+    }
 }

@@ -4,7 +4,7 @@
 
 use super::check::{dial_error, join, port};
 use api::core::v1::{Container, HTTPGetAction};
-use api::go::url::{Url, escape_literal_path, escaped_path, split_port};
+use api::go::url::{Url, escape_literal_path, split_port};
 use http::header::{ACCEPT, AUTHORIZATION, CONNECTION, CONTENT_LENGTH, HOST, LOCATION, TRANSFER_ENCODING, USER_AGENT};
 use http::{HeaderMap, HeaderName, HeaderValue, Request};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
@@ -44,7 +44,7 @@ impl Get {
         let host = action.host.clone().filter(|host| !host.is_empty()).unwrap_or_else(|| ip.to_string());
         let path = action.path.as_deref().unwrap_or_default();
         let target = match Url::parse(path) {
-            Ok(url) => target(&escaped_path(url.path), url.query),
+            Ok(url) => target(&url.path, &url.query),
             Err(_) => target(&escape_literal_path(path.as_bytes()), ""),
         };
         let secure = action.scheme.as_deref().is_some_and(|scheme| scheme.eq_ignore_ascii_case("https"));
@@ -107,11 +107,11 @@ impl Get {
     }
 
     /// Returns the request that follows a redirect (RFC 3986, 5.2); `None` if it leads to another host or protocol.
-    fn redirected(&self, to: &Url<'_>) -> Option<Get> {
+    fn redirected(&self, to: &Url) -> Option<Get> {
         let mut next = self.clone();
         let mut base = self.target.as_str();
         if !to.scheme.is_empty() || !to.host.is_empty() {
-            let (hostname, port) = split_port(to.host);
+            let (hostname, port) = split_port(&to.host);
             next.secure = match to.scheme.as_str() {
                 _ if !hostname.eq_ignore_ascii_case(&self.host) => return None,
                 "" => self.secure,
@@ -129,8 +129,8 @@ impl Get {
             base = "/";
         }
         let (path, query) = base.split_once('?').unwrap_or((base, ""));
-        let query = if to.path.is_empty() && to.query.is_empty() { query } else { to.query };
-        next.target = target(&resolve(path, &escaped_path(to.path)), query);
+        let query = if to.path.is_empty() && to.query.is_empty() { query } else { &to.query };
+        next.target = target(&resolve(path, &to.path), query);
         Some(next)
     }
 }

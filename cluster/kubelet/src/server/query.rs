@@ -1,5 +1,6 @@
 //! Query parameters of a request.
 
+use api::go::url::unescape_query;
 use std::collections::BTreeMap;
 
 /// The parameters of a request. Several values of one name keep their order.
@@ -13,7 +14,7 @@ impl Query {
         let mut parameters: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for pair in text.split('&').filter(|pair| !pair.is_empty()) {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-            parameters.entry(decode(name)?).or_default().push(decode(value)?);
+            parameters.entry(unescape_query(name)?).or_default().push(unescape_query(value)?);
         }
         Some(Self(parameters))
     }
@@ -32,23 +33,6 @@ impl Query {
     pub(super) fn flag(&self, name: &str) -> bool {
         self.first(name).is_some_and(|value| value != "0" && !value.eq_ignore_ascii_case("false"))
     }
-}
-
-/// Decodes a text from the encoding of forms.
-fn decode(text: &str) -> Option<String> {
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.bytes();
-    while let Some(byte) = rest.next() {
-        bytes.push(match byte {
-            b'+' => b' ',
-            b'%' => {
-                let mut digit = || char::from(rest.next()?).to_digit(16);
-                u8::try_from(digit()? * 16 + digit()?).ok()?
-            }
-            other => other,
-        });
-    }
-    String::from_utf8(bytes).ok()
 }
 
 #[cfg(test)]

@@ -22,7 +22,7 @@ const FIXED: usize = 16;
 /// Returns a client's first message, for the user with this id. The bus answers with a line.
 pub fn authentication(uid: u32) -> Vec<u8> {
     // The id is sent as text, with each character in hexadecimal.
-    let uid: String = uid.to_string().bytes().map(|digit| format!("{digit:02x}")).collect();
+    let uid = hex::encode(uid.to_string());
     format!("\0AUTH EXTERNAL {uid}\r\n").into_bytes()
 }
 

@@ -98,31 +98,10 @@ fn percent(text: &str) -> Result<u8, String> {
     percent.ok_or_else(|| "expected a number from 0 to 100".to_owned())
 }
 
-/// Parses a duration in Go's format, in whole numbers: `1h30m`, `90s`.
+/// Parses a duration in Go's format that is not negative: `1h30m`, `90s`.
 fn duration(text: &str) -> Result<Duration, String> {
-    let wrong = || "expected a duration such as 90s or 5m".to_owned();
-    if text == "0" {
-        return Ok(Duration::ZERO);
-    }
-    let mut all = Duration::ZERO;
-    let mut rest = text;
-    while !rest.is_empty() {
-        let digits = rest.find(|it: char| !it.is_ascii_digit()).ok_or_else(wrong)?;
-        let (number, after) = rest.split_at(digits);
-        let unit = after.find(|it: char| it.is_ascii_digit()).unwrap_or(after.len());
-        let (unit, after) = after.split_at(unit);
-        let ms = match unit {
-            "h" => 3_600_000,
-            "m" => 60_000,
-            "s" => 1000,
-            "ms" => 1,
-            _ => return Err(wrong()),
-        };
-        let number: u32 = number.parse().map_err(|_| wrong())?;
-        all = all.saturating_add(Duration::from_millis(ms) * number);
-        rest = after;
-    }
-    if text.is_empty() { Err(wrong()) } else { Ok(all) }
+    let ns = api::go::parse_duration(text).and_then(|ns| u64::try_from(ns).ok());
+    ns.map(Duration::from_nanos).ok_or_else(|| "expected a duration such as 90s or 5m".to_owned())
 }
 
 #[cfg(test)]
@@ -161,6 +140,7 @@ mod tests {
             ("evictionSoft.pid.available=5%", "needs evictionSoftGracePeriod.pid.available"),
             ("imageGCLowThresholdPercent=90", "must not be greater"),
             ("imageMinimumGCAge=5", "a duration"),
+            ("imageMinimumGCAge=-5s", "a duration"),
             ("shutdownGracePeriodCriticalPods=5s", "must not be longer"),
             ("containerLogMaxFiles=1", "at least 2"),
             ("systemReserved.cpu=much", "quantities must match"),

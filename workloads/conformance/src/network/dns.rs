@@ -80,8 +80,8 @@ impl<'a> Querier<'a> {
         let server = if self.server.contains(':') { format!("[{}]", self.server) } else { self.server.clone() };
         let script = format!("printf '{escaped}' | socat -t 1 - {kind}:{server}:53 | hexdump -v -e '1/1 \"%02x\"'");
         let answer = self.context.shell("querier", "", &script).await?;
-        let byte = |at: usize| answer.get(at..at + 2).and_then(|digits| u8::from_str_radix(digits, 16).ok());
-        let bytes: Vec<u8> = (0..answer.len()).step_by(2).filter_map(byte).collect();
+        let bytes =
+            hex::decode(answer.trim()).map_err(|_| format!("expected a DNS response in hexadecimal: {answer}"))?;
         values(bytes.get(before.len()..).unwrap_or_default(), record)
     }
 

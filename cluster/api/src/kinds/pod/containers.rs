@@ -1,11 +1,11 @@
 //! Validation of containers: names, images, ports, environment, mounts and resources.
 
 use super::super::amounts;
-use super::super::errors::{Errors, Path, list, text};
 use super::volumes::{validate_field_ref, validate_relative, validate_resource_ref};
 use super::{handlers, security};
 use crate::IntOrString;
 use crate::core::v1::{Container, ContainerPort, EnvFromSource, EnvVar, PodSpec};
+use crate::field::{Errors, Path, list, text};
 use crate::names;
 use std::collections::BTreeSet;
 
@@ -117,7 +117,7 @@ fn validate_name(name: &str, path: &Path<'_>, errors: &mut Errors) {
     if name.is_empty() {
         errors.required(&path.child("name"), "");
     } else {
-        errors.texts(&path.child("name"), name, names::dns1123_label(name));
+        errors.each(&path.child("name"), name, names::dns1123_label(name));
     }
 }
 
@@ -153,7 +153,7 @@ fn validate_resize(container: &Container, shared: &Shared<'_>, path: &Path<'_>, 
         errors.one_of(&path, &resize.resource_name, &["cpu", "memory"]);
         errors.one_of(&path, &resize.restart_policy, &["NotRequired", "RestartContainer"]);
         if shared.restart_policy == "Never" && resize.restart_policy != "NotRequired" {
-            errors.text(&path, &resize.restart_policy, "must be 'NotRequired' when `restartPolicy` is 'Never'");
+            errors.invalid_text(&path, &resize.restart_policy, "must be 'NotRequired' when `restartPolicy` is 'Never'");
         }
     }
 }
@@ -168,7 +168,7 @@ fn validate_ports(ports: &[ContainerPort], path: &Path<'_>, errors: &mut Errors)
             if wrong.is_empty() && !seen.insert(name) {
                 errors.duplicate(&path.child("name"), name);
             }
-            errors.texts(&path.child("name"), name, wrong);
+            errors.each(&path.child("name"), name, wrong);
         }
         if port.container_port == 0 {
             errors.required(&path.child("containerPort"), "");
@@ -193,7 +193,7 @@ pub(in super::super) fn validate_port_number(port: i32, path: &Path<'_>, errors:
 pub(in super::super) fn validate_port(port: &IntOrString, path: &Path<'_>, errors: &mut Errors) {
     match port {
         IntOrString::Int(number) => validate_port_number(*number, path, errors),
-        IntOrString::String(name) => errors.texts(path, name, names::port_name(name)),
+        IntOrString::String(name) => errors.each(path, name, names::port_name(name)),
     }
 }
 
@@ -216,7 +216,7 @@ fn validate_env(env: &[EnvVar], path: &Path<'_>, errors: &mut Errors) {
         if variable.name.is_empty() {
             errors.required(&path.child("name"), "");
         } else {
-            errors.texts(&path.child("name"), &variable.name, names::env_name(&variable.name));
+            errors.each(&path.child("name"), &variable.name, names::env_name(&variable.name));
         }
         if variable.value_from.is_some() {
             validate_env_source(variable, &path.child("valueFrom"), errors);
@@ -254,25 +254,25 @@ fn validate_env_source(variable: &EnvVar, path: &Path<'_>, errors: &mut Errors) 
         let Some((name, key)) = reference else { continue };
         given += 1;
         let path = path.child(field);
-        errors.texts(&path.child("name"), name, names::dns1123_subdomain(name));
+        errors.each(&path.child("name"), name, names::dns1123_subdomain(name));
         if key.is_empty() {
             errors.required(&path.child("key"), "");
         } else {
-            errors.texts(&path.child("key"), key, names::config_key(key));
+            errors.each(&path.child("key"), key, names::config_key(key));
         }
     }
     given += i32::from(from.file_key_ref.is_some());
     if given == 0 {
         let why =
             "must specify one of: `fieldRef`, `resourceFieldRef`, `configMapKeyRef`, `secretKeyRef` or `fileKeyRef`";
-        errors.text(path, "", why);
+        errors.invalid_text(path, "", why);
     }
     if !text(&variable.value).is_empty() {
         if given != 0 {
-            errors.text(path, "", "may not be specified when `value` is not empty");
+            errors.invalid_text(path, "", "may not be specified when `value` is not empty");
         }
     } else if given > 1 {
-        errors.text(path, "", "may not have more than one field specified at a time");
+        errors.invalid_text(path, "", "may not have more than one field specified at a time");
     }
 }
 
@@ -281,7 +281,7 @@ fn validate_env_from(sources: &[EnvFromSource], path: &Path<'_>, errors: &mut Er
         let path = path.index(i);
         let prefix = text(&source.prefix);
         if !prefix.is_empty() {
-            errors.texts(&path.child("prefix"), prefix, names::env_name(prefix));
+            errors.each(&path.child("prefix"), prefix, names::env_name(prefix));
         }
         let mut given = 0;
         for (field, name) in [
@@ -294,13 +294,13 @@ fn validate_env_from(sources: &[EnvFromSource], path: &Path<'_>, errors: &mut Er
             if name.is_empty() {
                 errors.required(&path.child("name"), "");
             } else {
-                errors.texts(&path.child("name"), name, names::dns1123_subdomain(name));
+                errors.each(&path.child("name"), name, names::dns1123_subdomain(name));
             }
         }
         if given == 0 {
-            errors.text(&path, "", "must specify one of: `configMapRef` or `secretRef`");
+            errors.invalid_text(&path, "", "must specify one of: `configMapRef` or `secretRef`");
         } else if given > 1 {
-            errors.text(&path, "", "may not have more than one field specified at a time");
+            errors.invalid_text(&path, "", "may not have more than one field specified at a time");
         }
     }
 }
@@ -320,21 +320,21 @@ fn validate_mounts(container: &Container, shared: &Shared<'_>, path: &Path<'_>, 
             errors.required(&path.child("mountPath"), "");
         }
         if !paths.insert(mount.mount_path.as_str()) {
-            errors.text(&path.child("mountPath"), &mount.mount_path, "must be unique");
+            errors.invalid_text(&path.child("mountPath"), &mount.mount_path, "must be unique");
         }
         if devices.iter().any(|device| device.name == mount.name) {
-            errors.text(&path.child("name"), &mount.name, "must not already exist in volumeDevices");
+            errors.invalid_text(&path.child("name"), &mount.name, "must not already exist in volumeDevices");
         }
         if devices.iter().any(|device| device.device_path == mount.mount_path) {
             let why = "must not already exist as a path in volumeDevices";
-            errors.text(&path.child("mountPath"), &mount.mount_path, why);
+            errors.invalid_text(&path.child("mountPath"), &mount.mount_path, why);
         }
         let (sub_path, expression) = (text(&mount.sub_path), text(&mount.sub_path_expr));
         validate_relative(sub_path, &mounts_path.child("subPath"), errors);
         if !expression.is_empty() {
             if !sub_path.is_empty() {
                 let why = "subPathExpr and subPath are mutually exclusive";
-                errors.text(&path.child("subPathExpr"), expression, why);
+                errors.invalid_text(&path.child("subPathExpr"), expression, why);
             }
             validate_relative(expression, &mounts_path.child("subPathExpr"), errors);
         }

@@ -1,12 +1,12 @@
 //! Defaults of Pods: upstream's `SetDefaults_*` of `core/v1`.
 
 use super::super::amounts;
-use super::super::errors::text;
 use crate::IntOrString;
 use crate::core::v1::{
     Container, EmptyDirVolumeSource, EphemeralContainer, LifecycleHandler, Pod, PodIP, PodSecurityContext, PodSpec,
     PodStatus, Probe, Volume,
 };
+use crate::field::text;
 use crate::pod::{aggregate, is_pod_level_resource, requests_of};
 use std::collections::BTreeMap;
 

@@ -1,10 +1,10 @@
 //! Validation of probes, lifecycle hooks and their actions.
 
-use super::super::errors::{Errors, Path, list, text};
 use super::containers::{validate_port, validate_port_number};
 use crate::core::v1::{
     Container, ExecAction, GRPCAction, HTTPGetAction, Lifecycle, LifecycleHandler, Probe, SleepAction, TCPSocketAction,
 };
+use crate::field::{Errors, Path, list, text};
 use crate::names;
 
 /// Validates probes and hooks, which only containers that run for the pod's whole life may have.
@@ -130,6 +130,6 @@ fn validate_http(http: &HTTPGetAction, path: &Path<'_>, errors: &mut Errors) {
         errors.not_supported(&path.child("scheme"), scheme, &["HTTP", "HTTPS"]);
     }
     for header in list(&http.http_headers) {
-        errors.texts(&path.child("httpHeaders"), &header.name, names::http_header(&header.name));
+        errors.each(&path.child("httpHeaders"), &header.name, names::http_header(&header.name));
     }
 }

@@ -19,11 +19,11 @@ pub(super) use defaults::{fill_spec, is_unset};
 pub(super) use scheduling::{validate_effect, validate_node_selector, validate_tolerations};
 pub(super) use spec::validate_template;
 
-use super::errors::{Errors, METADATA, SPEC, list, text};
 use super::fields::Field;
 use super::{Kind, amounts, differs, next_generation};
 use crate::codec::{Decode, Encode};
 use crate::core::v1::{Binding, Pod, PodCondition, PodSpec, PodStatus, PodTemplateSpec};
+use crate::field::{Errors, METADATA, SPEC, list, text};
 use crate::object::seconds;
 use crate::pod::QosClass;
 use crate::quantity::Quantity;
@@ -132,7 +132,11 @@ impl Kind for Pod {
                 let image = text(&container.image);
                 if image.trim() != image {
                     let path = SPEC.child(name);
-                    errors.text(&path.index(i).child("image"), image, "must not have leading or trailing whitespace");
+                    errors.invalid_text(
+                        &path.index(i).child("image"),
+                        image,
+                        "must not have leading or trailing whitespace",
+                    );
                 }
             }
         }

@@ -1,8 +1,8 @@
 //! The table row of a pod in `kubectl get pods`, with its state in one word.
 
 use super::super::Kind;
-use super::super::errors::{list, text};
 use crate::core::v1::{ContainerState, ContainerStatus, Pod, PodStatus};
+use crate::field::{list, text};
 use crate::pod::{is_terminal_phase, long_running_containers};
 use crate::table::{Column, age};
 use crate::{ObjectExt, Timestamp};

@@ -1,8 +1,8 @@
 //! The subresource `resize`, which changes the resources of a pod's containers while they run.
 
-use super::super::errors::{Errors, Path, SPEC, list};
 use super::spec;
 use crate::core::v1::{Container, Pod, PodSpec, ResourceRequirements};
+use crate::field::{Errors, Path, SPEC, list};
 use crate::pod::{QosClass, is_sidecar};
 use crate::{ObjectExt, ObjectMeta};
 
@@ -32,7 +32,7 @@ pub(super) fn keep_the_rest(new: &mut Pod, old: &Pod) {
 /// Validates an update of `resize`.
 pub(super) fn validate(new: &Pod, old: &Pod, errors: &mut Errors) {
     if old.annotations().contains_key(MIRROR_ANNOTATION) {
-        errors.forbidden(&Path::Root(""), "static pods cannot be resized");
+        errors.forbidden(&Path::Root("[]"), "static pods cannot be resized");
         return;
     }
     let (Some(spec), Some(before)) = (&new.spec, &old.spec) else { return };
@@ -42,7 +42,7 @@ pub(super) fn validate(new: &Pod, old: &Pod, errors: &mut Errors) {
     }
     let class = QosClass::compute(spec);
     if class != QosClass::compute(before) {
-        errors.text(&SPEC, class.name(), "Pod QOS Class may not change as a result of resizing");
+        errors.invalid_text(&SPEC, class.name(), "Pod QOS Class may not change as a result of resizing");
     }
     for (name, new, old) in [
         ("containers", &spec.containers[..], &before.containers[..]),
@@ -73,7 +73,7 @@ fn validate_container(new: &Container, old: &Container, initial: bool, path: &Pa
     ] {
         let new = new.unwrap_or_default();
         if old.iter().flatten().any(|(name, _)| matches!(name.as_str(), "cpu" | "memory") && !new.contains_key(name)) {
-            errors.forbidden(&path.child(list), &format!("resource {list} cannot be removed"));
+            errors.forbidden(&path.child(list), format!("resource {list} cannot be removed"));
         }
     }
 }

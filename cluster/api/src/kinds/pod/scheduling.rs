@@ -1,11 +1,11 @@
 //! Scheduling constraints of pods (affinity, tolerations, spread): validation, and label keys that extend selectors.
 
-use super::super::errors::{Errors, Path, list, text};
 use super::super::meta::{validate_labels, validate_selector};
 use crate::core::v1::{
     Affinity, NodeAffinity, NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, PodAffinityTerm, PodSpec,
     Toleration, TopologySpreadConstraint, WeightedPodAffinityTerm,
 };
+use crate::field::{Errors, Path, list, text};
 use crate::meta::v1::{LabelSelector, LabelSelectorRequirement};
 use crate::names;
 use std::collections::{BTreeMap, BTreeSet};
@@ -123,14 +123,14 @@ fn validate_node_term(term: &NodeSelectorTerm, check_values: bool, path: &Path<'
                     errors.required(&path.child("values"), why);
                 }
             }
-            other => errors.text(&path.child("operator"), other, "not a valid selector operator"),
+            other => errors.invalid_text(&path.child("operator"), other, "not a valid selector operator"),
         }
         if requirement.key == "metadata.name" {
             for (j, value) in values.iter().enumerate() {
-                errors.texts(&path.child("values").index(j), value, names::dns1123_subdomain(value));
+                errors.each(&path.child("values").index(j), value, names::dns1123_subdomain(value));
             }
         } else {
-            errors.text(&path.child("key"), &requirement.key, "not a valid field selector key");
+            errors.invalid_text(&path.child("key"), &requirement.key, "not a valid field selector key");
         }
     }
 }
@@ -159,12 +159,12 @@ fn validate_node_requirement(
                 errors.required(&values_path, "must be specified single value when `operator` is 'Lt' or 'Gt'");
             }
         }
-        other => errors.text(&path.child("operator"), other, "not a valid selector operator"),
+        other => errors.invalid_text(&path.child("operator"), other, "not a valid selector operator"),
     }
-    errors.texts(&path.child("key"), &requirement.key, names::qualified_name(&requirement.key));
+    errors.each(&path.child("key"), &requirement.key, names::qualified_name(&requirement.key));
     if check_values {
         for (i, value) in values.iter().enumerate() {
-            errors.texts(&values_path.index(i), value, names::label_value(value));
+            errors.each(&values_path.index(i), value, names::label_value(value));
         }
     }
 }
@@ -173,7 +173,7 @@ fn validate_topology_key(key: &str, path: &Path<'_>, errors: &mut Errors) {
     if key.is_empty() {
         errors.required(path, "can not be empty");
     } else {
-        errors.texts(path, key, names::qualified_name(key));
+        errors.each(path, key, names::qualified_name(key));
     }
 }
 
@@ -185,7 +185,7 @@ fn validate_pod_term(term: &PodAffinityTerm, is_pod: bool, path: &Path<'_>, erro
         validate_selector(selector, &path.child("namespaceSelector"), errors);
     }
     for name in list(&term.namespaces) {
-        errors.texts(&path.child("namespace"), name, names::dns1123_label(name));
+        errors.each(&path.child("namespace"), name, names::dns1123_label(name));
     }
     for (name, keys) in [("matchLabelKeys", &term.match_label_keys), ("mismatchLabelKeys", &term.mismatch_label_keys)] {
         validate_label_keys(list(keys), term.label_selector.as_ref(), is_pod, name, path, errors);
@@ -209,12 +209,12 @@ fn validate_label_keys(
         return;
     };
     for (i, key) in keys.iter().enumerate() {
-        errors.texts(&path.index(i), key, names::qualified_name(key));
+        errors.each(&path.index(i), key, names::qualified_name(key));
         let labels = selector.match_labels.as_ref();
         let known = labels.is_some_and(|labels| labels.contains_key(key))
             || list(&selector.match_expressions).iter().any(|requirement| requirement.key == *key);
         if known && !is_pod {
-            errors.text(&path.index(i), key, &format!("exists in both {name} and labelSelector"));
+            errors.invalid_text(&path.index(i), key, format!("exists in both {name} and labelSelector"));
         }
     }
 }
@@ -270,24 +270,32 @@ pub(in super::super) fn validate_tolerations(tolerations: &[Toleration], path: &
         let (key, operator) = (text(&toleration.key), text(&toleration.operator));
         let (value, effect) = (text(&toleration.value), text(&toleration.effect));
         if !key.is_empty() {
-            errors.texts(&path.child("key"), key, names::qualified_name(key));
+            errors.each(&path.child("key"), key, names::qualified_name(key));
         } else if operator != "Exists" {
             let why = "operator must be Exists when `key` is empty, which means \"match all values and all keys\"";
-            errors.text(&path.child("operator"), operator, why);
+            errors.invalid_text(&path.child("operator"), operator, why);
         }
         if toleration.toleration_seconds.is_some() && effect != "NoExecute" {
-            errors.text(&path.child("effect"), effect, "effect must be 'NoExecute' when `tolerationSeconds` is set");
+            errors.invalid_text(
+                &path.child("effect"),
+                effect,
+                "effect must be 'NoExecute' when `tolerationSeconds` is set",
+            );
         }
         match operator {
             "Equal" | "" => {
                 let wrong = names::label_value(value);
                 if !wrong.is_empty() {
-                    errors.text(&path.child("operator"), value, &wrong.join(";"));
+                    errors.invalid_text(&path.child("operator"), value, wrong.join(";"));
                 }
             }
             "Exists" => {
                 if !value.is_empty() {
-                    errors.text(&path.child("operator"), value, "value must be empty when `operator` is 'Exists'");
+                    errors.invalid_text(
+                        &path.child("operator"),
+                        value,
+                        "value must be empty when `operator` is 'Exists'",
+                    );
                 }
             }
             other => errors.not_supported(&path.child("operator"), other, &["Equal", "Exists"]),

@@ -1,8 +1,8 @@
 //! Validation of security contexts: those of pods and those of containers.
 
-use super::super::errors::{Errors, Path, list, shown, text};
 use super::volumes::validate_relative;
 use crate::core::v1::{AppArmorProfile, PodSecurityContext, PodSpec, SeccompProfile, SecurityContext};
+use crate::field::{Errors, Path, list, shown, text};
 use crate::names;
 use std::collections::BTreeSet;
 
@@ -54,20 +54,20 @@ fn validate_sysctls(spec: &PodSpec, context: &PodSecurityContext, path: &Path<'_
         } else if !is_sysctl(name) {
             let segment = "[a-z0-9]([-_a-z0-9]*[a-z0-9])?";
             let form = format!("^({segment}[\\./])*{segment}$");
-            errors.text(
+            errors.invalid_text(
                 &path,
                 name,
-                &format!("must have at most {MAX_SYSCTL_BYTES} characters and match regex {form}"),
+                format!("must have at most {MAX_SYSCTL_BYTES} characters and match regex {form}"),
             );
         } else if !seen.insert(name) {
             errors.duplicate(&path, name);
         }
         match namespace(name) {
             Some(Namespace::Net) if spec.host_network == Some(true) => {
-                errors.text(&path, name, "may not be specified when 'hostNetwork' is true");
+                errors.invalid_text(&path, name, "may not be specified when 'hostNetwork' is true");
             }
             Some(Namespace::Ipc) if spec.host_ipc == Some(true) => {
-                errors.text(&path, name, "may not be specified when 'hostIPC' is true");
+                errors.invalid_text(&path, name, "may not be specified when 'hostIPC' is true");
             }
             Some(Namespace::Net | Namespace::Ipc) | None => {}
         }
@@ -118,7 +118,7 @@ fn validate_seccomp(profile: Option<&SeccompProfile>, path: &Path<'_>, errors: &
     match (&profile.localhost_profile, profile.type_ == "Localhost") {
         (None, true) => errors.required(&path, "must be set when seccomp type is Localhost"),
         (Some(file), true) => validate_relative(file, &path, errors),
-        (Some(file), false) => errors.text(&path, file, "can only be set when seccomp type is Localhost"),
+        (Some(file), false) => errors.invalid_text(&path, file, "can only be set when seccomp type is Localhost"),
         (None, false) => {}
     }
 }
@@ -131,7 +131,7 @@ fn validate_app_armor(profile: Option<&AppArmorProfile>, path: &Path<'_>, errors
         "" => errors.required(&path.child("type"), "type is required when appArmorProfile is set"),
         "Localhost" => {
             if name.trim() != name {
-                errors.text(&own, name, "must not be padded with whitespace");
+                errors.invalid_text(&own, name, "must not be padded with whitespace");
             } else if name.is_empty() {
                 errors.required(&own, "must be set when AppArmor type is Localhost");
             }
@@ -141,7 +141,7 @@ fn validate_app_armor(profile: Option<&AppArmorProfile>, path: &Path<'_>, errors
         }
         kind if !PROFILES.contains(&kind) => errors.not_supported(&path.child("type"), kind, &PROFILES),
         _ if profile.localhost_profile.is_some() => {
-            errors.text(&own, name, "can only be set when AppArmor type is Localhost");
+            errors.invalid_text(&own, name, "can only be set when AppArmor type is Localhost");
         }
         _ => {}
     }
@@ -175,6 +175,6 @@ pub(super) fn validate_container(context: &SecurityContext, path: &Path<'_>, err
 fn validate_id(id: Option<i64>, path: &Path<'_>, errors: &mut Errors) {
     let largest = i64::from(i32::MAX);
     if let Some(id) = id.filter(|id| !(0..=largest).contains(id)) {
-        errors.invalid(path, id, &names::between(0, largest));
+        errors.invalid(path, id, names::between(0, largest));
     }
 }

@@ -1,10 +1,10 @@
 //! Validation of a pod's spec, in pods and in templates.
 
 use super::super::amounts;
-use super::super::errors::{Errors, Path, list, shown, text};
 use super::super::meta::{validate_annotations, validate_labels};
 use super::{containers, scheduling, security, volumes};
 use crate::core::v1::{PodDNSConfig, PodSpec, PodTemplateSpec};
+use crate::field::{Errors, Path, list, shown, text};
 use crate::names;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,7 +21,7 @@ pub(super) fn validate_own_annotations(annotations: &BTreeMap<String, String>, p
     if let Some(cost) = annotations.get(COST) {
         let plain = cost.trim_start_matches('-') == "0" || !cost.trim_start_matches('-').starts_with('0');
         if cost.parse::<i32>().is_err() || !plain || cost.starts_with('+') {
-            errors.text(&path.key(COST), cost, "must be a 32bit integer");
+            errors.invalid_text(&path.key(COST), cost, "must be a 32bit integer");
         }
     }
 }
@@ -62,12 +62,12 @@ pub(super) fn validate(spec: &PodSpec, is_pod: bool, path: &Path<'_>, errors: &m
     validate_dns(spec.dns_config.as_ref(), text(&spec.dns_policy), &path.child("dnsConfig"), errors);
     for (i, gate) in list(&spec.readiness_gates).iter().enumerate() {
         let kind = &gate.condition_type;
-        errors.texts(&path.child("readinessGates").index(i).child("conditionType"), kind, names::qualified_name(kind));
+        errors.each(&path.child("readinessGates").index(i).child("conditionType"), kind, names::qualified_name(kind));
     }
     let mut seen = BTreeSet::new();
     for (i, gate) in list(&spec.scheduling_gates).iter().enumerate() {
         let gates = path.child("schedulingGates");
-        errors.texts(&gates.index(i), &gate.name, names::qualified_name(&gate.name));
+        errors.each(&gates.index(i), &gate.name, names::qualified_name(&gate.name));
         if !seen.insert(gate.name.as_str()) {
             errors.duplicate(&gates.index(i), &gate.name);
         }
@@ -75,14 +75,14 @@ pub(super) fn validate(spec: &PodSpec, is_pod: bool, path: &Path<'_>, errors: &m
     validate_names(spec, path, errors);
     let largest = i64::from(i32::MAX);
     if let Some(seconds) = spec.active_deadline_seconds.filter(|seconds| !(1..=largest).contains(seconds)) {
-        errors.invalid(&path.child("activeDeadlineSeconds"), seconds, &names::between(1, largest));
+        errors.invalid(&path.child("activeDeadlineSeconds"), seconds, names::between(1, largest));
     }
     for (i, alias) in list(&spec.host_aliases).iter().enumerate() {
         let aliases = path.child("hostAliases");
         let path = aliases.index(i);
-        errors.texts(&path.child("ip"), &alias.ip, names::ip(&alias.ip));
+        errors.each(&path.child("ip"), &alias.ip, names::ip(&alias.ip));
         for (j, name) in list(&alias.hostnames).iter().enumerate() {
-            errors.texts(&path.child("hostnames").index(j), name, names::dns1123_subdomain(name));
+            errors.each(&path.child("hostnames").index(j), name, names::dns1123_subdomain(name));
         }
     }
     if let Some(policy) = &spec.preemption_policy {
@@ -109,7 +109,7 @@ fn validate_names(spec: &PodSpec, path: &Path<'_>, errors: &mut Errors) {
     for (name, value, check) in checked {
         let value = text(value);
         if !value.is_empty() {
-            errors.texts(&path.child(name), value, check(value));
+            errors.each(&path.child(name), value, check(value));
         }
     }
 }
@@ -152,17 +152,17 @@ fn validate_dns(config: Option<&PodDNSConfig>, policy: &str, path: &Path<'_>, er
         errors.invalid(
             &servers_path,
             shown(&servers),
-            &format!("must not have more than {MAX_NAMESERVERS} nameservers"),
+            format!("must not have more than {MAX_NAMESERVERS} nameservers"),
         );
     }
     for (i, server) in servers.iter().enumerate() {
-        errors.texts(&servers_path.index(i), server, names::ip(server));
+        errors.each(&servers_path.index(i), server, names::ip(server));
     }
     if searches.len() > MAX_SEARCHES {
         errors.invalid(
             &searches_path,
             shown(&searches),
-            &format!("must not have more than {MAX_SEARCHES} search paths"),
+            format!("must not have more than {MAX_SEARCHES} search paths"),
         );
     }
     if searches.join(" ").len() > MAX_SEARCH_BYTES {
@@ -174,7 +174,7 @@ fn validate_dns(config: Option<&PodDNSConfig>, policy: &str, path: &Path<'_>, er
         let search = search.strip_suffix('.').unwrap_or(search);
         // Names of service records can have underscores.
         let wrong = names::dns1123_subdomain(&search.replace('_', "a"));
-        errors.texts(&searches_path.index(i), search, wrong);
+        errors.each(&searches_path.index(i), search, wrong);
     }
     for (i, option) in list(&config.options).iter().enumerate() {
         if text(&option.name).is_empty() {

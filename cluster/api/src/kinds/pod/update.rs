@@ -1,10 +1,10 @@
 //! Validation of updates of a pod: only a few fields may change.
 
 use super::super::differs;
-use super::super::errors::{Errors, METADATA, Path, SPEC, STATUS, list, shown, text};
 use super::{scheduling, spec};
 use crate::ObjectExt;
 use crate::core::v1::{Container, ContainerStatus, Pod, PodSpec, Toleration};
+use crate::field::{Errors, METADATA, Path, SPEC, STATUS, list, shown, text};
 use crate::names;
 use std::collections::BTreeSet;
 
@@ -50,9 +50,9 @@ pub(super) fn validate_ephemeral_containers(new: &Pod, old: &Pod, errors: &mut E
         let now = list(&new_spec.ephemeral_containers).iter().find(|container| container.name == before.name);
         let name = &before.name;
         match now {
-            None => errors.forbidden(&path, &format!("existing ephemeral containers {name:?} may not be removed\n")),
+            None => errors.forbidden(&path, format!("existing ephemeral containers {name:?} may not be removed\n")),
             Some(now) if differs(now, before, "io.k8s.api.core.v1.EphemeralContainer") => {
-                errors.forbidden(&path, &format!("existing ephemeral containers {name:?} may not be changed\n"));
+                errors.forbidden(&path, format!("existing ephemeral containers {name:?} may not be changed\n"));
             }
             Some(_) => {}
         }
@@ -67,7 +67,7 @@ fn validate_containers(new: &[Container], old: &[Container], path: &Path<'_>, er
     for (i, container) in new.iter().enumerate() {
         let image = text(&container.image);
         if image.trim() != image {
-            errors.text(&path.index(i).child("image"), image, "must not have leading or trailing whitespace");
+            errors.invalid_text(&path.index(i).child("image"), image, "must not have leading or trailing whitespace");
         }
     }
 }
@@ -77,7 +77,7 @@ fn validate_deadline(new: &PodSpec, old: &PodSpec, errors: &mut Errors) -> bool 
     let path = SPEC.child("activeDeadlineSeconds");
     match (new.active_deadline_seconds, old.active_deadline_seconds) {
         (Some(new), _) if !(0..=i64::from(i32::MAX)).contains(&new) => {
-            errors.invalid(&path, new, &names::between(0, i64::from(i32::MAX)));
+            errors.invalid(&path, new, names::between(0, i64::from(i32::MAX)));
             false
         }
         (Some(new), Some(old)) if old < new => {
@@ -195,7 +195,7 @@ pub(super) fn validate_status(new: &Pod, old: &Pod, errors: &mut Errors) {
     for (i, condition) in list(&status.conditions).iter().enumerate() {
         let kind = condition.type_.as_str();
         if !matches!(kind, "PodScheduled" | "Ready" | "Initialized") {
-            errors.texts(&conditions.index(i).child("Type"), kind, names::qualified_name(kind));
+            errors.each(&conditions.index(i).child("Type"), kind, names::qualified_name(kind));
         }
     }
     if text(&new_spec.node_name) != text(&old_spec.node_name) {
@@ -203,7 +203,7 @@ pub(super) fn validate_status(new: &Pod, old: &Pod, errors: &mut Errors) {
     }
     let nominated = text(&status.nominated_node_name);
     if nominated != text(&before.nominated_node_name) && !nominated.is_empty() {
-        errors.texts(&STATUS.child("nominatedNodeName"), nominated, names::dns1123_subdomain(nominated));
+        errors.each(&STATUS.child("nominatedNodeName"), nominated, names::dns1123_subdomain(nominated));
     }
     errors.unchanged(&STATUS.child("qosClass"), text(&status.qos_class), text(&before.qos_class));
     let policy = text(&old_spec.restart_policy);
@@ -232,7 +232,7 @@ pub(super) fn validate_status(new: &Pod, old: &Pod, errors: &mut Errors) {
     let pod_ips: Vec<&str> = list(&status.pod_ips).iter().map(|ip| ip.ip.as_str()).collect();
     let host_ips: Vec<&str> = list(&status.host_ips).iter().map(|ip| ip.ip.as_str()).collect();
     if let Some(first) = host_ips.first().filter(|first| **first != text(&status.host_ip)) {
-        errors.text(&STATUS.child("hostIPs").index(0).child("ip"), first, "must be equal to `hostIP`");
+        errors.invalid_text(&STATUS.child("hostIPs").index(0).child("ip"), first, "must be equal to `hostIP`");
     }
     validate_ips(&pod_ips, &STATUS.child("podIPs"), errors);
     validate_ips(&host_ips, &STATUS.child("hostIPs"), errors);
@@ -268,7 +268,7 @@ fn validate_restarts(
 fn validate_ips(ips: &[&str], path: &Path<'_>, errors: &mut Errors) {
     let mut seen = BTreeSet::new();
     for (i, ip) in ips.iter().enumerate() {
-        errors.texts(&path.index(i), ip, names::ip(ip));
+        errors.each(&path.index(i), ip, names::ip(ip));
         if !seen.insert(*ip) {
             errors.duplicate_value(&path.index(i), format_args!("{{\"ip\":{ip:?}}}"));
         }

@@ -1,10 +1,10 @@
 //! Validation of a pod's volumes: the number of sources of each, and the fields of common ones.
 
 use super::super::amounts::amount;
-use super::super::errors::{Errors, Path, list, text};
 use crate::core::v1::{
     DownwardAPIVolumeFile, KeyToPath, ObjectFieldSelector, ProjectedVolumeSource, ResourceFieldSelector, Volume,
 };
+use crate::field::{Errors, Path, list, text};
 use crate::names;
 use std::collections::BTreeSet;
 
@@ -54,7 +54,7 @@ pub(super) fn validate(volumes: &[Volume], path: &Path<'_>, errors: &mut Errors)
         if volume.name.is_empty() {
             errors.required(&path.child("name"), "");
         } else {
-            errors.texts(&path.child("name"), &volume.name, names::dns1123_label(&volume.name));
+            errors.each(&path.child("name"), &volume.name, names::dns1123_label(&volume.name));
             if !seen.insert(volume.name.as_str()) {
                 errors.duplicate(&path.child("name"), &volume.name);
             }
@@ -106,7 +106,7 @@ fn validate_source(volume: &Volume, path: &Path<'_>, errors: &mut Errors) {
             if nfs.path.is_empty() {
                 errors.required(&path.child("path"), "");
             } else if !nfs.path.starts_with('/') {
-                errors.text(&path.child("path"), &nfs.path, "must be an absolute path");
+                errors.invalid_text(&path.child("path"), &nfs.path, "must be an absolute path");
             }
         }
         "csi" if volume.csi.as_ref().is_some_and(|csi| csi.driver.is_empty()) => {
@@ -135,7 +135,7 @@ fn validate_host_path(volume: &Volume, path: &Path<'_>, errors: &mut Errors) {
     if host_path.path.is_empty() {
         errors.required(&path.child("path"), "");
     } else if host_path.path.split('/').any(|part| part == "..") {
-        errors.text(&path.child("path"), &host_path.path, "must not contain '..'");
+        errors.invalid_text(&path.child("path"), &host_path.path, "must not contain '..'");
     }
     let of_type = text(&host_path.type_);
     if !TYPES.contains(&of_type) {
@@ -167,17 +167,17 @@ fn validate_file_path(file: &str, path: &Path<'_>, errors: &mut Errors) {
     }
     validate_relative(file, path, errors);
     if file.starts_with("..") && !file.starts_with("../") {
-        errors.text(path, file, "must not start with '..'");
+        errors.invalid_text(path, file, "must not start with '..'");
     }
 }
 
 /// Validates a path that must not leave its base directory.
 pub(super) fn validate_relative(file: &str, path: &Path<'_>, errors: &mut Errors) {
     if file.starts_with('/') {
-        errors.text(path, file, "must be a relative path");
+        errors.invalid_text(path, file, "must be a relative path");
     }
     if file.split('/').any(|part| part == "..") {
-        errors.text(path, file, "must not contain '..'");
+        errors.invalid_text(path, file, "must not contain '..'");
     }
 }
 
@@ -241,7 +241,7 @@ fn validate_downward_file(file: &DownwardAPIVolumeFile, path: &Path<'_>, errors:
         (None, Some(resource)) => validate_resource_ref(resource, true, &path.child("resourceFieldRef"), errors),
         (Some(_), Some(_)) => {
             let why = "fieldRef and resourceFieldRef can not be specified simultaneously";
-            errors.text(path, "resource", why);
+            errors.invalid_text(path, "resource", why);
         }
         (None, None) => errors.required(path, "one of fieldRef and resourceFieldRef is required"),
     }
@@ -262,12 +262,14 @@ pub(super) fn validate_field_ref(field: &ObjectFieldSelector, allowed: &[&str], 
     let path = path.child("fieldPath");
     let entry = name.strip_suffix("']").and_then(|name| name.split_once("['"));
     match entry {
-        Some(("metadata.annotations", key)) => errors.texts(&path, key, names::qualified_name(&key.to_lowercase())),
-        Some(("metadata.labels", key)) => errors.texts(&path, key, names::qualified_name(key)),
-        Some(_) => errors.text(&path, name, "does not support subscript"),
+        Some(("metadata.annotations", key)) => errors.each(&path, key, names::qualified_name(&key.to_lowercase())),
+        Some(("metadata.labels", key)) => errors.each(&path, key, names::qualified_name(key)),
+        Some(_) => errors.invalid_text(&path, name, "does not support subscript"),
         None if allowed.contains(&name) => {}
         None if KNOWN_FIELDS.contains(&name) => errors.not_supported(&path, name, allowed),
-        None => errors.text(&path, name, &format!("error converting fieldPath: field label not supported: {name}")),
+        None => {
+            errors.invalid_text(&path, name, format!("error converting fieldPath: field label not supported: {name}"))
+        }
     }
 }
 

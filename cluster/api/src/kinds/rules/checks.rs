@@ -1,8 +1,8 @@
 //! General checks of a value, and the formats of strings that rules can name.
 
-use super::super::errors::{Errors, Path};
 use super::walk::{Condition, Place, Reference, is_empty, items, plain};
 use crate::cron;
+use crate::field::{Errors, Path};
 use crate::names;
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -86,7 +86,7 @@ impl Rule {
             Check::Invalid(shown) => errors.invalid(&path, shown, message),
             Check::Format(format) => {
                 if let Some(text) = value.as_str().filter(|text| !text.is_empty()) {
-                    errors.texts(&path, text, format(text));
+                    errors.each(&path, text, format(text));
                 }
             }
             Check::Unique(name) => refuse_duplicates(value, name, &path, errors),
@@ -120,12 +120,12 @@ impl Check {
         let limit = |bound: &Bound| bound.read(place).unwrap_or_default();
         match self {
             Check::AtLeast(bound) => {
-                errors.invalid(path, value, &format!("must be greater than or equal to {}", limit(bound)));
+                errors.invalid(path, value, format!("must be greater than or equal to {}", limit(bound)));
             }
             Check::AtMost(bound) => {
-                errors.invalid(path, value, &format!("must be less than or equal to {}", limit(bound)));
+                errors.invalid(path, value, format!("must be less than or equal to {}", limit(bound)));
             }
-            Check::Between(low, high) => errors.invalid(path, value, &names::between(*low, *high)),
+            Check::Between(low, high) => errors.invalid(path, value, names::between(*low, *high)),
             Check::OneOf(allowed) => {
                 let allowed: Vec<&str> = allowed.iter().map(String::as_str).collect();
                 errors.not_supported(path, &plain(value), &allowed);

@@ -22,10 +22,10 @@ pub(super) mod tests;
 mod walk;
 
 use super::Update;
-use super::errors::{Errors, IMMUTABLE};
 use super::fields::{at, check_label};
 use super::meta::{self, NameCheck};
 use crate::codec::Decode;
+use crate::field::{Errors, IMMUTABLE};
 use crate::meta::v1::ObjectMeta;
 use crate::resource::{Resource, Subresource};
 use crate::status::Status;
@@ -457,7 +457,7 @@ fn keep_metadata(new: &mut ObjectMeta, old: &ObjectMeta) {
 
 /// Returns the object if there are no errors.
 fn checked(resource: &Resource, object: Value, errors: Errors) -> Result<Value, Status> {
-    let errors = errors.into_vec();
+    let errors = errors.into_unique();
     let name = at(&object, "metadata.name", "");
     if errors.is_empty() { Ok(object) } else { Err(Status::invalid(resource, &name, &errors)) }
 }

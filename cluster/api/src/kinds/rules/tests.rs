@@ -71,7 +71,7 @@ fn particulars(kind: &str) -> Value {
         }
         "VolumeAttributesClass" => json!({"driverName": "a.io", "parameters": {"iops": "9"}}),
         "CertificateSigningRequest" => {
-            json!({"spec": {"request": STANDARD.encode("-----BEGIN CERTIFICATE REQUEST-----"),
+            json!({"spec": {"request": STANDARD.encode(pem::Pem::new("CERTIFICATE REQUEST", [0]).to_string()),
             "signerName": "a.io/signer", "usages": ["client auth"]}})
         }
         "ResourceClaim" => json!({"spec": devices()}),
@@ -1145,4 +1145,26 @@ fn creators_are_warned_as_upstream_warns_them() {
         annotation "kubernetes.io/ingress.class" is deprecated, please use 'spec.ingressClassName' instead
         metadata.name: this is used in Pod names and hostnames, which can result in surprising behavior; a DNS label is recommended: [must not contain dots]
         spec.template.spec.terminationGracePeriodSeconds: must be >= 0; negative values are invalid and will be treated as 1"#]].assert_eq(&warnings.join("\n"));
+}
+
+#[test]
+fn the_url_of_a_webhook_is_parsed_as_go_parses_it() {
+    let mut object = least("admissionregistration.k8s.io", "MutatingWebhookConfiguration");
+    object["webhooks"][0]["clientConfig"] = json!({"url": "https://a.test:x"});
+    assert!(create(&object).unwrap_err().message.contains(r#"invalid port ":x" after host"#));
+}
+
+#[test]
+fn a_pem_block_without_an_end_is_not_a_request() {
+    let mut object = least("certificates.k8s.io", "CertificateSigningRequest");
+    object["spec"]["request"] = STANDARD.encode("-----BEGIN CERTIFICATE REQUEST-----\n").into();
+    assert!(create(&object).unwrap_err().message.ends_with("PEM block type must be CERTIFICATE REQUEST"));
+}
+
+#[test]
+fn the_errors_of_an_object_are_limited() {
+    let mut object = least("", "PodTemplate");
+    object["metadata"]["labels"] = (0..10_000).map(|i| (format!("-{i}"), "")).collect();
+    let bytes = create(&object).unwrap_err().message.len();
+    assert_eq!(bytes / crate::status::MAX_ERROR_BYTES, 1);
 }

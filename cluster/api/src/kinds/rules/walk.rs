@@ -1,6 +1,6 @@
 //! The way from an object to the values that a rule is about, and the conditions under which the rule holds.
 
-use super::super::errors::Path;
+use crate::field::Path;
 use serde_json::Value;
 use std::borrow::Cow;
 
@@ -119,7 +119,7 @@ impl<'a> Place<'a> {
 fn write_pointer(path: &Path<'_>, pointer: &mut String) {
     let part = match path {
         Path::Root(name) => (*name).to_owned(),
-        Path::Child(parent, name) | Path::Key(parent, name) => {
+        Path::Child(parent, name) | Path::Dotted(parent, name) | Path::Key(parent, name) => {
             write_pointer(parent, pointer);
             name.replace('~', "~0").replace('/', "~1")
         }

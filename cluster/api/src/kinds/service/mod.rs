@@ -7,11 +7,11 @@ mod validation;
 
 pub(super) use validation::validate_reachable_ip;
 
-use super::errors::{Errors, STATUS, list, text};
 use super::fields::Field;
 use super::meta::NameCheck;
 use super::{Kind, pod};
 use crate::core::v1::{ClientIPConfig, Service, ServicePort, ServiceSpec, ServiceStatus, SessionAffinityConfig};
+use crate::field::{Errors, STATUS, list, text};
 use crate::status::FieldError;
 use crate::table::Column;
 use crate::{IntOrString, ObjectExt, Timestamp, names};
@@ -112,12 +112,16 @@ impl Kind for Service {
         for (i, ingress) in ingress.iter().enumerate() {
             let (ip, host) = (text(&ingress.ip), text(&ingress.hostname));
             if !ip.is_empty() {
-                errors.texts(&path.index(i).child("ip"), ip, names::ip(ip));
+                errors.each(&path.index(i).child("ip"), ip, names::ip(ip));
             }
             if !host.is_empty() {
-                errors.texts(&path.index(i).child("hostname"), host, names::dns1123_subdomain(host));
+                errors.each(&path.index(i).child("hostname"), host, names::dns1123_subdomain(host));
                 if host.parse::<IpAddr>().is_ok() {
-                    errors.text(&path.index(i).child("hostname"), host, "must be a DNS name, not an IP address");
+                    errors.invalid_text(
+                        &path.index(i).child("hostname"),
+                        host,
+                        "must be a DNS name, not an IP address",
+                    );
                 }
             }
         }

@@ -1,10 +1,10 @@
 //! Validation of Services and of their updates.
 
-use super::super::errors::{Errors, IMMUTABLE, METADATA, Path, SPEC, list, shown, text};
 use super::super::meta::validate_labels;
 use super::super::pod;
 use super::{NONE, externally_accessible, is_headless, needs_cluster_ip, needs_health_check};
 use crate::core::v1::{Service, ServiceSpec};
+use crate::field::{Errors, IMMUTABLE, METADATA, Path, SPEC, list, shown, text};
 use crate::{ObjectExt, names};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -22,7 +22,7 @@ pub(super) fn validate_annotations(service: &Service, errors: &mut Errors) {
         && mode != hints
     {
         let why = format!("must match annotations[{HINTS}] when both are specified");
-        errors.text(&METADATA.child("annotations").key(MODE), mode, &why);
+        errors.invalid_text(&METADATA.child("annotations").key(MODE), mode, &why);
     }
 }
 
@@ -35,7 +35,7 @@ pub(super) fn validate_spec(spec: &ServiceSpec, errors: &mut Errors) {
     match of_type {
         "LoadBalancer" | "NodePort" if is_headless(spec) => {
             let why = format!("may not be set to 'None' for {of_type} services");
-            errors.text(&SPEC.child("clusterIPs").index(0), NONE, &why);
+            errors.invalid_text(&SPEC.child("clusterIPs").index(0), NONE, &why);
         }
         "ExternalName" => validate_external_name(spec, errors),
         _ => {}
@@ -71,7 +71,7 @@ fn validate_external_name(spec: &ServiceSpec, errors: &mut Errors) {
     // A dot at the end marks a fully qualified name.
     match name.strip_suffix('.').unwrap_or(name) {
         "" => errors.required(&path, ""),
-        name => errors.texts(&path, name, names::dns1123_subdomain(name)),
+        name => errors.each(&path, name, names::dns1123_subdomain(name)),
     }
 }
 
@@ -82,7 +82,7 @@ fn validate_ports(spec: &ServiceSpec, errors: &mut Errors) {
         let path = all.index(i);
         let name = text(&port.name);
         if !name.is_empty() {
-            errors.texts(&path.child("name"), name, names::dns1123_label(name));
+            errors.each(&path.child("name"), name, names::dns1123_label(name));
             if !names_seen.insert(name) {
                 errors.duplicate(&path.child("name"), name);
             }
@@ -95,7 +95,7 @@ fn validate_ports(spec: &ServiceSpec, errors: &mut Errors) {
             pod::validate_port(target, &path.child("targetPort"), errors);
         }
         if let Some(protocol) = &port.app_protocol {
-            errors.texts(&path.child("appProtocol"), protocol, names::qualified_name(protocol));
+            errors.each(&path.child("appProtocol"), protocol, names::qualified_name(protocol));
         }
     }
     for (i, port) in ports.iter().enumerate() {
@@ -159,7 +159,7 @@ fn validate_cluster_ips(spec: &ServiceSpec, errors: &mut Errors) {
             }
             continue;
         }
-        errors.texts(&path.index(i), ip, names::ip(ip));
+        errors.each(&path.index(i), ip, names::ip(ip));
         if !seen.insert(ip) {
             errors.duplicate(&path.index(i), ip);
         }
@@ -183,7 +183,7 @@ fn validate_cluster_ips(spec: &ServiceSpec, errors: &mut Errors) {
         let Ok(address) = ip.parse::<IpAddr>() else { continue };
         if address.is_ipv6() != (family == "IPv6") {
             let why = format!("expected an {family} value as indicated by `ipFamilies[{i}]`");
-            errors.text(&SPEC.child("clusterIPs").index(i), ip, &why);
+            errors.invalid_text(&SPEC.child("clusterIPs").index(i), ip, &why);
         }
     }
 }
@@ -191,7 +191,7 @@ fn validate_cluster_ips(spec: &ServiceSpec, errors: &mut Errors) {
 /// Validates an address that has to be reachable from other machines.
 pub(in super::super) fn validate_reachable_ip(ip: &str, path: &Path<'_>, errors: &mut Errors) {
     let Ok(address) = ip.parse::<IpAddr>() else {
-        errors.texts(path, ip, names::ip(ip));
+        errors.each(path, ip, names::ip(ip));
         return;
     };
     let link_local = match address {
@@ -203,16 +203,16 @@ pub(in super::super) fn validate_reachable_ip(ip: &str, path: &Path<'_>, errors:
         IpAddr::V6(six) => six.segments()[0] & 0xff0f == 0xff02,
     };
     if address.is_unspecified() {
-        errors.text(path, ip, "may not be unspecified (0.0.0.0 or ::)");
+        errors.invalid_text(path, ip, "may not be unspecified (0.0.0.0 or ::)");
     }
     if address.is_loopback() {
-        errors.text(path, ip, "may not be in the loopback range (127.0.0.0/8, ::1/128)");
+        errors.invalid_text(path, ip, "may not be in the loopback range (127.0.0.0/8, ::1/128)");
     }
     if link_local {
-        errors.text(path, ip, "may not be in the link-local range (169.254.0.0/16, fe80::/10)");
+        errors.invalid_text(path, ip, "may not be in the link-local range (169.254.0.0/16, fe80::/10)");
     }
     if link_local_multicast {
-        errors.text(path, ip, "may not be in the link-local multicast range (224.0.0.0/24, ff02::/10)");
+        errors.invalid_text(path, ip, "may not be in the link-local multicast range (224.0.0.0/24, ff02::/10)");
     }
 }
 
@@ -228,7 +228,7 @@ fn validate_load_balancer(spec: &ServiceSpec, errors: &mut Errors) {
     for (i, range) in ranges.iter().enumerate() {
         if names::cidr(range.trim()).is_none() {
             let why = "must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)";
-            errors.text(&path.index(i), range.trim(), why);
+            errors.invalid_text(&path.index(i), range.trim(), why);
         }
     }
     if spec.allocate_load_balancer_node_ports.is_some() && !is_one {
@@ -239,7 +239,7 @@ fn validate_load_balancer(spec: &ServiceSpec, errors: &mut Errors) {
         if !is_one {
             errors.forbidden(&path, ONLY);
         } else {
-            errors.texts(&path, class, names::qualified_name(class));
+            errors.each(&path, class, names::qualified_name(class));
         }
     }
 }
@@ -250,7 +250,7 @@ fn validate_traffic(spec: &ServiceSpec, errors: &mut Errors) {
     if externally_accessible(spec) {
         errors.one_of(&path, external, &["Cluster", "Local"]);
     } else if !external.is_empty() {
-        errors.text(&path, external, "may only be set for externally-accessible services");
+        errors.invalid_text(&path, external, "may only be set for externally-accessible services");
     }
     if let Some(port) = spec.health_check_node_port.filter(|port| *port != 0) {
         let path = SPEC.child("healthCheckNodePort");

@@ -10,7 +10,6 @@ pub mod v2;
 use crate::answer::discovery::{VERSION, groups_and_versions, has_deletecollection, kind_of, of, tagged};
 use crate::catalog::Catalog;
 use crate::catalog::custom::CustomVersion;
-use crate::ids::hash;
 use crate::reply::Reply;
 use crate::request::accept::patch_types;
 use api::Status;
@@ -18,6 +17,7 @@ use api::kinds::stored_only;
 use api::resource::{Connect, Kinds, Resource, Source, Subresource};
 use api::schema::{self, Field, Kind, ListType, Type};
 use crd::OpenApi;
+use rt::hash::fnv64;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -60,7 +60,7 @@ pub fn index(catalog: &Catalog) -> Reply {
     // Building all documents takes a tenth of a second.
     static BUILT_IN: LazyLock<BTreeMap<(&str, &str), u64>> = LazyLock::new(|| {
         let catalog = Catalog::default();
-        let hash_of = |group, version| hash(document(&catalog, group, version, OpenApi::V3).to_string().as_bytes());
+        let hash_of = |group, version| fnv64(document(&catalog, group, version, OpenApi::V3).to_string().as_bytes());
         described(Kinds::built_in()).map(|(group, version)| ((group, version), hash_of(group, version))).collect()
     });
     let mut paths = Map::new();
@@ -68,7 +68,7 @@ pub fn index(catalog: &Catalog) -> Reply {
         let path = if group.is_empty() { format!("api/{version}") } else { format!("apis/{group}/{version}") };
         let custom = of(&catalog.kinds, group, version).filter_map(|resource| catalog.custom(resource));
         let editions: Vec<String> = custom.map(|custom| custom.kind.edition()).collect();
-        let hash = hash(format!("{VERSION:?} {:?} {editions:?}", BUILT_IN.get(&(group, version))).as_bytes());
+        let hash = fnv64(format!("{VERSION:?} {:?} {editions:?}", BUILT_IN.get(&(group, version))).as_bytes());
         paths.insert(path.clone(), json!({"serverRelativeURL": format!("/openapi/v3/{path}?hash={hash:016X}")}));
     }
     for service in catalog.services.values().filter(|service| service.resources().is_some()) {

@@ -1,7 +1,7 @@
 //! Functions for CertificateSigningRequests.
 
-use super::super::super::errors::{Errors, Path, STATUS};
 use super::super::walk::{Place, at, get, is_empty, items, plain};
+use crate::field::{Errors, Path, STATUS};
 use crate::names;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -15,8 +15,7 @@ const DECISIONS: [&str; 2] = ["Approved", "Denied"];
 /// Checks that a request for a certificate is one, in PEM. Its signature is left to the signer.
 pub(super) fn request(place: &Place<'_>, errors: &mut Errors) {
     let bytes = STANDARD.decode(&*plain(place.value)).unwrap_or_default();
-    let begin = b"-----BEGIN CERTIFICATE REQUEST-----";
-    if !bytes.windows(begin.len()).any(|window| window == begin) {
+    if !pem::parse_many(bytes).unwrap_or_default().iter().any(|block| block.tag() == "CERTIFICATE REQUEST") {
         errors.invalid(&place.path(), place.value, "PEM block type must be CERTIFICATE REQUEST");
     }
 }
@@ -28,16 +27,16 @@ pub(super) fn signer(place: &Place<'_>, errors: &mut Errors) {
     let [domain, rest] = parts[..] else {
         if !is_empty(place.value) {
             let why = "must be a fully qualified domain and path of the form 'example.com/signer-name'";
-            errors.text(&path, &name, why);
+            errors.invalid_text(&path, &name, why);
         }
         return;
     };
-    errors.texts(&path, domain, names::dns1123_subdomain(domain));
+    errors.each(&path, domain, names::dns1123_subdomain(domain));
     if !domain.contains('.') {
-        errors.text(&path, domain, "should be a domain with at least two segments separated by dots");
+        errors.invalid_text(&path, domain, "should be a domain with at least two segments separated by dots");
     }
     for label in rest.split('.') {
-        errors.texts(&path, label, names::dns1123_subdomain(label));
+        errors.each(&path, label, names::dns1123_subdomain(label));
     }
 }
 
@@ -57,7 +56,7 @@ pub(super) fn one_decision(place: &Place<'_>, errors: &mut Errors) {
             continue;
         }
         if seen.iter().any(|other| *other != kind) {
-            errors.text(&place.path(), &kind, "Approved and Denied conditions are mutually exclusive");
+            errors.invalid_text(&place.path(), &kind, "Approved and Denied conditions are mutually exclusive");
         }
         seen.push(kind);
     }
@@ -69,14 +68,13 @@ pub(super) fn certificate(place: &Place<'_>, errors: &mut Errors) {
         return;
     }
     let bytes = STANDARD.decode(&*plain(place.value)).unwrap_or_default();
-    let text = String::from_utf8_lossy(&bytes);
-    let mut labels = text.lines().filter_map(|line| line.strip_prefix("-----BEGIN ")?.strip_suffix("-----"));
-    let why = match labels.find(|label| *label != "CERTIFICATE") {
+    let blocks = pem::parse_many(bytes).unwrap_or_default();
+    let why = match blocks.iter().map(pem::Pem::tag).find(|label| *label != "CERTIFICATE") {
         Some(other) => format!("only CERTIFICATE PEM blocks are allowed, found {other:?}"),
-        None if text.contains("-----BEGIN CERTIFICATE-----") => return,
+        None if !blocks.is_empty() => return,
         None => "must contain at least one CERTIFICATE PEM block".to_owned(),
     };
-    errors.text(&place.path(), "<certificate data>", &why);
+    errors.invalid_text(&place.path(), "<certificate data>", &why);
 }
 
 /// Checks that what was decided and issued stays.
@@ -85,7 +83,7 @@ pub(super) fn compare(new: &Value, old: &Value, errors: &mut Errors) {
     let conditions = STATUS.child("conditions");
     for kind in FINAL {
         if of_kind(new, kind).count() < of_kind(old, kind).count() {
-            errors.forbidden(&conditions, &format!("updates may not remove a condition of type {kind:?}"));
+            errors.forbidden(&conditions, format!("updates may not remove a condition of type {kind:?}"));
         }
     }
     let (before, after) = (get(old, "certificate"), get(new, "certificate"));
@@ -100,7 +98,7 @@ pub(in super::super) fn keep_decisions(status: &mut Value, old: &Value, errors: 
     for kind in DECISIONS {
         let (before, after) = (of_kind(old, kind).count(), of_kind(status, kind).count());
         if after > before {
-            errors.forbidden(&path, &format!("updates may not add a condition of type {kind:?}"));
+            errors.forbidden(&path, format!("updates may not add a condition of type {kind:?}"));
         }
         if after != before {
             continue;

@@ -10,11 +10,11 @@ mod workloads;
 pub(super) use certificates::keep_decisions;
 pub(super) use storage::{class, of_bound};
 
-use super::super::errors::Errors;
 use super::super::meta::{validate_labels, validate_selector};
 use super::checks::CheckFunction;
 use super::typed;
 use super::walk::Place;
+use crate::field::Errors;
 use serde_json::Value;
 
 /// A function that completes a value that is present.

@@ -1,12 +1,12 @@
 //! Functions for Ingresses, NetworkPolicies and ServiceCIDRs.
 
-use super::super::super::errors::{Errors, Path, SPEC};
 use super::super::super::pod::validate_port;
 use super::super::typed;
 use super::super::walk::{Place, at, get, items, plain};
+use crate::field::{Errors, Path, SPEC};
 use crate::{IntOrString, names};
+use ipnet::IpNet;
 use serde_json::Value;
-use std::net::IpAddr;
 
 /// The annotation that was used for the class of an Ingress before the field existed.
 const OLD_CLASS: &str = "kubernetes.io/ingress.class";
@@ -18,14 +18,14 @@ pub(super) fn http_path(place: &Place<'_>, errors: &mut Errors) {
     let path = path.child("path");
     let is_exact = matches!(&*kind, "Exact" | "Prefix");
     if !text.starts_with('/') && (is_exact || (kind == "ImplementationSpecific" && !text.is_empty())) {
-        errors.text(&path, &text, "must be an absolute path");
+        errors.invalid_text(&path, &text, "must be an absolute path");
     }
     if is_exact {
         for part in ["//", "/./", "/../", "%2f", "%2F"].iter().filter(|part| text.contains(**part)) {
-            errors.text(&path, &text, &format!("must not contain '{part}'"));
+            errors.invalid_text(&path, &text, format!("must not contain '{part}'"));
         }
         for end in ["/..", "/."].iter().filter(|end| text.ends_with(**end)) {
-            errors.text(&path, &text, &format!("cannot end with '{end}'"));
+            errors.invalid_text(&path, &text, format!("cannot end with '{end}'"));
         }
     }
 }
@@ -71,14 +71,8 @@ pub(super) fn policy_port(place: &Place<'_>, errors: &mut Errors) {
 }
 
 /// Returns whether a network is a part of another one, and smaller.
-fn is_within((inner, inner_bits): (IpAddr, u8), (outer, outer_bits): (IpAddr, u8)) -> bool {
-    let start = |ip: IpAddr| match ip {
-        IpAddr::V4(four) => u128::from(four.to_bits()) << 96,
-        IpAddr::V6(six) => six.to_bits(),
-    };
-    let host_bits = 128 - u32::from(outer_bits);
-    let same_start = (start(inner) ^ start(outer)).checked_shr(host_bits).unwrap_or_default() == 0;
-    inner.is_ipv4() == outer.is_ipv4() && inner_bits > outer_bits && same_start
+fn is_within(inner: IpNet, outer: IpNet) -> bool {
+    outer.contains(&inner) && inner.prefix_len() > outer.prefix_len()
 }
 
 /// Validates the exceptions from a block of addresses.
@@ -95,7 +89,7 @@ pub(super) fn ip_block(place: &Place<'_>, errors: &mut Errors) {
 /// Checks that the networks of a ServiceCIDR are of different families.
 pub(super) fn families(place: &Place<'_>, errors: &mut Errors) {
     let families: Vec<_> =
-        items(place.value).iter().filter_map(|cidr| names::cidr(&plain(cidr))).map(|(ip, _)| ip.is_ipv4()).collect();
+        items(place.value).iter().filter_map(|cidr| names::cidr(&plain(cidr))).map(|it| it.addr().is_ipv4()).collect();
     if families.len() == 2 && families[0] == families[1] {
         let why = "may specify no more than one IP for each IP family, i.e 192.168.0.0/24 and 2001:db8::/64";
         errors.invalid(&place.path(), place.value, why);

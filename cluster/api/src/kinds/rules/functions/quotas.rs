@@ -1,10 +1,10 @@
 //! Functions for LimitRanges and ResourceQuotas.
 
 use super::super::super::amounts;
-use super::super::super::errors::{Errors, Path, SPEC};
 use super::super::object_in;
 use super::super::walk::{Place, at, get, is_empty, items, plain};
 use crate::QuantityText;
+use crate::field::{Errors, Path, SPEC};
 use crate::quantity::Quantity;
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -86,20 +86,20 @@ fn compare_amounts(limit: &Value, name: &str, path: &Path<'_>, errors: &mut Erro
                 other => other,
             };
             let why = format!("{} value {small} is greater than {} value {large}", what(low), what(high));
-            errors.text(&path.child(field).key(name), &shown.to_string(), &why);
+            errors.invalid_text(&path.child(field).key(name), &shown.to_string(), &why);
         }
     }
     if let Some(ratio) = of("maxLimitRequestRatio") {
         let path = path.child("maxLimitRequestRatio");
         if ratio < Quantity::of(1) {
-            errors.text(&path.key(name), &ratio.to_string(), &format!("ratio {ratio} is less than 1"));
+            errors.invalid_text(&path.key(name), &ratio.to_string(), format!("ratio {ratio} is less than 1"));
         }
         if let (Some(min), Some(max)) = (of("min"), of("max")) {
             #[expect(clippy::cast_precision_loss, reason = "upstream compares floating point numbers, too")]
             let (share, limit) = (ratio.nanos() as f64 / 1e9, max.nanos() as f64 / min.nanos() as f64);
             if share > limit {
                 let why = format!("ratio {ratio} is greater than max/min = {limit:.6}");
-                errors.text(&path.key(name), &ratio.to_string(), &why);
+                errors.invalid_text(&path.key(name), &ratio.to_string(), &why);
             }
         }
     }
@@ -108,7 +108,7 @@ fn compare_amounts(limit: &Value, name: &str, path: &Path<'_>, errors: &mut Erro
         && !amounts::may_overcommit(name)
     {
         let why = format!("default value {default} must equal to defaultRequest value {request} in {name}");
-        errors.text(&path.child("defaultRequest").key(name), &request.to_string(), &why);
+        errors.invalid_text(&path.child("defaultRequest").key(name), &request.to_string(), &why);
     }
 }
 
@@ -163,7 +163,7 @@ pub(super) fn scopes(place: &Place<'_>, errors: &mut Errors) {
     for requirement in items(get(selector, "matchExpressions")) {
         let scope = plain(get(requirement, "scopeName"));
         if !is_scope(&scope) {
-            errors.text(&expressions.child("scopeName"), &scope, "unsupported scope");
+            errors.invalid_text(&expressions.child("scopeName"), &scope, "unsupported scope");
         }
         if unused(&scope) {
             errors.invalid(&expressions, selector, "unsupported scope applied to resource");
@@ -185,7 +185,7 @@ fn requirement_of_scope(requirement: &Value, scope: &str, path: &Path<'_>, error
         let why = "must be 'Exists' when scope is any of ResourceQuotaScopeTerminating, ResourceQuotaScopeNotTerminating, \
                    ResourceQuotaScopeBestEffort, ResourceQuotaScopeNotBestEffort or \
                    ResourceQuotaScopeCrossNamespacePodAffinity";
-        errors.text(&path.child("operator"), &operator, why);
+        errors.invalid_text(&path.child("operator"), &operator, why);
     }
     match &*operator {
         "In" | "NotIn" if is_empty(values) => {
@@ -197,7 +197,7 @@ fn requirement_of_scope(requirement: &Value, scope: &str, path: &Path<'_>, error
             errors.invalid(&path.child("values"), values, why);
         }
         "In" | "NotIn" | "Exists" | "DoesNotExist" => {}
-        _ => errors.text(&path.child("operator"), &operator, "not a valid selector operator"),
+        _ => errors.invalid_text(&path.child("operator"), &operator, "not a valid selector operator"),
     }
 }
 

@@ -1,9 +1,9 @@
 //! Functions for volumes and their claims.
 
-use super::super::super::errors::{Errors, Path, SPEC};
 use super::super::super::pod::validate_node_selector;
 use super::super::typed;
 use super::super::walk::{NULL, Place, at, get, is_empty, items, plain, same};
+use crate::field::{Errors, Path, SPEC};
 use crate::quantity::Quantity;
 use serde_json::Value;
 
@@ -204,7 +204,7 @@ pub(super) fn parameters(place: &Place<'_>, errors: &mut Errors) {
         return;
     }
     if parameters.contains_key("") {
-        errors.text(&place.path(), "", "field can not be empty.");
+        errors.invalid_text(&place.path(), "", "field can not be empty.");
     }
     let bytes: usize = parameters.iter().map(|(key, value)| key.len() + plain(value).len()).sum();
     if bytes > PARAMETERS_MAX_BYTES {

@@ -1,6 +1,5 @@
 //! Functions for kinds that create pods.
 
-use super::super::super::errors::{Errors, METADATA, Path, SPEC};
 use super::super::super::meta::{selects, validate_annotations, validate_labels};
 use super::super::super::policy::{validate_at_most_all, validate_int_or_percent};
 use super::super::super::{pod, replicas, warnings};
@@ -8,6 +7,7 @@ use super::super::walk::{Place, at, get, is_empty, items, plain, same};
 use super::super::{object_in, typed};
 use crate::codec::Encode;
 use crate::core::v1::PodTemplateSpec;
+use crate::field::{Errors, METADATA, Path, SPEC};
 use crate::meta::v1::LabelSelector;
 use crate::{IntOrString, names};
 use serde_json::Value;
@@ -118,7 +118,7 @@ pub(super) fn indexed_names(place: &Place<'_>, errors: &mut Errors) {
     let host = format!("{name}-{last}");
     if last >= 0 && !names::dns1123_label(&host).is_empty() {
         let why = format!("will not able to create pod with invalid DNS label: {host}");
-        errors.text(&METADATA.child("name"), &name, &why);
+        errors.invalid_text(&METADATA.child("name"), &name, &why);
     }
 }
 
@@ -129,10 +129,10 @@ pub(super) fn domain_path(place: &Place<'_>, errors: &mut Errors) {
         _ if place.value.is_null() => {}
         _ if text.is_empty() => errors.required(&path, ""),
         Some((domain, rest)) if !domain.is_empty() && !rest.is_empty() => {
-            errors.texts(&path, domain, names::dns1123_subdomain(domain));
-            errors.texts(&path, rest, names::url_path(rest));
+            errors.each(&path, domain, names::dns1123_subdomain(domain));
+            errors.each(&path, rest, names::url_path(rest));
         }
-        _ => errors.text(&path, &text, "must be a domain-prefixed path (such as \"acme.io/foo\")"),
+        _ => errors.invalid_text(&path, &text, "must be a domain-prefixed path (such as \"acme.io/foo\")"),
     }
 }
 
@@ -171,9 +171,11 @@ pub(super) fn failure_rule(place: &Place<'_>, errors: &mut Errors) {
     let (codes, conditions) = (get(place.value, "onExitCodes"), get(place.value, "onPodConditions"));
     match (codes.is_null(), is_empty(conditions)) {
         (false, false) => {
-            errors.wrong(&place.path(), "specifying both OnExitCodes and OnPodConditions is not supported");
+            errors.invalid_omitted(&place.path(), "specifying both OnExitCodes and OnPodConditions is not supported");
         }
-        (true, true) => errors.wrong(&place.path(), "specifying one of OnExitCodes and OnPodConditions is required"),
+        (true, true) => {
+            errors.invalid_omitted(&place.path(), "specifying one of OnExitCodes and OnPodConditions is required")
+        }
         (true, false) | (false, true) => {}
     }
 }
@@ -185,7 +187,7 @@ pub(super) fn success_rule(place: &Place<'_>, errors: &mut Errors) {
     let completions = place.around("completions").as_i64().unwrap_or_default();
     let listed = match indexes.as_str().map(|text| count_indexes(text, completions)) {
         Some(Err(why)) => {
-            errors.invalid(&path.child("succeededIndexes"), indexes, &format!("error parsing succeededIndexes: {why}"));
+            errors.invalid(&path.child("succeededIndexes"), indexes, format!("error parsing succeededIndexes: {why}"));
             Some(0)
         }
         Some(Ok(listed)) => Some(listed),
@@ -202,7 +204,7 @@ pub(super) fn success_rule(place: &Place<'_>, errors: &mut Errors) {
             errors.invalid(
                 &path.child("succeededCount"),
                 count,
-                &format!("must be less than or equal to {limit} ({what})"),
+                format!("must be less than or equal to {limit} ({what})"),
             );
         }
     }

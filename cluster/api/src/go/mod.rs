@@ -1,6 +1,9 @@
-//! Go's ways to print values, which appear in upstream's messages.
+//! The behaviour of Go's standard library that shows in the API: how it prints values, and parses durations and URLs.
 
+mod duration;
 pub mod url;
+
+pub use duration::parse_duration;
 
 use serde_json::Value;
 use std::fmt::{self, Display, Write};
