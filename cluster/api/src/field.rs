@@ -66,9 +66,11 @@ pub struct Errors {
 }
 
 impl Errors {
+    /// Returns whether nothing was reported.
     pub fn is_empty(&self) -> bool {
         self.list.is_empty()
     }
+    /// Returns the number of errors that were kept.
     pub fn len(&self) -> usize {
         self.list.len()
     }
@@ -80,9 +82,11 @@ impl Errors {
     pub fn is_full(&self) -> bool {
         self.bytes >= MAX_ERROR_BYTES
     }
+    /// Returns the errors so far.
     pub fn as_slice(&self) -> &[FieldError] {
         &self.list
     }
+    /// Returns the errors, including duplicates.
     pub fn into_vec(self) -> Vec<FieldError> {
         self.list
     }
@@ -103,6 +107,7 @@ impl Errors {
             self.list.push(error);
         }
     }
+    /// Appends errors until the list is full.
     pub fn extend(&mut self, errors: Vec<FieldError>) {
         errors.into_iter().for_each(|error| self.add(|| error));
     }
