@@ -6,10 +6,9 @@
 //!                    with real containers: { ..., containerds, images } -> end_containers
 //! ```
 //!
-//! Every process runs the production build, on loopback or on a network that supports partitions, with its own data
-//! directory and log file below one folder. An orchestrator is reached over TLS, which the simulator build does not
-//! have. So [`run`] is called by a separate program of the production build, `real-trial`, and `seatrial` checks the
-//! record that it writes.
+//! Every process runs the program `seaworthy`, on loopback or on a network that supports partitions, with its own data
+//! directory and log file below one folder. The program `real-trial` calls [`run`], and `seatrial` checks the record
+//! that it writes.
 //!
 //! **Invariant:** no process outlives its [`Process`] (`dropping_a_process_ends_it`), nor the process that started it
 //! if [`Program::before`] ensures that.

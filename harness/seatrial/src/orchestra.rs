@@ -1,12 +1,9 @@
 //! `real --minutes`: runs a whole orchestrator of real processes, and judges it by what can be observed from outside.
 //!
 //! ```text
-//! Order ──▶ real-trial (production build): servers, agents, users, faults ──▶ Record ──▶ checkers ──▶ reports
-//!                                     the simulator, with the same faults ──▶ Record ──▶ checkers ──▶ do both agree?
+//! Order ──▶ real-trial (a child process): servers, agents, users, faults ──▶ Record ──▶ checkers ──▶ reports
+//!                                    the simulator, with the same faults ──▶ Record ──▶ checkers ──▶ do both agree?
 //! ```
-//!
-//! The cluster uses TLS, which the simulator build of this program does not have. So a program of the production build
-//! runs the cluster, and this one judges it.
 
 use crate::cli::Real;
 use crate::exit::Exit;
