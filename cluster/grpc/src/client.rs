@@ -6,7 +6,7 @@ use crate::{CallError, Responses, call, wire};
 use bytes::Bytes;
 use h2::client::SendRequest;
 use prost::Message;
-use rt::http::Duplex;
+use rt::net::Duplex;
 use rt::net::UnixStream;
 use rt::task::{AbortOnDrop, BoxFuture};
 use rt::time::{Instant, timeout};

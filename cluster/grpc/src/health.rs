@@ -8,7 +8,7 @@ use bytes::Bytes;
 use h2::RecvStream;
 use h2::server::SendResponse;
 use http::{HeaderMap, HeaderValue, Request, Response, header};
-use rt::http::Duplex;
+use rt::net::Duplex;
 use rt::task::BoxFuture;
 use rt::time::timeout;
 use std::future::poll_fn;

@@ -6,7 +6,7 @@
 use crate::wire;
 use bytes::BytesMut;
 use prost::Message;
-use rt::http::Duplex;
+use rt::net::Duplex;
 use rt::task::BoxFuture;
 use std::collections::BTreeMap;
 use std::io;

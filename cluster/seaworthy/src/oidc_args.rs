@@ -129,12 +129,6 @@ fn known(text: &str) -> Result<Vec<String>, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use rt::tls::TlsError;
-
-    /// Returns false in the build for simulations, which has no TLS.
-    fn has_tls() -> bool {
-        !matches!(ClientTls::without_verification(), Err(TlsError::Unsupported))
-    }
 
     fn config(flags: &[&str]) -> Result<Option<OidcConfig>, String> {
         #[derive(clap::Parser)]
@@ -157,9 +151,6 @@ mod tests {
 
     #[test]
     fn the_defaults_are_those_of_kube_apiserver() {
-        if !has_tls() {
-            return;
-        }
         assert!(config(&[]).unwrap().is_none());
         let with = |more: &[&str]| config(&[&NEEDED[..], more].concat()).unwrap().unwrap();
         let plain = with(&[]);
@@ -173,9 +164,6 @@ mod tests {
 
     #[test]
     fn a_mistake_is_named() {
-        if !has_tls() {
-            return;
-        }
         let error = |flags: &[&str]| config(flags).unwrap_err();
         assert!(error(&["--oidc-client-id=k"]).contains("are needed"));
         assert!(error(&["--oidc-issuer-url=http://id", "--oidc-client-id=k"]).contains("is not an https URL"));

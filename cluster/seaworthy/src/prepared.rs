@@ -105,11 +105,7 @@ mod tests {
 
     #[test]
     fn a_cluster_reads_as_it_is_written_and_nothing_else_does() {
-        let made = match PreparedCluster::create(Timestamp::now()) {
-            // The build for simulations has no TLS.
-            Err(TlsError::Unsupported) => return,
-            made => made.unwrap(),
-        };
+        let made = PreparedCluster::create(Timestamp::now()).unwrap();
         let text = made.to_string();
         assert!(!text.contains(char::is_whitespace));
         let read: PreparedCluster = format!("{text}\n").parse().unwrap();

@@ -40,7 +40,7 @@ pub use log::serve_log;
 pub use messages::{COMMAND_PROTOCOL, Messages, Output, open_messages};
 pub use negotiate::{Negotiated, Refusal, StreamPurpose, negotiate};
 pub use ports::{Forwarded, serve_ports};
-pub use rt::http::Duplex;
+pub use rt::net::Duplex;
 pub use session::{Streams, serve_session};
 
 use std::future::Future;

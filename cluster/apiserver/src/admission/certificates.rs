@@ -11,7 +11,7 @@ use api::resource::Subresource;
 use api::status::FieldError;
 use api::{ByteString, Resource, Status, Timestamp};
 use rbac::{MASTERS, node_name};
-use rt::tls::{SigningRequest, TlsError};
+use rt::tls::SigningRequest;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -98,7 +98,6 @@ fn check_new(request: &AdmissionRequest<'_>, new: &Stored) -> Result<(), Status>
     let Object { spec } = new.read()?;
     let asked = match SigningRequest::from_pem(&spec.request.0) {
         Ok(asked) => asked,
-        Err(TlsError::Unsupported) => return Ok(()),
         Err(error) => {
             let shown = new.pick(&["spec.request"])?;
             let shown = shown.pointer("/spec/request").unwrap_or(&Value::Null);

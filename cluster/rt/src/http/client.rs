@@ -2,7 +2,8 @@
 //!
 //! Nothing here is generic, so that all callers share one copy of hyper's client. It starts no task and has no timeout.
 
-use super::{Duplex, Io};
+use super::Io;
+use crate::net::Duplex;
 use crate::task::BoxFuture;
 use hyper::body::{Body, Incoming};
 use hyper::client::conn::http1;
@@ -43,10 +44,12 @@ pub struct Response {
 }
 
 impl Response {
+    /// Returns the status, after any informational responses.
     pub fn status(&self) -> StatusCode {
         self.response.status()
     }
 
+    /// Returns the headers, without malformed ones.
     pub fn headers(&self) -> &HeaderMap {
         self.response.headers()
     }

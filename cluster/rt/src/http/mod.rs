@@ -6,7 +6,6 @@
 mod client;
 mod server;
 
-pub use crate::tls::Duplex;
 pub use client::{Response, send};
 pub use server::{Answer, Connections};
 

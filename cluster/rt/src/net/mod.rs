@@ -112,6 +112,11 @@ impl TcpStream {
     }
 }
 
+/// A connection that carries bytes both ways, in order.
+pub trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
+
 /// Reading half of a [`TcpStream`] or [`UnixStream`].
 pub type OwnedReadHalf = Box<dyn AsyncRead + Send + Sync + Unpin>;
 

@@ -23,6 +23,7 @@
 //! **Invariant:** a stream is returned only after its handshake, and its peer's subject is verified
 //! (`a_client_with_a_certificate_of_another_authority_is_nobody` in tests/integration/tls.rs).
 
+use crate::net::Duplex;
 use crate::time::Timestamp;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -334,11 +335,6 @@ impl ClientTls {
         self.0.is_none()
     }
 }
-
-/// A connection that carries bytes both ways, in order.
-pub trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
 
 impl fmt::Debug for ServerTls {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

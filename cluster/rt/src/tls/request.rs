@@ -104,6 +104,7 @@ impl SigningRequest {
     /// # Errors
     /// `Malformed` if `authority` is not a CA with a P-256 key, `Failed` if `terms` cannot be encoded.
     pub fn issue(&self, authority: &Pair, terms: &IssueTerms) -> Result<String, TlsError> {
+        super::supported()?;
         let unusable = |why: &str| TlsError::Malformed(format!("the cluster's authority cannot be used: {why}"));
         let key = KeyPair::from_pem(&authority.key).map_err(|error| unusable(&error.to_string()))?;
         if key.algorithm() != &PKCS_ECDSA_P256_SHA256 {

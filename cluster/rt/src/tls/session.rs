@@ -1,9 +1,9 @@
 //! TLS handshakes, and the streams that they produce.
 
 use super::certificates::HTTP2;
-use super::{ClientTls, Duplex, ServerTls, Subject, x509};
+use super::{ClientTls, ServerTls, Subject, x509};
 use crate::backend;
-use crate::net::{OwnedReadHalf, OwnedWriteHalf, TcpStream};
+use crate::net::{Duplex, OwnedReadHalf, OwnedWriteHalf, TcpStream};
 use crate::task::BoxFuture;
 use crate::time::timeout;
 use rustls::pki_types::{ServerName, UnixTime};

@@ -1,7 +1,6 @@
 use super::*;
 use expect_test::{Expect, expect};
 use linux::processes::{Exit, Output, Processes, Program, Real};
-use rt::tls::TlsError;
 use std::time::Duration;
 
 fn args(servers: &[&str]) -> UserDataArgs {
@@ -38,11 +37,7 @@ fn shell(arguments: &[&str], input: &str) -> Output {
 
 #[test]
 fn the_file_is_valid_and_fits() {
-    let cluster = match PreparedCluster::create(Timestamp::now()) {
-        // The build for simulations has no TLS.
-        Err(TlsError::Unsupported) => return,
-        made => made.unwrap(),
-    };
+    let cluster = PreparedCluster::create(Timestamp::now()).unwrap();
     let all = UserDataArgs {
         archive: Some("https://example.com/a.tar.gz".to_owned()),
         sha256: Some("0A".repeat(32)),
