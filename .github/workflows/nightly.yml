@@ -37,13 +37,13 @@ jobs:
           SEED: ${{ inputs.seed }}
           MUTANTS: ${{ inputs.mutants || '25' }}
         run: >
-          cargo trial nightly --minutes "$MINUTES" --seed "${SEED:-$(date -u +%Y%m%d)}" --mutants "$MUTANTS"
+          cargo trial-optimised nightly --minutes "$MINUTES" --seed "${SEED:-$(date -u +%Y%m%d)}" --mutants "$MUTANTS"
           --out target/nightly
       - name: Trials of single parts
         if: always()
         run: |
           parts=$(find workloads/scenarios -name '*.toml' ! -name 'thousand-nodes.toml' | sort | paste -sd,)
-          cargo trial nightly --minutes 20 --seed "$(date -u +%Y%m%d)" --scenario "$parts" --out target/nightly/parts
+          cargo trial-optimised nightly --minutes 20 --seed "$(date -u +%Y%m%d)" --scenario "$parts" --out target/nightly/parts
       - name: Summary
         if: always()
         run: |
@@ -67,12 +67,26 @@ jobs:
       - uses: actions/checkout@v4
       - name: Toolchain
         run: rustup toolchain install stable --profile minimal && rustup default stable
-      - name: The debug and the optimised build
+      - name: The quick and the optimised build
         run: |
           cargo trial determinism --scenario store --seeds 5
           cargo trial determinism --scenario squall --seeds 3
-      - name: Examples in the documentation
-        run: cargo test --doc
+
+  properties:
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+      - name: Toolchain
+        run: rustup toolchain install stable --profile minimal && rustup default stable
+      - name: Tests with a fresh seed for properties, and examples in the documentation
+        env:
+          SEED: ${{ inputs.seed }}
+        run: |
+          export PROPTEST_RNG_SEED="${SEED:-$(date -u +%Y%m%d)}"
+          echo "To repeat: PROPTEST_RNG_SEED=$PROPTEST_RNG_SEED cargo test"
+          # Without CI, tests that need root are skipped.
+          env -u CI cargo test --no-fail-fast
 
   operators:
     runs-on: ubuntu-latest
@@ -82,7 +96,7 @@ jobs:
       - name: Toolchain
         run: rustup toolchain install stable --profile minimal && rustup default stable
       - name: Trials of operators
-        run: cargo simtest --profile trial -p operator -p replicated
+        run: cargo test --profile trial -p operator -p replicated
 
   clients:
     runs-on: ubuntu-latest
@@ -101,7 +115,7 @@ jobs:
 
   nodes:
     runs-on: ubuntu-latest
-    timeout-minutes: 60
+    timeout-minutes: 120
     # Debian, with the packages that the tests of real nodes are made of. Containers and mounts need its privileges.
     container:
       image: rust:1-bookworm
@@ -118,6 +132,9 @@ jobs:
           chmod +x /usr/local/bin/kubectl
       - name: Real containers under fire
         run: cargo trial real --minutes 10 --runtime containerd --out target/nightly
+      - name: A machine with systemd that reboots
+        if: always()
+        run: cargo run -p xtask -- guest
       - name: A machine that loses its power
         if: always()
         run: cargo run -p xtask -- guest --power-cut

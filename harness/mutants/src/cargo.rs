@@ -46,6 +46,10 @@ pub fn root() -> anyhow::Result<PathBuf> {
 pub fn build_seatrial(root: &Path, profile: Profile, target_dir: &Path) -> anyhow::Result<PathBuf> {
     let mut command = command(root);
     command.args(["build", "--profile", profile.name(), "--bin", "seatrial", "--target-dir"]).arg(target_dir);
+    if matches!(profile, Profile::Trial) {
+        // This profile has no use for .cargo/rustc.sh, which is not executable in the copy for mutants.
+        command.args(["--config", "build.rustc-wrapper=''"]);
+    }
     executable(command, "seatrial")
 }
 
@@ -67,22 +71,10 @@ pub fn run_operator(root: &Path, manifest: &Path, bin: Option<&str>) -> Command 
 /// # Errors
 /// Returns the output of cargo and the compiler.
 pub fn build_seaworthy(root: &Path) -> anyhow::Result<PathBuf> {
-    build_program(root, "seaworthy")
-}
-
-/// Builds the program that runs an orchestrator of real processes, of the workspace at `root`.
-///
-/// # Errors
-/// Returns the output of cargo and the compiler.
-pub fn build_real_trial(root: &Path) -> anyhow::Result<PathBuf> {
-    build_program(root, "real-trial")
-}
-
-fn build_program(root: &Path, program: &str) -> anyhow::Result<PathBuf> {
     let mut command = command(root);
     // With `--package`, dependencies would have fewer features than in the tests, and be compiled again.
-    command.args(["build", "--bin", program]);
-    executable(command, program)
+    command.args(["build", "--bin", "seaworthy"]);
+    executable(command, "seaworthy")
 }
 
 fn command(root: &Path) -> Command {

@@ -2,13 +2,12 @@
 //!
 //! ```text
 //! the store:         schedule(seed) -> kills and restarts -> Cluster { member: process, data, log } -> Strikes
-//! the orchestrator:  Order -> real-trial: run { servers, agents, users, faults } -> Record
+//! the orchestrator:  Order -> run { servers, agents, users, faults } -> Record
 //!                    with real containers: { ..., containerds, images } -> end_containers
 //! ```
 //!
 //! Every process runs the program `seaworthy`, on loopback or on a network that supports partitions, with its own data
-//! directory and log file below one folder. The program `real-trial` calls [`run`], and `seatrial` checks the record
-//! that it writes.
+//! directory and log file below one folder. `seatrial` calls [`run`] and checks its record.
 //!
 //! **Invariant:** no process outlives its [`Process`] (`dropping_a_process_ends_it`), nor the process that started it
 //! if [`Program::before`] ensures that.

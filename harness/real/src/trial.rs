@@ -150,7 +150,11 @@ const WRITES_PER_VERSION: u64 = 3;
 ///
 /// # Errors
 /// Fails on a problem of the machine, or if the cluster does not become ready. In either case no process is left.
-pub async fn run(order: &Order) -> Result<Record, Error> {
+pub fn run(order: &Order) -> Result<Record, Error> {
+    rt::task::block_on(run_cluster(order))
+}
+
+async fn run_cluster(order: &Order) -> Result<Record, Error> {
     order.runtime.check()?;
     let done = trial(order).await;
     let ended = end_containers(order);

@@ -76,6 +76,12 @@ pub enum Command {
     /// Write the log of one trial, for `determinism`
     #[command(hide = true)]
     Log(Log),
+    /// Run the cluster of a trial, for `real`
+    #[command(hide = true)]
+    RealTrial {
+        /// The file that describes the trial
+        order: PathBuf,
+    },
     /// Run another program that ends when this one's parent does, for `real`
     #[command(hide = true)]
     Tether {

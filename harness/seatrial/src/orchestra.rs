@@ -1,15 +1,17 @@
 //! `real --minutes`: runs a whole orchestrator of real processes, and judges it by what can be observed from outside.
 //!
 //! ```text
-//! Order ──▶ real-trial (a child process): servers, agents, users, faults ──▶ Record ──▶ checkers ──▶ reports
-//!                                    the simulator, with the same faults ──▶ Record ──▶ checkers ──▶ do both agree?
+//! Order ──▶ `seatrial real-trial`: servers, agents, users, faults ──▶ Record ──▶ checkers ──▶ reports
+//!                             the simulator, with the same faults ──▶ Record ──▶ checkers ──▶ do both agree?
 //! ```
+//!
+//! A child process runs the cluster, so that this one can remove its containers and network however it ends.
 
 use crate::cli::Real;
 use crate::exit::Exit;
+use crate::machine;
 use crate::output::Output;
 use crate::trial::{self, BUILD, JudgedTrial};
-use crate::{cargo, machine};
 use anyhow::{Context, bail};
 use real::{NOT_JUDGED, Order, RECORD_FILE, Runtime};
 use record::{Config, Guarantee, Record, Verdict};
@@ -33,7 +35,6 @@ const LIKE: &str = "squall";
 /// # Errors
 /// Fails if a build or the machine does not work, if the cluster does not become ready, or after an interrupt.
 pub fn real(arguments: &Real, minutes: u32, program: PathBuf) -> anyhow::Result<Exit> {
-    let runner = cargo::build_real_trial(&cargo::root()?)?;
     let own = machine::this_program()?;
     let folder = arguments.out.join(format!("real-{}", std::process::id()));
     let runtime = arguments.runtime;
@@ -50,7 +51,7 @@ pub fn real(arguments: &Real, minutes: u32, program: PathBuf) -> anyhow::Result<
         config,
     };
     let begun_ns = machine::cpu_ns();
-    let status = run_order(&own, &runner, &order)?;
+    let status = run_order(&own, &order)?;
     if !status.is_some_and(|status| status.success()) {
         // The program may have ended before it could do this itself.
         real::remove_network(&order);
@@ -120,12 +121,12 @@ fn network(runtime: Runtime) -> Option<u32> {
 }
 
 /// Runs an order in a process that ends with this one. Returns its exit status, or `None` after an interrupt.
-fn run_order(own: &Path, runner: &Path, order: &Order) -> anyhow::Result<Option<ExitStatus>> {
+fn run_order(own: &Path, order: &Order) -> anyhow::Result<Option<ExitStatus>> {
     let (folder, path) = (&order.folder, order.folder.join("order.json"));
     fs::create_dir_all(folder).with_context(|| format!("cannot create {}", folder.display()))?;
     fs::write(&path, serde_json::to_vec(order)?).with_context(|| format!("cannot write {}", path.display()))?;
     let mut command = Command::new(own);
-    command.args(["tether", "--"]).arg(runner).arg(&path);
+    command.args(["tether", "--"]).arg(own).arg("real-trial").arg(&path);
     // In a process group of its own, because an interrupt at the terminal is for this program, which then ends that
     // one.
     let mut child = command.stdin(Stdio::null()).process_group(0).spawn().context("cannot run real-trial")?;
@@ -151,6 +152,17 @@ fn run_order(own: &Path, runner: &Path, order: &Order) -> anyhow::Result<Option<
             Ok(None)
         }
     }
+}
+
+/// Runs the trial that the order at `path` describes, and writes the record next to it.
+///
+/// # Errors
+/// Fails if a file cannot be read or written, or the cluster does not become ready.
+pub fn worker(path: &Path) -> anyhow::Result<()> {
+    let text = fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
+    let order: Order = serde_json::from_slice(&text).with_context(|| format!("cannot parse {}", path.display()))?;
+    let record = real::run(&order)?;
+    record::write(&order.folder.join(RECORD_FILE), &record).context("cannot write the record")
 }
 
 /// Judges a trial with real processes, without the guarantees that cannot be judged there.

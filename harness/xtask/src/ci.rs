@@ -9,7 +9,7 @@
 //! Each stage has up to two lanes, which run in parallel: one that mostly waits, and one that keeps the processors busy.
 //!
 //! Most of the time goes into compiling, so lints, tests and trials share one build. They can only if all need the same
-//! features of each dependency (`programs_compile_nothing_again_that_tests_have_compiled`).
+//! features of each dependency (`tests_compile_nothing_again_that_programs_have_compiled`).
 //!
 //! The checks with real containers and real partitions need root and some programs. Without these they are skipped,
 //! or fail if the environment variable `CI` is set.
@@ -18,7 +18,7 @@ use crate::machine::{self, Program};
 use crate::{FLAGS, cargo, guest, idle_cargo, in_workspace, root};
 use anyhow::bail;
 use std::fs::File;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -39,13 +39,10 @@ const NETWORK: [Program; 2] = [("ip", "iproute2"), ("nft", "nftables")];
 const CONTAINERS: [Program; 4] =
     [("containerd", "containerd"), ("runc", "runc"), ("iptables", "iptables"), ("busybox", "busybox-static")];
 
-/// Settings of the build. Clippy compiles the crates of the workspace, so that none is analysed a second time for its lints.
-/// Incremental compilation pays only from the second build on.
-const BUILD: [(&str, &str); 3] =
+/// Settings of a build that is used once. Clippy compiles the crates of the workspace, so that none is analysed a second time
+/// for its lints. Incremental compilation pays only from the second build on.
+const ONCE: [(&str, &str); 3] =
     [("RUSTC_WORKSPACE_WRAPPER", "clippy-driver"), ("CLIPPY_ARGS", "--deny=warnings"), ("CARGO_INCREMENTAL", "0")];
-
-/// The target directory of that build, apart from the one for daily work.
-const TARGET: &str = "target/ci";
 
 /// The name of the step that builds what [`Runner::Seatrial`] runs.
 const PROGRAMS: &str = "build, programs";
@@ -67,6 +64,8 @@ struct Step {
     needs: &'static [Program],
     /// True if it runs only when it is asked for by name.
     on_request: bool,
+    /// Variables for its environment.
+    environment: &'static [(&'static str, &'static str)],
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -86,6 +85,7 @@ impl Step {
             arguments: arguments.split(' ').map(String::from).collect(),
             needs: &[],
             on_request: false,
+            environment: &[],
         }
     }
 
@@ -96,11 +96,12 @@ impl Step {
 }
 
 /// Runs the steps whose names contain one of `only`, or all if it is empty. Returns whether none failed.
+/// With `once`, the build has the settings of [`ONCE`].
 ///
 /// # Errors
 /// Fails if no step matches, or if the toolchain lacks a component that cannot be added.
-pub fn check(only: &[String], list: bool) -> anyhow::Result<bool> {
-    let stages = selected(only);
+pub fn check(only: &[String], list: bool, once: bool) -> anyhow::Result<bool> {
+    let stages = selected(only, once);
     if steps(&stages).next().is_none() {
         bail!("no step matches {}; `cargo ci --list` lists them", only.join(" or "));
     }
@@ -127,10 +128,10 @@ pub fn check(only: &[String], list: bool) -> anyhow::Result<bool> {
     Ok(results.iter().all(|(_, result)| result.outcome != Outcome::Failed))
 }
 
-fn selected(only: &[String]) -> Vec<Stage> {
+fn selected(only: &[String], once: bool) -> Vec<Stage> {
     let is_named = |step: &Step| only.iter().any(|name| step.name.contains(name.as_str()));
     let is_selected = |step: &Step| if only.is_empty() { !step.on_request } else { is_named(step) };
-    let mut stages = stages();
+    let mut stages = stages(once);
     let needs_programs = steps(&stages).any(|step| is_selected(step) && step.runner == Runner::Seatrial);
     for lane in stages.iter_mut().flat_map(|stage| [&mut stage.shown, &mut stage.logged]) {
         lane.retain(|step| is_selected(step) || (needs_programs && step.name == PROGRAMS));
@@ -142,26 +143,27 @@ fn steps(stages: &[Stage]) -> impl Iterator<Item = &Step> {
     stages.iter().flat_map(|stage| stage.shown.iter().chain(&stage.logged))
 }
 
-fn stages() -> Vec<Stage> {
-    let cargo = |name, arguments| Step::new(Runner::Cargo, name, arguments);
+fn stages(once: bool) -> Vec<Stage> {
+    let environment: &[_] = if once { &ONCE } else { &[] };
+    let cargo = |name, arguments| Step { environment, ..Step::new(Runner::Cargo, name, arguments) };
     let trial = |name, arguments: &str| Step::new(Runner::Seatrial, name, arguments);
-    let real = |name, needs, arguments: String| Step {
-        needs,
-        ..trial(name, &format!("real {arguments} --program {TARGET}/debug/seaworthy"))
+    let real = |name, needs, arguments: String| {
+        let mut step = Step { needs, ..trial(name, &format!("real {arguments} --program")) };
+        step.arguments.push(program("seaworthy").display().to_string());
+        step
     };
     let machine = cargo("real machine", "run --quiet --bin xtask -- guest --quickly");
     vec![
         Stage {
             shown: vec![
                 cargo("format", "fmt --all --check"),
-                // The builds have the same lints.
-                Step { on_request: true, ..cargo("clippy", "clippy --all-targets -- -D warnings") },
+                Step { on_request: once, ..cargo("clippy", "clippy --all-targets -- -D warnings") },
                 cargo(PROGRAMS, "build --bins"),
             ],
             logged: Vec::new(),
         },
         Stage {
-            shown: vec![Step::new(Runner::IdleCargo, "build, tests", "build --all-targets")],
+            shown: vec![Step { runner: Runner::IdleCargo, ..cargo("build, tests", "build --all-targets") }],
             logged: vec![
                 real("real containers", &CONTAINERS, format!("--minutes {REAL_MINUTES} --runtime containerd")),
                 real("real processes", &[], format!("--kills {REAL_KILLS}")),
@@ -184,6 +186,11 @@ fn stages() -> Vec<Stage> {
             ],
         },
     ]
+}
+
+/// Returns the path of a program of the workspace. Cargo puts all of them beside this one.
+fn program(name: &str) -> PathBuf {
+    std::env::current_exe().unwrap_or_default().with_file_name(name)
 }
 
 /// Adds a component of the toolchain if cargo cannot find it.
@@ -283,9 +290,9 @@ fn outcome(root: &Path, step: &Step, log: Option<&Path>) -> std::io::Result<Outc
     let mut command = match step.runner {
         Runner::Cargo => cargo(root),
         Runner::IdleCargo => idle_cargo(root),
-        Runner::Seatrial => in_workspace(Command::new(root.join(TARGET).join("debug/seatrial")), root),
+        Runner::Seatrial => in_workspace(Command::new(program("seatrial")), root),
     };
-    command.envs(BUILD).env("CARGO_TARGET_DIR", root.join(TARGET));
+    command.envs(step.environment.iter().copied());
     if let Some(log) = log {
         std::fs::create_dir_all(log.parent().unwrap_or(root))?;
         let log = File::create(log)?;
@@ -349,21 +356,24 @@ mod tests {
         assert!(!root.join("target/ci-test-c.log").exists(), "the only lane is shown");
     }
 
-    fn names(only: &[&str]) -> Vec<&'static str> {
+    fn names(only: &[&str], once: bool) -> Vec<&'static str> {
         let only: Vec<String> = only.iter().map(|name| String::from(*name)).collect();
-        steps(&selected(&only)).map(|step| step.name).collect()
+        steps(&selected(&only, once)).map(|step| step.name).collect()
     }
 
     #[test]
-    fn clippy_and_the_emulated_machine_run_only_on_request() {
-        assert_eq!(names(&["format", "clippy", "machine"]), ["format", "clippy", "real machine"]);
-        let left_out: Vec<_> = names(&[""]).into_iter().filter(|name| !names(&[]).contains(name)).collect();
-        assert_eq!(left_out, ["clippy", "real machine"]);
+    fn only_the_emulated_machine_and_repeated_lints_are_left_out() {
+        assert_eq!(names(&["format", "clippy", "machine"], true), ["format", "clippy", "real machine"]);
+        let left_out = |once| -> Vec<_> {
+            names(&[""], once).into_iter().filter(|name| !names(&[], once).contains(name)).collect()
+        };
+        assert_eq!(left_out(false), ["real machine"]);
+        assert_eq!(left_out(true), ["clippy", "real machine"]);
     }
 
     #[test]
     fn a_trial_that_is_selected_alone_runs_a_fresh_program() {
-        assert_eq!(names(&["store"]), [PROGRAMS, "trials of the store"]);
+        assert_eq!(names(&["store"], false), [PROGRAMS, "trials of the store"]);
     }
 
     /// Returns the packages that a build compiles, each with its features.
@@ -376,12 +386,29 @@ mod tests {
     }
 
     #[test]
-    fn programs_compile_nothing_again_that_tests_have_compiled() {
+    fn tests_compile_nothing_again_that_programs_have_compiled() {
         let root = root().expect("a workspace");
         let of_programs = compiled(&root, &["--edges", "normal,build"]);
         let of_tests = compiled(&root, &["--edges", "normal,build,dev"]);
         let again: Vec<_> = of_programs.difference(&of_tests).collect();
         assert!(of_programs.len() > 100 && again.is_empty(), "tests need other features: {again:?}");
+        let users = compiled(&root, &["--edges", "dev", "--depth", "1", "--invert", "features"]);
+        assert!(users.len() > 20, "{users:?}");
+        for name in users.iter().filter_map(|user| user.split(' ').next()).filter(|name| !name.is_empty()) {
+            let alone = compiled(&root, &["--edges", "normal,build,dev", "--package", name]);
+            // Dependencies of tests alone have nothing of the product above them.
+            let is_shared =
+                |it: &&String| of_programs.iter().any(|other| other.split(' ').take(2).eq(it.split(' ').take(2)));
+            let again: Vec<_> = alone.difference(&of_tests).filter(is_shared).collect();
+            assert!(again.is_empty(), "{name} alone has fewer features; add them in harness/features: {again:?}");
+        }
+    }
+
+    #[test]
+    fn the_production_program_contains_no_simulator() {
+        let linked = compiled(&root().expect("a workspace"), &["--edges", "normal", "--package", "seaworthy"]);
+        let has = |name| linked.iter().any(|it| it.split(' ').next() == Some(name));
+        assert_eq!(["rt", "simulator", "madsim", "turmoil"].map(has), [true, false, false, false]);
     }
 
     #[test]

@@ -33,6 +33,9 @@ enum Task {
         /// List the steps without running them
         #[arg(long)]
         list: bool,
+        /// Build for a single run: quicker from nothing, but not incremental and not shared with other commands
+        #[arg(long)]
+        once: bool,
     },
     /// Build a release archive: a static binary, systemd units, manual pages and shell completions
     #[command(after_help = "Example:\n  cargo run -p xtask -- dist    # target/dist/seaworthy-VERSION-ARCH.tar.gz")]
@@ -84,7 +87,7 @@ const PACKAGE: [&str; 2] = ["CARGO_PKG_", "CARGO_MANIFEST_"];
 
 fn main() -> ExitCode {
     let done = match Arguments::parse().task {
-        Task::Ci { only, list } => ci::check(&only, list),
+        Task::Ci { only, list, once } => ci::check(&only, list, once),
         Task::Dist => root().and_then(|root| dist::make(&root, false)).map(|_| true),
         Task::Guest { power_cut, archive, quickly } => {
             root().and_then(|root| guest::test(&root, archive, quickly, power_cut))

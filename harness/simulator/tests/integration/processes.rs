@@ -148,7 +148,7 @@ fn a_panic_in_any_task_ends_its_process_alone() {
         let ExitReason::Panicked(panicked) = exit.reason else { panic!("{exit:?}") };
         assert_eq!((panicked.host.as_str(), panicked.task.as_str()), ("b", "doomed"));
         assert_eq!(panicked.message, "there is nothing");
-        assert!(panicked.location.starts_with("tests/integration/processes.rs:"), "{panicked}");
+        assert!(panicked.location.starts_with(concat!(file!(), ":")), "{panicked}");
         assert!(panicked.at_ns.abs_diff(3_000_000_000) < 1_000_000);
         assert_eq!(scene.world.panics(), [panicked]);
         scene.sleep(s(2)).await;

@@ -128,11 +128,12 @@ pub const LAYERS: &[Layer] = &[
     },
     Layer { folder: "harness/operator", may_use: &["rt", "simulator", "store", "api", "seaworthy", "record"] },
     Layer { folder: "workloads/replicated", may_use: &["api", "operator"] },
+    Layer { folder: "harness/features", may_use: &[] },
     Layer { folder: "harness/xtask", may_use: &[] },
 ];
 
 /// Crates outside cluster/ that the tests of the product may use.
-const TEST_SUPPORT: &[&str] = &["mockapi", "simulator"];
+const TEST_SUPPORT: &[&str] = &["features", "mockapi", "simulator"];
 
 /// External crates that only `rt` may depend on. They bring their own sockets, clocks, threads or randomness, or an
 /// order that differs between runs.
