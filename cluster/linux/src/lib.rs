@@ -1,8 +1,8 @@
-//! Access to the Linux kernel: mounts, cgroups, networks and child processes, each real or simulated.
+//! Access to the Linux kernel: mounts, cgroups, networks and child processes.
 //!
 //! ```text
 //! node agent -> Linux { mounts, cgroups, processes, network, machine } -> real: syscalls, /proc, /sys, nft, iptables
-//!                                                                     `-> simulated: in memory, one Kernel per host
+//!                                                                     `-> simulator::kernel: in memory
 //! ```
 //!
 //! Each part is a trait with a real and a simulated implementation. Errors are those of the kernel: match them by kind
@@ -11,15 +11,14 @@
 //! Nothing here decides what a pod needs. Whatever does not need the kernel is a pure function with its tests: parsing
 //! `/proc`, naming the files of a limit in either version of cgroups, choosing the firewall rules to change.
 //!
-//! **Invariant:** the simulated side refuses what the kernel refuses (`tests/integration/simulated.rs`, the tests
-//! beside each parser, and `tests/integration/kernel.rs`, which needs root).
+//! **Invariant:** the simulated kernel refuses what the real one refuses (harness/simulator/tests/integration/kernel.rs,
+//! the tests beside each parser, and `tests/integration/kernel.rs`, which needs root).
 
 pub mod cgroups;
 pub mod machine;
 pub mod mounts;
 pub mod network;
 pub mod processes;
-pub mod simulated;
 
 use std::io;
 use std::sync::Arc;

@@ -209,7 +209,7 @@ pub(crate) fn changes(wanted: &BTreeSet<Entry>, found: &Links) -> Vec<Change> {
 mod tests {
     use super::*;
     use expect_test::{Expect, expect};
-    use linux::simulated::{Config, Kernel};
+    use simulator::kernel::{Config, Kernel};
 
     /// Parses `eth0 192.0.2.2/24 ...`, and `route 10.0.0.0/8 dev tun0`, each on a line.
     fn links(text: &str) -> Links {

@@ -5,10 +5,10 @@
 use hollow::{ContainerSpec, HollowFaults, Program, Programs};
 use kubelet::upkeep::threshold::Signal;
 use linux::machine::Facts;
-use linux::simulated::{Config, Kernel};
 use record::{MapData, READER, Reading, SETTINGS_PREFIX, Source};
 use rt::lock;
 use seaworthy::AgentConfig;
+use simulator::kernel::{Config, Kernel};
 use simulator::{HostId, World};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};

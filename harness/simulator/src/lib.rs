@@ -42,6 +42,7 @@ mod context;
 mod disk;
 mod fs;
 mod host;
+pub mod kernel;
 mod lies;
 mod net;
 mod panics;

@@ -1,7 +1,5 @@
 //! Admission of CertificateSigningRequests: upstream's plugins `CertificateApproval`, `CertificateSigning` and
 //! `CertificateSubjectRestriction`, and the part of `NodeRestriction` about them.
-//!
-//! Builds without TLS cannot read requests. Nothing is signed there, either.
 
 use crate::admission::{AdmissionRequest, Change};
 use crate::identity::auth::{Attributes, User};

@@ -30,7 +30,7 @@ impl PartialEq for Certificate {
 pub(super) struct Certificates(BTreeMap<Id, Certificate>);
 
 impl Certificates {
-    /// Returns the certificate in a Secret; `None` in a build without TLS.
+    /// Returns the certificate in a Secret; `None` on a host without TLS.
     ///
     /// # Errors
     /// What is wrong with the Secret.

@@ -7,12 +7,12 @@ use api::core::v1::{Container, ContainerPort, EnvVar, HTTPGetAction, Node, NodeS
 use api::{IntOrString, ObjectMeta};
 use hollow::{Hollow, HollowConfig, HollowFaults, StandardPrograms, Target};
 use kubelet::{Agent, AgentConfig, AgentView, PodGuard};
-use linux::simulated::Kernel;
 use rt::net::{TcpListener, TcpStream};
 use rt::task::BoxFuture;
 use rt::time::{Instant, sleep, timeout};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use simulator::kernel::Kernel;
 use simulator::{Config, HostId, World};
 use std::collections::BTreeMap;
 use std::future::{Future, pending};

@@ -6,9 +6,9 @@ use kubelet::AgentConfig;
 use kubelet::upkeep::Upkeep;
 use kubelet::upkeep::cgroups::{CgroupDriver, cgroup_parent};
 use linux::machine::{Facts, Load};
-use linux::simulated::{Config, Kernel};
 use rt::fs;
 use rt::time::sleep;
+use simulator::kernel::{Config, Kernel};
 
 const GIB: u64 = 1 << 30;
 

@@ -4,9 +4,9 @@
 use crate::scene::{Scene, is_ready, s, web, with_node_on};
 use api::core::v1::{Pod, Volume, VolumeMount};
 use linux::machine::{Facts, Load};
-use linux::simulated::{Config, Kernel};
 use rt::time::sleep;
 use serde_json::{Value, json};
+use simulator::kernel::{Config, Kernel};
 use std::future::Future;
 
 fn check<Fut: Future<Output = ()> + Send + 'static>(scene: fn(Scene, Kernel) -> Fut) {

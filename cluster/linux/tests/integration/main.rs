@@ -1,6 +1,5 @@
-//! Tests of the real and the simulated kernel.
+//! Tests of the real kernel.
 
 mod kernel;
 mod links;
 mod namespaces;
-mod simulated;

@@ -6,6 +6,7 @@ mod common;
 mod determinism;
 mod disk;
 mod files;
+mod kernel;
 mod network;
 mod processes;
 mod turmoil;

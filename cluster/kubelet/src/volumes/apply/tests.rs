@@ -5,8 +5,8 @@ use crate::volumes::host_path;
 use api::core::v1::HostPathVolumeSource;
 use bytes::Bytes;
 use linux::Linux;
-use linux::simulated::{Config, Kernel};
 use rt::task::block_on;
+use simulator::kernel::{Config, Kernel};
 
 const MEMORY: Medium = Medium::Memory { size_bytes: 1 << 20 };
 

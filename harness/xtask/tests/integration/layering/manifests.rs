@@ -66,7 +66,7 @@ pub const LAYERS: &[Layer] = &[
             "linux",
         ],
     },
-    Layer { folder: "harness/simulator", may_use: &["rt"] },
+    Layer { folder: "harness/simulator", may_use: &["rt", "linux"] },
     Layer { folder: "faults", may_use: &[] },
     Layer { folder: "harness/record", may_use: &["faults"] },
     Layer { folder: "harness/checkers", may_use: &["api", "mark", "faults", "record"] },

@@ -6,8 +6,8 @@ use std::io::{self, ErrorKind};
 use linux::cgroups::{Bound, Limits, Usage};
 use linux::mounts::{Bind, Tmpfs};
 use linux::processes::{Exit, Output, Program, Signal};
-use linux::simulated::{Config, Kernel};
 use rt::task::block_on;
+use simulator::kernel::{Config, Kernel};
 
 fn kind<T>(result: io::Result<T>) -> Option<ErrorKind> {
     result.err().map(|error| error.kind())

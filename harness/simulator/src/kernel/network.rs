@@ -1,9 +1,9 @@
 //! Simulated network, which records the settings that it gets.
 
 use super::{Agent, errno};
-use crate::BoxFuture;
-use crate::network::links::{Change, Entry, Interface, Links, Tunnel};
-use crate::network::{Addresses, Connection, Network, Protocol, Range, Setting};
+use linux::network::links::{Change, Entry, Interface, Links, Tunnel};
+use linux::network::{Addresses, Connection, Network, Protocol, Range, Setting};
+use rt::task::BoxFuture;
 use std::io::{self, ErrorKind};
 use std::net::IpAddr;
 

@@ -1,8 +1,8 @@
 //! Configured facts and load of a simulated machine.
 
 use super::Agent;
-use crate::BoxFuture;
-use crate::machine::{Facts, Load, Machine};
+use linux::machine::{Facts, Load, Machine};
+use rt::task::BoxFuture;
 use std::io;
 
 impl Machine for Agent {

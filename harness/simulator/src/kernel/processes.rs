@@ -1,8 +1,8 @@
 //! Simulated processes, which do nothing until somebody ends them.
 
 use super::{Agent, errno};
-use crate::BoxFuture;
-use crate::processes::{Exit, Output, Process, Processes, Program, Signal};
+use linux::processes::{Exit, Output, Process, Processes, Program, Signal};
+use rt::task::BoxFuture;
 use std::io::{self, ErrorKind};
 use std::time::Duration;
 

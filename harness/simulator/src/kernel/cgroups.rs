@@ -1,8 +1,8 @@
 //! Simulated control groups by path, as in version 2.
 
 use super::{Agent, EBUSY, EINVAL, ENOENT, Group, State, errno};
-use crate::BoxFuture;
-use crate::cgroups::{Bound, Cgroups, Layout, Limits, Usage};
+use linux::cgroups::{Bound, Cgroups, Layout, Limits, Usage};
+use rt::task::BoxFuture;
 use std::io;
 
 /// Lengths of a period that the kernel accepts, in microseconds.

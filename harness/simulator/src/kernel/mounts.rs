@@ -1,9 +1,9 @@
 //! Simulated mounts, kept as a list.
 
 use super::{Agent, EBUSY, EINVAL, ENOTDIR, EXDEV, errno};
-use crate::BoxFuture;
-use crate::mounts::{Bind, Mount, Mounts, Tmpfs};
+use linux::mounts::{Bind, Mount, Mounts, Tmpfs};
 use rt::fs::{self, Kind, Shown};
+use rt::task::BoxFuture;
 use std::io;
 
 impl Mounts for Agent {
