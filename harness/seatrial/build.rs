@@ -1,4 +1,4 @@
-//! Embeds two facts about the program's own sources: their hash, and the marks in them.
+//! Embeds facts about the program itself: the hash of its sources, the marks in them, and its level of optimisation.
 
 #[path = "src/scan.rs"]
 mod scan;
@@ -15,6 +15,7 @@ fn main() -> io::Result<()> {
     let root = PathBuf::from(manifest).join("../..");
     let files = sources::list(&root)?;
     println!("cargo::rustc-env=SEATRIAL_BUILD_HASH={}", sources::hash(&root, &files)?);
+    println!("cargo::rustc-env=SEATRIAL_OPT_LEVEL={}", env::var("OPT_LEVEL").map_err(io::Error::other)?);
     let folders: BTreeSet<&str> = files.iter().filter_map(|file| file.split_inclusive("/src/").next()).collect();
     for watched in files.iter().map(String::as_str).chain(folders) {
         println!("cargo::rerun-if-changed={}", root.join(watched).display());
