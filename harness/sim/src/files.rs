@@ -74,6 +74,10 @@ impl Files {
 
     /// Samples the volumes of the readers that run on a node.
     pub(crate) fn sample(&self, node: usize, containers: &HollowFaults) {
+        // The trial hears of a power loss a moment after the files are lost, so the containers may still be listed.
+        if !self.world.is_running(self.nodes[node].0) {
+            return;
+        }
         let readers = containers.running().into_iter().filter(|(target, _)| target.container == READER);
         readers.for_each(|(target, _)| self.read_volumes(node, &target.pod_uid));
     }

@@ -190,6 +190,25 @@ fn the_first_trial_judges_a_failover_in_every_seed_and_shows_it_on_one_screen() 
 }
 
 #[test]
+fn a_power_loss_at_the_moment_of_a_sample_is_no_violation() {
+    let folder = Folder::new("sample");
+    let scenario = r#"
+        base = "squall"
+        workload = { habits = ["configuration"], pods = 1, rate = 1, calls_per_s = 1 }
+        time = { faults_seconds = 30, calm_seconds = 70 }
+        faults.kinds = []
+        [[strikes]]
+        kind = "node-power-loss"
+        at_seconds = 20
+        for_seconds = 5
+        what.PowerLoss.target.Nodes = [0, 1, 2, 3]
+    "#;
+    fs::write(folder.0.join("outage.toml"), scenario).unwrap();
+    let ended = folder.run(&["run", "--scenario", "outage.toml", "--seeds", "5"]);
+    assert_eq!(ended.code, Some(0), "{ended:?}");
+}
+
+#[test]
 fn verbose_adds_the_tables_without_colours_in_a_pipe() {
     let ended = Folder::new("verbose").run(&["run", "--scenario", "calm", "--seeds", "1", "--verbose"]);
     assert!(ended.out.contains(" C1  | Reads and writes") && ended.out.contains("\nThe trial held"), "{ended:?}");
