@@ -46,7 +46,7 @@ const RETRY: Duration = Duration::from_millis(500);
 const HANDSHAKE: Duration = Duration::from_secs(3);
 
 /// Time limit for reaching any server.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The role in which a process joins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -406,7 +406,7 @@ async fn ask_known(
                 if let Some(server) = foreign(servers, &tls).await {
                     return Err(JoinError::Foreign(server));
                 }
-                if began.elapsed() > PATIENCE {
+                if began.elapsed() > TIMEOUT {
                     return Err(JoinError::Unreachable(error.to_string()));
                 }
                 tracing::info!(%error, "cannot reach a server yet; retrying");

@@ -11,7 +11,7 @@ use serde::Deserialize;
 use std::time::Duration;
 
 /// Time limit of a question to the API server, which need not run.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Deserialize)]
 struct Bindings {
@@ -53,7 +53,7 @@ pub fn roles_of<'a>(
         let mut config = ClientConfig::new(vec![server.to_owned()], "seaworthy-kubeconfig");
         config.tls = ClientTls::new(authority.certificate(), None).map_err(|error| error.to_string())?;
         config.token = Some(Token(token.trim().to_owned()));
-        let client = Client::new(config).with_limits(PATIENCE, 1);
+        let client = Client::new(config).with_limits(TIMEOUT, 1);
         let user = User::new(user, &group.into_iter().collect::<Vec<_>>());
         let mut roles = Vec::new();
         for kind in ["clusterrolebindings", "rolebindings"] {

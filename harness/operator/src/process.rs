@@ -19,7 +19,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 /// Time limit of a run. A run takes a second, so one that reaches the limit hangs.
-const PATIENCE: Duration = Duration::from_secs(180);
+const TIMEOUT: Duration = Duration::from_secs(180);
 /// Interval between checks whether a run has ended.
 const LOOK_EVERY: Duration = Duration::from_millis(5);
 
@@ -103,13 +103,13 @@ fn wait(argument: &str) -> Result<Option<String>, String> {
         match child.try_wait() {
             Ok(Some(status)) if status.success() => return Ok(None),
             Ok(Some(status)) => return Ok(Some(format!("the operator's process died: {status}"))),
-            Ok(None) if begun.elapsed() < PATIENCE => thread::sleep(LOOK_EVERY),
+            Ok(None) if begun.elapsed() < TIMEOUT => thread::sleep(LOOK_EVERY),
             Ok(None) => {
                 drop(child.kill());
                 drop(child.wait());
                 return Ok(Some(format!(
                     "no result after {} s: the operator may be in a loop that never awaits",
-                    PATIENCE.as_secs()
+                    TIMEOUT.as_secs()
                 )));
             }
             Err(error) => return Err(format!("cannot wait for the operator's process: {error}")),

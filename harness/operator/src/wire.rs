@@ -16,7 +16,7 @@ use std::time::Duration;
 pub const SERVER: &str = "s1:6443";
 
 /// Time limit for the head of a response. Bodies of watches may take longer.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Sends a request. The connection lives until the returned guard is dropped.
 pub async fn send(mut request: Request<Bytes>) -> Result<(Response<Incoming>, AbortOnDrop<()>), String> {
@@ -35,7 +35,7 @@ pub async fn send(mut request: Request<Bytes>) -> Result<(Response<Incoming>, Ab
         let response = sender.send_request(request.map(Full::new)).await.map_err(|error| error.to_string())?;
         Ok((response, connection))
     };
-    timeout(PATIENCE, exchange).await.map_err(|_| format!("{SERVER}: no response within {} s", PATIENCE.as_secs()))?
+    timeout(TIMEOUT, exchange).await.map_err(|_| format!("{SERVER}: no response within {} s", TIMEOUT.as_secs()))?
 }
 
 /// Sends a request, with a document if given, until a response has a status below 500. Returns the status and the

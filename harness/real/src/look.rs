@@ -21,14 +21,14 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 /// Time limit of a request. A server that is stopped never answers.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Interval between samples of the queues. A key that waits too long does so for minutes.
 const QUEUES_EVERY: Duration = Duration::from_secs(5);
 
 /// The samples so far. Clones share them.
 #[derive(Clone)]
-pub(crate) struct Looks {
+pub(crate) struct Sampler {
     seen: Arc<Mutex<Samples>>,
     clock: Clock,
 }
@@ -108,8 +108,8 @@ impl Server {
     /// Returns the server with index `member`, with the credentials of `admin`.
     pub(crate) fn new(admin: &ClientConfig, member: u32) -> Self {
         let endpoints = admin.endpoints.get(member as usize).cloned().into_iter().collect();
-        let config = ClientConfig { endpoints, request_timeout: PATIENCE, max_attempts: 1, ..admin.clone() };
-        Self { member, client: Client::new(config).with_limits(PATIENCE, 1) }
+        let config = ClientConfig { endpoints, request_timeout: TIMEOUT, max_attempts: 1, ..admin.clone() };
+        Self { member, client: Client::new(config).with_limits(TIMEOUT, 1) }
     }
 
     /// Sends a GET request. Returns `None` if the server does not answer it with a valid response.
@@ -131,7 +131,7 @@ impl Server {
     }
 }
 
-impl Looks {
+impl Sampler {
     pub(crate) fn new(clock: Clock) -> Self {
         Self { seen: Arc::default(), clock }
     }

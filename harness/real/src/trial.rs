@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! Order ──▶ run ─┬─ Field: processes, faults      ──▶ happenings ── story ──▶ sights, leaders, marks ─┐
-//!                ├─ Looks: servers' histories     ──▶ observations                                   ├─▶ Record
+//!                ├─ Sampler: servers' histories   ──▶ observations                                   ├─▶ Record
 //!                └─ workloads::deployments: users ──▶ writes                                         ─┘
 //! ```
 //!
@@ -18,7 +18,7 @@
 use crate::containerd::{self, Containerd};
 use crate::field::{Field, Observed};
 use crate::images;
-use crate::look::{Looks, Samples, Server};
+use crate::look::{Sampler, Samples, Server};
 use crate::network::Network;
 use crate::place::Place;
 use crate::process::{Error, Program, name};
@@ -235,21 +235,21 @@ async fn trial(order: &Order) -> Result<Record, Error> {
         }
     }
 
-    let looks = Looks::new(clock);
+    let sampler = Sampler::new(clock);
     let watched: Vec<Server> = (0..order.config.members).map(|member| Server::new(&admin, member)).collect();
-    let looking = follow(&looks, &watched);
+    let looking = follow(&sampler, &watched);
     let recorder = Recorder::new(move || clock.now_ns(), |_| {});
     let users = users(order, &cluster, &recorder, admin);
 
     let topology = Topology { members: order.config.members, client_hosts: 0, nodes: cluster.nodes };
     let mut storm = Storm::new(&order.schedule, topology, order.config.faults_ns, order.network.is_some());
     while clock.now_ns() < order.config.faults_ns + order.config.calm_ns {
-        field.advance(&mut storm, |member| looks.at_work(member, BUSY_NS))?;
+        field.advance(&mut storm, |member| sampler.at_work(member, BUSY_NS))?;
         rt::time::sleep(LOOK_EVERY).await;
     }
     drop(users);
     drop(looking);
-    let (end, silent) = last_look(&looks, &watched).await;
+    let (end, silent) = last_look(&sampler, &watched).await;
     let ended_ns = clock.now_ns();
     let mut heard = field.stop()?;
     if let Some((took_ns, name)) = &heard.slowest_stop {
@@ -259,19 +259,19 @@ async fn trial(order: &Order) -> Result<Record, Error> {
         |host| Panic { at_ns: ended_ns, host, message: "it answers nothing, though it was left in peace".into() };
     heard.panics.extend(silent.into_iter().map(mute));
     let struck = Struck { strikes: storm.into_strikes(), ended_ns, end };
-    Ok(record(order, struck, heard, looks.take(), recorder.finish()))
+    Ok(record(order, struck, heard, sampler.take(), recorder.finish()))
 }
 
 /// Returns the final state of the servers, and the names of those that do not answer.
-async fn last_look(looks: &Looks, servers: &[Server]) -> (EndState, Vec<String>) {
+async fn last_look(sampler: &Sampler, servers: &[Server]) -> (EndState, Vec<String>) {
     let (mut end, mut silent) = (EndState::default(), Vec::new());
     for server in servers {
-        looks.look_at_queues(server).await;
+        sampler.look_at_queues(server).await;
         end.caches.extend(server.caches().await.unwrap_or_default());
     }
     // After the caches, so that the history includes everything that they contain.
     for server in servers {
-        if !looks.look(server).await {
+        if !sampler.look(server).await {
             silent.push(name("s", server.member));
         }
     }
@@ -366,11 +366,11 @@ async fn until(field: &mut Field, what: &str, is: impl AsyncFn() -> bool) -> Res
 }
 
 /// Samples all servers until the result is dropped.
-fn follow(looks: &Looks, servers: &[Server]) -> Vec<AbortOnDrop<()>> {
+fn follow(sampler: &Sampler, servers: &[Server]) -> Vec<AbortOnDrop<()>> {
     let of = |server: &Server| {
-        let (looks, queues) = (looks.clone(), looks.clone());
+        let (sampler, queues) = (sampler.clone(), sampler.clone());
         [
-            rt::task::spawn("history", looks.follow(server.clone())).abort_on_drop(),
+            rt::task::spawn("history", sampler.follow(server.clone())).abort_on_drop(),
             rt::task::spawn("queues", queues.follow_queues(server.clone())).abort_on_drop(),
         ]
     };

@@ -13,7 +13,7 @@ use simulator::{HostId, World};
 const MOST_REQUESTS: u32 = 3_000;
 
 /// Time limit of a request.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Pause after the server was unreachable.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -34,7 +34,7 @@ pub(crate) fn flood(world: &World, host: HostId, address: &str, callers: u32) ->
 }
 
 async fn call(address: String, asked: Arc<AtomicU32>) {
-    let client = Client::new(ClientConfig::new(vec![address], "crowd")).with_limits(PATIENCE, 1);
+    let client = Client::new(ClientConfig::new(vec![address], "crowd")).with_limits(TIMEOUT, 1);
     let one = ListOptions { limit: 1, ..ListOptions::default() };
     while asked.fetch_add(1, Ordering::Relaxed) < MOST_REQUESTS {
         let answer = client.list::<api::core::v1::ConfigMap>("default", &one).await;

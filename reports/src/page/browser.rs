@@ -28,7 +28,7 @@ const ARGUMENTS: [&str; 9] = [
 ];
 
 /// Time limit of a response. A browser that takes longer, even on a loaded machine, hangs.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// ChromeDriver with one browser.
 struct Browser {
@@ -63,7 +63,7 @@ impl Browser {
 
     fn ask(&self, method: &str, path: &str, body: &str) -> Value {
         let mut stream = TcpStream::connect(("127.0.0.1", self.port)).expect("it listens");
-        stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+        stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
         let length = body.len();
         write!(
             stream,

@@ -25,7 +25,7 @@ const CHANGE_MS: std::ops::Range<u64> = 1_000..6_000;
 const ASK_MS: std::ops::Range<u64> = 200..900;
 
 /// Time limit of a question.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 const GROUP: &str = "rbac.authorization.k8s.io";
 
@@ -182,7 +182,7 @@ impl Server {
     fn all(setting: &Setting, host: u32) -> Vec<Self> {
         let client = |address: &String, guest: &str| {
             let config = ClientConfig { impersonate: Some(guest.to_owned()), ..setting.api.clone() };
-            Client::new(ClientConfig { endpoints: vec![address.clone()], ..config }).with_limits(PATIENCE, 1)
+            Client::new(ClientConfig { endpoints: vec![address.clone()], ..config }).with_limits(TIMEOUT, 1)
         };
         let server = |(member, address)| {
             let clients = GUESTS.map(|guest| client(address, guest));

@@ -18,7 +18,7 @@ const NAMESPACES: [&str; 2] = ["default", "team-a"];
 const SHOW_MS: std::ops::Range<u64> = 200..900;
 
 /// Time limit of a request.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Number of tokens that a robot keeps: with one every few seconds, the oldest has ended for long.
 const KEPT: usize = 12;
@@ -130,7 +130,7 @@ impl Robot<'_> {
         let member = self.random.below(servers.len().max(1) as u64) as usize;
         let Some(server) = servers.get(member) else { return };
         let config = ClientConfig::new(vec![server.clone()], "robot");
-        let robot = Client::new(ClientConfig { token: Some(Token(text.clone())), ..config }).with_limits(PATIENCE, 1);
+        let robot = Client::new(ClientConfig { token: Some(Token(text.clone())), ..config }).with_limits(TIMEOUT, 1);
         let invoked_ns = self.setting.recorder.now_ns();
         let path = "/api/v1/namespaces/default/configmaps?limit=1&resourceVersion=0";
         let answer = match robot.request(Method::GET, path, JSON, Vec::new().into()).await {

@@ -1,6 +1,6 @@
 //! HTTPS: certificates that are chosen by name and change, redirects and HTTP/2.
 
-use crate::world::{LOOPBACK, PATIENCE, Pod, Wire, World, create_ingress, create_service, put_secret};
+use crate::world::{LOOPBACK, Pod, TIMEOUT, Wire, World, create_ingress, create_service, put_secret};
 use ingress::IngressConfig;
 use mockapi::Api;
 use rt::net::TcpStream;
@@ -51,7 +51,7 @@ fn a_certificate_changes_without_breaking_connections() {
         put_secret(&world.api, "tls", &next);
         let began = Instant::now();
         while connect(world.https, &second).await.is_err() {
-            assert!(began.elapsed() < PATIENCE);
+            assert!(began.elapsed() < TIMEOUT);
             sleep(Duration::from_millis(10)).await;
         }
         assert_eq!(old.get("localhost", "/").await.unwrap().0, 200);

@@ -1,6 +1,6 @@
 //! The controller as a process: how it begins, goes on without the API server, and ends.
 
-use crate::world::{LOOPBACK, PATIENCE, Pod, Wire, World, create_ingress, create_service};
+use crate::world::{LOOPBACK, Pod, TIMEOUT, Wire, World, create_ingress, create_service};
 use ingress::{IngressConfig, run};
 use mockapi::{Api, until};
 use rt::net::TcpListener;
@@ -42,7 +42,7 @@ fn requests_in_progress_are_finished_at_the_end() {
         assert!(!running.is_finished());
         answer.send(()).unwrap();
         assert_eq!(asked.await.unwrap(), Some((200, "late".to_owned())));
-        timeout(PATIENCE, running).await.expect("nothing is left to do").unwrap();
+        timeout(TIMEOUT, running).await.expect("nothing is left to do").unwrap();
     });
 }
 
@@ -74,9 +74,9 @@ fn a_port_in_use_holds_up_only_itself() {
                 rt::task::yield_now().await;
             }
         };
-        assert_eq!(timeout(PATIENCE, served).await.expect("the free port opens"), 404);
+        assert_eq!(timeout(TIMEOUT, served).await.expect("the free port opens"), 404);
         drop(other);
-        timeout(PATIENCE, view.opened()).await.expect("the other port opens");
+        timeout(TIMEOUT, view.opened()).await.expect("the other port opens");
     });
 }
 

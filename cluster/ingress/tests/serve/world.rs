@@ -15,7 +15,7 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 /// More than anything here takes on a busy machine.
-pub const PATIENCE: Duration = Duration::from_secs(15);
+pub const TIMEOUT: Duration = Duration::from_secs(15);
 
 pub const LOOPBACK: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 0);
 
@@ -43,7 +43,7 @@ impl World {
         let view = config.view.clone();
         let client: Client = api.client();
         let run = spawn("ingress", run(config, client)).abort_on_drop();
-        let (http, https) = timeout(PATIENCE, view.opened()).await.expect("the ports open");
+        let (http, https) = timeout(TIMEOUT, view.opened()).await.expect("the ports open");
         Self { api, http, https, _run: run }
     }
 }
@@ -180,7 +180,7 @@ impl Wire {
                 let text: Vec<u8> = self.read.drain(..at + end.len()).collect();
                 return Some(String::from_utf8(text).unwrap());
             }
-            let read = timeout(PATIENCE, self.stream.read_buf(&mut self.read)).await.expect("the other end goes on");
+            let read = timeout(TIMEOUT, self.stream.read_buf(&mut self.read)).await.expect("the other end goes on");
             if !read.is_ok_and(|length| length > 0) {
                 return None;
             }
@@ -213,7 +213,7 @@ impl Wire {
 
     async fn exactly(&mut self, length: usize) -> Option<String> {
         while self.read.len() < length {
-            let read = timeout(PATIENCE, self.stream.read_buf(&mut self.read)).await.expect("the other end goes on");
+            let read = timeout(TIMEOUT, self.stream.read_buf(&mut self.read)).await.expect("the other end goes on");
             if !read.is_ok_and(|length| length > 0) {
                 return None;
             }

@@ -17,7 +17,7 @@ const INSIDE: &str = "PROXY_TEST_INSIDE";
 /// What a process that was started in one of the namespaces does there.
 const ROLE: &str = "PROXY_TEST_ROLE";
 /// Time after which no answer is silence.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 /// Time in which a node puts right what went wrong by itself.
 const REPAIR: Duration = Duration::from_secs(15);
 
@@ -256,13 +256,13 @@ fn answer(protocol: &str, to: SocketAddr, port: u16) -> io::Result<String> {
     let length = if protocol == "udp" {
         let any = if to.is_ipv4() { "0.0.0.0" } else { "::" };
         let socket = UdpSocket::bind(SocketAddr::new(any.parse().unwrap(), port))?;
-        socket.set_read_timeout(Some(PATIENCE))?;
+        socket.set_read_timeout(Some(TIMEOUT))?;
         socket.connect(to)?;
         socket.send(b"?")?;
         socket.recv(&mut answer)?
     } else {
-        let mut stream = TcpStream::connect_timeout(&to, PATIENCE)?;
-        stream.set_read_timeout(Some(PATIENCE))?;
+        let mut stream = TcpStream::connect_timeout(&to, TIMEOUT)?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
         if protocol == "http" {
             stream.write_all(b"GET / HTTP/1.0\r\n\r\n")?;
             let mut response = String::new();

@@ -21,7 +21,7 @@ use std::time::{Duration, Instant};
 
 /// Time limit for repeated commands. Controllers need less than a second for anything, probes a few. On a busy machine, a pull
 /// may fail a few times, and each time the node waits twice as long before the next.
-const PATIENCE: Duration = Duration::from_secs(180);
+const TIMEOUT: Duration = Duration::from_secs(180);
 
 /// A command with its expected output.
 #[derive(Default)]
@@ -46,7 +46,7 @@ pub fn play_on(cluster: &Cluster, name: &str, text: &str) {
         let began = Instant::now();
         while let Err(what) = perform(cluster, &step) {
             assert!(
-                step.again && began.elapsed() < PATIENCE,
+                step.again && began.elapsed() < TIMEOUT,
                 "sessions/{name}.txt:{}: $ {}\n{what}",
                 step.line,
                 step.command

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 /// A leader is elected within two seconds and Leases expire after fifteen, but compilers may be running on the same
 /// machine.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Servers `s1` to `s3` and agents `n1`, `n2`. Dropping it kills them; the directory stays if the test fails.
 pub struct Three {
@@ -34,7 +34,7 @@ impl Three {
             three.start_server(server);
             let begun = Instant::now();
             while !three.dir.join("s1/agent-token").exists() {
-                assert!(begun.elapsed() < PATIENCE, "s1 makes no token");
+                assert!(begun.elapsed() < TIMEOUT, "s1 makes no token");
                 thread::sleep(Duration::from_millis(5));
             }
         }
@@ -82,7 +82,7 @@ impl Three {
             if let Some(out) = self.ask(server, line) {
                 return out;
             }
-            assert!(begun.elapsed() < PATIENCE, "{line}: it does not come to succeed by s{}", server + 1);
+            assert!(begun.elapsed() < TIMEOUT, "{line}: it does not come to succeed by s{}", server + 1);
             thread::sleep(Duration::from_millis(100));
         }
     }
@@ -98,7 +98,7 @@ impl Three {
             if let Some(leader) = (0..3).filter(|server| self.processes[*server].is_some()).find(leads) {
                 return leader;
             }
-            assert!(begun.elapsed() < PATIENCE, "nobody leads");
+            assert!(begun.elapsed() < TIMEOUT, "nobody leads");
         }
     }
 

@@ -13,7 +13,7 @@ from kubernetes.client.rest import ApiException
 
 NAMESPACE = "python"
 # What takes longer has failed; controllers need less than a second for anything, probes a few.
-PATIENCE_S = 60
+TIMEOUT_S = 60
 
 
 def main():
@@ -38,7 +38,7 @@ def until(holds):
         found = holds()
         if found:
             return found
-        assert time.monotonic() - began < PATIENCE_S, holds
+        assert time.monotonic() - began < TIMEOUT_S, holds
         time.sleep(0.05)
 
 
@@ -337,8 +337,8 @@ def custom_resources(core, apps):
         eggs.delete(namespace=NAMESPACE, name="a")
         expected = [("ADDED", 1), ("MODIFIED", 2), ("MODIFIED", 2), ("MODIFIED", 3), ("DELETED", 3)]
         typed = watch.Watch().stream(objects.list_namespaced_custom_object, *place, resource_version=before,
-                                     timeout_seconds=PATIENCE_S)
-        for events in (typed, eggs.watch(namespace=NAMESPACE, resource_version=before, timeout=PATIENCE_S)):
+                                     timeout_seconds=TIMEOUT_S)
+        for events in (typed, eggs.watch(namespace=NAMESPACE, resource_version=before, timeout=TIMEOUT_S)):
             seen = [(it["type"], it["raw_object"]["spec"]["size"]) for it in itertools.islice(events, len(expected))]
             assert seen == expected, seen
     finally:

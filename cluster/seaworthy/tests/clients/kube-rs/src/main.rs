@@ -24,7 +24,7 @@ const NAMESPACE: &str = "kube-rs";
 const FINALIZER: &str = "example.com/replicated";
 const READY: &str = "example.com/ready";
 /// Time limit for each change to take effect.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 type Failure = kube::runtime::finalizer::Error<kube::Error>;
 
@@ -195,7 +195,7 @@ async fn user(client: &Client) -> anyhow::Result<()> {
 async fn until(what: &str, holds: impl AsyncFn() -> anyhow::Result<bool>) -> anyhow::Result<()> {
     let began = Instant::now();
     while !holds().await.with_context(|| what.to_owned())? {
-        ensure!(began.elapsed() < PATIENCE, "it does not come to be that {what}");
+        ensure!(began.elapsed() < TIMEOUT, "it does not come to be that {what}");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     Ok(())
