@@ -107,6 +107,7 @@ pub fn bench(arguments: &Bench) -> anyhow::Result<Exit> {
             return Ok(Exit::USAGE);
         }
     };
+    machine::warn_if_unoptimised();
     let mut all = Vec::new();
     let mut progress = Progress::of(configs.len() as u64 * 3 * arguments.seeds, "trials");
     for config in configs {

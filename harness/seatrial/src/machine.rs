@@ -79,6 +79,13 @@ pub fn this_program() -> anyhow::Result<PathBuf> {
     std::env::current_exe().context("cannot find the path of this program")
 }
 
+/// Points to the optimised build unless this program is one, for commands whose results depend on speed.
+pub fn warn_if_unoptimised() {
+    if matches!(env!("SEATRIAL_OPT_LEVEL"), "0" | "1") {
+        eprintln!("note: this build is quick to compile and slow to run; for full speed use `cargo trial-optimised`");
+    }
+}
+
 /// Returns a command that runs a program with one argument.
 pub fn command(program: &Path, word: &str) -> Command {
     let mut command = Command::new(program);

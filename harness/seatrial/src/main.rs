@@ -61,9 +61,6 @@ fn main() -> ExitCode {
 }
 
 fn dispatch(command: Command) -> anyhow::Result<Exit> {
-    if matches!(command, Command::Bench(_) | Command::Nightly(_)) && matches!(env!("SEATRIAL_OPT_LEVEL"), "0" | "1") {
-        eprintln!("note: this build is quick to compile and slow to run; for full speed use `cargo trial-optimised`");
-    }
     match command {
         Command::Run(arguments) => run::run(&arguments),
         Command::Replay(arguments) => replay::replay(&arguments),

@@ -87,6 +87,7 @@ pub fn nightly(arguments: &Nightly) -> anyhow::Result<Exit> {
         Some(seed) => seed,
         None => drawn()?,
     };
+    machine::warn_if_unoptimised();
     println!("seed {night}; repeat this run with: cargo trial nightly --seed {night} --minutes {}", arguments.minutes);
     let whole = Duration::from_secs(arguments.minutes * 60);
     let for_mutants = whole * u32::from(arguments.mutants) / 100;
