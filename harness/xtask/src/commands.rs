@@ -22,7 +22,8 @@ pub fn of(program: &str) -> Vec<Vec<String>> {
         let text = fs::read_to_string(page).expect("a page can be read").replace("\\\n", " ");
         let in_text = text.split('`').skip(1).step_by(2).filter(|text| !text.contains('\n'));
         for line in text.lines().chain(in_text) {
-            let line = line.trim().trim_start_matches("sudo ").trim_start_matches("target/release/");
+            let line = line.trim().trim_start_matches("sudo ").trim_start_matches("target/debug/");
+            let line = line.strip_prefix("cargo ").filter(|rest| rest.starts_with("seaworthy")).unwrap_or(line);
             let Some(rest) = line.strip_prefix(program).filter(|rest| rest.starts_with(' ')) else { continue };
             let words = rest.split_whitespace().take_while(|word| !word.starts_with(['#', '|', '>', '&']));
             // Variables stand for flags that are shown elsewhere.
