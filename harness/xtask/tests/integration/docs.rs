@@ -31,7 +31,7 @@ fn dead_links(page: &Path) -> Vec<String> {
         let target = if file.is_empty() { page.to_owned() } else { folder.join(file) };
         match fs::read_to_string(&target) {
             Ok(text) => !anchor.is_empty() && !anchors(&text).contains(anchor),
-            Err(_) => !target.is_dir(),
+            Err(_) => !target.exists(),
         }
     };
     links.filter(is_dead).map(|link| format!("{}: {link}", page.display())).collect()
