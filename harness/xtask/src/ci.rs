@@ -51,7 +51,7 @@ const PROGRAMS: &str = "build, programs";
 struct Stage {
     /// Steps whose output is shown while they run.
     shown: Vec<Step>,
-    /// Steps whose output is shown at the end of the stage.
+    /// Steps whose output is shown at the end.
     logged: Vec<Step>,
 }
 
@@ -119,9 +119,16 @@ pub fn check(only: &[String], list: bool, once: bool) -> anyhow::Result<bool> {
     let mut results = Vec::new();
     for stage in &stages {
         results.extend(run_stage(&root, stage));
-        if has_failed(&results, PROGRAMS) {
+        if results.iter().any(|(name, it)| *name == PROGRAMS && it.outcome == Outcome::Failed) {
             // Later steps would run the programs of an earlier build.
             break;
+        }
+    }
+    // Failed steps come last, so that the end of a log shows why.
+    let (failed, others): (Vec<_>, Vec<_>) = results.iter().partition(|(_, it)| it.outcome == Outcome::Failed);
+    for (name, result) in others.into_iter().chain(failed) {
+        if let Some(output) = &result.output {
+            println!("\n== output of {name}:\n{output}");
         }
     }
     println!("\n{}", table(&results, begun.elapsed()));
@@ -220,6 +227,8 @@ fn ensure_component(root: &Path, component: &str, subcommand: &str) -> anyhow::R
 struct StepResult {
     outcome: Outcome,
     took: Duration,
+    /// The output of a step that was not shown.
+    output: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -251,20 +260,12 @@ fn run_stage(root: &Path, Stage { shown, logged }: &Stage) -> Vec<(&'static str,
     }
     let run_logged =
         || -> Vec<_> { logged.iter().map(|step| (step.name, run(root, step, Some(&log(step))))).collect() };
-    let results = thread::scope(|scope| {
+    thread::scope(|scope| {
         let beside = scope.spawn(run_logged);
         let mut results = run_shown(shown);
         results.extend(beside.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
         results
-    });
-    for step in logged {
-        println!("\n== output of {}:\n{}", step.name, std::fs::read_to_string(log(step)).unwrap_or_default());
-    }
-    results
-}
-
-fn has_failed(results: &[(&str, StepResult)], step: &str) -> bool {
-    results.iter().any(|(name, result)| *name == step && result.outcome == Outcome::Failed)
+    })
 }
 
 fn run(root: &Path, step: &Step, log: Option<&Path>) -> StepResult {
@@ -276,7 +277,7 @@ fn run(root: &Path, step: &Step, log: Option<&Path>) -> StepResult {
     });
     let took = begun.elapsed();
     println!("== {}: {} after {}", step.name, outcome.name(), minutes(took));
-    StepResult { outcome, took }
+    StepResult { outcome, took, output: log.and_then(|log| std::fs::read_to_string(log).ok()) }
 }
 
 fn outcome(root: &Path, step: &Step, log: Option<&Path>) -> std::io::Result<Outcome> {
@@ -329,7 +330,7 @@ mod tests {
     #[test]
     fn table_ends_in_the_plain_count() {
         let took = Duration::from_secs(90);
-        let step = |outcome| StepResult { outcome, took };
+        let step = |outcome| StepResult { outcome, took, output: None };
         let mut results = vec![("a", step(Outcome::Passed)), ("b", step(Outcome::Failed))];
         let text = table(&results, took * 2);
         assert_eq!(text.lines().last(), Some("1 passed, 1 failed"));
