@@ -1,4 +1,4 @@
-//! Which Ingresses the built-in ingress controller serves. Its proxies and the writer of their status must agree.
+//! Selects the Ingresses that the built-in controller serves. Its proxies and the writer of their status must agree.
 
 use crate::ObjectExt;
 use crate::networking::v1::{Ingress, IngressClass};

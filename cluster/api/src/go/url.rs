@@ -26,7 +26,7 @@ const PATH: &AsciiSet = &COMPONENT
 pub struct Url {
     /// In lower case.
     pub scheme: String,
-    /// What follows the scheme in a URL without slashes, such as `mailto:`.
+    /// The part after the scheme in a URL without slashes, such as `mailto:`.
     pub opaque: String,
     /// With the password, if there is one.
     pub user: Option<String>,

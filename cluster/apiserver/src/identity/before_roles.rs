@@ -16,7 +16,7 @@ pub const BEFORE_ROLES: &str = "seaworthy:before-roles";
 /// The same for nodes whose agent is older.
 pub const NODES_BEFORE_ROLES: &str = "seaworthy:nodes-before-roles";
 
-/// What a cluster remembers of its first start with roles.
+/// The stored record of a cluster's first start with roles.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Introduction {
     /// Time of that start in seconds since 1970, if the cluster already existed.
