@@ -2,14 +2,15 @@
 //!
 //! ```text
 //! name = "s1"                                  # --name s1
+//! max-requests-inflight = 400                  # --max-requests-inflight 400
 //! server = ["s1=a:2380,a:6443", "s2=..."]      # --server s1=a:2380,a:6443 --server s2=...
 //! ```
 //!
 //! The command line takes precedence over the file. Errors name the file and the line.
 
-use serde::Deserialize;
-use serde::de::DeserializeOwned;
-use std::fmt::Display;
+use serde::de::{self, DeserializeOwned, Visitor};
+use serde::{Deserialize, Deserializer};
+use std::fmt::{self, Display};
 use toml::Spanned;
 
 /// The settings that a server's file can have.
@@ -25,9 +26,9 @@ pub struct ServerFile {
     pub pod_cidr: Option<Spanned<String>>,
     pub service_cidr: Option<Spanned<String>>,
     pub token_file: Option<Spanned<String>>,
-    pub store_format: Option<Spanned<String>>,
-    pub quota_bytes: Option<Spanned<String>>,
-    pub max_requests_inflight: Option<Spanned<String>>,
+    pub store_format: Option<Spanned<Scalar>>,
+    pub quota_bytes: Option<Spanned<Scalar>>,
+    pub max_requests_inflight: Option<Spanned<Scalar>>,
     pub enable_admission_plugins: Option<Spanned<String>>,
     pub scheduler_config: Option<Spanned<String>>,
     pub oidc_issuer_url: Option<Spanned<String>>,
@@ -94,6 +95,48 @@ pub struct AgentFile {
     pub node_label: Option<Vec<Spanned<String>>>,
 }
 
+/// A number or a boolean, with or without quotes. It is kept as text, so that one parser serves the file and the flag.
+#[derive(Clone, Debug)]
+pub struct Scalar(String);
+
+impl From<Scalar> for String {
+    fn from(scalar: Scalar) -> Self {
+        scalar.0
+    }
+}
+
+impl<'de> Deserialize<'de> for Scalar {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_any(ScalarVisitor).map(Self)
+    }
+}
+
+struct ScalarVisitor;
+
+impl Visitor<'_> for ScalarVisitor {
+    type Value = String;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a number, a boolean or a string")
+    }
+
+    fn visit_bool<E: de::Error>(self, value: bool) -> Result<String, E> {
+        Ok(value.to_string())
+    }
+
+    fn visit_i64<E: de::Error>(self, value: i64) -> Result<String, E> {
+        Ok(value.to_string())
+    }
+
+    fn visit_f64<E: de::Error>(self, value: f64) -> Result<String, E> {
+        Ok(value.to_string())
+    }
+
+    fn visit_str<E: de::Error>(self, value: &str) -> Result<String, E> {
+        Ok(value.to_owned())
+    }
+}
+
 /// The path and the text of a configuration file.
 #[derive(Debug, Default)]
 pub struct Source {
@@ -138,10 +181,10 @@ impl Setting<'static> {
 
 impl<'a> Setting<'a> {
     /// Returns the flag, or else the setting in the file.
-    pub fn of(flag: Option<String>, file: Option<Spanned<String>>, source: &'a Source) -> Option<Self> {
-        let of_file = |spanned: Spanned<String>| {
+    pub fn of<T: Into<String>>(flag: Option<String>, file: Option<Spanned<T>>, source: &'a Source) -> Option<Self> {
+        let of_file = |spanned: Spanned<T>| {
             let at = spanned.span().start;
-            Self { value: spanned.into_inner(), from: Some((source, at)) }
+            Self { value: spanned.into_inner().into(), from: Some((source, at)) }
         };
         flag.map(|value| Self { value, from: None }).or(file.map(of_file))
     }
@@ -152,7 +195,7 @@ impl<'a> Setting<'a> {
             let listed = file.into_iter().flatten();
             return listed.filter_map(|spanned| Self::of(None, Some(spanned), source)).collect();
         }
-        flags.into_iter().filter_map(|flag| Self::of(Some(flag), None, source)).collect()
+        flags.into_iter().map(|value| Self { value, from: None }).collect()
     }
 
     /// Parses the value with `read`.
@@ -202,6 +245,18 @@ mod tests {
         assert_eq!(servers[1].read(read), Err("s1.toml, line 4: it is bad".to_owned()));
         let flags = Setting::all(vec!["bad".to_owned()], None, &source);
         assert_eq!(flags[0].read(read), Err("it is bad".to_owned()));
+    }
+
+    #[test]
+    fn numbers_and_booleans_need_no_quotes() {
+        for (written, read) in
+            [("400", "400"), ("'400'", "400"), ("30_000", "30000"), ("8e3", "8000"), ("true", "true")]
+        {
+            let source = source(&format!("quota-bytes = {written}"));
+            let file: ServerFile = source.parse().unwrap();
+            assert_eq!(Setting::of(None, file.quota_bytes, &source).unwrap().value, read);
+        }
+        assert!(wrong("quota-bytes = [1]").ends_with("expected a number, a boolean or a string"));
     }
 
     #[test]

@@ -46,6 +46,7 @@ pub fn server_config(
     let mut file: ServerFile = source.parse()?;
     let oidc = args.oidc.config(file.take_oidc(), source, &read)?;
     let one = |flag, file| Setting::of(flag, file, source);
+    let scalar = |flag, file| Setting::of(flag, file, source);
     let servers = Setting::all(args.servers, file.server, source);
     let servers: Vec<Named> = servers.iter().map(|setting| setting.read(named)).collect::<Result<_, _>>()?;
     let name = one(args.name, file.name)
@@ -56,9 +57,9 @@ pub fn server_config(
     let pods = one(args.pod_cidr, file.pod_cidr).map(|setting| setting.read(str::parse::<PodRange>)).transpose()?;
     let services = service_cidr(one(args.service_cidr, file.service_cidr))?;
     let format =
-        one(args.store_format, file.store_format).map(|setting| setting.read(str::parse::<Format>)).transpose()?;
-    let quota = one(args.quota_bytes, file.quota_bytes).map(|setting| setting.read(bytes)).transpose()?;
-    let in_flight = one(args.max_requests_inflight, file.max_requests_inflight);
+        scalar(args.store_format, file.store_format).map(|setting| setting.read(str::parse::<Format>)).transpose()?;
+    let quota = scalar(args.quota_bytes, file.quota_bytes).map(|setting| setting.read(bytes)).transpose()?;
+    let in_flight = scalar(args.max_requests_inflight, file.max_requests_inflight);
     let plugins = one(args.enable_admission_plugins, file.enable_admission_plugins);
     let scheduler =
         one(args.scheduler_config, file.scheduler_config).map(|setting| setting.read(|path| profiles(path, &read)));
