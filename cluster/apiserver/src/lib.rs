@@ -73,7 +73,7 @@ pub use identity::credentials::Credentials;
 pub use identity::oidc::OidcConfig;
 pub use identity::token::TokenConfig;
 pub use reply::Body;
-pub use request::extension::{Extension, ExtensionRequest, ExtensionResponse};
+pub use request::extension::{Extension, ExtensionBody, ExtensionRequest, ExtensionResponse};
 pub use request::fairness::{Flow, Level, LevelView};
 pub use request::request_metrics::{BUCKETS_MS, Durations, RequestKind};
 pub use server::handler::handle;

@@ -1,6 +1,7 @@
 //! Responses: a document, a stream of watch events, or the response of a backend.
 
 use crate::request::accept::{Encoding, YAML};
+use crate::request::extension::{ExtensionBody, ExtensionResponse};
 use api::kinds::versions::Version;
 use api::{Status, yaml};
 use bytes::Bytes;
@@ -166,6 +167,22 @@ impl Reply {
         *response.status_mut() = StatusCode::from_u16(self.code).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
         *response.headers_mut() = self.headers;
         response
+    }
+}
+
+impl From<ExtensionResponse> for Reply {
+    fn from(ExtensionResponse { content_type, body }: ExtensionResponse) -> Self {
+        match body {
+            ExtensionBody::Whole(body) => Self::document(200, content_type, body),
+            ExtensionBody::Chunks(mut chunks) => {
+                let stream = Self::stream(|sender| async move {
+                    while let Some(chunk) = chunks.recv().await
+                        && sender.send(chunk).await.is_ok()
+                    {}
+                });
+                Self::new(200, content_type, stream.body)
+            }
+        }
     }
 }
 

@@ -58,7 +58,7 @@ pub struct LeaseConfig {
     /// Interval at which a leader renews the Lease, and shortest one at which a candidate tries to take it.
     pub retry_period: Duration,
     /// True if the previous holder of the lease is certainly gone and there is no other candidate, for example because
-    /// this process holds a lock. It then takes the lease without waiting.
+    /// this process holds a lock. It then takes the lease without waiting, but only once: other candidates may come later.
     pub sole: bool,
 }
 
@@ -173,7 +173,10 @@ impl Elector {
     async fn acquiring(&mut self) -> HeldLease {
         loop {
             match self.try_acquire().await {
-                Ok(Some(held)) => return held,
+                Ok(Some(held)) => {
+                    self.config.sole = false;
+                    return held;
+                }
                 Ok(None) => {}
                 Err(error) if error.is_stale_fence() => {
                     sometimes!("election with a used up epoch");

@@ -26,6 +26,7 @@ mod fence;
 mod held;
 pub mod informer;
 mod known;
+pub mod kubeconfig;
 pub mod leader;
 pub mod options;
 pub mod plan;

@@ -122,6 +122,20 @@ impl Lines {
         Box::pin(self.next_unboxed())
     }
 
+    /// Returns the next piece of a binary response, or `None` at the end. Use it instead of [`Self::next_line`].
+    ///
+    /// # Errors
+    /// `Unreachable` if the connection broke, or if no data came within the idle timeout.
+    pub fn next_chunk(&mut self) -> BoxFuture<'_, Option<Result<Bytes, Error>>> {
+        Box::pin(async move {
+            Some(match timeout(self.idle_timeout, self.body.frame()).await.transpose()? {
+                Ok(Ok(frame)) => Ok(frame.into_data().unwrap_or_default()),
+                Ok(Err(error)) => Err(Error::Unreachable(error.to_string())),
+                Err(elapsed) => Err(Error::Unreachable(format!("the response {elapsed}"))),
+            })
+        })
+    }
+
     async fn next_unboxed(&mut self) -> Option<Line> {
         loop {
             if self.over {

@@ -1,6 +1,7 @@
 //! The command line.
 
-use crate::oidc_args::OidcArgs;
+use crate::commands::AdminCommand;
+use crate::option_args::OptionArgs;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use store::Format;
 
@@ -13,7 +14,7 @@ pub struct Cli {
     /// Format of the logs on standard error.
     #[arg(long, global = true, value_enum, default_value_t = LogFormat::Human)]
     pub log_format: LogFormat,
-    /// Log filter: a level, or levels by target as in RUST_LOG. [default: warn for `up`, otherwise info]
+    /// Log filter: a level, or levels by target as in RUST_LOG. [default: info for servers and agents, warn for `up`]
     #[arg(long, global = true, value_name = "FILTER")]
     pub log: Option<String>,
 }
@@ -42,6 +43,8 @@ pub enum Command {
     /// Run a node's agent, with hollow or real containers.
     #[command(after_help = AGENT_EXAMPLES)]
     Agent(AgentArgs),
+    #[command(flatten)]
+    Admin(AdminCommand),
     /// Stop the real containers that a stopped cluster or agent left running.
     #[command(after_help = RESET_EXAMPLES)]
     Reset {
@@ -140,24 +143,12 @@ pub struct UpArgs {
     pub service_cidr: Option<seaworthy::ServiceCidr>,
     #[command(flatten)]
     pub containers: RuntimeArgs,
-    /// Maximum size of all keys and values in bytes. Above it, the store only accepts requests that free space. [default:
-    /// 8589934592]
-    #[arg(long, value_name = "BYTES")]
-    pub quota_bytes: Option<u64>,
-    /// Admission plugins to enable besides those that always are, separated by commas:
-    /// OwnerReferencesPermissionEnforcement.
-    #[arg(long, value_name = "NAMES")]
-    pub enable_admission_plugins: Option<seaworthy::AdmissionPlugins>,
-    /// KubeSchedulerConfiguration file with the scheduler's profiles, in YAML or JSON. [default: one profile,
-    /// default-scheduler, with the defaults of Kubernetes]
-    #[arg(long, value_name = "FILE")]
-    pub scheduler_config: Option<String>,
     /// File to write the kubeconfig to. An existing file is only overwritten if seaworthy wrote it. [default: kubeconfig
     /// in the data directory]
     #[arg(long, value_name = "FILE")]
     pub kubeconfig: Option<String>,
     #[command(flatten)]
-    pub oidc: OidcArgs,
+    pub options: OptionArgs,
 }
 
 /// The container runtime of a node, with its settings.
@@ -255,24 +246,8 @@ pub struct ServerArgs {
     /// able to roll back. [default: the latest]
     #[arg(long, value_name = "N")]
     pub store_format: Option<String>,
-    /// Maximum size of all keys and values in bytes. Above it, the store only accepts requests that free space. [default:
-    /// 8589934592]
-    #[arg(long, value_name = "BYTES")]
-    pub quota_bytes: Option<String>,
-    /// Approximate maximum number of concurrent requests to the API server, divided among priority levels as in
-    /// Kubernetes. Watches count only until they are established. [default: 600]
-    #[arg(long, value_name = "N")]
-    pub max_requests_inflight: Option<String>,
-    /// Admission plugins to enable besides those that always are, separated by commas:
-    /// OwnerReferencesPermissionEnforcement. The same for all servers.
-    #[arg(long, value_name = "NAMES")]
-    pub enable_admission_plugins: Option<String>,
-    /// KubeSchedulerConfiguration file with the scheduler's profiles, in YAML or JSON. The same for all servers.
-    /// [default: one profile, default-scheduler, with the defaults of Kubernetes]
-    #[arg(long, value_name = "FILE")]
-    pub scheduler_config: Option<String>,
     #[command(flatten)]
-    pub oidc: OidcArgs,
+    pub options: OptionArgs,
 }
 
 const AGENT_EXAMPLES: &str = "\

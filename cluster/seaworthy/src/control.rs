@@ -1,7 +1,7 @@
 //! The control plane of a server: API server, controllers, scheduler.
 
+use crate::admin::Areas;
 use crate::debug_endpoints::DebugEndpoints;
-use crate::join::ClusterSecrets;
 use api::ObjectExt;
 use apiserver::{
     AllowAll, ApiServer, Attributes, Authenticator, Authorizer, ClusterAuthorizer, StartError, Store, TokenConfig, User,
@@ -41,8 +41,8 @@ pub struct ControlConfig {
     pub scheduler: Profiles,
     /// The way in which clients authenticate.
     pub access: Access,
-    /// The data to give to servers and agents that join through this server; without it, none can join.
-    pub shared: Option<ClusterSecrets>,
+    /// The handlers of the paths under `/seaworthy/`.
+    pub(crate) areas: Areas,
     /// Returns the store as the API server sees it, given that of this process. For trials, in which this view may lag.
     pub view: Arc<dyn Fn(Local) -> Arc<dyn Store> + Send + Sync>,
     /// True if there is no other server, and the previous process of this one has certainly ended. Then each role
@@ -117,7 +117,7 @@ impl ControlConfig {
             controllers: controllers::Config::default(),
             scheduler: Profiles::default(),
             access: Access::Vouched(Arc::new(AllowAll)),
-            shared: None,
+            areas: Areas::default(),
             view: Arc::new(|local| Arc::new(local)),
             sole: false,
         }
@@ -155,11 +155,21 @@ impl Control {
         let view = (config.view)(store.local());
         let api = ApiServer::start(config.api.clone(), view, authenticator, authorizer).await?;
 
+        let mut driver = DriverConfig::new(config.lease(CONTROLLERS), &config.name);
+        let mut scheduler_config = SchedulerConfig::new(&config.name, &config.name);
+        let components = Components { controllers: driver.view.clone(), scheduler: scheduler_config.handle.clone() };
+        if let Access::Shown { .. } = config.access {
+            api.extend(Arc::new(DebugEndpoints {
+                store: store.local(),
+                components: components.clone(),
+                api: Arc::downgrade(api.core()),
+                areas: config.areas.clone(),
+            }));
+        }
+
         if config.sole {
             api.bootstrapped().await;
         }
-        let mut driver = DriverConfig::new(config.lease(CONTROLLERS), &config.name);
-        let handle = driver.view.clone();
         let mut settings = config.controllers.clone();
         settings.issuer.may_create = Some(may_create(asked));
         settings.issuer.sign_token = Some(sign_token(config.api.tokens.clone()));
@@ -170,23 +180,12 @@ impl Control {
             client::run_controllers(driver.clone(), client.clone(), controllers::all(&settings))
         });
 
-        let mut scheduler_config = SchedulerConfig::new(&config.name, &config.name);
         scheduler_config.profiles = config.scheduler.clone();
         scheduler_config.lease.sole = config.sole;
-        let scheduler = scheduler_config.handle.clone();
         let client = config.client(SCHEDULER);
         let scheduling =
             rt::task::supervise("scheduler", move || scheduler::run(scheduler_config.clone(), client.clone()));
 
-        let components = Components { controllers: handle, scheduler };
-        if let Access::Shown { .. } = config.access {
-            api.extend(Arc::new(DebugEndpoints {
-                store: store.local(),
-                components: components.clone(),
-                api: Arc::downgrade(api.core()),
-                shared: config.shared.map(|shared| (shared, config.api_servers)),
-            }));
-        }
         Ok(Self { api, components, _tasks: vec![controllers, scheduling] })
     }
 

@@ -1,4 +1,4 @@
-//! Endpoints of a server besides the API: metrics, its state, the history of its store, and requests to join.
+//! Endpoints of a server besides the API: metrics, its state, and the history of its store.
 //!
 //! | path | response |
 //! |---|---|
@@ -6,13 +6,13 @@
 //! | `/debug/view` | the server's current state |
 //! | `/debug/history/N` | the current state of the store's member, and the changes from revision `N` on, as stored |
 //! | `/debug/caches` | the cached objects of each component that leads: versions by key |
+//! | `/seaworthy/...` | see [`crate::admin`] |
 
+use crate::admin::{Areas, json};
 use crate::control::{ComponentView, Components};
-use crate::join::{self, ClusterSecrets, JOIN};
 use crate::metrics::{self, Facts};
 use api::Status;
-use apiserver::{BoxFuture, Extension, ExtensionRequest, ExtensionResponse};
-use rt::time::Timestamp;
+use apiserver::{BoxFuture, Extension, ExtensionBody, ExtensionRequest, ExtensionResponse};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::sync::Weak;
@@ -33,8 +33,7 @@ pub(crate) struct DebugEndpoints {
     pub(crate) components: Components,
     /// The API server, which owns this.
     pub(crate) api: Weak<apiserver::Core>,
-    /// The data for those who join, with the addresses of all API servers; without it, none can join.
-    pub(crate) shared: Option<(ClusterSecrets, Vec<String>)>,
+    pub(crate) areas: Areas,
 }
 
 impl Extension for DebugEndpoints {
@@ -42,7 +41,7 @@ impl Extension for DebugEndpoints {
         let told = match (asked.method, asked.path) {
             ("GET", "/metrics") => Ok(ExtensionResponse {
                 content_type: metrics::CONTENT_TYPE,
-                body: metrics::text(&self.facts()).into_bytes(),
+                body: ExtensionBody::Whole(metrics::text(&self.facts()).into_bytes()),
             }),
             ("GET", "/debug/view") => json(&self.view()),
             ("GET", "/debug/caches") => json(&self.caches()),
@@ -53,12 +52,7 @@ impl Extension for DebugEndpoints {
                     changes: self.store.changes(from, REVISIONS_AT_ONCE).into_iter().map(changes).collect(),
                 })
             }
-            ("POST", path) if path.starts_with(JOIN) => {
-                let (shared, servers) = self.shared.as_ref()?;
-                join::welcome(shared, servers, asked.user, path, asked.body, Timestamp::now())
-                    .and_then(|welcome| json(&welcome))
-            }
-            _ => return None,
+            _ => return self.areas.answer(asked),
         };
         Some(Box::pin(std::future::ready(told)))
     }
@@ -219,9 +213,4 @@ impl DebugEndpoints {
             queues: self.components.view().into_iter().map(|(name, view)| (name, queues(view))).collect(),
         }
     }
-}
-
-fn json(value: &impl Serialize) -> Result<ExtensionResponse, Status> {
-    let body = serde_json::to_vec(value).map_err(|error| Status::internal(error.to_string()))?;
-    Ok(ExtensionResponse { content_type: "application/json", body })
 }

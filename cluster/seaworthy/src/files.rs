@@ -24,11 +24,16 @@ pub(crate) async fn read(dir: &Dir, name: &str) -> io::Result<Option<String>> {
     Ok(Some(text))
 }
 
-/// Replaces or creates a file. The new text is durable when this returns; until then the old file stays.
+/// Replaces or creates a file. The new text is durable when this returns; until then the old file stays. A file
+/// that has the text already is not written, so that a process starts on a full disk.
 ///
 /// # Errors
 /// Returns errors of the disk.
 pub(crate) async fn replace(dir: &Dir, name: &str, text: &str) -> io::Result<()> {
+    if read(dir, name).await.is_ok_and(|old| old.as_deref() == Some(text)) {
+        // The process that renamed it may have ended before its sync.
+        return dir.sync().await;
+    }
     let unfinished = format!(".{name}.tmp");
     match dir.remove(&unfinished).await {
         Ok(()) => {}

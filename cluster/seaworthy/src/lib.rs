@@ -12,11 +12,13 @@
 //! environment variables and signals.
 
 mod addresses;
+mod admin;
 mod agent;
 mod agent_keys;
 mod claim;
 mod control;
 mod control_settings;
+mod credential_files;
 mod data_dir;
 mod debug_endpoints;
 mod files;
@@ -24,9 +26,12 @@ mod gateway;
 mod identity;
 pub mod join;
 pub mod kubeconfig;
+mod launch;
 mod machine_check;
+mod membership;
 mod metrics;
 mod network;
+mod options;
 mod prepared;
 mod process_error;
 mod processes;
@@ -41,6 +46,7 @@ pub use cri::containerd::Registries;
 pub use podnet::PodNetwork;
 
 pub use addresses::{PodRange, RangeError};
+pub use admin::{AdminClient, AdminError, LastSnapshot, Report};
 pub use agent::{Agent, AgentConfig, AgentError};
 pub use claim::ClaimError;
 pub use control::{Access, ComponentView, ControlConfig};
@@ -50,6 +56,7 @@ pub use gateway::run_gateway;
 pub use identity::{Authority, IdentityError};
 pub use join::{JoinError, JoinToken};
 pub use machine_check::check_machine;
+pub use options::ServerOptions;
 pub use prepared::{PreparedCluster, PreparedError};
 pub use process_error::ProcessError;
 pub use processes::{AgentProcess, AgentProcessConfig, Named, ServerProcess, ServerProcessConfig};

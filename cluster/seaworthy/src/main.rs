@@ -9,6 +9,7 @@ use std::time::Duration;
 use store::server::{MemberConfig, StopReason};
 
 mod args;
+mod commands;
 mod config_file;
 mod containers;
 mod kv;
@@ -16,6 +17,7 @@ mod logs;
 mod members;
 mod node_labels;
 mod oidc_args;
+mod option_args;
 mod roles;
 mod up_command;
 mod user_data;
@@ -28,7 +30,7 @@ const FAILED: u8 = 1;
 
 fn main() -> ExitCode {
     let cli = args::Cli::parse();
-    let level = if matches!(cli.command, args::Command::Up(_)) { "warn" } else { "info" };
+    let level = if matches!(cli.command, args::Command::Up(_) | args::Command::Admin(_)) { "warn" } else { "info" };
     if let Err(error) = logs::start(cli.log_format, cli.log.as_deref().unwrap_or(level)) {
         return fail(USAGE, &error);
     }
@@ -90,6 +92,7 @@ fn main() -> ExitCode {
                 Err(error) => fail(USAGE, &error),
             }
         }
+        args::Command::Admin(command) => rt::task::block_on(commands::run(command)),
         args::Command::Gateway { file } => {
             match rt::task::block_on(seaworthy::run_gateway(&file, Box::pin(rt::task::shutdown_signal()))) {
                 Ok(()) => ExitCode::SUCCESS,
@@ -131,6 +134,11 @@ fn program() -> Option<String> {
 /// Returns the environment variables that say where a user's data is kept.
 fn homes() -> [Option<String>; 2] {
     ["XDG_DATA_HOME", "HOME"].map(|name| std::env::var(name).ok())
+}
+
+/// Returns the value of `KUBECONFIG`, unless it is empty.
+fn kubeconfig_variable() -> Option<String> {
+    std::env::var("KUBECONFIG").ok().filter(|value| !value.is_empty())
 }
 
 /// Reads the inputs besides the command line: the configuration file and environment variables.

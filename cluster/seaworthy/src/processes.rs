@@ -12,19 +12,18 @@
 use crate::addresses::PodRange;
 use crate::agent::{Agent, AgentConfig};
 use crate::agent_keys::AgentKeys;
-use crate::control_settings::{ControlSettings, apart, free_address};
+use crate::control_settings::{apart, free_address};
+use crate::credential_files::token_file;
 use crate::data_dir::{DataDir, Purpose};
-use crate::files;
-use crate::identity::Expiring;
 use crate::join::{self, ClusterSecrets, JoinError, JoinToken, Role};
-use crate::kubeconfig::{self, KubeconfigCredentials};
+use crate::launch::{Launch, Launched};
+use crate::membership::KnownCluster;
+use crate::options::ServerOptions;
 use crate::process_error::ProcessError;
-use crate::renewal;
 use crate::runtime::{Machine, RuntimeConfig};
-use crate::server::{Server, ServerConfig};
-use apiserver::{AdmissionPlugins, Build, OidcConfig, ServiceCidr};
+use apiserver::ServiceCidr;
 use rt::task::{AbortOnDrop, BoxFuture};
-use rt::time::Timestamp;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::IpAddr;
@@ -32,7 +31,7 @@ use store::Format;
 use store::server::{MemberAddress, MemberConfig, StopReason};
 
 /// A server with the addresses at which others reach it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Named {
     pub name: String,
     /// `host:port` where members of the store reach it.
@@ -63,28 +62,34 @@ pub struct ServerProcessConfig {
     pub token: Option<JoinToken>,
     /// Newest format in which the store reads and writes its log and snapshots.
     pub store_format: Format,
-    /// Bytes of keys and values above which the store only accepts requests that free space; `None` for its default.
-    pub quota_bytes: Option<u64>,
-    /// Approximate number of requests that the API server handles at once; `None` for the default.
-    pub max_requests_in_flight: Option<usize>,
-    /// Admission plugins that are off by default.
-    pub admission_plugins: AdmissionPlugins,
-    /// Profiles of the scheduler.
-    pub scheduler: scheduler::Profiles,
-    /// Outside provider of identities, the same for all servers.
-    pub oidc: Option<OidcConfig>,
-    /// The commit that the program was built from, for `/version`.
-    pub build: Build,
+    pub options: ServerOptions,
+}
+
+impl ServerProcessConfig {
+    /// Returns the default configuration of one of `servers`.
+    pub fn new(name: &str, data_dir: &str, servers: Vec<Named>) -> Self {
+        Self {
+            name: name.to_owned(),
+            data_dir: data_dir.to_owned(),
+            servers,
+            listen_peer: None,
+            listen: None,
+            names: Vec::new(),
+            pods: PodRange::default(),
+            services: ServiceCidr::default(),
+            token: None,
+            store_format: Format::LATEST,
+            options: ServerOptions::default(),
+        }
+    }
 }
 
 /// A running server. Dropping it stops it at once, like a kill.
 #[derive(Debug)]
 pub struct ServerProcess {
-    server: Server,
+    launched: Launched,
     kubeconfig: String,
     tokens: [String; 2],
-    _renewal: AbortOnDrop<()>,
-    _dir: DataDir,
 }
 
 impl ServerProcess {
@@ -99,7 +104,6 @@ impl ServerProcess {
             // Begins with a check that changes nothing: a port in use must not leave a directory behind.
             let listen = free_address(config.listen.as_ref().unwrap_or(&own.api)).await?;
             let data = DataDir::open(&config.data_dir, Purpose::Server).await?;
-            let now = Timestamp::now();
             if let Some(token) = &config.token
                 && !ClusterSecrets::is_in(&data.dir).await?
             {
@@ -109,51 +113,22 @@ impl ServerProcess {
                 let given = welcome.server.ok_or_else(|| JoinError::NotUnderstood("it contains no keys".to_owned()))?;
                 ClusterSecrets::keep(&data.dir, &welcome.authority, &given).await?;
             }
-            let expiring = if config.servers.len() == 1 { Expiring::Renew } else { Expiring::Warn };
-            let shared = ClusterSecrets::open(&data.dir, expiring, now).await?;
-            let mut names = config.names.clone();
-            names.push(host(&own.api).to_owned());
-            let sole = config.servers.len() == 1;
-            let secured = ControlSettings {
-                name: &own.name,
+            let kubeconfig = format!("{}/kubeconfig", config.data_dir);
+            let others = config.servers.iter().filter(|server| **server != own).cloned().collect();
+            let launch = Launch {
+                purpose: Purpose::Server,
+                store: store_config(&config, &own, &data),
                 listen,
-                names: &names,
-                api_servers: apis(&config, &own),
+                names: config.names.iter().cloned().chain([host(&own.api).to_owned()]).collect(),
+                advertise: advertised(&config, &own).await,
+                known: KnownCluster { own, others },
                 pods: config.pods,
                 services: config.services,
-                sole,
-                advertise: advertised(&config, &own).await,
-                admission_plugins: config.admission_plugins,
-                build: config.build.clone(),
+                kubeconfig: &kubeconfig,
+                options: &config.options,
             };
-            let mut control = secured.config(&shared, now)?;
-            control.shared = Some(shared.clone());
-            control.api.oidc = config.oidc.clone();
-            control.scheduler = config.scheduler.clone();
-            if let Some(most) = config.max_requests_in_flight {
-                control.api.max_requests_in_flight = most;
-            }
-            let store = store_config(&config, &own, &data, &shared, now)?;
-            let server = Server::start(ServerConfig { store, control: Some(control) }).await?;
-
-            let kubeconfig = format!("{}/kubeconfig", config.data_dir);
-            let text = kubeconfig::text(
-                &own.api,
-                shared.authority.certificate(),
-                &KubeconfigCredentials::Token(shared.admin.clone()),
-            );
-            kubeconfig::write(&kubeconfig, &text).await?;
-            let mut tokens = Vec::new();
-            for role in [Role::Server, Role::Agent] {
-                let name = format!("{}-token", role.name());
-                let file = format!("{}/{name}", config.data_dir);
-                let written = files::replace(&data.dir, &name, &format!("{}\n", shared.token(role)?)).await;
-                written.map_err(|error| ProcessError::Io { file: file.clone(), error })?;
-                tokens.push(file);
-            }
-            let tokens = [tokens.remove(0), tokens.remove(0)];
-            let renewal = rt::task::spawn("certificates", renewal::run(shared.authority, now)).abort_on_drop();
-            Ok(Self { server, kubeconfig, tokens, _renewal: renewal, _dir: data })
+            let tokens = [Role::Server, Role::Agent].map(|role| format!("{}/{}", config.data_dir, token_file(role)));
+            Ok(Self { launched: launch.start(data).await?, kubeconfig, tokens })
         })
     }
 
@@ -169,13 +144,13 @@ impl ServerProcess {
 
     /// Waits until a role has stopped, and returns the reason. May be dropped and called again.
     pub async fn stopped(&self) -> StopReason {
-        self.server.stopped().await
+        self.launched.server.stopped().await
     }
 
     /// Stops gracefully: hands leadership over and gives pending requests a moment to finish. Everything is durable
     /// when this returns.
     pub async fn shutdown(&self) -> StopReason {
-        self.server.shutdown().await
+        self.launched.server.shutdown().await
     }
 }
 
@@ -187,35 +162,15 @@ fn own(config: &ServerProcessConfig) -> Result<&Named, ProcessError> {
     })
 }
 
-/// Returns the addresses of all API servers, beginning with this one. So its components prefer it, and each server's
-/// components fail over in a different order.
-fn apis(config: &ServerProcessConfig, own: &Named) -> Vec<String> {
-    let mut apis: Vec<String> = config.servers.iter().map(|server| server.api.clone()).collect();
-    let at = apis.iter().position(|api| *api == own.api).unwrap_or(0);
-    apis.rotate_left(at);
-    apis
-}
-
-fn store_config(
-    config: &ServerProcessConfig,
-    own: &Named,
-    data: &DataDir,
-    shared: &ClusterSecrets,
-    now: Timestamp,
-) -> Result<MemberConfig, ProcessError> {
+fn store_config(config: &ServerProcessConfig, own: &Named, data: &DataDir) -> MemberConfig {
     let address = |server: &Named| MemberAddress { peer: server.peer.clone(), client: server.api.clone() };
     let members: BTreeMap<u64, MemberAddress> = (1..).zip(config.servers.iter().map(address)).collect();
     let own_id = (1..).zip(&config.servers).find(|(_, server)| *server == own).map_or(0, |(id, _)| id);
     let mut store = MemberConfig::new(&own.name, own_id, members, &format!("{}/store", data.dir.path()));
-    // No listener for clients: these are the API servers, each in the process of its member.
-    store.listen_client = None;
     store.format = config.store_format;
-    store.quota_bytes = config.quota_bytes.unwrap_or(store.quota_bytes);
     store.listen_peer =
         (config.servers.len() > 1).then(|| config.listen_peer.clone().unwrap_or_else(|| own.peer.clone()));
-    store.peer_tls = shared.authority.peer(&own.name, &[host(&own.peer).to_owned()], now)?;
-    store.validate().map_err(|error| ProcessError::Config(error.to_string()))?;
-    Ok(store)
+    store
 }
 
 /// Returns the address at which the nodes' pods reach this server. Its host may be a name, which endpoints cannot have: then
@@ -229,7 +184,7 @@ async fn advertised(config: &ServerProcessConfig, own: &Named) -> Option<IpAddr>
 }
 
 /// Returns the host of an address, without port and brackets.
-fn host(address: &str) -> &str {
+pub(crate) fn host(address: &str) -> &str {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     host.trim_start_matches('[').trim_end_matches(']')
 }
@@ -304,32 +259,6 @@ impl fmt::Debug for AgentProcess {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_servers_components_prefer_it() {
-        let named = |name: &str| Named { name: name.to_owned(), peer: format!("{name}:1"), api: format!("{name}:2") };
-        let config = ServerProcessConfig {
-            name: "b".to_owned(),
-            data_dir: "d".to_owned(),
-            servers: ["a", "b", "c"].map(named).to_vec(),
-            listen_peer: None,
-            listen: None,
-            names: Vec::new(),
-            pods: PodRange::default(),
-            services: ServiceCidr::default(),
-            token: None,
-            store_format: Format::LATEST,
-            quota_bytes: None,
-            max_requests_in_flight: None,
-            admission_plugins: AdmissionPlugins::default(),
-            scheduler: scheduler::Profiles::default(),
-            oidc: None,
-            build: Build::default(),
-        };
-        assert_eq!(apis(&config, own(&config).unwrap()), ["b:2", "c:2", "a:2"]);
-        let stranger = ServerProcessConfig { name: "x".to_owned(), ..config };
-        assert_eq!(own(&stranger).unwrap_err().to_string(), "the name x does not match any --server: a, b, c");
-    }
 
     #[test]
     fn a_host_is_what_comes_before_the_port() {

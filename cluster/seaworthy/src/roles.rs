@@ -5,7 +5,7 @@ use crate::config_file::{AgentFile, ServerFile, Setting, Source};
 use crate::containers::Containers;
 use crate::node_labels;
 use crate::up_command::default_dir;
-use crate::{FAILED, USAGE, ended, fail, say, version};
+use crate::{FAILED, USAGE, ended, fail, say};
 use seaworthy::{
     AgentProcess, AgentProcessConfig, JoinToken, Named, PodRange, PreparedCluster, PreparedError, ProcessError,
     RuntimeConfig, RuntimeKind, ServerProcess, ServerProcessConfig, ServiceCidr,
@@ -44,7 +44,7 @@ pub fn server_config(
 ) -> Result<ServerProcessConfig, String> {
     let source = &given.source;
     let mut file: ServerFile = source.parse()?;
-    let oidc = args.oidc.config(file.take_oidc(), source, &read)?;
+    let options = args.options.options(&mut file, source, &read)?;
     let one = |flag, file| Setting::of(flag, file, source);
     let scalar = |flag, file| Setting::of(flag, file, source);
     let servers = Setting::all(args.servers, file.server, source);
@@ -58,11 +58,6 @@ pub fn server_config(
     let services = service_cidr(one(args.service_cidr, file.service_cidr))?;
     let format =
         scalar(args.store_format, file.store_format).map(|setting| setting.read(str::parse::<Format>)).transpose()?;
-    let quota = scalar(args.quota_bytes, file.quota_bytes).map(|setting| setting.read(bytes)).transpose()?;
-    let in_flight = scalar(args.max_requests_inflight, file.max_requests_inflight);
-    let plugins = one(args.enable_admission_plugins, file.enable_admission_plugins);
-    let scheduler =
-        one(args.scheduler_config, file.scheduler_config).map(|setting| setting.read(|path| profiles(path, &read)));
     let names = Setting::all(args.tls_names, file.tls_name, source);
     Ok(ServerProcessConfig {
         data_dir: data_dir(one(args.data_dir, file.data_dir), given, "server")?,
@@ -75,12 +70,7 @@ pub fn server_config(
         services,
         token: token(one(args.token_file, file.token_file), given, read)?,
         store_format: format.unwrap_or(Format::LATEST),
-        quota_bytes: quota,
-        max_requests_in_flight: in_flight.map(|setting| setting.read(requests)).transpose()?,
-        admission_plugins: plugins.map(|setting| setting.read(str::parse)).transpose()?.unwrap_or_default(),
-        scheduler: scheduler.transpose()?.unwrap_or_default(),
-        oidc,
-        build: version::build(),
+        options,
     })
 }
 
@@ -93,29 +83,8 @@ pub fn prepared(given: &Given) -> Result<Option<PreparedCluster>, String> {
     given.secrets.as_ref().map(parse).transpose()
 }
 
-/// Reads the scheduler's configuration file.
-///
-/// # Errors
-/// Returns the mistake with the file's name, in one sentence.
-pub fn profiles(path: &str, read: impl Fn(&str) -> Result<String, String>) -> Result<scheduler::Profiles, String> {
-    read(path)?.parse().map_err(|why| format!("{path}: {why}"))
-}
-
 fn service_cidr(setting: Option<Setting<'_>>) -> Result<ServiceCidr, String> {
     setting.map_or(Ok(ServiceCidr::default()), |setting| setting.read(str::parse::<ServiceCidr>))
-}
-
-fn bytes(text: &str) -> Result<u64, String> {
-    text.parse().map_err(|_| format!("{text} is not a number of bytes, such as 8589934592"))
-}
-
-/// Smallest limit for concurrent requests. With fewer, the priority levels would have more seats than that, since each
-/// has at least one.
-const LEAST_REQUESTS: usize = 7;
-
-fn requests(text: &str) -> Result<usize, String> {
-    let number = text.parse().ok().filter(|number| *number >= LEAST_REQUESTS);
-    number.ok_or_else(|| format!("{text} is not a valid number of requests; the minimum is {LEAST_REQUESTS}"))
 }
 
 /// Returns the configuration that the arguments and the file describe; `read` reads a file with a token.
@@ -320,8 +289,8 @@ mod tests {
                              enable-admission-plugins = \"NodeRestriction,OwnerReferencesPermissionEnforcement\"\n",
         );
         let config = config.unwrap();
-        assert_eq!(config.max_requests_in_flight, Some(80));
-        assert!(config.admission_plugins.owner_references);
+        assert_eq!(config.options.max_requests_in_flight, Some(80));
+        assert!(config.options.admission_plugins.owner_references);
         assert_eq!((config.name.as_str(), config.servers[1].api.as_str()), ("s1", "b:2"));
         assert_eq!(
             (config.data_dir.as_str(), config.pods.to_string().as_str()),
@@ -334,7 +303,7 @@ mod tests {
         let file = given("name = \"s1\"\nserver = [\"s1=a:1,a:2\"]\nscheduler-config = \"s.yaml\"\n");
         let head = "apiVersion: kubescheduler.config.k8s.io/v1\nkind: KubeSchedulerConfiguration\n";
         let with = |text: &str| server_config(ServerArgs::default(), &file, |_| Ok(format!("{head}{text}")));
-        assert_ne!(with("podMaxBackoffSeconds: 5").unwrap().scheduler, scheduler::Profiles::default());
+        assert_ne!(with("podMaxBackoffSeconds: 5").unwrap().options.scheduler, scheduler::Profiles::default());
         assert_eq!(
             with("profiles: [{}, {}]").unwrap_err(),
             "c.toml, line 3: s.yaml: profiles[0]: schedulerName is missing"

@@ -39,14 +39,16 @@ impl Server {
     /// # Errors
     /// Fails if the configuration, the data directory or a port cannot be used.
     pub fn start(config: ServerConfig) -> BoxFuture<'static, Result<Self, ServerError>> {
-        Box::pin(async move {
-            let store = Member::start(config.store).await?;
-            let control = match config.control {
-                Some(config) => Some(Control::start(config, &store).await?),
-                None => None,
-            };
-            Ok(Self { control, store })
-        })
+        Box::pin(async move { Self::on(Member::start(config.store).await?, config.control).await })
+    }
+
+    /// Starts the other roles on a running member.
+    pub(crate) async fn on(store: Member, control: Option<ControlConfig>) -> Result<Self, ServerError> {
+        let control = match control {
+            Some(config) => Some(Control::start(config, &store).await?),
+            None => None,
+        };
+        Ok(Self { control, store })
     }
 
     /// Returns the current state of the store's member.

@@ -17,20 +17,21 @@
 
 use crate::addresses::PodRange;
 use crate::agent::{Agent, AgentConfig};
-use crate::control_settings::{ControlSettings, MASTERS, apart, free_address, reached_at};
+use crate::control_settings::{MASTERS, apart, free_address, reached_at};
 use crate::data_dir::{DataDir, Purpose};
-use crate::identity::{Authority, Expiring};
-use crate::join::{ClusterSecrets, network_user, node_user};
-use crate::kubeconfig::{self, KubeconfigCredentials};
+use crate::identity::Authority;
+use crate::join::{network_user, node_user};
+use crate::launch::{Launch, Launched};
+use crate::membership::KnownCluster;
+use crate::options::ServerOptions;
 use crate::process_error::ProcessError;
-use crate::renewal;
+use crate::processes::Named;
 use crate::runtime::{Machine, RuntimeConfig};
-use crate::server::{Server, ServerConfig};
 use api::core::v1::Node;
 use api::{ObjectExt, is_node_ready};
-use apiserver::{AdmissionPlugins, Build, OidcConfig, ServiceCidr};
+use apiserver::ServiceCidr;
 use client::{Client, ClientConfig, ListOptions};
-use rt::task::{AbortOnDrop, BoxFuture};
+use rt::task::BoxFuture;
 use rt::time::{Timestamp, sleep};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -63,18 +64,9 @@ pub struct UpConfig {
     /// Range of the cluster IPs of Services.
     pub services: ServiceCidr,
     pub runtime: RuntimeConfig,
-    /// Bytes of keys and values above which the store only accepts requests that free space; `None` for its default.
-    pub quota_bytes: Option<u64>,
     /// Path of the kubeconfig; by default in the data directory.
     pub kubeconfig: Option<String>,
-    /// Admission plugins that are off by default.
-    pub admission_plugins: AdmissionPlugins,
-    /// Profiles of the scheduler.
-    pub scheduler: scheduler::Profiles,
-    /// Outside provider of identities whose tokens are accepted, if there is one.
-    pub oidc: Option<OidcConfig>,
-    /// The commit that the program was built from, for `/version`.
-    pub build: Build,
+    pub options: ServerOptions,
 }
 
 impl UpConfig {
@@ -88,27 +80,21 @@ impl UpConfig {
             pods: PodRange::default(),
             services: ServiceCidr::default(),
             runtime: RuntimeConfig::default(),
-            quota_bytes: None,
             kubeconfig: None,
-            admission_plugins: AdmissionPlugins::default(),
-            scheduler: scheduler::Profiles::default(),
-            oidc: None,
-            build: Build::default(),
+            options: ServerOptions::default(),
         }
     }
 }
 
 /// A running cluster. Dropping it stops it at once, like a kill.
 pub struct Up {
-    // Dropped in this order: nodes before the server that they talk to, and the lock last.
+    // Dropped in this order: nodes before the server that they talk to.
     agents: Vec<Agent>,
     nodes: Vec<String>,
-    server: Server,
+    launched: Launched,
     admin: Client,
     address: SocketAddr,
     kubeconfig: String,
-    _renewal: AbortOnDrop<()>,
-    _dir: DataDir,
 }
 
 impl Up {
@@ -125,54 +111,35 @@ impl Up {
             // Begins with a check that changes nothing: a port in use must not leave a directory behind.
             let listen = free_address(&config.listen).await?;
             let data = DataDir::open(&config.data_dir, Purpose::Up).await?;
-            let now = Timestamp::now();
-            let shared = ClusterSecrets::open(&data.dir, Expiring::Renew, now).await?;
-            let authority = &shared.authority;
-            let api_server = reached_at(listen).to_string();
-            // Pods reach the API server at their node's address.
-            let mut names = config.names.clone();
-            names.extend(machines.iter().map(|machine| machine.ip.to_string()).filter(|_| config.runtime.is_real()));
-            let control = ControlSettings {
-                name: NAME,
+            let address = reached_at(listen);
+            let api_server = address.to_string();
+            let kubeconfig = config.kubeconfig.clone().unwrap_or_else(|| format!("{}/kubeconfig", config.data_dir));
+            // Real pods reach the API server at their node's address, also if it listens on all addresses.
+            let node_ip = machines.first().filter(|_| config.runtime.is_real()).map(|machine| machine.ip);
+            let own = Named { name: NAME.to_owned(), peer: own_address().peer, api: api_server.clone() };
+            let launch = Launch {
+                purpose: Purpose::Up,
+                known: KnownCluster { own, others: Vec::new() },
+                store: store_config(&data),
                 listen,
-                names: &names,
-                api_servers: vec![api_server.clone()],
+                names: config.names.iter().cloned().chain(node_ip.map(|ip| ip.to_string())).collect(),
+                advertise: node_ip.or(Some(listen.ip())),
                 pods: config.pods,
                 services: config.services,
-                // The lock on the data directory guarantees it.
-                sole: true,
-                // Pods reach it at the node's address, also if it listens on all addresses.
-                advertise: machines
-                    .first()
-                    .filter(|_| config.runtime.is_real())
-                    .map(|machine| machine.ip)
-                    .or(Some(listen.ip())),
-                admission_plugins: config.admission_plugins,
-                build: config.build.clone(),
+                kubeconfig: &kubeconfig,
+                options: &config.options,
             };
+            let launched = launch.start(data).await?;
 
-            let mut control = control.config(&shared, now)?;
-            control.api.oidc = config.oidc.clone();
-            control.scheduler = config.scheduler.clone();
-            let server =
-                Server::start(ServerConfig { store: store_config(&config, &data), control: Some(control) }).await?;
+            let (authority, now) = (&launched.shared.authority, Timestamp::now());
             let mut agents = Vec::new();
             for machine in &machines {
-                agents.push(agent(&config, machine, &data, &api_server, authority, now).await?);
+                agents.push(agent(&config, machine, &launched.data, &api_server, authority, now).await?);
             }
             let nodes = machines.into_iter().map(|machine| machine.name).collect();
-            let kubeconfig = config.kubeconfig.unwrap_or_else(|| format!("{}/kubeconfig", config.data_dir));
-            let text = kubeconfig::text(
-                &api_server,
-                authority.certificate(),
-                &KubeconfigCredentials::Token(shared.admin.clone()),
-            );
-            kubeconfig::write(&kubeconfig, &text).await?;
             let tls = authority.client("seaworthy-up", Some(MASTERS), now)?;
             let admin = Client::new(ClientConfig { tls, ..ClientConfig::new(vec![api_server], "seaworthy-up") });
-            let renewal = rt::task::spawn("certificates", renewal::run(authority.clone(), now)).abort_on_drop();
-            let address = reached_at(listen);
-            Ok(Self { agents, nodes, server, admin, address, kubeconfig, _renewal: renewal, _dir: data })
+            Ok(Self { agents, nodes, launched, admin, address, kubeconfig })
         })
     }
 
@@ -217,7 +184,7 @@ impl Up {
 
     /// Waits until a role has stopped, and returns the reason. May be dropped and called again.
     pub async fn stopped(&self) -> StopReason {
-        self.server.stopped().await
+        self.launched.server.stopped().await
     }
 
     /// Stops gracefully: stops the nodes, hands leadership over, and gives pending requests a moment to finish.
@@ -227,7 +194,7 @@ impl Up {
             for agent in self.agents {
                 agent.shutdown().await;
             }
-            self.server.shutdown().await
+            self.launched.server.shutdown().await
         })
     }
 }
@@ -260,12 +227,16 @@ fn check(config: &UpConfig) -> Result<(), ProcessError> {
     Ok(())
 }
 
-fn store_config(up: &UpConfig, data: &DataDir) -> MemberConfig {
+/// Returns the addresses of the store's only member.
+pub(crate) fn own_address() -> MemberAddress {
     let [peer, client] = NOWHERE.map(str::to_owned);
-    let members = BTreeMap::from([(1, MemberAddress { peer, client })]);
+    MemberAddress { peer, client }
+}
+
+fn store_config(data: &DataDir) -> MemberConfig {
+    let members = BTreeMap::from([(1, own_address())]);
     let mut config = MemberConfig::new(NAME, 1, members, &format!("{}/store", data.dir.path()));
-    (config.listen_peer, config.listen_client) = (None, None);
-    config.quota_bytes = up.quota_bytes.unwrap_or(config.quota_bytes);
+    config.listen_peer = None;
     config
 }
 

@@ -1,9 +1,9 @@
 //! `seaworthy up` from its arguments to its exit code, and the commands `kubeconfig` and `reset` for its data.
 
 use crate::args::{KubeconfigArgs, UpArgs};
-use crate::config_file::{OidcFile, Source};
+use crate::config_file::{ServerFile, Source};
 use crate::containers::Containers;
-use crate::{FAILED, USAGE, ended, fail, say, version};
+use crate::{FAILED, USAGE, ended, fail, say};
 use rt::time::{Instant, Timestamp, timeout};
 use seaworthy::kubeconfig::{self, KubeconfigCredentials};
 use seaworthy::{Authority, PodRange, ProcessError, Up, UpConfig};
@@ -30,7 +30,6 @@ pub fn up_config(
     }
     let (pods, listen) =
         if runtime.is_real() { (PodRange::real(), "0.0.0.0:6443") } else { (PodRange::default(), "127.0.0.1:6443") };
-    let scheduler = args.scheduler_config.map(|path| crate::roles::profiles(&path, &read)).transpose()?;
     Ok(UpConfig {
         listen: args.listen.map_or(listen.to_owned(), |listen| listen.to_string()),
         names: args.names,
@@ -38,13 +37,9 @@ pub fn up_config(
         pods: args.pod_cidr.unwrap_or(pods),
         services: args.service_cidr.unwrap_or_default(),
         runtime,
-        quota_bytes: args.quota_bytes,
-        admission_plugins: args.enable_admission_plugins.unwrap_or_default(),
-        scheduler: scheduler.unwrap_or_default(),
         kubeconfig: args.kubeconfig,
-        oidc: args.oidc.config(OidcFile::default(), &Source::default(), read)?,
-        build: version::build(),
-        ..UpConfig::new(&data_dir)
+        options: args.options.options(&mut ServerFile::default(), &Source::default(), read)?,
+        data_dir,
     })
 }
 

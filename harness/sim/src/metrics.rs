@@ -1,7 +1,7 @@
 //! A simulated metrics adapter for autoscalers. Agents serve the usage of pods over TLS only, which simulated hosts lack.
 
 use api::Status;
-use apiserver::{Extension, ExtensionRequest, ExtensionResponse};
+use apiserver::{Extension, ExtensionBody, ExtensionRequest, ExtensionResponse};
 use rt::task::BoxFuture;
 use workloads::deployments::QUEUE_LENGTH;
 
@@ -12,6 +12,8 @@ impl Extension for ExternalMetrics {
     fn answer<'a>(&'a self, asked: ExtensionRequest<'a>) -> Option<BoxFuture<'a, Result<ExtensionResponse, Status>>> {
         asked.path.strip_prefix("/apis/external.metrics.k8s.io/")?;
         let body = format!(r#"{{"items":[{{"value":"{QUEUE_LENGTH}"}}]}}"#).into_bytes();
-        Some(Box::pin(async { Ok(ExtensionResponse { content_type: "application/json", body }) }))
+        Some(Box::pin(async {
+            Ok(ExtensionResponse { content_type: "application/json", body: ExtensionBody::Whole(body) })
+        }))
     }
 }

@@ -4,6 +4,7 @@ use crate::identity::auth::User;
 use crate::storage::store::BoxFuture;
 use api::Status;
 use bytes::Bytes;
+use tokio::sync::mpsc;
 
 /// An authorized request for such a path.
 #[derive(Clone, Copy, Debug)]
@@ -15,11 +16,20 @@ pub struct ExtensionRequest<'a> {
 }
 
 /// A response with status code 200.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Debug)]
 pub struct ExtensionResponse {
     /// Media type of the body.
     pub content_type: &'static str,
-    pub body: Vec<u8>,
+    pub body: ExtensionBody,
+}
+
+/// The body of an [`ExtensionResponse`].
+#[derive(Debug)]
+pub enum ExtensionBody {
+    /// A complete body.
+    Whole(Vec<u8>),
+    /// A body that ends when its sender is dropped. The channel closes when the client goes away.
+    Chunks(mpsc::Receiver<Bytes>),
 }
 
 /// A handler for paths that the API does not know.

@@ -19,7 +19,7 @@ use crate::model;
 use crate::reply::{Body, Reply};
 use crate::request::accept::{self, Form};
 use crate::request::body::{Expected, MAX_BODY_BYTES, Upload, too_large};
-use crate::request::extension::{ExtensionRequest, ExtensionResponse};
+use crate::request::extension::ExtensionRequest;
 use crate::request::fairness::{self, Flow, Level, Seat};
 use crate::request::query::{ListOptions, Query};
 use crate::request::request_metrics::RequestKind;
@@ -364,8 +364,7 @@ async fn answer(
     if matches!(route, Route::Nowhere) {
         let asked = ExtensionRequest { method: call.method.as_str(), path: call.path, user, body: &call.body };
         if let Some(answer) = core.extension.get().and_then(|extension| extension.answer(asked)) {
-            let ExtensionResponse { content_type, body } = answer.await?;
-            return Ok(Reply::document(200, content_type, body));
+            return answer.await.map(Reply::from);
         }
         return Err(Status::new(404, "NotFound", "the server could not find the requested resource"));
     }

@@ -7,8 +7,7 @@ use api::core::v1::{ConfigMap, Pod, Secret};
 use client::{Client, ClientConfig, JSON, ListOptions, Method};
 use rt::time::{Timestamp, sleep, timeout};
 use seaworthy::{
-    AdmissionPlugins, AgentProcess, AgentProcessConfig, Authority, Build, Named, RuntimeConfig, ServerProcess,
-    ServerProcessConfig, Up, UpConfig,
+    AgentProcess, AgentProcessConfig, Authority, Named, RuntimeConfig, ServerProcess, ServerProcessConfig, Up, UpConfig,
 };
 use std::collections::BTreeMap;
 use std::fs;
@@ -109,22 +108,8 @@ fn a_server_and_an_agent_of_12580ff_go_on() {
         let api = format!("127.0.0.1:{port}");
         let own = Named { name: "s1".to_owned(), peer: "127.0.0.1:17380".to_owned(), api: api.clone() };
         let server = ServerProcess::start(ServerProcessConfig {
-            name: "s1".to_owned(),
-            data_dir: kept.path("s1"),
-            servers: vec![own],
-            listen_peer: None,
-            listen: None,
-            names: Vec::new(),
             pods: "127.212.0.0/16".parse().unwrap(),
-            services: seaworthy::ServiceCidr::default(),
-            token: None,
-            store_format: store::Format::LATEST,
-            quota_bytes: None,
-            max_requests_in_flight: None,
-            admission_plugins: AdmissionPlugins::default(),
-            scheduler: scheduler::Profiles::default(),
-            oidc: None,
-            build: Build::default(),
+            ..ServerProcessConfig::new("s1", &kept.path("s1"), vec![own])
         });
         let server = server.await.unwrap();
         let agent = AgentProcess::start(AgentProcessConfig {

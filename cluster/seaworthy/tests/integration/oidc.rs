@@ -6,7 +6,7 @@ use rt::net::{TcpListener, TcpStream};
 use rt::task::AbortOnDrop;
 use rt::time::{Timestamp, timeout};
 use rt::tls::{CertificateRequest, ClientTls, Pair, ServerTls, TokenKey, Usage, Validity, authority, issue};
-use seaworthy::{OidcConfig, Up, UpConfig};
+use seaworthy::{OidcConfig, ServerOptions, Up, UpConfig};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -130,7 +130,7 @@ fn a_providers_tokens_count_while_they_last_also_when_it_has_newer_keys_or_is_aw
         let config = UpConfig {
             listen: "127.0.0.1:0".to_owned(),
             pods: crate::pod_range(),
-            oidc: Some(provider.config()),
+            options: ServerOptions { oidc: Some(provider.config()), ..ServerOptions::default() },
             ..UpConfig::new(dir.join("data").to_str().unwrap())
         };
         let up = Up::start(config).await.unwrap();

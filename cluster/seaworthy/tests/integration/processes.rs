@@ -7,8 +7,8 @@ use rt::net::TcpStream;
 use rt::time::{Timestamp, sleep, timeout};
 use rt::tls::{CertificateRequest, ClientTls, Pair, Usage, issue, public_key_hash, read};
 use seaworthy::{
-    AdmissionPlugins, AgentProcess, AgentProcessConfig, Authority, JoinError, JoinToken, Named, PodRange,
-    PreparedCluster, ProcessError, RuntimeConfig, ServerProcess, ServerProcessConfig,
+    AgentProcess, AgentProcessConfig, Authority, JoinError, JoinToken, Named, PodRange, PreparedCluster, ProcessError,
+    RuntimeConfig, ServerProcess, ServerProcessConfig,
 };
 use std::collections::BTreeMap;
 use std::fs;
@@ -37,26 +37,7 @@ impl Place {
 
     /// Returns the configuration of a server that is the whole control plane.
     fn server(&self) -> ServerProcessConfig {
-        let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-        let own = Named { name: "s1".to_owned(), peer: "127.0.0.1:1".to_owned(), api: format!("127.0.0.1:{port}") };
-        ServerProcessConfig {
-            name: "s1".to_owned(),
-            data_dir: self.path("s1"),
-            servers: vec![own],
-            listen_peer: None,
-            listen: None,
-            names: Vec::new(),
-            pods: self.pods,
-            services: seaworthy::ServiceCidr::default(),
-            token: None,
-            store_format: store::Format::LATEST,
-            quota_bytes: None,
-            max_requests_in_flight: None,
-            admission_plugins: AdmissionPlugins::default(),
-            scheduler: scheduler::Profiles::default(),
-            oidc: None,
-            build: seaworthy::Build::default(),
-        }
+        ServerProcessConfig { pods: self.pods, ..ServerProcessConfig::new("s1", &self.path("s1"), vec![named("s1")]) }
     }
 
     fn agent(&self, server: &ServerProcessConfig, token: Option<JoinToken>) -> AgentProcessConfig {

@@ -1,0 +1,32 @@
+//! The contribution of a server's areas to `seaworthy status` and the metrics.
+
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// The state of one server besides its store.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Report {
+    /// The end of each certificate in Unix seconds, by a name such as `authority`.
+    pub certificates: BTreeMap<String, i64>,
+    /// The newest snapshot that this server knows of.
+    pub last_snapshot: Option<LastSnapshot>,
+    /// The state and next step of each unfinished rotation, by the name of its key.
+    pub rotations: BTreeMap<String, String>,
+    /// Conditions that need attention, each a sentence with its remedy.
+    pub problems: Vec<String>,
+}
+
+/// A snapshot that was saved.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct LastSnapshot {
+    /// Time at which it was taken.
+    pub unix_seconds: i64,
+    /// Revision of the store in it.
+    pub revision: i64,
+    /// Size of its file.
+    pub bytes: u64,
+    /// Path of its file; empty if the server does not know it.
+    pub file: String,
+}

@@ -1,0 +1,68 @@
+//! The commands with which an administrator operates a cluster, each in its own file with its arguments.
+
+mod cluster_args;
+
+use cluster_args::ClusterArgs;
+
+use crate::{FAILED, USAGE, fail};
+use clap::Subcommand;
+use seaworthy::{AdminError, ProcessError};
+use std::process::ExitCode;
+
+#[derive(Debug, Subcommand)]
+pub enum AdminCommand {}
+
+/// Runs a command, prints its error if it fails, and returns the exit code.
+pub async fn run(command: AdminCommand) -> ExitCode {
+    match dispatch(command).await {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(failure) => failure.report(),
+    }
+}
+
+async fn dispatch(command: AdminCommand) -> Result<(), Failure> {
+    match command {}
+}
+
+/// The failure of a command, with a sentence for the operator.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Failure {
+    /// The arguments are wrong, and nothing was done.
+    Usage(String),
+    /// The arguments are right, but the command failed.
+    Failed(String),
+}
+
+impl Failure {
+    /// Prints the sentence and returns the exit code.
+    fn report(self) -> ExitCode {
+        match self {
+            Failure::Usage(message) => fail(USAGE, &message),
+            Failure::Failed(message) => fail(FAILED, &message),
+        }
+    }
+}
+
+impl From<String> for Failure {
+    fn from(message: String) -> Self {
+        Self::Failed(message)
+    }
+}
+
+impl From<AdminError> for Failure {
+    fn from(error: AdminError) -> Self {
+        Self::Failed(error.message)
+    }
+}
+
+impl From<anyhow::Error> for Failure {
+    fn from(error: anyhow::Error) -> Self {
+        Self::Failed(error.to_string())
+    }
+}
+
+impl From<ProcessError> for Failure {
+    fn from(error: ProcessError) -> Self {
+        if let ProcessError::Config(message) = error { Self::Usage(message) } else { Self::Failed(error.to_string()) }
+    }
+}

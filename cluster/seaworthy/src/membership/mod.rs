@@ -1,0 +1,5 @@
+//! A server's place in its cluster.
+
+mod known;
+
+pub(crate) use known::KnownCluster;

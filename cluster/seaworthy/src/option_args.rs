@@ -1,0 +1,78 @@
+//! The flags that `seaworthy up` and `seaworthy server` have in common.
+
+use crate::config_file::{ServerFile, Setting, Source};
+use crate::oidc_args::OidcArgs;
+use crate::version;
+use clap::Args;
+use seaworthy::ServerOptions;
+
+#[derive(Debug, Default, Args)]
+pub struct OptionArgs {
+    /// Maximum size of all keys and values in bytes. Above it, the store only accepts requests that free space. [default:
+    /// 8589934592]
+    #[arg(long, value_name = "BYTES")]
+    pub quota_bytes: Option<String>,
+    /// Approximate maximum number of concurrent requests to the API server, divided among priority levels as in
+    /// Kubernetes. Watches count only until they are established. [default: 600]
+    #[arg(long, value_name = "N")]
+    pub max_requests_inflight: Option<String>,
+    /// Admission plugins to enable besides those that always are, separated by commas:
+    /// OwnerReferencesPermissionEnforcement. The same for all servers.
+    #[arg(long, value_name = "NAMES")]
+    pub enable_admission_plugins: Option<String>,
+    /// KubeSchedulerConfiguration file with the scheduler's profiles, in YAML or JSON. The same for all servers.
+    /// [default: one profile, default-scheduler, with the defaults of Kubernetes]
+    #[arg(long, value_name = "FILE")]
+    pub scheduler_config: Option<String>,
+    #[command(flatten)]
+    pub oidc: OidcArgs,
+}
+
+impl OptionArgs {
+    /// Returns the settings that the flags and the configuration file describe; `read` reads a file that they name.
+    ///
+    /// # Errors
+    /// Returns the mistake, in one sentence.
+    pub fn options(
+        self,
+        file: &mut ServerFile,
+        source: &Source,
+        read: impl Fn(&str) -> Result<String, String>,
+    ) -> Result<ServerOptions, String> {
+        let one = |flag, file| Setting::of(flag, file, source);
+        let quota = Setting::of(self.quota_bytes, file.quota_bytes.take(), source);
+        let in_flight = Setting::of(self.max_requests_inflight, file.max_requests_inflight.take(), source);
+        let plugins = one(self.enable_admission_plugins, file.enable_admission_plugins.take());
+        let scheduler = one(self.scheduler_config, file.scheduler_config.take());
+        let scheduler = scheduler.map(|setting| setting.read(|path| profiles(path, &read)));
+        Ok(ServerOptions {
+            quota_bytes: quota.map(|setting| setting.read(bytes)).transpose()?,
+            max_requests_in_flight: in_flight.map(|setting| setting.read(requests)).transpose()?,
+            admission_plugins: plugins.map(|setting| setting.read(str::parse)).transpose()?.unwrap_or_default(),
+            scheduler: scheduler.transpose()?.unwrap_or_default(),
+            oidc: self.oidc.config(file.take_oidc(), source, &read)?,
+            build: version::build(),
+        })
+    }
+}
+
+/// Reads the scheduler's configuration file.
+///
+/// # Errors
+/// Returns the mistake with the file's name, in one sentence.
+fn profiles(path: &str, read: impl Fn(&str) -> Result<String, String>) -> Result<scheduler::Profiles, String> {
+    read(path)?.parse().map_err(|why| format!("{path}: {why}"))
+}
+
+fn bytes(text: &str) -> Result<u64, String> {
+    text.parse().map_err(|_| format!("{text} is not a number of bytes, such as 8589934592"))
+}
+
+/// Smallest limit for concurrent requests. With fewer, the priority levels would have more seats than that, since each
+/// has at least one.
+const LEAST_REQUESTS: usize = 7;
+
+fn requests(text: &str) -> Result<usize, String> {
+    let number = text.parse().ok().filter(|number| *number >= LEAST_REQUESTS);
+    number.ok_or_else(|| format!("{text} is not a valid number of requests; the minimum is {LEAST_REQUESTS}"))
+}

@@ -1,0 +1,20 @@
+//! The settings that `up` and `server` have in common.
+
+use apiserver::{AdmissionPlugins, Build, OidcConfig};
+
+/// Settings of a store's member and its control plane, none of which is required.
+#[derive(Clone, Debug, Default)]
+pub struct ServerOptions {
+    /// Bytes of keys and values above which the store only accepts requests that free space; `None` for its default.
+    pub quota_bytes: Option<u64>,
+    /// Approximate number of requests that the API server handles at once; `None` for the default.
+    pub max_requests_in_flight: Option<usize>,
+    /// Admission plugins that are off by default.
+    pub admission_plugins: AdmissionPlugins,
+    /// Profiles of the scheduler.
+    pub scheduler: scheduler::Profiles,
+    /// Outside provider of identities, the same for all servers.
+    pub oidc: Option<OidcConfig>,
+    /// The commit that the program was built from, for `/version`.
+    pub build: Build,
+}
