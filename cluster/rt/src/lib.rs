@@ -19,12 +19,15 @@ pub mod disk;
 pub mod fs;
 pub mod hash;
 pub mod http;
+mod live;
 pub mod net;
 pub mod random;
 mod real;
 pub mod task;
 pub mod time;
 pub mod tls;
+
+pub use live::Live;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

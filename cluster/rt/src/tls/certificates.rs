@@ -5,10 +5,11 @@ use super::listed::Listed;
 use super::no_verification::NoVerification;
 use super::optional_client_cert::OptionalClientCert;
 use super::pinned::Pinned;
-use super::session::{Front, Renewed};
+use super::session::Front;
 use super::{
     Certificate, CertificateRequest, ClientTls, Pair, ServerCertificate, ServerTls, TlsError, Usage, Validity, x509,
 };
+use crate::Live;
 use crate::time::Timestamp;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
@@ -95,6 +96,12 @@ pub(super) fn read(pem: &str) -> Result<Certificate, TlsError> {
     x509::certificate(&first).map(|parsed| parsed.fields).ok_or_else(|| not_understood("a certificate"))
 }
 
+pub(super) fn names_issuer(pem: &str, authority: &str) -> bool {
+    let (Ok(certificate), Ok(authority)) = (first(pem), first(authority)) else { return false };
+    let parsed = x509::certificate(&certificate).zip(x509::certificate(&authority));
+    parsed.is_some_and(|(certificate, authority)| certificate.issuer == authority.subject)
+}
+
 pub(super) fn public_key_hash(pem: &str) -> Result<String, TlsError> {
     hash_of(&first(pem)?)
 }
@@ -119,7 +126,7 @@ pub(super) fn server(pair: &Pair, clients: &str, http2: bool) -> Result<ServerTl
         .with_single_cert(chain, key)
         .map_err(|error| malformed("a server's certificate", &error))?;
     config.alpn_protocols = if http2 { vec![HTTP2.to_vec(), PROTOCOL.to_vec()] } else { vec![PROTOCOL.to_vec()] };
-    Ok(ServerTls(Some(Arc::new(Renewed::new(Front { acceptor: Arc::new(config).into(), clients: verifier })))))
+    Ok(ServerTls(Some(Live::new(Front { acceptor: Arc::new(config).into(), clients: verifier }))))
 }
 
 pub(super) fn server_certificate(pair: &Pair) -> Result<ServerCertificate, TlsError> {
@@ -147,7 +154,7 @@ pub(super) fn server_by_name(
         .with_client_cert_verifier(clients.clone())
         .with_cert_resolver(Arc::new(ByName { certificates, otherwise }));
     config.alpn_protocols = vec![HTTP2.to_vec(), PROTOCOL.to_vec()];
-    Ok(ServerTls(Some(Arc::new(Renewed::new(Front { acceptor: Arc::new(config).into(), clients })))))
+    Ok(ServerTls(Some(Live::new(Front { acceptor: Arc::new(config).into(), clients }))))
 }
 
 pub(super) fn client(authority: &str, pair: Option<&Pair>) -> Result<ClientTls, TlsError> {
@@ -192,7 +199,7 @@ fn showing(config: ConfigBuilder<ClientConfig, WantsClientCert>, pair: Option<&P
         None => config.with_no_client_auth(),
     };
     config.alpn_protocols = vec![PROTOCOL.to_vec()];
-    Ok(ClientTls(Some(Arc::new(Renewed::new(Arc::new(config).into())))))
+    Ok(ClientTls(Some(Live::new(Arc::new(config).into()))))
 }
 
 /// Returns the cryptography provider. It is passed at each use, because a process has no default provider unless it

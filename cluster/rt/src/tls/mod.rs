@@ -13,7 +13,7 @@
 //! Who keeps a key of their own sends a [`SigningRequest`] (PKCS#10), for which the authority issues a certificate.
 //!
 //! Certificates can be renewed while a process runs: renewing a [`ServerTls`] or [`ClientTls`] changes all its clones.
-//! New connections use the new certificate.
+//! New connections use the new certificate. A server ends the connections of clients whose authority it no longer trusts.
 //!
 //! The simulator has no TLS, because keys and handshakes draw randomness that does not come from its seed. There, creating
 //! a key or settings fails with [`TlsError::Unsupported`], streams are plain, and the address of a peer is its identity.
@@ -23,6 +23,7 @@
 //! **Invariant:** a stream is returned only after its handshake, and its peer's subject is verified
 //! (`a_client_with_a_certificate_of_another_authority_is_nobody` in tests/integration/tls.rs).
 
+use crate::Live;
 use crate::net::Duplex;
 use crate::time::Timestamp;
 use std::collections::BTreeMap;
@@ -172,6 +173,11 @@ pub fn public_key_hash(pem: &str) -> Result<String, TlsError> {
     certificates::public_key_hash(pem)
 }
 
+/// Returns whether the first certificate in `pem` names `authority` as its issuer. Does not verify the signature.
+pub fn names_issuer(pem: &str, authority: &str) -> bool {
+    certificates::names_issuer(pem, authority)
+}
+
 fn supported() -> Result<(), TlsError> {
     crate::backend::current().supports_tls().then_some(()).ok_or(TlsError::Unsupported)
 }
@@ -205,11 +211,11 @@ impl fmt::Debug for ServerCertificate {
 
 /// TLS settings of a server. The default is plain connections.
 #[derive(Clone, Default)]
-pub struct ServerTls(pub(crate) Option<Arc<session::Renewed<session::Front>>>);
+pub struct ServerTls(pub(crate) Option<Live<session::Front>>);
 
 /// TLS settings of a client. The default is plain connections.
 #[derive(Clone, Default)]
-pub struct ClientTls(pub(crate) Option<Arc<session::Renewed<tokio_rustls::TlsConnector>>>);
+pub struct ClientTls(pub(crate) Option<Live<tokio_rustls::TlsConnector>>);
 
 impl ServerTls {
     /// Returns the settings of a server that shows `pair` and identifies clients whose certificates `clients` signed,
@@ -249,7 +255,7 @@ impl ServerTls {
     /// Replaces these settings and those of all clones with newer ones, for new connections.
     pub fn renew(&self, by: &Self) {
         if let (Some(now), Some(by)) = (&self.0, &by.0) {
-            now.renew(by);
+            now.set(by.get());
         }
     }
 
@@ -326,7 +332,7 @@ impl ClientTls {
     /// Replaces these settings and those of all clones with newer ones, for new connections.
     pub fn renew(&self, by: &Self) {
         if let (Some(now), Some(by)) = (&self.0, &by.0) {
-            now.renew(by);
+            now.set(by.get());
         }
     }
 

@@ -2,16 +2,16 @@
 
 use super::certificates::HTTP2;
 use super::{ClientTls, ServerTls, Subject, x509};
-use crate::backend;
 use crate::net::{Duplex, OwnedReadHalf, OwnedWriteHalf, TcpStream};
 use crate::task::BoxFuture;
 use crate::time::timeout;
-use rustls::pki_types::{ServerName, UnixTime};
+use crate::{Live, backend};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -28,21 +28,12 @@ pub(crate) struct Front {
     pub(super) clients: Arc<dyn ClientCertVerifier>,
 }
 
-/// Settings for new connections, which can be replaced for everyone who shares them.
-pub(crate) struct Renewed<T>(Mutex<T>);
-
-impl<T: Clone> Renewed<T> {
-    pub(super) fn new(now: T) -> Self {
-        Self(Mutex::new(now))
-    }
-
-    fn now(&self) -> T {
-        crate::lock(&self.0).clone()
-    }
-
-    pub(super) fn renew(&self, by: &Self) {
-        let by = by.now();
-        *crate::lock(&self.0) = by;
+impl Front {
+    fn trusts(&self, chain: &[CertificateDer<'_>], at: UnixTime) -> bool {
+        chain.split_first().is_some_and(|(certificate, others)| {
+            let verified = self.clients.verify_client_cert(certificate, others, at);
+            verified.inspect_err(|error| tracing::info!(%error, "refused a client's certificate")).is_ok()
+        })
     }
 }
 
@@ -59,15 +50,29 @@ pub(crate) struct Negotiated {
 /// Performs the server's part of a handshake. Returns the stream itself if connections are plain.
 pub(crate) fn accept(tls: &ServerTls, stream: TcpStream) -> BoxFuture<'_, io::Result<TcpStream>> {
     Box::pin(async move {
-        let Some(front) = tls.0.as_ref().map(|tls| tls.now()) else { return Ok(stream) };
+        let Some(settings) = &tls.0 else { return Ok(stream) };
+        let front = settings.get();
         let stream = in_time(front.acceptor.accept(stream.socket)).await?;
-        let shown = stream.get_ref().1.peer_certificates().unwrap_or_default();
-        let is_trusted = shown.split_first().is_some_and(|(certificate, others)| {
-            let verified = front.clients.verify_client_cert(certificate, others, UnixTime::now());
-            verified.inspect_err(|error| tracing::info!(%error, "refused a client's certificate")).is_ok()
-        });
-        Ok(secured(stream.into(), is_trusted))
+        let (shown, now) = (stream.get_ref().1.peer_certificates().unwrap_or_default(), UnixTime::now());
+        if !front.trusts(shown, now) {
+            return Ok(secured(stream.into(), false, Trust::Fixed));
+        }
+        let trust = Trust::Until(Box::pin(distrusted(settings.clone(), front, shown.to_vec(), now)));
+        Ok(secured(stream.into(), true, trust))
     })
+}
+
+/// Completes when newer settings than `verified_by` refuse a client. They verify its certificate for the time of the handshake,
+/// because a connection may outlive a certificate.
+async fn distrusted(settings: Live<Front>, verified_by: Front, chain: Vec<CertificateDer<'static>>, at: UnixTime) {
+    loop {
+        let changed = settings.changed();
+        let front = settings.get();
+        if !Arc::ptr_eq(&front.clients, &verified_by.clients) && !front.trusts(&chain, at) {
+            return;
+        }
+        changed.await;
+    }
 }
 
 /// Performs the client's part of a handshake with the server at `address`. Returns the stream itself if connections
@@ -78,9 +83,9 @@ pub(crate) fn connect<'a>(
     stream: TcpStream,
 ) -> BoxFuture<'a, io::Result<TcpStream>> {
     Box::pin(async move {
-        let Some(connector) = tls.0.as_ref().map(|tls| tls.now()) else { return Ok(stream) };
+        let Some(connector) = tls.0.as_ref().map(Live::get) else { return Ok(stream) };
         let stream = in_time(connector.connect(server_name(address)?, stream.socket)).await?;
-        Ok(secured(stream.into(), true))
+        Ok(secured(stream.into(), true, Trust::Fixed))
     })
 }
 
@@ -91,7 +96,7 @@ pub(super) fn secure<'a>(
     stream: Box<dyn Duplex>,
 ) -> BoxFuture<'a, io::Result<Box<dyn Duplex>>> {
     Box::pin(async move {
-        let Some(connector) = tls.0.as_ref().map(|tls| tls.now()) else { return Ok(stream) };
+        let Some(connector) = tls.0.as_ref().map(Live::get) else { return Ok(stream) };
         Ok(Box::new(in_time(connector.connect(server_name(address)?, stream)).await?))
     })
 }
@@ -100,23 +105,40 @@ async fn in_time<T>(handshake: impl Future<Output = io::Result<T>>) -> io::Resul
     timeout(HANDSHAKE_TIMEOUT, handshake).await.map_err(|elapsed| io::Error::new(io::ErrorKind::TimedOut, elapsed))?
 }
 
-fn secured(stream: TlsStream<Box<dyn backend::TcpStream>>, is_trusted: bool) -> TcpStream {
+fn secured(stream: TlsStream<Box<dyn backend::TcpStream>>, is_trusted: bool, trust: Trust) -> TcpStream {
     let session = stream.get_ref().1;
     let first = session.peer_certificates().and_then(|shown| shown.first());
     let peer = first.filter(|_| is_trusted).and_then(|first| x509::certificate(first));
     let peer = peer.map(|parsed| parsed.fields.subject);
     let refused = first.is_some() && peer.is_none();
     let http2 = session.alpn_protocol() == Some(HTTP2);
-    TcpStream { socket: Box::new(Stream { stream }), tls: Some(Box::new(Negotiated { peer, refused, http2 })) }
+    TcpStream { socket: Box::new(Stream { stream, trust }), tls: Some(Box::new(Negotiated { peer, refused, http2 })) }
 }
 
 /// A stream after its handshake. As on a plain stream, written data is sent without a flush: data that rustls could not
 /// pass to the socket at once is sent at the next poll in either direction, for which the socket wakes the task.
 struct Stream {
     stream: TlsStream<Box<dyn backend::TcpStream>>,
+    trust: Trust,
+}
+
+/// The lifetime of the peer's identity.
+enum Trust {
+    Fixed,
+    Until(Pin<Box<dyn Future<Output = ()> + Send + Sync>>),
+    Withdrawn,
 }
 
 impl Stream {
+    fn check_trust(&self) -> io::Result<()> {
+        match self.trust {
+            Trust::Fixed | Trust::Until(_) => Ok(()),
+            Trust::Withdrawn => {
+                Err(io::Error::new(io::ErrorKind::ConnectionAborted, "the client's authority was retired"))
+            }
+        }
+    }
+
     /// Passes buffered data to the socket, as far as that accepts it. An error is reported at the next write.
     fn push(&mut self, cx: &mut Context<'_>) {
         let _ = Pin::new(&mut self.stream).poll_flush(cx);
@@ -146,6 +168,13 @@ impl backend::TcpStream for Stream {
 
 impl AsyncRead for Stream {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        // Only the reader polls: the future wakes one task, and the writer may be another.
+        if let Trust::Until(distrusted) = &mut self.trust
+            && distrusted.as_mut().poll(cx).is_ready()
+        {
+            self.trust = Trust::Withdrawn;
+        }
+        self.check_trust()?;
         self.push(cx);
         Pin::new(&mut self.stream).poll_read(cx, buffer).map_err(|error| match error.kind() {
             // This happens when the peer's process was killed. rustls' own message is meant for programmers.
@@ -157,6 +186,7 @@ impl AsyncRead for Stream {
 
 impl AsyncWrite for Stream {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        self.check_trust()?;
         let written = Pin::new(&mut self.stream).poll_write(cx, bytes);
         self.push(cx);
         written
@@ -167,6 +197,7 @@ impl AsyncWrite for Stream {
         cx: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        self.check_trust()?;
         let written = Pin::new(&mut self.stream).poll_write_vectored(cx, slices);
         self.push(cx);
         written

@@ -47,6 +47,7 @@ pub(super) struct TbsCertificate<'a> {
 /// A parsed certificate.
 pub(super) struct Parsed<'a> {
     pub(super) fields: Certificate,
+    pub(super) issuer: AnyRef<'a>,
     pub(super) subject: AnyRef<'a>,
     /// The SubjectPublicKeyInfo in DER.
     pub(super) public_key: Vec<u8>,
@@ -68,6 +69,7 @@ pub(super) fn certificate(der: &[u8]) -> Option<Parsed<'_>> {
     let key_id = extension::<SubjectKeyIdentifier>(&extensions);
     Some(Parsed {
         fields: Certificate { subject, names: names.collect(), validity },
+        issuer: contents.issuer,
         subject: contents.subject,
         public_key: contents.public_key.to_der().ok()?,
         key_id: key_id.and_then(|it| SubjectKeyIdentifier::from_der(it.extn_value.as_bytes()).ok()),

@@ -287,3 +287,30 @@ fn a_pinned_authority_is_believed_and_no_other() {
     let server = ServerTls::new(&pair, &cluster.authority.certificate).unwrap();
     assert!(run(server, ClientTls::pinned(&hash).unwrap(), "127.0.0.1").1.is_err());
 }
+
+#[test]
+fn a_connection_ends_when_the_authority_of_its_client_is_no_longer_trusted() {
+    let (old, new) = (Cluster::new(24), Cluster::new(24));
+    let both = format!("{}{}", old.authority.certificate, new.authority.certificate);
+    let server = ServerTls::new(&new.server, &both).unwrap();
+    rt::task::block_on(async {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let connect = async |pair: Option<Pair>| {
+            let client = ClientTls::new(&both, pair.as_ref()).unwrap();
+            let accept = async { listener.accept().await.unwrap().0.secure(&server).await.unwrap() };
+            let (accepted, connected) = tokio::join!(accept, TcpStream::connect_secured(&address, &client));
+            (accepted, connected.unwrap())
+        };
+        let (mut idle, _client) = connect(Some(old.client("ann", "dev"))).await;
+        let others = [connect(Some(new.client("bob", "dev"))).await, connect(None).await];
+        let retire = async { server.renew(&ServerTls::new(&new.server, &new.authority.certificate).unwrap()) };
+        let (read, ()) = tokio::join!(timeout(Duration::from_secs(5), idle.read_u8()), retire);
+        assert_eq!(read.unwrap().unwrap_err().kind(), io::ErrorKind::ConnectionAborted);
+        assert!(idle.write_u8(1).await.is_err());
+        for (mut accepted, mut client) in others {
+            client.write_u8(7).await.unwrap();
+            assert_eq!(accepted.read_u8().await.unwrap(), 7);
+        }
+    });
+}
