@@ -20,7 +20,7 @@ pub struct Config {
     /// TLS for connections to the agents of nodes, with the certificate that identifies this server to them.
     pub agents: ClientTls,
     /// Certificate of the authority that signs those of clients, in PEM. Aggregated API servers read it from a ConfigMap.
-    pub client_authority: String,
+    pub client_authority: rt::Live<String>,
     /// Allows pods to have addresses of 127.0.0.0/8. Otherwise nothing is forwarded there, because these are addresses
     /// of this server's own machine.
     pub loopback_pods: bool,
@@ -129,7 +129,7 @@ impl Config {
             listen_too: None,
             tls: ServerTls::default(),
             agents: ClientTls::default(),
-            client_authority: String::new(),
+            client_authority: rt::Live::default(),
             loopback_pods: false,
             tokens: TokenConfig::default(),
             oidc: None,

@@ -61,12 +61,20 @@ pub struct DriverConfig {
     pub view: Arc<DriverHandle>,
     /// Creates the controllers anew for an audit, in the same order. By default there are none, and audits find nothing.
     pub auditors: Arc<dyn Fn() -> Vec<Box<dyn Controller>> + Send + Sync>,
+    /// Setting this ends the current term, so that all keys are reconciled again after a change of the controllers' settings.
+    pub reload: rt::Live<()>,
 }
 
 impl DriverConfig {
     /// Creates a configuration with a new handle.
     pub fn new(lease: LeaseConfig, host: &str) -> Self {
-        Self { lease, host: host.to_owned(), view: Arc::default(), auditors: Arc::new(Vec::new) }
+        Self {
+            lease,
+            host: host.to_owned(),
+            view: Arc::default(),
+            auditors: Arc::new(Vec::new),
+            reload: rt::Live::default(),
+        }
     }
 }
 
@@ -138,6 +146,7 @@ async fn run(config: DriverConfig, client: Client, controllers: Vec<Box<dyn Cont
 
 /// Runs the controllers for one term. Returns when a newer epoch has written, or when a controller panics.
 async fn lead(term: Term, config: &DriverConfig, controllers: &[Shared], clock: Clock) {
+    let mut reload = std::pin::pin!(config.reload.changed());
     let mut informers = term.informers();
     let mut parts = Vec::new();
     for controller in controllers {
@@ -176,6 +185,7 @@ async fn lead(term: Term, config: &DriverConfig, controllers: &[Shared], clock: 
         tokio::select! {
             biased;
             () = any_ended(&mut tasks) => return,
+            () = &mut reload => return,
             _ = definitions.next() => following.follow_custom_kinds(),
         }
     }

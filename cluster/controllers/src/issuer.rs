@@ -18,7 +18,7 @@ pub type SignToken = dyn Fn(&ServiceAccount, &str) -> Result<String, String> + S
 #[derive(Clone, Default)]
 pub struct Issuer {
     /// The cluster's authority, which signs certificates.
-    pub authority: Option<Pair>,
+    pub authority: rt::Live<Option<Pair>>,
     /// Upstream asks by a SubjectAccessReview.
     pub may_create: Option<Arc<MayCreate>>,
     /// Signs tokens of service accounts that are kept in Secrets.

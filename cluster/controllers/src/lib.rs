@@ -83,7 +83,7 @@ pub struct Config {
     pub unhealthy_zone_threshold_percent: usize,
     /// Certificate of the authority that signs the API servers' certificates, in PEM; `--root-ca-file`. Empty if
     /// connections are not encrypted.
-    pub root_ca: String,
+    pub root_ca: rt::Live<String>,
     /// Number of finished pods that are kept; `--terminated-pod-gc-threshold`.
     pub terminated_pod_threshold: usize,
     /// Means to approve and sign what identities need.
@@ -102,7 +102,7 @@ impl Default for Config {
             secondary_node_eviction_interval: Duration::from_secs(100),
             large_cluster_size_threshold: 50,
             unhealthy_zone_threshold_percent: 55,
-            root_ca: String::new(),
+            root_ca: rt::Live::default(),
             terminated_pod_threshold: 12_500,
             issuer: Issuer::default(),
         }

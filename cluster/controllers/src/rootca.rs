@@ -18,7 +18,7 @@ const KEY: &str = "ca.crt";
 #[derive(Debug)]
 pub struct RootCa {
     /// Certificate in PEM; empty if connections are not encrypted.
-    certificate: String,
+    certificate: rt::Live<String>,
 }
 
 impl RootCa {
@@ -32,7 +32,7 @@ impl RootCa {
         if !is_active(namespace) {
             return Plan::nothing();
         }
-        let data = BTreeMap::from([(KEY.to_owned(), self.certificate.clone())]);
+        let data = BTreeMap::from([(KEY.to_owned(), self.certificate.get())]);
         match published {
             Some(map) if map.data.as_ref() == Some(&data) => Plan::nothing(),
             Some(map) => Plan::write(Write::update(&ConfigMap { data: Some(data), ..map.clone() })),
@@ -79,7 +79,7 @@ mod tests {
     use api::core::v1::NamespaceStatus;
 
     fn check(phase: &str, published: Option<&str>, expected: &str) {
-        let controller = RootCa { certificate: "new".to_owned() };
+        let controller = RootCa { certificate: rt::Live::new("new".to_owned()) };
         let namespace = Namespace {
             metadata: ObjectMeta { name: Some("blue".to_owned()), ..ObjectMeta::default() },
             status: Some(NamespaceStatus { phase: Some(phase.to_owned()), ..NamespaceStatus::default() }),

@@ -22,7 +22,7 @@ const ACCOUNT_UID: &str = "kubernetes.io/service-account.uid";
 /// The controller. Its keys are Secrets.
 pub struct Tokens {
     /// Certificate of the authority in PEM; empty if connections are not encrypted.
-    root_ca: String,
+    root_ca: rt::Live<String>,
     sign: Option<Arc<SignToken>>,
 }
 
@@ -54,7 +54,7 @@ impl Controller for Tokens {
             return Plan { writes: accounts.filter_map(|it| without(it, &key.name)).collect(), ..Plan::nothing() };
         };
         let account = caches.get::<ServiceAccount>(&key.namespace, account_of(secret));
-        let plan = plan(secret, account.map(|account| &**account), &self.root_ca, &**sign);
+        let plan = plan(secret, account.map(|account| &**account), &self.root_ca.get(), &**sign);
         // Both may have been created together, so an older cache lacks the account or has its predecessor.
         lag::catch_up::<ServiceAccount>(caches, &secret.metadata).filter(|_| !plan.writes.is_empty()).unwrap_or(plan)
     }
@@ -146,7 +146,7 @@ mod tests {
 
     fn controller() -> Tokens {
         let sign = |account: &ServiceAccount, secret: &str| Ok(format!("{}:{secret}", account.uid()));
-        Tokens { root_ca: "ca".to_owned(), sign: Some(Arc::new(sign)) }
+        Tokens { root_ca: rt::Live::new("ca".to_owned()), sign: Some(Arc::new(sign)) }
     }
 
     /// Applies the plans for the Secret `t` until they are empty, and returns the writes.

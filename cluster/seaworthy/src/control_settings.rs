@@ -79,12 +79,12 @@ impl ControlSettings<'_> {
         names.extend(gateway.map(|ip| ip.to_string()));
         control.api.tls = shared.authority.server(&names, now)?;
         control.api.agents = shared.authority.client(AGENTS_CLIENT, None, now)?;
-        control.api.client_authority = shared.authority.certificate().to_owned();
+        control.api.client_authority.set(shared.authority.certificate().to_owned());
         control.api.loopback_pods = self.pods.is_hollow();
         control.api.node_gateways = !self.pods.is_hollow();
-        control.api.tokens.key = TokenKey::from_pem(&shared.token_key)?;
-        control.controllers.issuer.authority = Some(shared.authority.pair().clone());
-        control.controllers.root_ca = shared.authority.certificate().to_owned();
+        control.api.tokens.keys.set(vec![TokenKey::from_pem(&shared.token_key)?]);
+        control.controllers.issuer.authority.set(Some(shared.authority.pair().clone()));
+        control.controllers.root_ca.set(shared.authority.certificate().to_owned());
         control.controllers.cluster_cidr = self.pods.to_string();
         control.controllers.node_cidr_mask_size = NODE_BITS;
         control.sole = self.sole;

@@ -162,7 +162,7 @@ impl Stage {
         if self.config.tests.is_some() {
             // Tests look for what users' trials leave out.
             config.api.advertise = suite::advertised(ip(Host::Member(member)));
-            suite::AUTHORITY.clone_into(&mut config.controllers.root_ca);
+            config.controllers.root_ca.set(suite::AUTHORITY.to_owned());
         }
         let view = self.views[member as usize].clone();
         config.view = Arc::new(move |local| view.over(local));

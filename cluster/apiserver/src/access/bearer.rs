@@ -27,6 +27,9 @@ impl Core {
         if let Some(token) = token.filter(|token| self.is_of_account(token)) {
             return self.known(token, connection.path).await;
         }
+        if token.is_some_and(|token| self.authenticator.needs_current_state(token, connection.path)) {
+            self.catch_up().await?;
+        }
         match (self.authenticator.authenticate(connection), token) {
             (Ok(mut user), _) => {
                 let valid_from = connection.subject.filter(|_| is_certified).and_then(|subject| subject.valid_from);

@@ -58,7 +58,7 @@ pub async fn publish(core: &Core) -> Result<(), Status> {
     }
     let list = |item: &str| json!([item]).to_string();
     let data = json!({
-        "client-ca-file": core.config.client_authority,
+        "client-ca-file": core.config.client_authority.get(),
         "requestheader-client-ca-file": authority(core).await?.certificate,
         "requestheader-allowed-names": list(CLIENT),
         "requestheader-username-headers": list(USER),

@@ -1,12 +1,14 @@
 //! OpenID Connect Discovery 1.0, as far as upstream serves it: others verify service account tokens by it.
 
 use crate::config::Config;
+use crate::identity::token::key_id;
 use crate::reply::Reply;
 use crate::storage::stored::write;
 use api::Status;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use http::header::CACHE_CONTROL;
+use rt::tls::TokenKey;
 use serde_json::{Value, json};
 use std::net::{IpAddr, SocketAddr};
 
@@ -21,7 +23,7 @@ const CACHE: &str = "public, max-age=3600";
 /// # Errors
 /// 404 if this server has no key.
 pub fn configuration(config: &Config) -> Result<Reply, Status> {
-    config.tokens.key.public().ok_or_else(nowhere)?;
+    public_keys(config)?;
     let body = json!({
         "issuer": config.tokens.issuer,
         "jwks_uri": format!("https://{}{KEYS}", address(config)),
@@ -37,17 +39,24 @@ pub fn configuration(config: &Config) -> Result<Reply, Status> {
 /// # Errors
 /// 404 if this server has no key.
 pub fn keys(config: &Config) -> Result<Reply, Status> {
-    let key = config.tokens.key.public().ok_or_else(nowhere)?;
-    let body = json!({"keys": [{
-        "use": "sig",
-        "kty": "EC",
-        "kid": config.tokens.key_id(),
-        "crv": "P-256",
-        "alg": "ES256",
-        "x": URL_SAFE_NO_PAD.encode(key.x),
-        "y": URL_SAFE_NO_PAD.encode(key.y),
-    }]});
-    Ok(document("application/jwk-set+json", &body))
+    Ok(document("application/jwk-set+json", &json!({"keys": public_keys(config)?})))
+}
+
+fn public_keys(config: &Config) -> Result<Vec<Value>, Status> {
+    let jwk = |key: &TokenKey| {
+        let public = key.public()?;
+        Some(json!({
+            "use": "sig",
+            "kty": "EC",
+            "kid": key_id(key),
+            "crv": "P-256",
+            "alg": "ES256",
+            "x": URL_SAFE_NO_PAD.encode(public.x),
+            "y": URL_SAFE_NO_PAD.encode(public.y),
+        }))
+    };
+    let keys: Vec<Value> = config.tokens.keys.get().iter().filter_map(jwk).collect();
+    if keys.is_empty() { Err(nowhere()) } else { Ok(keys) }
 }
 
 /// Returns the address at which clients reach this server.

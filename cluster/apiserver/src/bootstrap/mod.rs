@@ -48,9 +48,12 @@ async fn keep_trying<F: Future<Output = Result<(), Status>>>(core: &Core, what: 
 /// Restores deleted objects, for ever.
 pub async fn keep(core: &Core, port: u16) {
     let objects = objects(core, port);
+    let mut rotated = core.config.client_authority.changed();
     loop {
         let pause = LOOK_EVERY + core.random().jitter(LOOK_EVERY);
-        sleep(pause).await;
+        // A new authority ends the pause, so that aggregated API servers learn of it at once.
+        let _ = rt::time::timeout(pause, rotated).await;
+        rotated = core.config.client_authority.changed();
         let tree = core.store.latest();
         for (target, object) in objects.iter().filter(|(target, _)| find(&tree, target).is_none()) {
             mark::sometimes!("object that every cluster has is made again");

@@ -48,6 +48,12 @@ pub trait Authenticator: Send + Sync + 'static {
     fn user_of_token(&self, _token: &str) -> Option<User> {
         None
     }
+
+    /// Returns whether this server must catch up with the others before it accepts `token` for `path`, because they may have
+    /// replaced the token.
+    fn needs_current_state(&self, _token: &str, _path: &str) -> bool {
+        false
+    }
 }
 
 /// Decides whether a user may perform a request.

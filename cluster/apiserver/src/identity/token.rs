@@ -36,8 +36,8 @@ const INVALIDATED: &str = "service account token has been invalidated";
 /// Configuration of service account tokens. All servers of a cluster need the same.
 #[derive(Clone, Debug)]
 pub struct TokenConfig {
-    /// Key that signs and verifies tokens.
-    pub key: TokenKey,
+    /// Keys that verify tokens. The first one signs.
+    pub keys: rt::Live<Vec<TokenKey>>,
     /// Issuer of the tokens: the URL below which others find the public key.
     pub issuer: String,
     /// Audiences of tokens that name none: the API servers.
@@ -53,7 +53,7 @@ impl Default for TokenConfig {
     fn default() -> Self {
         let issuer = "https://kubernetes.default.svc.cluster.local".to_owned();
         let audiences = vec![issuer.clone()];
-        Self { key: TokenKey::default(), audiences, issuer, min_seconds: 600, leeway_seconds: 60 }
+        Self { keys: rt::Live::new(vec![TokenKey::default()]), audiences, issuer, min_seconds: 600, leeway_seconds: 60 }
     }
 }
 
@@ -158,16 +158,12 @@ impl TokenConfig {
     /// 500 if this server has no key.
     pub fn sign(&self, claims: &impl Serialize) -> Result<String, Status> {
         let part = |json: serde_json::Result<Vec<u8>>| json.map(|json| URL_SAFE_NO_PAD.encode(json));
-        let head = part(serde_json::to_vec(&Header { alg: "ES256", kid: self.key_id() })).map_err(Status::internal)?;
+        let key = self.keys.get().into_iter().next().unwrap_or_default();
+        let head = part(serde_json::to_vec(&Header { alg: "ES256", kid: key_id(&key) })).map_err(Status::internal)?;
         let claims = part(serde_json::to_vec(claims)).map_err(Status::internal)?;
         let signed = format!("{head}.{claims}");
-        let signature = self.key.sign(signed.as_bytes()).map_err(Status::internal)?;
+        let signature = key.sign(signed.as_bytes()).map_err(Status::internal)?;
         Ok(format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature)))
-    }
-
-    /// Returns the ID of the public key, or an empty string without a key.
-    pub fn key_id(&self) -> String {
-        self.key.public().map(|key| URL_SAFE_NO_PAD.encode(key.id)).unwrap_or_default()
     }
 
     /// Verifies a token and returns its claims. The token must be signed by this cluster, valid `now`, and for one of
@@ -192,16 +188,21 @@ impl TokenConfig {
         Ok(claims)
     }
 
-    /// Returns the claims of a token that this cluster's key has signed. Nothing else about them is checked.
+    /// Returns the claims of a token that a key of this cluster has signed. Nothing else about them is checked.
     pub(crate) fn signed<T: DeserializeOwned>(&self, token: &str) -> Option<T> {
         let (signed, signature) = token.rsplit_once('.')?;
         let signature = URL_SAFE_NO_PAD.decode(signature).ok()?;
-        if !self.key.verifies(signed.as_bytes(), &signature) {
+        if !self.keys.get().iter().any(|key| key.verifies(signed.as_bytes(), &signature)) {
             return None;
         }
         let (_, claims) = signed.split_once('.')?;
         serde_json::from_slice(&URL_SAFE_NO_PAD.decode(claims).ok()?).ok()
     }
+}
+
+/// Returns the ID of a key's public part, or an empty string without one.
+pub fn key_id(key: &TokenKey) -> String {
+    key.public().map(|key| URL_SAFE_NO_PAD.encode(key.id)).unwrap_or_default()
 }
 
 /// Returns the issuer that a JSON Web Token claims to be from, before anything of it is verified.
@@ -282,7 +283,7 @@ mod tests {
 
     fn config() -> TokenConfig {
         let key = TokenKey::from_pem(&TokenKey::generate().unwrap()).unwrap();
-        TokenConfig { key, ..TokenConfig::default() }
+        TokenConfig { keys: rt::Live::new(vec![key]), ..TokenConfig::default() }
     }
 
     #[test]

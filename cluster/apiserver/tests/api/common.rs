@@ -45,7 +45,7 @@ impl Api {
         let config = Config {
             bookmark_interval: Duration::from_millis(50),
             bootstrap: false,
-            tokens: TokenConfig { key, ..TokenConfig::default() },
+            tokens: TokenConfig { keys: rt::Live::new(vec![key]), ..TokenConfig::default() },
             ..Config::new("")
         };
         Self::start(Core::new(config, store, Arc::new(AllowAll), Arc::new(AllowAll)))

@@ -31,7 +31,7 @@ impl Controller for Signing {
     }
 
     fn reconcile(&mut self, caches: &Caches, key: &Key, now: Now) -> Plan {
-        match (caches.get::<CertificateSigningRequest>("", &key.name), &self.0.authority) {
+        match (caches.get::<CertificateSigningRequest>("", &key.name), &self.0.authority.get()) {
             (Some(request), Some(authority)) => plan(request, authority, now.wall),
             _ => Plan::nothing(),
         }
