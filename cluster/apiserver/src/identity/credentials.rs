@@ -109,7 +109,7 @@ mod tests {
         }
         let mut words = certificate.split(' ').map(str::to_owned);
         let common_name = words.next().unwrap_or_default();
-        let subject = Subject { common_name, organizations: words.collect(), valid_from: None };
+        let subject = Subject { common_name, organizations: words.collect(), ..Subject::default() };
         let subject = (!certificate.is_empty()).then_some(&subject);
         let peer = SocketAddr::from(([127, 0, 0, 1], 1_234));
         let asked = credentials.authenticate(&ConnectionInfo { peer, headers: &headers, path, subject });

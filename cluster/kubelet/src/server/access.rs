@@ -257,7 +257,7 @@ mod tests {
         let subject = organization.map(|name| Subject {
             common_name: "bob".to_owned(),
             organizations: vec![name.to_owned()],
-            valid_from: None,
+            ..Subject::default()
         });
         let mut headers = HeaderMap::new();
         if !token.is_empty() {

@@ -19,7 +19,7 @@ use rustls::client::danger::ServerCertVerifier;
 use rustls::client::{WantsClientCert, WebPkiServerVerifier};
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::sign::CertifiedKey;
 use rustls::version::{TLS12, TLS13};
@@ -62,6 +62,17 @@ pub(super) fn issue(authority: &Pair, wanted: &CertificateRequest, validity: Val
     };
     let certificate = params.signed_by(&key, &issuer).map_err(failed)?;
     Ok(Pair { certificate: certificate.pem(), key: key.serialize_pem() })
+}
+
+pub(super) fn verify_past_client(pair: &Pair, authorities: &str) -> Result<Certificate, TlsError> {
+    let refused = |error: rustls::Error| malformed("a client's certificate", &error);
+    let (chain, key) = chain_and_key(pair)?;
+    CertifiedKey::from_der(chain, key, &provider()).and_then(|both| both.keys_match()).map_err(refused)?;
+    let fields = read(&pair.certificate)?;
+    let issued = UnixTime::since_unix_epoch(moment(Duration::ZERO, fields.validity.from));
+    let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots(authorities)?), provider()).build();
+    verifier.map_err(failed)?.verify_client_cert(&first(&pair.certificate)?, &[], issued).map_err(refused)?;
+    Ok(fields)
 }
 
 fn params(

@@ -95,6 +95,8 @@ pub struct Subject {
     pub organizations: Vec<String>,
     /// Time from which the certificate is valid.
     pub valid_from: Option<Timestamp>,
+    /// Alternative names in the certificate: host names and IP addresses.
+    pub names: Vec<String>,
 }
 
 /// Purpose of a certificate.
@@ -154,6 +156,16 @@ pub fn authority(common_name: &str, validity: Validity) -> Result<Pair, TlsError
 pub fn issue(authority: &Pair, wanted: &CertificateRequest, validity: Validity) -> Result<Pair, TlsError> {
     supported()?;
     certificates::issue(authority, wanted, validity)
+}
+
+/// Verifies that one of `authorities` issued a client's certificate, which may have expired since, and that the key belongs to it.
+/// Returns its subject.
+///
+/// # Errors
+/// `Malformed` if either does not hold.
+pub fn verify_past_client(pair: &Pair, authorities: &str) -> Result<Subject, TlsError> {
+    supported()?;
+    certificates::verify_past_client(pair, authorities).map(|certificate| certificate.subject)
 }
 
 /// Reads the first certificate in a PEM text.

@@ -59,13 +59,14 @@ pub(super) fn certificate(der: &[u8]) -> Option<Parsed<'_>> {
     let contents: TbsCertificate<'_> = Signed::from_der(der).ok()?.contents.decode_as().ok()?;
     let [from, until] = contents.validity[..] else { return None };
     let validity = Validity { from: timestamp(from)?, until: timestamp(until)? };
-    let subject = Subject { valid_from: Some(validity.from), ..subject(contents.subject)? };
     let extensions = contents.extensions.unwrap_or_default();
     let names = alternative_names(&extensions)?.into_iter().filter_map(|name| match name {
         AlternativeName::Dns(name) => Some(name),
         AlternativeName::Ip(ip) => Some(ip.to_string()),
         AlternativeName::Email(_) | AlternativeName::Uri(_) => None,
     });
+    let subject =
+        Subject { valid_from: Some(validity.from), names: names.clone().collect(), ..subject(contents.subject)? };
     let key_id = extension::<SubjectKeyIdentifier>(&extensions);
     Some(Parsed {
         fields: Certificate { subject, names: names.collect(), validity },
@@ -96,7 +97,7 @@ pub(super) fn subject(name: AnyRef<'_>) -> Option<Subject> {
     let mut common_names: Vec<String> = values(COMMON_NAME).collect::<Option<_>>()?;
     let common_name = common_names.pop().unwrap_or_default();
     let organizations = values(ORGANIZATION_NAME).collect::<Option<_>>()?;
-    common_names.is_empty().then_some(Subject { common_name, organizations, valid_from: None })
+    common_names.is_empty().then_some(Subject { common_name, organizations, ..Subject::default() })
 }
 
 /// Does not check the alphabet of a PrintableString: real certificates have `*` and `&` in them.
