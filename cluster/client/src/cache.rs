@@ -174,6 +174,11 @@ impl Objects {
         self.revision = self.revision.max(revision);
     }
 
+    /// Lowers the revision, before the objects are replaced by those of a cluster that went back in time.
+    pub(crate) fn rewind(&mut self, revision: i64) {
+        self.revision = revision;
+    }
+
     fn get(&self, namespace: &str, name: &str) -> Option<&Erased> {
         self.objects.get(&(namespace, name) as &dyn Names)
     }

@@ -14,7 +14,8 @@ use crate::fence::{Belief, Fence};
 use crate::held::{Erased, take};
 use crate::options::{DeleteOptions, ListOptions, WatchOptions};
 use crate::request::{ApiRequest, JSON, MERGE_PATCH, call_of, delete_body};
-use crate::transport::{Answer, Connection, Failed, Pool, whole};
+use crate::servers::{GENERATION_HEADER, Servers};
+use crate::transport::{Answer, Failed, Pool, number, whole};
 use crate::watch::{Events, Lines, WatchStream};
 use crate::wire::{List, revision_of};
 use crate::write::Write;
@@ -25,9 +26,8 @@ use api::resource::Subresource;
 use api::{Object, ObjectExt, PartialObjectMetadata, Resource};
 use bytes::Bytes;
 use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST, HeaderMap, HeaderValue, USER_AGENT};
-use http::{Method, Request, Response};
+use http::{Method, Request};
 use http_body_util::Full;
-use hyper::body::Incoming;
 use mark::sometimes;
 use rt::lock;
 use rt::random::Random;
@@ -119,7 +119,7 @@ struct Connections {
     authorization: Option<HeaderValue>,
     impersonate: Option<HeaderValue>,
     user_agent: HeaderValue,
-    pools: Vec<Pool>,
+    servers: Servers,
     endpoints: Mutex<Endpoints>,
     random: Mutex<Random>,
 }
@@ -144,15 +144,21 @@ pub struct Written {
 impl Client {
     /// Creates a client, which connects at its first request.
     pub fn new(config: ClientConfig) -> Self {
-        let ClientConfig { endpoints, user_agent, tls, token, impersonate, request_timeout, max_attempts } = config;
+        let servers = Servers::new(config.endpoints.clone());
+        Self::with_servers(config, &servers)
+    }
+
+    /// Creates a client that uses `servers` instead of the endpoints in its configuration.
+    pub fn with_servers(config: ClientConfig, servers: &Servers) -> Self {
+        let ClientConfig { endpoints: _, user_agent, tls, token, impersonate, request_timeout, max_attempts } = config;
         // A token that is not valid in a header is left out, and the server then refuses the request.
         let authorization = token.and_then(|Token(token)| HeaderValue::from_str(&format!("Bearer {token}")).ok());
         let shared = Connections {
             authorization,
             impersonate: impersonate.and_then(|user| HeaderValue::from_str(&user).ok()),
             user_agent: HeaderValue::from_str(&user_agent).unwrap_or(HeaderValue::from_static("seaworthy")),
-            endpoints: Mutex::new(Endpoints::new(endpoints.len())),
-            pools: endpoints.into_iter().map(|address| Pool::new(address, tls.clone())).collect(),
+            endpoints: Mutex::new(Endpoints::new(tls)),
+            servers: servers.clone(),
             random: Mutex::new(rt::random::stream("client")),
         };
         Self {
@@ -172,6 +178,10 @@ impl Client {
     /// Returns the name of this client in the API server's logs.
     pub(crate) fn user_agent(&self) -> &str {
         self.shared.user_agent.to_str().unwrap_or_default()
+    }
+
+    pub(crate) fn servers(&self) -> &Servers {
+        &self.shared.servers
     }
 
     /// Returns a clone whose writes are refused once a newer epoch has written.
@@ -364,11 +374,7 @@ impl Client {
     /// # Errors
     /// `Status` if it was refused.
     pub fn lines<'a>(&'a self, path_and_query: &'a str, idle_timeout: Duration) -> BoxFuture<'a, Result<Lines, Error>> {
-        Box::pin(async move {
-            let (endpoint, connection, response) = self.open(path_and_query).await?;
-            let silence = self.shared.pools[endpoint].silence();
-            Ok(Lines::new(connection, response.into_body(), idle_timeout, endpoint, silence))
-        })
+        Box::pin(self.open(path_and_query, idle_timeout))
     }
 
     /// Switches to the next endpoint, because `endpoint` answers but is of no use. Existing connections to it stay
@@ -426,13 +432,14 @@ impl Client {
             }
             let Some((endpoint, pool)) = self.pool() else { return Err(no_endpoint()) };
             let request = self.http(call, pool.address())?;
-            match pool.exchange(request, self.request_timeout).await {
+            let answer = pool.exchange(request, self.request_timeout).await;
+            match answer.and_then(|it| self.check_generation(&pool, it.code, &it.headers).map(|()| it)) {
                 Ok(answer) => match judge(&answer, call) {
                     Judged::Answered => return retry.conclude(answer),
                     Judged::Elsewhere => {
                         self.distrust(endpoint);
                         retry.dirty |= !read && answer.code == 504;
-                        if !retry.wait(answer.retry_after_s).await {
+                        if !retry.wait_elsewhere(answer.retry_after_s).await {
                             return retry.conclude(answer);
                         }
                     }
@@ -471,7 +478,7 @@ impl Client {
     }
 
     /// Opens a watch on its own connection, and returns once the head of the answer has arrived.
-    async fn open(&self, path: &str) -> Result<(usize, Connection, Response<Incoming>), Error> {
+    async fn open(&self, path: &str, idle_timeout: Duration) -> Result<Lines, Error> {
         let call = ApiRequest::new(Method::GET, path.to_owned(), JSON, Bytes::new());
         let mut retry = Retry::new(self);
         loop {
@@ -480,6 +487,7 @@ impl Client {
             let attempt = async {
                 let mut connection = pool.open().await.map_err(Failed::NoEffect)?;
                 let response = connection.send(request, &mut false).await?;
+                self.check_generation(&pool, response.status().as_u16(), response.headers())?;
                 if response.status().is_success() {
                     return Ok(Ok((connection, response)));
                 }
@@ -487,15 +495,20 @@ impl Client {
             };
             let asked = Instant::now();
             let why = match timeout(self.request_timeout, attempt).await {
-                Ok(Ok(Ok((connection, response)))) => return Ok((endpoint, connection, response)),
+                Ok(Ok(Ok((connection, response)))) => {
+                    return Ok(Lines::new(connection, response, idle_timeout, endpoint, pool.silence()));
+                }
                 Ok(Ok(Err(answer))) => {
                     let status = Error::Status(Box::new(status_of(answer.code, &answer.body)));
-                    match judge(&answer, &call) {
-                        Judged::Answered | Judged::Unknown => return Err(status),
-                        Judged::Elsewhere => self.distrust(endpoint),
-                        Judged::Later => {}
-                    }
-                    if !retry.wait(answer.retry_after_s).await {
+                    let repeats = match judge(&answer, &call) {
+                        Judged::Answered | Judged::Unknown => false,
+                        Judged::Elsewhere => {
+                            self.distrust(endpoint);
+                            retry.wait_elsewhere(answer.retry_after_s).await
+                        }
+                        Judged::Later => retry.wait(answer.retry_after_s).await,
+                    };
+                    if !repeats {
                         return Err(status);
                     }
                     continue;
@@ -514,9 +527,18 @@ impl Client {
     }
 
     /// Returns the endpoint in use.
-    fn pool(&self) -> Option<(usize, &Pool)> {
-        let endpoint = lock(&self.shared.endpoints).current();
-        Some((endpoint, self.shared.pools.get(endpoint)?))
+    pub(crate) fn pool(&self) -> Option<(usize, Arc<Pool>)> {
+        lock(&self.shared.endpoints).current(self.servers())
+    }
+
+    /// Refuses the response of a server on the other side of a restore. Releases without generations have the first.
+    fn check_generation(&self, pool: &Pool, code: u16, headers: &HeaderMap) -> Result<(), Failed> {
+        if self.servers().accept(number(headers, GENERATION_HEADER).unwrap_or(0)) {
+            return Ok(());
+        }
+        sometimes!("client passes over a server of another generation");
+        let why = format!("{}: not a server of the cluster as it was last restored (status {code})", pool.address());
+        Err(if code == 503 { Failed::NoEffect(why) } else { Failed::MaybeEffect(why) })
     }
 
     fn still_leads(&self) -> Result<(), Error> {
@@ -537,6 +559,9 @@ impl Client {
             .header(ACCEPT, self.accept);
         if let Some(authorization) = &self.shared.authorization {
             request = request.header(AUTHORIZATION, authorization);
+        }
+        if let Some(generation) = self.servers().generation() {
+            request = request.header(GENERATION_HEADER, generation);
         }
         if let Some(user) = &self.shared.impersonate {
             request = request.header("Impersonate-User", user);
@@ -599,6 +624,12 @@ impl<'a> Retry<'a> {
             return Err(Error::Unknown(status_of(answer.code, &answer.body).message));
         }
         Ok(answer)
+    }
+
+    /// Does the same as [`wait`](Self::wait), but one server's `Retry-After` does not delay the first attempt at another.
+    async fn wait_elsewhere(&mut self, retry_after_s: Option<u32>) -> bool {
+        let has_tried_all = self.attempts as usize >= self.client.servers().addresses().len();
+        self.wait(retry_after_s.filter(|_| has_tried_all)).await
     }
 
     /// Waits for the next attempt. Returns false if the limit of attempts is reached.

@@ -1,27 +1,50 @@
-//! Selection of one of several API servers: the last one that worked, until it fails.
+//! Selection of one of several API servers: the last one that worked, until it fails or leaves the cluster.
 
-/// A set of endpoints, one of which is in use.
-#[derive(Clone, Debug)]
+use crate::servers::Servers;
+use crate::transport::Pool;
+use rt::tls::ClientTls;
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+/// The endpoints of a client.
 pub(crate) struct Endpoints {
-    count: usize,
-    current: usize,
+    tls: ClientTls,
+    /// The first is in use. Each has a number that is never reused.
+    pools: VecDeque<(usize, Arc<Pool>)>,
+    next_number: usize,
+    /// The value of [`Servers::address_changes`] that `pools` reflects.
+    address_changes: Option<u64>,
 }
 
 impl Endpoints {
-    pub(crate) fn new(count: usize) -> Self {
-        Self { count, current: 0 }
+    pub(crate) fn new(tls: ClientTls) -> Self {
+        Self { tls, pools: VecDeque::new(), next_number: 0, address_changes: None }
     }
 
     /// Returns the endpoint in use.
-    pub(crate) fn current(&self) -> usize {
-        self.current
+    pub(crate) fn current(&mut self, servers: &Servers) -> Option<(usize, Arc<Pool>)> {
+        let changes = servers.address_changes();
+        if self.address_changes.replace(changes) != Some(changes) {
+            self.update(servers.addresses());
+        }
+        self.pools.front().cloned()
+    }
+
+    fn update(&mut self, addresses: Vec<String>) {
+        self.pools.retain(|(_, pool)| addresses.iter().any(|address| address == pool.address()));
+        for address in addresses {
+            if self.pools.iter().all(|(_, pool)| pool.address() != address) {
+                self.pools.push_back((self.next_number, Arc::new(Pool::new(address, self.tls.clone()))));
+                self.next_number += 1;
+            }
+        }
     }
 
     /// Records that `endpoint` failed, and moves on to the next. If many requests fail on it together, only the first
     /// one moves on: for the others it is no longer in use, and its successor must not be skipped.
     pub(crate) fn failed(&mut self, endpoint: usize) {
-        if endpoint == self.current && self.count > 0 {
-            self.current = (self.current + 1) % self.count;
+        if self.pools.front().is_some_and(|(current, _)| *current == endpoint) {
+            self.pools.rotate_left(1);
         }
     }
 }
@@ -30,26 +53,42 @@ impl Endpoints {
 mod tests {
     use super::*;
 
-    fn check(count: usize, failures: &[usize], expected: usize) {
-        let mut endpoints = Endpoints::new(count);
-        failures.iter().for_each(|&endpoint| endpoints.failed(endpoint));
-        assert_eq!(endpoints.current(), expected);
+    /// Each letter is an address. A step is the number of an endpoint that fails, or the addresses that are learned.
+    fn check(given: &str, steps: &str, expected: &str) {
+        let addresses = |letters: &str| letters.chars().map(String::from).collect();
+        let (servers, mut endpoints) = (Servers::new(addresses(given)), Endpoints::new(ClientTls::default()));
+        for step in steps.split_whitespace() {
+            endpoints.current(&servers);
+            match step.parse() {
+                Ok(endpoint) => endpoints.failed(endpoint),
+                Err(_) => servers.set_addresses(addresses(step)),
+            }
+        }
+        assert_eq!(endpoints.current(&servers).unwrap().1.address(), expected);
     }
 
     #[test]
     fn stays_until_the_current_one_fails() {
-        check(3, &[], 0);
-        check(3, &[1, 2, 1], 0);
+        check("abc", "", "a");
+        check("abc", "1 2 1", "a");
     }
 
     #[test]
     fn failures_at_the_same_time_move_on_once() {
-        check(3, &[0, 0, 0], 1);
+        check("abc", "0 0 0", "b");
     }
 
     #[test]
     fn goes_around() {
-        check(3, &[0, 1, 2], 0);
-        check(1, &[0, 0], 0);
+        check("abc", "0 1 2", "a");
+        check("a", "0 0", "a");
+    }
+
+    #[test]
+    fn learned_addresses_come_and_go_and_given_ones_stay() {
+        check("a", "bc", "a");
+        check("a", "bc 0 bcd", "b");
+        check("a", "bc 0 cd 1", "c");
+        check("a", "bc 0 c 2", "a");
     }
 }

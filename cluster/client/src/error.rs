@@ -60,6 +60,11 @@ impl Error {
         self.code() == 410
     }
 
+    /// Returns whether the server has not reached the requested version.
+    pub(crate) fn is_too_large(&self) -> bool {
+        self.has_cause("ResourceVersionTooLarge")
+    }
+
     /// Returns whether a leader with a newer epoch has written: the caller no longer leads.
     pub fn is_stale_fence(&self) -> bool {
         self.has_cause(STALE_FENCE)

@@ -7,7 +7,9 @@
 //!                      ▲ end, broken, silent: again from there
 //! ```
 //!
-//! The cache of a kind never goes back in time, whichever API server answers; see [`crate::known`].
+//! A server that lags cannot take a cache back in time; see [`crate::known`]. The cluster itself can go back, so an informer also
+//! lists again after a restore, if its version is too large, and if its server started after it last heard from one. Such a server
+//! may run on an older copy of the data, and have reached the informer's version by other changes.
 
 use crate::backoff::Backoff;
 use crate::cache::Caches;
@@ -397,6 +399,10 @@ struct Informer {
     field_selector: String,
     random: Random,
     backoff: Backoff,
+    /// Time of the last list, or of the last data from a watch.
+    heard: Instant,
+    /// True if a server has found the cache's revision too large. Only a consistent list shows who is right.
+    is_ahead: bool,
 }
 
 /// Reason for the end of a watch, which determines how to continue.
@@ -405,7 +411,7 @@ enum Ended {
     Again,
     /// Watch again from the last version, after a backoff.
     Failed,
-    /// The last version has expired: list again.
+    /// The last version has expired, or may be of another history: list again.
     Expired,
     /// A caller needs the present revision: watch again from the last version, because a watch begins with a bookmark.
     Asked,
@@ -416,18 +422,42 @@ impl Informer {
         let Followed { codec, field_selector } = followed;
         let random = rt::random::stream("informer");
         let backoff = Backoff::new(RETRY_BASE, RETRY_LIMIT);
-        Self { client, shared, requests, codec, field_selector, random, backoff }
+        Self {
+            client,
+            shared,
+            requests,
+            codec,
+            field_selector,
+            random,
+            backoff,
+            heard: Instant::now(),
+            is_ahead: false,
+        }
     }
 
     async fn run(mut self) {
         loop {
+            // A watch on a server from before the restore may still work.
+            let restored = self.client.servers().restored();
+            tokio::select! {
+                biased;
+                () = restored => {}
+                () = self.follow() => {}
+            }
+        }
+    }
+
+    async fn follow(&mut self) {
+        loop {
             match self.list_once().await {
                 Ok(()) => {
+                    (self.heard, self.is_ahead) = (Instant::now(), false);
                     self.backoff.reset();
                     self.watch().await;
                 }
                 Err(error) => {
                     tracing::debug!(kind = %self.codec.resource.kind, %error, "listing failed");
+                    self.is_ahead |= error.is_too_large();
                     self.pause().await;
                 }
             }
@@ -436,7 +466,14 @@ impl Informer {
 
     async fn list_once(&self) -> Result<(), Error> {
         let list = self.list().await?;
-        let replaced = self.shared.known().replace(&self.codec.resource, list);
+        let mut known = self.shared.known();
+        if known.rewind(&self.codec.resource, &list, self.is_ahead) {
+            sometimes!("informer finds that the cluster went back in time");
+            tracing::info!(kind = %self.codec.resource.kind, "the cluster has older objects than this process had");
+            self.client.servers().note_rewind();
+        }
+        let replaced = known.replace(&self.codec.resource, list);
+        drop(known);
         if let Err(behind) = replaced {
             sometimes!("list was older than the cache");
             return Err(Error::Malformed(format!("the list is older than the cache: {behind:?}")));
@@ -450,7 +487,7 @@ impl Informer {
         let floor = self.shared.known().revision(&self.codec.resource);
         let mut options =
             ListOptions { field_selector: self.field_selector.clone(), limit: PAGE, ..ListOptions::default() };
-        if floor > 0 {
+        if floor > 0 && !self.is_ahead {
             options.resource_version = floor.to_string();
             options.resource_version_match = "NotOlderThan".to_owned();
         }
@@ -497,9 +534,17 @@ impl Informer {
         };
         let mut stream = match self.client.watch_held(&self.codec, "", &options).await {
             Ok(stream) => stream,
+            Err(error) if error.is_too_large() => {
+                self.is_ahead = true;
+                return Ended::Expired;
+            }
             Err(error) => return ended(&error),
         };
+        if stream.server_started_after(self.heard) {
+            return Ended::Expired;
+        }
         loop {
+            self.heard = stream.heard();
             let event = tokio::select! {
                 biased;
                 event = stream.next() => event,

@@ -5,7 +5,7 @@
 //! there was no bookmark, it requests everything *from* `r` on, and skips events that it already had.
 //!
 //! **Invariant:** the revision of a kind never falls, and neither does the version of an object
-//! (`never_goes_back_in_time`).
+//! (`never_goes_back_in_time`), unless a list proves that the cluster itself went back ([`Known::rewind`]).
 
 use crate::cache::{Caches, Id};
 use crate::changes::{Change, Pending};
@@ -124,6 +124,23 @@ impl Known {
     pub(crate) fn resume(&self, resource: &Resource) -> i64 {
         let complete = self.kinds.get(&resource.key()).is_none_or(|kind| kind.complete);
         self.revision(resource) - i64::from(!complete)
+    }
+
+    /// Returns whether a list proves that the cluster went back in time, and lets [`Self::replace`] accept it if so. An older list
+    /// proves it only if it is consistent, because any other may come from a server that lags.
+    pub(crate) fn rewind(&mut self, resource: &Resource, list: &List<Erased>, is_consistent: bool) -> bool {
+        let Some(kind) = self.kinds.get(&resource.key()).filter(|kind| kind.tally.synced) else { return false };
+        if list.resource_version >= self.revision(resource) {
+            return list.items.iter().any(|listed| {
+                let cached = self.caches.held_of(resource, &id_of(&**listed));
+                cached.is_some_and(|cached| revision_of(cached.version()) > revision_of(listed.version()))
+            });
+        }
+        let is_proven = is_consistent && list.resource_version >= self.not_before;
+        if is_proven {
+            self.caches.objects_mut(&kind.codec).rewind(list.resource_version);
+        }
+        is_proven
     }
 
     /// Replaces the objects of a kind by those of a complete list, and reports the differences as changes. Ignores

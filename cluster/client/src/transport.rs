@@ -15,6 +15,7 @@ use rt::net::TcpStream;
 use rt::task::AbortOnDrop;
 use rt::time::{Instant, timeout};
 use rt::tls::ClientTls;
+use std::io;
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::{Semaphore, watch};
@@ -80,9 +81,16 @@ impl Connection {
         let connecting = timeout(CONNECT_TIMEOUT, TcpStream::connect_secured(address, tls)).await;
         let stream = match connecting {
             Ok(Ok(stream)) => stream,
+            Ok(Err(error)) if is_outside_validity(&error) => {
+                return Err(format!("{address}: {error}; compare the clock of this machine with the server's"));
+            }
             Ok(Err(error)) => return Err(format!("{address}: {error}")),
             Err(elapsed) => return Err(format!("{address}: connecting {elapsed}")),
         };
+        // The cluster's authority also signs the certificates of nodes, for addresses of their choice.
+        if let Some(node) = stream.peer_subject().filter(|it| it.organizations.iter().any(|it| it == "system:nodes")) {
+            return Err(format!("{address}: the certificate is that of {}, not of an API server", node.common_name));
+        }
         // Without it small requests may wait for an acknowledgement, but the connection works.
         let _ = stream.set_nodelay(true);
         let (sender, connection) =
@@ -203,7 +211,9 @@ impl Pool {
         let response = whole(response).await?;
         connection.used = Instant::now();
         let mut idle = self.lock();
-        if !connection.sender.is_closed() && idle.len() < IDLE_CONNECTIONS {
+        // A connection keeps the certificate that was refused, even after its renewal.
+        let is_refused = response.code == 401 && !self.tls.is_plain();
+        if !is_refused && !connection.sender.is_closed() && idle.len() < IDLE_CONNECTIONS {
             idle.push(connection);
         }
         Ok(response)
@@ -219,6 +229,17 @@ impl Pool {
     fn lock(&self) -> MutexGuard<'_, Vec<Connection>> {
         rt::lock(&self.idle)
     }
+}
+
+/// Returns whether a handshake failed because the server's certificate is not yet or no longer valid by this machine's clock.
+pub fn is_outside_validity(error: &io::Error) -> bool {
+    let text = error.to_string();
+    text.contains("certificate not valid yet") || text.contains("certificate expired")
+}
+
+/// Returns the value of a header that is a number.
+pub(crate) fn number(headers: &HeaderMap, name: &str) -> Option<u64> {
+    headers.get(name)?.to_str().ok()?.parse().ok()
 }
 
 /// Reads the whole body of an answer.

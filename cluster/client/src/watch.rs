@@ -5,12 +5,14 @@ use crate::error::{Error, from_wire};
 use crate::event_cache;
 use crate::held::{Erased, take};
 use crate::scanner::Scanner;
-use crate::transport::{Connection, Silence};
+use crate::servers::UPTIME_HEADER;
+use crate::transport::{Connection, Silence, number};
 use crate::wire::{WatchEvent, revision_of};
 use api::codec::{Decode, Encode};
 use api::meta::v1;
 use api::{Object, ObjectExt, PartialObjectMetadata};
 use bytes::{Bytes, BytesMut};
+use http::Response;
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use mark::sometimes;
@@ -70,9 +72,19 @@ impl Events {
         Self { lines, codec }
     }
 
-    /// Returns the index of the client's endpoint that serves this watch.
+    /// Returns the number of the client's endpoint that serves this watch.
     pub(crate) fn endpoint(&self) -> usize {
         self.lines.endpoint
+    }
+
+    /// Returns the time at which data last arrived.
+    pub(crate) fn heard(&self) -> Instant {
+        self.lines.heard
+    }
+
+    /// Returns whether the server of a watch that has just begun was started after `then`.
+    pub(crate) fn server_started_after(&self, then: Instant) -> bool {
+        self.lines.uptime.is_some_and(|uptime| uptime < then.elapsed())
     }
 
     /// Returns the next event, as [`WatchStream::next`] does. Its object is shared with other watches that receive the
@@ -98,19 +110,22 @@ pub struct Lines {
     silence: Silence,
     /// Time at which data last arrived.
     heard: Instant,
+    /// Age of the server's process when the response began.
+    uptime: Option<Duration>,
     over: bool,
 }
 
 impl Lines {
     pub(crate) fn new(
         connection: Connection,
-        body: Incoming,
+        response: Response<Incoming>,
         idle_timeout: Duration,
         endpoint: usize,
         silence: Silence,
     ) -> Self {
-        let (buffer, heard) = (BytesMut::new(), Instant::now());
-        Self { connection, body, buffer, scanned: 0, idle_timeout, endpoint, silence, heard, over: false }
+        let uptime = number(response.headers(), UPTIME_HEADER).map(Duration::from_millis);
+        let (body, buffer, heard) = (response.into_body(), BytesMut::new(), Instant::now());
+        Self { connection, body, buffer, scanned: 0, idle_timeout, endpoint, silence, heard, uptime, over: false }
     }
 
     /// Returns the next line that is not empty, or `None` at the end. Cancel safe. Boxed, so that other crates do not

@@ -60,6 +60,8 @@ pub struct State {
     pub compacted: i64,
     /// Resource whose events are held back.
     pub held_back: Option<String>,
+    /// Further headers of responses.
+    pub headers: BTreeMap<&'static str, u64>,
 }
 
 impl Api {
@@ -188,12 +190,15 @@ async fn answer(request: Request<Incoming>, state: Arc<Mutex<State>>) -> Result<
         None => false,
     };
     let query = head.uri.query().unwrap_or_default();
-    let response = if head.method == http::Method::GET {
+    let mut response = if head.method == http::Method::GET {
         state.lock().unwrap().read(head.uri.path(), query)
     } else {
         let (code, answer) = state.lock().unwrap().write(head.method.as_str(), head.uri.path(), &body, fence);
         whole(code, &answer)
     };
+    for (name, value) in &state.lock().unwrap().headers {
+        response.headers_mut().insert(*name, (*value).into());
+    }
     if cut { Err(Cut) } else { Ok(response) }
 }
 
@@ -235,6 +240,11 @@ impl State {
                 Some(object) => whole(200, object),
                 None => whole(404, &status(404, "NotFound")),
             };
+        }
+        if parameter(query, "resourceVersion").parse().is_ok_and(|asked: i64| asked > self.revision) {
+            let mut timeout = status(504, "Timeout");
+            timeout["details"] = json!({"causes": [{"reason": "ResourceVersionTooLarge"}]});
+            return whole(504, &timeout);
         }
         if query.contains("watch=true") {
             return self.watch(&resource, parameter(query, "resourceVersion").parse().unwrap_or_default());

@@ -1,7 +1,7 @@
 //! Informers over real sockets: pages, watches that end, and expired versions.
 
 use api::core::v1::ConfigMap;
-use client::{Change, Informers, Subscription};
+use client::{Change, Client, ClientConfig, Informers, Servers, Subscription};
 use mockapi::{Api, Fault};
 use rt::task::block_on;
 use rt::time::timeout;
@@ -112,5 +112,62 @@ fn lists_anew_when_its_version_is_gone_and_tells_the_difference() {
         }
         assert_eq!(all, ["-a", "-b", "+b", "+c"]);
         assert_eq!(following.view().kinds[0].lists, 2);
+    });
+}
+
+/// Starts a server whose history is the creation of these ConfigMaps.
+async fn with_history(names: &str) -> Api {
+    let api = Api::start().await;
+    for name in names.split(' ') {
+        create(&api, name);
+    }
+    api
+}
+
+/// Follows `first`, which has the history `a b c`, until `leave` makes the informer list from `second`.
+async fn check_rewind(second: &Api, leave: impl AsyncFnOnce(&mut Option<Api>, &Servers), expected: &[&str]) {
+    let first = with_history("a b c").await;
+    let servers = Servers::new(vec![first.address.clone(), second.address.clone()]);
+    let mut informers = Informers::new(Client::with_servers(ClientConfig::new(Vec::new(), "test"), &servers));
+    informers.follow::<ConfigMap>();
+    let mut subscription = informers.start().subscribe();
+    assert_eq!(told(&mut subscription, 1).await, ["+a", "+b", "+c"]);
+    let (rewound, mut first) = (servers.rewound(), Some(first));
+    leave(&mut first, &servers).await;
+    let changes = timeout(Duration::from_secs(30), async { tokio::join!(rewound, subscription.next()) });
+    changes.await.expect("the informer lists again");
+    let caches = subscription.following().caches();
+    assert_eq!(caches.all::<ConfigMap>().map(|map| api::ObjectExt::name(&**map)).collect::<Vec<_>>(), expected);
+    create(second, "z");
+    assert_eq!(told(&mut subscription, 1).await, ["+z"]);
+}
+
+#[test]
+fn follows_an_older_copy_of_the_cluster() {
+    block_on(async { check_rewind(&with_history("a").await, async |first, _| *first = None, &["a"]).await });
+}
+
+#[test]
+fn follows_an_older_copy_that_has_overtaken_its_version() {
+    block_on(async {
+        let copy = with_history("b d e f").await;
+        copy.state().headers.insert("seaworthy-uptime", 0);
+        check_rewind(&copy, async |first, _| *first = None, &["b", "d", "e", "f"]).await;
+    });
+}
+
+#[test]
+fn leaves_a_working_server_for_a_later_generation() {
+    block_on(async {
+        let restored = with_history("a d e f").await;
+        restored.state().headers.insert("seaworthy-generation", 7);
+        let look_around = async |_: &mut Option<Api>, servers: &Servers| {
+            tokio::select! {
+                biased;
+                () = servers.rewound() => {}
+                () = servers.follow(ClientConfig::new(Vec::new(), "test")) => {}
+            }
+        };
+        check_rewind(&restored, look_around, &["a", "d", "e", "f"]).await;
     });
 }

@@ -1,0 +1,218 @@
+//! The API servers of a cluster, as all clients of a process know them.
+//!
+//! Each restore starts a later *generation* of a cluster. Servers of an earlier one may return with the same certificates, so
+//! requests and responses carry the generation. A server refuses requests for another generation than its own, and clients
+//! ignore responses of an earlier one than they have seen.
+//!
+//! **Invariant:** a client never returns to an earlier generation (`an_earlier_generation_never_counts_again`).
+
+use crate::client::{Client, ClientConfig};
+use mark::sometimes;
+use rt::lock;
+use rt::task::BoxFuture;
+use rt::time::sleep;
+use serde::{Deserialize, Serialize};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::sync::Notify;
+
+/// Header with the generation of a request or a response.
+pub(crate) const GENERATION_HEADER: &str = "seaworthy-generation";
+/// Header of a watch with the milliseconds since its server started.
+pub(crate) const UPTIME_HEADER: &str = "seaworthy-uptime";
+
+/// Time limit of a request for the addresses, which a server holds for 5 s unless they change.
+const POLL_TIMEOUT: Duration = Duration::from_secs(8);
+/// Pause after a change, because servers may disagree for a moment.
+const AFTER_CHANGE: Duration = Duration::from_millis(100);
+/// Pause before the next server is asked after a failure.
+const AFTER_FAILURE: Duration = Duration::from_secs(1);
+/// Pause after a refusal, as from servers of a release that lacks the path.
+const AFTER_REFUSAL: Duration = Duration::from_secs(5);
+
+/// The addresses and the generation of a cluster's API servers. Clones share them.
+#[derive(Clone, Debug)]
+pub struct Servers(Arc<Shared>);
+
+/// The facts that a process has learned from servers, and may keep for its next start.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Learned {
+    /// The latest generation seen; `None` before the first response.
+    pub generation: Option<u64>,
+    /// `host:port` of each server.
+    pub addresses: Vec<String>,
+}
+
+#[derive(Debug)]
+struct Shared {
+    /// Addresses from the configuration. They are never dropped, because servers do not know their load balancers.
+    given: Vec<String>,
+    is_pinned: bool,
+    state: Mutex<State>,
+    changed: Notify,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    learned: Learned,
+    address_changes: u64,
+    restores: u64,
+    /// Counts restores too.
+    rewinds: u64,
+}
+
+impl Servers {
+    /// Creates the servers at the `given` addresses, the first of which is preferred.
+    pub fn new(given: Vec<String>) -> Self {
+        Self::create(given, false)
+    }
+
+    /// Creates servers whose generation changes only by [`set`](Self::set). A server's own components must not act on the cluster
+    /// that has superseded theirs.
+    pub fn pinned(given: Vec<String>) -> Self {
+        Self::create(given, true)
+    }
+
+    fn create(given: Vec<String>, is_pinned: bool) -> Self {
+        Self(Arc::new(Shared { given, is_pinned, state: Mutex::default(), changed: Notify::new() }))
+    }
+
+    /// Returns the given addresses, followed by the other learned ones.
+    pub fn addresses(&self) -> Vec<String> {
+        let (given, state) = (&self.0.given, lock(&self.0.state));
+        given.iter().chain(state.learned.addresses.iter().filter(|it| !given.contains(it))).cloned().collect()
+    }
+
+    /// Returns everything that was learned.
+    pub fn learned(&self) -> Learned {
+        lock(&self.0.state).learned.clone()
+    }
+
+    /// Replaces everything that was learned.
+    pub fn set(&self, learned: Learned) {
+        self.change(|state| state.learned.generation = learned.generation);
+        self.set_addresses(learned.addresses);
+    }
+
+    /// Replaces the learned addresses.
+    pub fn set_addresses(&self, addresses: Vec<String>) {
+        self.change(|state| {
+            state.learned.addresses = addresses;
+            state.address_changes += 1;
+        });
+    }
+
+    /// Waits until [`learned`](Self::learned) differs from `known`.
+    pub fn differs_from(&self, known: Learned) -> BoxFuture<'static, ()> {
+        self.until(move |state| state.learned != known)
+    }
+
+    /// Completes once the cluster is found to have gone back in time after this call: it was restored, or its servers run on
+    /// older copies of their data. Anything derived from the versions of objects is then wrong.
+    pub fn rewound(&self) -> BoxFuture<'static, ()> {
+        let known = lock(&self.0.state).rewinds;
+        self.until(move |state| state.rewinds != known)
+    }
+
+    /// Keeps the learned addresses current, forever. Asks each server in turn, so that a later generation is found even while
+    /// servers of an earlier one work.
+    pub fn follow(&self, config: ClientConfig) -> BoxFuture<'static, ()> {
+        let (servers, client) = (self.clone(), Client::with_servers(config, self).with_limits(POLL_TIMEOUT, 1));
+        Box::pin(async move {
+            loop {
+                let known = rt::hash::fnv64(servers.learned().addresses.join(","));
+                let asked = client.pool();
+                let answer = client.read(format!("/seaworthy/servers?known={known:x}")).await;
+                if let Some((endpoint, _)) = asked {
+                    client.distrust(endpoint);
+                }
+                let pause = match answer {
+                    Ok(body) => {
+                        // The body is empty if nothing has changed.
+                        if let Ok(addresses) = serde_json::from_slice::<Vec<String>>(&body) {
+                            tracing::debug!(?addresses, "learned the addresses of the API servers");
+                            servers.set_addresses(addresses);
+                        }
+                        AFTER_CHANGE
+                    }
+                    Err(error) if matches!(error.code(), 400..500) => AFTER_REFUSAL,
+                    Err(_) => AFTER_FAILURE,
+                };
+                sleep(pause).await;
+            }
+        })
+    }
+
+    /// Completes once a later generation is seen after this call.
+    pub(crate) fn restored(&self) -> BoxFuture<'static, ()> {
+        let known = lock(&self.0.state).restores;
+        self.until(move |state| state.restores != known)
+    }
+
+    /// Records that an informer found objects or revisions that went back.
+    pub(crate) fn note_rewind(&self) {
+        self.change(|state| state.rewinds += 1);
+    }
+
+    pub(crate) fn generation(&self) -> Option<u64> {
+        lock(&self.0.state).learned.generation
+    }
+
+    pub(crate) fn address_changes(&self) -> u64 {
+        lock(&self.0.state).address_changes
+    }
+
+    /// Takes in the generation of a response, and returns whether the response counts.
+    pub(crate) fn accept(&self, generation: u64) -> bool {
+        let mut state = lock(&self.0.state);
+        match state.learned.generation {
+            Some(known) if generation <= known || self.0.is_pinned => return generation == known,
+            Some(_) => {
+                sometimes!("client moves to a restored cluster");
+                state.restores += 1;
+                state.rewinds += 1;
+            }
+            None => {}
+        }
+        state.learned.generation = Some(generation);
+        self.0.changed.notify_waiters();
+        true
+    }
+
+    fn change(&self, change: impl FnOnce(&mut State)) {
+        change(&mut lock(&self.0.state));
+        self.0.changed.notify_waiters();
+    }
+
+    fn until(&self, holds: impl Fn(&State) -> bool + Send + 'static) -> BoxFuture<'static, ()> {
+        let shared = Arc::clone(&self.0);
+        Box::pin(async move {
+            loop {
+                let changed = shared.changed.notified();
+                if holds(&lock(&shared.state)) {
+                    return;
+                }
+                changed.await;
+            }
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_earlier_generation_never_counts_again() {
+        let servers = Servers::new(Vec::new());
+        assert_eq!([3, 3, 0, 7, 3, 7].map(|it| servers.accept(it)), [true, true, false, true, false, true]);
+        assert_eq!(lock(&servers.0.state).rewinds, 1);
+    }
+
+    #[test]
+    fn a_pinned_generation_is_the_only_one() {
+        let servers = Servers::pinned(Vec::new());
+        servers.set(Learned { generation: Some(3), addresses: Vec::new() });
+        assert_eq!([0, 7, 3].map(|it| servers.accept(it)), [false, false, true]);
+    }
+}
