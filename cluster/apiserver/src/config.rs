@@ -13,6 +13,10 @@ use std::time::Duration;
 pub struct Config {
     /// Address to listen on: `ip:port`. Port 0 takes any free one.
     pub listen: String,
+    /// Names and addresses in this server's certificate.
+    pub names: Vec<String>,
+    /// All API servers of the cluster.
+    pub servers: rt::Live<std::sync::Arc<ServerList>>,
     /// Another IP to listen on, with the same port.
     pub listen_too: Option<Ipv4Addr>,
     /// TLS for clients' connections; none by default.
@@ -53,6 +57,15 @@ pub struct Config {
     pub admission_plugins: AdmissionPlugins,
     /// Build information for `/version`.
     pub build: Build,
+}
+
+/// The API servers of a cluster, as clients are told.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ServerList {
+    /// Rises with each restore.
+    pub generation: u64,
+    /// `host:port` of each server.
+    pub addresses: Vec<String>,
 }
 
 /// The admission plugins that are enabled besides those that always are.
@@ -126,6 +139,8 @@ impl Config {
     pub fn new(listen: &str) -> Self {
         Self {
             listen: listen.to_owned(),
+            names: Vec::new(),
+            servers: rt::Live::default(),
             listen_too: None,
             tls: ServerTls::default(),
             agents: ClientTls::default(),

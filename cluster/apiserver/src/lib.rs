@@ -62,14 +62,16 @@ mod view;
 mod write;
 
 pub use self::core::Core;
+pub use access::server_names::{ServerNames, node_alias};
 pub use bootstrap::policy::reconcile as reconcile_policy;
-pub use config::{AdmissionPluginError, AdmissionPlugins, Build, Config, ServiceCidr, ServiceCidrError};
+pub use config::{AdmissionPluginError, AdmissionPlugins, Build, Config, ServerList, ServiceCidr, ServiceCidrError};
 pub use identity::auth::{
     AllowAll, Attributes, Authenticator, Authorizer, ConnectionInfo, Grant, Peer, PeerAuthenticator, User, UserRules,
 };
 pub use identity::authorizer::ClusterAuthorizer;
 pub use identity::before_roles::CERTIFICATES_BACKDATED;
 pub use identity::credentials::Credentials;
+pub use identity::machines;
 pub use identity::oidc::OidcConfig;
 pub use identity::token::TokenConfig;
 pub use reply::Body;

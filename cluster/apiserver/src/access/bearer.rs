@@ -11,7 +11,7 @@ use crate::identity::auth::{ConnectionInfo, User};
 use crate::identity::before_roles::group_of_older;
 use crate::identity::credentials::bearer;
 use crate::identity::token::{self, Claims, TokenError, UNKNOWN, claimed_issuer};
-use crate::identity::{bootstrap_token, secret_token};
+use crate::identity::{bootstrap_token, machines, secret_token};
 use crate::storage::store::status;
 use api::Status;
 use store::mvcc::Tree;
@@ -22,6 +22,7 @@ impl Core {
     /// # Errors
     /// 401 if the user is unknown.
     pub async fn authenticate(&self, connection: &ConnectionInfo<'_>) -> Result<User, Status> {
+        self.check_machine(connection.subject).await?;
         let is_certified = connection.subject.is_some_and(|subject| !subject.common_name.is_empty());
         let token = bearer(connection).filter(|_| !is_certified);
         if let Some(token) = token.filter(|token| self.is_of_account(token)) {
@@ -34,6 +35,8 @@ impl Core {
             (Ok(mut user), _) => {
                 let valid_from = connection.subject.filter(|_| is_certified).and_then(|subject| subject.valid_from);
                 user.groups.extend(group_of_older(&self.store.latest(), &user, valid_from).map(str::to_owned));
+                let tag = connection.subject.map(machines::tag_of).filter(|tag| !tag.is_empty());
+                user.extra.extend(tag.map(|tag| (machines::TAG_ATTRIBUTE.to_owned(), vec![tag.to_owned()])));
                 Ok(user)
             }
             (Err(_), Some(token)) => self.known(token, connection.path).await,

@@ -2,4 +2,6 @@
 
 pub mod bearer;
 pub mod impersonation;
+mod nodes;
 pub mod review;
+pub mod server_names;

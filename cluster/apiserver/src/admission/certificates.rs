@@ -1,6 +1,7 @@
 //! Admission of CertificateSigningRequests: upstream's plugins `CertificateApproval`, `CertificateSigning` and
 //! `CertificateSubjectRestriction`, and the part of `NodeRestriction` about them.
 
+use crate::access::server_names::ServerNames;
 use crate::admission::{AdmissionRequest, Change};
 use crate::identity::auth::{Attributes, User};
 use crate::request::route::Target;
@@ -9,7 +10,7 @@ use api::resource::Subresource;
 use api::status::FieldError;
 use api::{ByteString, Resource, Status, Timestamp};
 use rbac::{MASTERS, node_name};
-use rt::tls::SigningRequest;
+use rt::tls::{AlternativeName, SigningRequest};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -82,7 +83,10 @@ pub fn check(request: &AdmissionRequest<'_>, change: Change<'_>) -> Result<(), S
     }
     match (target.subresource, change) {
         (None, Change { old: None, new: Some(new) }) => check_new(request, new),
-        (Some(Subresource::Approval), Change { old: Some(old), .. }) => check_right(request, "approve", old),
+        (Some(Subresource::Approval), Change { old: Some(old), new }) => {
+            check_right(request, "approve", old)?;
+            new.map_or(Ok(()), |new| check_serving_names(request, new))
+        }
         (Some(Subresource::Status), Change { old: Some(old), new: Some(new) }) => {
             let fields = ["status.certificate", "status.conditions"];
             if old.pick(&fields)? == new.pick(&fields)? { Ok(()) } else { check_right(request, "sign", old) }
@@ -118,6 +122,26 @@ fn check_new(request: &AdmissionRequest<'_>, new: &Stored) -> Result<(), Status>
         }
         Some(_) | None => Ok(()),
     }
+}
+
+/// Refuses to approve a certificate for a node's server that would pass for an API server's.
+fn check_serving_names(request: &AdmissionRequest<'_>, new: &Stored) -> Result<(), Status> {
+    let Object { spec } = new.read()?;
+    let status = new.pick(&["status.conditions"])?;
+    let mut conditions = status.pointer("/status/conditions").and_then(Value::as_array).into_iter().flatten();
+    if spec.signer_name != NODE_SERVERS || !conditions.any(|condition| condition["type"] == "Approved") {
+        return Ok(());
+    }
+    let asked = SigningRequest::from_pem(&spec.request.0).map_err(Status::internal)?;
+    let mut names = asked.names.iter().filter_map(|name| match name {
+        AlternativeName::Dns(name) => Some(name.clone()),
+        AlternativeName::Ip(ip) => Some(ip.to_string()),
+        AlternativeName::Email(_) | AlternativeName::Uri(_) => None,
+    });
+    let servers = ServerNames::read(&request.core.config, request.tree);
+    let Some(name) = names.find(|name| servers.reserves(name)) else { return Ok(()) };
+    let why = format!("{name} is a name of an API server; request the certificate without it");
+    Err(Status::forbidden(&request.target.resource, &request.target.name, &why))
 }
 
 /// Checks the right to decide about the requests of a signer, which may be given for all signers of its domain.

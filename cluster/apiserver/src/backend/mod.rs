@@ -6,6 +6,7 @@ pub mod service;
 pub mod webhook;
 
 use crate::access::impersonation;
+use crate::access::server_names::node_alias;
 use crate::core::Core;
 use crate::core::connections::Conversation;
 use crate::reply::ForwardedBody;
@@ -121,7 +122,19 @@ impl Backend {
                 Err(error) => tracing::debug!(error, "the agent of a node does not connect to its pod"),
             }
         }
-        self.secure(core, dial(&self.address).await?).await
+        self.open_directly(core).await
+    }
+
+    async fn open_directly(&self, core: &Core) -> Result<Conversation, String> {
+        let opened = self.secure(core, dial(&self.address).await?).await;
+        match (opened, &self.security, self.address.parse::<SocketAddr>()) {
+            // The certificate of a node that shares a server's address has an alias instead.
+            (Err(error), Security::Agent, Ok(address)) if error.contains("not valid for name") => {
+                let stream = core.config.agents.secure(&node_alias(address.ip()), dial(&self.address).await?).await;
+                speak(stream.map_err(|_| error)?).await
+            }
+            (opened, ..) => opened,
+        }
     }
 
     async fn secure(
@@ -166,7 +179,7 @@ impl Backend {
 /// Has the agent of a pod's node connect to it.
 async fn lead(core: &Core, through: &Through) -> Result<Io<Upgraded>, String> {
     let backend = Backend::agent(through.agent);
-    let (mut agent, _connection) = backend.secure(core, dial(&backend.address).await?).await?;
+    let (mut agent, _connection) = backend.open_directly(core).await?;
     let (namespace, pod) = &through.pod;
     let request = Request::post(format!("/connect/{namespace}/{pod}/{}", through.port))
         .header(header::HOST, backend.address)

@@ -6,6 +6,7 @@ pub mod before_roles;
 pub mod bootstrap_token;
 pub mod credentials;
 pub mod freshness;
+pub mod machines;
 pub mod oidc;
 pub mod references;
 pub mod secret_token;

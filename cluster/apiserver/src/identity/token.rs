@@ -12,6 +12,7 @@
 
 use crate::identity::auth::User;
 use crate::identity::credentials::AUTHENTICATED;
+use crate::identity::machines::Machine;
 use crate::storage::lookup;
 use api::{Status, Time, Timestamp, resource};
 use base64::Engine;
@@ -223,6 +224,9 @@ pub fn user(claims: &Claims, tree: &Tree, since: i64) -> Result<User, String> {
     }
     if let (Some(node), None) = (node, pod) {
         check(tree, "Node", "", node, since, INVALIDATED)?;
+    }
+    if node.as_ref().and_then(|node| Machine::read(tree, &node.name)).is_some_and(|machine| machine.revoked) {
+        return Err("the token was issued for a node that is revoked".to_owned());
     }
     let mut extra = BTreeMap::from([("credential-id", format!("JTI={}", claims.jti))]);
     if let Some(pod) = pod {

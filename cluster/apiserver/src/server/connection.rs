@@ -3,7 +3,7 @@
 use crate::core::Held;
 use crate::identity::auth::Peer;
 use crate::server::Listener;
-use crate::server::handler::serve as answer;
+use crate::server::cluster::serve as answer;
 use http_body_util::BodyExt;
 use rt::http::{Answer, Connections};
 use rt::net::TcpStream;
@@ -37,8 +37,8 @@ pub(crate) async fn serve(front: Listener, stream: TcpStream, address: SocketAdd
         }
     };
     let subject = stream.peer_subject().cloned().map(Arc::new);
-    let peer = Peer { address, subject, is_refused: stream.is_certificate_refused() };
-    let Listener { core, closing } = front;
+    let peer = Peer { address, subject: subject.clone(), is_refused: stream.is_certificate_refused() };
+    let Listener { core, closing, started } = front;
     let _held = Held::new(Arc::clone(&core), |counters| &counters.connections);
     let mut connections = Connections::new(IDLE_TIMEOUT);
     connections
@@ -46,14 +46,20 @@ pub(crate) async fn serve(front: Listener, stream: TcpStream, address: SocketAdd
         .max_concurrent_streams(MAX_STREAMS)
         .max_send_buf_size(STREAM_BUFFER)
         .max_header_list_size(MAX_HEADERS);
+    let serving = Arc::clone(&core);
     let answer = move |request: http::Request<_>| {
-        let (core, peer) = (Arc::clone(&core), peer.clone());
+        let (core, peer) = (Arc::clone(&serving), peer.clone());
         async move {
-            let (response, upgraded) = answer(&core, &peer, request.map(BodyExt::boxed_unsync)).await;
+            let (response, upgraded) = answer(&core, started, &peer, request.map(BodyExt::boxed_unsync)).await;
             Answer { ends_by: response.body().ends_by(), response, upgraded }
         }
     };
-    if let Err(error) = connections.serve(stream, answer, async move { closing.wait().await }).await {
+    let served = tokio::select! {
+        biased;
+        () = core.shut_out(subject.as_deref()) => return,
+        served = connections.serve(stream, answer, async move { closing.wait().await }) => served,
+    };
+    if let Err(error) = served {
         tracing::debug!(%error, "a client's connection ended");
     }
 }

@@ -1,9 +1,11 @@
 //! The server: accepts connections, runs each in a task (see [`connection`]), and runs the background tasks.
 
+mod cluster;
 mod connection;
 pub mod handler;
 mod writes;
 
+use crate::access::server_names;
 use crate::config::Config;
 use crate::core::Core;
 use crate::identity::auth::{Authenticator, Authorizer};
@@ -14,7 +16,7 @@ use crate::{advertise, aggregation, bootstrap, reconcilers};
 use rt::lock;
 use rt::net::TcpListener;
 use rt::task::{AbortOnDrop, BoxFuture};
-use rt::time::{sleep, timeout};
+use rt::time::{Instant, sleep, timeout};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -89,7 +91,7 @@ impl ApiServer {
             let core = Arc::new(Core::new(config, store, authenticator, authorizer));
             let closing = Arc::new(Closing::default());
             let mut tasks = background(&core);
-            let front = Listener { core: Arc::clone(&core), closing: Arc::clone(&closing) };
+            let front = Listener { core: Arc::clone(&core), closing: Arc::clone(&closing), started: Instant::now() };
             let accept = async move {
                 match second {
                     Some(second) => drop(tokio::join!(front.clone().run(listener), front.run(second))),
@@ -203,6 +205,9 @@ pub fn background(core: &Arc<Core>) -> Vec<AbortOnDrop<()>> {
         supervise("api-policies", |core| Box::pin(reconcilers::policy_status::run(core))),
         supervise("api-services", |core| Box::pin(aggregation::availability::run(core))),
     ];
+    if !core.config.names.is_empty() {
+        tasks.push(supervise("api-names", |core| Box::pin(server_names::publish(&*core.store, &core.config.names))));
+    }
     if core.oidc.is_some() {
         let core = Arc::clone(core);
         let fetch = async move {
@@ -220,6 +225,7 @@ pub fn background(core: &Arc<Core>) -> Vec<AbortOnDrop<()>> {
 pub(crate) struct Listener {
     pub(crate) core: Arc<Core>,
     pub(crate) closing: Arc<Closing>,
+    pub(crate) started: Instant,
 }
 
 impl Closing {

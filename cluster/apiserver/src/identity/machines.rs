@@ -1,0 +1,78 @@
+//! The machines that hold the names of nodes.
+//!
+//! A machine that joins gets a random tag, which all its client certificates carry as their alternative name. Once the store has a
+//! record for a node's name, only certificates with the record's tag count. Machines that joined an earlier release have the empty tag.
+
+use crate::storage::lookup;
+use api::core::v1::Node;
+use rt::tls::Subject;
+use serde::{Deserialize, Serialize};
+use store::mvcc::Tree;
+
+/// Prefixes of the user names of a node's agent and of its network.
+const USERS: [&str; 2] = ["system:node:", "seaworthy:node-network:"];
+
+/// Ending that makes a tag a host name, which never resolves.
+pub const TAG_SUFFIX: &str = ".machine.seaworthy.invalid";
+
+/// Key of the tag among a node's extra attributes as a user.
+pub const TAG_ATTRIBUTE: &str = "seaworthy/machine";
+
+/// The record of the machine that last held a node's name. It outlives the Node, so that former machines stay out.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Machine {
+    /// The alternative name of its client certificates.
+    pub tag: String,
+    /// SHA-256 of the secret in its data directory; empty if its agent has none.
+    pub secret_hash: String,
+    /// Time at which it took the name, in seconds since 1970.
+    pub joined_seconds: i64,
+    /// Revision of the store at that time.
+    pub joined_revision: i64,
+    /// Revision of the certificate authorities that its agent has on disk; empty if the agent does not report it.
+    pub trust: String,
+    /// True if it is shut out.
+    pub revoked: bool,
+}
+
+impl Machine {
+    /// Returns the key of a node's record in the store.
+    pub fn key(node: &str) -> String {
+        format!("/seaworthy/machines/{node}")
+    }
+
+    /// Returns the record of a node. One that cannot be read admits nobody.
+    pub fn read(tree: &Tree, node: &str) -> Option<Self> {
+        let stored = tree.get(Self::key(node).as_bytes())?;
+        Some(serde_json::from_slice(&stored.value).unwrap_or(Self { revoked: true, ..Self::default() }))
+    }
+}
+
+/// Returns whether a Node exists and an agent has reported its status. An administrator may create a Node ahead of its machine.
+pub fn is_registered(tree: &Tree, node: &str) -> bool {
+    match lookup::typed::<Node>(tree, "", node) {
+        Ok(node) => node.status.and_then(|it| it.node_info).is_some_and(|it| !it.kubelet_version.is_empty()),
+        Err(status) => status.code != 404,
+    }
+}
+
+/// Returns the node that a certificate belongs to.
+pub(crate) fn node_of(subject: &Subject) -> Option<&str> {
+    USERS.iter().find_map(|prefix| subject.common_name.strip_prefix(prefix))
+}
+
+/// Returns the tag in a client certificate.
+pub fn tag_of(subject: &Subject) -> &str {
+    subject.names.iter().find(|name| name.ends_with(TAG_SUFFIX)).map_or("", String::as_str)
+}
+
+/// Returns why a node's certificate no longer counts, if that is so.
+pub(crate) fn refusal(tree: &Tree, subject: &Subject) -> Option<String> {
+    let node = node_of(subject)?;
+    let machine = Machine::read(tree, node)?;
+    if machine.revoked {
+        return Some(format!("node {node} was revoked"));
+    }
+    (machine.tag != tag_of(subject)).then(|| format!("the name {node} belongs to another machine"))
+}

@@ -1,0 +1,81 @@
+//! The facts by which clients follow a cluster through changes of its servers and through restores; see `client::Servers`.
+//!
+//! | where | fact |
+//! |---|---|
+//! | header `Seaworthy-Generation` | rises with each restore. A request for another generation gets 503 and has no effect |
+//! | header `Seaworthy-Uptime` of a watch | milliseconds since this server started |
+//! | `GET /seaworthy/servers?known=HASH` | the addresses of all API servers once their hash differs, or 204 after a while |
+
+use crate::connect::Upgraded;
+use crate::core::Core;
+use crate::identity::auth::{Attributes, ConnectionInfo, Peer};
+use crate::reply::{Body, Reply};
+use crate::request::body::Upload;
+use crate::request::query::Query;
+use crate::server::handler;
+use api::Status;
+use http::request::Parts;
+use http::{HeaderName, Method, Request, Response};
+use rt::time::{Instant, sleep};
+use std::sync::Arc;
+use std::time::Duration;
+
+const GENERATION: HeaderName = HeaderName::from_static("seaworthy-generation");
+const UPTIME: HeaderName = HeaderName::from_static("seaworthy-uptime");
+const SERVERS: &str = "/seaworthy/servers";
+
+/// Time for which a request waits for other addresses. Its client then asks the next server, which may know better.
+const HOLD: Duration = Duration::from_secs(5);
+
+/// Answers a request, as [`handler::serve`] does, for a server that runs since `started`.
+pub(super) async fn serve(
+    core: &Arc<Core>,
+    started: Instant,
+    peer: &Peer,
+    mut request: Request<Upload>,
+) -> (Response<Body>, Option<Upgraded>) {
+    let own = core.config.servers.get().generation;
+    let wanted = request.headers_mut().remove(GENERATION).and_then(|it| it.to_str().ok()?.parse::<u64>().ok());
+    let (mut response, upgraded) = if let Some(wanted) = wanted.filter(|wanted| *wanted != own) {
+        let why = format!("the cluster was restored: this server is of generation {own}, the request is for {wanted}");
+        (Reply::from(Status::unavailable(why)).into_response(), None)
+    } else if request.method() == Method::GET && request.uri().path() == SERVERS {
+        let (head, _) = request.into_parts();
+        (Box::pin(addresses(core, peer, &head)).await.unwrap_or_else(Reply::from).into_response(), None)
+    } else {
+        handler::serve(core, peer, request).await
+    };
+    // Replaces the header of a pod or node whose response is passed on.
+    response.headers_mut().insert(GENERATION, own.into());
+    if response.body().ends_by().is_some() {
+        let uptime_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
+        response.headers_mut().insert(UPTIME, uptime_ms.into());
+    }
+    (response, upgraded)
+}
+
+/// Takes no seat and counts in no metric, because every node waits here all the time.
+async fn addresses(core: &Core, peer: &Peer, head: &Parts) -> Result<Reply, Status> {
+    let subject = peer.subject.as_deref();
+    let connection = ConnectionInfo { peer: peer.address, headers: &head.headers, path: SERVERS, subject };
+    let user = core.authenticate(&connection).await?;
+    let asked = Attributes { verb: "get", path: SERVERS, ..Attributes::default() };
+    core.authorize(&user, &asked).await.map_err(|refusal| refusal.into_status(&user, &asked))?;
+
+    let query = Query::parse(head.uri.query().unwrap_or_default())?;
+    let known = u64::from_str_radix(query.text("known"), 16).ok();
+    let servers = &core.config.servers;
+    let (changed, mut closing) = (servers.changed(), core.closing.subscribe());
+    let current = servers.get();
+    if current.addresses.is_empty() || known == Some(rt::hash::fnv64(current.addresses.join(","))) {
+        tokio::select! {
+            biased;
+            () = changed => {}
+            _ = closing.wait_for(|closing| *closing) => return Err(Status::unavailable("this server is stopping")),
+            () = sleep(HOLD) => return Ok(Reply::json(204, Vec::new())),
+        }
+    }
+    // A server that is cut off must not make clients forget those that were added since.
+    core.catch_up().await?;
+    Ok(Reply::value(200, &servers.get().addresses))
+}
