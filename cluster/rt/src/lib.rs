@@ -15,6 +15,7 @@
 //! `Duration`), `std::thread`, `std::fs` or a random number generator (`only_rt_touches_the_machine` in harness/xtask).
 
 pub mod backend;
+pub mod cipher;
 pub mod disk;
 pub mod fs;
 pub mod hash;
