@@ -16,10 +16,12 @@ impl Raft {
     pub(crate) fn tick_election(&mut self) {
         self.election_elapsed += 1;
         let due = self.election_timeout.is_some_and(|timeout| self.election_elapsed >= timeout);
-        if !due || !self.voters.contains(self.config.id) {
+        if !due {
             return;
         }
-        if self.log.has_writes() {
+        if !self.voters.contains(self.config.id) {
+            self.become_follower(self.term, NONE);
+        } else if self.log.has_writes() {
             // A member whose disk has unfinished writes could not even vote for itself. Repeated campaigns would only
             // raise its term, and with it depose the next leader.
             mark::sometimes!("campaign waits for the disk");
@@ -283,7 +285,8 @@ impl Raft {
     /// abandoned.
     pub fn transfer_leadership(&mut self, to: NodeId) {
         let id = self.config.id;
-        let furthest = self.peers.iter().filter(|p| p.id != id).max_by_key(|p| (p.active, p.match_index));
+        let others = self.peers.iter().filter(|p| p.id != id && self.voters.contains(p.id));
+        let furthest = others.max_by_key(|p| (p.active, p.match_index));
         let to = if to == NONE { furthest.map_or(NONE, |p| p.id) } else { to };
         if self.role != Role::Leader || to == id || to == self.transferee || !self.voters.contains(to) {
             return;

@@ -18,7 +18,8 @@
 //!   (one call for the last of a batch is enough); only then send [`Ready::messages_after_persist`];
 //! - apply [`Ready::committed`] in order and call [`Raft::applied`];
 //! - always report the result of sending a [`Body::Snapshot`] with [`Raft::report_snapshot`], or the follower receives
-//!   nothing more.
+//!   nothing more;
+//! - stop the member once there is a [`Raft::contradiction`].
 //!
 //! Because it is pure, its properties can be tested alone, and it brings no runtime or random number generator into the
 //! simulator. A leader sends appends while its own sync is in progress, and counts itself once its log is durable.
@@ -28,16 +29,17 @@
 //! covers every write acknowledged before the read was requested; durable data survives restarts; once faults end,
 //! proposals are committed. `tests/integration/adversary` checks all of these.
 //!
-//! Limits: the voters are those of [`Config::voters`] or of the newest snapshot, and cannot be changed otherwise.
-//! `quorum.rs` does all counting of votes and acknowledgements.
+//! `quorum.rs` does all counting of votes and acknowledgements, and `membership.rs` changes the voters.
 //!
 //! Deliberate differences from etcd/raft: a candidate requests votes only once its own term and log are durable, so
 //! that an old vote can never support a shorter log after a crash; a probe carries no entries; a message without an
 //! answer carries the commit index; appends are created when a Ready is taken, so that one append carries everything
-//! proposed before; a member whose disk has unfinished writes does not campaign.
+//! proposed before; a member whose disk has unfinished writes does not campaign; a change of the voters takes effect
+//! when it is appended, not when it is applied.
 
 mod election;
 mod log;
+mod membership;
 mod progress;
 mod quorum;
 mod raft;

@@ -14,7 +14,8 @@
 
 use std::collections::VecDeque;
 
-use crate::{Entry, HardState, Index, NodeId, Restored, SnapshotMeta, Term};
+use crate::membership::VoterHistory;
+use crate::{Config, Entry, HardState, Index, NodeId, Restored, SnapshotMeta, Term};
 
 /// Overhead of an entry in addition to its data, so that limits in bytes also limit the number of empty entries.
 const ENTRY_OVERHEAD: usize = 32;
@@ -40,6 +41,7 @@ pub(crate) struct Log {
     delivered: Index,
     applied: Index,
     writes: VecDeque<Write>,
+    pub(crate) voters: VoterHistory,
 }
 
 /// A Ready whose contents are being made durable.
@@ -54,7 +56,7 @@ struct Write {
 }
 
 impl Log {
-    pub(crate) fn new(restored: Restored) -> Log {
+    pub(crate) fn new(config: &Config, restored: Restored) -> Log {
         let Restored { hard_state, snapshot, entries, applied } = restored;
         assert!(applied >= snapshot.index, "state applied up to {applied} lacks its snapshot at {}", snapshot.index);
         let mut log = Log {
@@ -68,9 +70,11 @@ impl Log {
             delivered: applied,
             applied,
             writes: VecDeque::new(),
+            voters: VoterHistory::new(config),
             snapshot,
         };
         log.restore_entries(entries);
+        log.voters.compact(&log.snapshot);
         log.handed = log.last_index();
         log.durable = log.last_index();
         assert!(
@@ -151,6 +155,11 @@ impl Log {
         (last_term, last_index) >= (self.last_term(), self.last_index())
     }
 
+    /// Returns whether an entry of another term than `term` is known to be committed at `index`.
+    pub(crate) fn contradicts(&self, index: Index, term: Term) -> bool {
+        index <= self.commit && self.term(index).is_some_and(|own| own != term)
+    }
+
     /// Returns entries from `from` to `to` with a total size of at most `max_bytes`, but at least one if there is one.
     pub(crate) fn slice(&self, from: Index, to: Index, max_bytes: usize) -> Vec<Entry> {
         assert!(from > self.base_index, "entry {from} is compacted up to {}", self.base_index);
@@ -204,6 +213,7 @@ impl Log {
     pub(crate) fn push(&mut self, entry: Entry) {
         assert_eq!(entry.index, self.last_index() + 1, "the log is contiguous");
         assert!(entry.term >= self.last_term(), "terms never fall: {} after {}", entry.term, self.last_term());
+        self.voters.push(&entry);
         self.entries.push_back(entry);
     }
 
@@ -228,6 +238,7 @@ impl Log {
     fn truncate(&mut self, from: Index) {
         assert!(from > self.commit, "entry {from} is committed (up to {}) and never replaced", self.commit);
         self.entries.truncate((from - self.base_index - 1) as usize);
+        self.voters.truncate(from);
         self.handed = self.handed.min(from - 1);
         self.forget_durable(from - 1);
     }
@@ -258,6 +269,8 @@ impl Log {
         assert!(meta.index > self.commit, "a snapshot never takes back what is committed");
         self.forget_durable(self.commit);
         self.entries.clear();
+        self.voters.truncate(meta.index + 1);
+        self.voters.compact(&meta);
         (self.base_index, self.base_term) = (meta.index, meta.term);
         self.commit = meta.index;
         self.handed = meta.index;
@@ -280,6 +293,7 @@ impl Log {
         assert_eq!(self.term(snapshot.index), Some(snapshot.term), "the snapshot at {} is of this log", snapshot.index);
         // The log needs its entries until they are written.
         let base = (snapshot.index - tail.min(snapshot.index)).min(self.durable);
+        self.voters.compact(&snapshot);
         self.snapshot = snapshot;
         if let Some(term) = self.term(base).filter(|_| base > self.base_index) {
             self.entries.drain(..(base - self.base_index) as usize);

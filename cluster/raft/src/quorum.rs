@@ -25,14 +25,13 @@ pub(crate) enum Tally {
 }
 
 impl Voters {
-    /// Creates the set of voters from `ids`, in any order.
+    /// Creates the set of voters from `ids`, in any order. It is empty on a new member that has received nothing yet.
     pub(crate) fn new(ids: &[NodeId]) -> Voters {
         let mut ids = ids.to_vec();
         ids.sort_unstable();
         ids.dedup();
-        assert!(!ids.is_empty(), "a cluster has at least one voter");
         assert!(ids.len() <= MAX_VOTERS, "{} voters are more than {MAX_VOTERS}", ids.len());
-        assert!(ids[0] != crate::NONE, "id 0 stands for nobody");
+        assert!(!ids.contains(&crate::NONE), "id 0 stands for nobody");
         Voters { ids }
     }
 
@@ -44,6 +43,11 @@ impl Voters {
     /// Returns whether `id` is a voter.
     pub(crate) fn contains(&self, id: NodeId) -> bool {
         self.ids.contains(&id)
+    }
+
+    /// Returns the number of members that are in only one of the two sets.
+    pub(crate) fn distance(&self, other: &Voters) -> usize {
+        self.ids.iter().chain(&other.ids).filter(|id| self.contains(**id) != other.contains(**id)).count()
     }
 
     /// Returns the largest number that a majority has reached. `reached` returns the number of each voter.

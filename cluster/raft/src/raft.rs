@@ -1,5 +1,5 @@
 //! The state machine itself: its state, the dispatch of messages to the rules, and the creation of each [`Ready`]. The
-//! rules are in `election.rs`, `replication.rs` and `read.rs`.
+//! rules are in `election.rs`, `replication.rs`, `read.rs` and `membership.rs`.
 
 use bytes::Bytes;
 
@@ -8,8 +8,8 @@ use crate::progress::Peer;
 use crate::quorum::Voters;
 use crate::read::Reads;
 use crate::{
-    Body, CommitAdvance, Config, HardState, Index, Message, NONE, NodeId, PeerStatus, ProposeError, ReadState, Ready,
-    Restored, Role, SnapshotMeta, Status, Term,
+    Body, CommitAdvance, Config, Contradiction, HardState, Index, Message, NONE, NodeId, PeerStatus, ProposeError,
+    ReadState, Ready, Restored, Role, SnapshotMeta, Status, Term,
 };
 
 /// A member of a Raft cluster. The crate's documentation describes how to drive it.
@@ -17,7 +17,8 @@ use crate::{
 pub struct Raft {
     pub(crate) config: Config,
     pub(crate) voters: Voters,
-    /// All voters in the order of their ids, including this member.
+    pub(crate) learners: Vec<NodeId>,
+    /// All voters and learners in the order of their ids, including this member.
     pub(crate) peers: Vec<Peer>,
     pub(crate) term: Term,
     pub(crate) vote: NodeId,
@@ -39,6 +40,7 @@ pub struct Raft {
     pub(crate) messages_after_persist: Vec<Message>,
     pub(crate) read_states: Vec<ReadState>,
     pub(crate) commit_advance: Option<CommitAdvance>,
+    pub(crate) contradiction: Option<Contradiction>,
     number: u64,
     told_hard_state: HardState,
     told_lead: (Role, Term, NodeId),
@@ -56,16 +58,16 @@ impl Raft {
         assert!(config.election_ticks > config.heartbeat_ticks, "an election timeout leaves time for a heartbeat");
         assert!(config.max_inflight_appends >= 1, "without appends nothing is replicated");
         let Restored { hard_state, ref snapshot, .. } = restored;
-        let voters = voters_of(snapshot, &config);
         // After a crash, an installed snapshot may be durable although the hard state that came with it is not.
         let behind = snapshot.term > hard_state.term;
         let (term, vote) = if behind { (snapshot.term, NONE) } else { (hard_state.term, hard_state.vote) };
-        let log = Log::new(restored);
+        let log = Log::new(&config, restored);
         let last_term = log.last_term();
         assert!(term >= last_term, "the log has entries of term {last_term}, the hard state is of {term}");
-        Raft {
-            peers: voters.ids().iter().map(|id| Peer::new(*id)).collect(),
-            voters,
+        let mut raft = Raft {
+            peers: Vec::new(),
+            voters: Voters::new(&[]),
+            learners: Vec::new(),
             term,
             vote,
             role: Role::Follower,
@@ -82,11 +84,14 @@ impl Raft {
             messages_after_persist: Vec::new(),
             read_states: Vec::new(),
             commit_advance: None,
+            contradiction: None,
             number: 0,
             told_hard_state: hard_state,
             told_lead: (Role::Follower, term, NONE),
             config,
-        }
+        };
+        raft.update_members();
+        raft
     }
 
     /// Advances the clock by one tick. `random` is a new random number at every call, for drawing election timeouts.
@@ -101,11 +106,11 @@ impl Raft {
         }
     }
 
-    /// Processes a message from another member. Ignores messages from non-members and outdated ones. Pass a
-    /// [`Body::Snapshot`] only once its bytes have arrived.
+    /// Processes a message from another member. The sender may be unknown: it can have joined in an entry that has not
+    /// arrived here. Pass a [`Body::Snapshot`] only once its bytes have arrived.
     pub fn step(&mut self, message: Message) {
         let Message { from, to, term, body } = message;
-        if to != self.config.id || from == self.config.id || !self.voters.contains(from) {
+        if to != self.config.id || from == self.config.id || from == NONE || self.contradiction.is_some() {
             return;
         }
         match body {
@@ -132,6 +137,9 @@ impl Raft {
                 if self.follow(from) {
                     self.step_append(from, prev_index, prev_term, commit, entries);
                 }
+            }
+            Body::Heartbeat { commit, .. } | Body::Commit { commit } if commit > self.log.last_index() => {
+                self.contradiction = Some(Contradiction::LostEntries);
             }
             Body::Heartbeat { commit, round } => {
                 if self.follow(from) {
@@ -319,6 +327,11 @@ impl Raft {
         self.log.last_index()
     }
 
+    /// Returns the reason why this member must not take part any more, if a message has shown one.
+    pub fn contradiction(&self) -> Option<Contradiction> {
+        self.contradiction
+    }
+
     /// Returns the ids of the voters in ascending order.
     pub fn voters(&self) -> &[NodeId] {
         self.voters.ids()
@@ -355,17 +368,4 @@ impl Raft {
             messages.push(Message { from, to: *to, term, body: body.clone() });
         }
     }
-
-    /// Replaces the voters by those of a snapshot from the leader.
-    pub(crate) fn adopt_voters(&mut self, snapshot: &SnapshotMeta) {
-        let voters = voters_of(snapshot, &self.config);
-        if voters != self.voters {
-            self.peers = voters.ids().iter().map(|id| Peer::new(*id)).collect();
-            self.voters = voters;
-        }
-    }
-}
-
-fn voters_of(snapshot: &SnapshotMeta, config: &Config) -> Voters {
-    Voters::new(if snapshot.voters.is_empty() { &config.voters } else { &snapshot.voters })
 }

@@ -8,8 +8,8 @@ use bytes::Bytes;
 
 use crate::log;
 use crate::{
-    Body, CommitAdvance, Entry, Index, Message, NONE, NodeId, ProposeError, Raft, ReplicationState, Role, SnapshotMeta,
-    Term,
+    Body, CommitAdvance, Contradiction, Entry, Index, Message, NONE, NodeId, ProposeError, Raft, ReplicationState,
+    Role, SnapshotMeta, Term,
 };
 
 impl Raft {
@@ -203,6 +203,11 @@ impl Raft {
         entries: Vec<Entry>,
     ) {
         assert!(self.role == Role::Follower, "a leader only appends to its log");
+        if self.log.contradicts(prev_index, prev_term) || entries.iter().any(|e| self.log.contradicts(e.index, e.term))
+        {
+            self.contradiction = Some(Contradiction::OtherHistory);
+            return;
+        }
         let (mut prev_index, mut prev_term, mut entries) = (prev_index, prev_term, entries);
         let committed = self.log.commit();
         if prev_index < committed {
@@ -224,6 +229,7 @@ impl Raft {
         if self.log.merge(entries) {
             mark::sometimes!("log conflict truncated");
         }
+        self.update_members();
         self.log.commit_to(commit.min(index));
         self.send_after_persist(from, Body::AppendAccepted { index });
     }
@@ -233,11 +239,13 @@ impl Raft {
             return;
         }
         let (base_index, last_index) = (self.log.base_index(), self.log.last_index());
-        assert!(
-            index <= last_index,
-            "member {from} agrees up to {index}, beyond this leader's log, which ends at {last_index}"
-        );
         let Some(peer) = self.peer(from) else { return };
+        if index > last_index {
+            // The follower has committed entries that this log lacks. A probe at an entry of this term shows it that.
+            peer.probe(last_index + 1);
+            peer.paused = true;
+            return;
+        }
         peer.active = true;
         peer.accepted(index, base_index);
         self.advance_commit();
@@ -268,8 +276,8 @@ impl Raft {
                 self.log.commit_to(index);
             } else {
                 mark::sometimes!("snapshot taken");
-                self.adopt_voters(&meta);
                 self.log.install(meta);
+                self.update_members();
             }
         }
         self.send_after_persist(from, Body::AppendAccepted { index: self.log.commit() });

@@ -46,7 +46,7 @@ pub struct SnapshotMeta {
     pub index: Index,
     /// Term of that entry.
     pub term: Term,
-    /// Voters as of `index`. Empty only in the snapshot with index 0, for which [`Config::voters`] applies.
+    /// Voters as of `index`. If empty, as at index 0, [`Config::voters`] applies.
     pub voters: Vec<NodeId>,
 }
 
@@ -166,8 +166,10 @@ pub enum Body {
 pub struct Config {
     /// Id of this member; not [`NONE`].
     pub id: NodeId,
-    /// The initial voters of the cluster. The voters of a snapshot take precedence.
+    /// The initial voters of the cluster. Those of a snapshot or an entry take precedence. Empty for a member that joins.
     pub voters: Vec<NodeId>,
+    /// Returns the voters that an entry's data sets, if it does. Called for every entry, so it must be cheap.
+    pub voters_in: fn(&[u8]) -> Option<Vec<NodeId>>,
     /// Ticks without a leader, plus a random number below this, after which a follower campaigns. Also the number of
     /// ticks after which a leader steps down if it does not hear from a majority.
     pub election_ticks: u32,
@@ -189,6 +191,7 @@ impl Config {
         Config {
             id,
             voters,
+            voters_in: |_| None,
             // With ticks of 100 ms, a follower campaigns after 1 to 2 s without a leader.
             election_ticks: 10,
             // Four heartbeats may be lost before the shortest election timeout.
@@ -322,7 +325,7 @@ pub struct Status {
     pub durable_index: Index,
     /// Member to which this leader transfers leadership, or [`NONE`].
     pub transferee: NodeId,
-    /// The other voters, as seen by a leader; empty for other roles.
+    /// The other voters and the learners, as seen by a leader; empty for other roles.
     pub peers: Vec<PeerStatus>,
 }
 
@@ -348,6 +351,15 @@ pub enum ReplicationState {
     Replicate,
     /// Waits until the snapshot with this index has arrived.
     Snapshot(Index),
+}
+
+/// Evidence that a disk has lost durable data, for example because it was replaced by an older copy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Contradiction {
+    /// This member lacks entries that it has acknowledged.
+    LostEntries,
+    /// The leader lacks an entry that is committed here.
+    OtherHistory,
 }
 
 /// Reason for refusing a proposal. The proposal certainly has no effect; try again later.

@@ -1,7 +1,7 @@
 //! Restarting a member with different states of its disk.
 
 use bytes::Bytes;
-use raft::{Body, Config, Entry, HardState, Message, NONE, Raft, Restored, SnapshotMeta};
+use raft::{Body, Config, Contradiction, Entry, HardState, Message, NONE, Raft, Restored, SnapshotMeta};
 
 fn entries(terms: &[(u64, u64)]) -> Vec<Entry> {
     let entry = |&(index, term)| Entry { term, index, data: Bytes::from_static(b"x") };
@@ -72,13 +72,30 @@ fn a_log_without_what_was_committed_is_refused() {
 }
 
 #[test]
-fn messages_of_strangers_and_for_others_are_ignored() {
+fn messages_for_others_are_ignored() {
     let mut raft = Raft::new(config(), Restored::default());
     let body = Body::Heartbeat { commit: 0, round: 0 };
-    for (from, to) in [(4, 1), (2, 3), (1, 1), (NONE, 1)] {
+    for (from, to) in [(2, 3), (1, 1), (NONE, 1)] {
         raft.step(Message { from, to, term: 9, body: body.clone() });
     }
     assert_eq!(raft.ready(), None);
-    raft.step(Message { from: 2, to: 1, term: 9, body });
-    assert!(raft.ready().is_some(), "one of a voter is not");
+    raft.step(Message { from: 4, to: 1, term: 9, body });
+    assert!(raft.ready().is_some(), "a leader may have joined after the end of this log");
+}
+
+#[test]
+fn a_log_that_contradicts_the_leaders_is_reported_and_acknowledges_nothing() {
+    let append = |prev_index, prev_term, log| Body::Append { prev_index, prev_term, commit: 0, entries: entries(log) };
+    for (body, expected) in [
+        (Body::Heartbeat { commit: 4, round: 0 }, Contradiction::LostEntries),
+        (append(3, 2, &[]), Contradiction::OtherHistory),
+        (append(1, 1, &[(2, 2)]), Contradiction::OtherHistory),
+    ] {
+        let hard_state = HardState { term: 2, vote: NONE, commit: 3 };
+        let restored = Restored { hard_state, entries: entries(&[(1, 1), (2, 1), (3, 1)]), ..Restored::default() };
+        let mut raft = Raft::new(config(), restored);
+        raft.step(Message { from: 2, to: 1, term: 2, body });
+        assert_eq!(raft.contradiction(), Some(expected));
+        assert_eq!(raft.ready().unwrap_or_default().messages, []);
+    }
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use raft::{Body, Entry, Index, Message, NodeId, Ready, Role, Term};
 
-use super::world::{Disk, Node};
+use super::world::{Disk, Node, voters_in};
 
 /// Observer that sees all members and keeps the whole history.
 #[derive(Default)]
@@ -25,6 +25,8 @@ pub struct Witness {
     /// Index committed anywhere when each read was requested.
     reads: BTreeMap<u64, Index>,
     highest_commit: Index,
+    /// A change of the voters was in some log.
+    pub voters_changed: bool,
 }
 
 /// A member's log in memory.
@@ -53,6 +55,11 @@ impl Mirror {
 }
 
 impl Witness {
+    /// Returns the voters at a committed index, unless they are the initial ones.
+    pub fn voters_at(&self, index: Index) -> Option<Vec<NodeId>> {
+        self.committed[..index as usize].iter().rev().find_map(|entry| voters_in(&entry.data))
+    }
+
     pub fn sees_restart(&mut self, node: &Node) {
         let (snapshot, raft) = (&node.disk.snapshot, node.raft.as_ref().expect("it restarts"));
         let entries = node.disk.entries.iter().filter(|e| e.index > snapshot.index).cloned().collect();
@@ -78,8 +85,11 @@ impl Witness {
         }
         if let Some(advance) = ready.commit_advance {
             assert_eq!(advance.entry_term, advance.term, "a leader commits by counting an entry of its own term");
-            let holders = nodes.iter().filter(|n| n.disk.has(advance.index, advance.entry_term)).count();
-            assert!(holders * 2 > nodes.len(), "{advance:?} by {id}, but it is durable on {holders} only");
+            let log = &self.logs[&id];
+            let voters = log.entries.iter().rev().find_map(|e| voters_in(&e.data)).or_else(|| self.voters_at(log.base));
+            let voters = nodes.iter().filter(|n| voters.as_ref().is_none_or(|voters| voters.contains(&n.id)));
+            let holders = voters.clone().filter(|n| n.disk.has(advance.index, advance.entry_term)).count();
+            assert!(holders * 2 > voters.count(), "{advance:?} by {id}, but it is durable on {holders} only");
             self.commits.entry(advance.index).or_insert(advance.term);
         }
         let mut applied = ready.snapshot.as_ref().map_or(node.applied, |s| s.index);
@@ -98,6 +108,7 @@ impl Witness {
 
     /// Checks log matching by induction: an index and a term identify one entry and its predecessor.
     fn sees_entry(&mut self, id: NodeId, entry: &Entry) {
+        self.voters_changed |= voters_in(&entry.data).is_some();
         let mirror = self.logs.entry(id).or_default();
         if entry.index <= mirror.last() {
             assert!(mirror.leading.is_none(), "leader {id} replaced its own entry {}", entry.index);

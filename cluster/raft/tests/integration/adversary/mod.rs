@@ -1,6 +1,7 @@
 //! Tests the core against an adversary that loses, repeats, delays and reorders messages, cuts links, crashes members
-//! with unfinished disk writes, runs their clocks at different rates, compacts logs and sends any request to any
-//! member. Raft's invariants are checked after every step. Finally the adversary stops, and the cluster has to recover.
+//! with unfinished disk writes, runs their clocks at different rates, compacts logs, changes the voters and sends
+//! any request to any member. Raft's invariants are checked after every step.
+//! Finally the adversary stops, and the cluster has to recover.
 //!
 //! Run `RAFT_CASES=20000 cargo test -p raft adversary` for more cases.
 
@@ -36,6 +37,7 @@ enum Move {
     Heal,
     Compact { id: NodeId, tail: u64 },
     Transfer { to: NodeId },
+    ToggleVoter { id: NodeId },
     Unreachable { id: NodeId, to: NodeId },
     Elect { id: NodeId, reach: u8 },
     Run { ticks: u32, loss: u64 },
@@ -63,6 +65,7 @@ fn moves(size: u64) -> impl Strategy<Value = Move> {
         3 => id().prop_map(|id| Move::Freeze { id }),
         4 => Just(Move::Heal),
         5 => (id(), 0..4u64).prop_map(|(id, tail)| Move::Compact { id, tail }),
+        5 => id().prop_map(|id| Move::ToggleVoter { id }),
         2 => id().prop_map(|to| Move::Transfer { to }),
         5 => (id(), id()).prop_map(|(id, to)| Move::Unreachable { id, to }),
         5 => (id(), any::<u8>()).prop_map(|(id, reach)| Move::Elect { id, reach }),
@@ -97,6 +100,7 @@ fn make(world: &mut World, one: &Move) {
         Move::Freeze { id } => world.freeze(id),
         Move::Heal => world.heal(),
         Move::Compact { id, tail } => world.compact(id, tail),
+        Move::ToggleVoter { id } => world.toggle_voter(id),
         Move::Transfer { to } => world.transfer(to),
         Move::Unreachable { id, to } => world.unreachable(id, to),
         Move::Elect { id, reach } => world.elect(id, reach),

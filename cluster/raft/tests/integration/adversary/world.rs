@@ -314,13 +314,45 @@ impl World {
         }
     }
 
+    /// Asks every member that believes that it leads to add `member` to the voters, or to remove it.
+    pub fn toggle_voter(&mut self, member: NodeId) {
+        for id in self.ids().filter(|id| *id != member) {
+            self.with(id, |raft| {
+                if raft.can_change_voters() {
+                    let bits = raft.voters().iter().fold(1 << member, |bits, voter| bits ^ (1 << voter));
+                    raft.change_voters(vec![b'v', bits].into());
+                }
+            });
+        }
+    }
+
+    /// Runs the cluster until every member is a voter again.
+    fn restore_voters(&mut self) {
+        for _ in 0..200 {
+            let leader = self.leader().and_then(|id| self.nodes[id as usize - 1].raft.as_ref());
+            let newest = self.nodes.iter().filter_map(|node| node.raft.as_ref()).map(Raft::term).max();
+            if let Some(leader) = leader.filter(|leader| leader.can_change_voters() && Some(leader.term()) == newest) {
+                let Some(missing) = self.ids().find(|id| !leader.voters().contains(id)) else { return };
+                self.toggle_voter(missing);
+            }
+            self.run(1, 0);
+            // A removed member may be in a later term, which the others learn only by sending to it.
+            let all: Vec<NodeId> = self.ids().collect();
+            if let Some(id) = self.leader() {
+                self.with(id, |raft| raft.set_learners(all));
+            }
+        }
+        panic!("no leader adds the voters again");
+    }
+
     pub fn unreachable(&mut self, id: NodeId, to: NodeId) {
         self.with(id, |raft| raft.report_unreachable(to));
     }
 
     /// Takes a snapshot of the applied state, keeping `tail` entries before it.
     pub fn compact(&mut self, id: NodeId, tail: u64) {
-        let voters = self.ids().collect();
+        let applied = self.node(id).applied;
+        let voters = self.witness.voters_at(applied).unwrap_or_else(|| self.ids().collect());
         let node = self.node(id);
         // Until an installed snapshot is durable, its state is not either.
         if node.raft.is_none() || node.writes.iter().any(|w| w.snapshot.is_some()) {
@@ -336,6 +368,7 @@ impl World {
         let meta = SnapshotMeta { index, term, voters };
         node.disk.snapshot = meta.clone();
         node.disk.entries.retain(|e| e.index + tail > index);
+        self.with(id, |raft| assert_eq!(raft.voters_at(index), meta.voters));
         self.with(id, |raft| raft.compact(meta, tail));
     }
 
@@ -367,6 +400,7 @@ impl World {
             max_inflight_appends: 3,
             max_uncommitted_bytes: 600,
             max_committed_bytes: 200,
+            voters_in,
             ..Config::new(id, voters)
         };
         let Disk { hard_state, snapshot, entries } = node.disk.clone();
@@ -455,6 +489,9 @@ impl World {
         for id in self.ids() {
             self.restart(id);
         }
+        if self.witness.voters_changed {
+            self.restore_voters();
+        }
         if let Some((id, how)) = aside {
             self.set_aside(id, how);
         }
@@ -487,6 +524,12 @@ impl World {
             }
         }
     }
+}
+
+/// Decodes a change of the voters: `v`, and a bit for each.
+pub fn voters_in(data: &[u8]) -> Option<Vec<NodeId>> {
+    let [b'v', bits] = data else { return None };
+    Some((1..8).filter(|id| bits >> id & 1 == 1).collect())
 }
 
 fn is_about_election(body: &Body) -> bool {
