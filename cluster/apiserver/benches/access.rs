@@ -72,9 +72,10 @@ impl Client {
 
 async fn server(parent: &Path, name: &str, guarded: bool) -> Target {
     let dir = parent.join(name);
-    let address = || MemberAddress { peer: "127.0.0.1:1".to_owned(), client: "127.0.0.1:2".to_owned() };
+    let address =
+        || MemberAddress { name: "s1".to_owned(), peer: "127.0.0.1:1".to_owned(), client: "127.0.0.1:2".to_owned() };
     let members = BTreeMap::from([(1, address())]);
-    let mut config = MemberConfig::new(name, 1, members, dir.to_str().expect("its name is text"));
+    let mut config = MemberConfig::new(1, members, dir.to_str().expect("its name is text"));
     (config.listen_peer, config.listen_client) = (None, None);
     let member = Member::start(config).await.expect("a member starts");
     let store: Arc<dyn Store> = Arc::new(member.local());

@@ -10,14 +10,14 @@ use store::server::{MemberAddress, MemberConfig};
 /// Returns the mistake, in one sentence.
 pub fn member_config(args: StoreArgs) -> Result<MemberConfig, String> {
     let members = parse(&args.members)?;
-    let Some(own) = members.iter().find(|member| member.name == args.name) else {
-        let names: Vec<&str> = members.iter().map(|member| member.name.as_str()).collect();
+    let Some(own) = members.iter().find(|member| member.address.name == args.name) else {
+        let names: Vec<&str> = members.iter().map(|member| member.address.name.as_str()).collect();
         return Err(format!("--name {} does not match any --member: {}", args.name, names.join(", ")));
     };
     let id = own.id;
     let addresses: BTreeMap<u64, MemberAddress> =
         members.into_iter().map(|member| (member.id, member.address)).collect();
-    let mut config = MemberConfig::new(&args.name, id, addresses, &args.data_dir);
+    let mut config = MemberConfig::new(id, addresses, &args.data_dir);
     config.listen_peer = args.listen_peer.or(config.listen_peer);
     config.listen_client = args.listen_client.or(config.listen_client);
     config.snapshot_entries = args.snapshot_entries;
@@ -30,7 +30,6 @@ pub fn member_config(args: StoreArgs) -> Result<MemberConfig, String> {
 #[derive(Debug)]
 struct Named {
     id: u64,
-    name: String,
     address: MemberAddress,
 }
 
@@ -43,8 +42,8 @@ fn parse(arguments: &[String]) -> Result<Vec<Named>, String> {
     }
     for (position, argument) in (1..).zip(arguments) {
         let member = parse_one(argument, position)?;
-        if members.iter().any(|other| other.name == member.name) {
-            return Err(format!("two members have the name {}", member.name));
+        if members.iter().any(|other| other.address.name == member.address.name) {
+            return Err(format!("two members have the name {}", member.address.name));
         }
         if members.iter().any(|other| other.id == member.id) {
             return Err(format!("two members have the ID {}", member.id));
@@ -70,7 +69,7 @@ fn parse_one(argument: &str, position: u64) -> Result<Named, String> {
     if name.is_empty() || client.contains(',') {
         return Err(form());
     }
-    Ok(Named { id, name: name.to_owned(), address: MemberAddress { peer: peer.to_owned(), client: client.to_owned() } })
+    Ok(Named { id, address: MemberAddress::new(name, peer, client) })
 }
 
 #[cfg(test)]

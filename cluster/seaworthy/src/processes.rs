@@ -163,10 +163,10 @@ fn own(config: &ServerProcessConfig) -> Result<&Named, ProcessError> {
 }
 
 fn store_config(config: &ServerProcessConfig, own: &Named, data: &DataDir) -> MemberConfig {
-    let address = |server: &Named| MemberAddress { peer: server.peer.clone(), client: server.api.clone() };
+    let address = |server: &Named| MemberAddress::new(&server.name, &server.peer, &server.api);
     let members: BTreeMap<u64, MemberAddress> = (1..).zip(config.servers.iter().map(address)).collect();
     let own_id = (1..).zip(&config.servers).find(|(_, server)| *server == own).map_or(0, |(id, _)| id);
-    let mut store = MemberConfig::new(&own.name, own_id, members, &format!("{}/store", data.dir.path()));
+    let mut store = MemberConfig::new(own_id, members, &format!("{}/store", data.dir.path()));
     store.format = config.store_format;
     store.listen_peer =
         (config.servers.len() > 1).then(|| config.listen_peer.clone().unwrap_or_else(|| own.peer.clone()));

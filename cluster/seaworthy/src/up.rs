@@ -230,12 +230,12 @@ fn check(config: &UpConfig) -> Result<(), ProcessError> {
 /// Returns the addresses of the store's only member.
 pub(crate) fn own_address() -> MemberAddress {
     let [peer, client] = NOWHERE.map(str::to_owned);
-    MemberAddress { peer, client }
+    MemberAddress { name: NAME.to_owned(), peer, client }
 }
 
 fn store_config(data: &DataDir) -> MemberConfig {
     let members = BTreeMap::from([(1, own_address())]);
-    let mut config = MemberConfig::new(NAME, 1, members, &format!("{}/store", data.dir.path()));
+    let mut config = MemberConfig::new(1, members, &format!("{}/store", data.dir.path()));
     config.listen_peer = None;
     config
 }

@@ -7,6 +7,7 @@
 //! An entry without data is the one that a new leader appends; it carries no command.
 
 use crate::format::{Format, UnreadFormat};
+use crate::roster::Roster;
 use crate::types::{
     CompactRequest, DeleteRangeRequest, LeaseGrantRequest, LeaseRevokeRequest, PutRequest, RequestOp, TxnRequest,
 };
@@ -52,6 +53,10 @@ pub enum Action {
         /// All members of the cluster.
         members: Vec<u64>,
     },
+    /// The leader replaces the roster.
+    Roster(Roster),
+    /// The origin has had the log up to this index on its disk.
+    Reached(u64),
 }
 
 /// The remaining time of a lease.
@@ -75,6 +80,8 @@ pub enum CommandError {
 }
 
 const CHECKSUM_BYTES: usize = 4;
+/// Position of [`Action::Roster`] among the variants, by which postcard encodes it.
+const ROSTER_VARIANT: u32 = 9;
 /// Number of leading bytes by which [`Command::decode`] searches for a value in its entry.
 const BEGIN_BYTES: usize = 32;
 /// Number of places with the same leading bytes that are compared. A JSON object has one; the limit keeps other values
@@ -104,6 +111,13 @@ impl Command {
     /// build.
     pub fn format_of(data: &[u8]) -> Option<Format> {
         data.first().and_then(|number| Format::new(*number).ok())
+    }
+
+    /// Returns the roster that an entry's data sets. Reads only the first bytes of any other entry.
+    pub fn roster_in(data: &[u8]) -> Option<Roster> {
+        Self::format_of(data).filter(|format| *format >= Format::ROSTER)?;
+        let (head, rest) = postcard::take_from_bytes::<([u64; 3], u32)>(data.get(1 + CHECKSUM_BYTES..)?).ok()?;
+        if head.1 == ROSTER_VARIANT { postcard::from_bytes(rest).ok() } else { None }
     }
 
     /// Decodes an entry's data, which must not be empty. A value that makes up at least half of the data shares its
@@ -177,6 +191,7 @@ impl Command {
                 Action::Compact(_) | Action::LeaseGrant(_) | Action::LeaseRevoke(_) | Action::LeaseExpire { .. } => 0,
                 Action::LeaseCheckpoint(leases) => leases.len() * 24,
                 Action::Announce { members, .. } => members.len() * 10,
+                Action::Roster(_) | Action::Reached(_) => 0,
             }
     }
 }
@@ -223,7 +238,17 @@ mod tests {
         let mut data = put().encode(Format::LATEST).to_vec();
         data[0] = Format::LATEST.number() + 1;
         let error = Command::decode(&data.into()).unwrap_err().to_string();
-        assert_eq!(error, "it has format 4, but this version reads only up to format 3");
+        assert_eq!(error, "it has format 5, but this version reads only up to format 4");
+    }
+
+    #[test]
+    fn a_roster_is_found_without_decoding_other_entries() {
+        let roster = Roster { cluster: 7, ..Roster::default() };
+        let found = |action| Command::roster_in(&Command { action, ..put() }.encode(Format::ROSTER));
+        assert_eq!(
+            [Action::Roster(roster.clone()), Action::Reached(9), put().action].map(found),
+            [Some(roster), None, None]
+        );
     }
 
     #[test]

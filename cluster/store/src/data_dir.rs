@@ -2,25 +2,30 @@
 //!
 //! ```text
 //! LOCK                 held while the member runs
-//! VERSION              format, cluster, member, name; written first and never changed
+//! JOINING              a random number for this directory, until it has an ID
+//! VERSION              the owner; written once, after the first files of log and snapshot
 //! wal-*.log, snap-*    see the modules `wal` and `snapshot_file`
+//! damaged-*            the files of the previous owner, if they were damaged
+//! REMOVED, ...         see `Refusal::FINAL`
 //! ```
 //!
 //! **Invariant:** a directory that is refused stays unchanged (`what_is_refused_is_left_as_it_was` in
 //! tests/integration/data_dir.rs).
 
-use crate::wal::Identity;
+use crate::refusal::{REMEDY, Refusal};
+use crate::roster::random_id;
+use crate::wal::{Identity, remove_if_there};
 use rt::disk::{Dir, DirLock};
 use std::io::{self, ErrorKind};
 
-/// Version of the directory as a whole: the set of files and their meaning.
-const FORMAT: u32 = 1;
 const LOCK: &str = "LOCK";
+const JOINING: &str = "JOINING";
 const VERSION: &str = "VERSION";
-const VERSION_UNFINISHED: &str = "VERSION.tmp";
+const UNFINISHED: &str = "VERSION.tmp";
+const DAMAGED: &str = "damaged-";
 /// Names that a directory may contain and still count as new: leftovers of an interrupted start, and what file systems
 /// create at their root.
-const OF_A_NEW_DIRECTORY: [&str; 3] = [LOCK, VERSION_UNFINISHED, "lost+found"];
+const OF_A_NEW_DIRECTORY: [&str; 3] = [LOCK, UNFINISHED, "lost+found"];
 /// Size limit of a VERSION file, which has a few lines; a larger one is something else.
 const MAX_VERSION_BYTES: usize = 4096;
 
@@ -31,6 +36,28 @@ pub struct DataDir {
     _lock: DirLock,
 }
 
+/// The member that a directory belongs to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Owner {
+    pub identity: Identity,
+    /// The member's name when it got its ID.
+    pub name: String,
+    pub origin: Origin,
+}
+
+/// The way in which a member got its ID.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Origin {
+    /// Directory format 1: from the list of members, before [`crate::Format::ROSTER`]. The cluster's ID is the list's
+    /// hash.
+    List {
+        /// The numbers of the founders' empty directories, in the order of the list. Earlier releases wrote none.
+        disks: Vec<u64>,
+    },
+    /// Directory format 2: from a [`crate::roster::Roster`] with these fields.
+    Roster { family: u64, generation: u64 },
+}
+
 /// Reason why a directory cannot be used. Except after [`DataDirError::Io`], nothing was changed.
 #[derive(Debug, thiserror::Error)]
 pub enum DataDirError {
@@ -38,20 +65,11 @@ pub enum DataDirError {
     #[error("{path} is in use by another process. Stop that process, or give this member its own directory")]
     InUse { path: String },
     /// The directory was written in another format.
-    #[error("{path} has format {found}, but this version only supports {FORMAT}. Run the version that wrote it")]
+    #[error("{path} has format {found}, but this version only supports 1 and 2. Run the version that wrote it")]
     Format {
         path: String,
         /// The format that its VERSION file names.
         found: String,
-    },
-    /// The directory belongs to another member.
-    #[error("{path} belongs to {found}, not to {expected}. Give this member its own directory")]
-    Foreign {
-        path: String,
-        /// The owner according to the VERSION file.
-        found: Identity,
-        /// The member that tried to open it.
-        expected: Identity,
     },
     /// The directory is neither empty nor a member's.
     #[error("{path} contains {found:?} and is not a member's directory. Choose an empty or a new directory")]
@@ -60,11 +78,8 @@ pub enum DataDirError {
         /// Name of a file in it.
         found: String,
     },
-    /// The VERSION file cannot be parsed.
-    #[error(
-        "{path}/VERSION is damaged: {what}. Restore the directory from a backup, or replace this member with a new one \
-         that has an empty directory"
-    )]
+    /// The VERSION file is missing or cannot be parsed.
+    #[error("{path}/VERSION is damaged: {what}. {REMEDY}")]
     Damaged { path: String, what: String },
     /// The disk or the file system returned an error.
     #[error("{path}: {source}")]
@@ -72,88 +87,163 @@ pub enum DataDirError {
 }
 
 impl DataDir {
-    /// Opens the directory at `path` for the member `identity`; initialises it if it is missing or empty. `name` is
-    /// written to the VERSION file for human readers.
+    /// Locks the directory at `path`, and creates it if it is missing. Also returns its owner, if it has one.
     ///
     /// # Errors
     /// See [`DataDirError`]; its text says what to do.
-    pub async fn open(path: &str, identity: Identity, name: &str) -> Result<DataDir, DataDirError> {
+    pub async fn open(path: &str) -> Result<(DataDir, Option<Owner>), DataDirError> {
         let io = |source| DataDirError::Io { path: path.to_owned(), source };
         let dir = Dir::open(path).await.map_err(io)?;
         // Checked before locking, because locking may create a file, and again under the lock.
-        check(&dir, identity).await?;
+        owner(&dir).await?;
         let lock = dir.lock(LOCK).await.map_err(|source| match source.kind() {
             ErrorKind::WouldBlock => DataDirError::InUse { path: path.to_owned() },
             _ => io(source),
         })?;
-        if check(&dir, identity).await? == Found::New {
-            write_version(&dir, &version_text(identity, name)).await.map_err(io)?;
-        }
+        let owner = owner(&dir).await?;
         // An earlier process may have seen file names that were only in the cache.
         dir.sync().await.map_err(io)?;
-        Ok(DataDir { dir, _lock: lock })
+        let data = DataDir { dir, _lock: lock };
+        if owner.is_some() && data.dir.exists(JOINING).await.map_err(io)? {
+            data.end_joining().await.map_err(io)?;
+        }
+        Ok((data, owner))
     }
 
     /// Returns the directory.
     pub fn dir(&self) -> &Dir {
         &self.dir
     }
+
+    /// Adds the directory's path to an error of the disk.
+    pub(crate) fn error(&self, source: io::Error) -> DataDirError {
+        DataDirError::Io { path: self.dir.path().to_owned(), source }
+    }
+
+    /// Returns the number of a directory without an owner. It is durable, so that a founder that restarts is recognised.
+    pub(crate) async fn disk(&self) -> io::Result<u64> {
+        if self.dir.exists(JOINING).await?
+            && let Ok(disk) = String::from_utf8_lossy(&read(&self.dir, JOINING).await?).parse()
+        {
+            return Ok(disk);
+        }
+        let disk = random_id();
+        self.write(JOINING, disk.to_string()).await?;
+        Ok(disk)
+    }
+
+    /// Takes the directory from its owner. [`Self::clear`] then keeps the files, in place of any that were kept before.
+    pub(crate) async fn disown(&self) -> io::Result<()> {
+        for name in self.dir.list().await?.iter().filter(|name| name.starts_with(DAMAGED)) {
+            self.dir.remove(name).await?;
+        }
+        self.dir.sync().await?;
+        self.dir.rename(VERSION, &format!("{DAMAGED}{VERSION}")).await?;
+        self.dir.sync().await
+    }
+
+    /// Returns whether the directory has had another owner.
+    pub(crate) async fn was_disowned(&self) -> io::Result<bool> {
+        self.dir.exists(&format!("{DAMAGED}{VERSION}")).await
+    }
+
+    /// Frees the names of log and snapshots in a directory without an owner.
+    pub(crate) async fn clear(&self) -> io::Result<()> {
+        let keeps = self.was_disowned().await?;
+        let names = self.dir.list().await?;
+        for name in names.iter().filter(|name| is_data(name)) {
+            let aside = format!("{DAMAGED}{name}");
+            if keeps && !names.contains(&aside) {
+                self.dir.rename(name, &aside).await?;
+            } else {
+                self.dir.remove(name).await?;
+            }
+        }
+        self.dir.sync().await
+    }
+
+    /// Gives the directory to `owner`, whose log is durable in it.
+    pub(crate) async fn assign(&self, owner: &Owner) -> io::Result<()> {
+        self.write(VERSION, version_text(owner)).await?;
+        self.end_joining().await
+    }
+
+    /// Forgets the directory's number before the member votes, so that nothing can claim its ID a second time.
+    async fn end_joining(&self) -> io::Result<()> {
+        remove_if_there(&self.dir, JOINING).await?;
+        self.dir.sync().await
+    }
+
+    /// Marks the directory with `refusal`, if that is final.
+    pub(crate) async fn mark(&self, refusal: Refusal) -> io::Result<()> {
+        let Some((_, name)) = Refusal::FINAL.iter().find(|(known, _)| *known == refusal) else { return Ok(()) };
+        self.dir.create(name).await?;
+        self.dir.sync().await
+    }
+
+    /// Returns the refusal that the directory is marked with.
+    pub(crate) async fn refusal(&self) -> io::Result<Option<Refusal>> {
+        let names = self.dir.list().await?;
+        Ok(Refusal::FINAL.iter().find(|(_, mark)| names.iter().any(|name| name == mark)).map(|(refusal, _)| *refusal))
+    }
+
+    async fn write(&self, name: &str, text: String) -> io::Result<()> {
+        remove_if_there(&self.dir, UNFINISHED).await?;
+        let file = self.dir.create(UNFINISHED).await?;
+        file.write_at(0, text).await?;
+        file.sync_data().await?;
+        self.dir.rename(UNFINISHED, name).await?;
+        self.dir.sync().await
+    }
 }
 
-#[derive(Debug, PartialEq, Eq)]
-enum Found {
-    New,
-    Ours,
+fn is_data(name: &str) -> bool {
+    name.starts_with("wal-") || name.starts_with("snap-")
 }
 
-async fn check(dir: &Dir, identity: Identity) -> Result<Found, DataDirError> {
+async fn read(dir: &Dir, name: &str) -> io::Result<Vec<u8>> {
+    dir.open_file(name).await?.read_at(0, MAX_VERSION_BYTES).await
+}
+
+async fn owner(dir: &Dir) -> Result<Option<Owner>, DataDirError> {
     let path = || dir.path().to_owned();
     let io = |source| DataDirError::Io { path: path(), source };
     let names = dir.list().await.map_err(io)?;
     if names.iter().any(|name| name == VERSION) {
-        let file = dir.open_file(VERSION).await.map_err(io)?;
-        let bytes = file.read_at(0, MAX_VERSION_BYTES).await.map_err(io)?;
-        let found = parse_version(&path(), &bytes)?;
-        if found != identity {
-            return Err(DataDirError::Foreign { path: path(), found, expected: identity });
-        }
-        return Ok(Found::Ours);
+        return parse_version(&path(), &read(dir, VERSION).await.map_err(io)?).map(Some);
+    }
+    if names.iter().any(|name| name == JOINING || name.strip_prefix(DAMAGED) == Some(VERSION)) {
+        return Ok(None);
     }
     match names.into_iter().find(|name| !OF_A_NEW_DIRECTORY.contains(&name.as_str())) {
+        Some(found) if is_data(&found) => Err(DataDirError::Damaged { path: path(), what: "it is missing".to_owned() }),
         Some(found) => Err(DataDirError::NotOurs { path: path(), found }),
-        None => Ok(Found::New),
+        None => Ok(None),
     }
 }
 
-fn version_text(identity: Identity, name: &str) -> String {
-    // The name is for human readers and has a line of its own.
+fn version_text(Owner { identity, name, origin }: &Owner) -> String {
     let name: String = name.chars().filter(|c| !c.is_control()).collect();
-    format!("format {FORMAT}\ncluster {:016x}\nmember {}\nname {name}\n", identity.cluster, identity.member)
+    let (format, rest) = match origin {
+        Origin::List { disks } => (1, disks.iter().map(|disk| format!("disk {disk}\n")).collect()),
+        Origin::Roster { family, generation } => (2, format!("family {family:016x}\ngeneration {generation}\n")),
+    };
+    format!("format {format}\ncluster {:016x}\nmember {}\nname {name}\n{rest}", identity.cluster, identity.member)
 }
 
-fn parse_version(path: &str, bytes: &[u8]) -> Result<Identity, DataDirError> {
+fn parse_version(path: &str, bytes: &[u8]) -> Result<Owner, DataDirError> {
     let damaged = |what: &str| DataDirError::Damaged { path: path.to_owned(), what: what.to_owned() };
     let text = std::str::from_utf8(bytes).map_err(|_| damaged("it is not valid UTF-8"))?;
-    let value = |key: &str| {
-        text.lines()
-            .find_map(|line| line.strip_prefix(key)?.strip_prefix(' '))
-            .ok_or_else(|| damaged(&format!("it has no line that begins with {key:?}")))
-    };
-    let format = value("format")?;
-    if format != FORMAT.to_string() {
-        return Err(DataDirError::Format { path: path.to_owned(), found: format.to_owned() });
-    }
-    let number = |key: &str, radix| {
+    let values = |key: &'static str| text.lines().filter_map(move |line| line.strip_prefix(key)?.strip_prefix(' '));
+    let value = |key| values(key).next().ok_or_else(|| damaged(&format!("it has no line that begins with {key:?}")));
+    let number = |key, radix| {
         u64::from_str_radix(value(key)?, radix).map_err(|_| damaged(&format!("the value of {key:?} is not a number")))
     };
-    Ok(Identity { cluster: number("cluster", 16)?, member: number("member", 10)? })
-}
-
-async fn write_version(dir: &Dir, text: &str) -> io::Result<()> {
-    crate::wal::remove_if_there(dir, VERSION_UNFINISHED).await?;
-    let file = dir.create(VERSION_UNFINISHED).await?;
-    file.write_at(0, text.as_bytes().to_vec()).await?;
-    file.sync_data().await?;
-    dir.rename(VERSION_UNFINISHED, VERSION).await?;
-    dir.sync().await
+    let origin = match value("format")? {
+        "1" => Origin::List { disks: values("disk").map(|disk| disk.parse().unwrap_or(0)).collect() },
+        "2" => Origin::Roster { family: number("family", 16)?, generation: number("generation", 10)? },
+        found => return Err(DataDirError::Format { path: path.to_owned(), found: found.to_owned() }),
+    };
+    let identity = Identity { cluster: number("cluster", 16)?, member: number("member", 10)? };
+    Ok(Owner { identity, name: value("name")?.to_owned(), origin })
 }

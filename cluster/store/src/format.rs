@@ -17,6 +17,7 @@
 //! reads this format (`nobody_writes_what_another_cannot_read`).
 
 use crate::mvcc::mix;
+use crate::roster::Roster;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -35,8 +36,10 @@ impl Format {
     /// Objects of the API can be stored with their managed fields. Entries and snapshots are as before, but each member's
     /// API server must be able to read such values.
     pub const MANAGED: Format = Format(3);
+    /// The state has a [`crate::roster::Roster`], members exchange reports, and values of the API can be encrypted.
+    pub const ROSTER: Format = Format(4);
     /// The newest format that this build reads.
-    pub const LATEST: Format = Format::MANAGED;
+    pub const LATEST: Format = Format::ROSTER;
 
     /// Returns the format with this number.
     ///
@@ -125,6 +128,12 @@ impl Formats {
         }
     }
 
+    /// Forgets the members that are not in `roster`. Those that are new read at least the agreed format.
+    pub(crate) fn follow(&mut self, roster: &Roster) {
+        self.agreed = self.agreed.max(Format::ROSTER);
+        self.read = roster.members.keys().map(|id| (*id, self.read_by(*id).unwrap_or(self.agreed))).collect();
+    }
+
     /// Returns a hash that is equal on members that applied the same entries; 0 if no member has announced a format.
     pub(crate) fn hash(&self) -> u64 {
         let read = self.read.iter();
@@ -172,10 +181,10 @@ mod tests {
     fn a_format_that_is_not_known_is_told_by_number() {
         let error = |number| Format::new(number).unwrap_err().to_string();
         assert_eq!(Format::new(Format::LATEST.number()), Ok(Format::LATEST));
-        assert_eq!(error(0), "it has format 0, but this version reads only up to format 3");
-        assert_eq!(error(Format::LATEST.number() + 1), "it has format 4, but this version reads only up to format 3");
+        assert_eq!(error(0), "it has format 0, but this version reads only up to format 4");
+        assert_eq!(error(Format::LATEST.number() + 1), "it has format 5, but this version reads only up to format 4");
         assert_eq!("2".parse(), Ok(Format::CHECKED));
-        assert_eq!("7".parse::<Format>(), Err("unknown store format 7; use 1 to 3".to_owned()));
+        assert_eq!("7".parse::<Format>(), Err("unknown store format 7; use 1 to 4".to_owned()));
         assert!(Format::CHECKED.within(Format::FIRST).is_err() && Format::FIRST.within(Format::CHECKED).is_ok());
     }
 }

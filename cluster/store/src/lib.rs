@@ -12,10 +12,14 @@
 pub mod client;
 pub mod command;
 pub mod data_dir;
+mod divergence;
 pub mod format;
 pub mod lease;
 pub mod mvcc;
 pub mod protocol;
+mod refusal;
+pub mod restore;
+pub mod roster;
 #[cfg(test)]
 mod script;
 pub mod server;

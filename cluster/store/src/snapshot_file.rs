@@ -12,6 +12,7 @@
 //!
 //! **Invariant:** loading returns exactly what was saved, or an error (`each_flipped_bit_and_each_cut_is_noticed`).
 
+use crate::refusal::REMEDY;
 use crate::wal::remove_if_there;
 use bytes::{BufMut, Bytes, BytesMut};
 use raft::SnapshotMeta;
@@ -50,10 +51,7 @@ pub struct SnapshotDir {
 #[derive(Debug, thiserror::Error)]
 pub enum SnapshotError {
     /// The file's content is not what was saved. Nothing was changed.
-    #[error(
-        "{file}: {what}. The snapshot is damaged; restore the directory from a backup, or replace this member with a \
-         new one that has an empty directory"
-    )]
+    #[error("{file}: {what}. The snapshot is damaged. {REMEDY}")]
     Corrupt { file: String, what: String },
     /// The file was written in another format. Nothing was changed.
     #[error("{file}: its format is {found}, but this version only supports {FORMAT}. Run the version that wrote it")]

@@ -21,9 +21,11 @@ use crate::command::{Action, Command, CommandError};
 use crate::format::Formats;
 use crate::lease::{LeaseChange, LeaseTable};
 use crate::mvcc::{Tree, mix};
+use crate::roster::Roster;
 use crate::txn;
 use crate::types::*;
 use bytes::Bytes;
+use std::sync::Arc;
 
 /// The replicated state.
 #[derive(Clone, Debug, Default)]
@@ -31,6 +33,8 @@ pub struct StateMachine {
     tree: Tree,
     leases: LeaseTable,
     formats: Formats,
+    roster: Option<Arc<Roster>>,
+    roster_hash: u64,
     index: u64,
     term: u64,
 }
@@ -62,8 +66,8 @@ pub enum Outcome {
     Response(Response),
     /// The command was refused and had no effect.
     Refused(RefusedKind),
-    /// A member's own command was applied: a leader's decision about leases, if they still exist, or an announcement of
-    /// a format.
+    /// A member's own command was applied: a leader's decision about leases, if they still exist, a roster, or an
+    /// announcement.
     Noted,
     /// A leader's decision about leases was committed in a later term than its own, and had no effect.
     Stale,
@@ -73,6 +77,20 @@ impl StateMachine {
     /// Creates the state of an empty log.
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// Makes this the first state of the cluster `roster`, as if by one more entry.
+    pub(crate) fn founded(mut self, roster: Roster) -> Self {
+        (self.index, self.term) = (self.index + 1, self.term + 1);
+        self.formats.follow(&roster);
+        self.set_roster(roster);
+        self
+    }
+
+    /// Raises the revision by `margin`, and compacts everything before it.
+    pub(crate) fn skip_revisions(mut self, margin: i64) -> Self {
+        self.tree.skip_to(self.tree.revision() + margin);
+        self
     }
 
     /// Applies the next entry. Returns `None` if the entry has no command, as the one that a new leader appends.
@@ -108,6 +126,11 @@ impl StateMachine {
         &self.formats
     }
 
+    /// Returns the roster, once the log has one.
+    pub fn roster(&self) -> Option<&Arc<Roster>> {
+        self.roster.as_ref()
+    }
+
     /// Returns the Raft index of the last entry applied.
     pub fn index(&self) -> u64 {
         self.index
@@ -123,12 +146,29 @@ impl StateMachine {
         self.tree.revision()
     }
 
-    /// Returns a hash of keys, leases, formats, and the latest and the compacted revision. Equal on members that
+    /// Returns a hash of keys, leases, formats, roster, latest and compacted revision. Equal on members that
     /// applied the same index. (Leases and compaction do not change the revision, so equal revisions do not imply equal
     /// hashes.)
     pub fn hash(&self) -> u64 {
         let parts = self.tree.hash().wrapping_add(self.leases.hash()).wrapping_add(self.formats.hash());
+        let parts = parts.wrapping_add(self.roster_hash);
         mix(mix(parts, self.tree.revision().cast_unsigned()), self.tree.compacted().cast_unsigned())
+    }
+
+    /// Checks the invariants that take a pass over the whole state.
+    ///
+    /// # Errors
+    /// The invariant that a bug or faulty memory has broken.
+    pub fn verify(&self) -> Result<(), &'static str> {
+        self.tree.verify()?;
+        let is_bound = |id, key: &Bytes| self.tree.get(key).is_some_and(|kv| kv.lease == id);
+        let all_bound = self.leases.iter().all(|(id, lease)| lease.keys.iter().all(|key| is_bound(id, key)));
+        if all_bound { Ok(()) } else { Err("a lease holds a key that is not bound to it") }
+    }
+
+    fn set_roster(&mut self, roster: Roster) {
+        self.roster_hash = roster.hash();
+        self.roster = Some(Arc::new(roster));
     }
 
     fn apply_command(&mut self, command: Command) -> Applied {
@@ -140,6 +180,8 @@ impl StateMachine {
             Err(kind) => Outcome::Refused(kind),
         };
         let revision = self.tree.revision();
+        let most = before + i64::from(!matches!(outcome, Outcome::Refused(_) | Outcome::Stale));
+        assert!((before..=most).contains(&revision), "entry {} took revision {before} to {revision}", self.index);
         Applied { origin, request, revision, changed: revision > before, leases, outcome }
     }
 
@@ -191,7 +233,23 @@ impl StateMachine {
                 return Ok(Outcome::Noted);
             }
             Action::Announce { format, members } => {
+                // The members may have changed since the announcement was proposed.
+                let members = self.roster.as_ref().map_or(members, |roster| roster.members.keys().copied().collect());
                 self.formats.announced(origin, format, &members);
+                return Ok(Outcome::Noted);
+            }
+            Action::Roster(roster) => {
+                let before = self.roster.as_ref().map_or(0, |roster| roster.version);
+                assert_eq!(roster.version, before + 1, "each roster is derived from the one before it");
+                self.formats.follow(&roster);
+                self.set_roster(roster);
+                return Ok(Outcome::Noted);
+            }
+            Action::Reached(index) => {
+                if let Some(mut roster) = self.roster.as_deref().cloned() {
+                    roster.members.entry(origin).and_modify(|entry| entry.reached = entry.reached.max(index));
+                    self.set_roster(roster);
+                }
                 return Ok(Outcome::Noted);
             }
         };

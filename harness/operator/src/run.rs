@@ -93,8 +93,8 @@ async fn play(world: World, subject: Subject, steps: Arc<[Step]>, strikes: Vec<S
 
 /// Runs the server's process.
 async fn serve() {
-    let address = MemberAddress { peer: "s1:2380".to_owned(), client: "s1:2379".to_owned() };
-    let store = MemberConfig::new("s1", 1, BTreeMap::from([(1, address)]), "/data");
+    let address = MemberAddress { name: "s1".to_owned(), peer: "s1:2380".to_owned(), client: "s1:2379".to_owned() };
+    let store = MemberConfig::new(1, BTreeMap::from([(1, address)]), "/data");
     let mut control = ControlConfig::new("s1", "0.0.0.0:6443", vec![wire::SERVER.to_owned()]);
     control.api.history = Some(HISTORY);
     control.sole = true;

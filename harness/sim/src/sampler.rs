@@ -90,6 +90,8 @@ mod tests {
 
     fn view(applied: u64, revision: i64, leases: &[(i64, i64)]) -> MemberView {
         MemberView {
+            cluster: 1,
+            founding_id: 1,
             member: 1,
             term: 1,
             role: raft::Role::Follower,

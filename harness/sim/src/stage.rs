@@ -181,7 +181,10 @@ impl Stage {
                     StopReason::ForeignEntry { .. } if running.store().view().format > format => {
                         self.replace_program(member, true);
                     }
-                    StopReason::ForeignEntry { .. } | StopReason::Bug(_) => panic!("the member stops: {why}"),
+                    StopReason::ForeignEntry { .. }
+                    | StopReason::Bug(_)
+                    | StopReason::Refused(_)
+                    | StopReason::Start(_) => panic!("the member stops: {why}"),
                     StopReason::Shutdown | StopReason::Disk(_) => {}
                 }
                 format!("stops: {why:?}")
@@ -581,9 +584,16 @@ fn first_program(schedule: &Schedule) -> Format {
 fn member_config(config: &Config, member: u32) -> MemberConfig {
     let id = |member: u32| u64::from(member) + 1;
     let members = (0..config.members).map(|member| {
-        (id(member), MemberAddress { peer: address(member, PEER_PORT), client: address(member, CLIENT_PORT) })
+        (
+            id(member),
+            MemberAddress {
+                name: format!("s{}", member + 1),
+                peer: address(member, PEER_PORT),
+                client: address(member, CLIENT_PORT),
+            },
+        )
     });
-    MemberConfig::new(&format!("s{}", member + 1), id(member), members.collect(), "/data")
+    MemberConfig::new(id(member), members.collect(), "/data")
 }
 
 /// Returns a host's address.

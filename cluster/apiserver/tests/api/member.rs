@@ -14,9 +14,12 @@ fn a_server_over_a_member_serves_until_the_member_stops() {
         let free = || TcpListener::bind("127.0.0.1:0").expect("there is a free port");
         let (peer, client) = (free(), free());
         let address = |listener: &TcpListener| listener.local_addr().expect("it listens").to_string();
-        let members = BTreeMap::from([(1, MemberAddress { peer: address(&peer), client: address(&client) })]);
+        let members = BTreeMap::from([(
+            1,
+            MemberAddress { name: "s1".to_owned(), peer: address(&peer), client: address(&client) },
+        )]);
         drop((peer, client));
-        let config = MemberConfig::new("s1", 1, members, dir.to_str().expect("its name is text"));
+        let config = MemberConfig::new(1, members, dir.to_str().expect("its name is text"));
         let member = Member::start(config).await.expect("a member starts");
         let api = Api::over(Arc::new(member.local()));
         let namespace = r#"{"metadata":{"name":"a"}}"#;

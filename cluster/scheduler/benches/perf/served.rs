@@ -34,8 +34,9 @@ pub fn measure(script: &Script) -> Duration {
 
 async fn run(script: &Script, dir: &str) -> Duration {
     // The only member listens nowhere, and never dials its own addresses.
-    let address = MemberAddress { peer: "127.0.0.1:1".to_owned(), client: "127.0.0.1:2".to_owned() };
-    let mut config = MemberConfig::new("perf", 1, BTreeMap::from([(1, address)]), dir);
+    let address =
+        MemberAddress { name: "s1".to_owned(), peer: "127.0.0.1:1".to_owned(), client: "127.0.0.1:2".to_owned() };
+    let mut config = MemberConfig::new(1, BTreeMap::from([(1, address)]), dir);
     (config.listen_peer, config.listen_client) = (None, None);
     let member = Member::start(config).await.expect("a member starts");
     let (store, open) = (Arc::new(member.local()), Arc::new(AllowAll));

@@ -209,7 +209,9 @@ impl Lessor {
             | Action::Compact(_)
             | Action::LeaseGrant(_)
             | Action::LeaseRevoke(_)
-            | Action::Announce { .. } => {}
+            | Action::Announce { .. }
+            | Action::Roster(_)
+            | Action::Reached(_) => {}
         }
     }
 

@@ -204,6 +204,24 @@ impl Tree {
         Ok(())
     }
 
+    /// Continues at the later `revision`, without any history.
+    pub(crate) fn skip_to(&mut self, revision: i64) {
+        self.revision = revision;
+        self.compact(revision).expect("the new revision is the latest, and not compacted");
+    }
+
+    /// Computes the number and the hash of the keys from their content, and compares them with the running totals.
+    pub(crate) fn verify(&self) -> Result<(), &'static str> {
+        let (mut len, mut hash) = (0, 0_u64);
+        for Version { kv, .. } in self.keys.values().map(Arc::as_ref).filter(|version| !version.removed) {
+            if !(kv.create_revision..=self.revision).contains(&kv.mod_revision) {
+                return Err("a key was changed before its creation or after the latest revision");
+            }
+            (len, hash) = (len + 1, hash.wrapping_add(version::hash(kv)));
+        }
+        if (len, hash) == (self.len, self.hash) { Ok(()) } else { Err("the keys do not match their count or hash") }
+    }
+
     /// Returns the latest version of every key of `span`, in order, including removed keys.
     fn slots<'a>(&'a self, span: &'a Span) -> impl Iterator<Item = &'a Arc<Version>> {
         // Looking up one key is faster than opening a range, and it is the most common read.

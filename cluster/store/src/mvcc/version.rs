@@ -38,7 +38,7 @@ impl Version {
     }
 
     /// Returns the size of the version in bytes.
-    pub(super) fn bytes(&self) -> u64 {
+    pub fn bytes(&self) -> u64 {
         (self.kv.key.len() + self.kv.value.len()) as u64 + OVERHEAD_BYTES
     }
 }
@@ -58,7 +58,7 @@ impl Change {
 }
 
 /// Hashes a key's whole state. The result is the same on every machine and in every build of this version.
-fn hash(kv: &KeyValue) -> u64 {
+pub(super) fn hash(kv: &KeyValue) -> u64 {
     let mut hash = bytes_hash(SEED, &kv.key);
     hash = bytes_hash(hash, &kv.value);
     for number in [kv.create_revision, kv.mod_revision, kv.version, kv.lease] {

@@ -2,13 +2,11 @@
 
 use super::StartError;
 use crate::format::Format;
+use crate::roster::{MAX_MEMBERS, MemberAddress, Roster};
 use crate::wal::WalConfig;
 use rt::tls::{ClientTls, ServerTls, Subject};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-
-/// Largest number of members. A leader sends every entry to every member; etcd advises at most seven too.
-pub const MAX_MEMBERS: usize = 7;
 
 /// Upper limit of the interval between bookmarks. Clients abandon a watch after missing a few of them.
 const MAX_PROGRESS_INTERVAL: Duration = Duration::from_secs(60);
@@ -19,12 +17,13 @@ const MIN_SEGMENT_BYTES: u32 = 16 * 1024;
 /// Configuration of one member of the store.
 #[derive(Clone, Debug)]
 pub struct MemberConfig {
-    /// Name of the member in log messages.
-    pub name: String,
-    /// This member's Raft id, one of `members`.
+    /// This member's key in `members`. It becomes the member's ID only if it founds a cluster.
     pub id: u64,
-    /// All members of the cluster, including this one, by Raft id (from 1).
+    /// The founders of a new cluster by ID (from 1), including this member. In an existing cluster the roster decides, and
+    /// these are only addresses at which to look for its members.
     pub members: BTreeMap<u64, MemberAddress>,
+    /// If false, an empty directory only joins an existing cluster.
+    pub may_found: bool,
     /// Address on which this member listens for other members: `host:port`. `None` is allowed only in a cluster of one
     /// member.
     pub listen_peer: Option<String>,
@@ -71,23 +70,14 @@ impl PeerTls {
     }
 }
 
-/// Addresses of a member.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MemberAddress {
-    /// Address for other members: `host:port`.
-    pub peer: String,
-    /// Address for clients: `host:port`.
-    pub client: String,
-}
-
 impl MemberConfig {
     /// Returns the configuration of a member that listens at its own address in `members`, with defaults for the rest.
-    pub fn new(name: &str, id: u64, members: BTreeMap<u64, MemberAddress>, data_dir: &str) -> Self {
+    pub fn new(id: u64, members: BTreeMap<u64, MemberAddress>, data_dir: &str) -> Self {
         let own = members.get(&id).cloned();
         Self {
-            name: name.to_owned(),
             id,
             members,
+            may_found: true,
             listen_peer: own.as_ref().map(|own| own.peer.clone()),
             listen_client: own.map(|own| own.client),
             peer_tls: PeerTls::default(),
@@ -107,17 +97,20 @@ impl MemberConfig {
     /// [`StartError::Config`], with a sentence that says what to change.
     pub fn validate(&self) -> Result<(), StartError> {
         let wrong = |text: String| Err(StartError::Config(text));
-        if self.members.is_empty() || self.members.len() > MAX_MEMBERS {
+        if self.members.is_empty() || (self.may_found && self.members.len() > MAX_MEMBERS) {
             return wrong(format!("a cluster has 1 to {MAX_MEMBERS} members, but {} are given", self.members.len()));
         }
         if self.members.contains_key(&0) {
             return wrong("member IDs begin at 1, but a member has the ID 0".to_owned());
         }
         if !self.members.contains_key(&self.id) {
-            return wrong(format!("member {} (ID {}) is not in the list of members", self.name, self.id));
+            return wrong(format!("member {} is not in the list of members", self.id));
         }
         let mut seen = BTreeSet::new();
         for (id, address) in &self.members {
+            if self.may_found && self.members.range(..id).any(|(_, other)| other.name == address.name) {
+                return wrong(format!("two members have the name {}", address.name));
+            }
             for address in [&address.peer, &address.client] {
                 check_address(address).map_err(|why| StartError::Config(format!("member {id}: {why}")))?;
                 if !seen.insert(address) {
@@ -135,7 +128,10 @@ impl MemberConfig {
                 return wrong(format!("cannot listen for both members and clients on {peer}; choose two addresses"));
             }
             None if self.members.len() > 1 => {
-                return wrong(format!("member {} needs an address to listen on for the other members", self.name));
+                return wrong(format!(
+                    "member {} needs an address to listen on for the other members",
+                    self.own().name
+                ));
             }
             Some(_) | None => {}
         }
@@ -158,9 +154,24 @@ impl MemberConfig {
         Ok(())
     }
 
-    /// Returns an id derived from the initial members and their addresses, by which data directories and connections of
-    /// another cluster are refused. Uses FNV-1a, because the id must never change.
-    pub fn cluster_id(&self) -> u64 {
+    /// Returns this member's name and addresses.
+    ///
+    /// # Panics
+    /// If it is not in `members`, which [`Self::validate`] refuses.
+    pub fn own(&self) -> &MemberAddress {
+        &self.members[&self.id]
+    }
+
+    /// Returns the peer addresses of the other members that are listed or in any of `rosters`.
+    pub(super) fn addresses(&self, rosters: &[&Roster]) -> BTreeSet<String> {
+        let known = rosters.iter().flat_map(|roster| roster.members.values()).map(|entry| &entry.address);
+        let peers = known.chain(self.members.values()).map(|member| member.peer.clone());
+        peers.filter(|peer| *peer != self.own().peer).collect()
+    }
+
+    /// Returns a hash of the listed members and their addresses. It is the ID in the directories of clusters that were
+    /// founded before [`Format::ROSTER`], so it must never change.
+    pub(super) fn list_hash(&self) -> u64 {
         let text: String = self.members.iter().map(|(id, address)| format!("{id}={}\n", address.peer)).collect();
         rt::hash::fnv64(text)
     }
@@ -182,8 +193,10 @@ mod tests {
     use expect_test::{Expect, expect};
 
     fn three() -> MemberConfig {
-        let member = |n: u64| (n, MemberAddress { peer: format!("s{n}:2380"), client: format!("s{n}:2379") });
-        MemberConfig::new("s1", 1, (1..=3).map(member).collect(), "data")
+        let member = |n: u64| {
+            (n, MemberAddress { name: format!("s{n}"), peer: format!("s{n}:2380"), client: format!("s{n}:2379") })
+        };
+        MemberConfig::new(1, (1..=3).map(member).collect(), "data")
     }
 
     fn check(change: impl FnOnce(&mut MemberConfig), expected: Expect) {
@@ -196,7 +209,7 @@ mod tests {
     fn a_wrong_setting_is_refused_in_one_sentence() {
         check(|_| {}, expect!["fine"]);
         check(|c| c.members.clear(), expect!["a cluster has 1 to 7 members, but 0 are given"]);
-        check(|c| c.id = 4, expect!["member s1 (ID 4) is not in the list of members"]);
+        check(|c| c.id = 4, expect!["member 4 is not in the list of members"]);
         check(|c| c.listen_peer = Some("s1".to_owned()), expect!["'s1' is not an address of the form host:port"]);
         check(|c| c.listen_peer = None, expect!["member s1 needs an address to listen on for the other members"]);
         check(
@@ -214,15 +227,14 @@ mod tests {
     fn clusters_of_other_members_have_other_ids() {
         let mut other = three();
         other.members.get_mut(&3).unwrap().peer = "s4:2380".to_owned();
-        assert_ne!(three().cluster_id(), other.cluster_id());
+        assert_ne!(three().list_hash(), other.list_hash());
         other = three();
-        other.name = "s2".to_owned();
         other.id = 2;
-        assert_eq!(three().cluster_id(), other.cluster_id(), "all members of one cluster agree on its id");
+        assert_eq!(three().list_hash(), other.list_hash(), "all members of one cluster agree on its id");
     }
 
     #[test]
     fn the_cluster_id_never_changes() {
-        assert_eq!(three().cluster_id(), 0xf606_d424_dd73_1270);
+        assert_eq!(three().list_hash(), 0xf606_d424_dd73_1270);
     }
 }

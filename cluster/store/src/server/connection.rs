@@ -115,7 +115,10 @@ async fn read(
             ToMemberBody::Request(request) => {
                 let place = answers.clone().reserve_owned().await.map_err(|_| io::ErrorKind::BrokenPipe)?;
                 let to = ReplyTo::Client { id, place };
-                inbox.send(Input::Request { request, to }).await.map_err(|_| io::ErrorKind::BrokenPipe)?;
+                inbox
+                    .send(Input::Request { request, to, from_reserve: false })
+                    .await
+                    .map_err(|_| io::ErrorKind::BrokenPipe)?;
             }
             ToMemberBody::Watch(request) => {
                 commands.send(watches::Command::Open { id, request }).await.map_err(gone)?

@@ -1,6 +1,8 @@
 //! The inputs of a member's loop, and the recipients of its answers.
 
 use super::StopReason;
+use super::peer::inquiry::{Inquiry, Replies, Reply};
+use super::peer::{Frame, Links, Report};
 use super::snapshot_transfer::Received;
 use crate::protocol::{ToClient, ToClientBody};
 use crate::types::{ClientError, Request, Response};
@@ -32,7 +34,15 @@ pub enum Input {
         request: Request,
         /// The recipient of the answer.
         to: ReplyTo,
+        /// The request may use the reserve above the quota.
+        from_reserve: bool,
     },
+    /// A report of another member.
+    Report(NodeId, Box<Report>),
+    /// An inquiry, and the recipient of the reply.
+    Inquiry(Inquiry, oneshot::Sender<Reply>),
+    /// The replies to this member's survey.
+    Surveyed(Replies),
     /// Everything handed to the log up to the Ready with this number is durable.
     Persisted(u64),
     /// The log has space for every request (`true`), or only for those that free space (`false`).
@@ -74,6 +84,17 @@ pub enum ReplyTo {
     },
     /// A caller in this process.
     Local(oneshot::Sender<Result<Response, ClientError>>),
+}
+
+impl ReplyTo {
+    /// Sends the answer. It is lost if the recipient has given up or is not connected.
+    pub fn send(self, outcome: Result<Response, ClientError>, links: &Links) {
+        match self {
+            ReplyTo::Client { id, place } => drop(place.send(ToClient { id, body: body(outcome) })),
+            ReplyTo::Local(waiter) => drop(waiter.send(outcome)),
+            ReplyTo::Member { member, id } => drop(links.send(member, Frame::Answer { id, outcome })),
+        }
+    }
 }
 
 /// Converts an outcome to the body of a frame.

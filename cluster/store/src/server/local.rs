@@ -12,10 +12,12 @@
 
 use super::flow::unavailable;
 use super::input::{Input, ReplyTo};
-use super::shared::MemberState;
-use super::{Member, MemberView};
+use super::shared::{DiskState, MemberState};
+use super::{Health, Member, MemberView};
 use crate::format::Format;
 use crate::mvcc::Tree;
+use crate::roster::Roster;
+use crate::state::Pinned;
 use crate::types::{ClientError, Event, RangeRequest, Request, Response};
 use crate::watch;
 use rt::task::BoxFuture;
@@ -26,8 +28,8 @@ use tokio::sync::{mpsc, oneshot};
 /// A handle on a member of this process. Clones refer to the same member; a handle may outlive it.
 #[derive(Clone)]
 pub struct Local {
-    inbox: mpsc::Sender<Input>,
-    shared: Arc<MemberState>,
+    pub(super) inbox: mpsc::Sender<Input>,
+    pub(super) shared: Arc<MemberState>,
 }
 
 /// A subscription to the revisions that a member applies.
@@ -51,9 +53,21 @@ impl Local {
     /// See [`ClientError`]. A member that has stopped is unavailable; one that stops before it answers leaves the
     /// outcome unknown.
     pub fn request(&self, request: Request) -> BoxFuture<'_, Result<Response, ClientError>> {
+        self.send(request, false)
+    }
+
+    /// Sends a request that is accepted above the quota, for the writes that deletions need. The caller has to bound them.
+    ///
+    /// # Errors
+    /// As for [`Self::request`].
+    pub fn request_from_reserve(&self, request: Request) -> BoxFuture<'_, Result<Response, ClientError>> {
+        self.send(request, true)
+    }
+
+    fn send(&self, request: Request, from_reserve: bool) -> BoxFuture<'_, Result<Response, ClientError>> {
         Box::pin(async move {
             let (to, answer) = oneshot::channel();
-            let input = Input::Request { request, to: ReplyTo::Local(to) };
+            let input = Input::Request { request, to: ReplyTo::Local(to), from_reserve };
             self.inbox.send(input).await.map_err(|_| stopped())?;
             answer.await.unwrap_or_else(|_| {
                 mark::sometimes!("local request lost with its member");
@@ -75,6 +89,48 @@ impl Local {
             Err(ClientError::Unknown(why)) => Err(ClientError::Unavailable(why)),
             Err(error) => Err(error),
         }
+    }
+
+    /// Returns the whole state, including every write that was acknowledged before this call.
+    ///
+    /// # Errors
+    /// As for [`Self::tree`].
+    pub async fn pinned(&self) -> Result<Pinned, ClientError> {
+        self.tree().await?;
+        Ok(self.shared.state().pin())
+    }
+
+    /// Returns the newest roster that this member knows to be committed, or else the listed members.
+    pub fn roster(&self) -> Arc<Roster> {
+        self.shared.roster()
+    }
+
+    /// Returns the reason why this member is no voter yet. Until then [`Self::latest`] must not be served.
+    pub fn joining(&self) -> Option<String> {
+        self.shared.joining()
+    }
+
+    /// Returns the reason why this member cannot serve reads and writes now.
+    pub fn unready(&self) -> Option<String> {
+        let why = match self.shared.disk() {
+            _ if self.inbox.is_closed() => Some("the member has stopped"),
+            DiskState::Full => Some("the disk is full"),
+            DiskState::Stalled => Some("the disk does not complete writes"),
+            DiskState::Working => (!self.shared.has_leader()).then_some("no leader is known"),
+        };
+        self.joining().or(why.map(str::to_owned))
+    }
+
+    /// Returns the limit of [`Tree::bytes`] above which writes are refused.
+    pub fn quota_bytes(&self) -> u64 {
+        self.shared.config.quota_bytes
+    }
+
+    /// Returns the health of the cluster as this member sees it. Needs no leader.
+    pub fn health(&self) -> Health {
+        let mut health = self.shared.health().clone();
+        health.members.insert(self.shared.identity().member, self.shared.own_health());
+        health
     }
 
     /// Returns this member's current tree, which may lag behind the leader but never goes back in time.

@@ -11,10 +11,12 @@
 use super::StopReason;
 use super::input::Input;
 use super::peer::{Frame, Links};
+use super::shared::MemberState;
 use crate::wal::{SPACE_RETRY, Wal, WalError};
 use raft::{Entry, HardState, Index, Message, SnapshotMeta};
 use rt::time::{Instant, sleep, sleep_until};
 use std::collections::VecDeque;
+use std::sync::Arc;
 use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TrySendError;
 
@@ -64,13 +66,17 @@ pub struct LogQueue {
     /// A hard state in which only the commit index changed. It is written together with the next job.
     lazy: Option<HardState>,
     has_space: bool,
+    /// The number of the newest Ready with a hard state, and that state.
+    newest: Option<(u64, HardState)>,
+    /// Ticks since the last job, unless the log is sealed.
+    idle_ticks: Option<u32>,
 }
 
 impl LogQueue {
     /// Creates a queue. Returns its other end for [`run`].
     pub fn new() -> (Self, mpsc::Receiver<Work>) {
         let (work, receiver) = mpsc::channel(QUEUE);
-        (Self { work, queued: VecDeque::new(), lazy: None, has_space: true }, receiver)
+        (Self { work, queued: VecDeque::new(), lazy: None, has_space: true, newest: None, idle_ticks: None }, receiver)
     }
 
     /// Returns whether another Ready may be taken from Raft.
@@ -80,15 +86,40 @@ impl LogQueue {
 
     /// Queues the job of a Ready. To be called for each Ready, in order, and only if [`Self::has_room`].
     pub fn push(&mut self, job: Job, must_persist: bool, now: Instant) {
+        self.newest = job.hard_state.map(|state| (job.number, state)).or(self.newest);
         self.lazy = job.hard_state.or(self.lazy);
         if !must_persist && job.messages.is_empty() {
             return;
         }
+        self.idle_ticks = Some(0);
         self.queued.push_back((job.number, now));
         let job = Job { hard_state: self.lazy.take(), ..job };
         // If the queue is closed, the disk has failed, and the loop is about to be told.
         if let Err(TrySendError::Full(_)) = self.work.try_send(Work::Job(job)) {
             unreachable!("the loop takes nothing from Raft without room for it here");
+        }
+    }
+
+    /// Seals the log if it has been idle for a whole tick.
+    pub fn tick(&mut self) {
+        self.idle_ticks = self.idle_ticks.map(|ticks| ticks.saturating_add(1));
+        if self.idle_ticks > Some(1) && self.queued.is_empty() {
+            self.seal();
+        }
+    }
+
+    /// Writes the hard state again. Without a later record, damage to the last entries would look like a torn write, and
+    /// they would be dropped although they were acknowledged.
+    pub fn seal(&mut self) {
+        if self.has_space
+            && self.has_room()
+            && let Some((number, state)) = self.newest
+            && self.idle_ticks.take().is_some()
+        {
+            let number = self.queued.back().map_or(number, |(last, _)| *last);
+            let job =
+                Job { number, hard_state: Some(state), snapshot: None, entries: Vec::new(), messages: Vec::new() };
+            drop(self.work.try_send(Work::Job(job)));
         }
     }
 
@@ -123,7 +154,13 @@ impl LogQueue {
 
 /// Writes queued work until the loop ends or the disk fails. When the loop has ended, everything queued is durable on
 /// return.
-pub async fn run(mut wal: Wal, mut queue: mpsc::Receiver<Work>, links: Links, inbox: mpsc::Sender<Input>) {
+pub async fn run(
+    mut wal: Wal,
+    mut queue: mpsc::Receiver<Work>,
+    links: Links,
+    inbox: mpsc::Sender<Input>,
+    shared: Arc<MemberState>,
+) {
     let mut starved = false;
     // A deadline, not a pause: requests that free space may keep coming more often than this.
     let mut retry_at = Instant::now();
@@ -148,7 +185,11 @@ pub async fn run(mut wal: Wal, mut queue: mpsc::Receiver<Work>, links: Links, in
             batch.push(work);
         }
         let keep_from = batch.iter().rev().find_map(Work::as_mark);
+        let began = Instant::now();
         let written = write(&mut wal, &batch, &mut starved, &inbox).await;
+        if !batch.is_empty() {
+            shared.health().syncs.record(began.elapsed());
+        }
         let done = match written {
             Ok(()) => {
                 if let Some(number) = release(batch, &links)

@@ -17,23 +17,24 @@
 //! **Invariant:** a vote or an acknowledgement of entries is sent only after it is durable
 //! (`tests/integration/member.rs`: `what_was_acknowledged_survives_power_loss_of_all`).
 
-use super::input::{Input, ReplyTo, body};
+use super::contacts::Contacts;
+use super::input::{Input, ReplyTo};
 use super::log_task::{Job, LogQueue};
 use super::peer::{Frame, Links};
 use super::pending::Pending;
 use super::read_queue::ReadQueue;
 use super::requests::{Proposal, Read, UNANSWERED};
-use super::shared::{MemberState, RaftStatus};
+use super::shared::{DiskState, MemberState, RaftStatus};
 use super::snapshots::Snapshots;
-use super::{MemberConfig, StopReason, flow};
+use super::{MemberConfig, Refusal, StopReason, flow};
 use crate::command::{Action, Command};
 use crate::format::Format;
 use crate::lease::Lessor;
-use crate::protocol::ToClient;
+use crate::roster::{Roster, RosterEntry};
 use crate::state::{Applied, Outcome, StateMachine};
 use crate::types::{ClientError, Response};
 use bytes::Bytes;
-use raft::{Body, Entry, Message, NONE, NodeId, Raft, Ready, Role, Term};
+use raft::{Body, Contradiction, Entry, Index, Message, NONE, NodeId, Raft, Ready, Role, Term};
 use rt::random::Random;
 use rt::time::{Instant, sleep_until};
 use std::fmt::Display;
@@ -67,8 +68,23 @@ const CLOSING_TIMEOUT: Duration = Duration::from_secs(3);
 /// can neither apply nor answer. One election timeout.
 const STALLED_AFTER: Duration = Duration::from_secs(1);
 
+/// Time without a durable write after which a member is not ready. A busy disk takes less.
+const UNREADY_AFTER: Duration = Duration::from_secs(3);
+
+/// Number of entries after which a member records again how far its log reaches. It costs one entry.
+const REACHED_EVERY: Index = 256;
+
 /// The state of a member's loop.
 pub struct MemberLoop {
+    pub(super) id: NodeId,
+    /// The member was founded before rosters, so the configured list applies until its log has one.
+    pub(super) is_listed: bool,
+    pub(super) inbox: mpsc::Sender<Input>,
+    pub(super) contacts: Contacts,
+    /// The commit index at each tick of the last half second, oldest first. A learner that has the first has caught up.
+    pub(super) recent_commits: [Index; 5],
+    /// The last index of the log at the start.
+    started_at: Index,
     pub(super) config: Arc<MemberConfig>,
     pub(super) raft: Raft,
     pub(super) shared: Arc<MemberState>,
@@ -83,7 +99,7 @@ pub struct MemberLoop {
     /// Requests forwarded to the leader.
     pub(super) asked: Pending<ReplyTo>,
     pub(super) random: Random,
-    /// Time of the next announcement of the newest format that this member reads, if one is needed.
+    /// Time of the next announcement, if one is needed.
     announces_at: Instant,
     /// The term in which this member leads, as far as the loop has processed it; `None` while it does not lead.
     leading: Option<Term>,
@@ -94,7 +110,9 @@ pub struct MemberLoop {
 
 /// The parts from which a loop is built.
 pub struct Parts {
-    pub config: Arc<MemberConfig>,
+    pub is_listed: bool,
+    pub roster: Roster,
+    pub inbox: mpsc::Sender<Input>,
     /// Raft, restored from the log.
     pub raft: Raft,
     /// The shared state, restored from snapshot and log.
@@ -110,10 +128,16 @@ pub struct Parts {
 impl MemberLoop {
     /// Creates a loop that has not started.
     pub fn new(parts: Parts) -> Self {
-        let Parts { config, raft, shared, links, log, snapshots } = parts;
+        let Parts { is_listed, roster, inbox, raft, shared, links, log, snapshots } = parts;
         let mut random = rt::random::stream("member");
-        Self {
-            config,
+        let mut member = Self {
+            id: raft.id(),
+            is_listed,
+            inbox,
+            contacts: Contacts::default(),
+            recent_commits: [raft.commit(); 5],
+            started_at: raft.last_index(),
+            config: Arc::clone(&shared.config),
             raft,
             shared,
             lessor: Lessor::new(),
@@ -128,19 +152,27 @@ impl MemberLoop {
             leading: None,
             closing: None,
             stopped: None,
-        }
+        };
+        member.record_hash();
+        member.adopt_roster(Arc::new(roster));
+        member
+    }
+
+    fn record_hash(&mut self) {
+        let state = self.shared.state();
+        self.contacts.hashes.record(state.index(), state.hash());
     }
 
     /// Runs until the member stops.
     pub async fn run(mut self, mut inbox: mpsc::Receiver<Input>) -> StopReason {
         let mut alarm = sleep_until(Instant::now() + TICK);
-        if self.config.members.len() == 1 {
+        if self.raft.voters() == [self.id] {
             // There are no other members whose messages are worth waiting for.
             while self.raft.role() == Role::Follower {
                 self.raft.tick(0);
             }
-            self.settle(Instant::now());
         }
+        self.settle(Instant::now());
         loop {
             tokio::select! {
                 biased;
@@ -163,6 +195,7 @@ impl MemberLoop {
             }
             self.settle(Instant::now());
             if let Some(reason) = self.stopped.take() {
+                self.log.seal();
                 self.withdraw();
                 return reason;
             }
@@ -172,8 +205,19 @@ impl MemberLoop {
     /// Processes one input.
     fn take(&mut self, input: Input, now: Instant) {
         match input {
-            Input::Message(message) => self.raft.step(message),
-            Input::Request { request, to } => self.request(request, to, now),
+            Input::Message(message) => {
+                self.contacts.heard(message.from);
+                self.raft.step(message);
+                match self.raft.contradiction() {
+                    Some(Contradiction::LostEntries) => self.stop(Refusal::Outdated.into()),
+                    Some(Contradiction::OtherHistory) => self.stop(Refusal::Diverged.into()),
+                    None => {}
+                }
+            }
+            Input::Request { request, to, from_reserve } => self.request(request, to, from_reserve, now),
+            Input::Report(from, report) => self.reported(from, *report),
+            Input::Inquiry(inquiry, to) => drop(to.send(self.inquired(inquiry))),
+            Input::Surveyed(replies) => self.surveyed(&replies),
             Input::Asked { from, id, request } => self.asked_by(from, id, request, now),
             Input::Answered { id, outcome } => {
                 if let Some(to) = self.asked.take(id) {
@@ -220,8 +264,16 @@ impl MemberLoop {
         self.reads.retry(now, false);
         self.propose_due(now);
         self.announce(now);
-        if self.raft.role() == Role::Leader && self.log.waiting_since().is_some_and(|since| now - since > STALLED_AFTER)
-        {
+        self.tick_contacts();
+        self.tick_roster();
+        self.log.tick();
+        let waiting = self.log.waiting_since().map(|since| now - since).unwrap_or_default();
+        self.shared.set_disk(match (self.log.has_space(), waiting > UNREADY_AFTER) {
+            (false, _) => DiskState::Full,
+            (true, true) => DiskState::Stalled,
+            (true, false) => DiskState::Working,
+        });
+        if self.raft.role() == Role::Leader && waiting > STALLED_AFTER {
             mark::sometimes!("leader with a stalled disk hands over");
             self.raft.transfer_leadership(NONE);
         }
@@ -241,6 +293,9 @@ impl MemberLoop {
             let Some(ready) = self.raft.ready() else { break };
             self.carry_out(ready, now);
         }
+        if self.contacts.report_in.is_zero() {
+            self.report();
+        }
         if self.reads.is_empty() {
             return;
         }
@@ -255,7 +310,7 @@ impl MemberLoop {
             self.lead_changed(role, term, leader, now);
         }
         if let Some(advance) = ready.commit_advance {
-            mark::commits(self.config.id, advance.term, advance.index, advance.entry_term);
+            mark::commits(self.id, advance.term, advance.index, advance.entry_term);
         }
         for message in ready.messages {
             self.send(message);
@@ -264,6 +319,10 @@ impl MemberLoop {
             && let Err(reason) = self.snapshots.install(meta, &self.shared)
         {
             return self.stop(reason);
+        }
+        if ready.snapshot.is_some() {
+            self.record_hash();
+            self.follow_roster();
         }
         self.log.push(
             Job {
@@ -295,19 +354,19 @@ impl MemberLoop {
         let leads = (role == Role::Leader).then_some(term);
         if leads != self.leading {
             if let Some(before) = self.leading {
-                mark::steps_down(self.config.id, before);
-                tracing::info!(member = self.config.id, term = before, "no longer leader");
+                mark::steps_down(self.id, before);
+                tracing::info!(member = self.id, term = before, "no longer leader");
                 self.lessor.demote();
             }
             if let Some(term) = leads {
-                mark::leads(self.config.id, term);
-                tracing::info!(member = self.config.id, term, "leader");
+                mark::leads(self.id, term);
+                tracing::info!(member = self.id, term, "leader");
             }
             self.leading = leads;
         } else if leader != NONE {
-            tracing::info!(member = self.config.id, term, leader, "follower");
+            tracing::info!(member = self.id, term, leader, "follower");
         } else if self.shared.has_leader() {
-            tracing::warn!(member = self.config.id, term, "no leader");
+            tracing::warn!(member = self.id, term, "no leader");
         }
         if leader == NONE {
             // A round started at the old leader may never be answered, and there is no other leader to ask.
@@ -315,6 +374,7 @@ impl MemberLoop {
                 self.give_up_read(read, "the leader was lost");
             }
         } else {
+            self.shared.health().leader_changes += 1;
             self.reads.retry(now, true);
             self.pending.hasten(now + AFTER_ELECTION);
             self.asked.hasten(now + AFTER_ELECTION);
@@ -334,7 +394,7 @@ impl MemberLoop {
                     for change in &applied.leases {
                         self.lessor.applied(*change, state.leases(), now);
                     }
-                    if applied.origin == self.config.id {
+                    if applied.origin == self.id {
                         done.push(applied);
                     }
                 }
@@ -349,15 +409,17 @@ impl MemberLoop {
                     return self.stop(reason);
                 }
             }
+            self.contacts.hashes.record(entry.index, state.hash());
         }
         if state.tree().compacted() > compacted {
             // Reported before anybody can be told.
             mark::compacted(state.tree().compacted());
         }
         let (index, revision) = (state.index(), state.revision());
-        self.snapshots.applied(bytes, &state, self.raft.voters());
+        self.snapshots.applied(bytes, &state, self.raft.voters_at(index));
         drop(state);
         self.raft.applied(index);
+        self.follow_roster();
         shared.announce(revision);
         for applied in done {
             self.applied(applied, now);
@@ -382,7 +444,7 @@ impl MemberLoop {
     /// Proposes `action`. `proposal` is answered when the entry is applied, or given up at its deadline.
     pub(super) fn propose(&mut self, action: Action, proposal: Proposal, now: Instant) {
         let id = self.pending.admit(now + REQUEST_TIMEOUT, proposal);
-        let command = Command { origin: self.config.id, request: id, term: self.raft.term(), action };
+        let command = Command { origin: self.id, request: id, term: self.raft.term(), action };
         if let Err(error) = self.raft.propose(self.encoded(&command)) {
             self.not_proposed(id, &error.to_string());
         }
@@ -393,20 +455,32 @@ impl MemberLoop {
         command.encode(self.shared.state().formats().agreed())
     }
 
-    /// Announces the newest format that this member reads, unless the log already says so. No request waits for the
-    /// entry; the announcement is repeated until it is in the log.
+    /// Announces the newest format that this member reads and how far its log reaches, unless the log already says so. No
+    /// request waits for the entry; the announcement is repeated until it is in the log.
     fn announce(&mut self, now: Instant) {
-        let (id, format) = (self.config.id, self.config.format);
+        let (id, format, applied) = (self.id, self.config.format, self.shared.applied());
         // Before the member has caught up, it does not know its own earlier announcements.
-        let caught_up = self.raft.leader() != NONE && self.shared.applied() == self.raft.commit();
-        if now < self.announces_at || !caught_up || self.shared.state().formats().read_by(id) == Some(format) {
+        let caught_up = self.raft.leader() != NONE && applied == self.raft.commit();
+        if now < self.announces_at || !caught_up || self.shared.joining().is_some() {
             return;
         }
-        self.announces_at = now + REQUEST_TIMEOUT;
-        let action = Action::Announce { format, members: self.config.members.keys().copied().collect() };
+        let roster = self.shared.roster();
+        // Copies are mostly made while a member is stopped, so the first entry after a start exposes them.
+        let is_stale = |own: &RosterEntry| {
+            (own.reached..applied).contains(&self.started_at) || applied >= own.reached + REACHED_EVERY
+        };
+        let action = if self.shared.state().formats().read_by(id) != Some(format) {
+            self.announces_at = now + REQUEST_TIMEOUT;
+            Action::Announce { format, members: roster.members.keys().copied().collect() }
+        } else if roster.is_agreed() && roster.members.len() > 1 && roster.members.get(&id).is_some_and(is_stale) {
+            self.announces_at = now + AFTER_ELECTION;
+            Action::Reached(applied)
+        } else {
+            return;
+        };
         let command = Command { origin: id, request: UNANSWERED, term: self.raft.term(), action };
         if let Err(error) = self.raft.propose(self.encoded(&command)) {
-            tracing::debug!(member = id, %error, "cannot announce the supported format yet");
+            tracing::debug!(member = id, %error, "cannot make an announcement yet");
         }
     }
 
@@ -435,30 +509,24 @@ impl MemberLoop {
 
     /// Answers a request, to the client or to the member that forwarded it.
     pub(super) fn answer(&mut self, to: ReplyTo, mut outcome: Result<Response, ClientError>) {
-        match to {
-            ReplyTo::Client { id, place } => {
-                if let Ok(response) = &mut outcome {
-                    response.stamp(self.config.id, self.raft.term());
-                }
-                place.send(ToClient { id, body: body(outcome) });
-            }
-            ReplyTo::Local(waiter) => {
-                if let Ok(response) = &mut outcome {
-                    response.stamp(self.config.id, self.raft.term());
-                }
-                // The caller may have given up.
-                drop(waiter.send(outcome));
-            }
-            // If the answer is lost with the connection, the other member gives up at its deadline.
-            ReplyTo::Member { member, id } => drop(self.links.send(member, Frame::Answer { id, outcome })),
+        if let Ok(response) = &mut outcome {
+            response.stamp(self.id, self.raft.term());
         }
+        to.send(outcome, &self.links);
     }
 
     /// Sends a Raft message.
     fn send(&mut self, message: Message) {
         let to = message.to;
         match message.body {
-            Body::Snapshot { .. } => self.snapshots.ship(message),
+            Body::Snapshot { .. } => match self.links.route(to) {
+                Some(route) => {
+                    let state = self.shared.state().pin();
+                    let voters = self.raft.voters_at(state.index());
+                    self.snapshots.ship(message, route, state, voters);
+                }
+                None => self.raft.report_snapshot(to, false),
+            },
             Body::Propose { ref data } => {
                 let forwarded = Command::decode(data).map(|command| command.request);
                 if !self.links.send(to, Frame::Raft(message))
@@ -491,7 +559,7 @@ impl MemberLoop {
     }
 
     /// Makes the loop stop after the current inputs are processed.
-    fn stop(&mut self, reason: StopReason) {
+    pub(super) fn stop(&mut self, reason: StopReason) {
         self.stopped.get_or_insert(reason);
     }
 
@@ -509,7 +577,7 @@ impl MemberLoop {
 
     /// Hands over leadership, and stops when no requests are in progress or after [`CLOSING_TIMEOUT`].
     fn close(&mut self, since: Instant, now: Instant) {
-        let alone = self.config.members.len() == 1;
+        let alone = self.raft.voters() == [self.id];
         if self.raft.role() == Role::Leader && !alone {
             self.raft.transfer_leadership(NONE);
         }
@@ -523,7 +591,7 @@ impl MemberLoop {
     /// Reports the end of this member's leadership, which no Ready will report any more.
     fn withdraw(&mut self) {
         if let Some(term) = self.leading.take() {
-            mark::steps_down(self.config.id, term);
+            mark::steps_down(self.id, term);
         }
     }
 }

@@ -12,17 +12,22 @@
 //!
 //! Decisions are made by pure code, separate from the tasks that carry them out: [`flow`] (the route of a request),
 //! [`pending`] and [`read_queue`] (the requests that wait), [`crate::lease`], [`crate::watch`], and Raft itself.
+//! Before the loop starts, an empty directory gets its ID in [`joining`].
 //!
 //! **Invariant:** a member that fails to write stops and never writes again (`tests/integration/member.rs`:
 //! `a_member_whose_disk_fails_stops_and_says_so`).
 
 mod config;
 mod connection;
+mod contacts;
 mod flow;
+mod health;
 mod input;
+mod joining;
 mod local;
 mod log_task;
 mod member_loop;
+mod membership;
 mod peer;
 mod pending;
 mod read_queue;
@@ -31,9 +36,16 @@ mod shared;
 mod snapshot_transfer;
 mod snapshots;
 mod start;
+pub(crate) mod storage;
+mod supervisor;
+mod survey;
 mod watches;
 
-pub use config::{MAX_MEMBERS, MemberAddress, MemberConfig, PeerTls};
+pub use crate::refusal::Refusal;
+pub use crate::roster::plan::MembershipError;
+pub use crate::roster::{MAX_MEMBERS, MemberAddress};
+pub use config::{MemberConfig, PeerTls};
+pub use health::{Health, MemberHealth, SyncTimes};
 pub use local::{Following, Local};
 pub use start::StartError;
 
@@ -42,16 +54,11 @@ use crate::types::Event;
 use input::Input;
 use raft::{Index, NodeId, Role, Term};
 use rt::task::{AbortOnDrop, BoxFuture};
-use rt::time::timeout;
 use shared::MemberState;
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::Duration;
 use tokio::sync::{Notify, mpsc};
-
-/// Time limit for making queued work durable when a member stops.
-const LOG_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A running member. Dropping it ends it at once, like a kill.
 pub struct Member {
@@ -75,7 +82,13 @@ pub enum StopReason {
     /// The log has an entry that this build cannot read.
     #[error("entry {index} of the log: {why}; run the same version as the other members")]
     ForeignEntry { index: Index, why: String },
-    /// A bug: a part of the member ended that should run forever.
+    /// The member must not continue with its directory.
+    #[error(transparent)]
+    Refused(#[from] Refusal),
+    /// Founding or joining a cluster failed.
+    #[error("{0}")]
+    Start(String),
+    /// A bug: an invariant is broken, or a part of the member ended that should run forever.
     #[error("{0}; this is a bug, please report it")]
     Bug(String),
 }
@@ -83,8 +96,13 @@ pub enum StopReason {
 /// Status of a member at one point in time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberView {
-    /// Raft id of the member.
+    /// Raft id of the member; 0 until it has one.
     pub member: NodeId,
+    /// [`crate::roster::Roster::cluster`].
+    pub cluster: u64,
+    /// ID with which the cluster was founded or restored. It differs from `cluster` if that was before
+    /// [`Format::ROSTER`].
+    pub founding_id: u64,
     pub term: Term,
     pub role: Role,
     /// The leader that the member knows; 0 for none.
@@ -109,8 +127,8 @@ pub struct MemberView {
 }
 
 impl Member {
-    /// Starts a member. On return, its directory is locked and read, and its ports are open; a leader may not be
-    /// elected yet.
+    /// Starts a member. On return, its directory is locked and read, and its ports are open. A leader may not be
+    /// elected yet, and an empty or damaged directory may still be [joining](Local::joining).
     ///
     /// # Errors
     /// See [`StartError`]; nothing is left running.
@@ -161,17 +179,6 @@ impl fmt::Debug for Member {
     }
 }
 
-/// The member's tasks and the lock on its directory, held by its supervisor.
-struct Supervised {
-    main: AbortOnDrop<StopReason>,
-    log: AbortOnDrop<()>,
-    /// Aborted when the loop has ended.
-    others: Vec<AbortOnDrop<()>>,
-    /// Released last.
-    lock: start::Lock,
-    end: Arc<End>,
-}
-
 /// The reason why a member stopped, once it has.
 #[derive(Default)]
 struct End {
@@ -182,31 +189,5 @@ struct End {
 impl End {
     fn reason(&self) -> MutexGuard<'_, Option<StopReason>> {
         rt::lock(&self.reason)
-    }
-}
-
-impl Supervised {
-    /// Waits for the loop to end, then for the log to be durable.
-    async fn run(self) {
-        let Supervised { main, log, others, lock, end } = self;
-        let reason = main.await.unwrap_or_else(|error| StopReason::Bug(format!("the member's loop ended: {error}")));
-        // From here on, no client is answered and no peer is sent anything. An aborted task releases its resources only
-        // when it is dropped; after that, the ports are free.
-        others.iter().for_each(AbortOnDrop::abort);
-        for other in others {
-            let _ = other.await;
-        }
-        // The loop's end of the queue is gone, so the log task writes what is queued and ends. Whatever it cannot write
-        // for lack of space was never acknowledged.
-        let _ = timeout(LOG_TIMEOUT, log).await;
-        drop(lock);
-        match &reason {
-            StopReason::Shutdown => tracing::info!("stopped"),
-            StopReason::Disk(_) | StopReason::ForeignEntry { .. } | StopReason::Bug(_) => {
-                tracing::error!(%reason, "stopped");
-            }
-        }
-        *end.reason() = Some(reason);
-        end.news.notify_waiters();
     }
 }

@@ -63,9 +63,12 @@ pub struct KeepAlive {
 
 impl MemberLoop {
     /// Handles a request from a client of this member.
-    pub(super) fn request(&mut self, request: Request, to: ReplyTo, now: Instant) {
+    pub(super) fn request(&mut self, request: Request, to: ReplyTo, from_reserve: bool, now: Instant) {
+        if let Some(error) = self.shared.joining_error() {
+            return self.answer(to, Err(error));
+        }
         let way = txn::check(&request).map_err(ClientError::Refused);
-        let way = way.and_then(|()| flow::route(&request, self.standing()));
+        let way = way.and_then(|()| flow::route(&request, self.standing(from_reserve)));
         match way {
             Ok(Route::Local) => self.answer_read(request, to),
             Ok(Route::Read) => self.reads.push(Self::deadline(now), Read::Request(request, to)),
@@ -89,7 +92,7 @@ impl MemberLoop {
     /// Handles a request that another member forwarded because it takes this one for the leader.
     pub(super) fn asked_by(&mut self, member: NodeId, id: u64, request: Request, now: Instant) {
         let to = ReplyTo::Member { member, id };
-        match flow::route(&request, self.standing()) {
+        match flow::route(&request, self.standing(false)) {
             Ok(Route::Lessor) => self.ask_lessor(request, to, now),
             // Forwarding it again could loop while members disagree about the leader.
             Ok(Route::Local | Route::Read | Route::Propose | Route::AskLeader(_)) => {
@@ -99,10 +102,10 @@ impl MemberLoop {
         }
     }
 
-    fn standing(&self) -> RoutingState {
-        let over_quota = || self.shared.state().tree().bytes() >= self.config.quota_bytes;
+    fn standing(&self, from_reserve: bool) -> RoutingState {
+        let over_quota = || !from_reserve && self.shared.state().tree().bytes() >= self.config.quota_bytes;
         RoutingState {
-            id: self.config.id,
+            id: self.id,
             leader: self.raft.leader(),
             out_of_space: !self.log.has_space() || over_quota(),
             closing: self.is_closing(),
@@ -186,7 +189,7 @@ impl MemberLoop {
 
     /// Answers a large read in a task of its own, so that it does not block the loop.
     fn answer_aside(&mut self, request: Request, to: ReplyTo, pinned: Pinned) {
-        let (member, term, leader) = (self.config.id, self.raft.term(), self.raft.leader());
+        let (member, term, leader) = (self.id, self.raft.term(), self.raft.leader());
         let answer = async move {
             let mut outcome = rt::task::unblock("large read", move || read(&request, &pinned, leader)).await;
             if let Ok(response) = &mut outcome {
@@ -305,7 +308,7 @@ impl MemberLoop {
             return;
         }
         for action in self.lessor.due(now) {
-            let command = Command { origin: self.config.id, request: UNANSWERED, term, action };
+            let command = Command { origin: self.id, request: UNANSWERED, term, action };
             if self.raft.propose(self.encoded(&command)).is_err() {
                 self.lessor.not_proposed(&command.action, now);
             }

@@ -4,24 +4,40 @@
 //! Only the loop writes. It applies entries under the lock, one batch at a time. Readers hold the lock for a single
 //! pull, or clone the data that they need.
 
-use super::MemberView;
+use super::{Health, MemberConfig, MemberHealth, MemberView};
+use crate::roster::Roster;
 use crate::state::StateMachine;
-use crate::types::Header;
+use crate::types::{ClientError, Header};
+use crate::wal::Identity;
 use raft::{Index, NONE, NodeId, Role, Term};
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 
 /// State shared by a member's tasks.
 pub struct MemberState {
-    member: NodeId,
+    pub config: Arc<MemberConfig>,
+    identity: OnceLock<Identity>,
+    roster: Mutex<Arc<Roster>>,
+    joining: Mutex<Option<String>>,
+    health: Mutex<Health>,
+    disk: Mutex<DiskState>,
     state: RwLock<StateMachine>,
     standing: Mutex<RaftStatus>,
     revision: AtomicI64,
     /// Wakes waiting tasks in the order in which they began to wait. (tokio's `watch` uses a random order of its own,
     /// which a seed does not reproduce.)
     news: Notify,
+}
+
+/// Condition of a member's disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DiskState {
+    Working,
+    Full,
+    /// A write of the log has been waiting for seconds.
+    Stalled,
 }
 
 /// A subscription to the revisions of a member.
@@ -43,11 +59,81 @@ pub struct RaftStatus {
 }
 
 impl MemberState {
-    /// Creates the shared state of a member whose state machine was just restored.
-    pub fn new(member: NodeId, state: StateMachine) -> Self {
-        let revision = AtomicI64::new(state.revision());
-        let standing = RaftStatus { term: 0, role: Role::Follower, leader: NONE, commit: state.index() };
-        Self { member, state: RwLock::new(state), standing: Mutex::new(standing), revision, news: Notify::new() }
+    /// Creates the shared state of a member that has not read its directory yet.
+    pub fn new(config: Arc<MemberConfig>) -> Self {
+        let state = StateMachine::new();
+        Self {
+            identity: OnceLock::new(),
+            roster: Mutex::new(Arc::new(Roster::listed(0, &config.members))),
+            joining: Mutex::new(Some("it has not asked the other members yet".to_owned())),
+            health: Mutex::default(),
+            disk: Mutex::new(DiskState::Working),
+            revision: AtomicI64::new(state.revision()),
+            state: RwLock::new(state),
+            standing: Mutex::new(RaftStatus { term: 0, role: Role::Follower, leader: NONE, commit: 0 }),
+            news: Notify::new(),
+            config,
+        }
+    }
+
+    /// Sets the member's identity, and the state that was restored from its directory.
+    pub fn restore(&self, identity: Identity, state: StateMachine) {
+        let revision = state.revision();
+        self.standing().commit = state.index();
+        *self.state_mut() = state;
+        self.identity.set(identity).expect("a process has one identity");
+        self.announce(revision);
+    }
+
+    /// Returns the member's identity, which is zero until it has one.
+    pub fn identity(&self) -> Identity {
+        self.identity.get().copied().unwrap_or_default()
+    }
+
+    /// Returns the newest roster that is known to be committed, or else one of version 0.
+    pub fn roster(&self) -> Arc<Roster> {
+        Arc::clone(&rt::lock(&self.roster))
+    }
+
+    pub fn set_roster(&self, roster: Arc<Roster>) {
+        *rt::lock(&self.roster) = roster;
+    }
+
+    /// Returns the reason why the member is no voter yet.
+    pub fn joining(&self) -> Option<String> {
+        rt::lock(&self.joining).clone()
+    }
+
+    pub fn set_joining(&self, why: Option<String>) {
+        *rt::lock(&self.joining) = why;
+    }
+
+    /// Returns the error for clients of a member that is no voter yet.
+    pub fn joining_error(&self) -> Option<ClientError> {
+        self.joining().map(|why| ClientError::Unavailable(format!("this member is still joining: {why}")))
+    }
+
+    pub fn disk(&self) -> DiskState {
+        *rt::lock(&self.disk)
+    }
+
+    pub fn set_disk(&self, disk: DiskState) {
+        *rt::lock(&self.disk) = disk;
+    }
+
+    /// Locks the figures for operators, which do not include [`Self::own_health`].
+    pub fn health(&self) -> MutexGuard<'_, Health> {
+        rt::lock(&self.health)
+    }
+
+    pub fn own_health(&self) -> MemberHealth {
+        let (disk_full, state) = (self.disk() == DiskState::Full, self.state());
+        MemberHealth {
+            applied: state.index(),
+            bytes: state.tree().bytes(),
+            quota_bytes: self.config.quota_bytes,
+            disk_full,
+        }
     }
 
     /// Locks the state for reading. Do not hold the lock across an `await`.
@@ -103,7 +189,7 @@ impl MemberState {
 
     /// Returns the current header for answers.
     pub fn header(&self) -> Header {
-        Header { member: self.member, revision: self.revision(), term: self.standing().term }
+        Header { member: self.identity().member, revision: self.revision(), term: self.standing().term }
     }
 
     /// Returns the member's current status. All fields about the state are from the same moment.
@@ -111,7 +197,9 @@ impl MemberState {
         let standing = *self.standing();
         let state = self.state();
         MemberView {
-            member: self.member,
+            member: self.identity().member,
+            cluster: self.roster().cluster,
+            founding_id: self.identity().cluster,
             term: standing.term,
             role: standing.role,
             leader: standing.leader,

@@ -1,7 +1,7 @@
 //! Transfer of snapshots to followers that need entries which the leader's log no longer has.
 //!
 //! ```text
-//! leader:   Body::Snapshot ─▶ ship: newest snapshot file ─▶ offer, chunks ─▶ ... ─▶ verdict ─▶ report_snapshot
+//! leader:   Body::Snapshot ─▶ ship: the applied state ─▶ offer, chunks ─▶ ... ─▶ verdict ─▶ report_snapshot
 //! follower: receive: chunks, checksums ─▶ decode ─▶ save durably ─▶ loop: step Body::Snapshot ─▶ install
 //! ```
 //!
@@ -13,7 +13,7 @@
 //! (test `a_snapshot_cut_short_or_damaged_is_refused`).
 
 use super::input::Input;
-use super::peer::{Hello, MAX_FRAME, dial};
+use super::peer::{Hello, MAX_FRAME, Purpose, Route, dial};
 use super::shared::MemberState;
 use crate::format::Format;
 use crate::protocol::{FrameReader, decode, put_frame};
@@ -23,7 +23,6 @@ use bytes::Bytes;
 use raft::{Body, Message, NodeId, SnapshotMeta};
 use rt::net::{OwnedReadHalf, OwnedWriteHalf, TcpStream};
 use rt::time::{sleep, timeout};
-use rt::tls::ClientTls;
 use serde::{Deserialize, Serialize};
 use std::io;
 use std::sync::Arc;
@@ -44,6 +43,9 @@ const MAX_RECEIVING: usize = 2;
 
 /// Size limit of a snapshot, in bytes: twice the default quota, because the quota only covers keys and values.
 const MAX_SNAPSHOT: u64 = 16 << 30;
+
+/// Size limit of a chunk, in bytes. It has to arrive within [`SILENCE`], however large a record is.
+const MAX_CHUNK: usize = 128 << 10;
 
 /// Byte by which the receiver shows that it is still working.
 const ALIVE: u8 = 0;
@@ -92,33 +94,26 @@ impl Incoming {
     }
 }
 
-/// Sends the newest snapshot in `snapshots` with `message`, whose metadata is replaced by that of the snapshot.
+/// Sends `state` as the snapshot that `message` describes.
 ///
 /// # Errors
 /// The follower did not accept the snapshot; it can be sent again later.
-pub async fn ship(
-    snapshots: &SnapshotDir,
-    (address, tls): (&str, &ClientTls),
-    hello: Hello,
-    mut message: Message,
-) -> io::Result<()> {
-    let (meta, data) =
-        snapshots.load_newest().await?.ok_or_else(|| io::Error::other("there is no snapshot to send"))?;
-    message.body = Body::Snapshot { meta };
-    let (mut reader, writer) = dial(address, tls).await?.into_split();
+pub async fn ship(route: Route, message: Message, state: StateMachine) -> io::Result<()> {
+    let (length, state) = rt::task::unblock("measure a snapshot", move || (state.snapshot_bytes() as u64, state)).await;
+    let hello = Hello { purpose: Purpose::Snapshot, ..route.hello };
+    let (mut reader, writer) = dial(&route.address, &route.tls).await?.into_split();
     tokio::select! {
         biased;
         verdict = await_verdict(&mut reader) => verdict,
-        Err(error) = deliver(writer, hello, message, data) => Err(error),
+        Err(error) = deliver(writer, hello, Offer { message, length }, &state) => Err(error),
     }
 }
 
 /// Sends the snapshot in chunks, and then keeps the connection open until the future is dropped.
-async fn deliver(mut writer: OwnedWriteHalf, hello: Hello, message: Message, data: Vec<Bytes>) -> io::Result<()> {
+async fn deliver(mut writer: OwnedWriteHalf, hello: Hello, offer: Offer, state: &StateMachine) -> io::Result<()> {
     let mut out = hello.encode().to_vec();
-    let offer = Offer { message, length: data.iter().map(|piece| piece.len() as u64).sum() };
     put_frame(&mut out, &offer, MAX_FRAME).map_err(io::Error::other)?;
-    for data in data {
+    for data in state.snapshot().flat_map(split) {
         let chunk = Chunk { crc32c: crc32c::crc32c(&data), data };
         put_frame(&mut out, &chunk, MAX_FRAME).map_err(io::Error::other)?;
         writer.write_all(&out).await?;
@@ -126,6 +121,10 @@ async fn deliver(mut writer: OwnedWriteHalf, hello: Hello, message: Message, dat
     }
     writer.write_all(&out).await?;
     std::future::pending().await
+}
+
+fn split(mut data: Bytes) -> impl Iterator<Item = Bytes> {
+    std::iter::from_fn(move || (!data.is_empty()).then(|| data.split_to(data.len().min(MAX_CHUNK))))
 }
 
 async fn await_verdict(reader: &mut OwnedReadHalf) -> io::Result<()> {

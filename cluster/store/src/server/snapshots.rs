@@ -1,13 +1,13 @@
 //! The loop's management of snapshots: when to save one, and which are saved, received, installed and sent.
 
 use super::input::Input;
-use super::peer::{Hello, Purpose};
+use super::peer::Route;
 use super::shared::MemberState;
 use super::snapshot_transfer;
 use super::{MemberConfig, StopReason};
 use crate::snapshot_file::SnapshotDir;
 use crate::state::StateMachine;
-use raft::{Index, Message, NodeId, SnapshotMeta};
+use raft::{Body, Index, Message, NodeId, SnapshotMeta};
 use rt::task::AbortOnDrop;
 use rt::time::Instant;
 use std::collections::BTreeMap;
@@ -92,7 +92,7 @@ impl Snapshots {
         }
         (self.begun, self.covered, self.held) = (state.index(), self.logged, state.tree().bytes());
         self.begun_at = Instant::now();
-        let meta = SnapshotMeta { index: state.index(), term: state.term(), voters: voters.to_vec() };
+        let meta = meta_of(state, voters);
         let save = save(Arc::clone(&self.dir), meta, state.pin(), self.inbox.clone());
         self.saving = Some(rt::task::spawn("snapshot-save", save).abort_on_drop());
     }
@@ -138,17 +138,15 @@ impl Snapshots {
         Ok(())
     }
 
-    /// Sends the newest snapshot to the recipient of the Raft message `message`.
-    pub fn ship(&mut self, message: Message) {
-        let to = message.to;
-        let Some(address) = self.config.members.get(&to).map(|member| member.peer.clone()) else { return };
+    /// Sends `state`, which has these voters, with the Raft message `message`. The snapshot's file is not used, because it
+    /// may have been damaged since it was written.
+    pub fn ship(&mut self, mut message: Message, route: Route, state: StateMachine, voters: &[NodeId]) {
         mark::sometimes!("snapshot sent");
-        let hello =
-            Hello { purpose: Purpose::Snapshot, cluster_id: self.config.cluster_id(), from: self.config.id, to };
-        let (dir, inbox) = (Arc::clone(&self.dir), self.inbox.clone());
-        let tls = self.config.peer_tls.client.clone();
+        let (to, inbox) = (message.to, self.inbox.clone());
+        message.body = Body::Snapshot { meta: meta_of(&state, voters) };
+        self.shipments.retain(|_, shipment| !shipment.is_finished());
         let shipment = async move {
-            let shipped = snapshot_transfer::ship(&dir, (&address, &tls), hello, message).await;
+            let shipped = snapshot_transfer::ship(route, message, state).await;
             match &shipped {
                 Ok(()) => tracing::info!(peer = to, "sent a snapshot"),
                 Err(error) => tracing::warn!(peer = to, %error, "cannot send a snapshot"),
@@ -183,10 +181,18 @@ impl Since {
     }
 }
 
+fn meta_of(state: &StateMachine, voters: &[NodeId]) -> SnapshotMeta {
+    SnapshotMeta { index: state.index(), term: state.term(), voters: voters.to_vec() }
+}
+
 /// Saves a pinned state durably, and tells the loop.
 async fn save(dir: Arc<SnapshotDir>, meta: SnapshotMeta, state: StateMachine, inbox: mpsc::Sender<Input>) {
-    let measured = rt::task::unblock("measure a snapshot", move || (state.snapshot_bytes(), state));
-    let (bytes, state) = measured.await;
+    let measured = rt::task::unblock("measure a snapshot", move || (state.verify(), state.snapshot_bytes(), state));
+    let (verified, bytes, state) = measured.await;
+    if let Err(broken) = verified {
+        // The log still holds the entries from which a restart computes the state again.
+        return drop(inbox.send(Input::Failed(StopReason::Bug(broken.to_owned()))).await);
+    }
     let input = match dir.save(&meta, bytes, state.snapshot()).await.map_err(io::Error::from) {
         Ok(()) => Input::Saved(meta),
         Err(error) if error.kind() == ErrorKind::StorageFull => {

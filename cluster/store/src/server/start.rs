@@ -1,26 +1,24 @@
-//! Start of a member: opens ports and directory, restores the state from disk, and starts the tasks.
+//! Start of a member: opens its ports and its directory, and decides whether it can continue or has to join.
 
 use super::connection::ClientListener;
 use super::input::INBOX;
-use super::log_task::{self, LogQueue};
-use super::member_loop::{MemberLoop, Parts};
-use super::peer::{Hello, Links, PeerListener, Purpose, Route};
+use super::joining::Newcomer;
+use super::peer::inquiry::{Inquiry, ask_all, descriptions};
+use super::peer::{Links, PeerListener};
 use super::shared::MemberState;
-use super::snapshot_transfer::Incoming;
-use super::snapshots::Snapshots;
-use super::{End, Member, MemberConfig, Supervised};
-use crate::data_dir::{DataDir, DataDirError};
-use crate::snapshot_file::{SnapshotDir, SnapshotError};
-use crate::state::{RestoreError, StateMachine};
-use crate::wal::{Identity, Wal, WalConfig, WalError};
-use raft::{NONE, Raft, Restored, SnapshotMeta};
+use super::storage::{self, Opened};
+use super::supervisor::{Phase, Supervisor};
+use super::{End, Member, MemberConfig, Refusal, survey};
+use crate::data_dir::{DataDir, DataDirError, Owner};
+use crate::refusal::REMEDY;
+use crate::roster::random_id;
+use crate::snapshot_file::SnapshotError;
+use crate::state::RestoreError;
+use crate::wal::WalError;
 use rt::net::TcpListener;
 use std::io;
 use std::sync::Arc;
 use tokio::sync::mpsc;
-
-/// The lock on a member's directory.
-pub type Lock = DataDir;
 
 /// Reason why a member cannot start. The text is one sentence that says what to do.
 #[derive(Debug, thiserror::Error)]
@@ -41,12 +39,31 @@ pub enum StartError {
     #[error(transparent)]
     Snapshot(#[from] SnapshotError),
     /// The newest snapshot can be loaded, but its state cannot be restored.
-    #[error("{dir}: {error}; run the version that wrote it")]
+    #[error("{dir}: {error}{}", match .error {
+        RestoreError::Format(_) => "; run the version that wrote it".to_owned(),
+        RestoreError::Damaged(_) => format!(". {REMEDY}"),
+    })]
     Restore {
         /// Path of the data directory.
         dir: String,
         error: RestoreError,
     },
+    /// The member must not continue with its directory.
+    #[error(transparent)]
+    Refused(#[from] Refusal),
+}
+
+impl StartError {
+    /// Returns whether the content of a file is not what was written. The number of a file's format can be damaged too;
+    /// if it is really newer, the cluster does not admit this version.
+    fn is_damage(&self) -> bool {
+        matches!(
+            self,
+            StartError::Log(WalError::Corrupt { .. } | WalError::Version { .. })
+                | StartError::Snapshot(SnapshotError::Corrupt { .. } | SnapshotError::Version { .. })
+                | StartError::Restore { error: RestoreError::Damaged(_), .. }
+        )
+    }
 }
 
 /// Starts a member; see [`Member::start`].
@@ -56,49 +73,32 @@ pub async fn start(config: MemberConfig) -> Result<Member, StartError> {
     let peer_listener = listen(config.listen_peer.as_deref()).await?;
     let client_listener = listen(config.listen_client.as_deref()).await?;
     let client_address = client_listener.as_ref().and_then(|listener| listener.local_addr().ok());
-    let config = Arc::new(config);
-    let Opened { lock, wal, snapshot_dir, raft, state, snapshot_index } = open(&config).await?;
-    tracing::info!(
-        name = %config.name,
-        member = config.id,
-        term = raft.term(),
-        index = raft.last_index(),
-        revision = state.revision(),
-        peers = config.listen_peer.as_ref().map(display),
-        clients = config.listen_client.as_ref().map(display),
-        "started"
-    );
-
+    let (data, owner) = DataDir::open(&config.data_dir).await?;
+    let progress_interval = config.progress_interval;
+    let shared = Arc::new(MemberState::new(Arc::new(config)));
     let (inbox, inputs) = mpsc::channel(INBOX);
-    let held = state.tree().bytes();
-    let shared = Arc::new(MemberState::new(config.id, state));
-    let snapshot_dir = Arc::new(snapshot_dir);
-    let (links, link_tasks) = Links::new(routes(&config), &inbox);
-    let (log, work) = LogQueue::new();
-    let log_task = rt::task::spawn("log", log_task::run(wal, work, links.clone(), inbox.clone())).abort_on_drop();
-    let mut others: Vec<_> =
-        link_tasks.into_iter().map(|task| rt::task::spawn("peer-link", task).abort_on_drop()).collect();
-
-    let incoming = Incoming::new(Arc::clone(&snapshot_dir), Arc::clone(&shared), config.format);
-    let door = PeerListener::new(&config, inbox.clone(), incoming);
-    if let Some(listener) = peer_listener {
-        others.push(rt::task::spawn("peer-accept", door.run(listener)).abort_on_drop());
-    }
-    let front = ClientListener {
-        inbox: inbox.clone(),
+    let mut supervisor = Supervisor {
+        data,
         shared: Arc::clone(&shared),
-        progress_interval: config.progress_interval,
+        inbox: inbox.clone(),
+        links: Links::default(),
+        incoming: Arc::default(),
+        listeners: Vec::new(),
     };
-    if let Some(listener) = client_listener {
-        others.push(rt::task::spawn("client-accept", front.run(listener)).abort_on_drop());
+    let phase = match examine(&supervisor.data, owner, &shared).await? {
+        Found::Member(opened) => Phase::Running(supervisor.spawn(*opened, inputs)),
+        Found::Newcomer(newcomer) => Phase::Joining(newcomer, inputs),
+    };
+    if let Some(listener) = peer_listener {
+        let peers = PeerListener::new(Arc::clone(&shared), inbox.clone(), Arc::clone(&supervisor.incoming));
+        supervisor.listeners.push(rt::task::spawn("peer-accept", peers.run(listener)).abort_on_drop());
     }
-
-    let snapshots = Snapshots::new(Arc::clone(&config), snapshot_dir, inbox.clone(), (snapshot_index, held));
-    let parts = Parts { config, raft, shared: Arc::clone(&shared), links, log, snapshots };
-    let main = rt::task::spawn("member-loop", MemberLoop::new(parts).run(inputs)).abort_on_drop();
+    if let Some(listener) = client_listener {
+        let clients = ClientListener { inbox: inbox.clone(), shared: Arc::clone(&shared), progress_interval };
+        supervisor.listeners.push(rt::task::spawn("client-accept", clients.run(listener)).abort_on_drop());
+    }
     let end = Arc::new(End::default());
-    let supervised = Supervised { main, log: log_task, others, lock, end: Arc::clone(&end) };
-    let supervisor = rt::task::spawn("member-supervisor", supervised.run()).abort_on_drop();
+    let supervisor = rt::task::spawn("member-supervisor", supervisor.run(phase, Arc::clone(&end))).abort_on_drop();
     Ok(Member { shared, inbox, end, client_address, _supervisor: supervisor })
 }
 
@@ -108,53 +108,65 @@ async fn listen(address: Option<&str>) -> Result<Option<TcpListener>, StartError
     listener.map(Some).map_err(|error| StartError::Listen { address: address.to_owned(), error })
 }
 
-/// The state restored from disk, with everything that the member continues with.
-struct Opened {
-    lock: Lock,
-    wal: Wal,
-    snapshot_dir: SnapshotDir,
-    raft: Raft,
-    state: StateMachine,
-    snapshot_index: raft::Index,
+/// The content of a directory that is not refused.
+enum Found {
+    Member(Box<Opened>),
+    Newcomer(Newcomer),
 }
 
-/// Opens the directory, and restores the state and Raft from the newest snapshot and the log.
-async fn open(config: &MemberConfig) -> Result<Opened, StartError> {
-    let identity = Identity { cluster: config.cluster_id(), member: config.id };
-    let lock = DataDir::open(&config.data_dir, identity, &config.name).await?;
-    let snapshot_dir = SnapshotDir::open(lock.dir().clone()).await?;
-    let (meta, state) = match snapshot_dir.load_newest().await? {
-        Some((meta, data)) => {
-            let decoded = rt::task::unblock("decode a snapshot", move || StateMachine::decode(data)).await;
-            let read = decoded.and_then(|state| state.within(config.format));
-            (meta, read.map_err(|error| StartError::Restore { dir: config.data_dir.clone(), error })?)
-        }
-        None => (SnapshotMeta::default(), StateMachine::new()),
-    };
-    let wal = WalConfig { segment_bytes: config.segment_bytes, ..WalConfig::new(identity) };
-    let (wal, recovered) = Wal::open(lock.dir().clone(), wal, &meta).await?;
-    let mut hard_state = recovered.hard_state;
-    if hard_state.term < meta.term {
-        // A leader's snapshot was saved just before a crash, and its term is not in the log yet. So this member did not
-        // vote in that term.
-        hard_state.term = meta.term;
-        hard_state.vote = NONE;
+async fn examine(data: &DataDir, owner: Option<Owner>, shared: &MemberState) -> Result<Found, StartError> {
+    let (config, io) = (&shared.config, |error| data.error(error));
+    let is_alone = config.members.len() == 1;
+    if let Some(refusal) = data.refusal().await.map_err(io)? {
+        return Err(refusal.into());
     }
-    let snapshot_index = meta.index;
-    let restored = Restored { hard_state, snapshot: meta, entries: recovered.entries, applied: snapshot_index };
-    let voters = config.members.keys().copied().collect();
-    let raft = Raft::new(raft::Config::new(config.id, voters), restored);
-    Ok(Opened { lock, wal, snapshot_dir, raft, state, snapshot_index })
+    let Some(owner) = owner else {
+        let may_found = config.may_found && !data.was_disowned().await.map_err(io)?;
+        if is_alone && !may_found {
+            return Err(StartError::Config(format!(
+                "{} has lost its data, and no other member is known; restore a snapshot, or join a running server",
+                config.data_dir
+            )));
+        }
+        let newcomer = Newcomer { disk: data.disk().await.map_err(io)?, may_found, damaged: None };
+        return Ok(if is_alone {
+            Found::Member(Box::new(newcomer.join(data, shared).await?))
+        } else {
+            Found::Newcomer(newcomer)
+        });
+    };
+    match storage::open(data, owner.clone(), config).await {
+        Ok(opened) => {
+            check_place(&opened, config).await?;
+            Ok(Found::Member(Box::new(opened)))
+        }
+        Err(error) if error.is_damage() && !is_alone => {
+            tracing::error!(%error, "the data is damaged; this member replaces it once the others form a majority");
+            Ok(Found::Newcomer(Newcomer { disk: random_id(), may_found: false, damaged: Some(owner) }))
+        }
+        Err(error) => Err(error),
+    }
 }
 
-/// Returns the routes to all other members.
-fn routes(config: &MemberConfig) -> Vec<Route> {
-    let others = config.members.iter().filter(|(id, _)| **id != config.id);
-    others
-        .map(|(id, address)| Route {
-            address: address.peer.clone(),
-            tls: config.peer_tls.client.clone(),
-            hello: Hello { purpose: Purpose::Messages, cluster_id: config.cluster_id(), from: config.id, to: *id },
-        })
-        .collect()
+/// Asks the others before a member starts that could do harm at once: one that has moved may be a copy, and one that
+/// leads alone may be foreign to those listed.
+async fn check_place(opened: &Opened, config: &MemberConfig) -> Result<(), StartError> {
+    let (own, roster) = (opened.owner.identity, &opened.roster);
+    if roster.members.len() > 1 && config.listen_peer.is_none() {
+        let dir = &config.data_dir;
+        return Err(StartError::Config(format!(
+            "{dir} is one of several members; start it with an address for the others"
+        )));
+    }
+    let has_moved = roster.members.get(&own.member).is_some_and(|entry| entry.address.peer != config.own().peer);
+    let addresses = match roster.members.len() {
+        1 => config.addresses(&[]),
+        _ if has_moved => config.addresses(&[roster]),
+        _ => return Ok(()),
+    };
+    let replies = ask_all(addresses, &config.peer_tls.client, &Inquiry::Describe).await;
+    if descriptions(&replies).any(|(_, other)| other.identity == own) {
+        return Err(Refusal::Duplicate.into());
+    }
+    survey::judge(own, roster, config, &replies).map_or(Ok(()), |refusal| Err(refusal.into()))
 }

@@ -104,7 +104,7 @@ async fn open(
     let refused = if watches.len() >= MAX_WATCHES {
         Some(ClientError::Unavailable(format!("this connection has {MAX_WATCHES} watches already")))
     } else {
-        txn::check_watch(request).err().map(ClientError::Refused)
+        txn::check_watch(request).err().map(ClientError::Refused).or_else(|| shared.joining_error())
     };
     if let Some(error) = refused {
         return send(answers, id, ToClientBody::Error(error)).await;

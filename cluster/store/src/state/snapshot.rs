@@ -2,11 +2,11 @@
 //!
 //! ```text
 //! format byte, then records, each a u32 length and postcard:
-//! Head · Key … (at the compacted revision) · Revision … (each with its changes) · Lease … · Formats · End
+//! Head · Key … (at the compacted revision) · Revision … (each with its changes) · Lease … · Formats · Roster · End
 //! ```
 //!
 //! The format byte is the version that the members have agreed on, so that no member receives a snapshot that it cannot
-//! read. So far, the encoding is the same in all versions.
+//! read.
 //!
 //! Records are in order of keys, revisions and leases, so that equal states have equal bytes. The file and the transfer
 //! add checksums. The hash of the state at the end detects errors of the decoder itself.
@@ -17,6 +17,7 @@ use super::{Pinned, StateMachine};
 use crate::format::{Format, Formats, UnreadFormat};
 use crate::lease::{Lease, LeaseTable};
 use crate::mvcc::Tree;
+use crate::roster::Roster;
 use crate::types::KeyValue;
 use bytes::Bytes;
 use postcard::ser_flavors::Size;
@@ -58,6 +59,8 @@ enum Record {
     },
     /// Omitted if no member has announced a format.
     Formats(Formats),
+    /// Omitted before [`Format::ROSTER`].
+    Roster(Roster),
 }
 
 /// Iterator over the encoded snapshot, in chunks of about 64 KiB.
@@ -102,7 +105,7 @@ impl StateMachine {
         let formats = (self.formats != Formats::default()).then(|| Record::Formats(self.formats.clone()));
         let end = Record::End { hash: self.hash() };
         let records = std::iter::once(head).chain(keys).chain(revisions).chain(leases).chain(formats);
-        records.chain(std::iter::once(end))
+        records.chain(self.roster.as_deref().cloned().map(Record::Roster)).chain(std::iter::once(end))
     }
 
     /// Returns the state itself, if a member that reads formats up to `reads` can read it.
@@ -246,6 +249,7 @@ fn load(state: &mut Option<StateMachine>, ended: &mut Option<u64>, record: Recor
             state.leases.load(id, Lease { ttl_s, granted, remaining_ms, keys });
         }
         Record::Formats(formats) => state.formats = formats,
+        Record::Roster(roster) => state.set_roster(roster),
         Record::End { hash } => *ended = Some(hash),
     }
     Ok(())

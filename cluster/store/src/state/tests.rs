@@ -112,7 +112,7 @@ fn damaged_snapshot_is_refused() {
     let mut other = good;
     other[0] = Format::LATEST.number() + 1;
     let why = StateMachine::decode([&other]).unwrap_err().to_string();
-    assert_eq!(why, "cannot read the snapshot: it has format 4, but this version reads only up to format 3");
+    assert_eq!(why, "cannot read the snapshot: it has format 5, but this version reads only up to format 4");
 }
 
 #[test]
@@ -194,6 +194,6 @@ fn entries_say_whom_to_answer_and_what_changed() {
 fn an_entry_of_an_unknown_format_is_not_applied() {
     let mut state = StateMachine::new();
     let why = state.apply(1, 1, &Bytes::from_static(&[99])).unwrap_err().to_string();
-    assert_eq!(why, "it has format 99, but this version reads only up to format 3");
+    assert_eq!(why, "it has format 99, but this version reads only up to format 4");
     assert_eq!(state.index(), 0);
 }

@@ -1,6 +1,7 @@
 //! Errors of the log, distinguished by what the caller can do about them.
 
 use super::Identity;
+use crate::refusal::REMEDY;
 use std::io;
 
 /// Reason why the log cannot be opened or written.
@@ -8,10 +9,7 @@ use std::io;
 pub enum WalError {
     /// Records that were reported as durable cannot be read or are invalid. Nothing was changed. The member must not
     /// continue without them: it may have voted or acknowledged entries that are in them.
-    #[error(
-        "{segment}, byte {offset}: {what}. The log is damaged; restore its directory from a backup, or replace this member \
-         with a new one that has an empty directory"
-    )]
+    #[error("{segment}, byte {offset}: {what}. The log is damaged. {REMEDY}")]
     Corrupt {
         /// Path of the segment's file.
         segment: String,
@@ -30,7 +28,7 @@ pub enum WalError {
         known: u32,
     },
     /// The log belongs to another member. Nothing was changed.
-    #[error("{segment}: belongs to {found}, not to {expected}. Give this member its own directory")]
+    #[error("{segment}: belongs to {found}, not to {expected}. {REMEDY}")]
     Foreign {
         /// Path of the segment's file.
         segment: String,
@@ -42,7 +40,7 @@ pub enum WalError {
     /// The log begins after the newest existing snapshot. Nothing was changed.
     #[error(
         "{dir}: the log continues a snapshot of index {wanted}, but the newest one that can be read is of index {found}. \
-         Restore the directory from a backup, or replace this member with a new one that has an empty directory"
+         {REMEDY}"
     )]
     SnapshotMissing {
         /// Path of the log's directory.
@@ -52,16 +50,11 @@ pub enum WalError {
         /// Index of the newest snapshot.
         found: u64,
     },
-    /// There is a snapshot but no log, although every member has a log from its first start on. Nothing was changed.
-    #[error(
-        "{dir}: there is a snapshot of index {snapshot}, but no log: entries that this member has acknowledged since are \
-         lost. Restore the directory from a backup, or replace this member with a new one that has an empty directory"
-    )]
+    /// The log is gone, although every member has one from its first start on. Nothing was changed.
+    #[error("{dir}: files of the log (wal-*.log) are missing, and acknowledged entries with them. {REMEDY}")]
     LogMissing {
         /// Path of the log's directory.
         dir: String,
-        /// The snapshot's index.
-        snapshot: u64,
     },
     /// The disk has no space for the next segment. The log is intact: refuse requests where possible, and try again.
     #[error("not enough disk space for another log segment")]

@@ -4,6 +4,7 @@ use super::record::{HEAD_BYTES, Head, Position};
 use super::replay::{Linked, Replay, Replayed};
 use super::segment::{self, Segment, prepare, remove_if_there};
 use super::{Identity, WalConfig, WalError};
+use raft::SnapshotMeta;
 use rt::disk::Dir;
 use std::io;
 
@@ -17,15 +18,21 @@ pub struct Mended {
     pub has_spare: bool,
 }
 
-/// Reads all segments.
-pub async fn read_all(dir: &Dir, identity: Identity) -> Result<Replayed, WalError> {
+/// Reads all segments of a log that continues `snapshot`.
+pub async fn read_all(dir: &Dir, identity: Identity, snapshot: &SnapshotMeta) -> Result<Replayed, WalError> {
     let mut replay = Replay::new(dir.path(), identity);
     for name in dir.list().await.map_err(WalError::Io)? {
         if let Some(sequence) = segment::sequence(&name) {
             replay.segment(sequence, &read(dir, &name).await.map_err(WalError::Io)?)?;
         }
     }
-    replay.finish()
+    let replayed = replay.finish()?;
+    // A segment is released only when its successor has records, so a prepared segment is never all that is left.
+    let is_only_prepared = |tail: Linked| tail.head.sequence > 1 && tail.position.offset as usize == HEAD_BYTES;
+    if replayed.older.is_empty() && replayed.tail.map_or(snapshot.index > 0, is_only_prepared) {
+        return Err(WalError::LogMissing { dir: dir.path().to_owned() });
+    }
+    Ok(replayed)
 }
 
 async fn read(dir: &Dir, name: &str) -> io::Result<Vec<u8>> {

@@ -40,7 +40,7 @@ use rt::task::{AbortOnDrop, JoinError};
 use rt::time::sleep;
 pub(crate) use segment::remove_if_there;
 use segment::{Segment, prepare};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use std::fmt;
 use std::io;
@@ -64,9 +64,9 @@ const ENTRY_OVERHEAD_BYTES: usize = 30;
 const MIN_SEGMENT_BYTES: u32 = 4096;
 
 /// Owner of a log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Identity {
-    /// Id of the cluster.
+    /// ID with which the cluster was founded or restored.
     pub cluster: u64,
     /// Raft id of the member.
     pub member: u64,
@@ -148,6 +148,27 @@ enum Next {
 }
 
 impl Wal {
+    /// Creates a durable, empty log that continues `snapshot`.
+    pub(crate) async fn create(dir: &Dir, config: WalConfig, snapshot: &SnapshotMeta) -> Result<(), WalError> {
+        let Segment { file, mut position, .. } = prepare(dir.clone(), config.head(1), false).await?;
+        let mut first = BytesMut::new();
+        record::encode(&mut first, &mut position, Kind::Snapshot, snapshot);
+        file.write_at(HEAD_BYTES as u64, first).await.map_err(WalError::Io)?;
+        file.sync_data().await.map_err(WalError::Io)
+    }
+
+    /// Returns whether `dir` has a segment.
+    pub(crate) async fn exists(dir: &Dir) -> Result<bool, WalError> {
+        Ok(dir.list().await.map_err(WalError::Io)?.iter().any(|name| segment::sequence(name).is_some()))
+    }
+
+    /// Reads the log as [`Wal::open`] does, but changes nothing.
+    pub(crate) async fn read(dir: &Dir, identity: Identity, snapshot: &SnapshotMeta) -> Result<Recovered, WalError> {
+        let mut log = mend::read_all(dir, identity, snapshot).await?.log;
+        log.continue_from(snapshot, dir.path())?;
+        Ok(Recovered { hard_state: log.hard_state, entries: log.entries })
+    }
+
     /// Opens the log in `dir`, or creates one. `snapshot` is the newest readable snapshot (index 0 if there is none).
     /// It is recorded if the log does not know it, as after a crash between saving the snapshot and recording it.
     ///
@@ -161,10 +182,7 @@ impl Wal {
             "segments of {} bytes",
             config.segment_bytes
         );
-        let Replayed { mut log, older, tail, prepared } = mend::read_all(&dir, config.identity).await?;
-        if snapshot.index > 0 && older.is_empty() && tail.is_none() {
-            return Err(WalError::LogMissing { dir: dir.path().to_owned(), snapshot: snapshot.index });
-        }
+        let Replayed { mut log, older, tail, prepared } = mend::read_all(&dir, config.identity, snapshot).await?;
         let snapshot_is_news = log.continue_from(snapshot, dir.path())?;
         // The directory is not changed before this point.
         let current_last_index = tail.map_or(0, |tail| tail.last_index);

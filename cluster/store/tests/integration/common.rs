@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use rt::lock;
+use rt::task::BoxFuture;
 use rt::time::{Instant, sleep};
 use simulator::{Config, HostId, World};
 use std::collections::BTreeMap;
@@ -9,7 +10,7 @@ use std::future::{Future, pending};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use store::server::{Member, MemberAddress, MemberConfig, MemberView, StopReason};
+use store::server::{Local, Member, MemberAddress, MemberConfig, MemberView, StartError, StopReason};
 use store::{Client, ClientConfig, Format, PutRequest, RangeRequest};
 
 /// Returns a duration of `n` milliseconds.
@@ -22,19 +23,26 @@ pub fn s(n: u64) -> Duration {
     Duration::from_secs(n)
 }
 
+/// Returns the name and addresses of host number `n`.
+pub fn address(n: u64) -> MemberAddress {
+    MemberAddress::new(&format!("s{n}"), &format!("s{n}:2380"), &format!("s{n}:2379"))
+}
+
 /// A cluster as seen from the client's host. Clones refer to the same cluster.
 #[derive(Clone)]
 pub struct Cluster {
     pub world: World,
-    /// The members' hosts by Raft id.
+    /// The members' hosts by number, which is the founder's Raft id.
     pub hosts: BTreeMap<u64, HostId>,
     /// The host on which the test runs.
     pub client_host: HostId,
     running: Arc<Mutex<BTreeMap<u64, Arc<Member>>>>,
     /// The members that stopped, in order, with the reason of each.
     stops: Arc<Mutex<Vec<(u64, StopReason)>>>,
-    /// The newest format that each member reads, if it differs from the configuration.
-    formats: Arc<Mutex<BTreeMap<u64, Format>>>,
+    /// The configuration with which each host starts next.
+    configs: Arc<Mutex<BTreeMap<u64, MemberConfig>>>,
+    /// Work on a host's disk before its next start.
+    preparations: Arc<Mutex<BTreeMap<u64, BoxFuture<'static, ()>>>>,
 }
 
 /// Runs `scene` on the client's host with a cluster of three members, whose configuration `change` can modify.
@@ -60,37 +68,40 @@ pub fn with_cluster<Fut>(
 
 impl Cluster {
     fn start(world: World, change: impl Fn(&mut MemberConfig)) -> Self {
-        let address = |last| IpAddr::V4(Ipv4Addr::new(10, 0, 0, last));
-        let client_host = world.add_host("client", address(100));
+        let ip = |last| IpAddr::V4(Ipv4Addr::new(10, 0, 0, last));
+        let client_host = world.add_host("client", ip(100));
         world.start(client_host, || Box::pin(pending()));
-        let running: Arc<Mutex<BTreeMap<u64, Arc<Member>>>> = Arc::default();
-        let stops: Arc<Mutex<Vec<(u64, StopReason)>>> = Arc::default();
-        let formats: Arc<Mutex<BTreeMap<u64, Format>>> = Arc::default();
-        let members: BTreeMap<u64, MemberAddress> =
-            (1..=3).map(|n| (n, MemberAddress { peer: format!("s{n}:2380"), client: format!("s{n}:2379") })).collect();
-        let mut hosts = BTreeMap::new();
-        for id in 1..=3 {
-            let host = world.add_host(&format!("s{id}"), address(id as u8));
-            hosts.insert(id, host);
-            let mut config = MemberConfig::new(&format!("s{id}"), id, members.clone(), "data");
+        let hosts = (1..=3).map(|id| (id, world.add_host(&format!("s{id}"), ip(id as u8)))).collect();
+        let (running, stops, configs, preparations) = Default::default();
+        let cluster = Self { world, hosts, client_host, running, stops, configs, preparations };
+        for (&id, host) in &cluster.hosts {
+            let mut config = MemberConfig::new(id, (1..=3).map(|n| (n, address(n))).collect(), "data");
             config.listen_peer = Some("0.0.0.0:2380".to_owned());
             config.listen_client = Some("0.0.0.0:2379".to_owned());
             change(&mut config);
-            let (running, stops, formats) = (running.clone(), stops.clone(), formats.clone());
-            world.start(host, move || {
-                let format = lock(&formats).get(&id).copied().unwrap_or(config.format);
-                let (config, running, stops) =
-                    (MemberConfig { format, ..config.clone() }, running.clone(), stops.clone());
-                Box::pin(async move {
-                    let member = Arc::new(Member::start(config).await.expect("a member starts"));
-                    lock(&running).insert(id, member.clone());
-                    let reason = member.stopped().await;
-                    lock(&running).remove(&id);
-                    lock(&stops).push((id, reason));
-                })
-            });
+            lock(&cluster.configs).insert(id, config);
+            let shared = cluster.clone();
+            cluster.world.start(*host, move || Box::pin(shared.clone().run(id)));
         }
-        Self { world, hosts, client_host, running, stops, formats }
+        cluster
+    }
+
+    async fn run(self, id: u64) {
+        let preparation = lock(&self.preparations).remove(&id);
+        if let Some(preparation) = preparation {
+            preparation.await;
+        }
+        let config = lock(&self.configs)[&id].clone();
+        let reason = match Member::start(config).await.map(Arc::new) {
+            Ok(member) => {
+                lock(&self.running).insert(id, member.clone());
+                member.stopped().await
+            }
+            Err(StartError::Refused(refusal)) => refusal.into(),
+            Err(error) => StopReason::Start(error.to_string()),
+        };
+        lock(&self.running).remove(&id);
+        lock(&self.stops).push((id, reason));
     }
 
     /// Returns a client of all members.
@@ -107,6 +118,10 @@ impl Cluster {
     /// Returns the current status of every running member.
     pub fn views(&self) -> Vec<MemberView> {
         lock(&self.running).values().map(|member| member.view()).collect()
+    }
+
+    pub fn locals(&self) -> Vec<Local> {
+        lock(&self.running).values().map(|member| member.local()).collect()
     }
 
     pub fn member(&self, id: u64) -> Arc<Member> {
@@ -136,7 +151,7 @@ impl Cluster {
             let top = views.iter().map(|view| view.term).max()?;
             let leader = views.iter().find(|view| view.term == top && view.leader == view.member)?.member;
             let following = views.iter().filter(|view| view.term == top && view.leader == leader).count();
-            (following >= 2).then_some(leader)
+            (leader != 0 && following >= 2).then_some(leader)
         })
         .await
     }
@@ -165,9 +180,24 @@ impl Cluster {
 
     /// Replaces a member's program by one that reads formats up to `format`.
     pub fn replace(&self, id: u64, format: Format) {
-        lock(&self.formats).insert(id, format);
+        self.configure(id, |config| config.format = format);
+        self.restart_after(id, async {});
+    }
+
+    /// Changes the configuration with which a host starts next.
+    pub fn configure(&self, id: u64, change: impl FnOnce(&mut MemberConfig)) {
+        lock(&self.configs).entry(id).and_modify(change);
+    }
+
+    pub fn kill(&self, id: u64) {
         self.world.kill(self.hosts[&id]);
         lock(&self.running).remove(&id);
+    }
+
+    /// Kills a member if it runs, runs `preparation` on its host, and starts it.
+    pub fn restart_after(&self, id: u64, preparation: impl Future<Output = ()> + Send + 'static) {
+        self.kill(id);
+        lock(&self.preparations).insert(id, Box::pin(preparation));
         self.world.restart(self.hosts[&id]);
     }
 

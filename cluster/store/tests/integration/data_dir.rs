@@ -6,6 +6,8 @@ use std::io;
 use store::data_dir::{DataDir, DataDirError};
 use store::wal::Identity;
 
+type Files = Vec<(String, String)>;
+
 const OURS: Identity = Identity { cluster: 0xabc, member: 2 };
 const OURS_TEXT: &str = "format 1\ncluster 0000000000000abc\nmember 2\nname s2x\n";
 
@@ -25,7 +27,7 @@ async fn fill(path: &str, files: &[(&str, &str)]) -> io::Result<()> {
     Ok(())
 }
 
-async fn content(path: &str) -> io::Result<Vec<(String, String)>> {
+async fn content(path: &str) -> io::Result<Files> {
     let dir = Dir::open(path).await?;
     let mut files = Vec::new();
     for name in dir.list().await? {
@@ -36,61 +38,47 @@ async fn content(path: &str) -> io::Result<Vec<(String, String)>> {
 }
 
 /// Opens a directory with these files. Returns the result and the directory's content afterwards.
-fn open(files: &[(&str, &str)]) -> (Result<(), String>, Vec<(String, String)>) {
+fn open(files: &[(&str, &str)]) -> (Result<Option<Identity>, String>, Files) {
     with_path(|path| {
         rt::task::block_on(async {
             fill(path, files).await.unwrap();
-            let opened = DataDir::open(path, OURS, "s2\nx").await;
-            let result = opened.map(drop).map_err(|error| error.to_string().replace(path, "D"));
+            let opened = DataDir::open(path).await;
+            let result = opened
+                .map(|(_, owner)| owner.map(|owner| owner.identity))
+                .map_err(|error| error.to_string().replace(path, "D"));
             (result, content(path).await.unwrap())
         })
     })
 }
 
-fn owned(files: &[(&str, &str)]) -> Vec<(String, String)> {
+fn owned(files: &[(&str, &str)]) -> Files {
     files.iter().map(|(name, content)| (name.to_string(), content.to_string())).collect()
 }
 
 #[test]
-fn an_empty_directory_becomes_a_members() {
-    for left in [&[][..], &[("LOCK", ""), ("VERSION.tmp", "form")]] {
-        let (result, files) = open(left);
-        assert_eq!(result, Ok(()));
-        assert_eq!(files, owned(&[("LOCK", ""), ("VERSION", OURS_TEXT)]));
+fn a_directory_has_the_owner_that_its_version_names() {
+    for left in [&[][..], &[("LOCK", ""), ("VERSION.tmp", "form")], &[("JOINING", "7"), ("wal-next.tmp", "")]] {
+        assert_eq!(open(left).0, Ok(None));
     }
-    assert_eq!(open(&[("VERSION", OURS_TEXT), ("other", "")]).0, Ok(()));
+    let (owner, files) = open(&[("JOINING", "7"), ("VERSION", OURS_TEXT), ("other", "")]);
+    assert_eq!(owner, Ok(Some(OURS)));
+    assert_eq!(files, owned(&[("LOCK", ""), ("VERSION", OURS_TEXT), ("other", "")]));
 }
 
 #[test]
 fn what_is_refused_is_left_as_it_was() {
-    let cases: [(&[(&str, &str)], &str); 5] = [
-        (
-            &[("VERSION", "format 2\nwhatever\n")],
-            "D has format 2, but this version only supports 1. Run the version that wrote it",
-        ),
-        (
-            &[("VERSION", "format 1\ncluster 0000000000000abc\nmember 3\nname x\n")],
-            "D belongs to member 3 of cluster 0000000000000abc, not to member 2 of cluster 0000000000000abc. Give this \
-             member its own directory",
-        ),
-        (
-            &[("diary.txt", "dear")],
-            "D contains \"diary.txt\" and is not a member's directory. Choose an empty or a new directory",
-        ),
-        (
-            &[("VERSION", "")],
-            "D/VERSION is damaged: it has no line that begins with \"format\". Restore the directory from a backup, or \
-             replace this member with a new one that has an empty directory",
-        ),
+    let cases: [(&[(&str, &str)], &str); 4] = [
+        (&[("VERSION", "format 3\nwhatever\n")], "D has format 3, but this version only supports 1 and 2"),
+        (&[("diary.txt", "dear")], "D contains \"diary.txt\" and is not a member's directory"),
+        (&[("VERSION", "")], "D/VERSION is damaged: it has no line that begins with \"format\""),
         (
             &[("VERSION", "format 1\ncluster x\nmember 3\n")],
-            "D/VERSION is damaged: the value of \"cluster\" is not a number. Restore the directory from a backup, or \
-             replace this member with a new one that has an empty directory",
+            "D/VERSION is damaged: the value of \"cluster\" is not a number",
         ),
     ];
     for (files, says) in cases {
         let (result, left) = open(files);
-        assert_eq!(result, Err(says.to_owned()));
+        assert_eq!(result.unwrap_err().split(". ").next(), Some(says));
         assert_eq!(left, owned(files));
     }
 }
@@ -99,11 +87,11 @@ fn what_is_refused_is_left_as_it_was() {
 fn a_directory_in_use_is_refused_until_it_is_closed() {
     with_path(|path| {
         rt::task::block_on(async {
-            let first = DataDir::open(path, OURS, "s2").await.unwrap();
-            let second = DataDir::open(path, OURS, "s2").await;
+            let first = DataDir::open(path).await.unwrap();
+            let second = DataDir::open(path).await;
             assert!(matches!(second, Err(DataDirError::InUse { .. })), "{second:?}");
             drop(first);
-            DataDir::open(path, OURS, "s2").await.unwrap();
+            DataDir::open(path).await.unwrap();
         });
     });
 }

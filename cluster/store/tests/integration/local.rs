@@ -20,9 +20,9 @@ impl Alone {
         static COUNT: AtomicU64 = AtomicU64::new(0);
         let name = format!("seaworthy-local-{}-{}", std::process::id(), COUNT.fetch_add(1, Ordering::Relaxed));
         let dir = std::env::temp_dir().join(name);
-        let address = MemberAddress { peer: "nowhere:1".to_owned(), client: "nowhere:2".to_owned() };
-        let mut config =
-            MemberConfig::new("s1", 1, BTreeMap::from([(1, address)]), dir.to_str().expect("its name is text"));
+        let address =
+            MemberAddress { name: "s1".to_owned(), peer: "nowhere:1".to_owned(), client: "nowhere:2".to_owned() };
+        let mut config = MemberConfig::new(1, BTreeMap::from([(1, address)]), dir.to_str().expect("its name is text"));
         (config.listen_peer, config.listen_client) = (None, None);
         let member = Member::start(config).await.expect("a member starts");
         assert_eq!(member.client_address(), None);

@@ -44,12 +44,23 @@ fn addresses() -> BTreeMap<u64, MemberAddress> {
     let held: Vec<TcpListener> =
         (first..first + BLOCK).filter_map(|port| TcpListener::bind(("127.0.0.1", port)).ok()).take(6).collect();
     let address = |n: usize| held[n].local_addr().expect("it listens").to_string();
-    (1..=3).map(|id| (id, MemberAddress { peer: address(id as usize - 1), client: address(id as usize + 2) })).collect()
+    (1..=3)
+        .map(|id| {
+            (
+                id,
+                MemberAddress {
+                    name: format!("s{id}"),
+                    peer: address(id as usize - 1),
+                    client: address(id as usize + 2),
+                },
+            )
+        })
+        .collect()
 }
 
 fn config(members: &BTreeMap<u64, MemberAddress>, id: u64, place: &Path) -> MemberConfig {
     let dir = place.join(format!("s{id}"));
-    MemberConfig::new(&format!("s{id}"), id, members.clone(), dir.to_str().expect("its name is text"))
+    MemberConfig::new(id, members.clone(), dir.to_str().expect("its name is text"))
 }
 
 async fn start_all(members: &BTreeMap<u64, MemberAddress>, place: &Path) -> Vec<Member> {
@@ -138,14 +149,10 @@ fn what_is_in_use_is_refused_in_one_sentence() {
         let mut elsewhere = config(&members, 1, &place.0);
         (elsewhere.listen_peer, elsewhere.listen_client) =
             (Some("127.0.0.1:0".to_owned()), Some("localhost:0".to_owned()));
-        let dir = Member::start(elsewhere.clone()).await.unwrap_err();
+        let dir = Member::start(elsewhere).await.unwrap_err();
         assert!(dir.to_string().contains("is in use by another process"), "{dir}");
 
         running.shutdown().await;
-        let mut foreign = elsewhere;
-        foreign.id = 2;
-        let foreign = Member::start(foreign).await.unwrap_err();
-        assert!(foreign.to_string().contains("belongs to member 1 of cluster"), "{foreign}");
     });
 }
 
@@ -157,7 +164,7 @@ fn the_ports_are_free_once_a_shutdown_has_returned() {
         for round in 0..100 {
             let member = Member::start(config(&members, 1, &place.0)).await.unwrap();
             assert_eq!(member.shutdown().await, StopReason::Shutdown);
-            let MemberAddress { peer, client } = &members[&1];
+            let MemberAddress { peer, client, .. } = &members[&1];
             for address in [peer, client] {
                 TcpListener::bind(address).unwrap_or_else(|error| panic!("{address} in round {round}: {error}"));
             }

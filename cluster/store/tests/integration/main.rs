@@ -7,6 +7,7 @@ mod data_dir;
 mod local;
 mod loopback;
 mod member;
+mod membership;
 mod snapshot_file;
 mod wal;
 mod wal_crash;

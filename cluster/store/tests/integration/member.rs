@@ -465,6 +465,8 @@ fn a_tree_has_whatever_was_acknowledged_before() {
     check(|cluster| async move {
         let client = cluster.client();
         for n in 0..10 {
+            // A member that was cut off has to dial the leader again.
+            sleep(s(2)).await;
             let leader = cluster.leader().await;
             put(&client, "a", &format!("{n}")).await;
             for id in 1..=3 {

@@ -163,7 +163,7 @@ fn a_log_that_is_gone_beside_its_snapshot_is_no_new_one() {
             dir.remove(name).await.unwrap();
         }
         let missing = Wal::open(dir.clone(), CONFIG, &meta(3, 1)).await.unwrap_err();
-        assert!(matches!(missing, WalError::LogMissing { snapshot: 3, .. }), "{missing}");
+        assert!(matches!(missing, WalError::LogMissing { .. }), "{missing}");
         assert!(dir.list().await.unwrap().iter().all(|name| !name.starts_with("wal-")), "nothing was changed");
     });
 }

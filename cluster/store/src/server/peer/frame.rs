@@ -6,9 +6,12 @@
 //! ```
 //! Numbers are little-endian.
 
+use crate::divergence::Hashes;
+use crate::roster::MemberAddress;
+use crate::server::MemberHealth;
 use crate::types::{ClientError, Request, Response};
 use bytes::Buf;
-use raft::NodeId;
+use raft::{Index, NodeId};
 use serde::{Deserialize, Serialize};
 
 /// Version of the whole protocol between members. A member refuses every other version.
@@ -28,6 +31,8 @@ pub enum Purpose {
     Messages,
     /// Sending one snapshot.
     Snapshot,
+    /// One [`super::inquiry`]. The rest of the hello is ignored.
+    Inquiry,
 }
 
 /// First bytes of a connection: the dialling member, the intended recipient, and their cluster.
@@ -35,7 +40,7 @@ pub enum Purpose {
 pub struct Hello {
     /// The kind of data that follows.
     pub purpose: Purpose,
-    /// [`crate::server::MemberConfig::cluster_id`] of the dialling member.
+    /// [`crate::wal::Identity::cluster`] of the dialling member.
     pub cluster_id: u64,
     /// The dialling member.
     pub from: NodeId,
@@ -51,6 +56,7 @@ impl Hello {
         bytes[1] = match self.purpose {
             Purpose::Messages => 1,
             Purpose::Snapshot => 2,
+            Purpose::Inquiry => 3,
         };
         for (at, number) in [self.cluster_id, self.from, self.to].into_iter().enumerate() {
             bytes[2 + at * 8..][..8].copy_from_slice(&number.to_le_bytes());
@@ -69,6 +75,7 @@ impl Hello {
         let purpose = match bytes[1] {
             1 => Purpose::Messages,
             2 => Purpose::Snapshot,
+            3 => Purpose::Inquiry,
             other => return Err(HelloError::Purpose(other)),
         };
         let mut numbers = &bytes[2..];
@@ -93,6 +100,20 @@ pub enum Frame {
         id: u64,
         outcome: Result<Response, ClientError>,
     },
+    /// Sent first and then regularly, from [`crate::Format::ROSTER`] on.
+    Report(Box<Report>),
+}
+
+/// A member's account of itself to another.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Report {
+    /// [`crate::roster::Roster::cluster`], if the sender has received a roster.
+    pub cluster: Option<u64>,
+    pub address: MemberAddress,
+    pub health: MemberHealth,
+    pub hashes: Hashes,
+    /// [`crate::roster::RosterEntry::reached`] of the recipient, which so notices an old copy before it votes.
+    pub recipient_reached: Index,
 }
 
 /// Reason why a hello is invalid.

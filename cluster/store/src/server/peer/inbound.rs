@@ -5,18 +5,19 @@
 //! power.
 
 use super::frame::{Frame, HELLO_LEN, Hello, MAX_FRAME, Purpose};
+use super::inquiry;
 use crate::protocol::{FrameReader, decode};
-use crate::server::MemberConfig;
-use crate::server::config::PeerTls;
 use crate::server::input::Input;
+use crate::server::shared::MemberState;
 use crate::server::snapshot_transfer::{self, Incoming};
+use crate::wal::Identity;
 use raft::NodeId;
 use rt::net::{TcpListener, TcpStream};
 use rt::task::AbortOnDrop;
 use rt::time::{Instant, sleep, sleep_until, timeout};
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::{mpsc, oneshot};
@@ -41,23 +42,17 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// Accepts connections from other members. Contains everything that such a connection needs.
 #[derive(Clone)]
 pub struct PeerListener {
-    /// Raft id of this member.
-    pub id: NodeId,
-    pub cluster_id: u64,
-    /// TLS settings of connections between members.
-    pub tls: PeerTls,
-    /// Inbox of this member's loop.
-    pub inbox: mpsc::Sender<Input>,
-    /// Destination of incoming snapshots.
-    pub incoming: Incoming,
+    shared: Arc<MemberState>,
+    inbox: mpsc::Sender<Input>,
+    /// Destination of incoming snapshots, once the member has an ID.
+    incoming: Arc<OnceLock<Incoming>>,
     current: Arc<Mutex<BTreeMap<NodeId, oneshot::Sender<()>>>>,
 }
 
 impl PeerListener {
-    /// Creates the doorkeeper of a member.
-    pub fn new(config: &MemberConfig, inbox: mpsc::Sender<Input>, incoming: Incoming) -> Self {
-        let (id, cluster_id, tls) = (config.id, config.cluster_id(), config.peer_tls.clone());
-        Self { id, cluster_id, tls, inbox, incoming, current: Arc::default() }
+    /// Creates a listener that accepts only inquiries until `incoming` is set.
+    pub fn new(shared: Arc<MemberState>, inbox: mpsc::Sender<Input>, incoming: Arc<OnceLock<Incoming>>) -> Self {
+        Self { shared, inbox, incoming, current: Arc::default() }
     }
 
     /// Accepts connections forever.
@@ -105,14 +100,14 @@ impl PeerListener {
     }
 
     async fn introduce(&self, stream: TcpStream) -> Option<(TcpStream, Hello)> {
-        let mut stream = match stream.secure(&self.tls.server).await {
+        let mut stream = match stream.secure(&self.shared.config.peer_tls.server).await {
             Ok(stream) => stream,
             Err(error) => {
                 tracing::warn!(%error, "TLS handshake with a peer failed");
                 return None;
             }
         };
-        if !self.tls.admits(stream.peer_subject()) {
+        if !self.shared.config.peer_tls.admits(stream.peer_subject()) {
             tracing::warn!(shown = ?stream.peer_subject(), "refused a connection: its certificate is not a member's");
             return None;
         }
@@ -125,12 +120,10 @@ impl PeerListener {
                 return None;
             }
         };
-        if hello.cluster_id != self.cluster_id || hello.to != self.id {
-            tracing::warn!(
-                from = hello.from,
-                to = hello.to,
-                "refused a connection: it is for another cluster or member; compare the members' addresses"
-            );
+        let addressee = Identity { cluster: hello.cluster_id, member: hello.to };
+        if hello.purpose != Purpose::Inquiry && addressee != self.shared.identity() {
+            // Expected during every replacement. A member that is in the wrong place finds that out by its survey.
+            tracing::debug!(from = hello.from, %addressee, "refused a connection for another member");
             return None;
         }
         Some((stream, hello))
@@ -141,23 +134,29 @@ impl PeerListener {
         match hello.purpose {
             Purpose::Messages => {
                 let (retire, retired) = oneshot::channel();
+                rt::lock(&self.current).retain(|_, connection| !connection.is_closed());
                 rt::lock(&self.current).insert(hello.from, retire);
                 tokio::select! {
                     biased;
                     _ = retired => {}
-                    ended = listen(stream, hello.from, &self.inbox) => match ended {
+                    ended = listen(stream, hello.from, &self.shared, &self.inbox) => match ended {
                         Ok(()) => {}
                         Err(error) => tracing::debug!(peer = hello.from, %error, "a peer's connection ended"),
                     },
                 }
             }
-            Purpose::Snapshot => snapshot_transfer::receive(stream, hello.from, self.incoming, &self.inbox).await,
+            Purpose::Snapshot => {
+                if let Some(incoming) = self.incoming.get() {
+                    snapshot_transfer::receive(stream, hello.from, incoming.clone(), &self.inbox).await;
+                }
+            }
+            Purpose::Inquiry => inquiry::serve(stream, &self.inbox).await,
         }
     }
 }
 
 /// Passes incoming frames to the loop and acknowledges them, until the connection or the loop ends.
-async fn listen(stream: TcpStream, from: NodeId, inbox: &mpsc::Sender<Input>) -> io::Result<()> {
+async fn listen(stream: TcpStream, from: NodeId, shared: &MemberState, inbox: &mpsc::Sender<Input>) -> io::Result<()> {
     let (reader, mut writer) = stream.into_split();
     let mut frames = FrameReader::new(reader, MAX_FRAME);
     let mut received: u64 = 0;
@@ -169,7 +168,11 @@ async fn listen(stream: TcpStream, from: NodeId, inbox: &mpsc::Sender<Input>) ->
             frame = frames.next() => {
                 let Some(frame) = frame? else { return Ok(()) };
                 received += 1;
-                if inbox.send(input(from, decode(&frame)?)).await.is_err() {
+                let frame = decode(&frame)?;
+                if is_foreign(&frame, shared) {
+                    return Err(io::Error::other("it is a member of another cluster"));
+                }
+                if inbox.send(input(from, frame)).await.is_err() {
                     return Ok(());
                 }
                 if !owing {
@@ -185,11 +188,19 @@ async fn listen(stream: TcpStream, from: NodeId, inbox: &mpsc::Sender<Input>) ->
     }
 }
 
+/// Returns whether a frame is from another cluster that was founded before rosters with the same list of members.
+fn is_foreign(frame: &Frame, shared: &MemberState) -> bool {
+    let Frame::Report(report) = frame else { return false };
+    let roster = shared.roster();
+    roster.is_agreed() && report.cluster.is_some_and(|cluster| cluster != roster.cluster)
+}
+
 /// Converts a frame to an input of the loop.
 fn input(from: NodeId, frame: Frame) -> Input {
     match frame {
         Frame::Raft(message) => Input::Message(message),
         Frame::Ask { id, request } => Input::Asked { from, id, request },
         Frame::Answer { id, outcome } => Input::Answered { id, outcome },
+        Frame::Report(report) => Input::Report(from, report),
     }
 }

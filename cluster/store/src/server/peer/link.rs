@@ -12,19 +12,20 @@
 //! again. So TCP's exponential retransmission after a partition never delays the cluster's recovery (test
 //! `a_member_cut_off_is_heard_again_soon_after_the_network_heals`).
 
-use super::frame::{Frame, Hello, MAX_FRAME};
+use super::frame::{Frame, Hello, MAX_FRAME, Report};
 use crate::protocol::put_frame;
 use crate::server::input::Input;
 use bytes::{Buf, BytesMut};
 use raft::NodeId;
 use rt::net::TcpStream;
 use rt::random::Random;
+use rt::task::AbortOnDrop;
 use rt::time::{Instant, sleep, sleep_until, timeout};
 use rt::tls::ClientTls;
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::mpsc;
@@ -49,15 +50,25 @@ const MIN_BACKOFF: Duration = Duration::from_millis(100);
 const MAX_BACKOFF: Duration = Duration::from_millis(500);
 
 /// The links of one member to all others. Cheap to clone.
-#[derive(Clone)]
-pub struct Links(Arc<BTreeMap<NodeId, Link>>);
+#[derive(Clone, Default)]
+pub struct Links(Arc<Mutex<BTreeMap<NodeId, Link>>>);
 
 struct Link {
     queue: mpsc::Sender<Frame>,
-    connected: Arc<AtomicBool>,
+    state: Arc<LinkState>,
+    _task: AbortOnDrop<()>,
+}
+
+/// The part of a link that its task shares.
+struct LinkState {
+    route: Route,
+    connected: AtomicBool,
+    /// The first frame of the next connection.
+    report: Mutex<Option<Frame>>,
 }
 
 /// Settings of the link to one member.
+#[derive(Clone)]
 pub struct Route {
     /// Address on which the other member listens for members.
     pub address: String,
@@ -68,33 +79,58 @@ pub struct Route {
 }
 
 impl Links {
-    /// Creates the links, and a task for each, which the caller has to spawn.
-    pub fn new(
-        routes: Vec<Route>,
-        inbox: &mpsc::Sender<Input>,
-    ) -> (Self, Vec<impl Future<Output = ()> + Send + 'static>) {
-        let mut links = BTreeMap::new();
-        let mut tasks = Vec::new();
-        for route in routes {
-            let (sender, queue) = mpsc::channel(QUEUE);
-            let connected = Arc::new(AtomicBool::new(false));
-            links.insert(route.hello.to, Link { queue: sender, connected: Arc::clone(&connected) });
-            tasks.push(run(route, queue, connected, inbox.clone()));
+    /// Opens and closes links so that they follow `routes`, and sends each its report.
+    pub fn update(&self, routes: Vec<(Route, Option<Report>)>, inbox: &mpsc::Sender<Input>) {
+        let mut links = rt::lock(&self.0);
+        let mut before = std::mem::take(&mut *links);
+        for (route, report) in routes {
+            let (to, report) = (route.hello.to, report.map(Box::new).map(Frame::Report));
+            let link = match before.remove(&to).filter(|link| link.state.route.address == route.address) {
+                Some(link) => {
+                    rt::lock(&link.state.report).clone_from(&report);
+                    if let Some(report) = report {
+                        link.send(report);
+                    }
+                    link
+                }
+                None => Link::open(route, report, inbox.clone()),
+            };
+            links.insert(to, link);
         }
-        (Self(Arc::new(links)), tasks)
+    }
+
+    /// Closes all links.
+    pub fn close(&self) {
+        rt::lock(&self.0).clear();
+    }
+
+    /// Returns the route to member `to`.
+    pub fn route(&self, to: NodeId) -> Option<Route> {
+        rt::lock(&self.0).get(&to).map(|link| link.state.route.clone())
     }
 
     /// Queues `frame` for the connection to `to`. Returns false if it certainly is not and never will be sent.
     pub fn send(&self, to: NodeId, frame: Frame) -> bool {
-        match self.0.get(&to) {
-            Some(link) => link.connected.load(Ordering::Relaxed) && link.queue.try_send(frame).is_ok(),
-            None => false,
-        }
+        rt::lock(&self.0).get(&to).is_some_and(|link| link.send(frame))
+    }
+}
+
+impl Link {
+    fn open(route: Route, report: Option<Frame>, inbox: mpsc::Sender<Input>) -> Self {
+        let (queue, frames) = mpsc::channel(QUEUE);
+        let state = Arc::new(LinkState { route, connected: AtomicBool::new(false), report: Mutex::new(report) });
+        let task = rt::task::spawn("peer-link", run(Arc::clone(&state), frames, inbox));
+        Self { queue, state, _task: task.abort_on_drop() }
+    }
+
+    fn send(&self, frame: Frame) -> bool {
+        self.state.connected.load(Ordering::Relaxed) && self.queue.try_send(frame).is_ok()
     }
 }
 
 /// Keeps a connection to the other member open, and reconnects forever.
-async fn run(route: Route, mut queue: mpsc::Receiver<Frame>, connected: Arc<AtomicBool>, inbox: mpsc::Sender<Input>) {
+async fn run(state: Arc<LinkState>, mut queue: mpsc::Receiver<Frame>, inbox: mpsc::Sender<Input>) {
+    let LinkState { route, connected, report } = &*state;
     let mut random = rt::random::stream(&format!("link to {}", route.hello.to));
     let mut known_down = false;
     loop {
@@ -106,16 +142,17 @@ async fn run(route: Route, mut queue: mpsc::Receiver<Frame>, connected: Arc<Atom
                 }
                 known_down = false;
                 connected.store(true, Ordering::Relaxed);
-                let broken = converse(stream, &route.hello, &mut queue).await;
+                let first = rt::lock(report).clone();
+                let broken = converse(stream, &route.hello, first, &mut queue).await;
                 connected.store(false, Ordering::Relaxed);
                 // A frame may have been queued since the last check. It must not wait for the next connection.
                 while queue.try_recv().is_ok() {}
                 let Err(error) = broken else { return };
-                note_down(&mut known_down, &route, &error);
+                note_down(&mut known_down, route, &error);
                 // If the inbox is full, the loop is busy; it will notice a silent follower by itself.
                 let _ = inbox.try_send(Input::Unreachable(route.hello.to));
             }
-            Err(error) => note_down(&mut known_down, &route, &error),
+            Err(error) => note_down(&mut known_down, route, &error),
         }
         sleep(backoff(&mut random)).await;
     }
@@ -144,11 +181,19 @@ pub async fn dial(address: &str, tls: &ClientTls) -> io::Result<TcpStream> {
 }
 
 /// Sends frames from `queue` until the connection breaks. Returns `Ok` when this member shuts down.
-async fn converse(stream: TcpStream, hello: &Hello, queue: &mut mpsc::Receiver<Frame>) -> io::Result<()> {
+async fn converse(
+    stream: TcpStream,
+    hello: &Hello,
+    first: Option<Frame>,
+    queue: &mut mpsc::Receiver<Frame>,
+) -> io::Result<()> {
     let (mut reader, mut writer) = stream.into_split();
     let mut out: Vec<u8> = hello.encode().to_vec();
     let mut written = 0;
     let mut acks = Acks::default();
+    if let Some(first) = first {
+        acks.sent(encode(&mut out, &first), Instant::now());
+    }
     let mut incoming = [0; 64];
     let mut alarm = sleep_until(Instant::now());
     let mut alarm_set = false;

@@ -1,9 +1,10 @@
-//! Connections to the other members: one in each direction per pair of members, and one more per snapshot.
+//! Connections to the other members: one in each direction per pair of members, and one more per snapshot or inquiry.
 
 mod frame;
 mod inbound;
+pub mod inquiry;
 mod link;
 
-pub use frame::{Frame, Hello, MAX_FRAME, Purpose};
+pub use frame::{Frame, Hello, MAX_FRAME, Purpose, Report};
 pub use inbound::PeerListener;
 pub use link::{Links, Route, dial};

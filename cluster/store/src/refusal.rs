@@ -1,0 +1,54 @@
+//! Reasons why a directory that can be read must not take part in its cluster.
+
+/// The safe way on for a member whose directory cannot be used. Putting back a copy is not: it has forgotten votes and
+/// acknowledged entries.
+pub(crate) const REMEDY: &str = "If a majority of the members still runs, move this data directory away and start with \
+    an empty one. Otherwise run `seaworthy recover` on a surviving server, or `seaworthy snapshot restore`";
+
+/// Reason why a member must not continue with its directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Refusal {
+    /// The member's ID was removed.
+    #[error(
+        "this member was removed from its cluster, or replaced. To join again, move this data directory away and start \
+         with an empty one"
+    )]
+    Removed,
+    /// A later generation of the cluster exists.
+    #[error(
+        "the cluster was restored or recovered without this member. To join it, move this data directory away and start \
+         with an empty one"
+    )]
+    Superseded,
+    /// Most of the listed members are of another cluster.
+    #[error(
+        "this data directory belongs to another cluster than the listed members. To join them, move it away and start \
+         with an empty one"
+    )]
+    Foreign,
+    /// The log ends before an entry that the member has had.
+    #[error("this data directory is an old copy: it lacks entries that the member has acknowledged. {REMEDY}")]
+    Outdated,
+    /// The state or the committed entries differ from the majority's.
+    #[error(
+        "this member's data has diverged from the majority's; keep it, since it may hold writes that they lack. {REMEDY}"
+    )]
+    Diverged,
+    /// The same member runs elsewhere.
+    #[error(
+        "this data directory is a copy of a member that runs at another address. To add a member, start with an empty \
+         directory and a new name"
+    )]
+    Duplicate,
+}
+
+impl Refusal {
+    /// The refusals that no change of the configuration mends, each with the file that marks the directory. Without
+    /// the mark, the member would serve after a restart until it met the others again.
+    pub(crate) const FINAL: [(Refusal, &str); 4] = [
+        (Refusal::Removed, "REMOVED"),
+        (Refusal::Superseded, "SUPERSEDED"),
+        (Refusal::Outdated, "OUTDATED"),
+        (Refusal::Diverged, "DIVERGED"),
+    ];
+}

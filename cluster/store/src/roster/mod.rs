@@ -1,0 +1,122 @@
+//! The identity and the members of a cluster. Part of the replicated state from [`crate::Format::ROSTER`] on.
+//!
+//! A member's ID belongs to its disk and is never used again. A machine that has lost its disk has also lost its votes and
+//! its acknowledged entries, so it can only return as another member.
+//!
+//! ```text
+//! empty disk ─ admitted ─▶ learner ─ caught up ─▶ (the silent voter of its name is removed) ─▶ voter ─▶ removed
+//! ```
+//!
+//! Each step is one entry of the log that holds the whole next roster. The leader chooses it with [`plan`].
+
+pub(crate) mod plan;
+
+use raft::{Index, NodeId};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// Largest number of members. A leader sends every entry to every member; etcd advises at most seven too.
+pub const MAX_MEMBERS: usize = 7;
+
+/// The identity and the members of a cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Roster {
+    /// Random ID of the cluster. A restore makes a new one.
+    pub cluster: u64,
+    /// ID with which the cluster was first founded. Restores keep it.
+    pub family: u64,
+    /// Orders the clusters of a family: 0, or the time of the restore in Unix seconds.
+    pub generation: u64,
+    /// Rises with each change. 0 marks a roster that is not in the log, but only taken from the configuration.
+    pub version: u64,
+    /// The members by ID. During a replacement, a voter and a learner have the same name.
+    pub members: BTreeMap<NodeId, RosterEntry>,
+    /// ID of the next member that joins.
+    pub next_id: NodeId,
+}
+
+/// A member in a [`Roster`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RosterEntry {
+    pub address: MemberAddress,
+    /// False for a learner, which receives the log but does not count towards a majority.
+    pub voter: bool,
+    /// Random number of the empty directory for which the ID was reserved, or 0.
+    pub disk: u64,
+    /// An index that the member has had on its disk. A directory that ends before it is an old copy.
+    pub reached: Index,
+}
+
+/// Name and addresses of a member.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MemberAddress {
+    /// Name of the machine's place in the cluster, which its replacement takes over.
+    pub name: String,
+    /// Address for other members: `host:port`.
+    pub peer: String,
+    /// Address for clients: `host:port`.
+    pub client: String,
+}
+
+impl MemberAddress {
+    /// Creates the value from its three parts.
+    pub fn new(name: &str, peer: &str, client: &str) -> Self {
+        Self { name: name.to_owned(), peer: peer.to_owned(), client: client.to_owned() }
+    }
+}
+
+impl Roster {
+    /// Returns a roster of version 0 in which all of `members` vote.
+    pub fn listed(cluster: u64, members: &BTreeMap<NodeId, MemberAddress>) -> Self {
+        let voter =
+            |address: &MemberAddress| RosterEntry { address: address.clone(), voter: true, disk: 0, reached: 0 };
+        Self {
+            cluster,
+            family: cluster,
+            generation: 0,
+            version: 0,
+            members: members.iter().map(|(id, address)| (*id, voter(address))).collect(),
+            next_id: members.keys().max().map_or(1, |last| last.saturating_add(1)),
+        }
+    }
+
+    /// Returns whether the roster comes from the log.
+    pub fn is_agreed(&self) -> bool {
+        self.version > 0
+    }
+
+    /// Returns the IDs of the voters in ascending order.
+    pub fn voters(&self) -> Vec<NodeId> {
+        self.members.iter().filter(|(_, entry)| entry.voter).map(|(id, _)| *id).collect()
+    }
+
+    /// Returns the IDs of the learners in ascending order.
+    pub fn learners(&self) -> Vec<NodeId> {
+        self.members.iter().filter(|(_, entry)| !entry.voter).map(|(id, _)| *id).collect()
+    }
+
+    /// Returns whether `id` is no member and never will be. An older roster can be trusted in this.
+    pub fn has_removed(&self, id: NodeId) -> bool {
+        self.is_agreed() && id < self.next_id && !self.members.contains_key(&id)
+    }
+
+    /// Returns the members that have this name.
+    pub fn named<'a>(&'a self, name: &'a str) -> impl Iterator<Item = (NodeId, &'a RosterEntry)> {
+        self.members.iter().filter(move |(_, entry)| entry.address.name == name).map(|(id, entry)| (*id, entry))
+    }
+
+    /// Returns the ID that is reserved for the empty directory `disk`.
+    pub(crate) fn id_of(&self, disk: u64) -> Option<NodeId> {
+        self.members.iter().find(|(_, entry)| entry.disk == disk).map(|(id, _)| *id)
+    }
+
+    /// Returns the roster's share of the state's hash.
+    pub(crate) fn hash(&self) -> u64 {
+        rt::hash::fnv64(postcard::to_stdvec(self).expect("plain data encodes into memory"))
+    }
+}
+
+/// Returns a random number other than 0, to identify a cluster or a directory.
+pub(crate) fn random_id() -> u64 {
+    u64::from_le_bytes(rt::random::secret("store identity")).max(1)
+}

@@ -1,0 +1,175 @@
+//! The loop's contact with the other members outside of Raft: reports, addresses and surveys.
+//!
+//! ```text
+//! each second, and first on each connection ─▶ Report ─▶ the sender's address, its health, comparison of hashes,
+//!                                                        and how far the recipient's log has to reach
+//! while a member is silent or none leads ────▶ survey ─▶ new addresses, or a reason to stop
+//! ```
+//!
+//! Time is counted in ticks, so that a member that was suspended does not take the others for gone.
+
+use super::input::Input;
+use super::member_loop::{MemberLoop, TICK};
+use super::peer::inquiry::{Inquiry, Replies, ask_all, descriptions};
+use super::peer::{Hello, Purpose, Report, Route};
+use super::{Refusal, survey};
+use crate::divergence::{self, RecentHashes};
+use crate::roster::plan::GONE_AFTER;
+use raft::{NONE, NodeId};
+use rt::task::AbortOnDrop;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// Interval between reports. It bounds the time for which a diverged member serves.
+const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Interval between surveys, each of which opens a connection to every member.
+const SURVEY_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The loop's knowledge of the other members.
+#[derive(Default)]
+pub struct Contacts {
+    pub members: BTreeMap<NodeId, Contact>,
+    pub hashes: RecentHashes,
+    /// Time until the next round of reports. Zero when the links need an update.
+    pub report_in: Duration,
+    survey_in: Duration,
+    survey: Option<AbortOnDrop<()>>,
+}
+
+/// The loop's knowledge of one member.
+#[derive(Default)]
+pub struct Contact {
+    /// Time since its last message, or since it became known.
+    pub silence: Duration,
+    pub was_heard: bool,
+    pub report: Option<Report>,
+    /// The address at which it was last found. The roster can only follow once a majority is connected.
+    address: Option<String>,
+    differs: bool,
+}
+
+impl Contacts {
+    /// Records that a message came from member `id`.
+    pub fn heard(&mut self, id: NodeId) {
+        if let Some(contact) = self.members.get_mut(&id) {
+            (contact.silence, contact.was_heard) = (Duration::ZERO, true);
+        }
+    }
+
+    fn found(&mut self, id: NodeId, address: &str) -> &mut Contact {
+        let contact = self.members.entry(id).or_default();
+        if contact.address.as_deref() != Some(address) {
+            contact.address = Some(address.to_owned());
+            self.report_in = Duration::ZERO;
+        }
+        contact
+    }
+}
+
+impl MemberLoop {
+    /// Advances the time, and begins a survey if one is due.
+    pub(super) fn tick_contacts(&mut self) {
+        let contacts = &mut self.contacts;
+        contacts.members.values_mut().for_each(|contact| contact.silence += TICK);
+        contacts.report_in = contacts.report_in.saturating_sub(TICK);
+        contacts.survey_in = contacts.survey_in.saturating_sub(TICK);
+        if contacts.survey.is_some() || !contacts.survey_in.is_zero() {
+            return;
+        }
+        contacts.survey_in = SURVEY_INTERVAL;
+        let roster = self.shared.roster();
+        let misses_one = contacts.members.values().any(|contact| contact.silence > GONE_AFTER);
+        let awaits_others = contacts.members.is_empty() && self.config.members.len() > 1;
+        if self.raft.leader() == NONE || (roster.is_agreed() && (misses_one || awaits_others)) {
+            let addresses = self.config.addresses(&[&roster]);
+            let (tls, inbox) = (self.config.peer_tls.client.clone(), self.inbox.clone());
+            let survey = async move {
+                drop(inbox.send(Input::Surveyed(ask_all(addresses, &tls, &Inquiry::Describe).await)).await);
+            };
+            contacts.survey = Some(rt::task::spawn("peer-survey", survey).abort_on_drop());
+        }
+    }
+
+    pub(super) fn surveyed(&mut self, replies: &Replies) {
+        self.contacts.survey = None;
+        let (own, roster) = (self.shared.identity(), self.shared.roster());
+        if let Some(refusal) = survey::judge(own, &roster, &self.config, replies) {
+            return self.stop(refusal.into());
+        }
+        for (address, other) in descriptions(replies) {
+            let id = other.identity.member;
+            let is_heard = self.contacts.members.get(&id).is_some_and(|it| it.was_heard && it.silence < GONE_AFTER);
+            if survey::is_same_cluster(own, &roster, other) && !is_heard {
+                self.contacts.found(id, address);
+            }
+        }
+    }
+
+    /// Brings the links in line with the roster, and sends each member a report.
+    pub(super) fn report(&mut self) {
+        let roster = self.shared.roster();
+        // Earlier releases close a connection on which they receive a report.
+        let may_report = roster.is_agreed() || !self.is_listed;
+        if roster.is_agreed() || self.is_listed {
+            for id in roster.members.keys() {
+                self.contacts.members.entry(*id).or_default();
+            }
+        }
+        self.contacts.members.retain(|id, _| *id != self.id && !roster.has_removed(*id));
+        self.contacts.report_in = REPORT_INTERVAL;
+        let report = Report {
+            cluster: roster.is_agreed().then_some(roster.cluster),
+            address: self.config.own().clone(),
+            health: self.shared.own_health(),
+            hashes: self.contacts.hashes.all(),
+            recipient_reached: 0,
+        };
+        let cluster_id = self.shared.identity().cluster;
+        let routes = self.contacts.members.iter().filter_map(|(id, contact)| {
+            let entry = roster.members.get(id);
+            let route = Route {
+                address: contact.address.as_ref().or(entry.map(|entry| &entry.address.peer))?.clone(),
+                tls: self.config.peer_tls.client.clone(),
+                hello: Hello { purpose: Purpose::Messages, cluster_id, from: self.id, to: *id },
+            };
+            let recipient_reached = entry.map_or(0, |entry| entry.reached);
+            Some((route, may_report.then(|| Report { recipient_reached, ..report.clone() })))
+        });
+        self.links.update(routes.collect(), &self.inbox);
+        self.publish_health();
+    }
+
+    pub(super) fn reported(&mut self, from: NodeId, report: Report) {
+        let roster = self.shared.roster();
+        if roster.has_removed(from) {
+            return;
+        }
+        if report.recipient_reached > self.raft.last_index() {
+            mark::sometimes!("old copy of a directory noticed");
+            return self.stop(Refusal::Outdated.into());
+        }
+        let own = self.contacts.hashes.all();
+        let contact = self.contacts.found(from, &report.address.peer);
+        let differs = divergence::differ(&own, &report.hashes).unwrap_or(contact.differs);
+        if differs && !contact.differs {
+            tracing::error!(peer = report.address.name, "alarm: the data of this member and of a peer have diverged");
+        }
+        (contact.differs, contact.report) = (differs, Some(report));
+        self.contacts.heard(from);
+        self.publish_health();
+        let hashes = |id| Some(&self.contacts.members.get(&id)?.report.as_ref()?.hashes);
+        if differs && let Some(index) = divergence::outvoted(&own, self.raft.voters(), hashes) {
+            tracing::error!(index, "a majority of the members agrees on another state than this member's");
+            self.stop(Refusal::Diverged.into());
+        }
+    }
+
+    fn publish_health(&self) {
+        let all = || self.contacts.members.iter();
+        let recent = all().filter(|(_, contact)| contact.silence < GONE_AFTER);
+        let mut health = self.shared.health();
+        health.members = recent.filter_map(|(id, contact)| Some((*id, contact.report.as_ref()?.health))).collect();
+        health.diverged = all().filter(|(_, contact)| contact.differs).map(|(id, _)| *id).collect();
+    }
+}

@@ -1,0 +1,48 @@
+//! Figures about a member and its cluster, for operators.
+
+use raft::{Index, NodeId};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// The health of a cluster as one member sees it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Health {
+    /// This member, and those that have reported in the last seconds. None reports before [`crate::Format::ROSTER`].
+    pub members: BTreeMap<NodeId, MemberHealth>,
+    /// The members whose state had another hash than this member's at the same index.
+    pub diverged: Vec<NodeId>,
+    /// Number of times that this process has found a leader.
+    pub leader_changes: u64,
+    pub syncs: SyncTimes,
+}
+
+/// The progress and space of one member.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MemberHealth {
+    /// The last Raft index applied.
+    pub applied: Index,
+    /// Size of keys and values, including history.
+    pub bytes: u64,
+    pub quota_bytes: u64,
+    pub disk_full: bool,
+}
+
+/// A histogram of the time that writing and syncing the log takes, with etcd's buckets.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SyncTimes {
+    /// Bucket `i` counts the syncs of up to 2^i ms that are in no earlier bucket.
+    pub buckets: [u64; 14],
+    pub count: u64,
+    pub total: Duration,
+}
+
+impl SyncTimes {
+    pub(super) fn record(&mut self, time: Duration) {
+        self.count += 1;
+        self.total += time;
+        if let Some(bucket) = (0..self.buckets.len()).find(|bucket| time <= Duration::from_millis(1 << bucket)) {
+            self.buckets[bucket] += 1;
+        }
+    }
+}

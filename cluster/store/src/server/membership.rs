@@ -1,0 +1,174 @@
+//! Changes of the roster: the loop proposes the decisions of [`plan`] while it leads, and follows those that are applied.
+
+use super::member_loop::{MemberLoop, TICK};
+use super::peer::inquiry::{Description, Inquiry, Reply, ask_all, ask_own};
+use super::requests::UNANSWERED;
+use super::{Local, MembershipError, Refusal};
+use crate::command::{Action, Command};
+use crate::format::Format;
+use crate::roster::plan::{self, GONE_AFTER, Observations, Observed};
+use crate::roster::{Roster, random_id};
+use raft::{NONE, NodeId, Role};
+use rt::task::BoxFuture;
+use rt::time::{Instant, sleep};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Time limit for a removal: a change of the leader and several rounds of inquiries.
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(10);
+
+impl MemberLoop {
+    /// Proposes the next change that needs no request.
+    pub(super) fn tick_roster(&mut self) {
+        if self.raft.can_change_voters() && self.shared.state().formats().agreed() >= Format::ROSTER {
+            let roster = self.shared.roster();
+            if !roster.is_agreed() {
+                mark::sometimes!("upgraded cluster gets a roster");
+                let mut first = Roster { cluster: random_id(), version: 1, ..(*roster).clone() };
+                first.members.values_mut().for_each(|entry| entry.disk = 0);
+                self.propose_roster(first);
+            } else if let Some(next) = plan::next(&roster, &self.observations()) {
+                self.propose_roster(next);
+            }
+        }
+        self.recent_commits.rotate_left(1);
+        let [.., newest] = &mut self.recent_commits;
+        *newest = self.raft.commit();
+    }
+
+    /// Replies to an inquiry, and proposes the requested change if this member leads.
+    pub(super) fn inquired(&mut self, inquiry: Inquiry) -> Reply {
+        let roster = self.shared.roster();
+        if !roster.is_agreed() && !self.is_listed {
+            return Reply::Joining;
+        }
+        let decides = roster.is_agreed() && self.raft.can_change_voters();
+        let objection = match decides.then(|| self.decide(&roster, inquiry)).flatten() {
+            Some(Ok(next)) => {
+                self.propose_roster(next);
+                None
+            }
+            Some(Err(objection)) => Some(objection),
+            None => None,
+        };
+        let leads = self.raft.role() == Role::Leader;
+        Reply::Member(Description { identity: self.shared.identity(), leads, roster: (*roster).clone(), objection })
+    }
+
+    /// Returns the decision on a requested change, unless there is nothing to do.
+    fn decide(&self, roster: &Roster, inquiry: Inquiry) -> Option<Result<Roster, MembershipError>> {
+        let agreed = self.shared.state().formats().agreed();
+        match inquiry {
+            Inquiry::Describe => None,
+            Inquiry::Join { cluster, .. } | Inquiry::Remove { cluster, .. } if cluster != roster.cluster => None,
+            Inquiry::Join { reads, .. } if reads < agreed => Some(Err(MembershipError::Refused(format!(
+                "the cluster writes store format {agreed}, but this member reads only up to {reads}; run the same version \
+                 as the other members"
+            )))),
+            Inquiry::Join { address, disk, .. } => roster.id_of(disk).is_none().then(|| {
+                let seen = self.observations();
+                // The only member may have a new name, which has to be recorded while it is alone.
+                plan::next(roster, &seen).map_or_else(|| plan::admit(roster, address, disk, &seen), Ok)
+            }),
+            Inquiry::Remove { id, waited, .. } => {
+                (!roster.has_removed(id)).then(|| plan::remove(roster, id, waited, &self.observations()))
+            }
+        }
+    }
+
+    fn observations(&self) -> Observations {
+        let peers = self.raft.status().peers;
+        let others = self.contacts.members.iter().map(|(id, contact)| {
+            // A member that has only just become known is neither running nor gone.
+            let silence = if contact.was_heard { contact.silence + TICK } else { contact.silence.max(GONE_AFTER) };
+            let caught_up =
+                peers.iter().any(|peer| peer.id == *id && peer.match_index >= self.recent_commits[0].max(1));
+            let report = contact.report.as_ref().filter(|_| silence < GONE_AFTER);
+            (*id, Observed { silence, caught_up, address: report.map(|report| report.address.clone()) })
+        });
+        let own = Observed { silence: Duration::ZERO, caught_up: true, address: Some(self.config.own().clone()) };
+        others.chain([(self.id, own)]).collect()
+    }
+
+    fn propose_roster(&mut self, next: Roster) {
+        if next.has_removed(self.id) {
+            mark::sometimes!("leader hands over to be removed");
+            return self.raft.transfer_leadership(NONE);
+        }
+        mark::sometimes!("roster change proposed");
+        let action = Action::Roster(next);
+        let command = Command { origin: self.id, request: UNANSWERED, term: self.raft.term(), action };
+        self.raft.change_voters(self.encoded(&command));
+    }
+
+    /// Follows the roster of the applied state, unless a newer one was read from the log at the start.
+    pub(super) fn follow_roster(&mut self) {
+        let Some(roster) = self.shared.state().roster().cloned() else { return };
+        let known = self.shared.roster();
+        if Arc::ptr_eq(&roster, &known) || roster.version < known.version {
+            return;
+        }
+        if roster.version > known.version {
+            mark::sometimes!("roster changed");
+            tracing::info!(voters = ?roster.voters(), learners = ?roster.learners(), "the members have changed");
+            self.contacts.report_in = Duration::ZERO;
+        }
+        self.adopt_roster(roster);
+    }
+
+    pub(super) fn adopt_roster(&mut self, roster: Arc<Roster>) {
+        if roster.has_removed(self.id) {
+            self.stop(Refusal::Removed.into());
+        }
+        let votes = if roster.is_agreed() { roster.voters().contains(&self.id) } else { self.is_listed };
+        self.raft.set_learners(roster.learners());
+        self.shared.set_roster(roster);
+        self.shared.set_joining((!votes).then(|| "it is a learner that has not been promoted yet".to_owned()));
+    }
+}
+
+impl Local {
+    /// Removes member `id`, which may be this one or the leader. Succeeds if it was removed before.
+    ///
+    /// # Errors
+    /// See [`MembershipError`].
+    pub fn remove_member(&self, id: NodeId) -> BoxFuture<'_, Result<(), MembershipError>> {
+        Box::pin(async move {
+            if let Some(why) = self.joining() {
+                return Err(MembershipError::Unavailable(format!("this member is still joining: {why}")));
+            }
+            if self.format() < Format::ROSTER {
+                return Err(MembershipError::Refused(format!(
+                    "members can change once all of them run store format {}; upgrade them first",
+                    Format::ROSTER
+                )));
+            }
+            let (began, config) = (Instant::now(), &self.shared.config);
+            while began.elapsed() < REMOVAL_TIMEOUT {
+                let roster = self.roster();
+                if roster.has_removed(id) {
+                    return Ok(());
+                }
+                let inquiry = Inquiry::Remove { cluster: roster.cluster, id, waited: began.elapsed() };
+                let own = ask_own(&self.inbox, inquiry.clone()).await;
+                let others = ask_all(config.addresses(&[&roster]), &config.peer_tls.client, &inquiry).await;
+                for reply in own.into_iter().chain(others.into_values()) {
+                    let Reply::Member(member) = reply else { continue };
+                    // A member does not receive the entry that removes it.
+                    if member.roster.cluster == roster.cluster && member.roster.has_removed(id) {
+                        return Ok(());
+                    }
+                    if let Some(refused @ MembershipError::Refused(_)) = member.objection {
+                        return Err(refused);
+                    }
+                }
+                sleep(TICK).await;
+            }
+            Err(MembershipError::Unavailable(
+                "no majority has committed the removal in time; start the other members and repeat it, or run \
+                 `seaworthy recover` if they are lost"
+                    .to_owned(),
+            ))
+        })
+    }
+}

@@ -1,0 +1,117 @@
+//! Single questions to whichever member listens at an address, in any cluster. Each has its own connection.
+//!
+//! Every inquiry can be repeated. The roster in the reply shows whether a requested change has been made.
+
+use super::{Hello, Purpose, dial};
+use crate::format::Format;
+use crate::protocol::{FrameReader, decode, put_frame};
+use crate::roster::plan::MembershipError;
+use crate::roster::{MemberAddress, Roster};
+use crate::server::input::Input;
+use crate::wal::Identity;
+use raft::{NONE, NodeId};
+use rt::net::TcpStream;
+use rt::time::timeout;
+use rt::tls::ClientTls;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::time::Duration;
+use tokio::io::AsyncWriteExt;
+use tokio::sync::{mpsc, oneshot};
+
+/// Time limit of an inquiry: connecting, and one slow round trip.
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Size limit of an inquiry or a reply, in bytes: several times the largest roster.
+const MAX_BYTES: usize = 64 << 10;
+
+/// A question to a member.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Inquiry {
+    /// Only asks for the reply.
+    Describe,
+    /// Asks the leader of `cluster` to reserve an ID for the empty directory `disk`.
+    Join { cluster: u64, address: MemberAddress, disk: u64, reads: Format },
+    /// Asks the leader of `cluster` to remove a member. The first attempt was `waited` ago.
+    Remove { cluster: u64, id: NodeId, waited: Duration },
+}
+
+/// The reply to any inquiry.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Reply {
+    /// The directory has never been a member's, and would found a cluster of the list with this hash.
+    Empty {
+        disk: u64,
+        reads: Format,
+        list_hash: u64,
+    },
+    /// The directory has no usable state, but belongs to a cluster that exists.
+    Joining,
+    Member(Description),
+}
+
+/// A member's account of itself and its cluster.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Description {
+    pub identity: Identity,
+    pub leads: bool,
+    pub roster: Roster,
+    /// A leader's reason for not proposing the requested change.
+    pub objection: Option<MembershipError>,
+}
+
+/// The replies to one inquiry, by the address that was asked.
+pub type Replies = BTreeMap<String, Reply>;
+
+/// Returns the replies of members, with their addresses.
+pub fn descriptions(replies: &Replies) -> impl Iterator<Item = (&String, &Description)> + Clone {
+    replies.iter().filter_map(|(address, reply)| match reply {
+        Reply::Member(member) => Some((address, member)),
+        Reply::Empty { .. } | Reply::Joining => None,
+    })
+}
+
+/// Asks all of `addresses` at once. Leaves out those that do not reply in time.
+pub async fn ask_all(addresses: BTreeSet<String>, tls: &ClientTls, inquiry: &Inquiry) -> Replies {
+    let spawn = |address: &String| {
+        let asking = ask(address.clone(), tls.clone(), inquiry.clone());
+        rt::task::spawn("peer-inquiry", async move { timeout(TIMEOUT, asking).await }).abort_on_drop()
+    };
+    let tasks: Vec<_> = addresses.iter().map(spawn).collect();
+    let mut replies = Replies::new();
+    for (address, task) in addresses.into_iter().zip(tasks) {
+        if let Ok(Ok(Ok(reply))) = task.await {
+            replies.insert(address, reply);
+        }
+    }
+    replies
+}
+
+async fn ask(address: String, tls: ClientTls, inquiry: Inquiry) -> io::Result<Reply> {
+    let mut stream = dial(&address, &tls).await?;
+    let mut out = Hello { purpose: Purpose::Inquiry, cluster_id: 0, from: NONE, to: NONE }.encode().to_vec();
+    put_frame(&mut out, &inquiry, MAX_BYTES).map_err(io::Error::other)?;
+    stream.write_all(&out).await?;
+    stream.flush().await?;
+    decode(&FrameReader::new(stream, MAX_BYTES).next().await?.ok_or(io::ErrorKind::UnexpectedEof)?)
+}
+
+/// Asks the member of this process. Returns `None` if it has stopped.
+pub async fn ask_own(inbox: &mpsc::Sender<Input>, inquiry: Inquiry) -> Option<Reply> {
+    let (to, reply) = oneshot::channel();
+    inbox.send(Input::Inquiry(inquiry, to)).await.ok()?;
+    reply.await.ok()
+}
+
+/// Replies to the inquiry on an accepted connection. After a failure the other side asks again.
+pub async fn serve(mut stream: TcpStream, inbox: &mpsc::Sender<Input>) {
+    let exchange = async {
+        let inquiry = decode(&FrameReader::new(&mut stream, MAX_BYTES).next().await.ok()??).ok()?;
+        let mut out = Vec::new();
+        put_frame(&mut out, &ask_own(inbox, inquiry).await?, MAX_BYTES).ok()?;
+        stream.write_all(&out).await.ok()?;
+        stream.shutdown().await.ok()
+    };
+    let _ = timeout(TIMEOUT, exchange).await;
+}

@@ -1,0 +1,324 @@
+//! Founding, joining, leaving and restoring on simulated machines, and directories that must not take part.
+#![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
+
+use crate::common::{Cluster, address, get, ms, put, s, with_cluster};
+use raft::SnapshotMeta;
+use rt::disk::Dir;
+use rt::time::sleep;
+use std::collections::BTreeMap;
+use store::command::{Action, Command};
+use store::server::{MemberConfig, MembershipError, Refusal, StopReason};
+use store::snapshot_file::SnapshotDir;
+use store::{Format, PutRequest, restore};
+
+type Files = BTreeMap<String, Vec<u8>>;
+
+const FIRST_SEGMENT: &str = "wal-0000000000000001.log";
+
+fn small(config: &mut MemberConfig) {
+    config.segment_bytes = 64 << 10;
+}
+
+fn of_format_3(config: &mut MemberConfig) {
+    small(config);
+    config.format = Format::MANAGED;
+}
+
+impl Cluster {
+    /// Restarts a host, and returns a copy of its directory from in between.
+    async fn files(&self, host: u64) -> Files {
+        let (to, copy) = tokio::sync::oneshot::channel();
+        self.restart_after(host, async move {
+            let (dir, mut files) = (Dir::open("data").await.unwrap(), Files::new());
+            for name in dir.list().await.unwrap() {
+                files.insert(name.clone(), dir.open_file(&name).await.unwrap().read_at(0, 1 << 20).await.unwrap());
+            }
+            to.send(files).unwrap();
+        });
+        copy.await.unwrap()
+    }
+
+    /// Restarts a host with a directory that has exactly these files.
+    fn restart_on(&self, host: u64, files: Files) {
+        self.restart_after(host, async move {
+            let dir = emptied().await;
+            for (name, content) in files {
+                dir.create(&name).await.unwrap().write_at(0, content).await.unwrap();
+            }
+        });
+    }
+
+    fn restart(&self, host: u64) {
+        self.restart_after(host, async {});
+    }
+
+    /// Waits for the next stop of a host's member.
+    async fn stop_of(&self, host: u64) -> StopReason {
+        let before = self.stops().len();
+        let stop = |cluster: &Cluster| cluster.stops().into_iter().skip(before).find(|(of, _)| *of == host);
+        self.until("stop", s(20), stop).await.1
+    }
+
+    /// Waits until these are the members, and all of them vote and serve.
+    async fn voters(&self, ids: &[u64]) {
+        self.until(&format!("voters {ids:?}"), s(30), |cluster| {
+            let serving = cluster.locals().into_iter().filter(|local| {
+                let roster = local.roster();
+                roster.is_agreed()
+                    && roster.voters() == ids
+                    && roster.learners().is_empty()
+                    && local.unready().is_none()
+            });
+            (serving.count() == ids.len()).then_some(())
+        })
+        .await;
+    }
+
+    async fn waits_because(&self, host: u64, reason: &str) {
+        sleep(s(10)).await;
+        let why = self.member(host).local().joining().unwrap();
+        assert!(why.contains(reason), "{why}");
+    }
+
+    /// Changes a stopped member's state as a bug would: its next entry has another effect than on the others.
+    fn diverge(&self, host: u64, term: u64) {
+        self.restart_after(host, async move {
+            let mut state = restore::read("data").await.unwrap().state;
+            let action = Action::Put(PutRequest { key: format!("only on {host}").into(), ..PutRequest::default() });
+            let command = Command { origin: host, request: 0, term, action };
+            state.apply(state.index() + 1, term, &command.encode(Format::LATEST)).unwrap();
+            let meta = SnapshotMeta { index: state.index(), term, voters: vec![1, 2, 3] };
+            let snapshots = SnapshotDir::open(Dir::open("data").await.unwrap()).await.unwrap();
+            snapshots.save(&meta, state.snapshot_bytes(), state.snapshot()).await.unwrap();
+        });
+    }
+}
+
+async fn emptied() -> Dir {
+    let dir = Dir::open("data").await.unwrap();
+    for name in dir.list().await.unwrap() {
+        dir.remove(&name).await.unwrap();
+    }
+    dir
+}
+
+#[test]
+fn a_cluster_is_founded_only_when_all_have_answered_and_has_a_random_id() {
+    with_cluster(1, small, |cluster| async move {
+        let first = cluster.agree().await.cluster;
+        let foreign = cluster.files(3).await;
+        cluster.kill(3);
+        [1, 2].into_iter().for_each(|host| cluster.restart_on(host, Files::new()));
+        cluster.waits_because(1, "s3 at s3:2380 does not answer").await;
+        cluster.restart_on(3, Files::new());
+        assert_ne!(cluster.agree().await.cluster, first);
+        cluster.restart_on(3, foreign);
+        assert_eq!(cluster.stop_of(3).await, Refusal::Foreign.into());
+    });
+}
+
+#[test]
+fn an_empty_disk_does_not_help_to_lose_acknowledged_writes() {
+    with_cluster(2, small, |cluster| async move {
+        cluster.agree().await;
+        cluster.kill(3);
+        put(&cluster.client(), "a", "1").await;
+        cluster.kill(1);
+        cluster.restart_on(2, Files::new());
+        cluster.restart(3);
+        cluster.waits_because(2, "the cluster has no leader").await;
+        cluster.restart(1);
+        cluster.voters(&[1, 3, 4]).await;
+        assert_eq!(get(&cluster.client_of(&[2]), "a").await.as_deref(), Some("1"));
+    });
+}
+
+#[test]
+fn every_member_of_an_upgraded_cluster_is_replaced_but_not_before_the_format_is_agreed() {
+    with_cluster(3, of_format_3, |cluster| async move {
+        put(&cluster.client(), "a", "1").await;
+        cluster.replace(1, Format::ROSTER);
+        sleep(s(10)).await;
+        cluster.restart_on(1, Files::new());
+        cluster.waits_because(1, "has not agreed on store format 4").await;
+        [2, 3].into_iter().for_each(|host| cluster.replace(host, Format::ROSTER));
+        cluster.voters(&[2, 3, 4]).await;
+        for (host, voters) in [(2, [3, 4, 5]), (3, [4, 5, 6])] {
+            cluster.restart_on(host, Files::new());
+            cluster.voters(&voters).await;
+        }
+        assert_eq!(get(&cluster.client(), "a").await.as_deref(), Some("1"));
+        let view = cluster.agree().await;
+        assert_ne!(view.cluster, view.founding_id);
+        assert_eq!(cluster.stops(), []);
+    });
+}
+
+#[test]
+fn a_cluster_shrinks_to_one_and_grows_again_without_losing_its_majority() {
+    with_cluster(4, small, |cluster| async move {
+        put(&cluster.client(), "a", "1").await;
+        let leader = cluster.agree().await.leader;
+        let (dead, last) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+        let local = cluster.member(leader).local();
+        cluster.kill(dead);
+        assert!(matches!(local.remove_member(last).await, Err(MembershipError::Refused(_))));
+        for id in [dead, dead, leader] {
+            assert_eq!(local.remove_member(id).await, Ok(()));
+        }
+        assert_eq!(cluster.stop_of(leader).await, Refusal::Removed.into());
+        cluster.restart(dead);
+        assert_eq!(cluster.stop_of(dead).await, Refusal::Removed.into());
+        [dead, leader].into_iter().for_each(|host| cluster.restart_on(host, Files::new()));
+        cluster.voters(&[last, 4, 5]).await;
+        assert_eq!(get(&cluster.client_of(&[dead]), "a").await.as_deref(), Some("1"));
+    });
+}
+
+#[test]
+fn one_member_or_all_can_move_to_other_addresses() {
+    with_cluster(5, small, |cluster| async move {
+        cluster.agree().await;
+        for (hosts, port) in [(&[2][..], 3000), (&[1, 2, 3], 4000)] {
+            for host in hosts {
+                cluster.configure(*host, |config| {
+                    config.listen_peer = Some(format!("0.0.0.0:{port}"));
+                    hosts.iter().for_each(|n| config.members.get_mut(n).unwrap().peer = format!("s{n}:{port}"));
+                });
+                cluster.restart(*host);
+            }
+            sleep(s(10)).await;
+            cluster.voters(&[1, 2, 3]).await;
+            assert_eq!(cluster.member(3).local().roster().members[&2].address.peer, format!("s2:{port}"));
+        }
+    });
+}
+
+#[test]
+fn the_name_or_the_directory_of_a_running_member_is_refused() {
+    with_cluster(6, small, |cluster| async move {
+        cluster.agree().await;
+        cluster.restart_on(3, cluster.files(2).await);
+        assert!(cluster.stop_of(3).await.to_string().contains("which is named s2, not s3"));
+        cluster.configure(3, |config| {
+            config.members.remove(&2);
+            config.members.get_mut(&3).unwrap().name = "s2".to_owned();
+        });
+        cluster.restart(3);
+        assert_eq!(cluster.stop_of(3).await, Refusal::Duplicate.into());
+        cluster.restart_on(3, Files::new());
+        assert!(cluster.stop_of(3).await.to_string().contains("s2 still answers at s2:2380"));
+    });
+}
+
+#[test]
+fn an_old_copy_is_refused_before_it_votes() {
+    with_cluster(7, small, |cluster| async move {
+        cluster.agree().await;
+        let copy = cluster.files(2).await;
+        put(&cluster.client(), "a", "0").await;
+        sleep(s(3)).await;
+        cluster.kill(3);
+        put(&cluster.client(), "a", "1").await;
+        cluster.kill(1);
+        cluster.restart_on(2, copy);
+        cluster.restart(3);
+        assert_eq!(cluster.stop_of(2).await, Refusal::Outdated.into());
+        cluster.kill(3);
+        cluster.restart(2);
+        assert_eq!(cluster.stop_of(2).await, Refusal::Outdated.into(), "the directory is marked");
+        [1, 3].into_iter().for_each(|host| cluster.restart(host));
+        assert_eq!(get(&cluster.client(), "a").await.as_deref(), Some("1"));
+    });
+}
+
+#[test]
+fn an_incomplete_directory_is_refused() {
+    for change in [small, of_format_3] {
+        with_cluster(8, change, |cluster| async move {
+            cluster.agree().await;
+            let whole = cluster.files(1).await;
+            for lost in [".log", FIRST_SEGMENT, "VERSION"] {
+                let rest: Files = whole.clone().into_iter().filter(|(name, _)| !name.ends_with(lost)).collect();
+                cluster.restart_on(1, rest.clone());
+                assert!(cluster.stop_of(1).await.to_string().contains("missing"), "{lost}");
+                assert!(cluster.files(1).await == rest, "{lost}");
+            }
+        });
+    }
+}
+
+#[test]
+fn damaged_files_are_set_aside_only_while_the_others_form_a_majority() {
+    for (file, text) in [(FIRST_SEGMENT, "the last entry"), ("snap-0000000000000001.db", "s1:2380")] {
+        with_cluster(9, small, move |cluster| async move {
+            sleep(s(10)).await;
+            put(&cluster.client(), "a", "the last entry").await;
+            sleep(ms(500)).await;
+            let mut files = cluster.files(2).await;
+            let content = files.get_mut(file).unwrap();
+            let at = content.windows(text.len()).position(|window| window == text.as_bytes()).unwrap();
+            content[at] ^= 1;
+            cluster.kill(3);
+            cluster.restart_on(2, files.clone());
+            cluster.waits_because(2, "the cluster has no leader").await;
+            assert!(cluster.files(2).await == files);
+            cluster.restart(3);
+            cluster.voters(&[1, 3, 4]).await;
+            assert!(cluster.files(2).await[&format!("damaged-{file}")] == files[file]);
+        });
+    }
+}
+
+#[test]
+fn a_member_that_has_diverged_raises_an_alarm_and_stops_once_a_majority_is_against_it() {
+    with_cluster(10, small, |cluster| async move {
+        sleep(s(10)).await;
+        let view = cluster.agree().await;
+        let (odd, witness) = (view.leader % 3 + 1, (view.leader + 1) % 3 + 1);
+        cluster.kill(odd);
+        put(&cluster.client(), "a", "1").await;
+        cluster.kill(witness);
+        cluster.diverge(odd, view.term);
+        sleep(s(10)).await;
+        assert_eq!(cluster.member(view.leader).local().health().diverged, [odd]);
+        assert_eq!(cluster.stops(), []);
+        cluster.restart(witness);
+        assert_eq!(cluster.stop_of(odd).await, Refusal::Diverged.into());
+        cluster.restart_on(odd, Files::new());
+        sleep(s(10)).await;
+        cluster.agree().await;
+        assert!(cluster.locals().iter().all(|local| local.health().diverged.is_empty()));
+    });
+}
+
+#[test]
+fn old_members_stop_when_they_find_a_recovered_cluster() {
+    for change in [small, of_format_3] {
+        with_cluster(11, change, |cluster| async move {
+            let revision = put(&cluster.client(), "a", "1").await;
+            let before = cluster.agree().await;
+            for host in 1..=3 {
+                cluster.kill(host);
+                cluster.configure(host, |config| config.format = Format::LATEST);
+            }
+            cluster.restart_after(2, async {
+                let survivor = restore::read("data").await.unwrap();
+                let create = || restore::create("data", address(2), survivor.state.clone(), &survivor.roster, 1_000);
+                assert!(create().await.unwrap_err().to_string().contains("already holds data"));
+                emptied().await;
+                create().await.unwrap();
+            });
+            assert_eq!(put(&cluster.client(), "b", "2").await, revision + 1_001);
+            [1, 3].into_iter().for_each(|host| cluster.restart(host));
+            sleep(s(5)).await;
+            let reasons: Vec<_> = cluster.stops().into_iter().map(|(_, reason)| reason).collect();
+            assert_eq!(reasons, [Refusal::Superseded.into(), Refusal::Superseded.into()]);
+            [1, 3].into_iter().for_each(|host| cluster.restart_on(host, Files::new()));
+            cluster.voters(&[1, 2, 3]).await;
+            let after = cluster.agree().await;
+            assert_eq!((after.keys, after.compacted_revision), (2, revision + 1_000));
+            assert_ne!(after.cluster, before.cluster);
+        });
+    }
+}
