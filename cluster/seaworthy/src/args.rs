@@ -191,7 +191,7 @@ Give every server the same list of all servers, in the same order. The first ser
 authority and the tokens with which others join, and keeps them in its data directory. Servers authenticate each other with
 certificates. A configuration file has the same names as the flags: name, data-dir, server, listen, listen-peer, tls-name,
 pod-cidr, service-cidr, token-file, store-format, quota-bytes, max-requests-inflight,
-enable-admission-plugins, scheduler-config, oidc-issuer-url and so on.
+enable-admission-plugins, encryption-key-file, scheduler-config, oidc-issuer-url and so on.
 
 Examples:
   Run three servers on one machine, each in its own terminal:

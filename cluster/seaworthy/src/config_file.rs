@@ -30,6 +30,7 @@ pub struct ServerFile {
     pub quota_bytes: Option<Spanned<Scalar>>,
     pub max_requests_inflight: Option<Spanned<Scalar>>,
     pub enable_admission_plugins: Option<Spanned<String>>,
+    pub encryption_key_file: Option<Spanned<String>>,
     pub scheduler_config: Option<Spanned<String>>,
     pub oidc_issuer_url: Option<Spanned<String>>,
     pub oidc_client_id: Option<Spanned<String>>,

@@ -38,6 +38,8 @@ pub struct ControlConfig {
     /// Addresses of all API servers; its own components prefer the first.
     pub api_servers: Vec<String>,
     pub controllers: controllers::Config,
+    /// Set after a change of the live values in `controllers`.
+    pub(crate) reload: rt::Live<()>,
     pub scheduler: Profiles,
     /// The way in which clients authenticate.
     pub access: Access,
@@ -115,6 +117,7 @@ impl ControlConfig {
             api: apiserver::Config::new(listen),
             api_servers,
             controllers: controllers::Config::default(),
+            reload: rt::Live::default(),
             scheduler: Profiles::default(),
             access: Access::Vouched(Arc::new(AllowAll)),
             areas: Areas::default(),
@@ -173,6 +176,7 @@ impl Control {
         let mut settings = config.controllers.clone();
         settings.issuer.may_create = Some(may_create(asked));
         settings.issuer.sign_token = Some(sign_token(config.api.tokens.clone()));
+        driver.reload = config.reload.clone();
         let audited = settings.clone();
         driver.auditors = Arc::new(move || controllers::all(&audited));
         let client = config.client(CONTROLLERS);

@@ -8,7 +8,7 @@ use crate::process_error::ProcessError;
 use apiserver::{AdmissionPlugins, Build, Credentials, ServiceCidr};
 use rt::net::TcpListener;
 use rt::time::Timestamp;
-use rt::tls::{ClientTls, TlsError, TokenKey};
+use rt::tls::{ClientTls, TlsError};
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -78,13 +78,10 @@ impl ControlSettings<'_> {
         let mut names = names(&control, self.listen.ip(), self.names);
         names.extend(gateway.map(|ip| ip.to_string()));
         control.api.tls = shared.authority.server(&names, now)?;
-        control.api.agents = shared.authority.client(AGENTS_CLIENT, None, now)?;
-        control.api.client_authority.set(shared.authority.certificate().to_owned());
+        control.api.agents = shared.authority.agents_client(AGENTS_CLIENT, now)?;
+        shared.supply(&control)?;
         control.api.loopback_pods = self.pods.is_hollow();
         control.api.node_gateways = !self.pods.is_hollow();
-        control.api.tokens.keys.set(vec![TokenKey::from_pem(&shared.token_key)?]);
-        control.controllers.issuer.authority.set(Some(shared.authority.pair().clone()));
-        control.controllers.root_ca.set(shared.authority.certificate().to_owned());
         control.controllers.cluster_cidr = self.pods.to_string();
         control.controllers.node_cidr_mask_size = NODE_BITS;
         control.sole = self.sole;
@@ -140,9 +137,9 @@ fn names(control: &ControlConfig, listen: IpAddr, further: &[String]) -> Vec<Str
 }
 
 fn access(shared: &ClusterSecrets, now: Timestamp) -> Result<Access, TlsError> {
-    let mut credentials = Credentials::new().with_token(&shared.admin, "admin", &[MASTERS]);
+    let mut credentials = Credentials::new().with_token(shared.keyring().admin_token(), "admin", &[MASTERS]);
     for role in [Role::Server, Role::Agent] {
-        credentials = credentials.with_token(shared.secrets.of(role), &role.user(), &[]);
+        credentials = credentials.with_token(&shared.token(role)?.secret, &role.user(), &[]);
     }
     let mut components: BTreeMap<&'static str, ClientTls> = BTreeMap::new();
     for name in [CONTROLLERS, SCHEDULER] {

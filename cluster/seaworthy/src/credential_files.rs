@@ -2,9 +2,13 @@
 
 use crate::files;
 use crate::join::{ClusterSecrets, Role};
+use crate::keys::Keyring;
 use crate::kubeconfig::{self, KubeconfigCredentials};
 use crate::process_error::ProcessError;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use rt::disk::Dir;
+use rt::tls::public_key_hash;
 
 /// The places of these files.
 #[derive(Clone)]
@@ -19,15 +23,38 @@ pub(crate) struct CredentialFiles {
 impl CredentialFiles {
     /// Writes the files that differ from `shared`.
     pub(crate) async fn write(&self, shared: &ClusterSecrets) -> Result<(), ProcessError> {
-        let admin = KubeconfigCredentials::Token(shared.admin.clone());
-        let text = kubeconfig::text(&self.api_server, shared.authority.certificate(), &admin);
+        let keyring = shared.keyring();
+        self.refresh_kubeconfig(&keyring)
+            .await
+            .map_err(|error| ProcessError::Io { file: self.kubeconfig.clone(), error })?;
+        let admin = KubeconfigCredentials::Token(keyring.admin_token().to_owned());
+        let text = kubeconfig::text(&self.api_server, &keyring.roots().bundle, &admin);
         kubeconfig::write(&self.kubeconfig, &text).await?;
         for role in [Role::Server, Role::Agent] {
             let name = token_file(role);
-            let written = files::replace(&self.dir, &name, &format!("{}\n", shared.token(role)?)).await;
+            let written = files::replace(&self.dir, &name, &format!("{}\n", keyring.token(role)?)).await;
             written.map_err(|error| ProcessError::Io { file: format!("{}/{name}", self.dir.path()), error })?;
         }
         Ok(())
+    }
+
+    /// Replaces former keys in the kubeconfig. Once kubectl has rewritten the file, only its keys show that it is ours.
+    async fn refresh_kubeconfig(&self, keyring: &Keyring) -> std::io::Result<()> {
+        let (dir, name) = files::split(&self.kubeconfig);
+        let dir = Dir::open(dir).await?;
+        let Some(text) = files::read(&dir, name).await? else { return Ok(()) };
+        let is_ours = |data: &str| {
+            let pem = STANDARD.decode(data).unwrap_or_default();
+            public_key_hash(&String::from_utf8_lossy(&pem)).is_ok_and(|hash| keyring.recognizes(&hash))
+        };
+        let refreshed = |line: &str| match line.trim().split_once(": ") {
+            Some(("token", token)) if keyring.knows(token) => line.replace(token, keyring.admin_token()),
+            Some(("certificate-authority-data", data)) if is_ours(data) => {
+                line.replace(data, &STANDARD.encode(keyring.roots().bundle))
+            }
+            Some(_) | None => line.to_owned(),
+        };
+        files::replace(&dir, name, &text.split_inclusive('\n').map(refreshed).collect::<String>()).await
     }
 }
 

@@ -3,7 +3,7 @@
 //! ```text
 //! LOCK             held while the process runs
 //! VERSION          purpose and format; written first and never changed
-//! authority.pem    the cluster's own CA, with its key       token, join.json, token-key.pem   secrets, see `identity`
+//! keys.json, ...   the keys that servers share, see `keys`
 //! kubeconfig       what kubectl needs                       store/             the store's member
 //! agent.json       an agent's certificates                  nodes/NAME/        a node's state
 //! ```

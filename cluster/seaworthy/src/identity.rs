@@ -1,46 +1,24 @@
-//! Identities in a cluster: its own certificate authority, the certificates of its components, and the secrets by which
-//! people, servers and agents authenticate.
+//! The cluster's certificate authority, and the certificates that it issues to components.
 //!
-//! ```text
-//! authority.pem ─ made at the first start, and anew before it expires
-//!      ├─ the API server's certificate, for its names
-//!      └─ client certificates of the components: system:kube-scheduler, system:node:NAME of system:nodes, ...
-//! token, join.json ─ the administrator's token, and the secrets of the join tokens; made at the first start
-//! token-key.pem ─ signs the tokens of service accounts; made at the first start
-//! ```
-//!
-//! Only these files are on disk, the same on every server. Certificates that the authority issues are made at each
-//! start and renewed while the process runs ([`crate::renewal`]). They stay in memory, so no certificate gets old, and
-//! no key is left on disk.
-//!
-//! **Limit:** with several servers, the authority is not renewed automatically, because all servers would have to agree
-//! on the new one. In its last year each start warns.
-//!
-//! A data directory from before `token-key.pem` existed gets one at its next start: a copy of the authority's key, the
-//! only secret that all servers of such a cluster share without asking each other. A signature of a token cannot pass
-//! for that of a certificate, because the signed data of a certificate begins with a byte that no token begins with.
+//! Certificates are made at each start and renewed while the process runs ([`crate::renewal`]). They stay in memory, so no
+//! certificate gets old, and no key of theirs is left on disk. [`crate::keys`] keeps and rotates the authority itself.
 
 use crate::files;
-use crate::join::{ClusterSecrets, ForServer, Keys, Secrets, network_user, node_user};
+use crate::join::{Keys, network_user, node_user};
+use crate::keys::{KeyKind, Keyring};
 use crate::renewal::Issued;
 use apiserver::CERTIFICATES_BACKDATED as BEFORE;
+use rt::Live;
 use rt::disk::Dir;
 use rt::task::BoxFuture;
 use rt::time::Timestamp;
-use rt::tls::{self, CertificateRequest, ClientTls, Pair, ServerTls, TlsError, TokenKey, Usage, Validity};
+use rt::tls::{self, CertificateRequest, ClientTls, Pair, ServerTls, TlsError, Usage, Validity};
 use std::io;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use store::server::PeerTls;
 
-/// Common name of the authority.
-const AUTHORITY: &str = "seaworthy-ca";
-const AUTHORITY_FILE: &str = "authority.pem";
-/// File with the administrator's token.
-pub(crate) const TOKEN_FILE: &str = "token";
-const SECRETS_FILE: &str = "join.json";
-const TOKEN_KEY_FILE: &str = "token-key.pem";
 /// Organization in the certificates of the store's members.
 const MEMBERS: &str = "seaworthy:members";
 /// Lifetimes of certificates, as in Kubernetes.
@@ -48,15 +26,6 @@ const AUTHORITY_LIFE: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 const CERTIFICATE_LIFE: Duration = Duration::from_secs(365 * 24 * 3600);
 /// Line at which the key begins in the authority's file.
 const KEY_BEGINS: &str = "-----BEGIN PRIVATE KEY-----";
-
-/// The reaction to an authority that expires before the certificates that it would issue.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Expiring {
-    /// Make a new one. This is for a single server, which also renews everything that depends on it.
-    Renew,
-    /// Log a warning, because other servers have the same one.
-    Warn,
-}
 
 /// The reason why an identity cannot be read or made, as a sentence for the operator.
 #[derive(Debug, thiserror::Error)]
@@ -67,56 +36,56 @@ pub enum IdentityError {
     /// The directory has no authority.
     #[error("there is no certificate authority in {0}; set --data-dir to the data directory of `up` or of a server")]
     Absent(String),
-    /// The content of a file is invalid.
-    #[error("{file} is damaged: {error}; restore it, or remove it to have a new one created")]
-    Damaged { file: String, error: String },
+    /// The only file with a key is invalid.
+    #[error("{0} is damaged; copy this one file from another server or a backup")]
+    Damaged(String),
+    /// A file is invalid whose keys are elsewhere too.
+    #[error("{0} is damaged; move it away, and the server writes it again with the cluster's keys")]
+    DamagedCopy(String),
+    /// A file has a key that the other servers do not.
+    #[error(
+        "{file} does not hold the cluster's {kind}; move it away, and the server writes it again. `seaworthy rotate {kind}` \
+         replaces the key on all servers"
+    )]
+    Edited { file: String, kind: KeyKind },
+    /// The key file is missing, or of another cluster or time.
+    #[error(
+        "{0} does not hold the key that encrypts this cluster's Secrets, and no other server has supplied it; set \
+         --encryption-key-file to the right file, start another server first, or restore a snapshot"
+    )]
+    NoEncryptionKey(String),
+    /// The key file has other content.
+    #[error(
+        "{0} is damaged or is not a file of encryption keys; move it away, or choose another with --encryption-key-file"
+    )]
+    NotKeyFile(String),
     /// A cryptographic operation failed.
     #[error(transparent)]
     Tls(#[from] TlsError),
 }
 
-/// The cluster's certificate authority.
+/// The cluster's certificate authority. Its clones follow a rotation together.
 #[derive(Clone, Debug)]
 pub struct Authority {
-    pair: Pair,
-    issued: Arc<Issued>,
+    roots: Live<Arc<Roots>>,
+    issued: Arc<Mutex<Issued>>,
+}
+
+/// The authorities of a cluster by role. They differ only during a rotation.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Roots {
+    /// Signs the certificates of clients, nodes and members of the store.
+    pub(crate) issuer: Pair,
+    /// Signs the certificates of API servers. It is the old authority until that is retired, so that whoever trusts only that
+    /// one can still connect and learn of the new one.
+    pub(crate) serving: Pair,
+    /// The certificates of all trusted authorities, beginning with the serving one.
+    pub(crate) bundle: String,
 }
 
 impl Authority {
-    /// Reads the authority from its file in `dir`, or makes a new one if there is none.
-    ///
-    /// # Errors
-    /// Fails if the file cannot be used.
-    pub(crate) async fn open(dir: &Dir, expiring: Expiring, now: Timestamp) -> Result<Self, IdentityError> {
-        let file = format!("{}/{AUTHORITY_FILE}", dir.path());
-        let io = |error| IdentityError::Io { file: file.clone(), error };
-        if let Some(text) = files::read(dir, AUTHORITY_FILE).await.map_err(io)? {
-            let damaged = |error: String| IdentityError::Damaged { file: file.clone(), error };
-            let pair = parse(&text).ok_or_else(|| damaged("the certificate or the key is missing".to_owned()))?;
-            let says = tls::read(&pair.certificate).map_err(|error| damaged(error.to_string()))?;
-            if says.validity.until >= validity(now, CERTIFICATE_LIFE).until {
-                return Ok(Self::of(pair));
-            }
-            match expiring {
-                Expiring::Renew => {
-                    tracing::warn!(%file, "the cluster's CA expires soon and is replaced: distribute new kubeconfigs");
-                }
-                Expiring::Warn => {
-                    tracing::warn!(%file, "the cluster's CA expires within a year: stop all servers, remove this file on \
-                                           the first one, start it, and join all others again");
-                    return Ok(Self::of(pair));
-                }
-            }
-        }
-        let authority = Self::create(now)?;
-        let text = format!("{}{}", authority.certificate(), authority.key());
-        files::replace(dir, AUTHORITY_FILE, &text).await.map_err(io)?;
-        Ok(authority)
-    }
-
-    /// Makes a new authority, which is on no disk yet.
-    pub(crate) fn create(now: Timestamp) -> Result<Self, TlsError> {
-        Ok(Self::of(tls::authority(AUTHORITY, validity(now, AUTHORITY_LIFE))?))
+    pub(crate) fn new(roots: Roots, now: Timestamp) -> Self {
+        Self { roots: Live::new(Arc::new(roots)), issued: Arc::new(Mutex::new(Issued::new(now))) }
     }
 
     /// Reads the authority from the data directory at `path`, which may be in use. Creates nothing.
@@ -125,62 +94,85 @@ impl Authority {
     /// Fails if there is none.
     pub fn existing(path: &str) -> BoxFuture<'_, Result<Self, IdentityError>> {
         Box::pin(async move {
-            let file = format!("{path}/{AUTHORITY_FILE}");
-            let io = |error| IdentityError::Io { file: file.clone(), error };
-            let absent = || IdentityError::Absent(path.to_owned());
+            let io = |error| IdentityError::Io { file: path.to_owned(), error };
             let (parent, name) = files::split(path);
             // Opening a directory would create it.
             if !Dir::open(parent).await.map_err(io)?.exists(name).await.map_err(io)? {
-                return Err(absent());
+                return Err(IdentityError::Absent(path.to_owned()));
             }
             let dir = Dir::open(path).await.map_err(io)?;
-            let text = files::read(&dir, AUTHORITY_FILE).await.map_err(io)?.ok_or_else(absent)?;
-            let error = || IdentityError::Damaged {
-                file: file.clone(),
-                error: "the certificate or the key is missing".to_owned(),
-            };
-            Ok(Self::of(parse(&text).ok_or_else(error)?))
+            Ok(Self::new(Keyring::read_identities(&dir).await?.roots(), Timestamp::now()))
         })
     }
 
-    /// Returns the certificate in PEM, which is not secret.
-    pub fn certificate(&self) -> &str {
-        &self.pair.certificate
+    /// Returns the certificate to trust in PEM, followed by that of the new authority during a rotation. Not secret.
+    pub fn certificate(&self) -> String {
+        self.roots.get().bundle.clone()
     }
 
-    /// Returns the certificate and the key, with which the controllers sign.
-    pub(crate) fn pair(&self) -> &Pair {
-        &self.pair
+    /// Returns the authority that signs new certificates.
+    pub(crate) fn issuer(&self) -> Pair {
+        self.roots.get().issuer.clone()
     }
 
-    /// Returns the key in PEM, the cluster's greatest secret.
-    pub(crate) fn key(&self) -> &str {
-        &self.pair.key
+    /// Returns a short text that changes with each step of a rotation, and is the same on all servers.
+    pub(crate) fn revision(&self) -> String {
+        let roots = self.roots.get();
+        format!("{:016x}", rt::hash::fnv64(format!("{}{}", roots.bundle, roots.issuer.certificate)))
     }
 
-    fn of(pair: Pair) -> Self {
-        Self { pair, issued: Arc::default() }
+    /// Returns whether the authority ends before a certificate that it would issue now.
+    pub(crate) fn expires_soon(&self, now: Timestamp) -> Result<bool, TlsError> {
+        Ok(tls::read(&self.issuer().certificate)?.validity.until < validity(now, CERTIFICATE_LIFE).until)
     }
 
-    /// Issues the certificates of this process again: see [`crate::renewal`].
-    ///
-    /// # Errors
-    /// Fails if a certificate cannot be issued.
-    pub(crate) fn renew(&self, now: Timestamp) -> Result<(), TlsError> {
-        self.issued.renew(&self.pair, now)
+    /// Returns the end of the certificates of this process.
+    pub(crate) fn certificates_end(&self) -> Timestamp {
+        validity(rt::lock(&self.issued).at, CERTIFICATE_LIFE).until
+    }
+
+    /// Returns whether the agent of a node runs in this process, and so follows rotations at once.
+    pub(crate) fn is_local_node(&self, node: &str) -> bool {
+        rt::lock(&self.issued).nodes.contains(node)
+    }
+
+    /// Issues the certificates of this process again if they are due. Returns whether they were.
+    pub(crate) fn renew_if_due(&self, now: Timestamp) -> Result<bool, TlsError> {
+        let mut issued = rt::lock(&self.issued);
+        if is_due(issued.at, now) { issued.renew(&self.roots.get(), now).map(|()| true) } else { Ok(false) }
+    }
+
+    /// Changes to other authorities, and issues the certificates of this process again.
+    pub(crate) fn rotate(&self, roots: Roots, now: Timestamp) -> Result<(), TlsError> {
+        let mut issued = rt::lock(&self.issued);
+        if roots != *self.roots.get() {
+            issued.renew(&roots, now)?;
+            self.roots.set(Arc::new(roots));
+        }
+        Ok(())
     }
 
     /// Creates TLS settings with `make`, and registers them for renewal.
     fn issued<T: Clone + Send + Sync + 'static>(
         &self,
         now: Timestamp,
-        make: impl Fn(&Pair, Timestamp) -> Result<T, TlsError> + Send + Sync + 'static,
+        make: impl Fn(&Roots, Timestamp) -> Result<T, TlsError> + Send + Sync + 'static,
         renew: fn(&T, &T),
     ) -> Result<T, TlsError> {
-        let made = make(&self.pair, now)?;
+        // Locked first, so that no rotation falls between making and registering.
+        let mut issued = rt::lock(&self.issued);
+        let made = make(&self.roots.get(), now)?;
         let shown = made.clone();
-        self.issued.note(Box::new(move |authority, now| make(authority, now).map(|newer| renew(&shown, &newer))));
+        issued.register(Box::new(move |roots, now| make(roots, now).map(|newer| renew(&shown, &newer))));
         Ok(made)
+    }
+
+    /// Issues the client certificate with which an API server connects to agents.
+    pub(crate) fn agents_client(&self, user: &'static str, now: Timestamp) -> Result<ClientTls, TlsError> {
+        let make = move |roots: &Roots, now| {
+            ClientTls::new(&roots.bundle, Some(&client_pair(&roots.serving, user, None, now)?))
+        };
+        self.issued(now, make, ClientTls::renew)
     }
 
     /// Issues the certificate of a server that is reached by `names`, which are host names and addresses. The server
@@ -195,9 +187,9 @@ impl Authority {
             names: names.to_vec(),
             usage: Usage::Server,
         };
-        let make = move |authority: &Pair, now| {
-            let pair = tls::issue(authority, &wanted, validity(now, CERTIFICATE_LIFE))?;
-            ServerTls::with_http2(&chain(pair, authority), &authority.certificate)
+        let make = move |roots: &Roots, now| {
+            let pair = tls::issue(&roots.serving, &wanted, validity(now, CERTIFICATE_LIFE))?;
+            ServerTls::with_http2(&chain(pair, &roots.serving), &roots.bundle)
         };
         self.issued(now, make, ServerTls::renew)
     }
@@ -214,10 +206,10 @@ impl Authority {
             names: names.to_vec(),
             usage: Usage::Peer,
         };
-        let make = move |authority: &Pair, now| {
-            let pair = tls::issue(authority, &wanted, validity(now, CERTIFICATE_LIFE))?;
-            let client = ClientTls::new(&authority.certificate, Some(&pair))?;
-            let server = ServerTls::new(&chain(pair, authority), &authority.certificate)?;
+        let make = move |roots: &Roots, now| {
+            let pair = tls::issue(&roots.issuer, &wanted, validity(now, CERTIFICATE_LIFE))?;
+            let client = ClientTls::new(&roots.bundle, Some(&pair))?;
+            let server = ServerTls::new(&chain(pair, &roots.issuer), &roots.bundle)?;
             Ok(PeerTls { server, client, organization: MEMBERS.to_owned() })
         };
         self.issued(now, make, |shown, newer| {
@@ -239,27 +231,25 @@ impl Authority {
 
     /// Issues the certificate of the agent's own server, which is reached at `ip`.
     pub(crate) fn node_server_pair(&self, node: &str, ip: IpAddr, now: Timestamp) -> Result<Pair, TlsError> {
-        node_server_pair(&self.pair, node, ip, now)
+        node_server_pair(&self.issuer(), node, ip, now)
     }
 
     /// Does the same for an agent in this process, and registers the certificate for renewal.
     pub(crate) fn node_server(&self, node: &str, ip: IpAddr, now: Timestamp) -> Result<ServerTls, TlsError> {
         let node = node.to_owned();
-        let make = move |authority: &Pair, now| {
-            ServerTls::new(&node_server_pair(authority, &node, ip, now)?, &authority.certificate)
-        };
+        rt::lock(&self.issued).nodes.insert(node.clone());
+        let make =
+            move |roots: &Roots, now| ServerTls::new(&node_server_pair(&roots.issuer, &node, ip, now)?, &roots.bundle);
         self.issued(now, make, ServerTls::renew)
     }
 
     /// Issues the client certificate of the network of a node in this process, and registers it for renewal.
     pub(crate) fn network_keys(&self, node: &str, now: Timestamp) -> Result<NetworkKeys, TlsError> {
-        let keys = NetworkKeys::new(&self.pair.certificate, self.network_pair(node, now)?.into());
-        let (shown, (user, group)) = (keys.clone(), network_user(node));
-        self.issued.note(Box::new(move |authority, now| {
-            shown.set(&authority.certificate, client_pair(authority, &user, Some(group), now)?.into());
-            Ok(())
-        }));
-        Ok(keys)
+        let (user, group) = network_user(node);
+        let make = move |roots: &Roots, now| {
+            Ok(NetworkKeys::new(&roots.bundle, client_pair(&roots.issuer, &user, Some(group), now)?.into()))
+        };
+        self.issued(now, make, |shown, newer| *rt::lock(&shown.0) = newer.get())
     }
 
     /// Issues a client certificate for `user` in `group`.
@@ -267,7 +257,7 @@ impl Authority {
     /// # Errors
     /// Fails if the certificate cannot be issued.
     pub fn client_pair(&self, user: &str, group: Option<&str>, now: Timestamp) -> Result<Pair, TlsError> {
-        client_pair(&self.pair, user, group, now)
+        client_pair(&self.issuer(), user, group, now)
     }
 
     /// Issues a client certificate for `user` in `group`, as TLS settings for connections to servers of this authority.
@@ -276,9 +266,9 @@ impl Authority {
     /// Fails if the certificate cannot be issued.
     pub fn client(&self, user: &str, group: Option<&str>, now: Timestamp) -> Result<ClientTls, TlsError> {
         let (user, group) = (user.to_owned(), group.map(str::to_owned));
-        let make = move |authority: &Pair, now| {
-            let pair = client_pair(authority, &user, group.as_deref(), now)?;
-            ClientTls::new(&authority.certificate, Some(&pair))
+        let make = move |roots: &Roots, now| {
+            let pair = client_pair(&roots.issuer, &user, group.as_deref(), now)?;
+            ClientTls::new(&roots.bundle, Some(&pair))
         };
         self.issued(now, make, ClientTls::renew)
     }
@@ -329,60 +319,12 @@ fn client_pair(authority: &Pair, user: &str, group: Option<&str>, now: Timestamp
     tls::issue(authority, &wanted, validity(now, CERTIFICATE_LIFE))
 }
 
-impl ClusterSecrets {
-    /// Reads from `dir` the data that all servers share, and creates what is missing.
-    ///
-    /// # Errors
-    /// Fails if a file cannot be used.
-    pub(crate) async fn open(dir: &Dir, expiring: Expiring, now: Timestamp) -> Result<Self, IdentityError> {
-        let is_new = !Self::is_in(dir).await?;
-        if is_new {
-            // Made before the authority, whose absence marks a first start.
-            token_key(dir, TokenKey::generate).await?;
-        }
-        let authority = Authority::open(dir, expiring, now).await?;
-        let token_key = token_key(dir, || Ok(authority.key().to_owned())).await?;
-        let admin = token(dir).await?;
-        let io = |error| IdentityError::Io { file: format!("{}/{SECRETS_FILE}", dir.path()), error };
-        let secrets = match files::read(dir, SECRETS_FILE).await.map_err(io)? {
-            Some(text) => serde_json::from_str(&text).map_err(|error| IdentityError::Damaged {
-                file: format!("{}/{SECRETS_FILE}", dir.path()),
-                error: error.to_string(),
-            })?,
-            None => {
-                let secrets = Secrets { server: secret(), agent: secret() };
-                let text = serde_json::to_string(&secrets).expect("texts have a form in JSON");
-                files::replace(dir, SECRETS_FILE, &text).await.map_err(io)?;
-                secrets
-            }
-        };
-        Ok(Self { authority, admin, secrets, token_key })
-    }
-
-    /// Returns whether `dir` has the data that all servers share.
-    ///
-    /// # Errors
-    /// Returns errors of the disk.
-    pub(crate) async fn is_in(dir: &Dir) -> Result<bool, IdentityError> {
-        let io = |error| IdentityError::Io { file: dir.path().to_owned(), error };
-        // The authority is written last.
-        dir.exists(AUTHORITY_FILE).await.map_err(io)
-    }
-
-    /// Writes to `dir` the data that another server has sent.
-    ///
-    /// # Errors
-    /// Returns errors of the disk.
-    pub(crate) async fn keep(dir: &Dir, authority: &str, given: &ForServer) -> Result<(), IdentityError> {
-        let io = |error| IdentityError::Io { file: dir.path().to_owned(), error };
-        let secrets = serde_json::to_string(&given.secrets).expect("texts have a form in JSON");
-        files::replace(dir, TOKEN_FILE, &given.admin).await.map_err(io)?;
-        files::replace(dir, SECRETS_FILE, &secrets).await.map_err(io)?;
-        if !given.token_key.is_empty() {
-            files::replace(dir, TOKEN_KEY_FILE, &given.token_key).await.map_err(io)?;
-        }
-        files::replace(dir, AUTHORITY_FILE, &format!("{authority}{}", given.authority_key)).await.map_err(io)
-    }
+/// Creates an authority, and returns its certificate and key in PEM.
+pub(crate) fn new_authority(now: Timestamp) -> Result<String, TlsError> {
+    // Each has its own name, by which a certificate shows its issuer during a rotation.
+    let name = format!("seaworthy-ca-{}", hex::encode(rt::random::secret::<4>("authority")));
+    let Pair { certificate, key } = tls::authority(&name, validity(now, AUTHORITY_LIFE))?;
+    Ok(certificate + &key)
 }
 
 /// Returns 256 bits of the system's randomness, in hexadecimal.
@@ -406,42 +348,10 @@ pub(crate) fn is_due(issued: Timestamp, now: Timestamp) -> bool {
     age_ns > nanoseconds(CERTIFICATE_LIFE * 2 / 3) || age_ns < -nanoseconds(BEFORE)
 }
 
-/// Reads the administrator's token, or creates it at the first start.
-///
-/// # Errors
-/// Fails if the file cannot be used.
-async fn token(dir: &Dir) -> Result<String, IdentityError> {
-    let io = |error| IdentityError::Io { file: format!("{}/{TOKEN_FILE}", dir.path()), error };
-    if let Some(token) = files::read(dir, TOKEN_FILE).await.map_err(io)?
-        && !token.trim().is_empty()
-    {
-        return Ok(token.trim().to_owned());
-    }
-    let token = secret();
-    files::replace(dir, TOKEN_FILE, &format!("{token}\n")).await.map_err(io)?;
-    Ok(token)
-}
-
-/// Reads the key that signs tokens, in PEM, or creates it with `make` if there is none.
-///
-/// # Errors
-/// Fails if the file cannot be used.
-async fn token_key(dir: &Dir, make: impl FnOnce() -> Result<String, TlsError>) -> Result<String, IdentityError> {
-    let file = format!("{}/{TOKEN_KEY_FILE}", dir.path());
-    let io = |error| IdentityError::Io { file: file.clone(), error };
-    if let Some(key) = files::read(dir, TOKEN_KEY_FILE).await.map_err(io)? {
-        let damaged = |error: TlsError| IdentityError::Damaged { file: file.clone(), error: error.to_string() };
-        return TokenKey::from_pem(&key).map(|_| key).map_err(damaged);
-    }
-    let key = make()?;
-    files::replace(dir, TOKEN_KEY_FILE, &key).await.map_err(io)?;
-    Ok(key)
-}
-
-fn parse(text: &str) -> Option<Pair> {
-    let key_at = text.find(KEY_BEGINS)?;
-    let (certificate, key) = text.split_at(key_at);
-    Some(Pair { certificate: certificate.to_owned(), key: key.to_owned() })
+/// Splits the PEM of an authority into certificate and key.
+pub(crate) fn split(pem: &str) -> Pair {
+    let (certificate, key) = pem.split_at(pem.find(KEY_BEGINS).unwrap_or(pem.len()));
+    Pair { certificate: certificate.to_owned(), key: key.to_owned() }
 }
 
 /// Returns a validity from shortly before `now` until `life` after it, in whole seconds.

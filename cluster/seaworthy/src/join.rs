@@ -16,7 +16,8 @@
 //! sends them over TLS.
 
 use crate::control_settings::SERVER_NAMES;
-use crate::identity::Authority;
+pub use crate::keys::ClusterSecrets;
+use crate::keys::Keyring;
 use api::Status;
 use apiserver::User;
 use client::{Client, ClientConfig, JSON, Method, Token};
@@ -125,25 +126,6 @@ pub(crate) fn network_user(node: &str) -> (String, &'static str) {
     (format!("seaworthy:node-network:{node}"), NODE_NETWORKS)
 }
 
-/// The data that all servers of a cluster share, and nobody else has.
-#[derive(Clone)]
-pub struct ClusterSecrets {
-    /// The certificate authority.
-    pub authority: Authority,
-    /// The administrator's token.
-    pub admin: String,
-    pub secrets: Secrets,
-    /// The key that signs tokens of service accounts, in PEM.
-    pub(crate) token_key: String,
-}
-
-/// The secrets stay out of logs.
-impl fmt::Debug for ClusterSecrets {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ClusterSecrets").field("authority", &self.authority).finish_non_exhaustive()
-    }
-}
-
 /// The secrets of the join tokens.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Secrets {
@@ -164,17 +146,6 @@ impl Secrets {
             Role::Server => &self.server,
             Role::Agent => &self.agent,
         }
-    }
-}
-
-impl ClusterSecrets {
-    /// Returns the token to join as `role`.
-    ///
-    /// # Errors
-    /// Fails if the authority's certificate is invalid.
-    pub fn token(&self, role: Role) -> Result<JoinToken, TlsError> {
-        let hash = public_key_hash(self.authority.certificate())?;
-        Ok(JoinToken { role, hash, secret: self.secrets.of(role).to_owned() })
     }
 }
 
@@ -234,9 +205,12 @@ pub(crate) struct ForServer {
     pub(crate) authority_key: String,
     pub(crate) admin: String,
     pub(crate) secrets: Secrets,
-    /// Empty if the responding server is of a version that has no such key; see `identity`.
+    /// Empty if the responding server is of a version that has no such key.
     #[serde(default)]
     pub(crate) token_key: String,
+    /// All keys. The other fields are for versions without rotation.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) keyring: Option<Keyring>,
 }
 
 /// Answers a request to join. The end of `path` names the role; `user` was authenticated by a token or a certificate.
@@ -281,18 +255,11 @@ pub(crate) fn welcome(
                 agent_server = Some(keys(shared.authority.node_server_pair(&hello.name, ip, now))?);
             }
         }
-        Role::Server => {
-            server = Some(ForServer {
-                authority_key: shared.authority.key().to_owned(),
-                admin: shared.admin.clone(),
-                secrets: shared.secrets.clone(),
-                token_key: shared.token_key.clone(),
-            });
-        }
+        Role::Server => server = Some(ForServer::of(&shared.keyring())),
     }
     tracing::info!(name = hello.name, role = named, "welcome");
     Ok(JoinResponse {
-        authority: shared.authority.certificate().to_owned(),
+        authority: shared.authority.certificate(),
         servers: servers.to_vec(),
         agent,
         agent_network,

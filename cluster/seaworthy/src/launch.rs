@@ -10,7 +10,6 @@ use crate::control::ControlConfig;
 use crate::control_settings::ControlSettings;
 use crate::credential_files::CredentialFiles;
 use crate::data_dir::{DataDir, Purpose};
-use crate::identity::Expiring;
 use crate::join::ClusterSecrets;
 use crate::membership::KnownCluster;
 use crate::options::ServerOptions;
@@ -60,8 +59,8 @@ impl Launch<'_> {
     /// Nothing runs if this fails.
     pub(crate) async fn start(self, data: DataDir) -> Result<Launched, ProcessError> {
         let now = Timestamp::now();
-        let expiring = if self.known.others.is_empty() { Expiring::Renew } else { Expiring::Warn };
-        let shared = ClusterSecrets::open(&data.dir, expiring, now).await?;
+        let others: Vec<String> = self.known.others.iter().map(|server| server.api.clone()).collect();
+        let shared = ClusterSecrets::open(&data.dir, self.options.encryption_key_file.as_deref(), &others, now).await?;
         let credentials = CredentialFiles {
             dir: data.dir.clone(),
             kubeconfig: self.kubeconfig.to_owned(),
@@ -76,7 +75,7 @@ impl Launch<'_> {
             control.areas.add("join", Join { shared: shared.clone(), servers: self.known.api_servers() });
         }
 
-        let tasks = vec![rt::task::spawn("certificates", renewal::run(shared.authority.clone(), now)).abort_on_drop()];
+        let tasks = vec![rt::task::spawn("certificates", renewal::run(shared.authority.clone())).abort_on_drop()];
 
         let server = Server::on(member, Some(control)).await?;
         credentials.write(&shared).await?;

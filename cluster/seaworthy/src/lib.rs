@@ -25,6 +25,7 @@ mod files;
 mod gateway;
 mod identity;
 pub mod join;
+pub mod keys;
 pub mod kubeconfig;
 mod launch;
 mod machine_check;

@@ -20,6 +20,10 @@ pub struct OptionArgs {
     /// OwnerReferencesPermissionEnforcement. The same for all servers.
     #[arg(long, value_name = "NAMES")]
     pub enable_admission_plugins: Option<String>,
+    /// File in which this server keeps the keys that encrypt Secrets, for example on another disk. The server writes it.
+    /// [default: the file of the last start, at first DATA-DIR/encryption-keys]
+    #[arg(long, value_name = "FILE")]
+    pub encryption_key_file: Option<String>,
     /// KubeSchedulerConfiguration file with the scheduler's profiles, in YAML or JSON. The same for all servers.
     /// [default: one profile, default-scheduler, with the defaults of Kubernetes]
     #[arg(long, value_name = "FILE")]
@@ -49,6 +53,7 @@ impl OptionArgs {
             quota_bytes: quota.map(|setting| setting.read(bytes)).transpose()?,
             max_requests_in_flight: in_flight.map(|setting| setting.read(requests)).transpose()?,
             admission_plugins: plugins.map(|setting| setting.read(str::parse)).transpose()?.unwrap_or_default(),
+            encryption_key_file: one(self.encryption_key_file, file.encryption_key_file.take()).map(|file| file.value),
             scheduler: scheduler.transpose()?.unwrap_or_default(),
             oidc: self.oidc.config(file.take_oidc(), source, &read)?,
             build: version::build(),

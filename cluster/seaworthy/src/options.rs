@@ -11,6 +11,8 @@ pub struct ServerOptions {
     pub max_requests_in_flight: Option<usize>,
     /// Admission plugins that are off by default.
     pub admission_plugins: AdmissionPlugins,
+    /// File of the keys that encrypt Secrets; `None` for the one of the last start, at first in the data directory.
+    pub encryption_key_file: Option<String>,
     /// Profiles of the scheduler.
     pub scheduler: scheduler::Profiles,
     /// Outside provider of identities, the same for all servers.

@@ -6,25 +6,27 @@
 //! ```
 
 use crate::data_dir::{DataDir, Purpose};
-use crate::identity::{Authority, secret};
-use crate::join::{ClusterSecrets, ForServer, JoinToken, Role, Secrets};
+use crate::join::{ForServer, JoinToken, Role};
+use crate::keys::{KeyKind, Keyring};
 use crate::kubeconfig::{self, KubeconfigCredentials};
 use crate::process_error::ProcessError;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use rt::task::BoxFuture;
 use rt::time::Timestamp;
-use rt::tls::{TlsError, TokenKey, public_key_hash};
+use rt::tls::TlsError;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::str::FromStr;
 
-/// What all servers of a cluster share, before any of them exists. Its text is a single line without spaces. Secret.
+/// The keys that all servers of a cluster share, before any of them exists. Its text is a single line without spaces. Secret.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct PreparedCluster {
     /// The authority's certificate.
     authority: String,
     server: ForServer,
+    /// Absent if a version without encryption at rest has prepared the cluster.
+    encryption_key: Option<String>,
 }
 
 /// Error for a text that is not a prepared cluster, as a sentence for the operator that leaves out the text itself.
@@ -38,14 +40,21 @@ impl PreparedCluster {
     /// # Errors
     /// Fails if the cryptography library does.
     pub fn create(now: Timestamp) -> Result<Self, TlsError> {
-        let authority = Authority::create(now)?;
-        let server = ForServer {
-            authority_key: authority.key().to_owned(),
-            admin: secret(),
-            secrets: Secrets { server: secret(), agent: secret() },
-            token_key: TokenKey::generate()?,
-        };
-        Ok(Self { authority: authority.certificate().to_owned(), server })
+        let keyring = Keyring::generate(now)?;
+        Ok(Self {
+            authority: keyring.roots().bundle,
+            // User data is limited in size, so each key appears only once.
+            server: ForServer { keyring: None, ..ForServer::of(&keyring) },
+            encryption_key: Some(keyring.current(KeyKind::EncryptionKey).to_owned()),
+        })
+    }
+
+    fn keyring(&self) -> Keyring {
+        let mut keyring = self.server.keyring(&self.authority);
+        if let Some(key) = &self.encryption_key {
+            keyring.replace(KeyKind::EncryptionKey, key.clone());
+        }
+        keyring
     }
 
     /// Returns the token with which agents join.
@@ -53,8 +62,7 @@ impl PreparedCluster {
     /// # Errors
     /// Fails if the authority's certificate is invalid.
     pub fn agent_token(&self) -> Result<JoinToken, TlsError> {
-        let hash = public_key_hash(&self.authority)?;
-        Ok(JoinToken { role: Role::Agent, hash, secret: self.server.secrets.agent.clone() })
+        self.keyring().token(Role::Agent)
     }
 
     /// Returns the administrator's kubeconfig for the API server at `server`, `host:port`.
@@ -62,15 +70,20 @@ impl PreparedCluster {
         kubeconfig::text(server, &self.authority, &KubeconfigCredentials::Token(self.server.admin.clone()))
     }
 
-    /// Writes the secrets to the data directory of a server, unless it belongs to a cluster already.
+    /// Writes the secrets to the data directory of a server, unless it belongs to a cluster already. `key_file` is its
+    /// `--encryption-key-file`.
     ///
     /// # Errors
     /// Fails if the directory cannot be used.
-    pub fn place<'a>(&'a self, data_dir: &'a str) -> BoxFuture<'a, Result<(), ProcessError>> {
+    pub fn place<'a>(
+        &'a self,
+        data_dir: &'a str,
+        key_file: Option<&'a str>,
+    ) -> BoxFuture<'a, Result<(), ProcessError>> {
         Box::pin(async move {
             let data = DataDir::open(data_dir, Purpose::Server).await?;
-            if !ClusterSecrets::is_in(&data.dir).await? {
-                ClusterSecrets::keep(&data.dir, &self.authority, &self.server).await?;
+            if !Keyring::is_in(&data.dir).await? {
+                self.keyring().write(&data.dir, key_file).await?;
             }
             Ok(())
         })
@@ -111,6 +124,7 @@ mod tests {
         let read: PreparedCluster = format!("{text}\n").parse().unwrap();
         assert_eq!(read.to_string(), text);
         assert_eq!(read.agent_token().unwrap(), made.agent_token().unwrap());
+        assert_eq!(read.keyring().current(KeyKind::EncryptionKey).len(), 64);
         for wrong in [&text[4..], "", "e30=", "a b"] {
             assert_eq!(wrong.parse::<PreparedCluster>().unwrap_err(), PreparedError);
         }

@@ -15,7 +15,8 @@ use crate::agent_keys::AgentKeys;
 use crate::control_settings::{apart, free_address};
 use crate::credential_files::token_file;
 use crate::data_dir::{DataDir, Purpose};
-use crate::join::{self, ClusterSecrets, JoinError, JoinToken, Role};
+use crate::join::{self, JoinError, JoinToken, Role};
+use crate::keys::Keyring;
 use crate::launch::{Launch, Launched};
 use crate::membership::KnownCluster;
 use crate::options::ServerOptions;
@@ -105,13 +106,16 @@ impl ServerProcess {
             let listen = free_address(config.listen.as_ref().unwrap_or(&own.api)).await?;
             let data = DataDir::open(&config.data_dir, Purpose::Server).await?;
             if let Some(token) = &config.token
-                && !ClusterSecrets::is_in(&data.dir).await?
+                && !Keyring::is_in(&data.dir).await?
             {
                 let others: Vec<String> =
                     config.servers.iter().filter(|server| **server != own).map(|server| server.api.clone()).collect();
                 let welcome = join::ask(&others, token, Role::Server, &own.name, None).await?;
                 let given = welcome.server.ok_or_else(|| JoinError::NotUnderstood("it contains no keys".to_owned()))?;
-                ClusterSecrets::keep(&data.dir, &welcome.authority, &given).await?;
+                given
+                    .keyring(&welcome.authority)
+                    .write(&data.dir, config.options.encryption_key_file.as_deref())
+                    .await?;
             }
             let kubeconfig = format!("{}/kubeconfig", config.data_dir);
             let others = config.servers.iter().filter(|server| **server != own).cloned().collect();

@@ -1,16 +1,16 @@
 //! Renews the certificates that a server has issued to itself, while it runs.
 //!
 //! ```text
-//! Authority::server, client, peer ─ note ─▶ Issued ─ a third of their life is left ─▶ all anew, for new connections
+//! Authority::server, client, peer ─▶ Issued ─ a third of their life is left, or a rotation ─▶ all anew
 //! ```
 //!
 //! Agents request new certificates from a server: see [`crate::agent_keys`].
 
-use crate::identity::{Authority, is_due};
+use crate::identity::{Authority, Roots};
 use rt::time::{Timestamp, sleep};
-use rt::tls::{Pair, TlsError};
+use rt::tls::TlsError;
+use std::collections::BTreeSet;
 use std::fmt;
-use std::sync::Mutex;
 use std::time::Duration;
 
 /// Interval between checks of the clock. Somebody may set it, and then servers accept no new connections until the
@@ -18,19 +18,30 @@ use std::time::Duration;
 pub(crate) const LOOK_EVERY: Duration = Duration::from_secs(10);
 
 /// Issues a certificate again with an authority.
-type Renew = Box<dyn Fn(&Pair, Timestamp) -> Result<(), TlsError> + Send + Sync>;
+type Renew = Box<dyn Fn(&Roots, Timestamp) -> Result<(), TlsError> + Send + Sync>;
 
 /// The certificates that a process presents, a few from its start.
-#[derive(Default)]
-pub(crate) struct Issued(Mutex<Vec<Renew>>);
+pub(crate) struct Issued {
+    /// Time of the last renewal.
+    pub(crate) at: Timestamp,
+    /// The nodes whose certificates are among them.
+    pub(crate) nodes: BTreeSet<String>,
+    renewals: Vec<Renew>,
+}
 
 impl Issued {
-    pub(crate) fn note(&self, renew: Renew) {
-        rt::lock(&self.0).push(renew);
+    pub(crate) fn new(now: Timestamp) -> Self {
+        Self { at: now, nodes: BTreeSet::new(), renewals: Vec::new() }
     }
 
-    pub(crate) fn renew(&self, authority: &Pair, now: Timestamp) -> Result<(), TlsError> {
-        rt::lock(&self.0).iter().try_for_each(|renew| renew(authority, now))
+    pub(crate) fn register(&mut self, renew: Renew) {
+        self.renewals.push(renew);
+    }
+
+    pub(crate) fn renew(&mut self, roots: &Roots, now: Timestamp) -> Result<(), TlsError> {
+        self.renewals.iter().try_for_each(|renew| renew(roots, now))?;
+        self.at = now;
+        Ok(())
     }
 }
 
@@ -40,18 +51,14 @@ impl fmt::Debug for Issued {
     }
 }
 
-/// Renews the certificates that `authority` has issued in this process at `issued`, whenever they are due.
-pub(crate) async fn run(authority: Authority, mut issued: Timestamp) {
+/// Renews the certificates that `authority` has issued in this process, whenever they are due.
+pub(crate) async fn run(authority: Authority) {
     loop {
         sleep(LOOK_EVERY).await;
-        let now = Timestamp::now();
-        if !is_due(issued, now) {
-            continue;
-        }
-        match authority.renew(now) {
-            Ok(()) => tracing::info!("renewed this server's certificates"),
+        match authority.renew_if_due(Timestamp::now()) {
+            Ok(false) => {}
+            Ok(true) => tracing::info!("renewed this server's certificates"),
             Err(error) => tracing::warn!(%error, "cannot renew this server's certificates"),
         }
-        issued = now;
     }
 }

@@ -1,7 +1,8 @@
 //! The roles that are bound to a user, for whoever hands out a kubeconfig.
 
 use crate::files;
-use crate::identity::{Authority, IdentityError, TOKEN_FILE};
+use crate::identity::{Authority, IdentityError};
+use crate::keys::TOKEN_FILE;
 use client::{Client, ClientConfig, JSON, Method, Token};
 use rbac::{RoleRef, SubjectRef, User};
 use rt::disk::Dir;
@@ -51,7 +52,7 @@ pub fn roles_of<'a>(
         let token = files::read(&Dir::open(dir).await.map_err(io)?, TOKEN_FILE).await.map_err(io)?;
         let token = token.ok_or_else(|| format!("{dir} has no token of an administrator"))?;
         let mut config = ClientConfig::new(vec![server.to_owned()], "seaworthy-kubeconfig");
-        config.tls = ClientTls::new(authority.certificate(), None).map_err(|error| error.to_string())?;
+        config.tls = ClientTls::new(&authority.certificate(), None).map_err(|error| error.to_string())?;
         config.token = Some(Token(token.trim().to_owned()));
         let client = Client::new(config).with_limits(TIMEOUT, 1);
         let user = User::new(user, &group.into_iter().collect::<Vec<_>>());

@@ -217,7 +217,7 @@ fn address(text: &str) -> Result<String, String> {
 /// Runs a server until it is told to stop or fails. A new one begins with the secrets of the prepared cluster.
 pub async fn server(config: ServerProcessConfig, prepared: Option<PreparedCluster>) -> ExitCode {
     if let Some(prepared) = prepared
-        && let Err(error) = prepared.place(&config.data_dir).await
+        && let Err(error) = prepared.place(&config.data_dir, config.options.encryption_key_file.as_deref()).await
     {
         return failed(&error);
     }

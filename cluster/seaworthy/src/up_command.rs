@@ -52,7 +52,7 @@ pub async fn kubeconfig(args: KubeconfigArgs, homes: [Option<String>; 2]) -> Res
     let authority = Authority::existing(&dir).await.map_err(|error| error.to_string())?;
     let issued = authority.client_pair(&args.user, args.group.as_deref(), Timestamp::now());
     let pair = issued.map_err(|error| error.to_string())?;
-    let text = kubeconfig::text(&args.server, authority.certificate(), &KubeconfigCredentials::Certificate(pair));
+    let text = kubeconfig::text(&args.server, &authority.certificate(), &KubeconfigCredentials::Certificate(pair));
     say(text.trim_end()).map_err(|error| error.to_string())?;
     let (user, group) = (&args.user, args.group.as_deref());
     let roles = seaworthy::roles_of(&dir, &authority, &args.server, user, group).await;

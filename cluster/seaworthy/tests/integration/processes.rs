@@ -117,9 +117,9 @@ fn servers_with_prepared_secrets_start_in_any_order() {
         let mut servers = Vec::new();
         for name in ["s2", "s1"] {
             let own = ServerProcessConfig { name: name.to_owned(), data_dir: place.path(name), ..config.clone() };
-            prepared.place(&own.data_dir).await.unwrap();
+            prepared.place(&own.data_dir, None).await.unwrap();
             // A server that belongs to a cluster keeps its secrets.
-            PreparedCluster::create(Timestamp::now()).unwrap().place(&own.data_dir).await.unwrap();
+            PreparedCluster::create(Timestamp::now()).unwrap().place(&own.data_dir, None).await.unwrap();
             servers.push(ServerProcess::start(own).await.unwrap());
         }
         let admin = client(&place, &config, "ann", "system:masters").await;
@@ -198,7 +198,7 @@ fn whoever_only_joins_may_do_nothing_else_and_nodes_are_no_administrators() {
         let metrics = admin.request(Method::GET, "/metrics", JSON, Vec::new().into()).await.unwrap().body;
         let metrics = String::from_utf8(metrics.to_vec()).unwrap();
         assert!(metrics.lines().any(|line| line == "etcd_server_has_leader 1"), "{metrics}");
-        let hash = public_key_hash(Authority::existing(&place.path("s1")).await.unwrap().certificate()).unwrap();
+        let hash = public_key_hash(&Authority::existing(&place.path("s1")).await.unwrap().certificate()).unwrap();
         assert_eq!(hash, place.token("server").hash);
         server.shutdown().await;
     });

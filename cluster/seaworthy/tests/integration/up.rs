@@ -195,6 +195,7 @@ fn a_directory_that_has_no_key_for_tokens_gets_one_and_keeps_it() {
     assert_eq!(fs::read_to_string(&file).unwrap(), first);
     // The directory is now as it was before there were tokens. All servers of a cluster must get the same key then.
     fs::remove_file(&file).unwrap();
+    fs::remove_file(place.0.join("data/keys.json")).unwrap();
     with(config.clone(), async |_| ());
     assert!(authority.ends_with(&fs::read_to_string(&file).unwrap()));
     fs::write(&file, "x").unwrap();
