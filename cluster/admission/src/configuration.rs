@@ -44,7 +44,7 @@ impl Configuration {
         for object in objects {
             let name = object["metadata"]["name"].as_str().unwrap_or_default();
             let (webhooks, spec) = (&object["webhooks"], &object["spec"]);
-            let parse = |phase| move |source: &Value| Webhook::parse_all(spec::read(source), phase);
+            let parse = |phase| move |source: &Value| Webhook::parse_all(name, spec::read(source), phase);
             match object["kind"].as_str().unwrap_or_default() {
                 MUTATING => carry(&self.mutating, &mut new.mutating, name, webhooks, parse(Phase::Mutating)),
                 VALIDATING => carry(&self.validating, &mut new.validating, name, webhooks, parse(Phase::Validating)),
@@ -96,7 +96,8 @@ impl Configuration {
         request: &Request<'a>,
         objects: Objects<'_>,
     ) -> Result<Vec<MatchedWebhook<'a>>, Status> {
-        webhooks(&self.validating).filter_map(|webhook| webhook.matches(request, objects).transpose()).collect()
+        let matched = webhooks(&self.validating).filter_map(|webhook| webhook.matches(request, objects).transpose());
+        matched.enumerate().map(|(index, matched)| Ok(matched?.at(0, index))).collect()
     }
 }
 

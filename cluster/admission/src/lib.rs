@@ -16,8 +16,7 @@
 //! then given the objects in that version. Every `Err(Status)` is the answer to the client.
 //!
 //! [`validate`] checks the expressions of a configuration that is being written, and [`policy_status`] computes the
-//! status of a policy. Behaviour and messages follow `k8s.io/apiserver/pkg/admission/plugin` 0.35. There is no audit
-//! log, so audit annotations and the action `Audit` leave no trace.
+//! status of a policy. Behaviour and messages follow `k8s.io/apiserver/pkg/admission/plugin` 0.35.
 //!
 //! **Invariant:** nothing can block a change of a policy, and only a policy can block a change of a webhook, so a
 //! broken one can always be removed (`configurations_are_exempt`).
@@ -26,6 +25,7 @@ mod configuration;
 mod expressions;
 mod matching;
 mod policy;
+mod remarks;
 mod request;
 mod spec;
 mod validation;
@@ -34,6 +34,7 @@ mod webhook;
 
 pub use configuration::{Configuration, GROUP, KINDS};
 pub use policy::{MatchedPolicy, ParamKind, Params, policy_status};
+pub use remarks::{Annotations, Remarks};
 pub use request::{Authorize, Decision, Objects, Operation, Request};
 pub use validation::validate;
 pub use warnings::Warnings;

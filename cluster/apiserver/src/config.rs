@@ -1,5 +1,6 @@
 //! Configuration of an API server.
 
+use crate::audit::AuditConfig;
 use crate::identity::oidc::OidcConfig;
 use crate::identity::token::TokenConfig;
 use ipnet::IpNet;
@@ -32,6 +33,8 @@ pub struct Config {
     pub tokens: TokenConfig,
     /// Outside provider of identities whose tokens are accepted, if there is one.
     pub oidc: Option<OidcConfig>,
+    /// The audit log, if there is one.
+    pub audit: Option<AuditConfig>,
     /// Range of the cluster IPs of Services.
     pub service_cidr: ServiceCidr,
     /// True if nodes serve cluster DNS, at [`ServiceCidr::dns`], and Ingresses. Then the Service `kube-dns` and an
@@ -148,6 +151,7 @@ impl Config {
             loopback_pods: false,
             tokens: TokenConfig::default(),
             oidc: None,
+            audit: None,
             service_cidr: ServiceCidr::default(),
             node_gateways: false,
             node_ports: (30_000, 32_767),

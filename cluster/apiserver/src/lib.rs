@@ -31,6 +31,7 @@
 //! | `changes`, `usage`, `view` | parts of that state: watch feeds, resource usage, counters |
 //! | `model`, `reply`, `request` | the rules for a target, responses, parsed requests |
 //! | `catalog`, `config`, `identity` | served kinds, settings, credentials and permissions |
+//! | `audit` | the audit log: its policy, events and files |
 //! | `txn`, `storage`, `ids` | transactions, keys and stored objects, UIDs |
 //!
 //! **Invariant:** a module uses only those that follow it in this table (`a_request_flows_one_way`).
@@ -40,6 +41,7 @@ mod admission;
 mod advertise;
 mod aggregation;
 mod answer;
+mod audit;
 mod backend;
 mod bootstrap;
 mod catalog;
@@ -63,6 +65,8 @@ mod write;
 
 pub use self::core::Core;
 pub use access::server_names::{ServerNames, node_alias};
+pub use audit::event::Level as AuditLevel;
+pub use audit::{AuditConfig, AuditCounts, AuditFile, AuditFormat, AuditMode, AuditPolicy};
 pub use bootstrap::policy::reconcile as reconcile_policy;
 pub use config::{AdmissionPluginError, AdmissionPlugins, Build, Config, ServerList, ServiceCidr, ServiceCidrError};
 pub use identity::auth::{

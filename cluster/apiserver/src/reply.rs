@@ -1,5 +1,6 @@
 //! Responses: a document, a stream of watch events, or the response of a backend.
 
+use crate::audit::Trail;
 use crate::request::accept::{Encoding, YAML};
 use crate::request::extension::{ExtensionBody, ExtensionResponse};
 use api::kinds::versions::Version;
@@ -52,6 +53,7 @@ pub struct Stream {
     chunks: mpsc::Receiver<Bytes>,
     /// The version into which objects are converted.
     version: Option<&'static Version>,
+    trail: Option<Box<Trail>>,
 }
 
 impl Reply {
@@ -96,7 +98,7 @@ impl Reply {
         Self::new(
             200,
             "application/json",
-            Body::Stream(Stream { ends_by: None, producer, ended: false, chunks, version: None }),
+            Body::Stream(Stream { ends_by: None, producer, ended: false, chunks, version: None, trail: None }),
         )
     }
 
@@ -197,6 +199,15 @@ impl From<Status> for Reply {
 }
 
 impl Body {
+    /// Keeps the audit trail of a stream until the stream is dropped.
+    pub(crate) fn keep_until_end(&mut self, trail: Trail) {
+        match self {
+            Body::Stream(stream) => stream.trail = Some(Box::new(trail)),
+            Body::ForwardedBody(passed) => passed.trail = Some(Box::new(trail)),
+            Body::Whole(_) => {}
+        }
+    }
+
     /// Returns the time by which the body ends, if there is one.
     pub fn ends_by(&self) -> Option<Instant> {
         match self {
@@ -295,6 +306,7 @@ pub struct ForwardedBody {
     pub(crate) ending: BoxFuture<'static, ()>,
     /// The task that drives the connection.
     pub(crate) connection: Option<AbortOnDrop<()>>,
+    pub(crate) trail: Option<Box<Trail>>,
 }
 
 impl HttpBody for ForwardedBody {

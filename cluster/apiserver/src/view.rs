@@ -1,5 +1,6 @@
 //! Counters of an API server, for observers outside it.
 
+use crate::audit::AuditCounts;
 use crate::request::fairness::LevelView;
 use crate::request::request_metrics::{Durations, RequestKind};
 use rt::lock;
@@ -25,6 +26,8 @@ pub struct ApiServerView {
     pub revision: i64,
     /// State of each priority level, by name.
     pub levels: BTreeMap<&'static str, LevelView>,
+    /// Counters of the audit log; all 0 without one.
+    pub audit: AuditCounts,
 }
 
 /// Counters that requests and connections update.
@@ -61,7 +64,7 @@ impl Counters {
     }
 
     /// Returns the current values of all counters.
-    pub fn view(&self, revision: i64, levels: BTreeMap<&'static str, LevelView>) -> ApiServerView {
+    pub fn view(&self, revision: i64, levels: BTreeMap<&'static str, LevelView>, audit: AuditCounts) -> ApiServerView {
         let Requests { answered, durations } = lock(&self.requests).clone();
         ApiServerView {
             requests: answered,
@@ -71,6 +74,7 @@ impl Counters {
             connections: self.connections.load(Ordering::Relaxed),
             revision,
             levels,
+            audit,
         }
     }
 }

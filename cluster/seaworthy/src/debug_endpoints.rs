@@ -176,6 +176,7 @@ impl DebugEndpoints {
         Facts {
             requests: api.requests,
             durations: api.durations,
+            audit: api.audit,
             watches: api.open_watches,
             watch_events: api.events,
             connections: api.connections,

@@ -106,6 +106,7 @@ impl Launch<'_> {
             build: self.options.build.clone(),
         };
         let mut control = settings.config(shared, now)?;
+        control.api.audit = self.options.audit.clone();
         control.api.oidc = self.options.oidc.clone();
         control.scheduler = self.options.scheduler.clone();
         if let Some(most) = self.options.max_requests_in_flight {

@@ -9,6 +9,7 @@ use std::time::Duration;
 use store::server::{MemberConfig, StopReason};
 
 mod args;
+mod audit_args;
 mod commands;
 mod config_file;
 mod containers;

@@ -1,6 +1,6 @@
 //! A server's metrics for Prometheus, under the names that they have in Kubernetes and etcd.
 
-use apiserver::{BUCKETS_MS, Durations, LevelView, RequestKind};
+use apiserver::{AuditCounts, BUCKETS_MS, Durations, LevelView, RequestKind};
 use std::collections::BTreeMap;
 use std::fmt::{Display, Write};
 
@@ -10,6 +10,7 @@ pub(crate) struct Facts {
     /// Number of answered requests, by kind and code.
     pub(crate) requests: BTreeMap<(RequestKind, u16), u64>,
     pub(crate) durations: BTreeMap<RequestKind, Durations>,
+    pub(crate) audit: AuditCounts,
     /// Number of open watches.
     pub(crate) watches: u64,
     /// Number of events sent to watches.
@@ -37,6 +38,7 @@ pub(crate) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8"
 pub(crate) fn text(facts: &Facts) -> String {
     let mut out = Out(String::new());
     out.requests(facts);
+    out.audit(&facts.audit);
     let single: [(&str, &str, &str, u64); 11] = [
         ("apiserver_longrunning_requests", "gauge", "Open watches.", facts.watches),
         ("apiserver_watch_events_total", "counter", "Events sent to watches.", facts.watch_events),
@@ -82,6 +84,22 @@ impl Out {
     fn head(&mut self, name: &str, kind: &str, help: &str) {
         // Writing to a string does not fail.
         let _ = write!(self.0, "# HELP {name} {help}\n# TYPE {name} {kind}\n");
+    }
+
+    fn audit(&mut self, counts: &AuditCounts) {
+        for (name, help, labels, value) in [
+            ("event", "Audit events generated.", &[][..], counts.events),
+            ("error", "Audit events lost.", &[("plugin", "log")], counts.errors),
+            ("requests_rejected", "Requests refused because their audit event was lost.", &[], counts.rejected),
+        ] {
+            let name = format!("apiserver_audit_{name}_total");
+            self.head(&name, "counter", help);
+            self.line(&name, labels, value);
+        }
+        self.head("apiserver_audit_level_total", "counter", "Requests by audit level.");
+        for (level, count) in &counts.levels {
+            self.line("apiserver_audit_level_total", &[("level", &format!("{level:?}"))], count);
+        }
     }
 
     fn requests(&mut self, facts: &Facts) {

@@ -1,5 +1,6 @@
 //! The flags that `seaworthy up` and `seaworthy server` have in common.
 
+use crate::audit_args::AuditArgs;
 use crate::config_file::{ServerFile, Setting, Source};
 use crate::oidc_args::OidcArgs;
 use crate::version;
@@ -29,6 +30,8 @@ pub struct OptionArgs {
     #[arg(long, value_name = "FILE")]
     pub scheduler_config: Option<String>,
     #[command(flatten)]
+    pub audit: AuditArgs,
+    #[command(flatten)]
     pub oidc: OidcArgs,
 }
 
@@ -55,6 +58,7 @@ impl OptionArgs {
             admission_plugins: plugins.map(|setting| setting.read(str::parse)).transpose()?.unwrap_or_default(),
             encryption_key_file: one(self.encryption_key_file, file.encryption_key_file.take()).map(|file| file.value),
             scheduler: scheduler.transpose()?.unwrap_or_default(),
+            audit: self.audit.config(file, source, &read)?,
             oidc: self.oidc.config(file.take_oidc(), source, &read)?,
             build: version::build(),
         })

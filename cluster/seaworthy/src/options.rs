@@ -1,6 +1,6 @@
 //! The settings that `up` and `server` have in common.
 
-use apiserver::{AdmissionPlugins, Build, OidcConfig};
+use apiserver::{AdmissionPlugins, AuditConfig, Build, OidcConfig};
 
 /// Settings of a store's member and its control plane, none of which is required.
 #[derive(Clone, Debug, Default)]
@@ -15,6 +15,8 @@ pub struct ServerOptions {
     pub encryption_key_file: Option<String>,
     /// Profiles of the scheduler.
     pub scheduler: scheduler::Profiles,
+    /// The audit log, if there is one.
+    pub audit: Option<AuditConfig>,
     /// Outside provider of identities, the same for all servers.
     pub oidc: Option<OidcConfig>,
     /// The commit that the program was built from, for `/version`.

@@ -7,6 +7,9 @@ use cel::{Output, REQUEST_COST_BUDGET};
 /// Limit on the result of a `messageExpression`. Upstream's.
 const MAX_MESSAGE_BYTES: usize = 5 * 1024;
 
+/// Length at which the value of an audit annotation is cut. Upstream's.
+const MAX_ANNOTATION_BYTES: usize = 10 * 1024;
+
 /// An HTTP status code with its reason.
 type Reason = (u16, &'static str);
 const INVALID: Reason = (422, "Invalid");
@@ -18,7 +21,7 @@ pub struct Checks {
     variables: Vec<(String, Expression)>,
     conditions: Conditions,
     validations: Vec<Validation>,
-    annotations: Vec<Expression>,
+    annotations: Vec<(String, Expression)>,
 }
 
 #[derive(Debug)]
@@ -34,6 +37,8 @@ struct Validation {
 #[derive(Debug, Default)]
 pub struct Report {
     pub failures: Vec<Failure>,
+    /// Keys and values of the audit annotations that are neither null nor empty.
+    pub annotations: Vec<(String, String)>,
     /// The first error of an audit annotation.
     pub annotation_error: Option<String>,
 }
@@ -45,12 +50,14 @@ pub struct Failure {
     pub reason: Reason,
     /// True if an expression could not be evaluated, false if it was false.
     pub is_error: bool,
+    /// Index of the validation.
+    pub index: usize,
 }
 
 impl Failure {
     /// Creates the failure of an expression that could not be evaluated.
     pub fn error(message: String) -> Self {
-        Self { message, reason: INVALID, is_error: true }
+        Self { message, reason: INVALID, is_error: true, index: 0 }
     }
 }
 
@@ -61,7 +68,10 @@ impl Checks {
         let variables =
             spec.variables.iter().map(|it| (it.name.clone(), declarations.variable(&it.name, &it.expression)));
         let variables = variables.collect();
-        let annotations = spec.audit_annotations.iter().map(|it| declarations.audit_annotation(&it.value_expression));
+        let annotations = spec
+            .audit_annotations
+            .iter()
+            .map(|it| (it.key.clone(), declarations.audit_annotation(&it.value_expression)));
         Self {
             variables,
             conditions: Conditions::compile(&spec.match_conditions, &declarations),
@@ -74,8 +84,7 @@ impl Checks {
     pub fn run(&self, inputs: Inputs<'_>) -> Report {
         let mut inputs = inputs;
         inputs.variables = &self.variables;
-        self.try_run(inputs)
-            .unwrap_or_else(|why| Report { failures: vec![Failure::error(why)], annotation_error: None })
+        self.try_run(inputs).unwrap_or_else(|why| Report { failures: vec![Failure::error(why)], ..Report::default() })
     }
 
     fn try_run(&self, inputs: Inputs<'_>) -> Result<Report, String> {
@@ -86,8 +95,17 @@ impl Checks {
             return Ok(Report::default());
         }
         let failures = self.validate(&inputs)?;
-        let values = Budget(REQUEST_COST_BUDGET).evaluate(&self.annotations, &inputs.bindings())?;
-        Ok(Report { failures, annotation_error: values.into_iter().find_map(Result::err) })
+        let expressions = self.annotations.iter().map(|(_, expression)| expression);
+        let values = Budget(REQUEST_COST_BUDGET).evaluate(expressions, &inputs.bindings())?;
+        let annotations = self.annotations.iter().zip(&values).filter_map(|((key, _), value)| {
+            let text = if let Ok(Output::String(text)) = value { text.trim() } else { "" };
+            (!text.is_empty()).then(|| (key.clone(), text[..text.floor_char_boundary(MAX_ANNOTATION_BYTES)].to_owned()))
+        });
+        Ok(Report {
+            failures,
+            annotations: annotations.collect(),
+            annotation_error: values.into_iter().find_map(Result::err),
+        })
     }
 
     fn validate(&self, inputs: &Inputs<'_>) -> Result<Vec<Failure>, String> {
@@ -96,14 +114,14 @@ impl Checks {
         let results = inputs.with_authorizer(|bindings| budget.evaluate(expressions, bindings))?;
         let bindings = inputs.bindings();
         let mut failures = Vec::new();
-        for (validation, result) in self.validations.iter().zip(results) {
+        for (index, (validation, result)) in self.validations.iter().zip(results).enumerate() {
             match result {
                 Ok(Output::Bool(true)) => {}
-                Err(why) => failures.push(Failure::error(why)),
+                Err(why) => failures.push(Failure { index, ..Failure::error(why) }),
                 // Upstream also computes the messages of validations that pass, which only spends the budget.
                 Ok(_) => failures.push(match budget.evaluate(&validation.message_expression, &bindings) {
-                    Ok(mut message) => validation.failure(message.pop()),
-                    Err(why) => Failure::error(format!("failed messageExpression: {why}")),
+                    Ok(mut message) => validation.failure(index, message.pop()),
+                    Err(why) => Failure { index, ..Failure::error(format!("failed messageExpression: {why}")) },
                 }),
             }
         }
@@ -126,10 +144,10 @@ impl Validation {
         }
     }
 
-    fn failure(&self, computed: Option<Evaluated>) -> Failure {
+    fn failure(&self, index: usize, computed: Option<Evaluated>) -> Failure {
         let computed = if let Some(Ok(Output::String(text))) = &computed { text.trim() } else { "" };
         let is_usable = (1..=MAX_MESSAGE_BYTES).contains(&computed.len()) && !computed.contains('\n');
         let message = if is_usable { computed } else { &self.message };
-        Failure { message: message.to_owned(), reason: self.reason, is_error: false }
+        Failure { message: message.to_owned(), reason: self.reason, is_error: false, index }
     }
 }

@@ -12,13 +12,20 @@ pub use status::policy_status;
 
 use crate::expressions::Inputs;
 use crate::matching::Criteria;
+use crate::remarks::Remarks;
 use crate::request::{Authorize, Objects, Request, with_cause};
 use crate::spec::{self, ParamRef};
-use crate::warnings::Warnings;
 use api::Status;
 use checks::{Checks, Failure};
-use serde_json::Value;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::sync::Arc;
+
+/// Key of the audit annotation for the action `Audit`.
+const VALIDATION_FAILURE: &str = "validation.policy.admission.k8s.io/validation_failure";
+
+/// The distinct values of a policy's audit annotations over all of its runs, by key.
+type Published = BTreeMap<String, Vec<String>>;
 
 #[derive(Debug)]
 pub(crate) struct Policy {
@@ -37,6 +44,8 @@ pub(crate) struct Binding {
     param_ref: Option<ParamRef>,
     denies: bool,
     warns: bool,
+    audits: bool,
+    actions: Vec<String>,
 }
 
 /// A policy whose constraints match a request.
@@ -101,10 +110,24 @@ impl Binding {
             name: name.to_owned(),
             denies: has("Deny"),
             warns: has("Warn"),
+            audits: has("Audit"),
+            actions: spec.validation_actions,
             policy_name: spec.policy_name,
             criteria: Criteria::of_binding(spec.match_resources),
             param_ref: spec.param_ref,
         }
+    }
+
+    /// Returns whether a run can leave a remark. Only the first denial is reported, but every remark is.
+    fn may_remark(&self, remarks: &Remarks) -> bool {
+        self.warns || remarks.annotations.is_some()
+    }
+
+    /// Returns the value of [`VALIDATION_FAILURE`], with its fields in upstream's order.
+    fn describe(&self, Failure { message, index, .. }: &Failure) -> String {
+        let [message, policy, binding] = [message, &self.policy_name, &self.name].map(|text| json!(text));
+        let cause = format!(r#""message":{message},"policy":{policy},"binding":{binding}"#);
+        format!(r#"[{{{cause},"expressionIndex":{index},"validationActions":{}}}]"#, json!(self.actions))
     }
 }
 
@@ -124,7 +147,7 @@ impl<'a> MatchedPolicy<'a> {
         objects: Objects<'_>,
         params: &dyn Params,
         authorize: Authorize<'_>,
-        warnings: &mut Warnings,
+        remarks: &mut Remarks,
     ) -> Result<(), Status> {
         let policy = self.policy;
         let source = match &self.error {
@@ -138,10 +161,9 @@ impl<'a> MatchedPolicy<'a> {
         let description = request.describe(self.equivalent);
         let mut inputs = Inputs::new(request, &description, objects, authorize);
         inputs.namespace = request.namespace_object.filter(|_| !request.namespace.is_empty());
-        let mut verdict = Ok(());
+        let (mut verdict, mut published) = (Ok(()), Published::new());
         for (binding, error) in &self.bindings {
-            // Only the first denial is reported, but every warning is.
-            if verdict.is_err() && !binding.warns {
+            if verdict.is_err() && !binding.may_remark(remarks) {
                 continue;
             }
             let selected = match error {
@@ -152,10 +174,15 @@ impl<'a> MatchedPolicy<'a> {
                 Ok(_) if !request.namespace.is_empty() && request.namespace_object.is_none() => {
                     return Err(request.namespace_not_found());
                 }
-                Ok(selected) => self.run_all(binding, inputs, &selected, warnings),
+                Ok(selected) => self.run_all(binding, inputs, &selected, remarks, &mut published),
                 Err(why) => policy.failed(format!("failed to configure binding: {why}")),
             };
             verdict = verdict.and(outcome.map_err(|failure| self.denial(request, objects, Some(binding), &failure)));
+        }
+        if let Some(annotations) = &mut remarks.annotations {
+            for (key, values) in published {
+                annotations.add(format!("{}/{key}", policy.name), values.join(", "));
+            }
         }
         verdict
     }
@@ -180,13 +207,14 @@ impl<'a> MatchedPolicy<'a> {
         binding: &Binding,
         mut inputs: Inputs<'i>,
         selected: &'i [Option<Value>],
-        warnings: &mut Warnings,
+        remarks: &mut Remarks,
+        published: &mut Published,
     ) -> Result<(), Failure> {
         let mut outcome = Ok(());
         for params in selected {
             inputs.params = params.as_ref();
-            outcome = outcome.and(self.run(binding, inputs, warnings));
-            if outcome.is_err() && !binding.warns {
+            outcome = outcome.and(self.run(binding, inputs, remarks, published));
+            if outcome.is_err() && !binding.may_remark(remarks) {
                 break;
             }
         }
@@ -194,14 +222,31 @@ impl<'a> MatchedPolicy<'a> {
     }
 
     /// Runs the policy with one object of parameters, and takes the binding's actions.
-    fn run(&self, binding: &Binding, inputs: Inputs<'_>, warnings: &mut Warnings) -> Result<(), Failure> {
+    fn run(
+        &self,
+        binding: &Binding,
+        inputs: Inputs<'_>,
+        remarks: &mut Remarks,
+        published: &mut Published,
+    ) -> Result<(), Failure> {
         let policy = self.policy;
         let report = policy.checks.run(inputs);
         let mut failures = report.failures;
         failures.retain(|failure| !(failure.is_error && policy.ignores_failures));
         for Failure { message, .. } in failures.iter().filter(|_| binding.warns) {
             let names = format!("'{}' with binding '{}'", policy.name, binding.name);
-            warnings.add(&format!("Validation failed for ValidatingAdmissionPolicy {names}: {message}"));
+            remarks.warnings.add(&format!("Validation failed for ValidatingAdmissionPolicy {names}: {message}"));
+        }
+        if let Some(annotations) = &mut remarks.annotations {
+            if let Some(failure) = failures.first().filter(|_| binding.audits) {
+                annotations.add(VALIDATION_FAILURE.to_owned(), binding.describe(failure));
+            }
+            for (key, value) in report.annotations {
+                let values = published.entry(key).or_default();
+                if !values.contains(&value) {
+                    values.push(value);
+                }
+            }
         }
         match failures.into_iter().find(|_| binding.denies) {
             Some(failure) => Err(failure),

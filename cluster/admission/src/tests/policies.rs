@@ -20,12 +20,12 @@ impl Params for Stored {
 const DENIED: &str = "deployments.apps \"a\" is forbidden: ValidatingAdmissionPolicy 'p'";
 
 fn evaluate(objects: &[Value], case: &Case) -> (Result<(), Status>, Warnings) {
-    let (configuration, mut warnings) = (configuration(objects), Warnings::default());
+    let (configuration, mut remarks) = (configuration(objects), Remarks::default());
     let (request, objects) = (case.request(), case.objects());
     let verdicts = configuration.policies(&request, objects).into_iter();
     let verdict =
-        verdicts.map(|it| it.evaluate(&request, objects, &Stored, &authorize, &mut warnings)).fold(Ok(()), Result::and);
-    (verdict, warnings)
+        verdicts.map(|it| it.evaluate(&request, objects, &Stored, &authorize, &mut remarks)).fold(Ok(()), Result::and);
+    (verdict, remarks.warnings)
 }
 
 /// Returns `allowed` or the status for creating a Deployment with three replicas, without its constant parts.

@@ -24,10 +24,10 @@ fn ok(body: &str) -> Outcome<'_> {
 }
 
 fn judge(object: &Value, request: &'static str, outcome: Outcome<'_>) -> (Result<Option<Value>, Status>, Warnings) {
-    let (case, configuration, mut warnings) =
-        (case(request), Configuration::default().rebuilt([object]), Warnings::default());
-    let verdict = case.call(&configuration).unwrap().unwrap().judge(outcome, case.object.as_ref(), &mut warnings);
-    (verdict, warnings)
+    let (case, configuration, mut remarks) =
+        (case(request), Configuration::default().rebuilt([object]), Remarks::default());
+    let verdict = case.call(&configuration).unwrap().unwrap().judge(outcome, case.object.as_ref(), &mut remarks);
+    (verdict, remarks.warnings)
 }
 
 /// Returns `allowed`, the patched spec, or the status.

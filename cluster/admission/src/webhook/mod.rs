@@ -1,5 +1,6 @@
 //! Admission webhooks: from a match to the call that the API server sends.
 
+mod annotations;
 mod mutation;
 mod patch;
 mod response;
@@ -25,6 +26,7 @@ const MAX_TIMEOUT_SECONDS: i32 = 30;
 #[derive(Debug)]
 pub(crate) struct Webhook {
     name: String,
+    configuration: String,
     phase: Phase,
     pub criteria: Criteria,
     conditions: Conditions,
@@ -73,6 +75,14 @@ pub struct MatchedWebhook<'a> {
     pub convert_to: Option<&'a str>,
     webhook: &'a Webhook,
     equivalent: Option<&'a str>,
+    position: Position,
+}
+
+/// The place of a call among those of its request, which the keys of audit annotations name.
+#[derive(Clone, Copy, Debug, Default)]
+struct Position {
+    round: usize,
+    index: usize,
 }
 
 /// A call to send: a POST of `body` as `application/json`. Upstream adds the query `timeout=10s`.
@@ -86,19 +96,21 @@ pub struct Call<'a> {
     webhook: &'a Webhook,
     version: ReviewVersion,
     uid: String,
+    position: Position,
 }
 
 impl Webhook {
     /// Parses the webhooks of one configuration, in their order.
-    pub fn parse_all(specs: Vec<spec::Webhook>, phase: Phase) -> Vec<Self> {
+    pub fn parse_all(configuration: &str, specs: Vec<spec::Webhook>, phase: Phase) -> Vec<Self> {
         let declarations = Declarations::of_webhook();
-        specs.into_iter().map(|spec| Self::new(spec, phase, &declarations)).collect()
+        specs.into_iter().map(|spec| Self::new(configuration, spec, phase, &declarations)).collect()
     }
 
-    fn new(spec: spec::Webhook, phase: Phase, declarations: &Declarations) -> Self {
+    fn new(configuration: &str, spec: spec::Webhook, phase: Phase, declarations: &Declarations) -> Self {
         let timeout_seconds = spec.timeout_seconds.unwrap_or(DEFAULT_TIMEOUT_SECONDS).clamp(1, MAX_TIMEOUT_SECONDS);
         Self {
             name: spec.name,
+            configuration: configuration.to_owned(),
             phase,
             criteria: Criteria::new(MatchResources {
                 namespace_selector: spec.namespace_selector,
@@ -127,7 +139,12 @@ impl Webhook {
             return Ok(None);
         }
         let equivalent = self.criteria.matches(request, objects)?.map(|found| found.equivalent);
-        Ok(equivalent.map(|it| MatchedWebhook { convert_to: request.conversion(it), webhook: self, equivalent: it }))
+        Ok(equivalent.map(|it| MatchedWebhook {
+            convert_to: request.conversion(it),
+            webhook: self,
+            equivalent: it,
+            position: Position::default(),
+        }))
     }
 
     /// Applies the failure policy to a call that failed.
@@ -143,6 +160,10 @@ impl<'a> MatchedWebhook<'a> {
     /// Returns the name of the webhook.
     pub fn name(&self) -> &'a str {
         &self.webhook.name
+    }
+
+    pub(crate) fn at(self, round: usize, index: usize) -> Self {
+        Self { position: Position { round, index }, ..self }
     }
 
     /// Evaluates the match conditions, and returns the call to send, if any. `objects` are in the version that
@@ -186,6 +207,7 @@ impl<'a> MatchedWebhook<'a> {
             webhook,
             version,
             uid: uid.to_owned(),
+            position: self.position,
         }))
     }
 }

@@ -89,7 +89,7 @@ impl<'a> Mutation<'a> {
             self.next += 1;
             let is_due = self.round != Round::Second || (webhook.reinvocable && output == Output::Changed);
             if is_due && let Some(matched) = webhook.matches(request, objects)? {
-                return Ok(Step::Webhook(matched));
+                return Ok(Step::Webhook(matched.at((self.round == Round::Second).into(), self.next - 1)));
             }
         }
         match self.round {

@@ -2,8 +2,8 @@
 
 use super::patch::{self, MAX_OBJECT_BYTES};
 use super::{Call, Phase, ReviewVersion, internal};
+use crate::remarks::Remarks;
 use crate::spec::remove_nulls;
-use crate::warnings::Warnings;
 use api::Status;
 use api::meta::v1::StatusDetails;
 use api::schema::strict_parse;
@@ -11,6 +11,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::Deserialize;
 use serde_json::Value;
+use std::collections::BTreeMap;
 
 /// Limit on the body of a response. Many webhooks echo the request with both objects, and add a patch in base64.
 pub const MAX_RESPONSE_BYTES: usize = 4 * MAX_OBJECT_BYTES;
@@ -71,6 +72,7 @@ struct Response {
     patch: Vec<u8>,
     patch_type: Option<String>,
     warnings: Vec<String>,
+    audit_annotations: BTreeMap<String, String>,
 }
 
 #[derive(Default, Deserialize)]
@@ -94,15 +96,35 @@ impl Call<'_> {
         &self,
         outcome: Outcome<'_>,
         object: Option<&Value>,
-        warnings: &mut Warnings,
+        remarks: &mut Remarks,
+    ) -> Result<Option<Value>, Status> {
+        let verdict = self.verdict(outcome, object, remarks);
+        if let (Phase::Mutating, Some(annotations)) = (self.webhook.phase, &mut remarks.annotations) {
+            self.annotate_mutation(matches!(&verdict, Ok(Some(patched)) if Some(patched) != object), annotations);
+        }
+        verdict
+    }
+
+    fn verdict(
+        &self,
+        outcome: Outcome<'_>,
+        object: Option<&Value>,
+        remarks: &mut Remarks,
     ) -> Result<Option<Value>, Status> {
         let webhook = self.webhook;
         let response = match receive(outcome).map(|review| self.verify(review)) {
             Ok(Ok(response)) => response,
-            Ok(Err(why)) => return webhook.failed(&format!("received invalid webhook response: {}", quoted(&why))),
-            Err(why) => return webhook.failed(&format!("failed to call webhook: {why}")),
+            Ok(Err(why)) => {
+                return self.failed(remarks, &format!("received invalid webhook response: {}", quoted(&why)));
+            }
+            Err(why) => return self.failed(remarks, &format!("failed to call webhook: {why}")),
         };
-        response.warnings.iter().take(MAX_WARNINGS).for_each(|text| warnings.add(text));
+        response.warnings.iter().take(MAX_WARNINGS).for_each(|text| remarks.warnings.add(text));
+        if let Some(annotations) = &mut remarks.annotations {
+            for (key, value) in response.audit_annotations {
+                annotations.add(format!("{}/{key}", webhook.name), value);
+            }
+        }
         if !response.allowed {
             return Err(response.status.into_status(&webhook.name));
         }
@@ -112,7 +134,7 @@ impl Call<'_> {
         let operations = match parse(&response.patch).and_then(patch::operations) {
             Ok(operations) if operations.is_empty() => return Ok(None),
             Ok(operations) => operations,
-            Err(why) => return webhook.failed(&format!("received undecodable patch in webhook response: {why}")),
+            Err(why) => return self.failed(remarks, &format!("received undecodable patch in webhook response: {why}")),
         };
         let Some(object) = object else {
             let why = "attempted to modify the object, which is not supported for this operation";
@@ -120,12 +142,23 @@ impl Call<'_> {
         };
         match (self.version, response.patch_type.as_deref()) {
             (ReviewVersion::V1, Some(other)) if other != "JSONPatch" => {
-                webhook.failed(&format!("unsupported patch type {:?}", quoted(other)))
+                self.failed(remarks, &format!("unsupported patch type {:?}", quoted(other)))
             }
             (ReviewVersion::V1 | ReviewVersion::V1Beta1, _) => {
-                patch::apply(object, &operations).map(Some).map_err(|why| internal(quoted(&why)))
+                let patched = patch::apply(object, &operations).map_err(|why| internal(quoted(&why)))?;
+                if let Some(annotations) = &mut remarks.annotations {
+                    self.annotate_patch(&operations, annotations);
+                }
+                Ok(Some(patched))
             }
         }
+    }
+
+    fn failed(&self, remarks: &mut Remarks, why: &str) -> Result<Option<Value>, Status> {
+        if let (true, Some(annotations)) = (self.webhook.ignores_failures, &mut remarks.annotations) {
+            self.annotate_failed_open(annotations);
+        }
+        self.webhook.failed(why)
     }
 
     /// Checks that a review answers this call. Upstream checks almost nothing in v1beta1.

@@ -26,19 +26,19 @@ const EXTRA_PREFIX: &str = "impersonate-extra-";
 const ANONYMOUS: &str = "system:anonymous";
 const UNAUTHENTICATED: &str = "system:unauthenticated";
 
-/// Returns the user to authorize a request for: its sender, or the user whom the sender impersonates.
+/// Returns the user whom the sender of a request impersonates, if there is one.
 ///
 /// # Errors
 /// 400 for invalid headers, 403 if the sender may not impersonate that user.
-pub async fn acting_user(core: &Core, sender: User, headers: &HeaderMap) -> Result<User, Status> {
-    let Some(wanted) = wanted(headers)? else { return Ok(sender) };
+pub async fn impersonated(core: &Core, sender: &User, headers: &HeaderMap) -> Result<Option<User>, Status> {
+    let Some(wanted) = wanted(headers)? else { return Ok(None) };
     for asked in attributes(&wanted) {
-        if let Err(refusal) = core.authorize(&sender, &asked).await {
+        if let Err(refusal) = core.authorize(sender, &asked).await {
             mark::sometimes!("impersonation forbidden");
-            return Err(refusal.into_status(&sender, &asked));
+            return Err(refusal.into_status(sender, &asked));
         }
     }
-    Ok(with_implied_groups(wanted))
+    Ok(Some(with_implied_groups(wanted)))
 }
 
 /// Removes the impersonation headers, which are only for this server.
@@ -132,7 +132,8 @@ mod tests {
         let store = Arc::new(MemoryStore::new());
         let authorizer = Arc::new(ClusterAuthorizer::new(store.clone()));
         let core = Core::new(Config::new(""), store, Arc::new(AllowAll), authorizer);
-        let acting = rt::task::block_on(acting_user(&core, User::new("eve", &[group]), &headers));
+        let sender = User::new("eve", &[group]);
+        let acting = rt::task::block_on(impersonated(&core, &sender, &headers)).map(|user| user.unwrap_or(sender));
         let shown = match acting {
             Ok(User { name, uid, groups, extra }) => format!("{name} {uid} {groups:?} {extra:?}"),
             Err(status) => format!("{} {}", status.code, status.message),

@@ -75,8 +75,8 @@ impl<'a> Attempt<'a> {
         new: Option<&Stored>,
         txn: &mut PendingTxn,
     ) -> Result<Vec<String>, Status> {
-        let request =
-            AdmissionRequest { core: self.core, tree: self.tree, target: self.target, user: self.caller.user };
+        let Self { core, tree, target, caller, .. } = self;
+        let request = AdmissionRequest { core, tree, target, user: caller.user, reviews: caller.reviews };
         admission::validate(&request, Change { old, new }, txn)
     }
 

@@ -17,7 +17,8 @@ use crate::request::route::Target;
 use crate::storage::lookup::{object, objects};
 use crate::storage::stored::remove_meta;
 use admission::{
-    Client, Decision, MatchedWebhook, Objects, Operation, Outcome, ParamKind, Params, Request, Step, Warnings,
+    Annotations, Client, Decision, MatchedWebhook, Objects, Operation, Outcome, ParamKind, Params, Remarks, Request,
+    Step,
 };
 use api::core::v1::Namespace;
 use api::kinds::versions;
@@ -30,6 +31,7 @@ use rt::lock;
 use rt::random::Random;
 use serde_json::{Value, json};
 use std::collections::VecDeque;
+use std::fmt::Display;
 use std::sync::{Arc, Mutex, OnceLock};
 
 /// Number of answers that a request remembers: those of one attempt, unless it matches very many webhooks.
@@ -41,7 +43,7 @@ pub struct Reviews {
     /// Makes the UIDs of this request's calls differ from those of other requests.
     salt: OnceLock<u64>,
     answers: Mutex<VecDeque<Answer>>,
-    warnings: Mutex<Warnings>,
+    remarks: Mutex<Remarks>,
 }
 
 /// The outcome of a call, with its question.
@@ -55,7 +57,24 @@ struct Answer {
 impl Reviews {
     /// Returns the warnings of webhooks and policies for the client.
     pub fn warnings(&self) -> Vec<String> {
-        lock(&self.warnings).texts().to_vec()
+        lock(&self.remarks).warnings.texts().to_vec()
+    }
+
+    /// Begins to collect audit annotations.
+    pub fn collect_annotations(&self, annotations: Annotations) {
+        lock(&self.remarks).annotations = Some(annotations);
+    }
+
+    /// Sets an audit annotation, if they are collected.
+    pub fn annotate(&self, key: impl Display, value: impl Display) {
+        if let Some(annotations) = &mut lock(&self.remarks).annotations {
+            annotations.set(key.to_string(), value.to_string());
+        }
+    }
+
+    /// Ends the collection of audit annotations, and returns them.
+    pub fn take_annotations(&self) -> Annotations {
+        lock(&self.remarks).annotations.take().unwrap_or_default()
     }
 }
 
@@ -173,9 +192,9 @@ impl<'a> Review<'a> {
         for policy in self.catalog.admission.policies(&request, states.borrow()) {
             let judged = match self.converted(&states, policy.convert_to).await {
                 Ok(converted) => {
-                    let (objects, warnings) = (converted.as_ref().unwrap_or(&states).borrow(), &self.reviews.warnings);
+                    let (objects, remarks) = (converted.as_ref().unwrap_or(&states).borrow(), &self.reviews.remarks);
                     let authorize = |user: &User, asked: &Attributes<'_>| self.authorize(user, asked);
-                    rt::task::compute(|| policy.evaluate(&request, objects, self, &authorize, &mut lock(warnings)))
+                    rt::task::compute(|| policy.evaluate(&request, objects, self, &authorize, &mut lock(remarks)))
                 }
                 Err(status) => policy.conversion_failed(&request, states.borrow(), &status.message),
             };
@@ -220,7 +239,7 @@ impl<'a> Review<'a> {
                 Outcome::Failed(why)
             }
         };
-        call.judge(outcome, objects.object, &mut lock(&self.reviews.warnings)).map(Some)
+        call.judge(outcome, objects.object, &mut lock(&self.reviews.remarks)).map(Some)
     }
 
     /// Returns the UID of a call, which is the same whenever this request asks the same webhook about the same objects.

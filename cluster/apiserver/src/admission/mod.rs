@@ -60,6 +60,8 @@ pub struct AdmissionRequest<'a> {
     /// The object, by its name also if it is new.
     pub target: &'a Target,
     pub user: &'a User,
+    /// Takes audit annotations; `None` for the server's own writes.
+    pub reviews: Option<&'a dynamic::Reviews>,
 }
 
 /// The state of an object before and after a write, defaults and validation included.

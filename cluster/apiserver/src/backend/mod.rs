@@ -107,7 +107,7 @@ impl Backend {
             // If the sender is gone, so is the server.
             let _ = closing.wait_for(|closing| *closing).await;
         });
-        Ok(response.map(|body| ForwardedBody { body, ending, connection: Some(connection) }))
+        Ok(response.map(|body| ForwardedBody { body, ending, connection: Some(connection), trail: None }))
     }
 
     /// Opens a connection.

@@ -12,6 +12,7 @@
 
 pub mod connections;
 
+use crate::audit::AuditLog;
 use crate::catalog::{Catalog, Catalogs};
 use crate::changes::facts::FactsCache;
 use crate::changes::hub::Hub;
@@ -72,6 +73,7 @@ pub struct Core {
     pub(crate) freshness: Freshness,
     /// The outside provider of identities, if there is one.
     pub(crate) oidc: Option<Provider>,
+    pub(crate) audit: Option<Arc<AuditLog>>,
     /// Handler for paths that the API does not know, once it is set.
     pub extension: OnceLock<Arc<dyn Extension>>,
     /// Priority and fairness: queues of requests that wait for a seat.
@@ -126,7 +128,8 @@ impl fmt::Debug for Core {
 impl Core {
     /// Returns a view of the server's counters and queues.
     pub fn view(&self) -> ApiServerView {
-        self.counters.view(self.store.latest().revision(), self.fairness.view())
+        let audit = self.audit.as_deref().map(AuditLog::counts).unwrap_or_default();
+        self.counters.view(self.store.latest().revision(), self.fairness.view(), audit)
     }
 
     /// Creates the state over a store, and reads the store's current tree.
@@ -141,6 +144,7 @@ impl Core {
         Self {
             fairness: Fairness::new(config.max_requests_in_flight),
             oidc: config.oidc.clone().map(Provider::new),
+            audit: config.audit.clone().map(AuditLog::new).map(Arc::new),
             config,
             store,
             catalogs,

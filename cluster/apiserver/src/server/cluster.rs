@@ -6,6 +6,7 @@
 //! | header `Seaworthy-Uptime` of a watch | milliseconds since this server started |
 //! | `GET /seaworthy/servers?known=HASH` | the addresses of all API servers once their hash differs, or 204 after a while |
 
+use crate::admission::dynamic::Reviews;
 use crate::connect::Upgraded;
 use crate::core::Core;
 use crate::identity::auth::{Attributes, ConnectionInfo, Peer};
@@ -13,6 +14,7 @@ use crate::reply::{Body, Reply};
 use crate::request::body::Upload;
 use crate::request::query::Query;
 use crate::server::handler;
+use crate::server::recorder::Recorder;
 use api::Status;
 use http::request::Parts;
 use http::{HeaderName, Method, Request, Response};
@@ -41,7 +43,7 @@ pub(super) async fn serve(
         (Reply::from(Status::unavailable(why)).into_response(), None)
     } else if request.method() == Method::GET && request.uri().path() == SERVERS {
         let (head, _) = request.into_parts();
-        (Box::pin(addresses(core, peer, &head)).await.unwrap_or_else(Reply::from).into_response(), None)
+        (Box::pin(audited_addresses(core, peer, &head)).await.into_response(), None)
     } else {
         handler::serve(core, peer, request).await
     };
@@ -54,13 +56,24 @@ pub(super) async fn serve(
     (response, upgraded)
 }
 
+async fn audited_addresses(core: &Core, peer: &Peer, head: &Parts) -> Reply {
+    let (id, reviews) = (handler::audit_id(core, &head.headers), Reviews::default());
+    let audit = Recorder::new(core.audit.as_ref(), head, peer.address.ip(), &id, &reviews);
+    let reply = addresses(core, peer, head, &audit).await.unwrap_or_else(Reply::from);
+    audit.finish(reply.into()).await.reply.with_header(handler::AUDIT_ID, &id)
+}
+
 /// Takes no seat and counts in no metric, because every node waits here all the time.
-async fn addresses(core: &Core, peer: &Peer, head: &Parts) -> Result<Reply, Status> {
+async fn addresses(core: &Core, peer: &Peer, head: &Parts, audit: &Recorder<'_>) -> Result<Reply, Status> {
     let subject = peer.subject.as_deref();
     let connection = ConnectionInfo { peer: peer.address, headers: &head.headers, path: SERVERS, subject };
-    let user = core.authenticate(&connection).await?;
+    let user = core.authenticate(&connection).await;
     let asked = Attributes { verb: "get", path: SERVERS, ..Attributes::default() };
-    core.authorize(&user, &asked).await.map_err(|refusal| refusal.into_status(&user, &asked))?;
+    audit.begin(user.as_ref().ok(), &asked).await?;
+    let user = user?;
+    let outcome = core.authorize(&user, &asked).await;
+    audit.authorized(&user, &outcome);
+    outcome.map_err(|refusal| refusal.into_status(&user, &asked))?;
 
     let query = Query::parse(head.uri.query().unwrap_or_default())?;
     let known = u64::from_str_radix(query.text("known"), 16).ok();

@@ -7,26 +7,25 @@
 //!
 //! No part of a body is read before its sender is authorized.
 
-use crate::access::{impersonation, review};
+use super::entry::{Turn, admit, readmit};
+use super::recorder::Recorder;
+use crate::access::review;
 use crate::admission::dynamic::Reviews;
 use crate::answer::{discovery, health, openapi, openid, table, usage};
 use crate::catalog::Catalog;
 use crate::connect::{self, Connected, ForwardedRequest, Upgraded};
 use crate::core::Core;
-use crate::identity::auth::{Attributes, ConnectionInfo, Peer, User};
+use crate::identity::auth::{Peer, User};
 use crate::ids::new_uid;
 use crate::model;
 use crate::reply::{Body, Reply};
 use crate::request::accept::{self, Form};
 use crate::request::body::{Expected, MAX_BODY_BYTES, Upload, too_large};
 use crate::request::extension::ExtensionRequest;
-use crate::request::fairness::{self, Flow, Level, Seat};
 use crate::request::query::{ListOptions, Query};
 use crate::request::request_metrics::RequestKind;
 use crate::request::route::{self, Route, Target, find};
-use crate::request::unknown;
 use api::resource::{Connect, Source, Subresource};
-use api::selector::Fields;
 use api::{Resource, Status, kinds};
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, Method, Request, Response, header};
@@ -34,6 +33,7 @@ use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::upgrade::OnUpgrade;
 use rt::task::BoxFuture;
 use rt::time::{Instant, timeout};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -42,15 +42,15 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Upstream's header that identifies a request in the logs of both sides, and the maximum length of an ID that a client
 /// may choose.
-const AUDIT_ID: HeaderName = HeaderName::from_static("audit-id");
+pub(super) const AUDIT_ID: HeaderName = HeaderName::from_static("audit-id");
 const AUDIT_ID_BYTES: usize = 64;
 
 /// A request, partly parsed.
 pub(super) struct Call<'a> {
     /// The API as it was when the request was routed.
     catalog: Arc<Catalog>,
-    method: &'a Method,
-    path: &'a str,
+    pub(super) method: &'a Method,
+    pub(super) path: &'a str,
     pub(super) query: Query,
     pub(super) headers: &'a HeaderMap,
     /// Empty until the request is authorized.
@@ -58,6 +58,7 @@ pub(super) struct Call<'a> {
     /// Set if a person may read warnings, which nodes and the control plane do not.
     pub(super) is_read: bool,
     pub(super) reviews: &'a Reviews,
+    pub(super) audit: &'a Recorder<'a>,
 }
 
 /// Answers a request whose body has arrived.
@@ -83,12 +84,13 @@ pub async fn serve(core: &Arc<Core>, peer: &Peer, request: Request<Upload>) -> (
         Err(status) => (Query::default(), Some(status)),
     };
     let (method, headers, reviews) = (&parts.method, &parts.headers, &Reviews::default());
-    let call = Call { catalog, method, path, query, headers, body: Bytes::new(), is_read: false, reviews };
+    let audit_id = audit_id(core, headers);
+    let audit = &Recorder::new(core.audit.as_ref(), &parts, peer.address.ip(), &audit_id, reviews);
+    let call = Call { catalog, method, path, query, headers, body: Bytes::new(), is_read: false, reviews, audit };
     let verb = verb(&call, &route);
     let (kind, began) = (RequestKind::of(&route, verb, &call.query), Instant::now());
     let encoding = accept::encoding(&call.header(header::ACCEPT));
     let compresses = accept::takes_gzip(&call.header(header::ACCEPT_ENCODING));
-    let audit_id = call.audit_id(core);
     let mut turn = Turn::default();
     let answered = async {
         turn = admit(core, peer, &call, &route, verb).await?;
@@ -110,14 +112,15 @@ pub async fn serve(core: &Arc<Core>, peer: &Peer, request: Request<Upload>) -> (
         let _seat = turn.begins(core).await?;
         let reply = match answer(core, &turn.user, &call, &route, verb).await {
             Err(status) if may_be_outdated(&route, &status) => {
-                Box::pin(again(core, peer, call, &route, status)).await?
+                Box::pin(again(core, &turn.user, call, &route, status)).await?
             }
             answered => answered?,
         };
-        Ok(Connected::from(reply.encoded(encoding)))
+        Ok(Connected::from(reply))
     };
-    let Connected { reply, upgraded } =
-        answered.await.unwrap_or_else(|status| Reply::from(status).encoded(encoding).into());
+    let answered = audit.observe(pin!(answered)).await.unwrap_or_else(|status| Reply::from(status).into());
+    let Connected { reply, upgraded } = audit.finish(answered).await;
+    let reply = reply.encoded(encoding);
     core.counters.answered(kind, reply.code, began.elapsed());
     let deprecation = match &route {
         Route::Target(Target { custom: Some(custom), .. }) => custom.rules().deprecation_warning.as_slice(),
@@ -126,6 +129,14 @@ pub async fn serve(core: &Arc<Core>, peer: &Peer, request: Request<Upload>) -> (
     let reply = reply.with_warnings(deprecation).with_warnings(&reviews.warnings());
     let reply = if compresses { reply.compressed() } else { reply };
     (turn.describe(reply).with_header(AUDIT_ID, &audit_id).into_response(), upgraded)
+}
+
+/// Returns the ID of a request in logs: the client's own, or a new unique one.
+pub(super) fn audit_id(core: &Core, headers: &HeaderMap) -> String {
+    match headers.get(AUDIT_ID).and_then(|id| id.to_str().ok()).unwrap_or_default() {
+        "" => new_uid(&mut core.random()),
+        id => id[..id.floor_char_boundary(AUDIT_ID_BYTES)].to_owned(),
+    }
 }
 
 fn is_proxied(route: &Route) -> bool {
@@ -170,7 +181,7 @@ fn may_be_outdated(route: &Route, refusal: &Status) -> bool {
 /// reported as established is served by all.
 async fn again(
     core: &Arc<Core>,
-    peer: &Peer,
+    user: &User,
     call: Call<'_>,
     before: &Route,
     refusal: Status,
@@ -189,8 +200,8 @@ async fn again(
     mark::sometimes!("request routed again by a current catalog");
     let call = Call { catalog, ..call };
     let verb = verb(&call, &route);
-    let turn = admit(core, peer, &call, &route, verb).await?;
-    answer(core, &turn.user, &call, &route, verb).await
+    readmit(core, user, &call, &route, verb).await?;
+    answer(core, user, &call, &route, verb).await
 }
 
 /// Reads a body to its end.
@@ -269,91 +280,6 @@ fn not_allowed() -> Status {
     Status::new(405, "MethodNotAllowed", "the server does not allow this method on the requested resource")
 }
 
-/// The user of an authorized request, and its place in the queues.
-#[derive(Default)]
-struct Turn {
-    user: User,
-    /// `None` for requests that are exempt from waiting.
-    queue: Option<(Level, Flow)>,
-    is_known: bool,
-}
-
-impl Turn {
-    /// Waits for a seat. The request may be answered as long as the seat is held.
-    async fn begins(&mut self, core: &Core) -> Result<Option<Seat>, Status> {
-        match &self.queue {
-            None => Ok(None),
-            Some((level, flow)) => Ok(Some(core.fairness.enter(*level, flow.clone()).await?)),
-        }
-    }
-
-    /// Adds headers to a response that name the FlowSchema and the level, as upstream does.
-    fn describe(&self, reply: Reply) -> Reply {
-        if !self.is_known {
-            return reply;
-        }
-        let (level, schema) =
-            self.queue.as_ref().map_or(("exempt", "exempt"), |(level, flow)| (level.name(), flow.schema()));
-        reply
-            .with_header(fairness::FLOW_SCHEMA, &fairness::uid("FlowSchema", schema))
-            .with_header(fairness::PRIORITY_LEVEL, &fairness::uid("PriorityLevelConfiguration", level))
-    }
-}
-
-/// Authenticates and authorizes a request.
-async fn admit(core: &Core, peer: &Peer, call: &Call<'_>, route: &Route, verb: &'static str) -> Result<Turn, Status> {
-    let Peer { address, subject, is_refused } = peer;
-    let connection =
-        ConnectionInfo { peer: *address, headers: call.headers, path: call.path, subject: subject.as_deref() };
-    let user = core.authenticate(&connection).await?;
-    if *is_refused && user == User::anonymous() {
-        return Err(Status::unauthorized());
-    }
-    let user = impersonation::acting_user(core, user, call.headers).await?;
-    let selector = match verb {
-        "list" | "watch" | "deletecollection" => Fields::parse(call.query.text("fieldSelector")).unwrap_or_default(),
-        _ => Fields::default(),
-    };
-    let mut attributes = Attributes { verb, path: call.path, ..Attributes::default() };
-    if let Route::Target(target) = route {
-        attributes.group = &target.addressed().group;
-        attributes.resource = &target.addressed().plural;
-        attributes.subresource = target.subresource.map_or("", Subresource::name);
-        attributes.namespace = &target.namespace;
-        attributes.name = match selector.exact("metadata.name") {
-            Some(name) if target.name.is_empty() => name,
-            Some(_) | None => &target.name,
-        };
-        let equal = selector.requirements.iter().filter(|required| required.equal);
-        attributes.fields = equal.map(|required| (&*required.field, &*required.value)).collect();
-    }
-    if let Route::Review { review, namespace } = route {
-        (attributes.group, attributes.resource, attributes.namespace) = (&review.group, &review.plural, namespace);
-    }
-    if matches!(route, Route::Nowhere | Route::Aggregated(_) | Route::Disabled(_)) {
-        let unknown = unknown::attributes(call.method.as_str(), call.path, call.query.flag("watch"));
-        attributes = unknown.unwrap_or(attributes);
-    }
-    let verb = attributes.verb;
-    // WebSockets begin with a GET, whatever is done through them. A user who may only read must not run commands.
-    let writes = verb == "get" && ["attach", "exec", "portforward"].contains(&attributes.subresource);
-    let verbs = if writes { &[verb, "create"][..] } else { &[verb] };
-    for verb in verbs {
-        let attributes = Attributes { verb, ..attributes.clone() };
-        if let Err(refusal) = core.authorize(&user, &attributes).await {
-            mark::sometimes!("request forbidden");
-            let status = refusal.into_status(&user, &attributes);
-            tracing::info!(groups = ?user.groups, "{}", status.message);
-            if !core.authorizer.has_roles() {
-                return Err(Status::unavailable("the default roles of this cluster do not exist yet; try again"));
-            }
-            return Err(status);
-        }
-    }
-    let queue = fairness::classify(&user, &attributes);
-    Ok(Turn { user, queue, is_known: true })
-}
-
 async fn answer(
     core: &Arc<Core>,
     user: &User,
@@ -409,13 +335,6 @@ impl Call<'_> {
     pub(super) fn header(&self, name: header::HeaderName) -> String {
         let texts: Vec<&str> = self.headers.get_all(name).iter().filter_map(|value| value.to_str().ok()).collect();
         texts.join(",")
-    }
-
-    /// Returns the ID of the request in logs: the client's own, or a new unique one.
-    fn audit_id(&self, core: &Core) -> String {
-        let mut id = self.header(AUDIT_ID);
-        id.truncate(id.floor_char_boundary(AUDIT_ID_BYTES));
-        if id.is_empty() { new_uid(&mut core.random()) } else { id }
     }
 
     pub(super) fn form(&self) -> Result<Form, Status> {

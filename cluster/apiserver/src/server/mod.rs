@@ -2,7 +2,9 @@
 
 mod cluster;
 mod connection;
+mod entry;
 pub mod handler;
+mod recorder;
 mod writes;
 
 use crate::access::server_names;
@@ -55,6 +57,15 @@ pub enum StartError {
         address: String,
         error: io::Error,
     },
+    /// The audit log cannot be written.
+    #[error(
+        "cannot write the audit log {path}: {error}; set --audit-log-path to a regular file that this user may write"
+    )]
+    AuditLog {
+        /// Path from the configuration.
+        path: String,
+        error: io::Error,
+    },
 }
 
 /// Signal that the server stops.
@@ -68,7 +79,7 @@ impl ApiServer {
     /// Starts a server. It listens when this returns, but the store may still have to elect a leader.
     ///
     /// # Errors
-    /// The server cannot listen. Nothing is left running.
+    /// The server cannot listen, or write its audit log. Nothing is left running.
     pub fn start(
         config: Config,
         store: Arc<dyn Store>,
@@ -76,6 +87,9 @@ impl ApiServer {
         authorizer: Arc<dyn Authorizer>,
     ) -> BoxFuture<'static, Result<Self, StartError>> {
         Box::pin(async move {
+            if let Some(file) = config.audit.as_ref().and_then(|audit| audit.file.as_ref()) {
+                file.prepare().await.map_err(|error| StartError::AuditLog { path: file.path.clone(), error })?;
+            }
             let listen = config.listen.clone();
             let failed = |error| StartError::Listen { address: listen.clone(), error };
             let listener = TcpListener::bind(&listen).await.map_err(failed)?;
@@ -178,6 +192,9 @@ impl ApiServer {
             if let Some(accept) = accept {
                 let _ = accept.await;
             }
+            if let Some(log) = &self.core.audit {
+                log.flush().await;
+            }
         })
     }
 }
@@ -207,6 +224,12 @@ pub fn background(core: &Arc<Core>) -> Vec<AbortOnDrop<()>> {
     ];
     if !core.config.names.is_empty() {
         tasks.push(supervise("api-names", |core| Box::pin(server_names::publish(&*core.store, &core.config.names))));
+    }
+    if let Some(log) = core.audit.clone() {
+        tasks.push(rt::task::supervise("api-audit", move || {
+            let log = Arc::clone(&log);
+            async move { log.run().await }
+        }));
     }
     if core.oidc.is_some() {
         let core = Arc::clone(core);

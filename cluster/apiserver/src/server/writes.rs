@@ -92,7 +92,8 @@ impl Call<'_> {
                 let attempt =
                     Attempt { core, tree: &core.store.tree().await.map_err(status)?, target, caller, dry_run };
                 let (_, request) = attempt.begin_below(Operation::Create, expected.resource, &request).await?;
-                let issued = core.create_token(attempt.tree, target, request.into_owned(), caller.user)?;
+                let issued =
+                    core.create_token(attempt.tree, target, request.into_owned(), caller.user, self.reviews)?;
                 return Ok(Reply::value(201, &issued).with_warnings(&warnings));
             }
             Subresource::Status
@@ -136,9 +137,11 @@ impl Call<'_> {
         let validation = self.query.field_validation("PatchOptions")?;
         let (edit, mut warnings) = if let Some(form) = patch_form {
             let (patch, warnings) = body::decode_patch(&self.body, validation)?;
+            self.audit.patch(&patch);
             (Edit::Patch { form, patch, validation }, warnings)
         } else {
             let (configuration, warnings) = body::decode_configuration(&self.body, validation)?;
+            self.audit.patch(&configuration);
             (Edit::Apply { configuration, force: self.query.flag("force") }, warnings)
         };
         let edited = core.edit(target, edit, dry_run, caller).await?;
@@ -185,12 +188,15 @@ impl Call<'_> {
         }
         let form = accept::body_form(&self.header(header::CONTENT_TYPE))?;
         let options = body::decode_delete_options(form, &self.body)?;
+        self.audit.delete_options(&options);
         DeleteOptions::read(Some(&options), &self.query)
     }
 
     /// Decodes the body that a target expects. Returns it in the stored version of a built-in kind, with warnings.
     fn decode_object(&self, target: &Target, options: &str) -> Result<(Value, Vec<String>), Status> {
-        let (object, warnings) = self.decode(&Expected::at(target), options)?;
+        let (object, warnings) = self.parse(&Expected::at(target), options)?;
+        let is_stored_type = target.version.is_none() && target.subresource != Some(Subresource::Scale);
+        self.audit.object(&object, || is_stored_type.then(|| model::with_defaults(target, object.clone()).ok())?);
         let Some(version) = target.other_version() else { return Ok((object, warnings)) };
         // Objects may have been created through the stored version, which asks for less.
         if options == "CreateOptions" {
@@ -201,6 +207,10 @@ impl Call<'_> {
 
     /// Decodes the body, and returns it with warnings. `options` is the kind of the request's options.
     pub(super) fn decode(&self, expected: &Expected<'_>, options: &str) -> Result<(Value, Vec<String>), Status> {
+        self.parse(expected, options).inspect(|(object, _)| self.audit.object(object, || None))
+    }
+
+    fn parse(&self, expected: &Expected<'_>, options: &str) -> Result<(Value, Vec<String>), Status> {
         let validation = self.query.field_validation(options)?;
         let form = accept::body_form(&self.header(header::CONTENT_TYPE))?;
         body::decode(form, &self.body, expected, validation)

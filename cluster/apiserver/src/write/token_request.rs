@@ -1,5 +1,6 @@
 //! `serviceaccounts/NAME/token`, which issues tokens.
 
+use crate::admission::dynamic::Reviews;
 use crate::admission::{self, AdmissionRequest};
 use crate::core::Core;
 use crate::identity::auth::User;
@@ -61,7 +62,14 @@ impl Core {
     /// # Errors
     /// 422 for an invalid lifetime, 404 if the account or the bound object does not exist, 409 if the bound object has
     /// another UID.
-    pub fn create_token(&self, tree: &Tree, target: &Target, mut request: Value, user: &User) -> Result<Value, Status> {
+    pub fn create_token(
+        &self,
+        tree: &Tree,
+        target: &Target,
+        mut request: Value,
+        user: &User,
+        reviews: &Reviews,
+    ) -> Result<Value, Status> {
         if let Some(request) = request.as_object_mut() {
             // Clients send an empty status, whose time is null.
             request.remove("status");
@@ -84,7 +92,7 @@ impl Core {
         let account = read(tree, accounts, namespace, name)?;
         let tokens = &self.config.tokens;
         let spec = &mut request.spec;
-        let asked = AdmissionRequest { core: self, tree, target, user };
+        let asked = AdmissionRequest { core: self, tree, target, user, reviews: Some(reviews) };
         admission::check_token(&asked, &spec.audiences, spec.bound_object_ref.as_ref())?;
         if spec.audiences.is_empty() {
             spec.audiences.clone_from(&tokens.audiences);
@@ -119,6 +127,7 @@ impl Core {
         let expires = now.checked_add(SignedDuration::from_secs(seconds)).map_err(Status::internal)?;
         request.metadata.creation_timestamp = Some(Time(now));
         request.status = Some(TokenRequestStatus { token: tokens.sign(&claims)?, expiration_timestamp: Time(expires) });
+        reviews.annotate("authentication.kubernetes.io/issued-credential-id", format_args!("JTI={}", claims.jti));
         Ok(request.to_value())
     }
 }

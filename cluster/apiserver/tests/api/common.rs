@@ -74,7 +74,7 @@ impl Api {
         Self { _tasks: Arc::default(), ..self }
     }
 
-    fn start(core: Core) -> Self {
+    pub fn start(core: Core) -> Self {
         let core = Arc::new(core);
         let tasks = Arc::new(apiserver::background(&core));
         Self { store: Arc::clone(&core.store), core, _tasks: tasks }

@@ -4,6 +4,7 @@ mod admission;
 mod agent;
 mod aggregation;
 mod apply;
+mod audit;
 mod certificates;
 mod common;
 mod connect;

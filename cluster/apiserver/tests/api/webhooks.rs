@@ -15,12 +15,12 @@ const REGISTRATION: &str = "/apis/admissionregistration.k8s.io/v1";
 pub const MAPS: &str = "/api/v1/namespaces/a/configmaps";
 
 /// Returns the review that answers a request.
-fn answer(asked: &Received, mut response: Value) -> Value {
+pub fn answer(asked: &Received, mut response: Value) -> Value {
     response["uid"] = asked.body["request"]["uid"].clone();
     json!({"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "response": response})
 }
 
-fn patching(asked: &Received, patch: Value) -> Value {
+pub fn patching(asked: &Received, patch: Value) -> Value {
     answer(asked, json!({"allowed": true, "patchType": "JSONPatch", "patch": STANDARD.encode(patch.to_string())}))
 }
 

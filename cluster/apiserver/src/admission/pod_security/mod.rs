@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! labels of the namespace ──policy──▶ levels and versions ┐
-//! pod, or the template of a controller ───────────────────┴─checks──▶ refusal, warning, line in the log
+//! pod, or the template of a controller ───────────────────┴─checks──▶ refusal, warning, audit annotation
 //! ```
 //!
 //! Pods of a namespace without such labels are not even parsed.
@@ -28,6 +28,7 @@ use memchr::memmem;
 use policy::{Level, LevelVersion, PREFIX, Policy};
 use serde::Deserialize;
 use std::collections::BTreeMap;
+use std::fmt::Display;
 
 /// Checks a pod, an object with a pod template, or the labels of a namespace. Returns warnings for the client.
 ///
@@ -65,7 +66,10 @@ fn check_pod(
         let revision = request.tree.get(&key).map_or(0, |kv| kv.mod_revision);
         txn.expect(key, revision);
     }
-    let Some((policy, errors)) = policy_here(request)? else { return Ok(Vec::new()) };
+    let Some((policy, errors)) = policy_here(request)? else {
+        annotate(request, "enforce-policy", "privileged:latest");
+        return Ok(Vec::new());
+    };
     let Pod { metadata, spec: Some(spec), .. } = new.parse()? else { return Ok(Vec::new()) };
     if let Some(old) = old
         && let Pod { spec: Some(old), .. } = old.parse()?
@@ -74,7 +78,8 @@ fn check_pod(
         return Ok(Vec::new());
     }
     let findings = judge(&policy, &PodView::new(metadata.annotations.as_ref(), &spec));
-    report_audit(request, &findings, &errors);
+    annotate(request, "enforce-policy", policy.enforce);
+    report_audit(request, &policy, &findings, &errors);
     if !findings.enforce.is_empty() {
         mark::sometimes!("pod refused by the policy of its namespace");
         let why = format!("violates PodSecurity \"{}\": {}", policy.enforce, findings.enforce);
@@ -97,7 +102,7 @@ fn check_template(request: &AdmissionRequest<'_>, new: &Stored, path: &str) -> R
     let Some(Ok(PodTemplateSpec { metadata, spec: Some(spec) })) = template else { return Ok(Vec::new()) };
     let annotations = metadata.as_ref().and_then(|metadata| metadata.annotations.as_ref());
     let findings = judge(&policy, &PodView::new(annotations, &spec));
-    report_audit(request, &findings, &errors);
+    report_audit(request, &policy, &findings, &errors);
     Ok(findings.warnings(&policy))
 }
 
@@ -147,17 +152,25 @@ fn judge(policy: &Policy, pod: &PodView<'_>) -> Findings {
     Findings { enforce: find(policy.enforce), audit: find(policy.audit), warn: find(policy.warn) }
 }
 
-/// Logs what upstream adds to the audit log.
-fn report_audit(request: &AdmissionRequest<'_>, findings: &Findings, errors: &[FieldError]) {
+/// Reports violations of the audit level and invalid labels, in the audit log and in the server's own.
+fn report_audit(request: &AdmissionRequest<'_>, policy: &Policy, findings: &Findings, errors: &[FieldError]) {
     let (user, target) = (&request.user.name, request.target);
     let (resource, namespace, name) = (target.resource.qualified(), &target.namespace, &target.name);
     if !findings.audit.is_empty() {
         let found = &findings.audit;
+        annotate(request, "audit-violations", format_args!("would violate PodSecurity \"{}\": {found}", policy.audit));
         tracing::info!(user, resource, namespace, name, "{PREFIX}audit-violations: {found}");
     }
     if !errors.is_empty() {
         let errors = errors.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+        annotate(request, "error", format_args!("Failed to parse policy: {errors}"));
         tracing::warn!(namespace, "{PREFIX}error: Failed to parse policy: {errors}");
+    }
+}
+
+fn annotate(request: &AdmissionRequest<'_>, name: &str, value: impl Display) {
+    if let Some(reviews) = request.reviews {
+        reviews.annotate(format_args!("{PREFIX}{name}"), value);
     }
 }
 

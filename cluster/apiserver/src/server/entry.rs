@@ -1,0 +1,139 @@
+//! The checks before a request is answered: authentication, impersonation, authorization, and its place in the queues.
+
+use super::handler::Call;
+use crate::access::impersonation;
+use crate::core::Core;
+use crate::identity::auth::{Attributes, ConnectionInfo, Peer, User};
+use crate::reply::Reply;
+use crate::request::fairness::{self, Flow, Level, Seat};
+use crate::request::route::Route;
+use crate::request::unknown;
+use api::Status;
+use api::resource::Subresource;
+use api::selector::Fields;
+
+/// The user of an authorized request, and its place in the queues.
+#[derive(Default)]
+pub(super) struct Turn {
+    pub(super) user: User,
+    /// `None` for requests that are exempt from waiting.
+    queue: Option<(Level, Flow)>,
+    is_known: bool,
+}
+
+impl Turn {
+    /// Waits for a seat. The request may be answered as long as the seat is held.
+    pub(super) async fn begins(&mut self, core: &Core) -> Result<Option<Seat>, Status> {
+        match &self.queue {
+            None => Ok(None),
+            Some((level, flow)) => Ok(Some(core.fairness.enter(*level, flow.clone()).await?)),
+        }
+    }
+
+    /// Adds headers to a response that name the FlowSchema and the level, as upstream does.
+    pub(super) fn describe(&self, reply: Reply) -> Reply {
+        if !self.is_known {
+            return reply;
+        }
+        let (level, schema) =
+            self.queue.as_ref().map_or(("exempt", "exempt"), |(level, flow)| (level.name(), flow.schema()));
+        reply
+            .with_header(fairness::FLOW_SCHEMA, &fairness::uid("FlowSchema", schema))
+            .with_header(fairness::PRIORITY_LEVEL, &fairness::uid("PriorityLevelConfiguration", level))
+    }
+}
+
+/// Authenticates and authorizes a request.
+pub(super) async fn admit(
+    core: &Core,
+    peer: &Peer,
+    call: &Call<'_>,
+    route: &Route,
+    verb: &'static str,
+) -> Result<Turn, Status> {
+    let selector = selector(call, verb);
+    let attributes = attributes(call, route, verb, &selector);
+    let sender = authenticate(core, peer, call).await;
+    call.audit.begin(sender.as_ref().ok(), &attributes).await?;
+    let sender = sender?;
+    let impersonated = impersonation::impersonated(core, &sender, call.headers).await?;
+    let user = impersonated.inspect(|user| call.audit.impersonated(user)).unwrap_or(sender);
+    authorize(core, &user, call, &attributes).await?;
+    let queue = fairness::classify(&user, &attributes);
+    Ok(Turn { user, queue, is_known: true })
+}
+
+/// Authorizes an admitted request for another route.
+pub(super) async fn readmit(
+    core: &Core,
+    user: &User,
+    call: &Call<'_>,
+    route: &Route,
+    verb: &str,
+) -> Result<(), Status> {
+    authorize(core, user, call, &attributes(call, route, verb, &selector(call, verb))).await
+}
+
+async fn authenticate(core: &Core, peer: &Peer, call: &Call<'_>) -> Result<User, Status> {
+    let Peer { address, subject, is_refused } = peer;
+    let connection =
+        ConnectionInfo { peer: *address, headers: call.headers, path: call.path, subject: subject.as_deref() };
+    let user = core.authenticate(&connection).await?;
+    if *is_refused && user == User::anonymous() {
+        return Err(Status::unauthorized());
+    }
+    Ok(user)
+}
+
+fn selector(call: &Call<'_>, verb: &str) -> Fields {
+    match verb {
+        "list" | "watch" | "deletecollection" => Fields::parse(call.query.text("fieldSelector")).unwrap_or_default(),
+        _ => Fields::default(),
+    }
+}
+
+fn attributes<'a>(call: &Call<'a>, route: &'a Route, verb: &'a str, selector: &'a Fields) -> Attributes<'a> {
+    let mut attributes = Attributes { verb, path: call.path, ..Attributes::default() };
+    if let Route::Target(target) = route {
+        attributes.group = &target.addressed().group;
+        attributes.resource = &target.addressed().plural;
+        attributes.subresource = target.subresource.map_or("", Subresource::name);
+        attributes.namespace = &target.namespace;
+        attributes.name = match selector.exact("metadata.name") {
+            Some(name) if target.name.is_empty() => name,
+            Some(_) | None => &target.name,
+        };
+        let equal = selector.requirements.iter().filter(|required| required.equal);
+        attributes.fields = equal.map(|required| (&*required.field, &*required.value)).collect();
+    }
+    if let Route::Review { review, namespace } = route {
+        (attributes.group, attributes.resource, attributes.namespace) = (&review.group, &review.plural, namespace);
+    }
+    if matches!(route, Route::Nowhere | Route::Aggregated(_) | Route::Disabled(_)) {
+        let unknown = unknown::attributes(call.method.as_str(), call.path, call.query.flag("watch"));
+        attributes = unknown.unwrap_or(attributes);
+    }
+    attributes
+}
+
+async fn authorize(core: &Core, user: &User, call: &Call<'_>, attributes: &Attributes<'_>) -> Result<(), Status> {
+    let verb = attributes.verb;
+    // WebSockets begin with a GET, whatever is done through them. A user who may only read must not run commands.
+    let writes = verb == "get" && ["attach", "exec", "portforward"].contains(&attributes.subresource);
+    let verbs = if writes { &[verb, "create"][..] } else { &[verb] };
+    for verb in verbs {
+        let attributes = Attributes { verb, ..attributes.clone() };
+        let outcome = core.authorize(user, &attributes).await;
+        call.audit.authorized(user, &outcome);
+        if let Err(refusal) = outcome {
+            mark::sometimes!("request forbidden");
+            let status = refusal.into_status(user, &attributes);
+            tracing::info!(groups = ?user.groups, "{}", status.message);
+            if !core.authorizer.has_roles() {
+                return Err(Status::unavailable("the default roles of this cluster do not exist yet; try again"));
+            }
+            return Err(status);
+        }
+    }
+    Ok(())
+}
