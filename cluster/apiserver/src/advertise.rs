@@ -80,7 +80,7 @@ async fn renew(core: &Core, ip: Ipv4Addr) -> Result<(), Status> {
     let lease = core.store.lease(TTL_SECONDS).await.map_err(status)?;
     let mut change = PendingTxn::new();
     change.put_until(keys::api_server(ip), Bytes::new(), lease);
-    core.store.txn(change.into_txn()).await.map(drop).map_err(status)
+    core.store.txn_from_reserve(change.into_txn()).await.map(drop).map_err(status)
 }
 
 /// Updates the endpoints to match the keys.

@@ -59,25 +59,42 @@ struct View {
     random: Mutex<Random>,
 }
 
-impl Store for View {
-    fn txn(&self, txn: TxnRequest) -> BoxFuture<'_, Result<TxnResponse, ClientError>> {
+/// [`Store::txn`] or [`Store::txn_from_reserve`].
+type Commit = for<'a> fn(&'a Local, TxnRequest) -> BoxFuture<'a, Result<TxnResponse, ClientError>>;
+
+impl View {
+    fn write(&self, txn: TxnRequest, commit: Commit) -> BoxFuture<'_, Result<TxnResponse, ClientError>> {
         let failure = self.fault.writes.draw(&txn, &mut lock(&self.random));
-        let Some(failure) = failure else { return Store::txn(&self.local, txn) };
+        let Some(failure) = failure else { return commit(&self.local, txn) };
         let (local, delay) = (self.local.clone(), lock(&self.random).jitter(LONGEST_DELAY));
         let delayed = move |txn| async move {
             rt::time::sleep(delay).await;
-            Store::txn(&local, txn).await
+            commit(&local, txn).await
         };
         Box::pin(async move {
             match failure {
                 WriteFailure::Refused => return Err(ClientError::Refused(RefusedKind::NoSpace)),
                 WriteFailure::Lost => {}
-                WriteFailure::Unanswered => drop(Store::txn(&self.local, txn).await?),
+                WriteFailure::Unanswered => drop(commit(&self.local, txn).await?),
                 WriteFailure::Slow => return delayed(txn).await,
                 WriteFailure::Late => drop(rt::task::spawn("late-write", delayed(txn))),
             }
             Err(ClientError::Unknown("the store did not answer".to_owned()))
         })
+    }
+}
+
+impl Store for View {
+    fn txn(&self, txn: TxnRequest) -> BoxFuture<'_, Result<TxnResponse, ClientError>> {
+        self.write(txn, Store::txn)
+    }
+
+    fn txn_from_reserve(&self, txn: TxnRequest) -> BoxFuture<'_, Result<TxnResponse, ClientError>> {
+        self.write(txn, Store::txn_from_reserve)
+    }
+
+    fn quota_bytes(&self) -> u64 {
+        self.local.quota_bytes()
     }
 
     fn tree(&self) -> BoxFuture<'_, Result<Tree, ClientError>> {
@@ -127,7 +144,15 @@ impl Store for View {
     }
 
     fn is_connected(&self) -> bool {
-        self.local.has_leader()
+        self.local.is_connected()
+    }
+
+    fn unready(&self) -> Option<String> {
+        self.local.unready()
+    }
+
+    fn joining(&self) -> Option<String> {
+        self.local.joining()
     }
 
     fn format(&self) -> store::Format {

@@ -12,7 +12,7 @@ use crate::identity::before_roles::group_of_older;
 use crate::identity::credentials::bearer;
 use crate::identity::token::{self, Claims, TokenError, UNKNOWN, claimed_issuer};
 use crate::identity::{bootstrap_token, machines, secret_token};
-use crate::storage::store::status;
+use crate::storage::store::{status, still_joining};
 use api::Status;
 use store::mvcc::Tree;
 
@@ -128,6 +128,9 @@ impl Core {
     /// # Errors
     /// Those of `find` over a current tree.
     async fn look_up(&self, find: impl Fn(&Tree) -> Result<User, String>) -> Result<User, TokenError> {
+        if let Some(why) = self.store.joining() {
+            return Err(TokenError::Unconfirmed(still_joining(&why)));
+        }
         if let Ok(user) = find(&self.store.latest()) {
             return Ok(user);
         }

@@ -53,7 +53,7 @@ pub(crate) async fn publish(store: &dyn Store, names: &[String]) {
             for key in keys.into_iter().filter(|key| tree.get(key.as_bytes()).is_none()) {
                 change.put(key.into(), "{}".into());
             }
-            if change.bytes() == 0 || store.txn(change.into_txn()).await.is_ok() {
+            if change.bytes() == 0 || store.txn_from_reserve(change.into_txn()).await.is_ok() {
                 return;
             }
         }

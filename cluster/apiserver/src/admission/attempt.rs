@@ -2,7 +2,7 @@
 
 use crate::admission::caller::Caller;
 use crate::admission::dynamic::Review;
-use crate::admission::{self, AdmissionRequest, Change};
+use crate::admission::{self, AdmissionRequest, Change, reserve};
 use crate::core::Core;
 use crate::request::body::Expected;
 use crate::request::route::Target;
@@ -77,6 +77,7 @@ impl<'a> Attempt<'a> {
     ) -> Result<Vec<String>, Status> {
         let Self { core, tree, target, caller, .. } = self;
         let request = AdmissionRequest { core, tree, target, user: caller.user, reviews: caller.reviews };
+        txn.from_reserve = reserve::allows(&request, Change { old, new });
         admission::validate(&request, Change { old, new }, txn)
     }
 

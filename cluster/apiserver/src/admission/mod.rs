@@ -25,6 +25,7 @@ mod owner_references;
 mod pod_security;
 mod priority;
 mod quota;
+mod reserve;
 mod runtime_class;
 mod service_account;
 

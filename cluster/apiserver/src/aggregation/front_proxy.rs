@@ -91,6 +91,7 @@ async fn authority(core: &Core) -> Result<Pair, Status> {
     let new = tls::authority("front-proxy-ca", validity(AUTHORITY_DAYS)).map_err(Status::internal)?;
     let decide = |tree: Tree| {
         let mut txn = PendingTxn::new();
+        txn.from_reserve = true;
         txn.expect(keys::FRONT_PROXY.into(), 0);
         txn.put(keys::FRONT_PROXY.into(), json!([new.certificate, new.key]).to_string().into());
         ready(Ok(read(&tree).map_or_else(|| Decision::Write(txn, new.clone()), Decision::Keep)))

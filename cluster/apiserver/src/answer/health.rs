@@ -18,19 +18,20 @@ pub fn answer(core: &Core, endpoint: &str, check: &str, query: &Query) -> Reply 
         },
     };
     let excluded = query.all("exclude");
+    let is_verbose = query.has("verbose") || !check.is_empty();
     let mut out = String::new();
     let mut failed = false;
     for check in asked.iter().filter(|check| !excluded.iter().any(|name| name == *check)) {
-        // Without a leader nothing can be read or written through this server.
-        if *check != "store" || core.store.is_connected() {
-            out.push_str(&format!("[+]{check} ok\n"));
-        } else {
+        if let Some(why) = core.store.unready().filter(|_| *check == "store") {
             mark::sometimes!("server is not ready");
             failed = true;
-            out.push_str(&format!("[-]{check} failed: reason withheld\n"));
+            let why = if is_verbose { &why } else { "reason withheld" };
+            out.push_str(&format!("[-]{check} failed: {why}\n"));
+        } else {
+            out.push_str(&format!("[+]{check} ok\n"));
         }
     }
-    match (failed, query.has("verbose") || !check.is_empty()) {
+    match (failed, is_verbose) {
         (true, _) => Reply::text(500, format!("{out}{endpoint} check failed\n")),
         (false, true) if check.is_empty() => Reply::text(200, format!("{out}{endpoint} check passed\n")),
         (false, _) => Reply::text(200, "ok".to_owned()),

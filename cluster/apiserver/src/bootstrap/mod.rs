@@ -1,5 +1,4 @@
 //! Objects that every cluster has. The first server creates them, and they are created again if somebody deletes them.
-//! Also compacts the store's history.
 
 pub mod policy;
 
@@ -138,16 +137,4 @@ fn objects(core: &Core, port: u16) -> Vec<(Target, Value)> {
         objects.push((Target::built_in("networking.k8s.io", "IngressClass", "", "seaworthy"), class));
     }
     objects
-}
-
-/// Compacts old history, for ever. Every server does so; a later one finds it done.
-pub async fn compact(core: &Core) {
-    let Some(age) = core.config.history else { return std::future::pending().await };
-    loop {
-        let revision = core.store.latest().revision();
-        sleep(age).await;
-        if let Err(error) = core.store.compact(revision).await {
-            tracing::debug!(%error, revision, "cannot compact history");
-        }
-    }
 }

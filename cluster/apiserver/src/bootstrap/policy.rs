@@ -46,7 +46,8 @@ pub fn reconcile(core: &Core) -> BoxFuture<'_, Result<(), Status>> {
                 let tree = core.store.tree().await.map_err(status)?;
                 let mut plan = Plan { core, tree: &tree, change: PendingTxn::new(), writes: false };
                 part(&mut plan)?;
-                if !plan.writes || core.store.txn(plan.change.into_txn()).await.map_err(status)?.succeeded {
+                if !plan.writes || core.store.txn_from_reserve(plan.change.into_txn()).await.map_err(status)?.succeeded
+                {
                     break;
                 }
                 mark::sometimes!("default roles reconciled by several servers at once");

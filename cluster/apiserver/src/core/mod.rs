@@ -23,7 +23,7 @@ use crate::identity::freshness::Freshness;
 use crate::identity::oidc::Provider;
 use crate::request::extension::Extension;
 use crate::request::fairness::Fairness;
-use crate::storage::store::{Store, status};
+use crate::storage::store::{Store, status, still_joining};
 use crate::txn::batches::Batches;
 use crate::txn::expiry::EventLease;
 use crate::txn::fence::Fence;
@@ -173,11 +173,16 @@ impl Core {
     ///
     /// The local tree may lag: a right may just have been given through another server, so a refusal counts only over a
     /// current tree. A right may have been taken away, so it counts only over a tree that was current moments ago.
-    /// Administrators and paths such as `/livez` need no confirmation.
+    /// Administrators and paths such as `/livez` need no confirmation. A server that is still joining allows only
+    /// paths, and only by the default roles.
     ///
     /// # Errors
     /// See [`Refusal`].
     pub async fn authorize(&self, user: &User, asked: &Attributes<'_>) -> Result<Grant, Refusal> {
+        if let Some(why) = self.store.joining() {
+            let grant = rbac::policy::index().authorize(user, asked).ok().filter(|_| !asked.is_resource());
+            return grant.ok_or_else(|| Refusal::Unconfirmed(still_joining(&why)));
+        }
         let is_fresh = self.freshness.holds(&*self.store);
         let seen = self.store.latest().revision();
         let decided = self.authorizer.authorize(user, asked);

@@ -144,6 +144,7 @@ async fn rewrite(
         } else {
             txn.put(key.clone(), stored.replaced(&changed));
         }
+        txn.from_reserve = true;
         Ok(Decision::Write(txn, ()))
     };
     core.transact(None, (&stored.resource, name), |tree| ready(decide(tree))).await.map(drop)

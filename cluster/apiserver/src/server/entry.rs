@@ -1,6 +1,7 @@
 //! The checks before a request is answered: authentication, impersonation, authorization, and its place in the queues.
 
 use super::handler::Call;
+use super::recorder::OWN_PATHS;
 use crate::access::impersonation;
 use crate::core::Core;
 use crate::identity::auth::{Attributes, ConnectionInfo, Peer, User};
@@ -8,6 +9,7 @@ use crate::reply::Reply;
 use crate::request::fairness::{self, Flow, Level, Seat};
 use crate::request::route::Route;
 use crate::request::unknown;
+use crate::storage::store::still_joining;
 use api::Status;
 use api::resource::Subresource;
 use api::selector::Fields;
@@ -53,7 +55,10 @@ pub(super) async fn admit(
 ) -> Result<Turn, Status> {
     let selector = selector(call, verb);
     let attributes = attributes(call, route, verb, &selector);
-    let sender = authenticate(core, peer, call).await;
+    let sender = match core.store.joining().filter(|_| needs_store(route, call.path)) {
+        Some(why) => Err(still_joining(&why)),
+        None => authenticate(core, peer, call).await,
+    };
     call.audit.begin(sender.as_ref().ok(), &attributes).await?;
     let sender = sender?;
     let impersonated = impersonation::impersonated(core, &sender, call.headers).await?;
@@ -72,6 +77,13 @@ pub(super) async fn readmit(
     verb: &str,
 ) -> Result<(), Status> {
     authorize(core, user, call, &attributes(call, route, verb, &selector(call, verb))).await
+}
+
+/// Returns false for the paths by which a server is observed and joined. Even discovery depends on stored definitions.
+fn needs_store(route: &Route, path: &str) -> bool {
+    !(matches!(route, Route::Health { .. } | Route::Version)
+        || matches!(path, "/metrics" | "/debug/view")
+        || path.starts_with(OWN_PATHS))
 }
 
 async fn authenticate(core: &Core, peer: &Peer, call: &Call<'_>) -> Result<User, Status> {
@@ -129,7 +141,7 @@ async fn authorize(core: &Core, user: &User, call: &Call<'_>, attributes: &Attri
             mark::sometimes!("request forbidden");
             let status = refusal.into_status(user, &attributes);
             tracing::info!(groups = ?user.groups, "{}", status.message);
-            if !core.authorizer.has_roles() {
+            if status.code == 403 && !core.authorizer.has_roles() {
                 return Err(Status::unavailable("the default roles of this cluster do not exist yet; try again"));
             }
             return Err(status);

@@ -12,6 +12,7 @@ use crate::config::Config;
 use crate::core::Core;
 use crate::identity::auth::{Authenticator, Authorizer};
 use crate::request::extension::Extension;
+use crate::storage::history;
 use crate::storage::store::Store;
 use crate::view::ApiServerView;
 use crate::{advertise, aggregation, bootstrap, reconcilers};
@@ -217,7 +218,8 @@ pub fn background(core: &Arc<Core>) -> Vec<AbortOnDrop<()>> {
     };
     let mut tasks = vec![
         supervise("api-hub", |core| Box::pin(core.hub.run(&*core.store, &core.facts))),
-        supervise("api-compactor", |core| Box::pin(bootstrap::compact(core))),
+        supervise("api-compactor", |core| Box::pin(history::compact_by_age(&*core.store, core.config.history))),
+        supervise("api-space", |core| Box::pin(history::compact_for_room(&*core.store))),
         supervise("api-definitions", |core| Box::pin(reconcilers::definitions::run(core))),
         supervise("api-policies", |core| Box::pin(reconcilers::policy_status::run(core))),
         supervise("api-services", |core| Box::pin(aggregation::availability::run(core))),

@@ -20,6 +20,19 @@ pub trait Store: Send + Sync + 'static {
     /// See [`ClientError`]: `Unavailable` had no effect, `Unknown` may have had one.
     fn txn(&self, txn: TxnRequest) -> BoxFuture<'_, Result<TxnResponse, ClientError>>;
 
+    /// Executes a transaction even if the store is over its quota. The caller bounds the growth.
+    ///
+    /// # Errors
+    /// Those of [`Self::txn`].
+    fn txn_from_reserve(&self, txn: TxnRequest) -> BoxFuture<'_, Result<TxnResponse, ClientError>> {
+        self.txn(txn)
+    }
+
+    /// Returns the limit of [`Tree::bytes`] from which [`Self::txn`] refuses to put keys.
+    fn quota_bytes(&self) -> u64 {
+        u64::MAX
+    }
+
     /// Returns a tree that contains every write that any server acknowledged before this call.
     ///
     /// # Errors
@@ -38,10 +51,21 @@ pub trait Store: Send + Sync + 'static {
     /// Returns whether this store receives others' writes. Without them, bookmarks would promise too much.
     fn is_connected(&self) -> bool;
 
+    /// Returns the reason why this store cannot serve reads and writes now.
+    fn unready(&self) -> Option<String> {
+        (!self.is_connected()).then(|| "no leader is known".to_owned())
+    }
+
+    /// Returns the reason why this store is not part of its cluster yet. Until then [`Self::latest`] is empty or old, and
+    /// nothing may be served or decided from it.
+    fn joining(&self) -> Option<String> {
+        None
+    }
+
     /// Returns the format that all members read. It never falls.
     fn format(&self) -> Format;
 
-    /// Grants a lease. Keys that are bound to it are removed when it expires.
+    /// Grants a lease, even over the quota. Keys that are bound to it are removed when it expires.
     ///
     /// # Errors
     /// Those of [`Self::txn`].
@@ -56,12 +80,15 @@ pub trait Store: Send + Sync + 'static {
 
 impl Store for Local {
     fn txn(&self, txn: TxnRequest) -> BoxFuture<'_, Result<TxnResponse, ClientError>> {
-        Box::pin(async move {
-            match self.request(Request::Txn(txn)).await? {
-                Response::Txn(response) => Ok(response),
-                other => Err(foreign(&other)),
-            }
-        })
+        Box::pin(async move { txn_response(self, self.request(Request::Txn(txn)).await) })
+    }
+
+    fn txn_from_reserve(&self, txn: TxnRequest) -> BoxFuture<'_, Result<TxnResponse, ClientError>> {
+        Box::pin(async move { txn_response(self, self.request_from_reserve(Request::Txn(txn)).await) })
+    }
+
+    fn quota_bytes(&self) -> u64 {
+        Local::quota_bytes(self)
     }
 
     fn tree(&self) -> BoxFuture<'_, Result<Tree, ClientError>> {
@@ -77,7 +104,16 @@ impl Store for Local {
     }
 
     fn is_connected(&self) -> bool {
-        self.has_leader()
+        // A member whose disk is full or stalled hears from the leader, but falls behind. The only member misses nothing.
+        Local::unready(self).is_none() || (self.has_leader() && self.roster().members.len() == 1)
+    }
+
+    fn unready(&self) -> Option<String> {
+        Local::unready(self)
+    }
+
+    fn joining(&self) -> Option<String> {
+        Local::joining(self)
     }
 
     fn format(&self) -> Format {
@@ -86,7 +122,8 @@ impl Store for Local {
 
     fn lease(&self, ttl_seconds: i64) -> BoxFuture<'_, Result<i64, ClientError>> {
         Box::pin(async move {
-            match self.request(Request::LeaseGrant(LeaseGrantRequest { id: 0, ttl_s: ttl_seconds })).await? {
+            let grant = Request::LeaseGrant(LeaseGrantRequest { id: 0, ttl_s: ttl_seconds });
+            match self.request_from_reserve(grant).await.map_err(|error| blame_disk(self, error))? {
                 Response::LeaseGrant(response) => Ok(response.id),
                 other => Err(foreign(&other)),
             }
@@ -104,8 +141,33 @@ impl Store for Local {
     }
 }
 
+fn txn_response(local: &Local, outcome: Result<Response, ClientError>) -> Result<TxnResponse, ClientError> {
+    match outcome.map_err(|error| blame_disk(local, error))? {
+        Response::Txn(response) => Ok(response),
+        other => Err(foreign(&other)),
+    }
+}
+
+/// Tells a full disk from a full quota. The disk is this server's own, so the client should try another server.
+fn blame_disk(local: &Local, error: ClientError) -> ClientError {
+    if error != ClientError::Refused(RefusedKind::NoSpace)
+        || (local.unready().is_none() && local.latest().bytes() >= local.quota_bytes())
+    {
+        return error;
+    }
+    let remedy = "this server is out of space; free some on its disk, or use another server";
+    ClientError::Unavailable(remedy.to_owned())
+}
+
 fn foreign(response: &impl fmt::Debug) -> ClientError {
     ClientError::Unknown(format!("the store returned the response to another request: {response:?}"))
+}
+
+/// Returns the response of a server whose store is [joining](Store::joining).
+pub fn still_joining(why: &str) -> Status {
+    let mut status = Status::unavailable(format!("this server has not joined its cluster yet: {why}"));
+    status.details.retry_after_seconds = Some(1);
+    status
 }
 
 /// Converts a store's error to the status for an API client.
@@ -116,7 +178,10 @@ pub fn status(error: ClientError) -> Status {
         ClientError::Refused(kind) => match kind {
             RefusedKind::Compacted(_) => Status::expired("The provided resource version is no longer available."),
             RefusedKind::FutureRevision => Status::timeout("Timeout: Too large resource version"),
-            RefusedKind::NoSpace => Status::internal("the store is out of space"),
+            RefusedKind::NoSpace => Status::internal(
+                "the store is out of space: it has reached its quota. Delete objects, which always works and frees room \
+                 within seconds, or restart the servers with a larger --quota-bytes",
+            ),
             RefusedKind::LeaseNotFound | RefusedKind::LeaseExists | RefusedKind::InvalidArgument(_) => {
                 Status::internal(kind)
             }

@@ -17,7 +17,7 @@ use futures::future::join_all;
 use rt::lock;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
-use store::{ClientError, MAX_TXN_OPS, TxnRequest};
+use store::{ClientError, MAX_TXN_OPS, TxnRequest, TxnResponse};
 use tokio::sync::oneshot;
 
 /// Number of queues. Namespaces share them by the hash of their names; with 64, few busy ones meet.
@@ -45,6 +45,9 @@ impl Default for Batches {
 impl Batches {
     /// Commits a write.
     pub async fn commit(&self, store: &Arc<dyn Store>, write: PendingTxn) -> Outcome {
+        if write.from_reserve {
+            return store.txn_from_reserve(write.into_txn()).await.map(revision);
+        }
         let Some(namespace) = write.charged_namespace() else { return send(&**store, write.into_txn()).await };
         let hash = namespace.bytes().fold(0_usize, |hash, byte| hash.wrapping_mul(31).wrapping_add(byte.into()));
         let queue = &self.0[hash % QUEUES];
@@ -96,8 +99,11 @@ fn charge_in_order(store: &dyn Store, writes: Vec<PendingTxn>) -> Vec<Option<Txn
 }
 
 async fn send(store: &dyn Store, txn: TxnRequest) -> Outcome {
-    let answer = store.txn(txn).await?;
-    Ok(answer.succeeded.then_some(answer.header.revision))
+    store.txn(txn).await.map(revision)
+}
+
+fn revision(response: TxnResponse) -> Option<i64> {
+    response.succeeded.then_some(response.header.revision)
 }
 
 #[cfg(test)]

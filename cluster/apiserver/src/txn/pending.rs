@@ -10,6 +10,8 @@ pub struct PendingTxn {
     txn: TxnRequest,
     bytes: usize,
     bill: Option<Box<Bill>>,
+    /// Lets the transaction exceed the store's quota.
+    pub from_reserve: bool,
 }
 
 impl PendingTxn {

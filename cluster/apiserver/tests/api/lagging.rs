@@ -20,6 +20,7 @@ struct Lagging {
     lost_races: AtomicU32,
     /// Whether nothing is heard from the other members.
     is_cut_off: AtomicBool,
+    is_joining: bool,
     format: Format,
 }
 
@@ -32,6 +33,7 @@ impl Lagging {
             answer: Mutex::default(),
             lost_races: AtomicU32::default(),
             is_cut_off: AtomicBool::default(),
+            is_joining: false,
             format: Format::LATEST,
         }
     }
@@ -71,6 +73,9 @@ impl Store for Lagging {
     fn is_connected(&self) -> bool {
         !self.is_cut_off.load(Ordering::Relaxed)
     }
+    fn joining(&self) -> Option<String> {
+        self.is_joining.then(|| "it waits for s2".to_owned())
+    }
     fn format(&self) -> Format {
         self.format
     }
@@ -80,6 +85,31 @@ impl Store for Lagging {
     fn compact(&self, revision: i64) -> BoxFuture<'_, Result<(), ClientError>> {
         self.store.compact(revision)
     }
+}
+
+#[test]
+fn a_joining_server_serves_and_decides_nothing_from_its_tree() {
+    rt::task::block_on(async {
+        let current = Api::new().await;
+        let issued = current.create("/api/v1/namespaces/a/serviceaccounts/default/token", &json!({"spec": {}})).await;
+        let account = format!("Bearer {}", issued["status"]["token"].as_str().unwrap());
+        let joining = current.beside(Arc::new(Lagging { is_joining: true, ..Lagging::over(&current) })).guarded().await;
+        let get = async |path, token| joining.send("GET", path, &[("authorization", token)], b"").await;
+        let mut refused = vec![get("/version", &*account).await, get("/metrics", "").await];
+        for path in
+            ["/apis", "/apis/a.b/v1/c", "/api/v1/pods?resourceVersion=0", "/api/v1/pods?watch=1", "/debug/history/1"]
+        {
+            for token in ["Bearer secret-of-ann", "Bearer unknown", ""] {
+                refused.push(get(path, token).await);
+            }
+        }
+        for answer in refused {
+            assert!(answer.code == 503 && answer.text.contains("it waits for s2"), "{}", answer.text);
+            assert_eq!(answer.headers["retry-after"], "1");
+        }
+        assert_eq!(get("/livez", "").await.code, 200);
+        assert_eq!(get("/version", "Bearer secret-of-ann").await.code, 200);
+    });
 }
 
 #[test]

@@ -1,0 +1,103 @@
+//! Compaction of the store's history: by age, and early when the quota is near. Every server does both; a later one finds the
+//! work done.
+
+use crate::storage::store::Store;
+use rt::time::{Instant, sleep};
+use std::time::Duration;
+use store::mvcc::Tree;
+
+/// Pause between checks of the store's size. History of this age is always kept, so that open watches go on.
+const CHECK_EVERY: Duration = Duration::from_secs(1);
+
+/// Pause between equal warnings.
+const WARN_EVERY: Duration = Duration::from_secs(300);
+
+/// Compacts history that is older than `age`, for ever.
+pub async fn compact_by_age(store: &dyn Store, age: Option<Duration>) {
+    let Some(age) = age else { return };
+    loop {
+        let revision = store.latest().revision();
+        sleep(age).await;
+        compact(store, revision).await;
+    }
+}
+
+/// Warns of the quota, and compacts whenever that makes room, for ever.
+pub async fn compact_for_room(store: &dyn Store) {
+    let (mut warned_near, mut warned_full) = (None, None);
+    loop {
+        let revision = store.latest().revision();
+        sleep(CHECK_EVERY).await;
+        let (bytes, quota) = (store.latest().bytes(), store.quota_bytes());
+        let remedy = "delete objects, or restart the servers with a larger --quota-bytes";
+        if bytes >= quota && is_due(&mut warned_full) {
+            tracing::error!(bytes, quota, "the store has reached its quota and refuses new data; {remedy}");
+        } else if bytes < quota && is_nearly_full(bytes, quota) && is_due(&mut warned_near) {
+            tracing::warn!(bytes, quota, "the store has used more than 80% of its quota; {remedy}");
+        }
+        if makes_room(&store.latest(), revision, quota) {
+            compact(store, revision).await;
+        }
+    }
+}
+
+/// Returns whether 80% of the quota are used.
+pub fn is_nearly_full(bytes: u64, quota: u64) -> bool {
+    bytes >= quota / 5 * 4
+}
+
+fn is_due(last: &mut Option<Instant>) -> bool {
+    let is_due = last.is_none_or(|at| at.elapsed() >= WARN_EVERY);
+    if is_due {
+        *last = Some(Instant::now());
+    }
+    is_due
+}
+
+/// Returns whether a compaction at `revision` reopens the store, or frees 5% of a quota that is nearly used. Less is not worth
+/// it: lists in pages and interrupted watches have to begin again.
+fn makes_room(tree: &Tree, revision: i64, quota: u64) -> bool {
+    if !is_nearly_full(tree.bytes(), quota) {
+        return false;
+    }
+    let wanted = tree.bytes().checked_sub(quota).unwrap_or(u64::MAX).min(quota / 20);
+    let revisions = tree.changes(tree.compacted() + 1).take_while(|(at, _)| *at <= revision);
+    let mut freed = 0;
+    revisions.flat_map(|(_, changes)| changes).any(|change| {
+        let superseded = change.before.iter().filter(|before| !before.removed);
+        let tombstone = Some(&change.version).filter(|version| version.removed);
+        freed += superseded.chain(tombstone).map(|version| version.bytes()).sum::<u64>();
+        freed > wanted
+    })
+}
+
+async fn compact(store: &dyn Store, revision: i64) {
+    if let Err(error) = store.compact(revision).await {
+        tracing::debug!(%error, revision, "cannot compact history");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn tree(puts: &[(&'static str, usize)]) -> Tree {
+        let mut tree = Tree::new();
+        for (key, bytes) in puts {
+            let mut writer = tree.write();
+            writer.put((*key).into(), vec![0; *bytes].into(), 0);
+            writer.finish();
+        }
+        tree
+    }
+
+    #[test]
+    fn history_is_compacted_early_only_if_that_makes_room() {
+        let compacts = |live, history| makes_room(&tree(&[("a", live), ("b", history), ("b", 0)]), 4, 100_000);
+        assert!(!compacts(10_000, 50_000), "far from the quota");
+        assert!(!compacts(90_000, 2_000) && compacts(80_000, 6_000), "near it");
+        assert!(compacts(99_000, 2_000), "over it because of history");
+        assert!(!compacts(150_000, 2_000) && compacts(150_000, 6_000), "over it anyway");
+        assert!(!makes_room(&tree(&[("a", 100_000), ("a", 0)]), 2, 100_000), "too recent");
+    }
+}
