@@ -3,9 +3,9 @@
 
 use crate::addresses::{NODE_BITS, PodRange, range};
 use crate::control::{Access, CONTROLLERS, ControlConfig, SCHEDULER};
-use crate::join::{ClusterSecrets, Role};
+use crate::keys::{ClusterSecrets, KeyAuthenticator};
 use crate::process_error::ProcessError;
-use apiserver::{AdmissionPlugins, Build, Credentials, ServiceCidr};
+use apiserver::{AdmissionPlugins, Build, ServiceCidr};
 use rt::net::TcpListener;
 use rt::time::Timestamp;
 use rt::tls::{ClientTls, TlsError};
@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
+use store::server::Local;
 
 /// Group of administrators.
 pub(crate) const MASTERS: &str = "system:masters";
@@ -71,7 +72,12 @@ pub(crate) struct ControlSettings<'a> {
 
 impl ControlSettings<'_> {
     /// Returns the configuration, with newly issued certificates.
-    pub(crate) fn config(self, shared: &ClusterSecrets, now: Timestamp) -> Result<ControlConfig, TlsError> {
+    pub(crate) fn config(
+        self,
+        shared: &ClusterSecrets,
+        store: Local,
+        now: Timestamp,
+    ) -> Result<ControlConfig, TlsError> {
         let gateway = self.gateway();
         let mut control = ControlConfig::new(self.name, &self.listen.to_string(), self.api_servers);
         control.api.service_cidr = self.services;
@@ -90,7 +96,7 @@ impl ControlSettings<'_> {
         control.api.listen_too = gateway.filter(|_| !self.listen.ip().is_unspecified());
         control.api.admission_plugins = self.admission_plugins;
         control.api.build = self.build;
-        control.access = access(shared, now)?;
+        control.access = access(shared, store, now)?;
         Ok(control)
     }
 
@@ -136,16 +142,12 @@ fn names(control: &ControlConfig, listen: IpAddr, further: &[String]) -> Vec<Str
     names
 }
 
-fn access(shared: &ClusterSecrets, now: Timestamp) -> Result<Access, TlsError> {
-    let mut credentials = Credentials::new().with_token(shared.keyring().admin_token(), "admin", &[MASTERS]);
-    for role in [Role::Server, Role::Agent] {
-        credentials = credentials.with_token(&shared.token(role)?.secret, &role.user(), &[]);
-    }
+fn access(shared: &ClusterSecrets, store: Local, now: Timestamp) -> Result<Access, TlsError> {
     let mut components: BTreeMap<&'static str, ClientTls> = BTreeMap::new();
     for name in [CONTROLLERS, SCHEDULER] {
         components.insert(name, shared.authority.client(&format!("system:{name}"), None, now)?);
     }
-    Ok(Access::Shown { authenticator: Arc::new(credentials), components })
+    Ok(Access::Shown { authenticator: Arc::new(KeyAuthenticator::new(shared.clone(), store)), components })
 }
 
 #[cfg(test)]

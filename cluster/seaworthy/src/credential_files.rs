@@ -1,7 +1,7 @@
 //! The files from which an operator takes credentials: the administrator's kubeconfig and the join tokens.
 
 use crate::files;
-use crate::join::{ClusterSecrets, Role};
+use crate::join::{ClusterSecrets, JoinToken, Role};
 use crate::keys::Keyring;
 use crate::kubeconfig::{self, KubeconfigCredentials};
 use crate::process_error::ProcessError;
@@ -9,6 +9,9 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use rt::disk::Dir;
 use rt::tls::public_key_hash;
+
+/// File with the replaced server tokens, one a line, the latest last.
+const FORMER_TOKENS: &str = "former-server-tokens";
 
 /// The places of these files.
 #[derive(Clone)]
@@ -30,12 +33,26 @@ impl CredentialFiles {
         let admin = KubeconfigCredentials::Token(keyring.admin_token().to_owned());
         let text = kubeconfig::text(&self.api_server, &keyring.roots().bundle, &admin);
         kubeconfig::write(&self.kubeconfig, &text).await?;
+        let kept = self.keep_former_token(&keyring.token(Role::Server)?).await;
+        kept.map_err(|error| ProcessError::Io { file: format!("{}/{FORMER_TOKENS}", self.dir.path()), error })?;
         for role in [Role::Server, Role::Agent] {
             let name = token_file(role);
             let written = files::replace(&self.dir, &name, &format!("{}\n", keyring.token(role)?)).await;
             written.map_err(|error| ProcessError::Io { file: format!("{}/{name}", self.dir.path()), error })?;
         }
         Ok(())
+    }
+
+    /// Sets a replaced server token aside before its file is overwritten, because older snapshots cannot be opened without it.
+    async fn keep_former_token(&self, current: &JoinToken) -> std::io::Result<()> {
+        let written = files::read(&self.dir, &token_file(Role::Server)).await?;
+        let written = written.and_then(|text| text.parse::<JoinToken>().ok());
+        let Some(former) = written.filter(|token| token.secret != current.secret) else { return Ok(()) };
+        let kept = files::read(&self.dir, FORMER_TOKENS).await?.unwrap_or_default();
+        if kept.contains(&former.secret) {
+            return Ok(());
+        }
+        files::replace(&self.dir, FORMER_TOKENS, &format!("{kept}{former}\n")).await
     }
 
     /// Replaces former keys in the kubeconfig. Once kubectl has rewritten the file, only its keys show that it is ours.

@@ -10,7 +10,7 @@ use crate::control::ControlConfig;
 use crate::control_settings::ControlSettings;
 use crate::credential_files::CredentialFiles;
 use crate::data_dir::{DataDir, Purpose};
-use crate::join::ClusterSecrets;
+use crate::keys::{ClusterSecrets, Follower};
 use crate::membership::KnownCluster;
 use crate::options::ServerOptions;
 use crate::process_error::ProcessError;
@@ -21,7 +21,7 @@ use apiserver::ServiceCidr;
 use rt::task::AbortOnDrop;
 use rt::time::Timestamp;
 use std::net::{IpAddr, SocketAddr};
-use store::server::{Member, MemberConfig};
+use store::server::{Local, Member, MemberConfig};
 
 /// A server that is about to start.
 pub(crate) struct Launch<'a> {
@@ -69,16 +69,20 @@ impl Launch<'_> {
 
         let member = Member::start(self.store_config(&shared, now)?).await.map_err(ServerError::from)?;
         self.known.write(&data.dir).await?;
-        let mut control = self.control_config(&shared, now)?;
+        let mut control = self.control_config(&shared, member.local(), now)?;
 
         if self.purpose == Purpose::Server {
             control.areas.add("join", Join { shared: shared.clone(), servers: self.known.api_servers() });
         }
 
-        let tasks = vec![rt::task::spawn("certificates", renewal::run(shared.authority.clone())).abort_on_drop()];
+        let keys = Follower::new(shared.clone(), member.local(), credentials.clone());
+        control.areas.add("keys", keys.clone());
+
+        let mut tasks = vec![rt::task::spawn("certificates", renewal::run(shared.authority.clone())).abort_on_drop()];
 
         let server = Server::on(member, Some(control)).await?;
         credentials.write(&shared).await?;
+        tasks.push(rt::task::supervise("keys", move || keys.clone().run()));
         Ok(Launched { _tasks: tasks, server, shared, data })
     }
 
@@ -92,7 +96,12 @@ impl Launch<'_> {
         Ok(store)
     }
 
-    fn control_config(&self, shared: &ClusterSecrets, now: Timestamp) -> Result<ControlConfig, ProcessError> {
+    fn control_config(
+        &self,
+        shared: &ClusterSecrets,
+        store: Local,
+        now: Timestamp,
+    ) -> Result<ControlConfig, ProcessError> {
         let settings = ControlSettings {
             name: &self.known.own.name,
             listen: self.listen,
@@ -105,7 +114,7 @@ impl Launch<'_> {
             admission_plugins: self.options.admission_plugins,
             build: self.options.build.clone(),
         };
-        let mut control = settings.config(shared, now)?;
+        let mut control = settings.config(shared, store, now)?;
         control.api.audit = self.options.audit.clone();
         control.api.oidc = self.options.oidc.clone();
         control.scheduler = self.options.scheduler.clone();

@@ -1,6 +1,7 @@
 //! The commands with which an administrator operates a cluster, each in its own file with its arguments.
 
 mod cluster_args;
+mod rotate;
 
 use cluster_args::ClusterArgs;
 
@@ -10,7 +11,10 @@ use seaworthy::{AdminError, ProcessError};
 use std::process::ExitCode;
 
 #[derive(Debug, Subcommand)]
-pub enum AdminCommand {}
+pub enum AdminCommand {
+    /// Replace a token or a key on all servers.
+    Rotate(rotate::RotateArgs),
+}
 
 /// Runs a command, prints its error if it fails, and returns the exit code.
 pub async fn run(command: AdminCommand) -> ExitCode {
@@ -21,7 +25,9 @@ pub async fn run(command: AdminCommand) -> ExitCode {
 }
 
 async fn dispatch(command: AdminCommand) -> Result<(), Failure> {
-    match command {}
+    match command {
+        AdminCommand::Rotate(args) => rotate::run(args).await,
+    }
 }
 
 /// The failure of a command, with a sentence for the operator.

@@ -27,9 +27,6 @@ pub(crate) const TOKEN_FILE: &str = "token";
 const SECRETS_FILE: &str = "join.json";
 const TOKEN_KEY_FILE: &str = "token-key.pem";
 
-/// First line of a key file that the operator has named.
-const NAMED_HEADER: &str = "# Written by seaworthy for --encryption-key-file.\n";
-
 /// The content of `keys.json`.
 #[derive(Serialize, Deserialize)]
 struct Stored {
@@ -130,7 +127,7 @@ impl KeyFiles {
         all.retain(|key| needed.contains(key) || !keyring.retired.contains(&Fingerprint::of(key)));
         self.write_encryption_keys(&all).await?;
         // The header shows if the operator has named the default file itself, by whatever path.
-        if self.key_file.is_some() && read(dir, KEY_FILE).await?.is_some_and(|text| !text.starts_with(NAMED_HEADER)) {
+        if self.key_file.is_some() && read(dir, KEY_FILE).await?.is_some_and(|text| !text.starts_with(&self.header())) {
             dir.remove(KEY_FILE).await.map_err(io(dir, KEY_FILE))?;
         }
         replace(dir, TOKEN_FILE, &format!("{}\n", keyring.admin_token())).await?;
@@ -154,11 +151,18 @@ impl KeyFiles {
     }
 
     async fn write_encryption_keys(&self, keys: &BTreeSet<String>) -> Result<(), IdentityError> {
-        let header = if self.key_file.is_some() { NAMED_HEADER } else { "" };
-        let text = keys.iter().fold(header.to_owned(), |text, key| text + key + "\n");
+        let text = keys.iter().fold(self.header(), |text, key| text + key + "\n");
         let file = self.key_path();
         let (dir, name) = parent(&file).await?;
         replace(&dir, name, &text).await
+    }
+
+    /// Returns the first line of a key file that the operator has named.
+    fn header(&self) -> String {
+        self.key_file
+            .as_ref()
+            .map(|file| format!("# Written by seaworthy for --encryption-key-file {file:?}.\n"))
+            .unwrap_or_default()
     }
 
     fn key_path(&self) -> String {

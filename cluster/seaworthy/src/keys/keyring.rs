@@ -30,7 +30,6 @@ pub enum KeyKind {
 }
 
 impl KeyKind {
-    pub(super) const TOKENS: [Self; 3] = [Self::ServerToken, Self::AgentToken, Self::AdminToken];
     /// The kinds that every cluster has. An upgraded one has no encryption key until its first rotation.
     pub(super) const REQUIRED: [Self; 5] =
         [Self::ServerToken, Self::AgentToken, Self::AdminToken, Self::Authority, Self::ServiceAccountKey];
@@ -39,8 +38,9 @@ impl KeyKind {
         Self::REQUIRED.into_iter().chain([Self::EncryptionKey])
     }
 
-    pub(super) fn is_token(self) -> bool {
-        Self::TOKENS.contains(&self)
+    /// Returns whether this is a bearer token, of which only one is valid at a time.
+    pub fn is_token(self) -> bool {
+        matches!(self, Self::ServerToken | Self::AgentToken | Self::AdminToken)
     }
 
     /// Returns whether the operator starts each step of a rotation, because clients have to follow.
@@ -78,7 +78,7 @@ pub(super) struct Fingerprint(pub(super) String);
 
 impl Fingerprint {
     pub(super) fn of(key: &str) -> Self {
-        Self(hex::encode(hmac_sha256::Hash::hash(key.trim().as_bytes())))
+        Self(hex::encode(rt::cipher::sha256(key.trim().as_bytes())))
     }
 }
 

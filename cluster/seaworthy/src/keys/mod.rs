@@ -10,11 +10,21 @@
 //! **Invariant:** keys travel only over mutually authenticated TLS, or to the holder of the server token. The store never has
 //! one (`tokens_and_the_encryption_key_rotate_on_all_servers` in tests/integration/rotation.rs).
 
+mod authenticator;
 mod disk;
+mod endpoints;
+mod follower;
+mod impact;
 mod keyring;
+mod manifest;
 mod shared;
 
+pub(crate) use authenticator::KeyAuthenticator;
 pub(crate) use disk::TOKEN_FILE;
+pub use endpoints::KeyState;
+pub(crate) use follower::Follower;
+pub use impact::Impact;
 pub use keyring::KeyKind;
 pub(crate) use keyring::Keyring;
+pub use manifest::Phase;
 pub use shared::ClusterSecrets;

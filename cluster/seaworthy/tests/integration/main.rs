@@ -10,6 +10,7 @@ mod kept;
 mod oidc;
 mod packaging;
 mod processes;
+mod rotation;
 mod space;
 mod store;
 mod up;

@@ -1,0 +1,69 @@
+//! Authenticates client certificates, the administrator's token and the join tokens.
+//!
+//! The manifest decides which token is valid, so a replaced one also ends on a server that cannot save the new one.
+
+use super::follower::{manifest, revision};
+use super::keyring::{Fingerprint, KeyKind, Keyring};
+use super::shared::ClusterSecrets;
+use crate::control_settings::MASTERS;
+use crate::join::Role;
+use api::Status;
+use apiserver::{Authenticator, ConnectionInfo, Credentials, User};
+use rt::Live;
+use std::sync::Arc;
+use store::server::Local;
+
+pub(crate) struct KeyAuthenticator {
+    shared: ClusterSecrets,
+    store: Local,
+    /// The valid tokens, with the revision of the manifest and the keyring that they follow from.
+    cached: Live<(i64, Arc<Keyring>, Arc<Credentials>)>,
+}
+
+impl KeyAuthenticator {
+    pub(crate) fn new(shared: ClusterSecrets, store: Local) -> Self {
+        Self { shared, store, cached: Live::default() }
+    }
+
+    fn credentials(&self) -> Result<Arc<Credentials>, Status> {
+        let (tree, keyring) = (self.store.latest(), self.shared.keyring());
+        let (cached_at, cached_for, cached) = self.cached.get();
+        if cached_at == revision(&tree) && Arc::ptr_eq(&cached_for, &keyring) {
+            return Ok(cached);
+        }
+        let (manifest, mut credentials) = (manifest(&tree)?, Credentials::new());
+        for (kind, user, groups) in [
+            (KeyKind::AdminToken, "admin".to_owned(), &[MASTERS][..]),
+            (KeyKind::ServerToken, Role::Server.user(), &[]),
+            (KeyKind::AgentToken, Role::Agent.user(), &[]),
+        ] {
+            if let Some(token) = manifest.valid_token(kind, &keyring) {
+                credentials = credentials.with_token(token, &user, groups);
+            }
+        }
+        let credentials = Arc::new(credentials);
+        self.cached.set((revision(&tree), keyring, Arc::clone(&credentials)));
+        Ok(credentials)
+    }
+}
+
+impl Authenticator for KeyAuthenticator {
+    fn authenticate(&self, connection: &ConnectionInfo<'_>) -> Result<User, Status> {
+        // Most requests come with a certificate, and need no look at the store.
+        Credentials::new().authenticate(connection).or_else(|_| self.credentials()?.authenticate(connection))
+    }
+
+    fn user_of_token(&self, token: &str) -> Option<User> {
+        self.credentials().ok()?.user_of_token(token)
+    }
+
+    fn needs_current_state(&self, token: &str, path: &str) -> bool {
+        // Status, metrics and debugging must work without a majority, and so must the joins that precede the founding.
+        let is_guarded =
+            path.starts_with("/api") || (path.starts_with("/seaworthy/") && !path.starts_with("/seaworthy/status"));
+        let keyring = self.shared.keyring();
+        is_guarded
+            && (keyring.published || revision(&self.store.latest()) > 0)
+            && keyring.keys.contains_key(&Fingerprint::of(token))
+    }
+}
