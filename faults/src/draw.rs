@@ -36,11 +36,12 @@ pub struct Swarm {
 }
 
 impl Default for Swarm {
-    /// Enables half of the kinds, each up to four times. With the 26 kinds, faults are then active for about half of
+    /// Enables half of the kinds, each up to four times. Faults are then active for about half of
     /// the time, and a cluster that recovers in seconds still serves most requests. A quiet trial enables one or two
     /// kinds. Most trials that have nodes lose one, because the consequences take most of a trial. Most also kill node
     /// agents, because the effect of a kill is hard to judge where another fault strikes the same node. Half
     /// of them fail writes, and half delay pods or another kind, also the quiet ones, in which no new leader makes up for the old one.
+    /// Restores are rare, because many guarantees cannot be judged across one.
     fn default() -> Self {
         Self {
             kinds: Kind::of_store().collect(),
@@ -54,6 +55,7 @@ impl Default for Swarm {
                 (Kind::ApiWrites, 500),
                 (Kind::PodsLag, 500),
                 (Kind::KindLag, 500),
+                (Kind::Restore, 150),
             ]),
         }
     }

@@ -8,7 +8,7 @@
 //! the order of draws depend on them (`no_two_kinds_share_a_stream_and_none_depends_on_build_or_machine`).
 
 use crate::draw::Draw;
-use crate::{Component, ContainerFault, Cut, DiskFault, FailingWrites, Ns, Target};
+use crate::{Component, ContainerFault, Cut, DiskFault, FailingWrites, MembershipFault, Ns, Target};
 use serde::{Deserialize, Serialize};
 
 /// The facts about a kind of fault.
@@ -293,6 +293,20 @@ kinds! {
     /// Several caches of the control plane lag at once, each by another time.
     CacheSkew = 71: "cache-skew", Api, Nodes, OnlyA, Never, false,
         Draw::cache_skew, FaultAction::Slow { component: Component::Informer(_), .. },
+    DiskWipe = 72: "disk-wipe", Disk, Members, Both, Never, false,
+        Draw::disk_wipe, FaultAction::Membership { fault: MembershipFault::Wipe, .. },
+    BitRot = 73: "bit-rot", Disk, Members, Both, Never, false,
+        Draw::bit_rot,
+        FaultAction::Membership { fault: MembershipFault::LogRot(_) | MembershipFault::SnapshotRot(_), .. },
+    WrongDirectory = 74: "wrong-directory", Disk, Members, Both, Never, false,
+        Draw::wrong_directory,
+        FaultAction::Membership { fault: MembershipFault::OldCopy | MembershipFault::Unmounted | MembershipFault::Foreign, .. },
+    MemberRemoval = 75: "member-removal", Host, Members, Both, Never, false,
+        Draw::member_removal, FaultAction::Membership { fault: MembershipFault::Remove, .. },
+    AddressChange = 76: "address-change", Host, Members, Both, Never, false,
+        Draw::address_change, FaultAction::Membership { fault: MembershipFault::Move, .. },
+    Restore = 77: "restore", Host, Members, Both, Never, false,
+        Draw::restore, FaultAction::Membership { fault: MembershipFault::Restore { .. }, .. },
     Restart = 35: "restart", Process, Members, Neither, Signals, false,
         Draw::restart, FaultAction::Restart { .. },
     NodeRestart = 36: "node-restart", Process, Nodes, Neither, Signals, false,
@@ -427,7 +441,7 @@ pub enum FaultAction {
         target: Target,
     },
     /// The process is killed, and started again as another version when the fault ends: either one that knows the
-    /// newest store format, or one that knows only the first. If a schedule replaces any member's program, all members
+    /// newest store format, or one that knows only an earlier one. If a schedule replaces any member's program, all members
     /// begin with the older version.
     Replace {
         target: Target,
@@ -459,6 +473,8 @@ pub enum FaultAction {
     /// `callers` anonymous clients, which ignore requests to back off, send requests to the target's API server as fast
     /// as it answers.
     Flood { target: Target, callers: u32 },
+    /// A member loses its data or its place in the cluster.
+    Membership { target: Target, fault: MembershipFault },
 }
 
 impl FaultAction {
@@ -495,6 +511,7 @@ impl FaultAction {
             | FaultAction::StandStill { target }
             | FaultAction::FailWrites { target, .. }
             | FaultAction::Reconfigure { target, .. }
+            | FaultAction::Membership { target, .. }
             | FaultAction::Flood { target, .. } => target,
         }
     }

@@ -19,6 +19,7 @@ mod draw;
 mod kind;
 mod lasting;
 mod members;
+mod membership;
 mod nodes;
 mod parts;
 pub mod storm;
@@ -28,6 +29,7 @@ pub use draw::{Hosts, MOMENTS, Swarm, draw};
 pub use kind::{FaultAction, Kind, Needs, Real, Row, Scope, Simulators};
 pub use lasting::lasting;
 pub use members::freeze;
+pub use membership::MembershipFault;
 pub use storm::{Storm, Strike};
 pub use writes::{FailingWrites, WriteFailure, WrittenResource};
 

@@ -108,7 +108,7 @@ impl Draw {
         Target::Members(self.shuffled())
     }
 
-    fn shuffled(&mut self) -> Vec<u32> {
+    pub(crate) fn shuffled(&mut self) -> Vec<u32> {
         let mut left: Vec<u32> = (0..self.hosts.members).collect();
         (0..self.hosts.members).map(|_| self.take(&mut left)).collect()
     }

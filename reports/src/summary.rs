@@ -494,6 +494,7 @@ pub(crate) mod tests {
             panics: vec![],
             verdicts: verdicts.collect(),
             outages: vec![],
+            membership: <_>::default(),
         }
     }
 

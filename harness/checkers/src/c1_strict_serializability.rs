@@ -9,7 +9,7 @@
 
 use crate::History;
 use crate::findings::Findings;
-use crate::log::{FIRST_REVISION, revision_of};
+use crate::log::revision_of;
 use crate::order::{SerialPosition, stale_operations};
 use crate::second_opinion;
 use crate::transactions::{Branch, LoggedEffect, RevisionOrigin, Txn};
@@ -97,7 +97,7 @@ fn answer_is_right(h: &History<'_>, op: &Operation, findings: &mut Findings) {
         (Request::Read { range, revision }, Outcome::Ok { revision: told, reply: Reply::Read(kvs), .. }) => {
             findings.tested(1);
             let of = if *revision == 0 { *told } else { *revision };
-            if of < FIRST_REVISION || of > h.log.last() || *told < of {
+            if of < h.log.first || of > h.log.last() || *told < of {
                 findings.violated(
                     op.completed_ns,
                     format!(

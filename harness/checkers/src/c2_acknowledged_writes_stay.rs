@@ -15,6 +15,7 @@ pub(crate) fn check(h: &History<'_>) -> Verdict {
     acknowledged_writes_are_in_the_log(h, &mut findings);
     reads_have_what_was_acknowledged(h, &mut findings);
     leaders_commit_what_lasts(h, &mut findings);
+    crate::identities::ids_belong_to_disks(h.record, &mut findings);
     findings.verdict()
 }
 

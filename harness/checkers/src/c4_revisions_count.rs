@@ -2,7 +2,6 @@
 
 use crate::History;
 use crate::findings::Findings;
-use crate::log::FIRST_REVISION;
 use crate::order::{SerialPosition, stale_operations};
 use crate::transactions::LoggedEffect;
 use record::{Guarantee, Observation, Operation, Outcome, Request, Verdict};
@@ -18,7 +17,7 @@ pub(crate) fn check(h: &History<'_>) -> Verdict {
 }
 
 fn revisions_have_no_gap(h: &History<'_>, findings: &mut Findings) {
-    let mut next = FIRST_REVISION + 1;
+    let mut next = h.log.first + 1;
     for entry in &h.log.entries {
         findings.tested(1);
         if entry.revision != next {

@@ -33,6 +33,7 @@ pub(crate) fn check(h: &History<'_>) -> Verdict {
         }
     }
     lingering_leaders(h, &mut findings);
+    crate::identities::one_cluster(h.record, &mut findings);
     findings.verdict()
 }
 

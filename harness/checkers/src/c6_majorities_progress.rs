@@ -1,5 +1,5 @@
 //! C6: while a majority of members is connected, with disks that answer and clocks that drift within bounds, writes
-//! commit in time. After the faults, every member catches up.
+//! commit in time. After the faults, every member catches up and votes.
 //!
 //! This needs a constant load. The harness has a client that sends requests to every member several times per second,
 //! and nothing is judged before the first operation or after the last.
@@ -17,6 +17,7 @@ const STEP_NS: Ns = 1_000_000_000;
 pub(crate) fn check(h: &History<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C6);
     catching_up(h.record, &mut findings);
+    crate::identities::all_become_voters(h.record, &mut findings);
     let Some((begin_ns, end_ns)) = at_work(h.record) else {
         return findings.verdict();
     };

@@ -96,6 +96,7 @@ pub fn empty() -> Record {
         panics: vec![],
         verdicts: vec![],
         outages: vec![],
+        membership: <_>::default(),
     }
 }
 

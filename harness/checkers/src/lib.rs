@@ -32,11 +32,13 @@ mod elections;
 mod findings;
 #[cfg(test)]
 mod history_builder;
+mod identities;
 mod leases;
 #[cfg(test)]
 mod legal;
 mod log;
 mod order;
+mod restores;
 mod second_opinion;
 mod timeline;
 mod transactions;
@@ -56,7 +58,18 @@ pub fn judge(record: &Record) -> Vec<Verdict> {
 }
 
 fn verdicts_and_outages(record: &Record) -> (Vec<Verdict>, Vec<Outage>) {
+    if !record.membership.restores.is_empty() {
+        return (restores::judge(record), elections::outages(record));
+    }
     let h = History::new(record);
+    let (mut verdicts, mut outages) = cluster::judge(record, &h.log);
+    verdicts.extend(store_verdicts(&h));
+    verdicts.sort_by_key(|verdict| verdict.guarantee);
+    outages.extend(elections::outages(record));
+    (verdicts, outages)
+}
+
+fn store_verdicts(h: &History<'_>) -> Vec<Verdict> {
     let checks = [
         c1_strict_serializability::check,
         c2_acknowledged_writes_stay::check,
@@ -69,11 +82,7 @@ fn verdicts_and_outages(record: &Record) -> (Vec<Verdict>, Vec<Outage>) {
         c10_leases_expire::check,
         c12_preconditions_hold::check,
     ];
-    let (mut verdicts, mut outages) = cluster::judge(record, &h.log);
-    verdicts.extend(checks.iter().map(|check| check(&h)));
-    verdicts.sort_by_key(|verdict| verdict.guarantee);
-    outages.extend(elections::outages(record));
-    (verdicts, outages)
+    checks.iter().map(|check| check(h)).collect()
 }
 
 /// Judges the record by C1 only: writes and consistent reads are strictly serializable.
@@ -126,7 +135,7 @@ pub fn c12(record: &Record) -> Verdict {
     c12_preconditions_hold::check(&History::new(record))
 }
 
-/// A record with the indexes that several checkers share.
+/// The record of one cluster, with the indexes that several checkers share.
 struct History<'a> {
     record: &'a Record,
     log: log::Log<'a>,
@@ -139,7 +148,10 @@ struct History<'a> {
 
 impl<'a> History<'a> {
     fn new(record: &'a Record) -> Self {
-        let log = log::Log::new(record);
+        let mut log = log::Log::new(record);
+        if let Some(restore) = record.membership.restores.last() {
+            log.begin_at(restore.revision);
+        }
         let transactions = transactions::Transactions::new(record, &log);
         let compactions = record.cluster.sights.iter().filter_map(|sight| match sight {
             ClusterEvent::Compacts { at_ns, revision } => Some((*revision, *at_ns)),

@@ -10,6 +10,8 @@ pub(crate) const FIRST_REVISION: i64 = 1;
 
 /// All revisions seen, in order, with the history of every key.
 pub(crate) struct Log<'a> {
+    /// The revision with which the cluster began.
+    pub(crate) first: i64,
     /// One entry per revision, ascending.
     pub(crate) entries: Vec<Entry<'a>>,
     /// Repeated observations of revisions that `entries` already has.
@@ -65,12 +67,23 @@ impl<'a> Log<'a> {
             repeated
         });
         let (keys, versions) = histories(&entries);
-        Self { entries, repeats, keys, versions }
+        Self { first: FIRST_REVISION, entries, repeats, keys, versions }
+    }
+
+    /// Takes the state at `revision` as given: drops the entries that led to it, and keeps the keys.
+    pub(crate) fn begin_at(&mut self, revision: i64) {
+        self.entries.drain(..self.after(revision));
+        self.first = revision;
+    }
+
+    /// Returns the state of all keys at `revision`, in order.
+    pub(crate) fn all_at(&self, revision: i64) -> impl Iterator<Item = &'a KeyValue> {
+        self.versions.iter().filter_map(move |versions| version_at(versions, revision)?.kv)
     }
 
     /// Returns the newest revision seen.
     pub(crate) fn last(&self) -> i64 {
-        self.entries.last().map_or(FIRST_REVISION, |e| e.revision)
+        self.entries.last().map_or(self.first, |e| e.revision)
     }
 
     /// Returns the position of `revision` in `entries`.
@@ -123,10 +136,7 @@ impl<'a> Log<'a> {
 
     /// Returns the keys attached to `lease` at `revision`.
     pub(crate) fn bound_to(&self, lease: i64, revision: i64) -> impl Iterator<Item = &'a str> {
-        self.versions.iter().filter_map(move |versions| {
-            let kv = version_at(versions, revision)?.kv?;
-            (kv.lease == lease).then_some(kv.key.as_str())
-        })
+        self.all_at(revision).filter(move |kv| kv.lease == lease).map(|kv| kv.key.as_str())
     }
 
     /// Returns whether `compare` holds at `revision`. A key that does not exist has revisions 0 and no value.

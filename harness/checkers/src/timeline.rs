@@ -4,7 +4,7 @@
 //! bound leaves room for a restart.
 
 use faults::Ns;
-use record::{Observation, Record, Strike};
+use record::{Observation, Quorum, Record, Strike};
 use std::collections::BTreeMap;
 
 /// Largest cluster whose majorities are enumerated. With nine members there are 126. etcd advises against more than
@@ -47,7 +47,6 @@ impl Timeline {
     pub(crate) fn new(record: &Record) -> Self {
         let mut changes = changes(record);
         changes.sort_by_key(|(at_ns, _)| *at_ns);
-        let majorities = majorities(record.config.members);
         let mut state = State::new(record);
         let mut segments: Vec<Segment> = Vec::with_capacity(changes.len() + 1);
         let mut unled_before_ns = 0;
@@ -58,7 +57,7 @@ impl Timeline {
                 state.apply(change);
             }
             let until_ns = changes.peek().map_or(record.ended_ns, |(at_ns, _)| *at_ns).min(record.ended_ns);
-            let able = state.able(&majorities);
+            let able = state.able();
             let led = state.leader().is_some_and(|leader| able.iter().any(|majority| majority & leader != 0));
             segments.push(Segment { from_ns, until_ns, served: state.served(able), led, unled_before_ns });
             unled_before_ns += if led { 0 } else { until_ns - from_ns };
@@ -155,11 +154,12 @@ enum Change<'a> {
     Ends {
         member: u32,
     },
+    Quorum(&'a Quorum),
 }
 
 /// Returns all changes that can start a new segment, with their times.
 fn changes(record: &Record) -> Vec<(Ns, Change<'_>)> {
-    let mut changes = Vec::new();
+    let mut changes: Vec<_> = record.membership.quorums.iter().map(|it| (it.at_ns, Change::Quorum(it))).collect();
     for strike in &record.strikes {
         for (at_ns, begins) in [(strike.from_ns, true), (strike.until_ns, false)] {
             let disabled = strike.disabled.iter().map(|&member| Change::Disabled { member, begins });
@@ -187,16 +187,18 @@ fn changes(record: &Record) -> Vec<(Ns, Change<'_>)> {
     changes
 }
 
-/// Returns all sets with just more than half of the members.
-fn majorities(members: u32) -> Vec<Members> {
+/// Returns the majorities that have no member to spare.
+fn majorities(members: u32, is_majority: impl Fn(Members) -> bool) -> Vec<Members> {
     if members > MAX_MEMBERS {
         return Vec::new();
     }
-    (0..1 << members).filter(|set: &Members| set.count_ones() == members / 2 + 1).collect()
+    let needs_all = |set: Members| (0..members).all(|i| set & (1 << i) == 0 || !is_majority(set & !(1 << i)));
+    (0..1 << members).filter(|set| is_majority(*set) && needs_all(*set)).collect()
 }
 
 /// The conditions at one instant.
 struct State<'a> {
+    majorities: Vec<Members>,
     /// Number of strikes that disable each member.
     disabled: Vec<u32>,
     /// Term in which each member believes to lead.
@@ -213,6 +215,7 @@ impl<'a> State<'a> {
     fn new(record: &Record) -> Self {
         let members = record.config.members as usize;
         Self {
+            majorities: majorities(record.config.members, |set| set.count_ones() > record.config.members / 2),
             disabled: vec![0; members],
             leads: vec![None; members],
             severed: BTreeMap::new(),
@@ -226,6 +229,9 @@ impl<'a> State<'a> {
         let members = self.disabled.len();
         let known = |member: u32| (member as usize) < members;
         match change {
+            Change::Quorum(quorum) => {
+                self.majorities = majorities(members as u32, |set| quorum.is_met(|member| set & (1 << member) != 0));
+            }
             Change::Disabled { member, begins } if known(member) => {
                 count(&mut self.disabled[member as usize], begins);
             }
@@ -253,7 +259,7 @@ impl<'a> State<'a> {
     }
 
     /// Returns the majorities whose members are not disabled and can reach each other.
-    fn able(&self, majorities: &[Members]) -> Vec<Members> {
+    fn able(&self) -> Vec<Members> {
         let mut well: Members = 0;
         for (member, strikes) in self.disabled.iter().enumerate().take(MAX_MEMBERS as usize) {
             if *strikes == 0 {
@@ -267,7 +273,7 @@ impl<'a> State<'a> {
             .map(|((from, to), _)| 1 << from | 1 << to)
             .collect();
         let able = |set: &Members| set & !well == 0 && deaf.iter().all(|pair| set & pair != *pair);
-        majorities.iter().copied().filter(able).collect()
+        self.majorities.iter().copied().filter(able).collect()
     }
 
     /// Keeps the majorities that have a member which at least one client can reach.
@@ -402,8 +408,9 @@ mod tests {
 
     #[test]
     fn nothing_is_said_of_clusters_too_large_to_enumerate() {
-        assert_eq!(majorities(5).len(), 10);
-        assert_eq!(majorities(9).len(), 126);
-        assert!(majorities(10).is_empty());
+        let of = |members| majorities(members, |set| set.count_ones() > members / 2);
+        assert_eq!(of(5).len(), 10);
+        assert_eq!(of(9).len(), 126);
+        assert!(of(10).is_empty());
     }
 }

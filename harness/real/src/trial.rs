@@ -322,6 +322,7 @@ fn record(order: &Order, struck: Struck, heard: Observed, seen: Samples, asked: 
         panics: heard.panics,
         verdicts: Vec::new(),
         outages: Vec::new(),
+        membership: <_>::default(),
     }
 }
 

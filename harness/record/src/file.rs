@@ -179,6 +179,7 @@ mod tests {
             checkpoints: vec![1, u64::MAX],
             panics: vec![],
             outages: vec![],
+            membership: <_>::default(),
             verdicts: vec![Verdict {
                 guarantee: Guarantee::C1,
                 tested: 1,

@@ -292,6 +292,20 @@ pub enum Observation {
 }
 
 impl Observation {
+    /// Returns the host that was observed.
+    pub fn member(&self) -> u32 {
+        match self {
+            Observation::Applied { member, .. }
+            | Observation::State { member, .. }
+            | Observation::LeaseGranted { member, .. }
+            | Observation::LeaseGone { member, .. }
+            | Observation::Leads { member, .. }
+            | Observation::StepsDown { member, .. }
+            | Observation::Commits { member, .. }
+            | Observation::Process { member, .. } => *member,
+        }
+    }
+
     /// Returns the time at which it happened or was observed.
     pub fn at_ns(&self) -> Ns {
         match self {

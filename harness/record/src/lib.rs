@@ -22,6 +22,7 @@ mod file;
 mod guarantees;
 mod habit;
 mod history;
+mod membership;
 mod operator;
 mod outage;
 mod reads;
@@ -41,6 +42,7 @@ pub use guarantees::{
 };
 pub use habit::{ASSORTED, AdmissionRule, ENFORCE_LABEL, EXCLUSIVE_CLAIM, GUARDED, Habit};
 pub use history::*;
+pub use membership::*;
 pub use operator::{OperatorOrders, StrikeKind};
 pub use outage::{Outage, Recovery};
 pub use reads::*;
@@ -72,6 +74,9 @@ pub struct Record {
     pub watches: Vec<Watch>,
     /// State and events of members that the harness observed directly, in order of time.
     pub observations: Vec<Observation>,
+    /// Changes of the members and restores. Only the simulator observes them.
+    #[serde(default)]
+    pub membership: Membership,
     /// Observations of the orchestrator.
     pub cluster: ClusterHistory,
     /// Number of times that each mark (`sometimes!`) was reached.

@@ -162,6 +162,7 @@ async fn trial(arguments: &Real, program: Program, folder: &Path) -> anyhow::Res
         panics: Vec::new(),
         verdicts: Vec::new(),
         outages: Vec::new(),
+        membership: <_>::default(),
         config,
     };
     checkers::assess(&mut record);

@@ -6,6 +6,7 @@
 //!                                                      +-- storm: faults at their time        -> World
 //!                                                      +-- sampler: views of running members
 //!                                                      +-- supervisors: restart what exits
+//!                                                      +-- administrator: disks, members, restores
 //!                                                                    all of it -> Observer -> Outcome { record, log }
 //! ```
 //!
@@ -17,6 +18,7 @@
 //! **Invariant:** equal trials give equal logs (`the_same_trial_gives_the_same_log` in tests/integration/trial.rs, and
 //! `the_same_trial_gives_the_same_log_under_turmoil` in tests/integration/turmoil.rs).
 
+mod administrator;
 mod archive;
 mod audits;
 mod component;
@@ -31,6 +33,7 @@ mod log;
 mod metrics;
 mod nodes;
 mod observer;
+mod processes;
 mod sampler;
 mod settings;
 mod stage;
@@ -118,7 +121,8 @@ pub fn run(trial: Trial) -> Outcome {
         ..simulator::Config::default()
     };
     let failed = empty_record(&trial);
-    let run = simulator::run(config, move |world| stage::run(world, trial));
+    let run = administrator::foreign_directories(&trial)
+        .and_then(|foreign| simulator::run(config, move |world| stage::run(world, trial, foreign)));
     let run = run.map(|(Outcome { record, log, mut cost }, archives)| {
         let begun_ns = stage::thread_cpu_ns();
         // The record is scattered between blocks that the simulation has freed by now; a copy of it is not.
@@ -141,6 +145,8 @@ pub fn trial(config: Config, seed: u64) -> Trial {
     let config = Config { members: config.members + u32::from(one_more), one_more_permille: 0, ..config };
     let schedule = schedule(&config, seed);
     let twin = config.faults && config.cluster.is_some() && config.tests.is_none() && seed.is_multiple_of(TWIN_EVERY);
+    // A twin would keep the writes that a restore undoes.
+    let twin = twin && schedule.faults.iter().all(|fault| fault.kind != Kind::Restore);
     Trial {
         config,
         seed,
@@ -390,6 +396,7 @@ fn empty_record(trial: &Trial) -> Record {
         panics: vec![],
         verdicts: vec![],
         outages: vec![],
+        membership: <_>::default(),
     }
 }
 

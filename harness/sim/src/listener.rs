@@ -60,7 +60,7 @@ impl Listener {
             mark::LEAD => {
                 let mut said = LeadershipEvent::default();
                 event.record(&mut said);
-                if let (Some(lead), Some(member)) = (said.lead(), said.member()) {
+                if let (Some(lead), Some(member)) = (said.lead(), member) {
                     observer.lead(at_ns, member, lead);
                 }
                 match said.compaction {
@@ -167,7 +167,6 @@ impl Visit for Text {
 #[derive(Default)]
 struct LeadershipEvent {
     what: Option<LeadershipChange>,
-    member: u64,
     term: u64,
     index: u64,
     entry_term: u64,
@@ -200,17 +199,11 @@ impl LeadershipEvent {
             LeadershipChange::Commits => Lead::Commits { term, index, entry_term },
         })
     }
-
-    /// Returns the member's index. Raft ids count from 1, members from 0.
-    fn member(&self) -> Option<u32> {
-        u32::try_from(self.member.checked_sub(1)?).ok()
-    }
 }
 
 impl Visit for LeadershipEvent {
     fn record_u64(&mut self, field: &Field, value: u64) {
         match field.name() {
-            "member" => self.member = value,
             "term" => self.term = value,
             "index" => self.index = value,
             "entry_term" => self.entry_term = value,

@@ -9,7 +9,7 @@ use store::server::MemberView;
 use store::types::Event;
 use workloads::store::watch_event;
 
-/// The result of all samples so far.
+/// The result of all samples of one cluster so far.
 #[derive(Debug)]
 pub(crate) struct Sampler {
     /// The last Raft index that each member's current process was seen to have applied.
@@ -27,7 +27,12 @@ const REVISIONS_AT_ONCE: usize = 1000;
 
 impl Sampler {
     pub(crate) fn new(members: u32) -> Self {
-        Self { applied: vec![0; members as usize], revision: 1, leases: Vec::new(), leases_applied: 0 }
+        Self::after(members, 1)
+    }
+
+    /// Returns the sampler of a cluster that begins with `revision`.
+    pub(crate) fn after(members: u32, revision: i64) -> Self {
+        Self { applied: vec![0; members as usize], revision, leases: Vec::new(), leases_applied: 0 }
     }
 
     /// Forgets a member's process that ended, because the next one starts again from the beginning.

@@ -1,8 +1,6 @@
 //! Sets up the simulated world of a trial, runs it, and collects the results.
-//!
-//! A rolling upgrade needs only one build: members begin as if they read only the first format, and each is killed and
-//! restarted with the newest.
 
+use crate::administrator::{Administrator, Files};
 use crate::archive::Archives;
 use crate::component;
 use crate::crowd::{Callers, flood};
@@ -10,6 +8,7 @@ use crate::effects::{Action, DiskTrouble, Host, LinkTrouble, Topology};
 use crate::listener::Listener;
 use crate::nodes::{API_PORT, Nodes, api_server, node_address, run_client_host};
 use crate::observer::Observer;
+use crate::processes::first_program;
 use crate::sampler::Sampler;
 use crate::settings::Settings;
 use crate::storm::{Senses, Storm};
@@ -19,12 +18,12 @@ use crate::{Cost, Outcome, Swerve, Trial, empty_record};
 use faults::storm::{Sign, Turn};
 use faults::{FaultAction, Ns, Schedule};
 use hollow::Fault;
-use record::{ClusterEvent, ClusterHistory, Config, Record};
+use record::{ClusterEvent, ClusterHistory, Config, Membership, Record};
 use rt::lock;
 use rt::task::BoxFuture;
 use rt::time::Timestamp;
-use seaworthy::{Server, ServerConfig};
-use simulator::{DiskFaults, Exit, ExitReason, HostId, LinkConfig, Panicked, Withheld, World};
+use seaworthy::Server;
+use simulator::{DiskFaults, HostId, LinkConfig, Panicked, Withheld, World};
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::net::{IpAddr, Ipv4Addr};
@@ -33,23 +32,17 @@ use std::sync::{Arc, Mutex};
 use std::task::Poll;
 use std::time::Duration;
 use store::Format;
-use store::server::{MemberAddress, MemberConfig, StopReason};
 use tokio::sync::Notify;
-use workloads::store::Setting;
+use workloads::store::{Setting, member_number};
 use workloads::{RecordedHistory, Recorder, RecorderEvent};
 
-/// Time until a process that exited by itself is started again. systemd waits 100 ms, but a member that finds its disk
-/// broken should not spend a whole trial restarting.
-const RESTART_NS: Ns = 1_000_000_000;
-
 const CLIENT_PORT: u16 = 2379;
-const PEER_PORT: u16 = 2380;
 
 pub(crate) const SECOND: Ns = 1_000_000_000;
 
 /// Runs a trial in `world`. Returns the archived observations separately from the record.
-pub(crate) async fn run(world: World, trial: Trial) -> (Outcome, Archives) {
-    let stage = Arc::new(Stage::new(world, &trial));
+pub(crate) async fn run(world: World, trial: Trial, foreign: Vec<Files>) -> (Outcome, Archives) {
+    let stage = Arc::new(Stage::new(world, &trial, foreign));
     let listener = Listener {
         world: stage.world.clone(),
         members: stage.members.clone(),
@@ -88,8 +81,13 @@ pub(crate) struct Stage {
     epoch_unix_ns: i64,
     pub(crate) recorder: Recorder,
     pub(crate) observer: Arc<Mutex<Observer>>,
-    sampler: Mutex<Sampler>,
-    storm: Mutex<Storm>,
+    /// A sampler for each cluster: the first, and one for each restore.
+    pub(crate) samplers: Mutex<Vec<Sampler>>,
+    pub(crate) administrator: Mutex<Administrator>,
+    /// The directories of another cluster's members, if a fault needs them.
+    pub(crate) foreign: Vec<Files>,
+    pub(crate) schedule: Schedule,
+    pub(crate) storm: Mutex<Storm>,
     /// Withheld connections, by host and fault.
     withheld: Mutex<BTreeMap<(Host, u32), Withheld>>,
     /// Notified when a mark makes a fault due.
@@ -99,11 +97,13 @@ pub(crate) struct Stage {
     /// The running server of each member, once it has started.
     pub(crate) running: Vec<Mutex<Option<Arc<Server>>>>,
     /// Notified when the process of a supervised host was started.
-    started: BTreeMap<Host, Notify>,
+    pub(crate) started: BTreeMap<Host, Notify>,
     /// The newest store format that each member's program reads.
-    programs: Mutex<Vec<Format>>,
+    pub(crate) programs: Mutex<Vec<Format>>,
+    /// The newest store format that the program before a rolling upgrade reads.
+    pub(crate) first_program: Format,
     /// The configuration with which each member's process starts next.
-    settings: Mutex<Vec<Settings>>,
+    pub(crate) settings: Mutex<Vec<Settings>>,
     /// The faults of the members' views of the store.
     pub(crate) views: Vec<ViewFault>,
     /// The clients that flood a host's API server, by host and fault.
@@ -111,7 +111,7 @@ pub(crate) struct Stage {
 }
 
 impl Stage {
-    fn new(world: World, trial: &Trial) -> Self {
+    fn new(world: World, trial: &Trial, foreign: Vec<Files>) -> Self {
         let config = trial.config.clone();
         let add = |prefix: &str, number: u32, host| world.add_host(&format!("{prefix}{}", number + 1), ip(host));
         let members: Vec<HostId> = (0..config.members).map(|number| add("s", number, Host::Member(number))).collect();
@@ -133,14 +133,18 @@ impl Stage {
             epoch_unix_ns: Timestamp::now().unix_ns.saturating_sub_unsigned(world.now_ns()),
             recorder,
             observer,
-            sampler: Mutex::new(Sampler::new(config.members)),
+            samplers: Mutex::new(vec![Sampler::new(config.members)]),
+            administrator: Mutex::new(Administrator::new(config.members)),
+            foreign,
+            schedule: trial.schedule.clone(),
+            first_program: first_program(trial),
             storm: Mutex::new(storm),
             withheld: Mutex::default(),
             due: Notify::new(),
             compaction: Arc::default(),
             running: members.iter().map(|_| Mutex::new(None)).collect(),
             started: topology.hosts().map(|host| (host, Notify::new())).collect(),
-            programs: Mutex::new(vec![first_program(&trial.schedule); members.len()]),
+            programs: Mutex::new(vec![first_program(trial); members.len()]),
             settings: Mutex::new(vec![Settings(0); members.len()]),
             views: members.iter().map(|_| ViewFault::new()).collect(),
             floods: Mutex::default(),
@@ -153,55 +157,9 @@ impl Stage {
         }
     }
 
-    fn start_members(self: &Arc<Self>) {
-        for member in 0..self.config.members {
-            let stage = Arc::clone(self);
-            let process = move || -> Process { Box::pin(Arc::clone(&stage).member(member)) };
-            self.world.start(self.members[member as usize], process);
-        }
-    }
-
-    /// Runs a member's process until the member stops.
-    async fn member(self: Arc<Self>, member: u32) {
-        lock(&self.observer).process(self.world.now_ns(), member, true);
-        let format = lock(&self.programs)[member as usize];
-        let settings = lock(&self.settings)[member as usize];
-        let store = MemberConfig { format, ..settings.store(&self.config, member_config(&self.config, member)) };
-        let control = self.control_config(member).map(|control| settings.control(&self.config, control));
-        let config = ServerConfig { store, control };
-        let why = match Server::start(config).await {
-            Ok(running) => {
-                running.extend_api(Arc::new(crate::metrics::ExternalMetrics));
-                let running = Arc::new(running);
-                *lock(&self.running[member as usize]) = Some(running.clone());
-                let why = running.stopped().await;
-                match &why {
-                    // The member was downgraded after the newer format was in use, which a hand-written schedule may
-                    // do. An operator would upgrade it again, as the error message says.
-                    StopReason::ForeignEntry { .. } if running.store().view().format > format => {
-                        self.replace_program(member, true);
-                    }
-                    StopReason::ForeignEntry { .. }
-                    | StopReason::Bug(_)
-                    | StopReason::Refused(_)
-                    | StopReason::Start(_) => panic!("the member stops: {why}"),
-                    StopReason::Shutdown | StopReason::Disk(_) => {}
-                }
-                format!("stops: {why:?}")
-            }
-            Err(error) => format!("does not start: {error}"),
-        };
-        lock(&self.observer).warned(self.world.now_ns(), Some(member), &why);
-    }
-
-    /// Sets the version of a member's program from its next start on.
-    fn replace_program(&self, member: u32, newer: bool) {
-        lock(&self.programs)[member as usize] = if newer { Format::LATEST } else { Format::FIRST };
-    }
-
     fn start_clients(&self, trial: &Trial) {
         let seed = trial.seed;
-        let endpoints = (0..self.config.members).map(|member| address(member, CLIENT_PORT)).collect();
+        let endpoints = (0..self.config.members).map(client_address).collect();
         let setting = Setting { recorder: self.recorder.clone(), endpoints, config: self.config.clone(), seed };
         let users = self.users_setting(seed, trial.script.clone());
         for (host, id) in (0..).zip(&self.clients) {
@@ -227,65 +185,6 @@ impl Stage {
         }
     }
 
-    /// Records each end of a host's process. Restarts a process that ended by itself, as an init system would.
-    async fn supervise(self: Arc<Self>, host: Host) {
-        let id = self.id(host);
-        let mut last = 0;
-        loop {
-            let exit = self.world.wait_exit(id).await;
-            if exit.process == last {
-                self.started[&host].notified().await;
-                continue;
-            }
-            last = exit.process;
-            self.note_exit(host, &exit);
-            match exit.reason {
-                // The end of the fault starts it again.
-                ExitReason::Killed | ExitReason::PoweredOff => continue,
-                ExitReason::Ended => {}
-                ExitReason::Panicked(panicked) => lock(&self.observer).panicked(&panic_record(&panicked)),
-            }
-            // The end of a fault may start the process earlier, and that one may end at once too.
-            tokio::select! {
-                biased;
-                () = self.until_running(host) => continue,
-                () = self.world.sleep_ns(RESTART_NS) => {}
-            }
-            let (down, paused) = {
-                let storm = lock(&self.storm);
-                (storm.is().keeps_down(host), storm.is().pauses(host))
-            };
-            if !down && !self.world.is_running(id) {
-                self.world.restart(id);
-                if paused {
-                    self.world.pause(id);
-                }
-            }
-        }
-    }
-
-    async fn until_running(&self, host: Host) {
-        while !self.world.is_running(self.id(host)) {
-            self.started[&host].notified().await;
-        }
-    }
-
-    fn note_exit(&self, host: Host, exit: &Exit) {
-        match host {
-            Host::Member(member) => {
-                // Without this sample, the changes that it applied last would be seen only when this or another member
-                // applies them again.
-                self.look_at(member, exit.at_ns);
-                *lock(&self.running[member as usize]) = None;
-                lock(&self.sampler).forget(member);
-                self.views[member as usize].set(false);
-                lock(&self.observer).process(exit.at_ns, member, false);
-            }
-            Host::Node(node) => self.agent_exited(node, exit),
-            Host::Client(_) => {}
-        }
-    }
-
     /// Makes faults strike and end on time.
     async fn blow(self: Arc<Self>) {
         loop {
@@ -307,7 +206,7 @@ impl Stage {
 
     /// Tells the storm what a host emitted. Faults that waited for exactly this effect strike within the step of the
     /// process that triggered them. All other faults that are due follow afterwards.
-    fn tell_storm(&self, now_ns: Ns, host: Host, sign: Sign<'_>) {
+    fn tell_storm(self: &Arc<Self>, now_ns: Ns, host: Host, sign: Sign<'_>) {
         match sign {
             Sign::Mark(text) => {
                 let is_awaited =
@@ -327,7 +226,7 @@ impl Stage {
     }
 
     /// Applies to the world what `take` gets from the storm.
-    fn turn(&self, now_ns: Ns, take: impl FnOnce(&mut Storm, &Senses<'_>) -> (Vec<Action>, Vec<Turn>)) {
+    fn turn(self: &Arc<Self>, now_ns: Ns, take: impl FnOnce(&mut Storm, &Senses<'_>) -> (Vec<Action>, Vec<Turn>)) {
         let (leader, leading, elected, (members, clients)) = {
             let observer = lock(&self.observer);
             (observer.last_leader(), observer.leading(), observer.elected(), observer.busy(now_ns))
@@ -357,9 +256,11 @@ impl Stage {
             }
             _ => None,
         };
-        let senses = Senses { leader, leading, elected, busy: &busy, felt: &felt };
+        let admit = |fault: &faults::Fault, hosts: &[Host]| self.admit(fault, hosts);
+        let senses = Senses { leader, leading, elected, busy: &busy, felt: &felt, admit: &admit };
         let (actions, turns) = take(&mut lock(&self.storm), &senses);
         turns.iter().for_each(|turn| lock(&self.observer).turned(now_ns, turn));
+        turns.iter().for_each(|turn| self.administer(now_ns, turn));
         actions.iter().for_each(|action| self.act(*action));
     }
 
@@ -452,11 +353,11 @@ impl Stage {
         }
     }
 
-    fn note_start(&self, host: Host) {
+    pub(crate) fn note_start(&self, host: Host) {
         self.started[&host].notify_one();
     }
 
-    fn id(&self, host: Host) -> HostId {
+    pub(crate) fn id(&self, host: Host) -> HostId {
         match host {
             Host::Member(member) => self.members[member as usize],
             Host::Client(client) => self.clients[client as usize],
@@ -485,6 +386,7 @@ impl Stage {
             if at_ns.is_multiple_of(SECOND) {
                 self.count_requests();
                 self.audit(at_ns);
+                self.make_rounds(at_ns);
                 self.sample_files();
                 self.checkpoint();
             }
@@ -496,7 +398,7 @@ impl Stage {
         lock(&self.observer).checkpoint(self.world.now_ns(), net_digest);
     }
 
-    fn look(&self) {
+    pub(crate) fn look(&self) {
         let at_ns = self.world.now_ns();
         for member in (0..self.config.members).filter(|member| self.world.is_running(self.members[*member as usize])) {
             self.look_at(member, at_ns);
@@ -504,10 +406,13 @@ impl Stage {
     }
 
     /// Samples a member's process, even if it has just ended.
-    fn look_at(&self, member: u32, at_ns: Ns) {
+    pub(crate) fn look_at(&self, member: u32, at_ns: Ns) {
         let Some(running) = lock(&self.running[member as usize]).clone() else { return };
         let changes = |from, max| running.store().changes(from, max);
-        let seen = lock(&self.sampler).look(at_ns, member, &running.view(), changes);
+        let view = running.view();
+        let Some(cluster) = self.identify(at_ns, member, &view, &running.store().local()) else { return };
+        let seen =
+            lock(&self.samplers).get_mut(cluster).and_then(|sampler| sampler.look(at_ns, member, &view, changes));
         if let Some(seen) = seen {
             lock(&self.observer).sampled(at_ns, member, seen);
         }
@@ -518,7 +423,9 @@ impl Stage {
         self.look();
         self.checkpoint();
         let end = self.end_state();
-        let RecordedHistory { operations, watches, writes, calls, tests, exchanges } = self.recorder.finish();
+        let RecordedHistory { mut operations, watches, writes, calls, tests, exchanges } = self.recorder.finish();
+        let membership = lock(&self.administrator).history.clone();
+        operations.iter_mut().for_each(|operation| name_host(&membership, &mut operation.outcome));
         let seen = lock(&self.observer).close();
         let storm = std::mem::replace(&mut *lock(&self.storm), Storm::over());
         let record = Record {
@@ -539,6 +446,7 @@ impl Stage {
                 readings: self.nodes.files.as_ref().map(|files| files.readings()).unwrap_or_default(),
                 volumes: self.nodes.disks.as_ref().map(|disks| disks.events()).unwrap_or_default(),
             },
+            membership,
             marks: seen.marks,
             ended_ns: self.world.now_ns(),
             log_hash: seen.log_hash,
@@ -569,31 +477,20 @@ async fn swerve(times: u32) {
     .await;
 }
 
+/// Replaces the number that a client derived from the Raft ID in a response by that of the host.
+fn name_host(membership: &Membership, outcome: &mut record::Outcome) {
+    let record::Outcome::Ok { revision, member, .. } = outcome else { return };
+    let cluster = membership.cluster_with(*revision);
+    let mut same_id = membership.identities.iter().filter(|it| member_number(it.raft_id) == *member);
+    if let Some(identity) = same_id.find(|it| membership.cluster_of(it.member, it.at_ns) == cluster) {
+        *member = identity.member;
+    }
+}
+
 /// Converts a panic for the record.
 pub(crate) fn panic_record(panicked: &Panicked) -> record::Panic {
     let message = format!("{} ({}, task {})", panicked.message, panicked.location, panicked.task);
     record::Panic { at_ns: panicked.at_ns, host: panicked.host.clone(), message }
-}
-
-/// Returns the newest store format that the members' programs read when a trial begins.
-fn first_program(schedule: &Schedule) -> Format {
-    let replaced = schedule.faults.iter().any(|fault| matches!(fault.what, FaultAction::Replace { .. }));
-    if replaced { Format::FIRST } else { Format::LATEST }
-}
-
-fn member_config(config: &Config, member: u32) -> MemberConfig {
-    let id = |member: u32| u64::from(member) + 1;
-    let members = (0..config.members).map(|member| {
-        (
-            id(member),
-            MemberAddress {
-                name: format!("s{}", member + 1),
-                peer: address(member, PEER_PORT),
-                client: address(member, CLIENT_PORT),
-            },
-        )
-    });
-    MemberConfig::new(id(member), members.collect(), "/data")
 }
 
 /// Returns a host's address.
@@ -607,8 +504,9 @@ pub(crate) fn ip(host: Host) -> IpAddr {
     }
 }
 
-fn address(member: u32, port: u16) -> String {
-    format!("s{}:{port}", member + 1)
+/// Returns the address at which a member serves the store's own clients.
+pub(crate) fn client_address(member: u32) -> String {
+    format!("s{}:{CLIENT_PORT}", member + 1)
 }
 
 fn troubled(link: LinkConfig, trouble: LinkTrouble) -> LinkConfig {

@@ -35,6 +35,8 @@ pub(crate) struct Senses<'a> {
     /// Returns how many times faults of this kind have affected a host so far. `None` if that is not counted; a host
     /// then counts as affected if it was busy when the fault struck.
     pub(crate) felt: &'a dyn Fn(&FaultAction, Host) -> Option<u64>,
+    /// Tells the administrator of a fault that is due. Returns false if it must not strike.
+    pub(crate) admit: &'a dyn Fn(&Fault, &[Host]) -> bool,
 }
 
 impl Storm {
@@ -99,6 +101,9 @@ impl Cluster for Senses<'_> {
     }
 
     fn begin(&self, fault: &Fault, hosts: &[Host], topology: Topology) -> Option<Impact<u64>> {
+        if !(self.admit)(fault, hosts) {
+            return None;
+        }
         let felt = self.total(&fault.what, hosts).unwrap_or_default();
         Some(Impact { effect: felt, ..effects::consequences(&fault.what, hosts, topology) })
     }
@@ -133,7 +138,14 @@ mod tests {
     }
 
     fn senses<'a>(leader: Option<u32>, busy: &'a dyn Fn(Host) -> bool) -> Senses<'a> {
-        Senses { leader, leading: leader.into_iter().collect(), elected: [None; 2], busy, felt: &|_, _| None }
+        Senses {
+            leader,
+            leading: leader.into_iter().collect(),
+            elected: [None; 2],
+            busy,
+            felt: &|_, _| None,
+            admit: &|_, _| true,
+        }
     }
 
     fn marked() -> Trigger {

@@ -42,10 +42,10 @@ pub(crate) fn advertised(ip: IpAddr) -> Option<Ipv4Addr> {
 
 /// Returns whether faults of this kind may strike while tests run: those that only delay what tests expect. A pod that was
 /// killed has failed for good if it never restarts, and tests may expect that it succeeds. They also take an internal
-/// error for an answer.
+/// error for an answer, and expect their writes to stay.
 pub(crate) fn allows(kind: Kind) -> bool {
     let ends_containers = matches!(kind, Kind::NodePowerLoss | Kind::NodeLost | Kind::ZoneLost | Kind::NodeDisk);
-    !ends_containers && kind != Kind::ApiWrites && kind.row().scope != faults::Scope::Container
+    !ends_containers && !matches!(kind, Kind::ApiWrites | Kind::Restore) && kind.row().scope != faults::Scope::Container
 }
 
 impl Stage {

@@ -245,6 +245,18 @@ impl World {
         host.disk.replace();
     }
 
+    /// Returns the files that [`rt::disk`] has in a directory of `host`. This takes no time, and no fault affects it.
+    pub fn export_dir(&self, host: HostId, path: &str) -> BTreeMap<String, Vec<u8>> {
+        self.host(host).disk.export(path)
+    }
+
+    /// Durably creates a directory of [`rt::disk`] right below the root of `host`, in the same way.
+    ///
+    /// Panics if it exists.
+    pub fn import_dir(&self, host: HostId, path: &str, files: BTreeMap<String, Vec<u8>>) {
+        self.host(host).disk.import(path, files);
+    }
+
     /// Resets every connection between the two hosts, as a firewall that lost its state does. Both ends learn of it at
     /// once.
     pub fn reset(&self, one: HostId, other: HostId) {

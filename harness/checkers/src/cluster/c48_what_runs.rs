@@ -37,7 +37,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         leftover(world, run, by_uid.get(run.container.pod_uid.as_str()).copied(), &mut findings);
     }
     for instances in world.runs.values() {
-        twice(instances, &mut findings);
+        twice(world, instances, &mut findings);
     }
     for life in lives {
         missing(world, life, &mut findings);
@@ -53,6 +53,9 @@ fn leftover(world: &World<'_>, run: &Run<'_>, life: Option<&PodLife<'_>>, findin
     let (over_ns, why) = match life {
         // Its creation may be seen only after the start.
         None => (run.from_ns + world.sample_ns(), "which never existed".to_owned()),
+        Some(life) if world.may_be_undone(run.from_ns) && pod_node(life.last().pod) != node_name(*node) => {
+            (run.from_ns, format!("{}, whose binding a restore undid", life.key))
+        }
         Some(life) => {
             let elsewhere = life.versions.iter().map(|version| pod_node(version.pod)).find(|node| !node.is_empty());
             if elsewhere.is_none_or(|elsewhere| elsewhere != node_name(*node)) {
@@ -84,10 +87,11 @@ fn over(life: &PodLife<'_>) -> Option<(Ns, &'static str)> {
 }
 
 /// Flags instances of a container that ran at the same time.
-fn twice(instances: &[Run<'_>], findings: &mut Findings) {
+fn twice(world: &World<'_>, instances: &[Run<'_>], findings: &mut Findings) {
     for pair in instances.windows(2) {
         let [first, second] = pair else { continue };
-        if second.from_ns < first.until_ns {
+        let was_bound_again = first.container.node != second.container.node && world.may_be_undone(first.from_ns);
+        if second.from_ns < first.until_ns && !was_bound_again {
             let Container { node, pod_uid, name, id, .. } = second.container;
             let text = format!(
                 "container {name} of pod {pod_uid} was started as {id} on {} while {} still ran on {}",

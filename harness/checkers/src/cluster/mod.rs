@@ -103,6 +103,7 @@ mod workloads;
 pub(crate) use objects::{Budget, Commit, Deployment, Lease, NetworkPolicy, Node, Object, Pod, ReplicaSet, Service};
 pub use twin::{effective_writes_of, twin_of};
 
+use crate::findings::Findings;
 use crate::log::Log;
 use facts::{PodLife, Timeline};
 use faults::Ns;
@@ -149,6 +150,11 @@ impl World<'_> {
         SAMPLE_NS + self.record.slack_ns
     }
 
+    /// Returns whether a node may have acted at this time on changes that a restore has undone.
+    pub(crate) fn may_be_undone(&self, at_ns: Ns) -> bool {
+        self.record.membership.restores.last().is_some_and(|restore| at_ns <= restore.at_ns + record::CONVERGE_NS)
+    }
+
     /// Returns whether a process, named as in [`record::EndState`], runs on a frozen member. Its state at the end of
     /// the trial means nothing.
     pub(crate) fn is_frozen(&self, process: &str) -> bool {
@@ -168,6 +174,22 @@ const EXCUSED_BY_USERS: [Guarantee; 14] = {
 /// without one.
 pub(crate) fn judge(record: &Record, log: &Log<'_>) -> (Vec<Verdict>, Vec<Outage>) {
     World::with(record, log, |world| (verdicts(world), pod_outages::outages(world))).unwrap_or_default()
+}
+
+/// Guarantees that compare only the store's history and the final state, or that allow for restores. The others rely on what
+/// clients and nodes saw, which a restore may have undone.
+const JUDGED_ACROSS_RESTORES: &[Guarantee] = {
+    use Guarantee::*;
+    &[C8, C16, C18, C19, C30, C32, C36, C40, C45, C48, C49, C51, C55, C63, C67, C76]
+};
+
+/// Judges the record of a restored cluster. Guarantees that cannot be judged there are vacuous.
+pub(crate) fn judge_restored(record: &Record, log: &Log<'_>) -> Vec<Verdict> {
+    let mut verdicts = World::with(record, log, verdicts).unwrap_or_default();
+    for verdict in verdicts.iter_mut().filter(|it| !JUDGED_ACROSS_RESTORES.contains(&it.guarantee)) {
+        *verdict = Findings::of(verdict.guarantee).verdict();
+    }
+    verdicts
 }
 
 fn verdicts(world: &World<'_>) -> Vec<Verdict> {

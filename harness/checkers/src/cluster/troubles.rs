@@ -17,7 +17,9 @@ impl Troubles {
                 strikes.filter(|it| !it.members.is_empty() || node.is_some_and(|node| it.nodes.contains(&node)));
             // The other members have to do without a frozen minority.
             let strikes = strikes.map(|it| (it.from_ns, if it.is_frozen(ended_ns) { it.from_ns } else { it.until_ns }));
-            let mut troubles: Vec<(Ns, Ns)> = strikes.chain(outages(record, node)).collect();
+            // The history before a restore is incomplete.
+            let undone = record.membership.restores.last().map(|restore| (0, restore.at_ns));
+            let mut troubles: Vec<(Ns, Ns)> = strikes.chain(undone).chain(outages(record, node)).collect();
             troubles.sort_unstable();
             (node, troubles)
         };

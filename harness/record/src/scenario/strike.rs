@@ -2,7 +2,7 @@
 
 use super::{InvalidSetting, PERMILLE, SECOND_NS, strikes_something, wrong};
 use crate::Config;
-use faults::{Component, Cut, DiskFault, Fault, FaultAction, Kind, Ns, Target, Trigger};
+use faults::{Component, Cut, DiskFault, Fault, FaultAction, Kind, MembershipFault, Ns, Target, Trigger};
 use serde::Deserialize;
 use std::ops::RangeInclusive;
 use toml::Spanned;
@@ -161,10 +161,16 @@ fn check(what: &FaultAction, config: &Config) -> Result<(), String> {
         FaultAction::Flood { target, .. }
         | FaultAction::Reconfigure { target, .. }
         | FaultAction::StandStill { target }
+        | FaultAction::Membership { target, .. }
         | FaultAction::FailWrites { target, .. }
             if !is_of_members(target) =>
         {
             return Err("this is done to members alone; allowed are Member, Members, Leader, Follower".to_owned());
+        }
+        FaultAction::Membership { target: Target::Members(_) | Target::Leaders, fault }
+            if *fault != MembershipFault::Remove =>
+        {
+            return Err("this is done to one member at a time; allowed are Member, Leader, Follower".to_owned());
         }
         FaultAction::FailWrites { writes, .. } => Some(&writes.permille),
         FaultAction::Crash { component, .. } if !component.crashes_alone() => {

@@ -82,6 +82,10 @@ impl Wanted {
                 self.power(host, Power::Killed);
                 self.host(host).setting = Some(*setting);
             }),
+            // The administrator does the rest.
+            FaultAction::Membership { fault, .. } => {
+                hosts.filter(|_| fault.keeps_down()).for_each(|host| self.power(host, Power::Killed));
+            }
             FaultAction::Flood { callers, .. } => {
                 self.floods.extend(hosts.map(|host| ((host, active.fault.id), *callers)));
             }
@@ -197,6 +201,7 @@ pub(crate) fn consequences(what: &FaultAction, hosts: &[Host], topology: Topolog
         }
         FaultAction::Disk { fault: DiskFault::Slow(times), .. } if *times < DISABLING_SLOWNESS => Impact::default(),
         FaultAction::Disk { .. } => disabled(),
+        FaultAction::Membership { fault, .. } if fault.keeps_down() => disabled(),
         FaultAction::Loss { .. }
         | FaultAction::Delay { .. }
         | FaultAction::Rate { .. }
@@ -213,6 +218,7 @@ pub(crate) fn consequences(what: &FaultAction, hosts: &[Host], topology: Topolog
         | FaultAction::StandStill { .. }
         | FaultAction::FailWrites { .. }
         | FaultAction::Flood { .. }
+        | FaultAction::Membership { .. }
         | FaultAction::ClockDrift { .. } => Impact::default(),
     }
 }

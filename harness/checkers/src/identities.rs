@@ -1,0 +1,114 @@
+//! The parts of C2, C5 and C6 that concern the membership.
+
+use crate::findings::Findings;
+use record::{Identity, PROGRESS_NS, Record};
+
+/// C2: a member gives up its ID, and with it the writes that it acknowledged, only if the harness touched its directory.
+/// Otherwise rejoining would hide a bug that damages the log. An empty directory never gets an ID that has voted before.
+pub(crate) fn ids_belong_to_disks(record: &Record, findings: &mut Findings) {
+    let identities = &record.membership.identities;
+    for (place, &Identity { at_ns, member, raft_id, .. }) in identities.iter().enumerate() {
+        let before = identities[..place].iter().rfind(|it| it.member == member);
+        let change = record.membership.directory_of(member, at_ns);
+        if let Some(before) = before
+            && change.is_none_or(|change| change.at_ns < before.at_ns)
+        {
+            let text = format!("member {member} went from ID {} to {raft_id} with an intact disk", before.raft_id);
+            findings.violated(at_ns, text);
+        }
+        let is_empty = change.is_some_and(|change| change.empty);
+        if identities[..place].iter().any(|it| it.raft_id == raft_id && (is_empty || it.member != member)) {
+            findings.violated(at_ns, format!("member {member} has ID {raft_id}, which belongs to another disk"));
+        }
+    }
+}
+
+/// C5: only a restore begins another cluster, which would have its own leader.
+pub(crate) fn one_cluster(record: &Record, findings: &mut Findings) {
+    let Some((first, others)) = record.membership.identities.split_first() else { return };
+    for Identity { at_ns, member, cluster_id, .. } in others.iter().filter(|it| it.cluster_id != first.cluster_id) {
+        let text = format!("member {member} is in cluster {cluster_id:x} instead of {:x}", first.cluster_id);
+        findings.violated(*at_ns, text);
+    }
+}
+
+/// C6: soon after the faults every host is a voter, and the cluster has no other members.
+pub(crate) fn all_become_voters(record: &Record, findings: &mut Findings) {
+    let due_ns = record.last_healed_ns().saturating_add(PROGRESS_NS);
+    let quorums = &record.membership.quorums;
+    if record.ended_ns < due_ns {
+        return;
+    }
+    for quorum in &quorums[quorums.partition_point(|it| it.at_ns <= due_ns).saturating_sub(1)..] {
+        findings.tested(1);
+        let newest = quorum.configurations.last().cloned().unwrap_or_default();
+        let voters = &newest.staying | &newest.leaving;
+        if voters.len() != record.config.members as usize || newest.lost > 0 {
+            let text =
+                format!("after the faults members {voters:?} vote, and the roster has {} lost ones", newest.lost);
+            findings.violated(due_ns.max(quorum.at_ns), text);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::history_builder::{HistoryBuilder, seconds};
+    use record::Guarantee::{C2, C5, C6};
+    use record::{DirectoryChange, Quorum, VoterSet};
+
+    /// Returns a history in which member 1 of cluster 7 comes back with these IDs.
+    fn returns(wiped: bool, cluster_id: u64, raft_id: u64) -> HistoryBuilder {
+        let mut history = HistoryBuilder::new();
+        let membership = &mut history.record.membership;
+        let founder = |member| Identity { at_ns: 1, member, cluster_id: 7, raft_id: u64::from(member) + 1 };
+        membership.identities = vec![founder(0), founder(1), Identity { at_ns: 9, member: 1, cluster_id, raft_id }];
+        membership.directories.extend(wiped.then_some(DirectoryChange {
+            at_ns: 5,
+            member: 1,
+            cluster: 0,
+            empty: true,
+        }));
+        history
+    }
+
+    #[test]
+    fn only_a_new_disk_has_a_new_id_and_it_joins_the_same_cluster() {
+        returns(true, 7, 4).passes(C2, 0);
+        returns(true, 7, 4).passes(C5, 0);
+        returns(false, 7, 4).flags(C2, "with an intact disk");
+        returns(true, 7, 2).flags(C2, "belongs to another disk");
+        returns(true, 8, 4).flags(C5, "in cluster 8 instead of 7");
+    }
+
+    /// Returns a minute without commits or faults, with these voters.
+    fn with_voters(staying: &[u32], lost: usize) -> HistoryBuilder {
+        let mut history = HistoryBuilder::new();
+        let voters = VoterSet { staying: staying.iter().copied().collect(), lost, ..VoterSet::default() };
+        history.record.membership.quorums.push(Quorum { at_ns: 0, configurations: vec![voters] });
+        history.record.healed_ns = 0;
+        history.end(seconds(60));
+        history
+    }
+
+    #[test]
+    fn the_roster_comes_to_equal_the_hosts() {
+        with_voters(&[0, 1, 2], 0).passes(C6, 1);
+        with_voters(&[0, 1], 0).flags(C6, "members {0, 1} vote");
+        with_voters(&[0, 1, 2], 1).flags(C6, "1 lost");
+    }
+
+    #[test]
+    fn majorities_follow_the_roster() {
+        let stalled = |mut history: HistoryBuilder| {
+            history.disabled(1, 0, seconds(100));
+            history.read("a");
+            history.wait(seconds(30));
+            history.read("a");
+            history
+        };
+        stalled(with_voters(&[0], 0)).flags(C6, "members 0 were up and connected");
+        stalled(with_voters(&[0, 1], 1)).passes(C6, 0);
+    }
+}

@@ -1,0 +1,162 @@
+//! The processes of members, and the init system that restarts members and agents.
+//!
+//! A rolling upgrade needs only one build: members begin as if they read only an earlier format, and each is killed and
+//! restarted with the newest.
+
+use crate::Trial;
+use crate::effects::Host;
+use crate::stage::{Process, Stage, panic_record};
+use faults::{FaultAction, Ns};
+use rt::lock;
+use seaworthy::{Server, ServerConfig, ServerError};
+use simulator::{Exit, ExitReason};
+use std::sync::Arc;
+use store::Format;
+use store::server::{StartError, StopReason};
+
+/// Time until a process that exited by itself is started again. systemd waits 100 ms, but a member that finds its disk
+/// broken should not spend a whole trial restarting.
+const RESTART_NS: Ns = 1_000_000_000;
+
+/// Time that the administrator takes to restart a process.
+const MANUAL_RESTART_NS: Ns = 20_000_000;
+
+impl Stage {
+    pub(crate) fn start_members(self: &Arc<Self>) {
+        for member in 0..self.config.members {
+            let stage = Arc::clone(self);
+            let process = move || -> Process { Box::pin(Arc::clone(&stage).member(member)) };
+            self.world.start(self.members[member as usize], process);
+        }
+    }
+
+    /// Runs a member's process until the member stops.
+    async fn member(self: Arc<Self>, member: u32) {
+        lock(&self.observer).process(self.world.now_ns(), member, true);
+        let why = match self.serve(member).await {
+            Ok(StopReason::Refused(refusal)) | Err(ServerError::Store(StartError::Refused(refusal))) => {
+                self.look();
+                self.refused(member, refusal);
+                format!("is refused: {refusal:?}")
+            }
+            Ok(why) => format!("stops: {why:?}"),
+            Err(error) => format!("does not start: {error}"),
+        };
+        lock(&self.observer).warned(self.world.now_ns(), Some(member), &why);
+    }
+
+    async fn serve(&self, member: u32) -> Result<StopReason, ServerError> {
+        let format = lock(&self.programs)[member as usize];
+        let settings = lock(&self.settings)[member as usize];
+        let store = settings.store(&self.config, self.launch(member, format).await?);
+        let control = self.control_config(member).map(|control| settings.control(&self.config, control));
+        let running = Arc::new(Server::start(ServerConfig { store, control }).await?);
+        running.extend_api(Arc::new(crate::metrics::ExternalMetrics));
+        *lock(&self.running[member as usize]) = Some(running.clone());
+        let why = running.stopped().await;
+        match &why {
+            // The member was downgraded after the newer format was in use, which a hand-written schedule may do. An
+            // administrator would upgrade it again, as the error message says.
+            StopReason::ForeignEntry { .. } if running.view().format > format => self.replace_program(member, true),
+            StopReason::ForeignEntry { .. } | StopReason::Bug(_) | StopReason::Start(_) => {
+                panic!("the member stops: {why}")
+            }
+            StopReason::Shutdown | StopReason::Disk(_) | StopReason::Refused(_) => {}
+        }
+        Ok(why)
+    }
+
+    /// Sets the version of a member's program from its next start on.
+    pub(crate) fn replace_program(&self, member: u32, newer: bool) {
+        lock(&self.programs)[member as usize] = if newer { Format::LATEST } else { self.first_program };
+    }
+
+    /// Records each end of a host's process. Restarts a process that ended by itself, as an init system would.
+    pub(crate) async fn supervise(self: Arc<Self>, host: Host) {
+        let id = self.id(host);
+        let mut last = 0;
+        loop {
+            let exit = self.world.wait_exit(id).await;
+            if exit.process == last {
+                self.started[&host].notified().await;
+                continue;
+            }
+            last = exit.process;
+            self.note_exit(host, &exit);
+            match exit.reason {
+                // The end of the fault, or the administrator, starts it again.
+                ExitReason::Killed | ExitReason::PoweredOff => continue,
+                ExitReason::Ended => {}
+                ExitReason::Panicked(panicked) => lock(&self.observer).panicked(&panic_record(&panicked)),
+            }
+            // The end of a fault may start the process earlier, and that one may end at once too.
+            tokio::select! {
+                biased;
+                () = self.until_running(host) => continue,
+                () = self.world.sleep_ns(RESTART_NS) => {}
+            }
+            self.revive(host);
+        }
+    }
+
+    /// Kills a host's process if it runs, and starts it again in a moment.
+    pub(crate) fn restart(self: &Arc<Self>, host: Host) {
+        if !self.world.is_running(self.id(host)) {
+            return;
+        }
+        self.world.kill(self.id(host));
+        let stage = Arc::clone(self);
+        self.world.spawn("administrator", async move {
+            stage.world.sleep_ns(MANUAL_RESTART_NS).await;
+            stage.revive(host);
+            stage.note_start(host);
+        });
+    }
+
+    /// Starts a host's process, unless it runs or a fault keeps it down.
+    fn revive(&self, host: Host) {
+        let id = self.id(host);
+        let (down, paused) = {
+            let storm = lock(&self.storm);
+            (storm.is().keeps_down(host), storm.is().pauses(host))
+        };
+        if !down && !self.world.is_running(id) {
+            self.world.restart(id);
+            if paused {
+                self.world.pause(id);
+            }
+        }
+    }
+
+    async fn until_running(&self, host: Host) {
+        while !self.world.is_running(self.id(host)) {
+            self.started[&host].notified().await;
+        }
+    }
+
+    fn note_exit(&self, host: Host, exit: &Exit) {
+        match host {
+            Host::Member(member) => {
+                // Without this sample, the changes that it applied last would be seen only when this or another member
+                // applies them again.
+                self.look_at(member, exit.at_ns);
+                *lock(&self.running[member as usize]) = None;
+                lock(&self.samplers).iter_mut().for_each(|sampler| sampler.forget(member));
+                self.views[member as usize].set(false);
+                lock(&self.observer).process(exit.at_ns, member, false);
+            }
+            Host::Node(node) => self.agent_exited(node, exit),
+            Host::Client(_) => {}
+        }
+    }
+}
+
+/// Returns the newest store format that the members' programs read when a trial begins.
+pub(crate) fn first_program(trial: &Trial) -> Format {
+    let is_upgraded = trial.schedule.faults.iter().any(|fault| matches!(fault.what, FaultAction::Replace { .. }));
+    match (is_upgraded, trial.seed % 2) {
+        (false, _) => Format::LATEST,
+        (true, 0) => Format::FIRST,
+        (true, _) => Format::MANAGED,
+    }
+}
