@@ -53,6 +53,8 @@ pub enum Input {
     Saved(SnapshotMeta),
     /// A snapshot of this member's own state could not be written for lack of space.
     NotSaved,
+    /// A step of a purge.
+    Purge(super::purge::Step),
     /// A leader's snapshot was received completely and is durable.
     Received(Box<Received>),
     /// An attempt to send a snapshot has ended.

@@ -11,6 +11,7 @@
 use super::StopReason;
 use super::input::Input;
 use super::peer::{Frame, Links};
+use super::purge::{self, LogStep};
 use super::shared::MemberState;
 use crate::wal::{SPACE_RETRY, Wal, WalError};
 use raft::{Entry, HardState, Index, Message, SnapshotMeta};
@@ -49,6 +50,8 @@ pub struct Job {
 pub enum Work {
     /// Make a job durable.
     Job(Job),
+    /// Take a step of a purge, after the rest of its batch.
+    Purge(LogStep),
     /// Record that a snapshot of this member's own state is durable, and release entries older than the `keep` before
     /// it.
     Mark {
@@ -131,6 +134,13 @@ impl LogQueue {
         drop(self.work.try_send(Work::Mark { meta, keep }));
     }
 
+    /// Queues a step of a purge, or drops it if there is no room.
+    pub fn purge(&mut self, step: LogStep) {
+        if self.has_room() {
+            drop(self.work.try_send(Work::Purge(step)));
+        }
+    }
+
     /// Removes the jobs up to Ready `number` from the queue: they are durable.
     pub fn persisted(&mut self, number: u64) {
         while self.queued.pop_front_if(|(first, _)| *first <= number).is_some() {}
@@ -184,6 +194,7 @@ pub async fn run(
         {
             batch.push(work);
         }
+        let steps = batch.extract_if(.., |work| matches!(work, Work::Purge(_))).filter_map(Work::into_step).collect();
         let keep_from = batch.iter().rev().find_map(Work::as_mark);
         let began = Instant::now();
         let written = write(&mut wal, &batch, &mut starved, &inbox).await;
@@ -204,6 +215,7 @@ pub async fn run(
             }
             Err(error) => Err(error),
         };
+        let done = if done.is_ok() { purge::take(steps, &mut wal).await } else { done };
         if let Err(error) = done {
             tracing::error!(%error, "cannot write to the log");
             return drop(inbox.send(Input::Failed(StopReason::Disk(error.to_string()))).await);
@@ -217,11 +229,18 @@ pub async fn run(
 }
 
 impl Work {
+    fn into_step(self) -> Option<LogStep> {
+        match self {
+            Work::Purge(step) => Some(step),
+            Work::Job(_) | Work::Mark { .. } => None,
+        }
+    }
+
     /// Returns the first index that a mark wants to keep.
     fn as_mark(&self) -> Option<Index> {
         match self {
             Work::Mark { meta, keep } => Some((meta.index + 1).saturating_sub(*keep)),
-            Work::Job(_) => None,
+            Work::Job(_) | Work::Purge(_) => None,
         }
     }
 }
@@ -250,6 +269,7 @@ async fn append(wal: &mut Wal, work: &Work) -> Result<(), WalError> {
             wal.append(job.hard_state.as_ref(), &job.entries).await
         }
         Work::Mark { meta, .. } => wal.snapshot(meta).await,
+        Work::Purge(_) => Ok(()),
     }
 }
 

@@ -239,6 +239,7 @@ impl MemberLoop {
                 }
             }
             Input::NotSaved => self.snapshots.not_saved(),
+            Input::Purge(step) => self.purge(step),
             Input::Received(received) => {
                 self.snapshots.received(received.meta, received.state);
                 self.raft.step(received.message);

@@ -30,6 +30,7 @@ mod member_loop;
 mod membership;
 mod peer;
 mod pending;
+mod purge;
 mod read_queue;
 mod requests;
 mod shared;

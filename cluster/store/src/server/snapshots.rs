@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 
 /// Size of a state up to which a snapshot is saved as soon as there are enough entries, because that costs almost
 /// nothing.
@@ -37,6 +37,8 @@ pub struct Snapshots {
     /// Index of the newest durable snapshot.
     last: Index,
     saving: Option<AbortOnDrop<()>>,
+    /// A purge that waits for the snapshot being saved.
+    purge: Option<oneshot::Sender<()>>,
     /// Size of the state, in bytes, in the snapshot that was last started, installed or loaded.
     held: u64,
     /// Index of the snapshot that was last started, and the time.
@@ -66,6 +68,7 @@ impl Snapshots {
             inbox,
             last,
             saving: None,
+            purge: None,
             held,
             begun: last,
             begun_at: Instant::now(),
@@ -87,9 +90,20 @@ impl Snapshots {
             age: self.begun_at.elapsed(),
         };
         let due = since.is_worth_saving(self.config.snapshot_entries, state.tree().bytes());
-        if !due || state.index() < self.retry || self.saving.is_some() {
-            return;
+        if due && state.index() >= self.retry && self.saving.is_none() {
+            self.begin(state, voters);
         }
+    }
+
+    /// Saves a snapshot that is not due, and tells `to` when it is durable. Drops `to` if another is being saved.
+    pub fn save_now(&mut self, state: &StateMachine, voters: &[NodeId], to: oneshot::Sender<()>) {
+        if self.saving.is_none() {
+            self.purge = Some(to);
+            self.begin(state, voters);
+        }
+    }
+
+    fn begin(&mut self, state: &StateMachine, voters: &[NodeId]) {
         (self.begun, self.covered, self.held) = (state.index(), self.logged, state.tree().bytes());
         self.begun_at = Instant::now();
         let meta = meta_of(state, voters);
@@ -100,6 +114,9 @@ impl Snapshots {
     /// Records that a snapshot of this member's own state is durable. Returns its metadata if it is the newest.
     pub fn saved(&mut self, meta: SnapshotMeta) -> Option<SnapshotMeta> {
         self.saving = None;
+        if let Some(to) = self.purge.take() {
+            _ = to.send(());
+        }
         let news = meta.index > self.last;
         self.last = self.last.max(meta.index);
         self.logged = self.logged.saturating_sub(self.covered);
@@ -109,6 +126,7 @@ impl Snapshots {
     /// Records that a snapshot could not be saved for lack of space. It is tried again a little later.
     pub fn not_saved(&mut self) {
         self.saving = None;
+        self.purge = None;
         self.retry = self.begun + self.config.snapshot_entries.div_ceil(10);
     }
 

@@ -24,6 +24,7 @@
 
 mod error;
 mod mend;
+mod purge;
 mod record;
 mod replay;
 mod segment;
@@ -112,6 +113,8 @@ pub struct Wal {
     older: VecDeque<Older>,
     next: Next,
     has_spare: bool,
+    /// Sequence number of the first segment after the last [`Wal::cut`]. Earlier ones are not recycled.
+    clean_from: u64,
     /// Encoded records that are not written yet. They belong directly before the current position.
     buffer: BytesMut,
     /// The newest hard state and snapshot, with which each segment begins.
@@ -196,6 +199,7 @@ impl Wal {
             older: older.collect(),
             next: mended.next.map_or(Next::Starved, Next::Ready),
             has_spare: mended.has_spare,
+            clean_from: 0,
             buffer: BytesMut::new(),
             hard_state: log.hard_state,
             last_index: log.last_index(),
@@ -300,6 +304,7 @@ impl Wal {
         {
             let name = segment::name(oldest.sequence);
             let spare_is_wanted = !self.has_spare
+                && oldest.sequence >= self.clean_from
                 && !matches!(self.next, Next::Preparing(_))
                 && oldest.segment_bytes == self.config.segment_bytes;
             let dir = self.dir.clone();

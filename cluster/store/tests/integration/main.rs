@@ -8,6 +8,7 @@ mod local;
 mod loopback;
 mod member;
 mod membership;
+mod purge;
 mod snapshot_file;
 mod wal;
 mod wal_crash;
