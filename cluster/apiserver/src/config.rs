@@ -3,6 +3,7 @@
 use crate::audit::AuditConfig;
 use crate::identity::oidc::OidcConfig;
 use crate::identity::token::TokenConfig;
+use crate::storage::encryption::Encryption;
 use ipnet::IpNet;
 use rt::tls::{ClientTls, ServerTls};
 use std::net::Ipv4Addr;
@@ -31,6 +32,8 @@ pub struct Config {
     pub loopback_pods: bool,
     /// Signing of service account tokens.
     pub tokens: TokenConfig,
+    /// Keys that encrypt Secrets at rest; none by default.
+    pub encryption: Encryption,
     /// Outside provider of identities whose tokens are accepted, if there is one.
     pub oidc: Option<OidcConfig>,
     /// The audit log, if there is one.
@@ -150,6 +153,7 @@ impl Config {
             client_authority: rt::Live::default(),
             loopback_pods: false,
             tokens: TokenConfig::default(),
+            encryption: Encryption::default(),
             oidc: None,
             audit: None,
             service_cidr: ServiceCidr::default(),

@@ -95,7 +95,7 @@ impl Core {
                     None => {
                         let now = self.now();
                         let (id, key) = bootstrap_token::parts(token).ok_or(UNKNOWN)?;
-                        self.look_up(|tree| bootstrap_token::user(tree, id, key, now)).await?
+                        self.look_up(|tree| bootstrap_token::user(tree, &self.config.encryption, id, key, now)).await?
                     }
                 };
                 Ok((user, tokens.audiences.clone()))
@@ -118,7 +118,7 @@ impl Core {
         let claims = tokens.verify(token, audiences, now)?;
         // Objects may be deleted for as long as clocks may differ.
         let since = now.as_second() - tokens.leeway_seconds;
-        let user = self.look_up(|tree| token::user(&claims, tree, since)).await?;
+        let user = self.look_up(|tree| token::user(&claims, tree, &self.config.encryption, since)).await?;
         Ok((user, claims))
     }
 
@@ -127,7 +127,7 @@ impl Core {
     ///
     /// # Errors
     /// Those of `find` over a current tree.
-    async fn look_up(&self, find: impl Fn(&Tree) -> Result<User, String>) -> Result<User, TokenError> {
+    async fn look_up(&self, find: impl Fn(&Tree) -> Result<User, TokenError>) -> Result<User, TokenError> {
         if let Some(why) = self.store.joining() {
             return Err(TokenError::Unconfirmed(still_joining(&why)));
         }
@@ -135,7 +135,7 @@ impl Core {
             return Ok(user);
         }
         let current = self.store.tree().await.map_err(|error| TokenError::Unconfirmed(status(error)))?;
-        Ok(find(&current)?)
+        find(&current)
     }
 
     /// Returns the service account that a token from a Secret belongs to.
@@ -144,6 +144,6 @@ impl Core {
     /// The reason why it belongs to none, in upstream's words.
     async fn account_of_secret(&self, token: &str) -> Result<User, TokenError> {
         let claims: secret_token::Claims = self.config.tokens.signed(token).ok_or(UNKNOWN)?;
-        self.look_up(|tree| secret_token::user(&claims, token, tree)).await
+        self.look_up(|tree| secret_token::user(&claims, token, tree, &self.config.encryption)).await
     }
 }

@@ -14,7 +14,7 @@ use crate::ids::new_uid;
 use crate::model;
 use crate::request::body::Expected;
 use crate::request::route::Target;
-use crate::storage::lookup::{object, objects};
+use crate::storage::lookup::object;
 use crate::storage::stored::remove_meta;
 use admission::{
     Annotations, Client, Decision, MatchedWebhook, Objects, Operation, Outcome, ParamKind, Params, Remarks, Request,
@@ -333,9 +333,10 @@ impl Params for Review<'_> {
     fn list(&self, kind: &ParamKind, namespace: &str, name: Option<&str>) -> Result<Vec<Value>, Status> {
         let Some(resource) = self.kind_of_params(kind) else { return Ok(Vec::new()) };
         let (tree, target) = (self.attempt.tree, Target::of(&self.catalog, resource, namespace));
+        let encryption = &self.attempt.core.config.encryption;
         let found = match name {
-            Some(name) => object(tree, &target.resource, namespace, name).into_iter().collect(),
-            None => objects(tree, &target.resource, namespace),
+            Some(name) => encryption.object(tree, &target.resource, namespace, name)?.into_iter().collect(),
+            None => encryption.objects(tree, &target.resource, namespace)?,
         };
         let read = found.iter().map(|stored| match &target.custom {
             Some(custom) => custom.convert_without_webhook(stored.decode()?),

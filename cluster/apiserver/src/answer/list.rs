@@ -10,7 +10,8 @@ use crate::model;
 use crate::reply::Reply;
 use crate::request::accept::Form;
 use crate::request::query::{AskedVersion, ListOptions, VersionMatch};
-use crate::request::route::{Target, find};
+use crate::request::route::Target;
+use crate::storage::encryption::is_encrypted;
 use crate::storage::keys;
 use crate::storage::stored::{Stored, write};
 use api::{Status, kinds};
@@ -20,7 +21,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use store::mvcc::Tree;
-use store::{RangeRequest, RefusedKind};
+use store::{KeyValue, RangeRequest, RefusedKind};
 
 /// Upstream's message when the remaining pages of a list are compacted.
 const PAGES_GONE: &str = "The provided continue parameter is too old to display a consistent list result. You can start a \
@@ -84,7 +85,7 @@ impl Core {
     /// The status for the client.
     pub async fn get(&self, target: &Target, version: AskedVersion, form: Form) -> Result<Reply, Status> {
         let tree = self.tree_for(version).await?;
-        let stored = find(&tree, target).ok_or_else(|| Status::not_found(&target.resource, &target.name))?;
+        let stored = self.find(&tree, target)?.ok_or_else(|| Status::not_found(&target.resource, &target.name))?;
         self.reply(200, target, stored, form).await
     }
 
@@ -153,10 +154,7 @@ impl Core {
         let mut page = Page { items: Vec::new(), revision: listed, token: String::new(), remaining: None };
         let mut last = None;
         for kv in &range.kvs {
-            let stored = Stored::of(&target.resource, kv);
-            if !unfiltered && !self.matches(&selector, revision, &kv.key, &stored) {
-                continue;
-            }
+            let Some(stored) = self.select(target, &selector, revision, kv)? else { continue };
             if options.limit > 0 && page.items.len() == options.limit {
                 page.token = next_token(target, last, listed);
                 break;
@@ -171,6 +169,24 @@ impl Core {
         page.items = self.present(target, page.items).await?;
         page.items.retain(|stored| options.selects_custom(target, stored));
         Ok(page)
+    }
+
+    /// Returns the object in `kv` if it matches. `revision` is that of the list, or 0 for the latest.
+    pub(crate) fn select(
+        &self,
+        target: &Target,
+        selector: &Selector,
+        revision: i64,
+        kv: &KeyValue,
+    ) -> Result<Option<Stored>, Status> {
+        // Helm selects a few of many large Secrets, and the others need not be decrypted.
+        if is_encrypted(kv)
+            && self.facts.cached(&kv.key, kv.mod_revision).is_some_and(|facts| !selector.matches(&facts))
+        {
+            return Ok(None);
+        }
+        let stored = self.config.encryption.open(&target.resource, kv)?;
+        Ok((selector.is_empty() || self.matches(selector, revision, &kv.key, &stored)).then_some(stored))
     }
 
     fn matches(&self, selector: &Selector, revision: i64, key: &Bytes, stored: &Stored) -> bool {

@@ -190,9 +190,9 @@ impl Watch {
     async fn send_state(&mut self, tree: &Tree) -> Result<(), End> {
         let versions: Vec<_> = tree.latest(&self.keys).cloned().collect();
         for batch in versions.chunks(STATE_BATCH) {
-            let all = batch.iter().map(|version| (&version.kv.key, Stored::of(&self.target.resource, &version.kv)));
-            let selected = all.filter(|(key, stored)| self.core.facts.matches(&self.selector, key, stored));
-            let selected = selected.map(|(_, stored)| stored).collect();
+            let all = batch.iter().map(|version| self.core.select(&self.target, &self.selector, 0, &version.kv));
+            let selected = all.filter_map(Result::transpose).collect();
+            let selected = self.or_end(selected).await?;
             let presented = self.core.present(&self.target, selected).await;
             let mut chunk = Vec::new();
             for stored in self.or_end(presented).await? {
@@ -233,6 +233,9 @@ impl Watch {
         for change in changes {
             if !self.keys.contains(&change.key) {
                 continue;
+            }
+            if let Some(status) = &change.unreadable {
+                return Err(self.end_with(status).await);
             }
             let Some(event) = self.event_of(change) else { continue };
             let line = match self.form {

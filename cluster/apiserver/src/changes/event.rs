@@ -1,6 +1,7 @@
 //! A change of one object, and the watch events for it. They are decoded and encoded once for all watches.
 
 use crate::changes::facts::{Facts, FactsCache};
+use crate::storage::encryption::Encryption;
 use crate::storage::stored::{ManagedFields, Stored};
 use api::{Resource, Status};
 use bytes::Bytes;
@@ -18,6 +19,8 @@ pub struct ObjectChange {
     pub after: Option<Stored>,
     /// The state before the change; `None` if the object did not exist.
     pub before: Option<Stored>,
+    /// The error if a state cannot be decrypted. That state is then `None`.
+    pub unreadable: Option<Box<Status>>,
     facts: OnceLock<[Option<Arc<Facts>>; 2]>,
     /// Encoded events, indexed by type and by [`ManagedFields`], as far as they were requested and not released.
     lines: Mutex<[[Option<Bytes>; 2]; 3]>,
@@ -57,13 +60,17 @@ pub fn event_type(before: bool, after: bool) -> Option<EventType> {
 
 impl ObjectChange {
     /// Converts a change from the store's history.
-    pub fn of(resource: &Arc<Resource>, revision: i64, change: &store::mvcc::Change) -> Self {
+    pub fn of(resource: &Arc<Resource>, revision: i64, change: &store::mvcc::Change, encryption: &Encryption) -> Self {
         let kv = &change.version.kv;
+        let mut unreadable = None;
+        let [after, before] = [(!change.version.removed).then_some(kv), change.prev_kv()]
+            .map(|kv| encryption.open(resource, kv?).map_err(|status| unreadable = Some(Box::new(status))).ok());
         Self {
             revision,
             key: kv.key.clone(),
-            after: (!change.version.removed).then(|| Stored::of(resource, kv)),
-            before: change.prev_kv().map(|kv| Stored::of(resource, kv)),
+            after,
+            before,
+            unreadable,
             facts: OnceLock::new(),
             lines: Default::default(),
         }
@@ -137,7 +144,7 @@ mod tests {
         let value = crate::storage::stored::encode(resource, &serde_json::json!({"metadata": {"name": "a"}}));
         let after = Some(Stored::new(resource, value, 7));
         let (facts, lines) = Default::default();
-        let change = ObjectChange { revision: 7, key: "k".into(), after, before: None, facts, lines };
+        let change = ObjectChange { revision: 7, key: "k".into(), after, before: None, unreadable: None, facts, lines };
         let made = || change.line(EventType::Added, ManagedFields::Shown).unwrap();
         let line = made();
         assert_eq!(made().as_ptr(), line.as_ptr());

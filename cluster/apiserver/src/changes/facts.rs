@@ -114,14 +114,17 @@ impl FactsCache {
     /// # Errors
     /// 500 if the object cannot be read.
     pub fn of(&self, key: &Bytes, stored: &Stored) -> Result<Arc<Facts>, Status> {
-        if let Some((revision, facts)) = self.states().by_key.get(key)
-            && *revision == stored.revision
-        {
-            return Ok(Arc::clone(facts));
+        if let Some(facts) = self.cached(key, stored.revision) {
+            return Ok(facts);
         }
         let facts = Arc::new(Facts::read(stored)?);
         self.states().insert(key, stored.revision, &facts);
         Ok(facts)
+    }
+
+    /// Returns the facts of an object at `revision` if they are cached.
+    pub fn cached(&self, key: &Bytes, revision: i64) -> Option<Arc<Facts>> {
+        self.states().by_key.get(key).filter(|(cached, _)| *cached == revision).map(|(_, facts)| Arc::clone(facts))
     }
 
     /// Returns whether an object matches. One that cannot be read matches only an empty selector.

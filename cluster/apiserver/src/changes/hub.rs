@@ -18,6 +18,7 @@
 use crate::catalog::Catalogs;
 use crate::changes::event::ObjectChange;
 use crate::changes::facts::{FactsCache, Selector};
+use crate::storage::encryption::Encryption;
 use crate::storage::keys;
 use crate::storage::store::Store;
 use api::Resource;
@@ -65,6 +66,7 @@ pub enum Pull {
 #[derive(Debug)]
 pub struct Hub {
     catalogs: Arc<Catalogs>,
+    encryption: Encryption,
     /// Locked while changes are sorted, so that a new subscriber misses none.
     feeds: Mutex<Feeds>,
     /// Revision up to which all changes are in the feeds.
@@ -121,10 +123,11 @@ pub struct Subscription {
 
 impl Hub {
     /// Creates a hub whose feeds begin at the revision of `tree` or later.
-    pub fn new(tree: &Tree, catalogs: Arc<Catalogs>) -> Self {
+    pub fn new(tree: &Tree, catalogs: Arc<Catalogs>, encryption: Encryption) -> Self {
         let kinds = Arc::clone(&catalogs.at(tree).kinds);
         Self {
             catalogs,
+            encryption,
             feeds: Mutex::new(Feeds { kinds, whole: BTreeMap::new(), values: BTreeMap::new() }),
             sorted: AtomicI64::new(tree.revision()),
             compacted: AtomicI64::new(tree.compacted()),
@@ -176,7 +179,7 @@ impl Hub {
                 let key = &change.version.kv.key;
                 let Some(key) = keys::parse(kinds, key).or_else(|| keys::parse(&feeds.kinds, key)) else { continue };
                 let kind = key.resource.key();
-                let change = Arc::new(ObjectChange::of(key.resource, revision, change));
+                let change = Arc::new(ObjectChange::of(key.resource, revision, change, &self.encryption));
                 if change.after.is_none() {
                     facts.forget(&change.key);
                 }
@@ -263,6 +266,9 @@ fn feeds_of_values<'a>(
     change: &ObjectChange,
     facts: &FactsCache,
 ) -> Vec<&'a Arc<Feed>> {
+    if change.unreadable.is_some() {
+        return values.iter().filter(|(key, _)| key.0 == *kind).map(|(_, feed)| feed).collect();
+    }
     let mut feeds = Vec::new();
     let mut from = (kind.clone(), String::new(), String::new());
     // Go through the fields that watches select by: one or two.
@@ -316,7 +322,8 @@ impl Feed {
         let first = kept.changes.len() - new;
         let known = kept.changes.range(first..).take_while(|change| change.revision <= sorted);
         let (pulled, next) = whole_revisions(known.cloned(), sorted);
-        Some(Pull::Changes(pulled, next))
+        // A missing encryption key may have arrived since, so such changes are read from the tree again.
+        pulled.iter().all(|change| change.unreadable.is_none()).then_some(Pull::Changes(pulled, next))
     }
 
     fn kept(&self) -> MutexGuard<'_, Kept> {
@@ -359,7 +366,7 @@ impl Subscription {
             return Pull::UpToDate;
         }
         let kept = self.feed.pull(next, sorted).or_else(|| self.whole.pull(next, sorted));
-        kept.unwrap_or_else(|| pull_from(&store.latest(), &self.resource, next))
+        kept.unwrap_or_else(|| pull_from(&store.latest(), &self.resource, next, &self.hub.encryption))
     }
 }
 
@@ -393,7 +400,7 @@ fn whole_revisions(changes: impl Iterator<Item = Arc<ObjectChange>>, last: i64) 
 }
 
 /// Pulls from the tree, for a watch that is behind the feeds.
-fn pull_from(tree: &Tree, resource: &Arc<Resource>, next: i64) -> Pull {
+fn pull_from(tree: &Tree, resource: &Arc<Resource>, next: i64, encryption: &Encryption) -> Pull {
     // Changes of the compacted revision itself cannot be used: the states before them are gone, and without these
     // nobody can tell which objects a selector no longer matches.
     if next <= tree.compacted() {
@@ -409,7 +416,7 @@ fn pull_from(tree: &Tree, resource: &Arc<Resource>, next: i64) -> Pull {
             break;
         }
         let meant = changes.iter().filter(|change| (&first..&end).contains(&&change.version.kv.key));
-        pulled.extend(meant.map(|change| Arc::new(ObjectChange::of(resource, revision, change))));
+        pulled.extend(meant.map(|change| Arc::new(ObjectChange::of(resource, revision, change, encryption))));
     }
     Pull::Changes(pulled, last + 1)
 }
@@ -461,7 +468,7 @@ mod tests {
     fn the_newest_changes_keep_their_lines_and_older_ones_make_them_anew() {
         rt::task::block_on(async {
             let (store, facts) = (MemoryStore::new(), FactsCache::default());
-            let hub = Arc::new(Hub::new(&store.latest(), Arc::default()));
+            let hub = Arc::new(Hub::new(&store.latest(), Arc::default(), Encryption::default()));
             let follower = hub.subscribe(pods(), &Selector::default());
             put(&store, &["/registry/core/pods/a/first".to_owned()], "n").await;
             hub.advance(&store.latest(), &facts);
@@ -488,7 +495,7 @@ mod tests {
     fn a_watch_far_behind_and_one_that_follows_are_told_the_same() {
         rt::task::block_on(async {
             let (store, facts) = (MemoryStore::new(), FactsCache::default());
-            let hub = Arc::new(Hub::new(&store.latest(), Arc::default()));
+            let hub = Arc::new(Hub::new(&store.latest(), Arc::default(), Encryption::default()));
             let follower = hub.subscribe(pods(), &Selector::default());
             let (mut followed, mut next) = (Vec::new(), 2);
             for n in 0..MAX_KEPT + 300 {
@@ -508,7 +515,7 @@ mod tests {
     fn large_objects_and_compacted_ones_are_not_kept() {
         rt::task::block_on(async {
             let (store, facts) = (MemoryStore::new(), FactsCache::default());
-            let hub = Arc::new(Hub::new(&store.latest(), Arc::default()));
+            let hub = Arc::new(Hub::new(&store.latest(), Arc::default(), Encryption::default()));
             let follower = hub.subscribe(pods(), &Selector::default());
             let large = "x".repeat(MAX_KEPT_BYTES / 10);
             for _ in 0..20 {
@@ -531,7 +538,7 @@ mod tests {
     fn who_asks_for_a_value_is_told_of_what_has_or_had_it() {
         rt::task::block_on(async {
             let (store, facts) = (MemoryStore::new(), FactsCache::default());
-            let hub = Arc::new(Hub::new(&store.latest(), Arc::default()));
+            let hub = Arc::new(Hub::new(&store.latest(), Arc::default(), Encryption::default()));
             let key = |n: usize| format!("/registry/core/pods/a/p{n}");
             put(&store, &[key(0)], "n1").await;
             hub.advance(&store.latest(), &facts);
@@ -563,7 +570,7 @@ mod tests {
     fn what_is_compacted_is_told_and_never_skipped() {
         rt::task::block_on(async {
             let (store, facts) = (MemoryStore::new(), FactsCache::default());
-            let hub = Arc::new(Hub::new(&store.latest(), Arc::default()));
+            let hub = Arc::new(Hub::new(&store.latest(), Arc::default(), Encryption::default()));
             for _ in 0..5 {
                 put(&store, &["/registry/core/pods/a/p".to_owned()], "n").await;
             }
@@ -580,7 +587,7 @@ mod tests {
     fn a_feed_that_has_ended_does_not_pass_over_later_changes() {
         rt::task::block_on(async {
             let (store, facts) = (MemoryStore::new(), FactsCache::default());
-            let hub = Arc::new(Hub::new(&store.latest(), Arc::default()));
+            let hub = Arc::new(Hub::new(&store.latest(), Arc::default(), Encryption::default()));
             put(&store, &["/registry/core/pods/a/before".to_owned()], "n").await;
             hub.advance(&store.latest(), &facts);
             // As after a change of the schema, this is not the resource that is served.

@@ -23,7 +23,9 @@ use crate::identity::freshness::Freshness;
 use crate::identity::oidc::Provider;
 use crate::request::extension::Extension;
 use crate::request::fairness::Fairness;
+use crate::request::route::Target;
 use crate::storage::store::{Store, status, still_joining};
+use crate::storage::stored::Stored;
 use crate::txn::batches::Batches;
 use crate::txn::expiry::EventLease;
 use crate::txn::fence::Fence;
@@ -140,7 +142,7 @@ impl Core {
         authorizer: Arc<dyn Authorizer>,
     ) -> Self {
         let catalogs = Arc::<Catalogs>::default();
-        let hub = Arc::new(Hub::new(&store.latest(), Arc::clone(&catalogs)));
+        let hub = Arc::new(Hub::new(&store.latest(), Arc::clone(&catalogs), config.encryption.clone()));
         Self {
             fairness: Fairness::new(config.max_requests_in_flight),
             oidc: config.oidc.clone().map(Provider::new),
@@ -162,6 +164,11 @@ impl Core {
             freshness: Freshness::default(),
             random: Mutex::new(rt::random::stream("apiserver")),
         }
+    }
+
+    /// Returns the object that a target of any kind names, decrypted.
+    pub(crate) fn find(&self, tree: &Tree, target: &Target) -> Result<Option<Stored>, Status> {
+        self.config.encryption.object(tree, &target.resource, &target.namespace, &target.name)
     }
 
     /// Returns the catalog of the local tree.
@@ -252,7 +259,7 @@ impl Core {
         let mut pauses = QUOTA_PAUSES_MS.iter().copied().map(Duration::from_millis);
         while attempts < max_attempts {
             let guarded = decide(tree.clone()).await.and_then(|decision| guard(decision, fence, &tree, about));
-            match guarded {
+            match guarded.and_then(|decision| self.encrypt(decision, &tree)) {
                 Ok(Decision::Write(change, given)) => {
                     check_size(&change)?;
                     attempts += 1;
@@ -284,6 +291,13 @@ impl Core {
         }
         mark::sometimes!("write given up because others are always faster");
         Ok(None)
+    }
+
+    fn encrypt<T>(&self, mut decision: Decision<T>, tree: &Tree) -> Result<Decision<T>, Status> {
+        if let Decision::Write(change, _) = &mut decision {
+            change.encrypt(&self.config.encryption, tree, &*self.store)?;
+        }
+        Ok(decision)
     }
 }
 

@@ -3,8 +3,8 @@
 
 use crate::identity::auth::User;
 use crate::identity::credentials::{AUTHENTICATED, is_same_secret};
-use crate::identity::token::UNKNOWN;
-use crate::storage::lookup;
+use crate::identity::token::{TokenError, UNKNOWN};
+use crate::storage::encryption::Encryption;
 use api::core::v1::Secret;
 use api::{ObjectExt, Timestamp, resource};
 use store::mvcc::Tree;
@@ -23,14 +23,17 @@ pub fn parts(token: &str) -> Option<(&str, &str)> {
 ///
 /// # Errors
 /// The reason why it stands for nobody.
-pub fn user(tree: &Tree, id: &str, key: &str, now: Timestamp) -> Result<User, String> {
+pub fn user(tree: &Tree, encryption: &Encryption, id: &str, key: &str, now: Timestamp) -> Result<User, TokenError> {
     let name = format!("bootstrap-token-{id}");
-    let stored = lookup::object(tree, resource::of::<Secret>(), "kube-system", &name).ok_or(UNKNOWN)?;
+    let stored = encryption
+        .object(tree, resource::of::<Secret>(), "kube-system", &name)
+        .map_err(TokenError::undecryptable)?
+        .ok_or(UNKNOWN)?;
     let secret: Secret = stored.parse().map_err(|status| status.message)?;
     check(&secret, id, key, now).map_err(|why| {
         // Clients do not learn more than that the token is invalid.
         tracing::info!(secret = name, why, "refused a bootstrap token");
-        UNKNOWN.to_owned()
+        UNKNOWN.into()
     })
 }
 

@@ -5,8 +5,8 @@
 
 use crate::identity::auth::User;
 use crate::identity::credentials::is_same_secret;
-use crate::identity::token::{Reference, TokenConfig, user_of_account};
-use crate::storage::lookup;
+use crate::identity::token::{Reference, TokenConfig, TokenError, user_of_account};
+use crate::storage::encryption::Encryption;
 use api::{ByteString, Status, resource};
 use rbac::SERVICE_ACCOUNT_PREFIX;
 use serde::de::IgnoredAny;
@@ -70,37 +70,44 @@ impl TokenConfig {
 }
 
 /// Returns the user of verified claims, if their Secret in `tree` still contains the token.
-pub fn user(claims: &Claims, token: &str, tree: &Tree) -> Result<User, String> {
+pub fn user(claims: &Claims, token: &str, tree: &Tree, encryption: &Encryption) -> Result<User, TokenError> {
     let Claims { namespace, secret: name, account, account_uid, sub, .. } = claims;
     if *sub != format!("{SERVICE_ACCOUNT_PREFIX}{namespace}:{account}") {
-        return Err("sub claim is invalid".to_owned());
+        return Err("sub claim is invalid".into());
     }
-    let secret = read(tree, "Secret", namespace, name)?.filter(|it| it.metadata.deletion_timestamp.is_none());
+    let secret =
+        read(tree, encryption, "Secret", namespace, name)?.filter(|it| it.metadata.deletion_timestamp.is_none());
     let secret = secret.ok_or("Token has been invalidated")?;
     let kept = secret.data.get("token").map(|kept| &*kept.0).unwrap_or_default();
     if !is_same_secret(kept, token.as_bytes()) {
-        return Err("Token does not match server's copy".to_owned());
+        return Err("Token does not match server's copy".into());
     }
-    let found = read(tree, "ServiceAccount", namespace, account)?;
+    let found = read(tree, encryption, "ServiceAccount", namespace, account)?;
     let found = found.ok_or_else(|| format!("serviceaccounts {account:?} not found"))?;
     if found.metadata.deletion_timestamp.is_some() {
-        return Err(format!("ServiceAccount {namespace}/{account} has been deleted"));
+        return Err(format!("ServiceAccount {namespace}/{account} has been deleted").into());
     }
     if found.metadata.uid != *account_uid {
-        return Err(format!("ServiceAccount UID ({}) does not match claim ({account_uid})", found.metadata.uid));
+        return Err(format!("ServiceAccount UID ({}) does not match claim ({account_uid})", found.metadata.uid).into());
     }
     if secret.metadata.labels.get(INVALID_SINCE).is_some_and(|since| !since.is_empty()) {
         return Err(format!(
             "the token in secret {namespace}/{name} for service account {namespace}/{account} has been marked invalid. Use \
              tokens from the TokenRequest API or manually created secret-based tokens, or remove the '{INVALID_SINCE}' label \
              from the secret to temporarily allow use of this token"
-        ));
+        ).into());
     }
     Ok(user_of_account(namespace, &Reference { name: account.clone(), uid: account_uid.clone() }))
 }
 
-fn read(tree: &Tree, kind: &str, namespace: &str, name: &str) -> Result<Option<Object>, String> {
+fn read(
+    tree: &Tree,
+    encryption: &Encryption,
+    kind: &str,
+    namespace: &str,
+    name: &str,
+) -> Result<Option<Object>, TokenError> {
     let resource = resource::find("", kind).expect("Secrets and service accounts are in the table of resources");
-    let stored = lookup::object(tree, resource, namespace, name);
-    stored.map(|stored| stored.read()).transpose().map_err(|status| status.message)
+    let stored = encryption.object(tree, resource, namespace, name).map_err(TokenError::undecryptable)?;
+    stored.map(|stored| stored.read()).transpose().map_err(|status| status.message.into())
 }

@@ -13,7 +13,7 @@
 use crate::identity::auth::User;
 use crate::identity::credentials::AUTHENTICATED;
 use crate::identity::machines::Machine;
-use crate::storage::lookup;
+use crate::storage::encryption::Encryption;
 use api::{Status, Time, Timestamp, resource};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -65,6 +65,15 @@ pub enum TokenError {
     Refused(String),
     /// This server cannot find out at present.
     Unconfirmed(Status),
+}
+
+impl TokenError {
+    /// Logs that the token's Secret cannot be decrypted. The client is not authenticated, so it gets no details.
+    pub fn undecryptable(status: Status) -> Self {
+        let message = status.message;
+        tracing::warn!(error = message, "cannot check a token");
+        Self::Unconfirmed(Status::unavailable("this server cannot check the token; its log has the reason"))
+    }
 }
 
 impl From<String> for TokenError {
@@ -213,20 +222,20 @@ pub fn claimed_issuer(token: &str) -> Option<String> {
 }
 
 /// Returns the user of verified claims, if the objects that they name exist in `tree` or were to go after `since`.
-pub fn user(claims: &Claims, tree: &Tree, since: i64) -> Result<User, String> {
+pub fn user(claims: &Claims, tree: &Tree, encryption: &Encryption, since: i64) -> Result<User, TokenError> {
     let Binding { namespace, node, pod, secret, serviceaccount, .. } = &claims.kubernetes;
     let deleted = format!("service account {namespace}/{} has been deleted", serviceaccount.name);
-    check(tree, "ServiceAccount", namespace, serviceaccount, since, &deleted)?;
+    check(tree, encryption, "ServiceAccount", namespace, serviceaccount, since, &deleted)?;
     for (kind, bound) in [("Pod", pod), ("Secret", secret)] {
         if let Some(bound) = bound {
-            check(tree, kind, namespace, bound, since, INVALIDATED)?;
+            check(tree, encryption, kind, namespace, bound, since, INVALIDATED)?;
         }
     }
     if let (Some(node), None) = (node, pod) {
-        check(tree, "Node", "", node, since, INVALIDATED)?;
+        check(tree, encryption, "Node", "", node, since, INVALIDATED)?;
     }
     if node.as_ref().and_then(|node| Machine::read(tree, &node.name)).is_some_and(|machine| machine.revoked) {
-        return Err("the token was issued for a node that is revoked".to_owned());
+        return Err("the token was issued for a node that is revoked".into());
     }
     let mut extra = BTreeMap::from([("credential-id", format!("JTI={}", claims.jti))]);
     if let Some(pod) = pod {
@@ -255,15 +264,26 @@ pub(crate) fn user_of_account(namespace: &str, account: &Reference) -> User {
 
 /// Refuses an object that is gone, that was replaced by another one of the same name, or that should have been gone for
 /// a while.
-fn check(tree: &Tree, kind: &str, namespace: &str, named: &Reference, since: i64, gone: &str) -> Result<(), String> {
+fn check(
+    tree: &Tree,
+    encryption: &Encryption,
+    kind: &str,
+    namespace: &str,
+    named: &Reference,
+    since: i64,
+    gone: &str,
+) -> Result<(), TokenError> {
     let resource = resource::find("", kind).expect("what tokens are bound to is in the table of resources");
-    let stored = lookup::object(tree, resource, namespace, &named.name).ok_or_else(|| gone.to_owned())?;
+    let stored = encryption
+        .object(tree, resource, namespace, &named.name)
+        .map_err(TokenError::undecryptable)?
+        .ok_or_else(|| gone.to_owned())?;
     let Live { metadata } = stored.read().map_err(|status| status.message)?;
     if metadata.uid != named.uid {
-        return Err(format!("{} UID ({}) does not match claim ({})", resource.singular, metadata.uid, named.uid));
+        return Err(format!("{} UID ({}) does not match claim ({})", resource.singular, metadata.uid, named.uid).into());
     }
     match metadata.deletion_timestamp {
-        Some(deletion) if deletion.0.as_second() < since => Err(gone.to_owned()),
+        Some(deletion) if deletion.0.as_second() < since => Err(gone.into()),
         Some(_) | None => Ok(()),
     }
 }

@@ -229,7 +229,7 @@ fn target(catalog: &Catalog, group: &str, version: &str, rest: &[&str]) -> Route
     Route::Target(Target { name: name.to_owned(), subresource: below, legacy_watch, ..collection })
 }
 
-/// Returns the object that a target names.
+/// Returns the object that a target names. For a target that may be a Secret, use `Core::find`.
 pub fn find(tree: &Tree, target: &Target) -> Option<Stored> {
     lookup::object(tree, &target.resource, &target.namespace, &target.name)
 }

@@ -6,6 +6,7 @@
 //! /fence/<namespace>/<lease>                                 the highest number with which a leader has written
 //! /round/<namespace>/<lease>                                 a leader's number, and the highest round in which it has written
 //! /apiservers/<address>                                      a running API server
+//! /encryption-key                                            the ID of the key with which Secrets must be written
 //! /front-proxy                                               the authority that aggregated API servers trust
 //! /roles-introduced                                          how the cluster came to have roles
 //! ```
@@ -23,6 +24,9 @@ pub const INTRODUCTION: &str = "/roles-introduced";
 
 /// Key of the authority that signs the certificates with which servers forward requests to aggregated API servers.
 pub const FRONT_PROXY: &str = "/front-proxy";
+
+/// Key of the ID of the encryption key with which Secrets must be written. It changes once in each rotation.
+pub const ENCRYPTION_KEY: &str = "/encryption-key";
 
 /// The first key and the end of all webhook configurations, admission policies and their bindings.
 pub const ADMISSION: (Bytes, Bytes) = (

@@ -52,7 +52,7 @@ pub struct Stored {
 }
 
 impl Stored {
-    /// Creates it from a key's value.
+    /// Creates it from a key's value. For a kind that may be Secret, use [`super::encryption::Encryption::open`].
     pub fn of(resource: &Arc<Resource>, kv: &KeyValue) -> Self {
         Self { resource: Arc::clone(resource), revision: kv.mod_revision, value: kv.value.clone() }
     }
@@ -426,7 +426,7 @@ mod tests {
         let stored = Stored::new(resource, Bytes::from_static(odd), 7);
         let served: Value = as_served(&stored, ManagedFields::Shown).unwrap();
         assert_eq!(served["metadata"], json!({"name": "a", "resourceVersion": "7"}));
-        let foreign = Stored::new(resource, Bytes::from_static(b"\x03{}"), 7);
+        let foreign = Stored::new(resource, Bytes::from_static(b"\x7f{}"), 7);
         assert_eq!(as_served(&foreign, ManagedFields::Shown).unwrap_err().code, 500);
     }
 }

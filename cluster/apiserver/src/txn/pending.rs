@@ -1,7 +1,11 @@
 //! The changes of one request, applied as a whole or not at all.
 
+use crate::storage::encryption::Encryption;
+use crate::storage::store::Store;
 use crate::txn::quota::Bill;
+use api::Status;
 use bytes::Bytes;
+use store::mvcc::Tree;
 use store::{Compare, CompareResult, CompareTarget, DeleteRangeRequest, PutRequest, RequestOp, TxnRequest};
 
 /// A transaction that is being built.
@@ -60,6 +64,11 @@ impl PendingTxn {
     pub fn put_until(&mut self, key: Bytes, value: Bytes, lease: i64) {
         self.bytes += key.len() + value.len();
         self.txn.success.push(RequestOp::Put(PutRequest { key, value, lease, prev_kv: false }));
+    }
+
+    /// Encrypts the Secrets that it puts. `tree` is the one over which it was decided.
+    pub fn encrypt(&mut self, encryption: &Encryption, tree: &Tree, store: &dyn Store) -> Result<(), Status> {
+        encryption.seal(&mut self.txn, tree, || store.format())
     }
 
     /// Removes a key.

@@ -15,7 +15,7 @@ use crate::changes::facts::Selector;
 use crate::core::{Core, Decision};
 use crate::model;
 use crate::request::query::{ListOptions, Query, check_dry_run, invalid_options};
-use crate::request::route::{Target, find};
+use crate::request::route::Target;
 use crate::storage::keys;
 use crate::storage::stored::{Stored, map_at, meta, meta_text, seconds, set_meta, texts, with_ownership};
 use crate::txn::pending::PendingTxn;
@@ -419,15 +419,17 @@ impl Core {
         let (first, end) = crate::answer::list::span(target, list);
         let span = Span::new(first, end);
         let selector = Selector::of(list);
-        let selected: Vec<(Target, Stored)> = tree
-            .latest(&span)
-            .filter_map(|version| {
-                let (key, stored) = (&version.kv.key, Stored::of(&target.resource, &version.kv));
-                let (namespace, name) = keys::place_of(&target.resource, key)?;
-                let one = || Target { namespace: namespace.to_owned(), name: name.to_owned(), ..target.clone() };
-                self.facts.matches(&selector, key, &stored).then(|| (one(), stored))
-            })
-            .collect();
+        let mut selected = Vec::new();
+        for version in tree.latest(&span) {
+            if let Some(stored) = self.select(target, &selector, 0, &version.kv)?
+                && let Some((namespace, name)) = keys::place_of(&target.resource, &version.kv.key)
+            {
+                selected.push((
+                    Target { namespace: namespace.to_owned(), name: name.to_owned(), ..target.clone() },
+                    stored,
+                ));
+            }
+        }
         let mut deleted = Vec::with_capacity(selected.len());
         for (one, stored) in selected {
             if !list.custom_fields.is_empty() && !list.selects_custom(target, &self.present_one(target, stored).await?)
@@ -448,7 +450,7 @@ impl Attempt<'_> {
     async fn delete(self, options: &DeleteOptions) -> Result<Decision<(Kept, Bytes)>, Status> {
         let Self { core, tree, target, .. } = self;
         let (resource, key) = (&target.resource, self.key());
-        let stored = find(tree, target).ok_or_else(|| Status::not_found(resource, &target.name))?;
+        let stored = core.find(tree, target)?.ok_or_else(|| Status::not_found(resource, &target.name))?;
         let object = stored.decode()?;
         let (mut change, review) = self.begin(Operation::Delete)?;
         self.admit(Some(&stored), None, &mut change)?;

@@ -8,7 +8,7 @@ use crate::identity::token::{Binding, Claims, MOUNTED_SECONDS, Reference};
 use crate::ids::new_uid;
 use crate::request::body::Expected;
 use crate::request::route::Target;
-use crate::storage::lookup;
+use crate::storage::encryption::Encryption;
 use api::authentication::v1::{BoundObjectReference, TokenRequest, TokenRequestStatus};
 use api::codec::{Decode, Encode};
 use api::status::FieldError;
@@ -89,7 +89,7 @@ impl Core {
                 return Err(Status::invalid(&TOKEN_REQUESTS, name, &[error]));
             }
         }
-        let account = read(tree, accounts, namespace, name)?;
+        let account = read(tree, &self.config.encryption, accounts, namespace, name)?;
         let tokens = &self.config.tokens;
         let spec = &mut request.spec;
         let asked = AdmissionRequest { core: self, tree, target, user, reviews: Some(reviews) };
@@ -100,7 +100,7 @@ impl Core {
         let seconds = *spec.expiration_seconds.get_or_insert(DEFAULT_SECONDS);
         check_seconds(seconds, tokens.min_seconds)?;
         let mut kubernetes = match &spec.bound_object_ref {
-            Some(bound) => bind(tree, target, bound)?,
+            Some(bound) => bind(tree, &self.config.encryption, target, bound)?,
             None => Binding::default(),
         };
         kubernetes.namespace.clone_from(namespace);
@@ -145,7 +145,12 @@ fn check_seconds(seconds: i64, min_seconds: i64) -> Result<(), Status> {
 }
 
 /// Returns the object that the request binds the token to.
-fn bind(tree: &Tree, target: &Target, bound: &BoundObjectReference) -> Result<Binding, Status> {
+fn bind(
+    tree: &Tree,
+    encryption: &Encryption,
+    target: &Target,
+    bound: &BoundObjectReference,
+) -> Result<Binding, Status> {
     let text = |text: &Option<String>| text.clone().unwrap_or_default();
     let (api_version, kind, name) = (text(&bound.api_version), text(&bound.kind), text(&bound.name));
     let (group, version) = api_version.split_once('/').unwrap_or(("", &api_version));
@@ -154,7 +159,7 @@ fn bind(tree: &Tree, target: &Target, bound: &BoundObjectReference) -> Result<Bi
         Status::bad_request(format!("cannot bind token to object of type {group}/{version}, Kind={kind}"))
     })?;
     let namespace = if resource.namespaced { &*target.namespace } else { "" };
-    let object = read(tree, resource, namespace, &name)?;
+    let object = read(tree, encryption, resource, namespace, &name)?;
     if kind == "Pod" && object.spec.service_account_name != target.name {
         let account = &target.name;
         return Err(Status::bad_request(format!(
@@ -179,7 +184,7 @@ fn bind(tree: &Tree, target: &Target, bound: &BoundObjectReference) -> Result<Bi
             binding.pod = named;
             binding.node = Some(object.spec.node_name).filter(|node| !node.is_empty()).map(|name| {
                 let nodes = resource::find("", "Node").expect("nodes are in the table of resources");
-                let uid = read(tree, nodes, "", &name).map(|node| node.metadata.uid).unwrap_or_default();
+                let uid = read(tree, encryption, nodes, "", &name).map(|node| node.metadata.uid).unwrap_or_default();
                 Reference { name, uid }
             });
         }
@@ -189,6 +194,12 @@ fn bind(tree: &Tree, target: &Target, bound: &BoundObjectReference) -> Result<Bi
     Ok(binding)
 }
 
-fn read(tree: &Tree, resource: &Arc<Resource>, namespace: &str, name: &str) -> Result<Bound, Status> {
-    lookup::object(tree, resource, namespace, name).ok_or_else(|| Status::not_found(resource, name))?.read()
+fn read(
+    tree: &Tree,
+    encryption: &Encryption,
+    resource: &Arc<Resource>,
+    namespace: &str,
+    name: &str,
+) -> Result<Bound, Status> {
+    encryption.object(tree, resource, namespace, name)?.ok_or_else(|| Status::not_found(resource, name))?.read()
 }

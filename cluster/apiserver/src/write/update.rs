@@ -16,7 +16,7 @@ use crate::model;
 use crate::request::accept::PatchForm;
 use crate::request::body::Expected;
 use crate::request::query::FieldValidation;
-use crate::request::route::{Target, find};
+use crate::request::route::Target;
 use crate::storage::stored::{PLAIN, Stored, document_of, meta, meta_text, remove_meta, set_meta};
 use crate::txn::pending::PendingTxn;
 use crate::write::create::{Creation, Naming, check_name, is_service, place};
@@ -128,7 +128,9 @@ impl Core {
 
 impl Attempt<'_> {
     async fn edit(self, how: EditContext<'_>) -> Result<Decision<EditOutcome>, Status> {
-        let Some(stored) = find(self.tree, self.target) else { return Box::pin(self.edit_missing(how)).await };
+        let Some(stored) = self.core.find(self.tree, self.target)? else {
+            return Box::pin(self.edit_missing(how)).await;
+        };
         let (mut txn, review) = self.begin(Operation::Update)?;
         let old = self.core.present_one(self.target, stored.clone()).await?;
         let Prepared { new, is_released, mut warnings } = match how.edit {

@@ -48,6 +48,7 @@ impl Api {
             tokens: TokenConfig { keys: rt::Live::new(vec![key]), ..TokenConfig::default() },
             ..Config::new("")
         };
+        config.encryption.set(Some("first"), []);
         Self::start(Core::new(config, store, Arc::new(AllowAll), Arc::new(AllowAll)))
     }
 

@@ -2,6 +2,7 @@
 
 use crate::common::{Api, pod};
 use crate::custom::{BOATS, DEFINITION, boat, definition, establish};
+use crate::encryption::{SECRETS, enforce, is_readable, secret, stored};
 use crate::webhooks::{MAPS, denying, register};
 use apiserver::{BoxFuture, MemoryStore, Store};
 use serde_json::json;
@@ -395,5 +396,31 @@ fn no_managed_fields_are_stored_until_every_member_reads_them() {
         assert_eq!(upgrading.create(MAPS, &map).await["metadata"].get("managedFields"), None);
         let refused = upgrading.apply(&format!("{MAPS}/m?fieldManager=one"), &map).await;
         assert!(refused.code == 503 && refused.text.contains("needs store format 3"), "{}", refused.text);
+    });
+}
+
+#[test]
+fn a_write_in_flight_gets_the_new_key() {
+    rt::task::block_on(async {
+        let current = Api::new().await;
+        let behind = Api::over(Arc::new(Lagging::over(&current)));
+        enforce(&current, "second", "first").await;
+        assert_eq!(behind.call("POST", SECRETS, &secret("s").to_string()).await.code, 503);
+        for (name, stale) in [("old", Some("first")), ("plain", None)] {
+            behind.core.config.encryption.set(stale, ["second"]);
+            behind.create(SECRETS, &secret(name)).await;
+        }
+        assert_eq!(apiserver::Encryption::outdated(&current.store.latest()), []);
+    });
+}
+
+#[test]
+fn nothing_is_encrypted_before_all_servers_can_read_it() {
+    rt::task::block_on(async {
+        let current = Api::new().await;
+        let mixed = Api::over(Arc::new(Lagging { format: Format::MANAGED, ..Lagging::over(&current) }));
+        mixed.create(SECRETS, &secret("s")).await;
+        assert!(is_readable(&stored(&current, "s")));
+        assert!(mixed.core.config.encryption.enforce(&current.store.latest(), Format::MANAGED).is_err());
     });
 }

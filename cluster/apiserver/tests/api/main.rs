@@ -9,6 +9,7 @@ mod certificates;
 mod common;
 mod connect;
 mod custom;
+mod encryption;
 mod http;
 mod identities;
 mod lagging;
