@@ -167,6 +167,7 @@ impl Control {
                 components: components.clone(),
                 api: Arc::downgrade(api.core()),
                 areas: config.areas.clone(),
+                encryption: config.api.encryption.clone(),
             }));
         }
 
@@ -190,7 +191,10 @@ impl Control {
         let scheduling =
             rt::task::supervise("scheduler", move || scheduler::run(scheduler_config.clone(), client.clone()));
 
-        Ok(Self { api, components, _tasks: vec![controllers, scheduling] })
+        let local = store.local();
+        let purging = rt::task::supervise("purge", move || crate::reencryption::purge_on_request(local.clone()));
+
+        Ok(Self { api, components, _tasks: vec![purging, controllers, scheduling] })
     }
 
     pub(crate) fn components(&self) -> BTreeMap<&'static str, ComponentView> {

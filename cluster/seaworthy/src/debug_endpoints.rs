@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `/metrics` | figures for Prometheus |
 //! | `/debug/view` | the server's current state |
-//! | `/debug/history/N` | the current state of the store's member, and the changes from revision `N` on, as stored |
+//! | `/debug/history/N` | the current state of the store's member, and the changes from revision `N` on, with Secrets decrypted |
 //! | `/debug/caches` | the cached objects of each component that leads: versions by key |
 //! | `/seaworthy/...` | see [`crate::admin`] |
 
@@ -34,6 +34,7 @@ pub(crate) struct DebugEndpoints {
     /// The API server, which owns this.
     pub(crate) api: Weak<apiserver::Core>,
     pub(crate) areas: Areas,
+    pub(crate) encryption: apiserver::Encryption,
 }
 
 impl Extension for DebugEndpoints {
@@ -47,10 +48,7 @@ impl Extension for DebugEndpoints {
             ("GET", "/debug/caches") => json(&self.caches()),
             ("GET", path) if path.starts_with(HISTORY) => {
                 let from = path[HISTORY.len()..].parse().ok()?;
-                json(&History {
-                    store: StoreView::of(&self.store.view()),
-                    changes: self.store.changes(from, REVISIONS_AT_ONCE).into_iter().map(changes).collect(),
-                })
+                self.history(from).and_then(|history| json(&history))
             }
             _ => return self.areas.answer(asked),
         };
@@ -187,6 +185,15 @@ impl DebugEndpoints {
             revisions: (store.revision, store.compacted_revision),
             queues: queues.map(|(queue, (length, _))| (queue, length)).collect(),
         }
+    }
+
+    fn history(&self, from: i64) -> Result<History, Status> {
+        let store = StoreView::of(&self.store.view());
+        let mut revisions = self.store.changes(from, REVISIONS_AT_ONCE);
+        for event in revisions.iter_mut().flat_map(|(_, events)| events) {
+            event.kv.value = self.encryption.plaintext(&event.kv)?;
+        }
+        Ok(History { store, changes: revisions.into_iter().map(changes).collect() })
     }
 
     fn caches(&self) -> BTreeMap<&'static str, Known> {

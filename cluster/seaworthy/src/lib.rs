@@ -36,6 +36,7 @@ mod options;
 mod prepared;
 mod process_error;
 mod processes;
+mod reencryption;
 mod renewal;
 mod rights;
 mod runtime;
