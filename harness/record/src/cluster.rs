@@ -63,6 +63,20 @@ pub struct ClusterHistory {
     /// Audits of the leading controllers and schedulers, in order of time.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub audits: Vec<Audit>,
+    /// Writes of Secrets whose stored form can be judged, in order of time.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub secrets: Vec<StoredSecret>,
+}
+
+/// The form in which a Secret was stored.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoredSecret {
+    pub at_ns: Ns,
+    pub key: String,
+    /// True if its JSON was visible without a key.
+    pub readable: bool,
+    /// True if every server could read encrypted values.
+    pub upgraded: bool,
 }
 
 /// A comparison of a member's controllers and scheduler with new ones that have the same caches.

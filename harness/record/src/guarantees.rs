@@ -111,6 +111,7 @@ guarantees! {
     C77 Api Safety "A pod is admitted or refused by the rules in force.";
     C78 Nodes Safety "A node grants the resizes that fit, and no others.";
     C79 Nodes Safety "A full node evicts only the pods that fill it.";
+    C80 Api Safety "Secrets are stored encrypted.";
 }
 
 /// Longest election timeout of the store's members.

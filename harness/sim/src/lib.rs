@@ -26,6 +26,7 @@ mod credentials;
 mod crowd;
 mod disks;
 mod effects;
+mod encryption;
 mod files;
 mod kernels;
 mod listener;

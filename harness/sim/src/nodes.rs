@@ -158,6 +158,7 @@ impl Stage {
         api_servers.rotate_left(member as usize);
         let mut config = ControlConfig::new(&format!("s{}", member + 1), &format!("0.0.0.0:{API_PORT}"), api_servers);
         POD_CIDR.clone_into(&mut config.controllers.cluster_cidr);
+        config.api.encryption = crate::encryption::keys();
         config.access = Access::Vouched(Arc::new(self.nodes.credentials.clone()));
         if self.config.tests.is_some() {
             // Tests look for what users' trials leave out.

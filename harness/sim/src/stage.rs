@@ -5,6 +5,7 @@ use crate::archive::Archives;
 use crate::component;
 use crate::crowd::{Callers, flood};
 use crate::effects::{Action, DiskTrouble, Host, LinkTrouble, Topology};
+use crate::encryption::StoredSecrets;
 use crate::listener::Listener;
 use crate::nodes::{API_PORT, Nodes, api_server, node_address, run_client_host};
 use crate::observer::Observer;
@@ -79,6 +80,7 @@ pub(crate) struct Stage {
     link: LinkConfig,
     /// Start of the trial, by an accurate clock.
     epoch_unix_ns: i64,
+    secrets: StoredSecrets,
     pub(crate) recorder: Recorder,
     pub(crate) observer: Arc<Mutex<Observer>>,
     /// A sampler for each cluster: the first, and one for each restore.
@@ -148,6 +150,7 @@ impl Stage {
             settings: Mutex::new(vec![Settings(0); members.len()]),
             views: members.iter().map(|_| ViewFault::new()).collect(),
             floods: Mutex::default(),
+            secrets: StoredSecrets::new(first_program(trial)),
             topology,
             members,
             clients,
@@ -408,7 +411,7 @@ impl Stage {
     /// Samples a member's process, even if it has just ended.
     pub(crate) fn look_at(&self, member: u32, at_ns: Ns) {
         let Some(running) = lock(&self.running[member as usize]).clone() else { return };
-        let changes = |from, max| running.store().changes(from, max);
+        let changes = |from, max| self.secrets.changes(at_ns, running.store(), from, max);
         let view = running.view();
         let Some(cluster) = self.identify(at_ns, member, &view, &running.store().local()) else { return };
         let seen =
@@ -438,6 +441,7 @@ impl Stage {
                 calls,
                 end,
                 requests: lock(&self.nodes.requests).clone(),
+                secrets: lock(&self.secrets.seen).clone(),
                 twin: None,
                 tests,
                 exchanges,

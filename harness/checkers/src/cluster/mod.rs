@@ -82,6 +82,7 @@ mod c76_derived_objects;
 mod c77_admission_rules;
 mod c78_resizes;
 mod c79_memory_pressure;
+mod c80_encrypted_secrets;
 mod c8_caches_converge;
 mod constraints;
 mod documents;
@@ -180,7 +181,7 @@ pub(crate) fn judge(record: &Record, log: &Log<'_>) -> (Vec<Verdict>, Vec<Outage
 /// clients and nodes saw, which a restore may have undone.
 const JUDGED_ACROSS_RESTORES: &[Guarantee] = {
     use Guarantee::*;
-    &[C8, C16, C18, C19, C30, C32, C36, C40, C45, C48, C49, C51, C55, C63, C67, C76]
+    &[C8, C16, C18, C19, C30, C32, C36, C40, C45, C48, C49, C51, C55, C63, C67, C76, C80]
 };
 
 /// Judges the record of a restored cluster. Guarantees that cannot be judged there are vacuous.
@@ -263,6 +264,7 @@ fn verdicts(world: &World<'_>) -> Vec<Verdict> {
         c77_admission_rules::check,
         c78_resizes::check,
         c79_memory_pressure::check,
+        c80_encrypted_secrets::check,
     ];
     let verdicts = checks.iter().map(|check| check(world));
     if world.record.config.tests.is_none() {

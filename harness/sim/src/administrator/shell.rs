@@ -3,6 +3,7 @@
 use super::directories::rot;
 use super::{Administrator, Backup, Place, Preparation, Sample, Source};
 use crate::effects::Host;
+use crate::encryption::decrypted;
 use crate::nodes::api_server;
 use crate::sampler::Sampler;
 use crate::stage::{SECOND, Stage, client_address};
@@ -192,6 +193,7 @@ async fn restore(config: &MemberConfig, at_ns: Ns, source: Source) -> Result<Res
     let last = state.revision();
     store::restore::create(&config.data_dir, config.own().clone(), state, &roster, REVISION_MARGIN).await?;
     let state = store::restore::read(&config.data_dir).await?.state;
-    let keys = state.tree().latest(&Span::From(<_>::default())).map(|version| key_value(&version.kv)).collect();
+    let keys =
+        state.tree().latest(&Span::From(<_>::default())).map(|version| key_value(&decrypted(&version.kv))).collect();
     Ok(Restore { at_ns, snapshot_ns, committed: seen.min(last), last, revision: state.revision(), keys })
 }
