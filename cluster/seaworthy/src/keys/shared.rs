@@ -87,6 +87,8 @@ impl ClusterSecrets {
         let subscriber = move |keyring: &Keyring| {
             let signers = keyring.trusted(KeyKind::ServiceAccountKey).map(TokenKey::from_pem);
             api.tokens.keys.set(signers.collect::<Result<_, _>>()?);
+            let current = keyring.key(keyring.slot(KeyKind::EncryptionKey).current.as_ref());
+            api.encryption.set(current, keyring.trusted(KeyKind::EncryptionKey));
             let roots = keyring.roots();
             controllers.issuer.authority.set(Some(roots.issuer));
             if controllers.root_ca.get() != roots.bundle {

@@ -5,6 +5,7 @@ mod access;
 mod certificates;
 mod codecs;
 mod docs;
+mod encryption;
 mod fixture;
 mod kept;
 mod oidc;
