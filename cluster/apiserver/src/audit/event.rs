@@ -194,6 +194,9 @@ mod tests {
     fn an_event_is_one_line_in_either_format() {
         let event = Event { user: (&User::new("a\nb", &["x", "y"])).into(), ..Event::default() };
         let lines = [AuditFormat::Json, AuditFormat::Legacy].map(|format| event.line(format)).concat();
-        expect![[""]].assert_eq(&String::from_utf8(lines).unwrap());
+        expect![[r#"
+            {"kind":"Event","apiVersion":"audit.k8s.io/v1","level":"None","auditID":"","stage":"RequestReceived","requestURI":"","verb":"","user":{"username":"a\nb","groups":["x","y"]},"sourceIPs":[],"requestReceivedTimestamp":"1970-01-01T00:00:00.000000Z","stageTimestamp":"1970-01-01T00:00:00.000000Z"}
+            1970-01-01T00:00:00Z AUDIT: id="" stage="RequestReceived" ip="<unknown>" method="" user="a\nb" groups="\"x\",\"y\"" as="<self>" asgroups="<lookup>" user-agent="" namespace="<none>" uri="" response="<deferred>"
+        "#]].assert_eq(&String::from_utf8(lines).unwrap());
     }
 }

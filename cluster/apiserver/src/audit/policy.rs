@@ -221,7 +221,17 @@ mod tests {
             "{level: None, resources: [{group: apps/v1}]}",
             "{level: None, resources: [{resourceNames: [a]}]}",
         ];
-        expect![[""]].assert_eq(&rules.map(|rules| policy(&format!("rules: [{rules}]")).unwrap_err()).join("\n"));
+        expect![[r#"
+            rules: at least one is required, such as `- level: Metadata`
+            rules[1].level: is required: None, Metadata, Request or RequestResponse
+            rules[0].level: unknown variant `All`, expected one of `None`, `Metadata`, `Request`, `RequestResponse`
+            rules[0].verbs: invalid type: string "get", expected a sequence
+            rules[0].omitStages: unknown variant `Done`, expected one of `RequestReceived`, `ResponseStarted`, `ResponseComplete`, `Panic`
+            rules[0].nonResourceURLs: "healthz" must begin with /, and may have * only at its end
+            rules[0].nonResourceURLs: "/*/a" must begin with /, and may have * only at its end
+            rules[0].nonResourceURLs: cannot be combined with resources or namespaces; use two rules
+            rules[0].resources[0].group: "apps/v1" is not an API group, such as "apps", or "" for the core group
+            rules[0].resources[0].resourceNames: requires at least one entry in resources"#]].assert_eq(&rules.map(|rules| policy(&format!("rules: [{rules}]")).unwrap_err()).join("\n"));
         let old = "apiVersion: audit.k8s.io/v1beta1".parse::<AuditPolicy>().unwrap_err();
         assert!(old.starts_with("apiVersion: must be audit.k8s.io/v1"), "{old}");
         let lenient = policy("rules: [{level: None, users: null, verb: [get]}]").unwrap();

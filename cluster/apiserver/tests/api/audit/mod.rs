@@ -171,7 +171,18 @@ fn a_request_is_recorded_however_it_ends_and_own_endpoints_without_bodies() {
         let brief =
             |it: &Value| format!("{} {} {} {}\n", it["verb"], it["level"], it["stage"], it["responseStatus"]["code"]);
         let lines: String = events(&audited.text()).iter().map(brief).collect();
-        expect_test::expect![[""]].assert_eq(&lines.replace('"', ""));
+        expect_test::expect![[r#"
+            watch RequestResponse RequestReceived null
+            watch RequestResponse ResponseStarted 200
+            create RequestResponse RequestReceived null
+            create RequestResponse ResponseComplete 504
+            watch RequestResponse ResponseComplete 200
+            get RequestResponse RequestReceived null
+            get RequestResponse Panic 500
+            post Metadata RequestReceived null
+            post Metadata ResponseComplete 400
+        "#]]
+        .assert_eq(&lines.replace('"', ""));
     });
 }
 
