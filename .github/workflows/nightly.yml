@@ -113,6 +113,24 @@ jobs:
       - name: Operators on controller-runtime and kube-rs
         run: cargo test -p seaworthy --test kubectl -- --ignored
 
+  upgrade:
+    runs-on: ubuntu-latest
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0
+      - name: Toolchain
+        run: rustup toolchain install stable --profile minimal && rustup default stable
+      - name: The last release
+        run: |
+          git worktree add "$RUNNER_TEMP/old" 083b69a
+          cd "$RUNNER_TEMP/old" && cargo build --locked --release -p seaworthy
+      - name: A rolling upgrade under load
+        run: |
+          export SEAWORTHY_OLD="$RUNNER_TEMP/old/target/release/seaworthy"
+          cargo test -p seaworthy --test integration -- --ignored --nocapture upgrade::
+
   nodes:
     runs-on: ubuntu-latest
     timeout-minutes: 120

@@ -187,11 +187,11 @@ pub struct RuntimeArgs {
 }
 
 const SERVER_EXAMPLES: &str = "\
-Give every server the same list of all servers, in the same order. The first server creates the cluster's certificate
-authority and the tokens with which others join, and keeps them in its data directory. Servers authenticate each other with
-certificates. A configuration file has the same names as the flags: name, data-dir, server, listen, listen-peer, tls-name,
-pod-cidr, service-cidr, token-file, store-format, quota-bytes, max-requests-inflight,
-enable-admission-plugins, encryption-key-file, scheduler-config, oidc-issuer-url and so on.
+To found a cluster, give every server the same list of all servers, in the same order. The first server creates the cluster's
+certificate authority and the tokens with which others join, and keeps them in its data directory. Later servers need only
+--join and the token. A server with an empty directory replaces the member of its name, unless that still answers.
+
+The data directory remembers the server's name, addresses and CIDR ranges. A configuration file has the same names as the flags.
 
 Examples:
   Run three servers on one machine, each in its own terminal:
@@ -203,17 +203,22 @@ Examples:
     seaworthy server --name s3 --data-dir ./s3 $S --token-file ./s1/server-token
     kubectl --kubeconfig ./s1/kubeconfig get nodes
 
+  Run a single server, and add another from a second machine:
+    seaworthy server --address 10.0.0.11
+    seaworthy server --join https://10.0.0.11:6443 --token-file server-token
+
   Read the configuration from a file, and the token from the environment:
     SEAWORTHY_TOKEN=sw1.server.... seaworthy server --config /etc/seaworthy/server.toml
 
-Exits with status 0 after SIGTERM or Ctrl-C, 1 after a fatal error, and 2 if the arguments are invalid.";
+Exits with status 0 after SIGTERM or Ctrl-C, 1 after a fatal error, 2 if the arguments are invalid, and 3 if the server was
+removed or its data directory is refused.";
 
 #[derive(Debug, Default, Args)]
 pub struct ServerArgs {
     /// Configuration file in TOML. Command-line flags override it.
     #[arg(long, value_name = "FILE")]
     pub config: Option<String>,
-    /// Name of this server, as given with --server.
+    /// Name of this server, as given with --server. [default without --server: the host name]
     #[arg(long, value_name = "NAME")]
     pub name: Option<String>,
     /// Directory for all data; created if absent. [default: $XDG_DATA_HOME/seaworthy-server]
@@ -223,10 +228,17 @@ pub struct ServerArgs {
     /// this one.
     #[arg(long = "server", value_name = "NAME=HOST:PORT,HOST:PORT")]
     pub servers: Vec<String>,
-    /// Address to listen on for clients, if it differs from the one given with --server.
+    /// Host of this server, or its addresses for other servers and for clients, instead of --server. A host has the ports
+    /// 2380 and 6443. [default with --join: this machine's address]
+    #[arg(long, value_name = "HOST|HOST:PORT,HOST:PORT")]
+    pub address: Option<String>,
+    /// URL of an API server of the cluster to join; can be repeated. Ignored once this server has joined.
+    #[arg(long, value_name = "URL")]
+    pub join: Vec<String>,
+    /// Address to listen on for clients, if it differs from the one given with --server or --address.
     #[arg(long, value_name = "HOST:PORT")]
     pub listen: Option<String>,
-    /// Address to listen on for other servers, if it differs from the one given with --server.
+    /// Address to listen on for other servers, if it differs from the one given with --server or --address.
     #[arg(long, value_name = "HOST:PORT")]
     pub listen_peer: Option<String>,
     /// Additional name or address at which clients reach this server; can be repeated.

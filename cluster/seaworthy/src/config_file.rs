@@ -20,6 +20,8 @@ pub struct ServerFile {
     pub name: Option<Spanned<String>>,
     pub data_dir: Option<Spanned<String>>,
     pub server: Option<Vec<Spanned<String>>>,
+    pub address: Option<Spanned<String>>,
+    pub join: Option<Vec<Spanned<String>>>,
     pub listen: Option<Spanned<String>>,
     pub listen_peer: Option<Spanned<String>>,
     pub tls_name: Option<Vec<Spanned<String>>>,

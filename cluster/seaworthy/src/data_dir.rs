@@ -2,7 +2,8 @@
 //!
 //! ```text
 //! LOCK             held while the process runs
-//! VERSION          purpose and format; written first and never changed
+//! VERSION          purpose and format; written first
+//! provisional      present until the store has an ID        cluster.json       the servers, see `membership`
 //! keys.json, ...   the keys that servers share, see `keys`
 //! kubeconfig       what kubectl needs                       store/             the store's member
 //! agent.json       an agent's certificates                  nodes/NAME/        a node's state
@@ -74,7 +75,7 @@ pub enum DataDirError {
 }
 
 impl DataDir {
-    /// Locks the directory at `path`, and creates it if there is none.
+    /// Locks the directory at `path`, and creates it if there is none. A server may open a directory of `up`.
     ///
     /// # Errors
     /// Fails if the directory cannot be used.
@@ -91,12 +92,19 @@ impl DataDir {
         let lock = lock(&dir).await?;
         match version {
             Some(found) if found == purpose.format() => {}
+            Some(found) if purpose == Purpose::Server && found == Purpose::Up.format() => {}
             Some(found) => {
                 return Err(DataDirError::Format { path: path.to_owned(), found: found.trim().to_owned() });
             }
             None => files::replace(&dir, VERSION, purpose.format()).await.map_err(io)?,
         }
         Ok(Self { dir, _lock: lock })
+    }
+
+    /// Records the purpose, so that `up` refuses a directory that a server has taken over.
+    pub(crate) async fn dedicate(&self, purpose: Purpose) -> Result<(), DataDirError> {
+        let written = files::replace(&self.dir, VERSION, purpose.format()).await;
+        written.map_err(|error| DataDirError::Io { path: self.dir.path().to_owned(), error })
     }
 
     /// Locks an existing directory, whatever its purpose.

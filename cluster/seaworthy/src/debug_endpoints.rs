@@ -11,6 +11,7 @@
 use crate::admin::{Areas, json};
 use crate::control::{ComponentView, Components};
 use crate::metrics::{self, Facts};
+use crate::status;
 use api::Status;
 use apiserver::{BoxFuture, Extension, ExtensionBody, ExtensionRequest, ExtensionResponse};
 use serde::Serialize;
@@ -40,10 +41,7 @@ pub(crate) struct DebugEndpoints {
 impl Extension for DebugEndpoints {
     fn answer<'a>(&'a self, asked: ExtensionRequest<'a>) -> Option<BoxFuture<'a, Result<ExtensionResponse, Status>>> {
         let told = match (asked.method, asked.path) {
-            ("GET", "/metrics") => Ok(ExtensionResponse {
-                content_type: metrics::CONTENT_TYPE,
-                body: ExtensionBody::Whole(metrics::text(&self.facts()).into_bytes()),
-            }),
+            ("GET", "/metrics") => return Some(Box::pin(async { Ok(self.metrics().await) })),
             ("GET", "/debug/view") => json(&self.view()),
             ("GET", "/debug/caches") => json(&self.caches()),
             ("GET", path) if path.starts_with(HISTORY) => {
@@ -168,6 +166,11 @@ impl DebugEndpoints {
         self.api.upgrade().map(|core| core.view()).unwrap_or_default()
     }
 
+    async fn metrics(&self) -> ExtensionResponse {
+        let text = metrics::text(&self.facts()) + &status::metrics::text(&self.store, self.areas.report()).await;
+        ExtensionResponse { content_type: metrics::CONTENT_TYPE, body: ExtensionBody::Whole(text.into_bytes()) }
+    }
+
     fn facts(&self) -> Facts {
         let (store, api) = (self.store.view(), self.api());
         let queues = self.components.view().into_values().flat_map(|component| component.queues);
@@ -179,7 +182,7 @@ impl DebugEndpoints {
             watch_events: api.events,
             connections: api.connections,
             levels: api.levels,
-            leader: (store.leader != 0, store.leader == store.member),
+            leader: (store.leader != 0, store.leader != 0 && store.leader == store.member),
             proposals: (store.commit, store.applied),
             keys: (store.keys, store.bytes),
             revisions: (store.revision, store.compacted_revision),

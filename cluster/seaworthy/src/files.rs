@@ -24,6 +24,17 @@ pub(crate) async fn read(dir: &Dir, name: &str) -> io::Result<Option<String>> {
     Ok(Some(text))
 }
 
+/// Reads a file whose directory need not exist and is not created; returns `None` if there is none.
+///
+/// # Errors
+/// Returns errors of the disk.
+pub(crate) async fn peek(path: &str) -> io::Result<Option<Vec<u8>>> {
+    match rt::fs::read(&std::path::absolute(path)?.to_string_lossy(), MAX_BYTES).await {
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => Ok(None),
+        read => read.map(Some),
+    }
+}
+
 /// Replaces or creates a file. The new text is durable when this returns; until then the old file stays. A file
 /// that has the text already is not written, so that a process starts on a full disk.
 ///

@@ -95,9 +95,8 @@ impl Authority {
     pub fn existing(path: &str) -> BoxFuture<'_, Result<Self, IdentityError>> {
         Box::pin(async move {
             let io = |error| IdentityError::Io { file: path.to_owned(), error };
-            let (parent, name) = files::split(path);
             // Opening a directory would create it.
-            if !Dir::open(parent).await.map_err(io)?.exists(name).await.map_err(io)? {
+            if files::peek(&format!("{path}/VERSION")).await.map_err(io)?.is_none() {
                 return Err(IdentityError::Absent(path.to_owned()));
             }
             let dir = Dir::open(path).await.map_err(io)?;

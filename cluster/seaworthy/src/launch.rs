@@ -4,39 +4,43 @@
 //! keys ─▶ the store's member ─▶ settings, endpoints, background tasks ─▶ control plane ─▶ kubeconfig, tokens
 //! ```
 
-use crate::addresses::PodRange;
 use crate::admin::join::Join;
 use crate::control::ControlConfig;
-use crate::control_settings::ControlSettings;
+use crate::control_settings::{ControlSettings, MASTERS};
 use crate::credential_files::CredentialFiles;
 use crate::data_dir::{DataDir, Purpose};
 use crate::keys::{ClusterSecrets, Follower};
-use crate::membership::KnownCluster;
+use crate::membership::addresses::host;
+use crate::membership::{ClusterError, KnownCluster, Stage, Tracker};
 use crate::options::ServerOptions;
 use crate::process_error::ProcessError;
-use crate::processes::host;
 use crate::renewal;
 use crate::server::{Server, ServerError};
-use apiserver::ServiceCidr;
+use crate::status::StatusEndpoint;
+use crate::up::NoJoining;
 use rt::task::AbortOnDrop;
 use rt::time::Timestamp;
 use std::net::{IpAddr, SocketAddr};
 use store::server::{Local, Member, MemberConfig};
+use tokio::sync::{Mutex, mpsc};
 
 /// A server that is about to start.
 pub(crate) struct Launch<'a> {
     pub(crate) purpose: Purpose,
     /// This server and the others, as far as they are known before the store is open.
     pub(crate) known: KnownCluster,
+    pub(crate) stage: Stage,
     pub(crate) store: MemberConfig,
+    /// The reason why the member does not listen for others although it should.
+    pub(crate) closed: Option<String>,
+    /// A mistake in the configuration that does not stop the server.
+    pub(crate) problem: Option<String>,
     /// Address on which the API server listens.
     pub(crate) listen: SocketAddr,
     /// Further names and addresses by which clients reach it.
     pub(crate) names: Vec<String>,
     /// Address at which pods reach it.
     pub(crate) advertise: Option<IpAddr>,
-    pub(crate) pods: PodRange,
-    pub(crate) services: ServiceCidr,
     /// Path of the administrator's kubeconfig.
     pub(crate) kubeconfig: &'a str,
     pub(crate) options: &'a ServerOptions,
@@ -45,7 +49,9 @@ pub(crate) struct Launch<'a> {
 /// A running server with its background tasks. Dropping it stops them at once, like a kill.
 #[derive(Debug)]
 pub(crate) struct Launched {
-    _tasks: Vec<AbortOnDrop<()>>,
+    tasks: Vec<AbortOnDrop<()>>,
+    /// Carries the error of a task that ends the server.
+    failures: (mpsc::Sender<ClusterError>, Mutex<mpsc::Receiver<ClusterError>>),
     pub(crate) server: Server,
     pub(crate) shared: ClusterSecrets,
     // Dropped last, because it holds the lock.
@@ -58,6 +64,9 @@ impl Launch<'_> {
     /// # Errors
     /// Nothing runs if this fails.
     pub(crate) async fn start(self, data: DataDir) -> Result<Launched, ProcessError> {
+        if self.stage == Stage::StoreLost && self.known.others.is_empty() {
+            return Err(ClusterError::StoreMissing(data.dir.path().to_owned()).into());
+        }
         let now = Timestamp::now();
         let others: Vec<String> = self.known.others.iter().map(|server| server.api.clone()).collect();
         let shared = ClusterSecrets::open(&data.dir, self.options.encryption_key_file.as_deref(), &others, now).await?;
@@ -68,28 +77,55 @@ impl Launch<'_> {
         };
 
         let member = Member::start(self.store_config(&shared, now)?).await.map_err(ServerError::from)?;
-        self.known.write(&data.dir).await?;
-        let mut control = self.control_config(&shared, member.local(), now)?;
+        let (tracker, sole) = self.track(&member, &data).await?;
+        let mut control = self.control_config(&shared, member.local(), &tracker.known(), sole, now)?;
 
         if self.purpose == Purpose::Server {
             control.areas.add("join", Join { shared: shared.clone(), servers: self.known.api_servers() });
+        } else {
+            control.areas.add("join", NoJoining);
         }
+        control.areas.add("members", tracker.clone());
 
         let keys = Follower::new(shared.clone(), member.local(), credentials.clone());
         control.areas.add("keys", keys.clone());
 
         let mut tasks = vec![rt::task::spawn("certificates", renewal::run(shared.authority.clone())).abort_on_drop()];
 
+        // Added last, because it reports on the other areas.
+        let tls = shared.authority.client("seaworthy-status", Some(MASTERS), now)?;
+        control.areas.add("status", StatusEndpoint { tracker: tracker.clone(), areas: control.areas.clone(), tls });
+
         let server = Server::on(member, Some(control)).await?;
         credentials.write(&shared).await?;
         tasks.push(rt::task::supervise("keys", move || keys.clone().run()));
-        Ok(Launched { _tasks: tasks, server, shared, data })
+        let (sender, receiver) = mpsc::channel(1);
+        let mut launched = Launched { tasks, failures: (sender, Mutex::new(receiver)), server, shared, data };
+        launched.guard("roster", tracker.follow());
+        Ok(launched)
+    }
+
+    /// Checks that the store belongs to the directory, and records its roster. Also returns whether the server is the
+    /// whole cluster.
+    async fn track(&self, member: &Member, data: &DataDir) -> Result<(Tracker, bool), ProcessError> {
+        let (known, closed, problem) = (self.known.clone(), self.closed.clone(), self.problem.clone());
+        let tracker = Tracker::new(member.local(), data.dir.clone(), known, closed, problem);
+        tracker.update().await?;
+        data.dedicate(self.purpose).await?;
+        let sole = tokio::select! {
+            biased;
+            reason = member.stopped() => return Err(ServerError::from(reason).into()),
+            sole = tracker.is_sole() => sole,
+        };
+        tracker.update().await?;
+        Ok((tracker, sole))
     }
 
     fn store_config(&self, shared: &ClusterSecrets, now: Timestamp) -> Result<MemberConfig, ProcessError> {
         let (own, mut store) = (&self.known.own, self.store.clone());
         // The store's clients are the API servers, each in the process of its member.
         store.listen_client = None;
+        store.may_found = self.stage == Stage::Founding;
         store.quota_bytes = self.options.quota_bytes.unwrap_or(store.quota_bytes);
         store.peer_tls = shared.authority.peer(&own.name, &[host(&own.peer).to_owned()], now)?;
         store.validate().map_err(|error| ProcessError::Config(error.to_string()))?;
@@ -100,16 +136,18 @@ impl Launch<'_> {
         &self,
         shared: &ClusterSecrets,
         store: Local,
+        known: &KnownCluster,
+        sole: bool,
         now: Timestamp,
     ) -> Result<ControlConfig, ProcessError> {
         let settings = ControlSettings {
             name: &self.known.own.name,
             listen: self.listen,
             names: &self.names,
-            api_servers: self.known.api_servers(),
-            pods: self.pods,
-            services: self.services,
-            sole: self.known.others.is_empty(),
+            api_servers: known.api_servers(),
+            pods: known.ranges.pods,
+            services: known.ranges.services,
+            sole,
             advertise: self.advertise,
             admission_plugins: self.options.admission_plugins,
             build: self.options.build.clone(),
@@ -122,5 +160,32 @@ impl Launch<'_> {
             control.api.max_requests_in_flight = most;
         }
         Ok(control)
+    }
+}
+
+impl Launched {
+    /// Runs a task whose error is a failure of the server.
+    pub(crate) fn guard(
+        &mut self,
+        name: &'static str,
+        task: impl Future<Output = Result<(), ClusterError>> + Send + 'static,
+    ) {
+        let failures = self.failures.0.clone();
+        let guard = async move {
+            if let Err(error) = task.await {
+                drop(failures.send(error).await);
+            }
+        };
+        self.tasks.push(rt::task::spawn(name, guard).abort_on_drop());
+    }
+
+    /// Waits until the server cannot continue, and returns the reason. Cancel safe.
+    pub(crate) async fn failed(&self) -> ProcessError {
+        let mut failures = self.failures.1.lock().await;
+        tokio::select! {
+            biased;
+            reason = self.server.stopped() => ServerError::from(reason).into(),
+            Some(error) = failures.recv() => error.into(),
+        }
     }
 }

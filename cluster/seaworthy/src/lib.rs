@@ -41,6 +41,8 @@ mod renewal;
 mod rights;
 mod runtime;
 mod server;
+mod server_process;
+mod status;
 mod up;
 
 pub use apiserver::{AdmissionPluginError, AdmissionPlugins, Build, OidcConfig, ServiceCidr, ServiceCidrError};
@@ -58,13 +60,16 @@ pub use gateway::run_gateway;
 pub use identity::{Authority, IdentityError};
 pub use join::{JoinError, JoinToken};
 pub use machine_check::check_machine;
+pub use membership::{ClusterError, MemberInfo, MemberList, MemberRole, Named, Removal, RemoveRequest};
 pub use options::ServerOptions;
 pub use prepared::{PreparedCluster, PreparedError};
 pub use process_error::ProcessError;
-pub use processes::{AgentProcess, AgentProcessConfig, Named, ServerProcess, ServerProcessConfig};
+pub use processes::{AgentProcess, AgentProcessConfig};
 pub use rights::roles_of;
 pub use runtime::{
     Machine, RuntimeConfig, RuntimeError, RuntimeKind, RuntimeKindError, StubZones, end_containers, uninstall_node,
 };
 pub use server::{Server, ServerConfig, ServerError};
+pub use server_process::{ServerAddress, ServerProcess, ServerProcessConfig};
+pub use status::{ClusterStatus, MemberStatus, ServerStatus};
 pub use up::{Up, UpConfig};

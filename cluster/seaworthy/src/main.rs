@@ -20,6 +20,7 @@ mod node_labels;
 mod oidc_args;
 mod option_args;
 mod roles;
+mod server_addresses;
 mod up_command;
 mod user_data;
 mod version;
@@ -28,6 +29,8 @@ mod version;
 const USAGE: u8 = 2;
 /// Exit code if the arguments are right and the command failed.
 const FAILED: u8 = 1;
+/// Exit code if a server was removed or its data directory is refused, which a restart does not fix.
+const REFUSED: u8 = 3;
 
 fn main() -> ExitCode {
     let cli = args::Cli::parse();

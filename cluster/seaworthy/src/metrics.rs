@@ -3,6 +3,7 @@
 use apiserver::{AuditCounts, BUCKETS_MS, Durations, LevelView, RequestKind};
 use std::collections::BTreeMap;
 use std::fmt::{Display, Write};
+use std::time::Duration;
 
 /// The values of all metrics.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -36,7 +37,7 @@ pub(crate) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8"
 
 /// Formats the metrics in Prometheus' text format.
 pub(crate) fn text(facts: &Facts) -> String {
-    let mut out = Out(String::new());
+    let mut out = Out::default();
     out.requests(facts);
     out.audit(&facts.audit);
     let single: [(&str, &str, &str, u64); 11] = [
@@ -71,17 +72,28 @@ pub(crate) fn text(facts: &Facts) -> String {
     for (name, depth) in &facts.queues {
         out.line("workqueue_depth", &[("name", name)], *depth);
     }
-    out.0
+    out.finish()
 }
 
 fn unsigned(revision: i64) -> u64 {
     u64::try_from(revision).unwrap_or(0)
 }
 
-struct Out(String);
+/// A writer of Prometheus' text format.
+#[derive(Default)]
+pub(crate) struct Out(String);
 
 impl Out {
-    fn head(&mut self, name: &str, kind: &str, help: &str) {
+    pub(crate) fn finish(self) -> String {
+        self.0
+    }
+
+    pub(crate) fn gauge(&mut self, name: &str, help: &str, value: impl Display) {
+        self.head(name, "gauge", help);
+        self.line(name, &[], value);
+    }
+
+    pub(crate) fn head(&mut self, name: &str, kind: &str, help: &str) {
         // Writing to a string does not fail.
         let _ = write!(self.0, "# HELP {name} {help}\n# TYPE {name} {kind}\n");
     }
@@ -113,22 +125,31 @@ impl Out {
         self.head(name, "histogram", "Response latency of all requests except long-running ones.");
         for (kind, durations) in &facts.durations {
             let verb = verb(kind);
-            let labels = labels(kind, &verb);
-            let mut within = 0;
-            for (bucket, count) in BUCKETS_MS.iter().zip(&durations.buckets) {
-                within += count;
-                let end = (*bucket as f64 / 1_000.0).to_string();
-                let labels: Vec<_> = labels.iter().copied().chain([("le", &*end)]).collect();
-                self.line(&format!("{name}_bucket"), &labels, within);
-            }
-            let all: Vec<_> = labels.iter().copied().chain([("le", "+Inf")]).collect();
-            self.line(&format!("{name}_bucket"), &all, durations.count);
-            self.line(&format!("{name}_sum"), &labels, durations.sum.as_secs_f64());
-            self.line(&format!("{name}_count"), &labels, durations.count);
+            let buckets = BUCKETS_MS.into_iter().zip(durations.buckets);
+            self.histogram(name, &labels(kind, &verb), buckets, durations.count, durations.sum);
         }
     }
 
-    fn line(&mut self, name: &str, labels: &[(&str, &str)], value: impl Display) {
+    /// Writes a histogram of durations. Each bucket is its end in milliseconds and a count without the earlier buckets.
+    pub(crate) fn histogram(
+        &mut self,
+        name: &str,
+        labels: &[(&str, &str)],
+        buckets: impl Iterator<Item = (u64, u64)>,
+        count: u64,
+        sum: Duration,
+    ) {
+        let (bucket, mut within) = (format!("{name}_bucket"), 0);
+        for (end_ms, count) in buckets {
+            within += count;
+            self.line(&bucket, &[labels, &[("le", &(end_ms as f64 / 1_000.0).to_string())]].concat(), within);
+        }
+        self.line(&bucket, &[labels, &[("le", "+Inf")]].concat(), count);
+        self.line(&format!("{name}_sum"), labels, sum.as_secs_f64());
+        self.line(&format!("{name}_count"), labels, count);
+    }
+
+    pub(crate) fn line(&mut self, name: &str, labels: &[(&str, &str)], value: impl Display) {
         let shown: Vec<String> = labels.iter().map(|(name, value)| format!("{name}=\"{}\"", escaped(value))).collect();
         let labels = if shown.is_empty() { String::new() } else { format!("{{{}}}", shown.join(",")) };
         let _ = writeln!(self.0, "{name}{labels} {value}");
@@ -165,7 +186,6 @@ fn escaped(value: &str) -> String {
 mod tests {
     use super::*;
     use expect_test::expect;
-    use std::time::Duration;
 
     #[test]
     fn facts_have_the_names_that_dashboards_know() {

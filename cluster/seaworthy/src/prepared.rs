@@ -9,6 +9,7 @@ use crate::data_dir::{DataDir, Purpose};
 use crate::join::{ForServer, JoinToken, Role};
 use crate::keys::{KeyKind, Keyring};
 use crate::kubeconfig::{self, KubeconfigCredentials};
+use crate::membership::Stage;
 use crate::process_error::ProcessError;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -83,6 +84,7 @@ impl PreparedCluster {
         Box::pin(async move {
             let data = DataDir::open(data_dir, Purpose::Server).await?;
             if !Keyring::is_in(&data.dir).await? {
+                Stage::enter(&data.dir, false).await?;
                 self.keyring().write(&data.dir, key_file).await?;
             }
             Ok(())

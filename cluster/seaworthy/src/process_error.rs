@@ -6,12 +6,14 @@ use crate::data_dir::DataDirError;
 use crate::identity::IdentityError;
 use crate::join::JoinError;
 use crate::kubeconfig;
+use crate::membership::ClusterError;
 use crate::runtime::RuntimeError;
 use crate::server::ServerError;
 use rt::tls::TlsError;
 use std::io;
+use store::server::{StartError, StopReason};
 
-/// The reason why a process does not start, be it a whole cluster or one of its roles, as a sentence for the operator.
+/// The reason why a process does not start or cannot continue, as a sentence for the operator.
 #[derive(Debug, thiserror::Error)]
 pub enum ProcessError {
     /// The configuration is wrong.
@@ -29,6 +31,9 @@ pub enum ProcessError {
     /// The cluster cannot be joined.
     #[error(transparent)]
     Join(#[from] JoinError),
+    /// The server cannot be part of its cluster.
+    #[error(transparent)]
+    Cluster(#[from] ClusterError),
     /// A certificate cannot be issued.
     #[error(transparent)]
     Tls(#[from] TlsError),
@@ -50,4 +55,15 @@ pub enum ProcessError {
     /// A file in the data directory cannot be read or written.
     #[error("{file}: {error}")]
     Io { file: String, error: io::Error },
+}
+
+impl ProcessError {
+    /// Returns whether the data directory is refused, so that a restart with it is of no use.
+    pub fn is_refusal(&self) -> bool {
+        matches!(
+            self,
+            Self::Server(ServerError::Store(StartError::Refused(_)) | ServerError::Stopped(StopReason::Refused(_)))
+                | Self::Cluster(ClusterError::ForeignStore(_) | ClusterError::StoreMissing(_))
+        )
+    }
 }

@@ -4,8 +4,9 @@ use crate::args::{AgentArgs, ServerArgs};
 use crate::config_file::{AgentFile, ServerFile, Setting, Source};
 use crate::containers::Containers;
 use crate::node_labels;
+use crate::server_addresses::{self, address, named};
 use crate::up_command::default_dir;
-use crate::{FAILED, USAGE, ended, fail, say};
+use crate::{FAILED, REFUSED, USAGE, ended, fail, say};
 use seaworthy::{
     AgentProcess, AgentProcessConfig, JoinToken, Named, PodRange, PreparedCluster, PreparedError, ProcessError,
     RuntimeConfig, RuntimeKind, ServerProcess, ServerProcessConfig, ServiceCidr,
@@ -49,24 +50,26 @@ pub fn server_config(
     let scalar = |flag, file| Setting::of(flag, file, source);
     let servers = Setting::all(args.servers, file.server, source);
     let servers: Vec<Named> = servers.iter().map(|setting| setting.read(named)).collect::<Result<_, _>>()?;
-    let name = one(args.name, file.name)
-        .ok_or("the server's name is missing: set --name, or name in the configuration file")?;
-    if servers.is_empty() {
-        return Err("no servers are given: set --server NAME=HOST:PORT,HOST:PORT once for each server".to_owned());
+    let address = one(args.address, file.address).map(|setting| setting.read(server_addresses::own)).transpose()?;
+    if address.is_some() && !servers.is_empty() {
+        return Err("--address and --server both give this server's addresses; set only one of them".to_owned());
     }
+    let join = Setting::all(args.join, file.join, source);
     let pods = one(args.pod_cidr, file.pod_cidr).map(|setting| setting.read(str::parse::<PodRange>)).transpose()?;
-    let services = service_cidr(one(args.service_cidr, file.service_cidr))?;
+    let services = one(args.service_cidr, file.service_cidr).map(|setting| setting.read(str::parse)).transpose()?;
     let format =
         scalar(args.store_format, file.store_format).map(|setting| setting.read(str::parse::<Format>)).transpose()?;
     let names = Setting::all(args.tls_names, file.tls_name, source);
     Ok(ServerProcessConfig {
         data_dir: data_dir(one(args.data_dir, file.data_dir), given, "server")?,
-        name: name.value,
+        name: one(args.name, file.name).map(|setting| setting.value),
         servers,
+        address,
+        join: join.iter().map(|setting| setting.read(server_addresses::url)).collect::<Result<_, _>>()?,
         listen: one(args.listen, file.listen).map(|setting| setting.value),
         listen_peer: one(args.listen_peer, file.listen_peer).map(|setting| setting.value),
         names: names.into_iter().map(|setting| setting.value).collect(),
-        pods: pods.unwrap_or_default(),
+        pods,
         services,
         token: token(one(args.token_file, file.token_file), given, read)?,
         store_format: format.unwrap_or(Format::LATEST),
@@ -192,28 +195,6 @@ fn token(
     }
 }
 
-/// Parses `NAME=HOST:PORT,HOST:PORT`.
-fn named(text: &str) -> Result<Named, String> {
-    let form = || format!("server {text} is not of the form NAME=HOST:PORT,HOST:PORT");
-    let (name, addresses) = text.split_once('=').ok_or_else(form)?;
-    let (peer, api) = addresses.split_once(',').ok_or_else(form)?;
-    if name.is_empty() {
-        return Err(form());
-    }
-    let part = |text| address(text).map_err(|_| form());
-    Ok(Named { name: name.to_owned(), peer: part(peer)?, api: part(api)? })
-}
-
-/// Checks that a text has the form `HOST:PORT`.
-fn address(text: &str) -> Result<String, String> {
-    let form = || format!("{text} is not of the form HOST:PORT");
-    let (host, port) = text.rsplit_once(':').ok_or_else(form)?;
-    if host.is_empty() || host.contains(',') || port.parse::<u16>().is_err() {
-        return Err(form());
-    }
-    Ok(text.to_owned())
-}
-
 /// Runs a server until it is told to stop or fails. A new one begins with the secrets of the prepared cluster.
 pub async fn server(config: ServerProcessConfig, prepared: Option<PreparedCluster>) -> ExitCode {
     if let Some(prepared) = prepared
@@ -221,7 +202,13 @@ pub async fn server(config: ServerProcessConfig, prepared: Option<PreparedCluste
     {
         return failed(&error);
     }
-    let server = match ServerProcess::start(config).await {
+    let mut signal = std::pin::pin!(rt::task::shutdown_signal());
+    let started = tokio::select! {
+        biased;
+        () = &mut signal => return ExitCode::SUCCESS,
+        started = ServerProcess::start(config) => started,
+    };
+    let server = match started {
         Ok(server) => server,
         Err(error) => return failed(&error),
     };
@@ -230,15 +217,18 @@ pub async fn server(config: ServerProcessConfig, prepared: Option<PreparedCluste
         "kubeconfig: {}\ntoken for further servers: {servers}\ntoken for agents: {agents}",
         server.kubeconfig()
     ));
-    let stopped = tokio::select! {
+    tokio::select! {
         biased;
-        reason = server.stopped() => reason,
-        () = rt::task::shutdown_signal() => {
-            tracing::info!("shutting down");
-            server.shutdown().await
+        error = server.failed() => {
+            // Pending requests are still answered, such as the one that has removed this server.
+            server.shutdown().await;
+            failed(&error)
         }
-    };
-    ended(stopped)
+        () = signal => {
+            tracing::info!("shutting down");
+            ended(server.shutdown().await)
+        }
+    }
 }
 
 /// Runs an agent until it is told to stop.
@@ -260,7 +250,13 @@ pub async fn agent(config: AgentProcessConfig) -> ExitCode {
 }
 
 fn failed(error: &ProcessError) -> ExitCode {
-    let code = if matches!(error, ProcessError::Config(_)) { USAGE } else { FAILED };
+    let code = if matches!(error, ProcessError::Config(_)) {
+        USAGE
+    } else if error.is_refusal() {
+        REFUSED
+    } else {
+        FAILED
+    };
     fail(code, &error.to_string())
 }
 
@@ -291,9 +287,9 @@ mod tests {
         let config = config.unwrap();
         assert_eq!(config.options.max_requests_in_flight, Some(80));
         assert!(config.options.admission_plugins.owner_references);
-        assert_eq!((config.name.as_str(), config.servers[1].api.as_str()), ("s1", "b:2"));
+        assert_eq!((config.name.as_deref(), config.servers[1].api.as_str()), (Some("s1"), "b:2"));
         assert_eq!(
-            (config.data_dir.as_str(), config.pods.to_string().as_str()),
+            (config.data_dir.as_str(), config.pods.unwrap().to_string().as_str()),
             ("/home/a/.local/share/seaworthy-server", "127.9.0.0/16")
         );
     }
@@ -318,7 +314,7 @@ mod tests {
         );
         assert_eq!(
             server("name = \"s1\"\nserver = [\"s1=a:1,a:2\"]\nstore-format = \"9\"\n").unwrap_err(),
-            "c.toml, line 3: unknown store format 9; use 1 to 3"
+            "c.toml, line 3: unknown store format 9; use 1 to 4"
         );
         assert_eq!(
             server("name = \"s1\"\nserver = [\"s1=a:1,a:2\"]\nmax-requests-inflight = \"6\"\n").unwrap_err(),
@@ -333,7 +329,7 @@ mod tests {
                 .unwrap_err()
                 .starts_with("c.toml, line 3: x is not a valid pod CIDR")
         );
-        assert!(server("server = [\"s1=a:1,a:2\"]\n").unwrap_err().starts_with("the server's name is missing"));
+        assert!(server("server = [\"s1=a:1,a:2\"]\naddress = \"a\"").unwrap_err().ends_with("set only one of them"));
     }
 
     #[test]

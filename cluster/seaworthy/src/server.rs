@@ -14,12 +14,15 @@ pub struct ServerConfig {
     pub control: Option<ControlConfig>,
 }
 
-/// The reason why a server cannot start, as a sentence for the operator.
+/// The reason why a server cannot start or continue, as a sentence for the operator.
 #[derive(Debug, thiserror::Error)]
 pub enum ServerError {
     /// The store's member cannot start.
     #[error(transparent)]
     Store(#[from] StartError),
+    /// The store's member has stopped.
+    #[error(transparent)]
+    Stopped(#[from] StopReason),
     /// The API server cannot start.
     #[error(transparent)]
     Api(#[from] apiserver::StartError),
@@ -45,7 +48,12 @@ impl Server {
     /// Starts the other roles on a running member.
     pub(crate) async fn on(store: Member, control: Option<ControlConfig>) -> Result<Self, ServerError> {
         let control = match control {
-            Some(config) => Some(Control::start(config, &store).await?),
+            // The control plane of a sole server waits for its store.
+            Some(config) => tokio::select! {
+                biased;
+                control = Control::start(config, &store) => Some(control?),
+                reason = store.stopped() => return Err(reason.into()),
+            },
             None => None,
         };
         Ok(Self { control, store })

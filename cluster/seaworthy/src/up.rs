@@ -16,20 +16,20 @@
 //! token or a certificate (`nothing_is_open_wider_than_it_must_be` in tests/integration/up.rs).
 
 use crate::addresses::PodRange;
+use crate::admin::Area;
 use crate::agent::{Agent, AgentConfig};
 use crate::control_settings::{MASTERS, apart, free_address, reached_at};
 use crate::data_dir::{DataDir, Purpose};
 use crate::identity::Authority;
 use crate::join::{network_user, node_user};
 use crate::launch::{Launch, Launched};
-use crate::membership::KnownCluster;
+use crate::membership::{KnownCluster, Named, Ranges, Stage};
 use crate::options::ServerOptions;
 use crate::process_error::ProcessError;
-use crate::processes::Named;
 use crate::runtime::{Machine, RuntimeConfig};
 use api::core::v1::Node;
-use api::{ObjectExt, is_node_ready};
-use apiserver::ServiceCidr;
+use api::{ObjectExt, Status, is_node_ready};
+use apiserver::{ExtensionRequest, ExtensionResponse, ServiceCidr, User};
 use client::{Client, ClientConfig, ListOptions};
 use rt::task::BoxFuture;
 use rt::time::{Timestamp, sleep};
@@ -117,15 +117,17 @@ impl Up {
             // Real pods reach the API server at their node's address, also if it listens on all addresses.
             let node_ip = machines.first().filter(|_| config.runtime.is_real()).map(|machine| machine.ip);
             let own = Named { name: NAME.to_owned(), peer: own_address().peer, api: api_server.clone() };
+            let ranges = Ranges { pods: config.pods, services: config.services };
             let launch = Launch {
                 purpose: Purpose::Up,
-                known: KnownCluster { own, others: Vec::new() },
+                known: KnownCluster::new(own, Vec::new(), ranges, KnownCluster::read(&config.data_dir).await?),
+                stage: Stage::enter(&data.dir, false).await?,
+                closed: None,
+                problem: None,
                 store: store_config(&data),
                 listen,
                 names: config.names.iter().cloned().chain(node_ip.map(|ip| ip.to_string())).collect(),
                 advertise: node_ip.or(Some(listen.ip())),
-                pods: config.pods,
-                services: config.services,
                 kubeconfig: &kubeconfig,
                 options: &config.options,
             };
@@ -182,9 +184,9 @@ impl Up {
         })
     }
 
-    /// Waits until a role has stopped, and returns the reason. May be dropped and called again.
-    pub async fn stopped(&self) -> StopReason {
-        self.launched.server.stopped().await
+    /// Waits until the cluster cannot continue, and returns the reason. May be dropped and called again.
+    pub async fn failed(&self) -> ProcessError {
+        self.launched.failed().await
     }
 
     /// Stops gracefully: stops the nodes, hands leadership over, and gives pending requests a moment to finish.
@@ -202,6 +204,21 @@ impl Up {
 impl fmt::Debug for Up {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Up").field("address", &self.address).finish_non_exhaustive()
+    }
+}
+
+/// Tells servers and agents that they cannot join `up`.
+pub(crate) struct NoJoining;
+
+impl Area for NoJoining {
+    fn answer<'a>(&'a self, _: &'a str, _: ExtensionRequest<'a>) -> BoxFuture<'a, Result<ExtensionResponse, Status>> {
+        let message =
+            "`seaworthy up` takes no other machines; stop it, and start `seaworthy server` on its data directory";
+        Box::pin(async move { Err(Status::new(404, "NotFound", message)) })
+    }
+
+    fn admits(&self, _: &User) -> bool {
+        true
     }
 }
 

@@ -107,7 +107,7 @@ pub async fn up(config: UpConfig) -> ExitCode {
     };
     let stopped = tokio::select! {
         biased;
-        reason = up.stopped() => reason,
+        error = up.failed() => return fail(FAILED, &error.to_string()),
         () = rt::task::shutdown_signal() => {
             tracing::info!("shutting down");
             up.shutdown().await

@@ -7,7 +7,6 @@ use crate::membership::KnownCluster;
 use crate::process_error::ProcessError;
 use bytes::Bytes;
 use client::{Client, ClientConfig, JSON, Lines, Method};
-use rt::disk::Dir;
 use rt::task::BoxFuture;
 use rt::time::Timestamp;
 use serde::Serialize;
@@ -47,16 +46,20 @@ impl AdminClient {
     /// Fails if no server has run on the directory, or it cannot be read.
     pub fn of_data_dir(path: &str) -> BoxFuture<'_, Result<Self, ProcessError>> {
         Box::pin(async move {
-            let authority = Authority::existing(path.trim_end_matches('/')).await?;
-            let dir = Dir::open(path).await.map_err(|error| ProcessError::Io { file: path.to_owned(), error })?;
-            let known = KnownCluster::read(&dir).await?.ok_or_else(|| {
+            let authority = Authority::existing(path).await?;
+            let known = KnownCluster::read(path).await?.ok_or_else(|| {
                 ProcessError::Config(format!(
                     "no server of this version has run on {path}; start it, or use --kubeconfig"
                 ))
             })?;
-            let tls = authority.client("admin", Some(MASTERS), Timestamp::now())?;
-            Ok(Self::new(ClientConfig { tls, ..ClientConfig::new(known.api_servers(), "") }))
+            Self::of_authority(&authority, known.api_servers())
         })
+    }
+
+    /// Creates a client with a newly issued certificate of an administrator.
+    pub(crate) fn of_authority(authority: &Authority, servers: Vec<String>) -> Result<Self, ProcessError> {
+        let tls = authority.client("admin", Some(MASTERS), Timestamp::now())?;
+        Ok(Self::new(ClientConfig { tls, ..ClientConfig::new(servers, "") }))
     }
 
     /// Returns a client of the Kubernetes API with the same servers and credentials.

@@ -1,7 +1,10 @@
 //! The commands with which an administrator operates a cluster, each in its own file with its arguments.
 
 mod cluster_args;
+mod member;
+mod output;
 mod rotate;
+mod status;
 
 use cluster_args::ClusterArgs;
 
@@ -14,6 +17,10 @@ use std::process::ExitCode;
 pub enum AdminCommand {
     /// Replace a token or a key on all servers.
     Rotate(rotate::RotateArgs),
+    /// Show the servers of a cluster, and what needs attention.
+    Status(status::StatusArgs),
+    /// List or remove the servers of a cluster.
+    Member(member::MemberArgs),
 }
 
 /// Runs a command, prints its error if it fails, and returns the exit code.
@@ -27,6 +34,8 @@ pub async fn run(command: AdminCommand) -> ExitCode {
 async fn dispatch(command: AdminCommand) -> Result<(), Failure> {
     match command {
         AdminCommand::Rotate(args) => rotate::run(args).await,
+        AdminCommand::Status(args) => status::run(args).await,
+        AdminCommand::Member(args) => member::run(args).await,
     }
 }
 

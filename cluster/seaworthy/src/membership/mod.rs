@@ -1,5 +1,62 @@
-//! A server's place in its cluster.
+//! A server's place in its cluster. The store decides who is a member; this module gets a process to it and follows it.
+//!
+//! | module | job |
+//! |---|---|
+//! | `stage` | tells a directory that may found a cluster from one that has been part of one |
+//! | `addresses` | combines flags and memory into this server's addresses and the list for the store |
+//! | `bootstrap` | obtains the keys and the settings of an existing cluster |
+//! | `strangers` | notices listed servers that have another certificate authority |
+//! | `known`, `tracker` | keep the roster in `cluster.json` |
+//! | `endpoint` | lists and removes members |
+//!
+//! **Invariant:** a directory that has been part of a cluster never founds one
+//! (`a_single_server_without_its_data_refuses_to_start` in tests/integration/membership.rs).
+//! **Invariant:** a new authority is provisional until the store is founded
+//! (`a_server_without_its_disk_neither_votes_nor_founds_a_cluster`).
 
+pub(crate) mod addresses;
+pub(crate) mod bootstrap;
+mod endpoint;
 mod known;
+mod stage;
+pub(crate) mod strangers;
+mod tracker;
 
-pub(crate) use known::KnownCluster;
+pub use endpoint::{MemberInfo, MemberList, MemberRole, Removal, RemoveRequest};
+pub use known::Named;
+
+pub(crate) use known::{KnownCluster, Ranges};
+pub(crate) use stage::Stage;
+pub(crate) use tracker::Tracker;
+
+/// The reason why a server cannot be part of its cluster, as a sentence for the operator.
+#[derive(Debug, thiserror::Error)]
+pub enum ClusterError {
+    /// A listed server runs, and this one has neither its keys nor a token.
+    #[error(
+        "{0} is running, so a cluster exists; give its token with --token-file or SEAWORTHY_TOKEN. The token is the file \
+         server-token in that server's data directory"
+    )]
+    Exists(String),
+    /// Most of the listed servers serve a cluster whose certificates this one cannot verify.
+    #[error(
+        "{0} serve a cluster with another certificate authority than this data directory's. Check their addresses and this \
+         machine's clock. To join them, move the directory away and start with an empty one and their token"
+    )]
+    ForeignAuthority(String),
+    /// The store is of another cluster than the directory around it.
+    #[error(
+        "{0}/store belongs to another cluster than the rest of {0}. If a majority of the servers still runs, move {0} away \
+         and start with an empty directory and the token. Otherwise run `seaworthy snapshot restore`"
+    )]
+    ForeignStore(String),
+    /// The only server has lost its store.
+    #[error(
+        "{0} has been part of a cluster, but {0}/store is missing or empty, and no other server is known. Check that its \
+         disk is mounted. If the data is lost, run `seaworthy snapshot restore` into a new directory"
+    )]
+    StoreMissing(String),
+    /// The servers do not take another one.
+    #[error("cannot join the cluster: {0}")]
+    Closed(String),
+}

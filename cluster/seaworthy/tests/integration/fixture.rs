@@ -191,6 +191,17 @@ impl Cluster {
         });
     }
 
+    /// Creates a pod through a server, and waits until a node runs it.
+    #[track_caller]
+    pub fn run_pod(&self, server: &str, name: &str) {
+        let path = "/api/v1/namespaces/default/pods";
+        let spec = r#"{"containers": [{"name": "web", "image": "nginx"}]}"#;
+        let pod = format!(r#"{{"apiVersion": "v1", "kind": "Pod", "metadata": {{"name": "{name}"}}, "spec": {spec}}}"#);
+        until("the pod is created", || matches!(self.request(server, "POST", path, &pod).0, 201 | 409));
+        let read = || self.request(server, "GET", &format!("{path}/{name}"), "").1;
+        until(&format!("pod {name} runs"), || read().contains(r#""phase":"Running""#));
+    }
+
     /// Runs a command to its end.
     pub fn run(&self, arguments: &str) -> Output {
         let output = self.command(arguments).output().unwrap();

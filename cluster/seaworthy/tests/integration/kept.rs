@@ -108,7 +108,7 @@ fn a_server_and_an_agent_of_12580ff_go_on() {
         let api = format!("127.0.0.1:{port}");
         let own = Named { name: "s1".to_owned(), peer: "127.0.0.1:17380".to_owned(), api: api.clone() };
         let server = ServerProcess::start(ServerProcessConfig {
-            pods: "127.212.0.0/16".parse().unwrap(),
+            pods: Some("127.212.0.0/16".parse().unwrap()),
             ..ServerProcessConfig::new("s1", &kept.path("s1"), vec![own])
         });
         let server = server.await.unwrap();

@@ -8,6 +8,7 @@ mod docs;
 mod encryption;
 mod fixture;
 mod kept;
+mod membership;
 mod oidc;
 mod packaging;
 mod processes;
@@ -15,6 +16,7 @@ mod rotation;
 mod space;
 mod store;
 mod up;
+mod upgrade;
 
 use seaworthy::PodRange;
 use std::sync::atomic::{AtomicU32, Ordering};

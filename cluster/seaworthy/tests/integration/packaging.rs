@@ -64,7 +64,7 @@ fn units_start_what_there_is_and_confine_it() {
         assert!(words.contains(&data.as_str()), "{role}: {words:?}");
         let output = run(PROGRAM, &[&words[1..], &["--help"]].concat());
         assert!(output.status.success(), "{role}: {output:?}");
-        assert_eq!(one("RestartPreventExitStatus"), "2");
+        assert_eq!(one("RestartPreventExitStatus"), if role == "server" { "2 3" } else { "2" });
     }
 }
 

@@ -37,7 +37,10 @@ impl Place {
 
     /// Returns the configuration of a server that is the whole control plane.
     fn server(&self) -> ServerProcessConfig {
-        ServerProcessConfig { pods: self.pods, ..ServerProcessConfig::new("s1", &self.path("s1"), vec![named("s1")]) }
+        ServerProcessConfig {
+            pods: Some(self.pods),
+            ..ServerProcessConfig::new("s1", &self.path("s1"), vec![named("s1")])
+        }
     }
 
     fn agent(&self, server: &ServerProcessConfig, token: Option<JoinToken>) -> AgentProcessConfig {
@@ -116,7 +119,7 @@ fn servers_with_prepared_secrets_start_in_any_order() {
         let config = ServerProcessConfig { servers: vec![named("s1"), named("s2")], ..place.server() };
         let mut servers = Vec::new();
         for name in ["s2", "s1"] {
-            let own = ServerProcessConfig { name: name.to_owned(), data_dir: place.path(name), ..config.clone() };
+            let own = ServerProcessConfig { name: Some(name.to_owned()), data_dir: place.path(name), ..config.clone() };
             prepared.place(&own.data_dir, None).await.unwrap();
             // A server that belongs to a cluster keeps its secrets.
             PreparedCluster::create(Timestamp::now()).unwrap().place(&own.data_dir, None).await.unwrap();
@@ -154,7 +157,8 @@ fn nobody_joins_without_the_right_token() {
         let pretended = JoinToken { role: place.token("server").role, ..place.token("agent") };
         let peer =
             |name: &str| Named { name: name.to_owned(), peer: format!("{name}:1"), api: "127.0.0.1:0".to_owned() };
-        let mut second = ServerProcessConfig { name: "s2".to_owned(), data_dir: place.path("s2"), ..config.clone() };
+        let mut second =
+            ServerProcessConfig { name: Some("s2".to_owned()), data_dir: place.path("s2"), ..config.clone() };
         second.servers.push(peer("s2"));
         second.token = Some(pretended);
         let error = ServerProcess::start(second).await.expect_err("it must not join");

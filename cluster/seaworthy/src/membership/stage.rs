@@ -1,0 +1,63 @@
+//! The file `provisional`, which marks a directory from before its first keys until its store has an ID.
+//!
+//! Keys without the mark therefore prove that a directory has been part of a cluster, also one of an older release.
+
+use crate::files;
+use crate::keys::Keyring;
+use crate::process_error::ProcessError;
+use rt::disk::Dir;
+use std::io;
+
+const FILE: &str = "provisional";
+const FOUNDING: &str = "founding\n";
+const JOINING: &str = "joining\n";
+
+/// The progress of a data directory towards membership.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Stage {
+    /// It may found a cluster with the listed servers.
+    Founding,
+    /// It was told to join a cluster that exists.
+    Joining,
+    /// Its store has an ID.
+    Member,
+    /// It has been a member, but its store has no ID any more.
+    StoreLost,
+}
+
+impl Stage {
+    /// Returns the stage of a directory, and marks a new one. Call it before any key is written.
+    pub(crate) async fn enter(dir: &Dir, joins: bool) -> Result<Self, ProcessError> {
+        let failed = |error| failed(dir, error);
+        let store = format!("{}/store/VERSION", dir.path());
+        if files::peek(&store).await.map_err(|error| ProcessError::Io { file: store, error })?.is_some() {
+            return Ok(Self::Member);
+        }
+        let joins = match (Keyring::is_in(dir).await?, files::read(dir, FILE).await.map_err(failed)?) {
+            (true, None) => return Ok(Self::StoreLost),
+            (true, Some(mark)) => joins || mark != FOUNDING,
+            (false, _) => joins,
+        };
+        let (stage, mark) = if joins { (Self::Joining, JOINING) } else { (Self::Founding, FOUNDING) };
+        files::replace(dir, FILE, mark).await.map_err(failed)?;
+        Ok(stage)
+    }
+
+    /// Removes the mark, which makes the directory's keys final.
+    pub(super) async fn finish(dir: &Dir) -> Result<(), ProcessError> {
+        match dir.remove(FILE).await {
+            Ok(()) => dir.sync().await.map_err(|error| failed(dir, error)),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            Err(error) => Err(failed(dir, error)),
+        }
+    }
+
+    /// Returns whether a token may still replace the directory's keys.
+    pub(crate) fn is_provisional(self) -> bool {
+        matches!(self, Self::Founding | Self::Joining)
+    }
+}
+
+fn failed(dir: &Dir, error: io::Error) -> ProcessError {
+    ProcessError::Io { file: format!("{}/{FILE}", dir.path()), error }
+}

@@ -1,0 +1,77 @@
+//! A rolling upgrade from release 083b69a, with its real program:
+//!
+//! ```sh
+//! SEAWORTHY_OLD=/path/to/old/seaworthy cargo test -p seaworthy --test integration -- --ignored upgrade::
+//! ```
+
+use crate::fixture::{Cluster, until};
+use serde_json::Value;
+use std::path::{Path, PathBuf};
+use store::Format;
+
+const THREE: [&str; 3] = ["s1", "s2", "s3"];
+const SECRETS: &str = "/api/v1/namespaces/default/secrets";
+const OLD_FORMAT: u8 = 3;
+
+#[test]
+#[ignore = "needs the program of the last release in SEAWORTHY_OLD; the nightly workflow builds it"]
+fn three_servers_and_an_agent_are_upgraded_one_by_one_while_serving() {
+    let mut cluster = Cluster::new("upgrade");
+    let old =
+        PathBuf::from(std::env::var_os("SEAWORTHY_OLD").expect("SEAWORTHY_OLD is the old program's absolute path"));
+    let new = std::mem::replace(&mut cluster.program, old.clone());
+    cluster.found(&THREE, "");
+    cluster.agent("n1", "s1", "");
+    cluster.run_pod("s1", "before");
+    let load = cluster.load(&THREE);
+
+    // Until the last server is upgraded, any of them can go back, and each reads what the others write.
+    for (step, (name, program)) in [("s1", &new), ("s2", &new), ("s1", &old), ("s1", &new)].into_iter().enumerate() {
+        switch(&mut cluster, name, program);
+        cluster.ready(name);
+        let secret = format!(r#"{{"metadata": {{"name": "step-{step}"}}, "data": {{"word": "czNjcmV0"}}}}"#);
+        assert_eq!(cluster.request(name, "POST", SECRETS, &secret).0, 201);
+        cluster.run_pod(name, &format!("step-{step}"));
+        for server in THREE {
+            assert!(has_format(&cluster, server, OLD_FORMAT), "{server} in step {step}");
+            assert_eq!(cluster.request(server, "GET", SECRETS, "").1.matches("czNjcmV0").count(), step + 1);
+        }
+    }
+    assert!(cluster.run("status --data-dir s1").stdout.contains("s3: runs an older release"));
+    let refused = cluster.run("member remove s3 --data-dir s1");
+    assert!(refused.code == 1 && refused.stderr.contains("format"), "{refused:?}");
+    cluster.server("s4", &["s4"], &format!("--join {} --token-file server-token", cluster.api("s1")));
+    cluster.logged("s4", "has not agreed on store format");
+
+    switch(&mut cluster, "s3", &new);
+    until("the format is agreed", || THREE.iter().all(|server| has_format(&cluster, server, Format::LATEST.number())));
+    cluster.ready("s4");
+    cluster.run_pod("s3", "old-agent");
+    switch(&mut cluster, "n1", &new);
+    cluster.run_pod("s3", "new-agent");
+    cluster.wipe("s2");
+    cluster.restart("s2");
+    cluster.ready("s2");
+
+    let written = load.finish();
+    println!("{} writes were acknowledged; the longest pause was {:.2?}", written.names.len(), written.longest_pause);
+    for server in THREE {
+        assert!(cluster.names(server, "load").is_superset(&written.names), "{server} has lost writes");
+    }
+    let (_, pod) = cluster.request("s2", "GET", "/api/v1/namespaces/default/pods/before", "");
+    assert!(pod.contains(r#""phase":"Running""#) && pod.contains(r#""restartCount":0"#), "{pod}");
+    println!("{}", cluster.ok("status --data-dir s1"));
+    switch(&mut cluster, "s3", &old);
+    assert_eq!(cluster.exited("s3"), 1, "the old program refuses the new format");
+}
+
+fn switch(cluster: &mut Cluster, name: &str, program: &Path) {
+    cluster.stop(name);
+    cluster.program = program.to_owned();
+    cluster.restart(name);
+}
+
+fn has_format(cluster: &Cluster, server: &str, format: u8) -> bool {
+    let (_, view) = cluster.request(server, "GET", "/debug/view", "");
+    serde_json::from_str(&view).is_ok_and(|view: Value| view["store"]["format"] == format)
+}
