@@ -89,6 +89,7 @@ impl Launch<'_> {
 
         let keys = Follower::new(shared.clone(), member.local(), credentials.clone());
         control.areas.add("keys", keys.clone());
+        let encryption = control.api.encryption.clone();
 
         let mut tasks = vec![rt::task::spawn("certificates", renewal::run(shared.authority.clone())).abort_on_drop()];
 
@@ -98,7 +99,7 @@ impl Launch<'_> {
 
         let server = Server::on(member, Some(control)).await?;
         credentials.write(&shared).await?;
-        tasks.push(rt::task::supervise("keys", move || keys.clone().run()));
+        tasks.push(rt::task::supervise("keys", move || keys.clone().run(encryption.clone())));
         let (sender, receiver) = mpsc::channel(1);
         let mut launched = Launched { tasks, failures: (sender, Mutex::new(receiver)), server, shared, data };
         launched.guard("roster", tracker.follow());

@@ -5,10 +5,12 @@
 //! ```
 
 use super::keyring::{Fingerprint, KeyKind, Keyring};
-use super::manifest::{Entry, Manifest, Members, Refusal};
+use super::manifest::{Entry, Manifest, Members, Phase, Refusal};
 use super::shared::{ClusterSecrets, fetch};
 use crate::credential_files::CredentialFiles;
+use crate::reencryption::{self, Progress};
 use api::Status;
+use apiserver::Encryption;
 use rt::Live;
 use rt::time::{Instant, Timestamp, sleep};
 use std::sync::Arc;
@@ -56,8 +58,12 @@ impl Follower {
         }
     }
 
-    /// Follows the manifest for ever.
-    pub(crate) async fn run(self) {
+    /// Does this server's part in all rotations, for ever.
+    pub(crate) async fn run(self, encryption: Encryption) {
+        tokio::join!(self.watch(), self.reencrypt(encryption));
+    }
+
+    async fn watch(&self) {
         let (mut seen, mut retry_at) = (None, None);
         loop {
             let is_joining = self.store.joining().is_some();
@@ -74,6 +80,38 @@ impl Follower {
             }
             sleep(POLL).await;
         }
+    }
+
+    /// Finishes rotations of the encryption key, for ever. Any server could; the store's leader does, so that the work is done once.
+    async fn reencrypt(&self, encryption: Encryption) {
+        loop {
+            let progress = self.reencrypt_some(&encryption).await.unwrap_or_else(|status| Some(status.message));
+            sleep(if progress.is_some() { POLL } else { RETRY }).await;
+            self.reencrypting.set(progress);
+        }
+    }
+
+    /// Returns a description of the work that is left, if there is any.
+    async fn reencrypt_some(&self, encryption: &Encryption) -> Result<Option<String>, Status> {
+        const KIND: KeyKind = KeyKind::EncryptionKey;
+        let due = |mut manifest: Manifest| {
+            // A server that has lost its files may not have withdrawn its acknowledgement yet.
+            let entry = manifest.entries.remove(&KIND).filter(|entry| entry.slot == *self.shared.keyring().slot(KIND));
+            entry.filter(|entry| entry.phase == Phase::Switched && entry.waiting(&self.members()).is_empty())
+        };
+        if due(manifest(&self.store.latest())?).is_none() || self.store.view().leader != self.members().own {
+            return Ok(None);
+        }
+        let Some(before) = due(self.read().await?.0) else { return Ok(None) };
+        let progress = reencryption::advance(&self.store, encryption).await?;
+        if !matches!(progress, Progress::Done) {
+            return Ok(Some(progress.to_string()));
+        }
+        // The result says nothing about a later rotation.
+        let retire = |entry: &mut Entry, members: &Members| {
+            if entry.slot == before.slot { entry.retire(KIND, members, now()) } else { Ok(()) }
+        };
+        self.change(KIND, &[], retire).await.map(|()| None)
     }
 
     /// Begins a rotation, or continues the one in progress.
