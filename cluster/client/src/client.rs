@@ -596,6 +596,8 @@ enum Judged {
 fn judge(answer: &Answer, call: &ApiRequest) -> Judged {
     match answer.code {
         503 => Judged::Elsewhere,
+        // The server has asked the store's leader, so no other has this version either.
+        504 if Error::Status(Box::new(status_of(504, &answer.body))).is_too_large() => Judged::Answered,
         504 if call.method == Method::GET || call.repeatable => Judged::Elsewhere,
         504 => Judged::Unknown,
         // An eviction refused by a PodDisruptionBudget is final: its caller decides when to retry.

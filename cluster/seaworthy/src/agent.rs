@@ -1,21 +1,26 @@
 //! An agent: a node's kubelet over its container runtime, and its service proxy.
+//!
+//! These components assume that the versions of objects only rise. When the cluster goes back in time, as by a restore, the agent
+//! replaces them. The new ones adopt the running containers and register the Node, as after any restart.
 
 use crate::identity::NetworkKeys;
+use crate::known_servers;
 use crate::network::{self, NodeNetwork};
 use crate::runtime::{Opened, RuntimeConfig, RuntimeError};
-use client::{Client, ClientConfig};
+use client::{Client, ClientConfig, Servers};
 use hollow::{Hollow, HollowConfig, HollowFaults, Programs, StandardPrograms};
 use kubelet::ContainerRuntime;
 use kubelet::csi::Drivers;
 use linux::Linux;
 use proxy::{ProxyConfig, ProxyView};
+use rt::lock;
 use rt::task::{AbortOnDrop, BoxFuture};
 use rt::tls::{ClientTls, ServerTls};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// Port of the Service `kubernetes`, through which pods reach the API servers.
@@ -28,6 +33,9 @@ pub(crate) const KUBELET_PORT: u16 = 10_250;
 /// should see a change at once.
 const STATUS_INTERVAL: Duration = Duration::from_millis(100);
 
+/// Time for replaced components to release their ports and finish their writes to the disk.
+const RESTART_PAUSE: Duration = Duration::from_secs(1);
+
 /// Configuration of an agent.
 #[derive(Clone)]
 pub struct AgentConfig {
@@ -35,8 +43,10 @@ pub struct AgentConfig {
     pub ip: IpAddr,
     /// Directory for the state of the agent and of its container runtime.
     pub data_dir: String,
-    /// Addresses of all API servers; the first is preferred.
+    /// Addresses of API servers; the first is preferred. The agent learns the others.
     pub api_servers: Vec<String>,
+    /// The servers, if other clients of the process share them.
+    pub(crate) servers: Option<Servers>,
     /// TLS settings of the connections to them; no TLS by default.
     pub tls: ClientTls,
     /// TLS settings under which the node's network asks them, which has rights of its own.
@@ -74,6 +84,7 @@ impl AgentConfig {
             ip,
             data_dir: data_dir.to_owned(),
             api_servers,
+            servers: None,
             tls: ClientTls::default(),
             network_tls: ClientTls::default(),
             server_tls: None,
@@ -98,6 +109,9 @@ pub enum AgentError {
     /// The runtime's state cannot be read.
     #[error("cannot read the container runtime's state in {path}: {error}")]
     Hollow { path: String, error: io::Error },
+    /// The file with the known servers cannot be used.
+    #[error("cannot use the list of servers in {path}: {error}")]
+    Servers { path: String, error: io::Error },
     /// The real container runtime cannot be used.
     #[error(transparent)]
     Runtime(#[from] RuntimeError),
@@ -111,6 +125,21 @@ const ZONE: &str = "topology.kubernetes.io/zone";
 
 /// A running node agent. Dropping it stops it at once, like a kill.
 pub struct Agent {
+    tasks: Vec<AbortOnDrop<()>>,
+    /// Empty while they are replaced.
+    components: Arc<Mutex<Option<Components>>>,
+}
+
+/// The parts of an agent that outlive its components.
+struct Base {
+    config: AgentConfig,
+    kubelet: kubelet::AgentConfig,
+    runtime: Arc<dyn ContainerRuntime>,
+    servers: Servers,
+}
+
+/// The parts of an agent that hold objects of the cluster.
+struct Components {
     kubelet: kubelet::Agent,
     _proxy: Option<AbortOnDrop<()>>,
     _network: Option<NodeNetwork>,
@@ -130,75 +159,112 @@ impl Agent {
                 let absolute = std::path::absolute(&config.data_dir).map_err(RuntimeError::Machine)?;
                 config.data_dir = absolute.to_string_lossy().into_owned();
             }
-            let client_with = |tls: &ClientTls, component: &str| {
-                let tls = tls.clone();
-                Client::new(ClientConfig { tls, ..ClientConfig::new(config.api_servers.clone(), component) })
-            };
-            let client = |component: &str| client_with(&config.network_tls, component);
-            let real = config.runtime.open(&config.data_dir, config.ip).await?;
-            let mut kubelet_config = kubelet::AgentConfig::new(&config.node, config.ip, &config.data_dir);
-            kubelet_config.status_interval = STATUS_INTERVAL;
-            kubelet_config.upkeep = config.runtime.upkeep.clone();
-            kubelet_config.labels.insert(ZONE.to_owned(), config.zone.clone());
-            kubelet_config.labels.extend(config.labels.clone());
-            if let Some(tls) = config.server_tls.clone() {
-                kubelet_config.listen = Some(SocketAddr::new(config.ip, KUBELET_PORT));
-                kubelet_config.tls = tls;
-            }
-            let (mut network, mut plugins) = (None, Vec::new());
-            let runtime: Arc<dyn ContainerRuntime> = match real {
-                Some(Opened { runtime, cgroup_driver, capacity, folders }) => {
-                    kubelet_config.capacity = capacity;
-                    kubelet_config.folders = folders;
-                    plugins = serve_plugins(&mut kubelet_config);
-                    kubelet_config.containers.cgroup_driver = Some(cgroup_driver);
-                    let services = config.runtime.services;
-                    kubelet_config.containers.api_server = Some((services.at(1).to_string(), API_PORT));
-                    kubelet_config.containers.cluster_dns = vec![IpAddr::V4(services.dns())];
-                    kubelet_config.containers.cluster_domain.clone_from(&config.domain);
-                    let started = NodeNetwork::start(&config, runtime.clone(), client).await;
-                    kubelet_config.guard = Some(started.guard.clone());
-                    network = Some(started);
-                    runtime
-                }
-                None => {
-                    kubelet_config.drivers.clone_from(&config.drivers);
-                    let hollow = HollowConfig::new(&config.node, config.ip, &config.data_dir);
-                    let hollow = HollowConfig { has_filesystem: config.kernel.is_some(), ..hollow };
-                    let hollow = Hollow::open(hollow, config.programs.clone(), config.faults.clone()).await;
-                    let hollow =
-                        Arc::new(hollow.map_err(|error| AgentError::Hollow { path: config.data_dir.clone(), error })?);
-                    if config.serves_services {
-                        kubelet_config.guard =
-                            Some(network::guard_simulated(&config.node, hollow.clone(), client("network-policies")));
-                    }
-                    hollow
-                }
-            };
-            let linux = config.kernel.clone().or_else(|| runtime.has_filesystem().then(Linux::real));
-            let kubelet =
-                kubelet::Agent::start(linux, kubelet_config, client_with(&config.tls, "kubelet"), runtime).await?;
-            let proxy = (config.serves_services && network.is_none()).then(|| {
-                let proxy =
-                    ProxyConfig { view: config.proxy.clone(), ..ProxyConfig::new(&config.node, &config.domain) };
-                let client = client("kube-proxy");
-                rt::task::supervise("proxy", move || proxy::run(proxy.clone(), client.clone()))
-            });
-            Ok(Self { kubelet, _proxy: proxy, _network: network, _plugins: plugins })
+            let base = Base::open(config).await?;
+            let rewound = base.servers.rewound();
+            let components = Arc::new(Mutex::new(Some(base.start().await?)));
+            let follow = base.servers.follow(client_config(&base.config.network_tls, known_servers::COMPONENT));
+            let remember = known_servers::remember(base.config.data_dir.clone(), base.servers.clone());
+            let tasks = vec![
+                rt::task::spawn("server-list", follow).abort_on_drop(),
+                rt::task::spawn("server-file", remember).abort_on_drop(),
+                rt::task::spawn("agent-rewind", base.replace(rewound, Arc::clone(&components))).abort_on_drop(),
+            ];
+            Ok(Self { tasks, components })
         })
-    }
-
-    /// Returns the node's kubelet.
-    pub fn kubelet(&self) -> &kubelet::Agent {
-        &self.kubelet
     }
 
     /// Stops the agent once its pending writes are on disk. The node's containers continue to run.
     pub fn shutdown(self) -> BoxFuture<'static, ()> {
         Box::pin(async move {
-            self.kubelet.shutdown().await;
+            drop(self.tasks);
+            let components = lock(&self.components).take();
+            if let Some(components) = components {
+                components.kubelet.shutdown().await;
+            }
         })
     }
+}
+
+impl Base {
+    async fn open(config: AgentConfig) -> Result<Self, AgentError> {
+        let mut kubelet = kubelet::AgentConfig::new(&config.node, config.ip, &config.data_dir);
+        kubelet.status_interval = STATUS_INTERVAL;
+        kubelet.upkeep = config.runtime.upkeep.clone();
+        kubelet.labels.insert(ZONE.to_owned(), config.zone.clone());
+        kubelet.labels.extend(config.labels.clone());
+        if let Some(tls) = config.server_tls.clone() {
+            kubelet.listen = Some(SocketAddr::new(config.ip, KUBELET_PORT));
+            kubelet.tls = tls;
+        }
+        let runtime: Arc<dyn ContainerRuntime> = match config.runtime.open(&config.data_dir, config.ip).await? {
+            Some(Opened { runtime, cgroup_driver, capacity, folders }) => {
+                kubelet.capacity = capacity;
+                kubelet.folders = folders;
+                kubelet.containers.cgroup_driver = Some(cgroup_driver);
+                let services = config.runtime.services;
+                kubelet.containers.api_server = Some((services.at(1).to_string(), API_PORT));
+                kubelet.containers.cluster_dns = vec![IpAddr::V4(services.dns())];
+                kubelet.containers.cluster_domain.clone_from(&config.domain);
+                runtime
+            }
+            None => {
+                kubelet.drivers.clone_from(&config.drivers);
+                let hollow = HollowConfig::new(&config.node, config.ip, &config.data_dir);
+                let hollow = HollowConfig { has_filesystem: config.kernel.is_some(), ..hollow };
+                let hollow = Hollow::open(hollow, config.programs.clone(), config.faults.clone()).await;
+                Arc::new(hollow.map_err(|error| AgentError::Hollow { path: config.data_dir.clone(), error })?)
+            }
+        };
+        let servers = match config.servers.clone() {
+            Some(servers) => Ok(servers),
+            None => known_servers::load(&config.data_dir, config.api_servers.clone()).await,
+        };
+        let servers = servers.map_err(|error| AgentError::Servers { path: config.data_dir.clone(), error })?;
+        Ok(Self { config, kubelet, runtime, servers })
+    }
+
+    async fn start(&self) -> Result<Components, AgentError> {
+        let Self { config, runtime, servers, .. } = self;
+        let client = |component: &str| Client::with_servers(client_config(&config.network_tls, component), servers);
+        let (mut kubelet, mut network, mut plugins, mut proxy) = (self.kubelet.clone(), None, Vec::new(), None);
+        if config.runtime.is_real() {
+            plugins = serve_plugins(&mut kubelet);
+            let started = network.insert(NodeNetwork::start(config, runtime.clone(), client).await);
+            kubelet.guard = Some(started.guard.clone());
+        } else if config.serves_services {
+            kubelet.guard = Some(network::guard_simulated(&config.node, runtime.clone(), client("network-policies")));
+            let settings = ProxyConfig { view: config.proxy.clone(), ..ProxyConfig::new(&config.node, &config.domain) };
+            let client = client("kube-proxy");
+            proxy = Some(rt::task::supervise("proxy", move || proxy::run(settings.clone(), client.clone())));
+        }
+        let linux = config.kernel.clone().or_else(|| runtime.has_filesystem().then(Linux::real));
+        let client = Client::with_servers(client_config(&config.tls, "kubelet"), servers);
+        let kubelet = kubelet::Agent::start(linux, kubelet, client, runtime.clone()).await?;
+        Ok(Components { kubelet, _proxy: proxy, _network: network, _plugins: plugins })
+    }
+
+    /// Replaces the components each time that the cluster goes back in time.
+    async fn replace(self, mut rewound: BoxFuture<'static, ()>, components: Arc<Mutex<Option<Components>>>) {
+        loop {
+            rewound.await;
+            tracing::info!("the cluster went back to an earlier state; reading all objects again");
+            // Not a graceful stop: pending writes follow from objects that no longer count.
+            *lock(&components) = None;
+            let started = loop {
+                rt::time::sleep(RESTART_PAUSE).await;
+                rewound = self.servers.rewound();
+                match self.start().await {
+                    Ok(started) => break started,
+                    Err(error) => tracing::warn!(%error, "cannot restart the node's components; retrying"),
+                }
+            };
+            *lock(&components) = Some(started);
+        }
+    }
+}
+
+fn client_config(tls: &ClientTls, component: &str) -> ClientConfig {
+    ClientConfig { tls: tls.clone(), ..ClientConfig::new(Vec::new(), component) }
 }
 
 /// Starts the tasks through which the plug-ins of a node reach its agent.

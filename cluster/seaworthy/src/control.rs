@@ -2,12 +2,13 @@
 
 use crate::admin::Areas;
 use crate::debug_endpoints::DebugEndpoints;
+use crate::known_servers;
 use api::ObjectExt;
 use apiserver::{
     AllowAll, ApiServer, Attributes, Authenticator, Authorizer, ClusterAuthorizer, StartError, Store, TokenConfig, User,
 };
 use client::audit::Overlooked;
-use client::{Caches, Client, ClientConfig, DriverConfig, DriverHandle, LeaseConfig};
+use client::{Caches, Client, ClientConfig, DriverConfig, DriverHandle, LeaseConfig, Servers};
 use controllers::issuer::{MayCreate, SignToken};
 use rt::task::AbortOnDrop;
 use rt::time::sleep;
@@ -35,7 +36,7 @@ pub struct ControlConfig {
     /// This server's name, unique in the cluster.
     pub name: String,
     pub api: apiserver::Config,
-    /// Addresses of all API servers; its own components prefer the first.
+    /// Addresses of API servers, besides those in the roster; its own components prefer the first.
     pub api_servers: Vec<String>,
     pub controllers: controllers::Config,
     /// Set after a change of the live values in `controllers`.
@@ -132,12 +133,12 @@ impl ControlConfig {
         }
     }
 
-    fn client(&self, component: &str) -> Client {
+    fn client(&self, component: &str, servers: &Servers) -> Client {
         let tls = match &self.access {
             Access::Vouched(_) => ClientTls::default(),
             Access::Shown { components, .. } => components.get(component).cloned().unwrap_or_default(),
         };
-        Client::new(ClientConfig { tls, ..ClientConfig::new(self.api_servers.clone(), component) })
+        Client::with_servers(ClientConfig { tls, ..ClientConfig::new(Vec::new(), component) }, servers)
     }
 
     fn lease(&self, component: &str) -> LeaseConfig {
@@ -153,6 +154,8 @@ impl Control {
                 sleep(LOOK_EVERY).await;
             }
         }
+        let servers = Servers::pinned(config.api_servers.clone());
+        let publishing = known_servers::publish(store.local(), config.api.servers.clone(), servers.clone());
         let authorizer = Arc::new(ClusterAuthorizer::new(Arc::new(store.local())));
         let asked = Arc::clone(&authorizer);
         let view = (config.view)(store.local());
@@ -180,21 +183,21 @@ impl Control {
         driver.reload = config.reload.clone();
         let audited = settings.clone();
         driver.auditors = Arc::new(move || controllers::all(&audited));
-        let client = config.client(CONTROLLERS);
+        let client = config.client(CONTROLLERS, &servers);
         let controllers = rt::task::supervise("controllers", move || {
             client::run_controllers(driver.clone(), client.clone(), controllers::all(&settings))
         });
 
         scheduler_config.profiles = config.scheduler.clone();
         scheduler_config.lease.sole = config.sole;
-        let client = config.client(SCHEDULER);
+        let client = config.client(SCHEDULER, &servers);
         let scheduling =
             rt::task::supervise("scheduler", move || scheduler::run(scheduler_config.clone(), client.clone()));
 
         let local = store.local();
         let purging = rt::task::supervise("purge", move || crate::reencryption::purge_on_request(local.clone()));
 
-        Ok(Self { api, components, _tasks: vec![purging, controllers, scheduling] })
+        Ok(Self { api, components, _tasks: vec![purging, controllers, scheduling, publishing] })
     }
 
     pub(crate) fn components(&self) -> BTreeMap<&'static str, ComponentView> {

@@ -11,6 +11,7 @@
 use crate::files;
 use crate::identity::NetworkKeys;
 use crate::join::Keys;
+use crate::known_servers;
 use crate::process_error::ProcessError;
 use crate::runtime::StubZones;
 use client::{Client, ClientConfig};
@@ -42,8 +43,8 @@ pub(crate) const HTTPS_PORT: u16 = 443;
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// Pause before cluster DNS is started again.
 const DNS_RETRY: Duration = Duration::from_millis(200);
-/// Interval at which the gateway reads its settings again.
-const READ_EVERY: Duration = Duration::from_secs(10);
+/// Interval at which the gateway reads its settings again: it has to keep up with a rotation of the authority.
+const READ_EVERY: Duration = Duration::from_secs(1);
 /// Time for the gateway to finish its requests before it is killed.
 const STOP_LIMIT: Duration = Duration::from_secs(30);
 
@@ -52,7 +53,7 @@ const STOP_LIMIT: Duration = Duration::from_secs(30);
 struct GatewayFile {
     /// Name of the node.
     node: String,
-    /// `host:port` of the API servers.
+    /// `host:port` of the configured API servers. The gateway learns the others itself, because the agent may be down.
     api_servers: Vec<String>,
     /// Certificate of the cluster's authority.
     authority: String,
@@ -93,10 +94,12 @@ pub fn run_gateway<'a>(path: &'a str, end: BoxFuture<'static, ()>) -> BoxFuture<
     Box::pin(async move {
         let mut settings = read(path).await?;
         let tls = settings.client_tls()?;
-        let client = |component: &str| {
-            let config = ClientConfig::new(settings.api_servers.clone(), component);
-            Client::new(ClientConfig { tls: tls.clone(), ..config })
-        };
+        let dir = files::split(path).0;
+        let servers = known_servers::load(dir, settings.api_servers.clone()).await;
+        let servers = servers.map_err(|error| ProcessError::Io { file: dir.to_owned(), error })?;
+        let config = |component: &str| ClientConfig { tls: tls.clone(), ..ClientConfig::new(Vec::new(), component) };
+        let client = |component: &str| Client::with_servers(config(component), &servers);
+        let _servers = rt::task::spawn("server-list", servers.follow(config(known_servers::COMPONENT))).abort_on_drop();
         let dns = DnsConfig {
             stub_zones: settings.stub_zones.clone(),
             ..DnsConfig::new(vec![SocketAddr::new(settings.dns, DNS_PORT)], &settings.domain)

@@ -22,6 +22,8 @@ pub enum KubeconfigCredentials {
 }
 
 /// Returns a kubeconfig for the API server at `server`, `host:port`, whose certificate is from `authority` (in PEM).
+///
+/// Clients verify a name that no node can have, since a node may hold a certificate for an address that a server took later.
 pub fn text(server: &str, authority: &str, shows: &KubeconfigCredentials) -> String {
     let data = |pem: &str| STANDARD.encode(pem);
     let user = match shows {
@@ -39,6 +41,7 @@ clusters:
   cluster:
     server: https://{server}
     certificate-authority-data: {}
+    tls-server-name: kubernetes
 users:
 - name: {NAME}
   user:
@@ -120,6 +123,7 @@ mod tests {
               cluster:
                 server: https://127.0.0.1:6443
                 certificate-authority-data: Q0E=
+                tls-server-name: kubernetes
             users:
             - name: seaworthy
               user:

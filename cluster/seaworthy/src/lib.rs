@@ -26,6 +26,7 @@ mod gateway;
 mod identity;
 pub mod join;
 pub mod keys;
+mod known_servers;
 pub mod kubeconfig;
 mod launch;
 mod machine_check;

@@ -234,6 +234,9 @@ fn parameter(query: &str, name: &str) -> String {
 
 impl State {
     fn read(&mut self, path: &str, query: &str) -> Response<Answer> {
+        if !path.starts_with("/api") {
+            return whole(503, &status(503, "ServiceUnavailable"));
+        }
         let (resource, namespace, name, _) = parse(path);
         if !name.is_empty() {
             return match self.objects.get(&(resource, namespace, name)) {
