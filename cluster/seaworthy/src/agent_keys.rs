@@ -1,164 +1,243 @@
 //! The certificates that a node's agent receives when it joins, and their renewal while it runs.
 //!
 //! ```text
-//! token ── join ─▶ agent.json ─▶ ClientTls, ServerTls
-//!                      ▲────── a third of their life is left: asks again, by its certificate or else the token
+//! token, machine-secret ── join ─▶ agent.json ─▶ ClientTls, ServerTls
+//!                                      ▲── renewed when a third of their life is left, or when a server says so at a check-in
 //! ```
+//!
+//! [`crate::nodes`] is the servers' side.
 
 use crate::data_dir::DataDir;
-use crate::files;
-use crate::identity::{NetworkKeys, is_old};
-use crate::join::{self, JoinError, JoinResponse, JoinToken, Keys, Role};
+use crate::identity::{NetworkKeys, is_old, secret};
+use crate::join::{Caller, JoinError, JoinRequest, JoinResponse, JoinToken, Keys, Role, node_user};
+use crate::nodes::{CheckIn, Checked};
 use crate::process_error::ProcessError;
 use crate::processes::AgentProcessConfig;
-use crate::renewal::LOOK_EVERY;
+use crate::{files, known_servers};
+use client::Servers;
 use rt::disk::Dir;
-use rt::time::{Timestamp, sleep};
-use rt::tls::{ClientTls, Pair, ServerTls, TlsError, read};
+use rt::time::{Instant, Timestamp, sleep};
+use rt::tls::{self, ClientTls, Pair, ServerTls, TlsError, public_key_hash};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
 
 /// File in the data directory that holds what the agent received.
 const FILE: &str = "agent.json";
+/// File with the secret by which servers recognize this machine if it has no valid certificate.
+const SECRET_FILE: &str = "machine-secret";
 
-/// Delay after a failed attempt to renew the certificates.
-const RETRY: Duration = Duration::from_secs(60);
+/// Interval between check-ins. Each step of a rotation of the authority waits for one.
+const CHECK_EVERY: Duration = Duration::from_secs(3);
+/// Pause after a renewal that did not help, and between warnings.
+const PAUSE: Duration = Duration::from_secs(60);
 
 /// The certificates of a node's agent.
 pub(crate) struct AgentKeys {
-    node: String,
-    ip: IpAddr,
-    servers: Vec<String>,
+    request: JoinRequest,
+    servers: Servers,
     /// The token to join with, if there is one.
     token: Option<JoinToken>,
     dir: Dir,
-    has: JoinResponse,
+    kept: Kept,
+    caller: Caller,
+    /// The age of the certificates is no reason to renew them before this time.
+    paused_until: Instant,
     client: ClientTls,
     network: ClientTls,
     server: Option<ServerTls>,
     shared: NetworkKeys,
 }
 
+/// The contents of [`FILE`].
+#[derive(Serialize, Deserialize)]
+struct Kept {
+    #[serde(flatten)]
+    has: JoinResponse,
+    /// Hashes of retired authorities. Their keys may have leaked, so a token that pins one is not used.
+    #[serde(default)]
+    retired: BTreeSet<String>,
+}
+
 impl AgentKeys {
-    /// Reads what this agent received at an earlier start. Joins if there is nothing, or if there is a token and the
-    /// certificates need to be renewed.
+    /// Reads what this agent received at an earlier start, or joins. `node_dir` is the directory of its node.
     ///
     /// # Errors
     /// Fails if there are neither certificates nor a token, or if joining fails.
-    pub(crate) async fn open(config: &AgentProcessConfig, ip: IpAddr, data: &DataDir) -> Result<Self, ProcessError> {
-        let file = format!("{}/{FILE}", config.data_dir);
-        let kept =
-            files::read(&data.dir, FILE).await.map_err(|error| ProcessError::Io { file: file.clone(), error })?;
-        let kept: Option<JoinResponse> = match kept {
-            Some(text) => Some(serde_json::from_str(&text).map_err(|error| {
-                ProcessError::Config(format!("{file} is damaged: {error}; remove it, and join again with a token"))
-            })?),
-            None => None,
-        };
-        let has = match (kept, &config.token) {
-            (Some(kept), None) => kept,
-            (Some(kept), Some(_)) if lasts(&kept, ip, Timestamp::now()) => kept,
-            (_, Some(token)) => {
-                let welcome = join::ask(&config.servers, token, Role::Agent, &config.node, Some(ip)).await?;
-                keep(&data.dir, &welcome).await?;
-                welcome
+    pub(crate) async fn open(
+        config: &AgentProcessConfig,
+        ip: IpAddr,
+        data: &DataDir,
+        node_dir: &str,
+    ) -> Result<Self, ProcessError> {
+        let dir = data.dir.clone();
+        let kept: Option<Kept> =
+            read(&dir, FILE).await?.as_deref().map(serde_json::from_str).transpose().map_err(|error| {
+                ProcessError::Config(format!(
+                    "{}/{FILE} is damaged: {error}; remove it, and join again with a token",
+                    dir.path()
+                ))
+            })?;
+        let kept = kept.filter(|kept| is_for(&kept.has, &config.node));
+        let machine = machine_secret(&dir).await?;
+        let request = JoinRequest { name: config.node.clone(), ip: Some(ip), machine, ..JoinRequest::default() };
+        let io = |error| ProcessError::Io { file: node_dir.to_owned(), error };
+        let (kept, servers) = match (kept, &config.token) {
+            (Some(kept), token) if kept.has.agent_server.is_some() || token.is_none() => {
+                (kept, known_servers::load(node_dir, config.servers.clone()).await.map_err(io)?)
             }
-            (None, None) => {
+            (kept, Some(token)) => {
+                let servers = Servers::new(config.servers.clone());
+                let request = JoinRequest { past: kept.and_then(|kept| kept.has.agent), ..request.clone() };
+                let has = Caller::with_token(&servers, token, Role::Agent)?.join(Role::Agent, &request).await?;
+                // Replaces what the node knew of another cluster.
+                known_servers::save(node_dir, &servers.learned()).await.map_err(io)?;
+                (keep(&dir, Kept { has, retired: BTreeSet::new() }).await?, servers)
+            }
+            (_, None) => {
                 return Err(ProcessError::Config(
                     "joining needs a token: set --token-file or SEAWORTHY_TOKEN; servers keep it in DATA-DIR/agent-token"
                         .to_owned(),
                 ));
             }
         };
-        let mut servers = config.servers.clone();
-        servers.extend(has.servers.iter().filter(|server| !config.servers.contains(server)).cloned());
-        let (client, network, server) = secured(&has)?;
+        if servers.learned().addresses.is_empty() {
+            servers.set_addresses(kept.has.servers.clone());
+        }
+        let (client, network, server) = secured(&kept.has)?;
         if server.is_none() {
             tracing::warn!(
                 "this agent has no server certificate, so kubectl logs and exec do not work: join again with a token"
             );
         }
-        let (node, token, dir) = (config.node.clone(), config.token.clone(), data.dir.clone());
-        let shared = NetworkKeys::new(&has.authority, network_keys(&has)?.clone());
-        Ok(Self { node, ip, servers, token, dir, has, client, network, server, shared })
+        let shared = NetworkKeys::new(&kept.has.authority, network_keys(&kept.has)?.clone());
+        let (token, caller) = (config.token.clone(), Caller::with_certificate(&servers, &client));
+        Ok(Self {
+            request,
+            servers,
+            token,
+            dir,
+            kept,
+            caller,
+            paused_until: Instant::now(),
+            client,
+            network,
+            server,
+            shared,
+        })
     }
 
-    /// Returns `host:port` of all API servers.
-    pub(crate) fn servers(&self) -> &[String] {
-        &self.servers
-    }
-
-    /// Returns the TLS settings for connections to them.
-    pub(crate) fn client(&self) -> &ClientTls {
-        &self.client
-    }
-
-    /// Returns the TLS settings for connections of the node's network to the API servers.
-    pub(crate) fn network(&self) -> &ClientTls {
-        &self.network
-    }
-
-    /// Returns the certificate of the node's network for other processes.
-    pub(crate) fn shared(&self) -> &NetworkKeys {
-        &self.shared
-    }
-
-    /// Returns the TLS settings of the agent's own server.
-    pub(crate) fn server(&self) -> Option<&ServerTls> {
-        self.server.as_ref()
+    /// Gives an agent the servers and the certificates, all of which stay current.
+    pub(crate) fn equip(&self, agent: &mut crate::AgentConfig) {
+        agent.servers = Some(self.servers.clone());
+        agent.tls = self.client.clone();
+        agent.network_tls = self.network.clone();
+        agent.server_tls = self.server.clone();
+        agent.keys = Some(self.shared.clone());
     }
 
     /// Renews the certificates whenever they are due.
     pub(crate) async fn renew(mut self) {
-        // An agent that joined before there were roles has no certificate for its network yet. Neither has one whose servers
-        // are older, so it asks only once.
-        if self.has.agent_network.is_none()
-            && let Err(error) = self.renew_certificates().await
-        {
-            tracing::info!(%error, "cannot get a certificate for this node's network yet");
-        }
+        let mut warned: Option<(Instant, bool)> = None;
         loop {
-            if lasts(&self.has, self.ip, Timestamp::now()) {
-                sleep(LOOK_EVERY).await;
-                continue;
-            }
-            match self.renew_certificates().await {
-                Ok(()) => tracing::info!("renewed this agent's certificates"),
+            match self.renew_if_due().await {
+                Ok(()) => warned = None,
                 Err(error) => {
-                    tracing::warn!(%error, "cannot renew this agent's certificates; if they expire, join again");
-                    sleep(RETRY).await;
+                    let is_outage = matches!(error, ProcessError::Join(JoinError::Unreachable(_)));
+                    if warned.is_none_or(|(at, was_outage)| at.elapsed() > PAUSE || (was_outage && !is_outage)) {
+                        match error {
+                            ProcessError::Join(JoinError::Unreachable(error)) => tracing::warn!(
+                                error,
+                                "no server is available; if all have moved, restart this agent with --server"
+                            ),
+                            error => tracing::warn!(%error, "cannot confirm or renew this agent's certificates"),
+                        }
+                        warned = Some((Instant::now(), is_outage));
+                    }
                 }
             }
+            sleep(CHECK_EVERY).await;
         }
     }
 
-    async fn renew_certificates(&mut self) -> Result<(), ProcessError> {
-        let has = match (join::renew_certificates(&self.servers, &self.has, &self.node, self.ip).await, &self.token) {
-            // The certificate has expired, for example because the machine slept for long.
-            (Err(JoinError::Refused(_)), Some(token)) => {
-                join::ask(&self.servers, token, Role::Agent, &self.node, Some(self.ip)).await?
+    async fn renew_if_due(&mut self) -> Result<(), ProcessError> {
+        let is_due = Instant::now() >= self.paused_until && (is_aged(&self.kept.has) || self.is_incomplete());
+        let answer = match if is_due { Ok(true) } else { self.check_in().await } {
+            Ok(false) => return Ok(()),
+            Ok(true) => self.caller.post(Role::Agent.name(), &self.request).await,
+            Err(error) => Err(error),
+        };
+        let token = self.token.as_ref().filter(|token| !self.kept.retired.contains(&token.hash));
+        let has = match (answer, token) {
+            // The certificate expired, or its authority was retired, while the machine was off.
+            (Err(JoinError::Expired | JoinError::Untrusted(_)), Some(token)) => {
+                let request = JoinRequest { past: self.kept.has.agent.clone(), ..self.request.clone() };
+                Caller::with_token(&self.servers, token, Role::Agent)?.post(Role::Agent.name(), &request).await?
             }
             (answer, _) => answer?,
         };
+        self.install(has).await?;
+        tracing::info!("renewed this agent's certificates");
+        if is_aged(&self.kept.has) {
+            tracing::warn!("new certificates already seem old; compare the clock of this machine with the servers'");
+        }
+        if is_aged(&self.kept.has) || self.is_incomplete() {
+            self.paused_until = Instant::now() + PAUSE;
+        }
+        Ok(self.check_in().await.map(drop)?)
+    }
+
+    /// Reports the certificates on disk, and returns whether the servers would issue other ones.
+    async fn check_in(&self) -> Result<bool, JoinError> {
+        let report =
+            CheckIn { node: self.request.clone(), trust: self.kept.has.trust.clone(), names: self.serving_names() };
+        match self.caller.post("check", &report).await {
+            Ok(Checked { renew }) => Ok(renew),
+            // Older servers have no such path.
+            Err(JoinError::Refused(_)) => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
+    fn serving_names(&self) -> Vec<String> {
+        let certificate = self.kept.has.agent_server.as_ref().and_then(|keys| tls::read(&keys.certificate).ok());
+        certificate.map(|it| it.names).unwrap_or_default()
+    }
+
+    /// Returns whether the node's network or its present address has no certificate.
+    fn is_incomplete(&self) -> bool {
+        let names = self.serving_names();
+        let is_named = |ip: IpAddr| names.contains(&ip.to_string()) || names.contains(&apiserver::node_alias(ip));
+        self.kept.has.agent_network.is_none() || !self.request.ip.is_some_and(is_named)
+    }
+
+    async fn install(&mut self, has: JoinResponse) -> Result<(), ProcessError> {
         let (client, network, server) = secured(&has)?;
-        keep(&self.dir, &has).await?;
+        let mut retired = self.kept.retired.clone();
+        retired.insert(public_key_hash(&self.kept.has.authority)?);
+        retired.remove(&public_key_hash(&has.authority)?);
+        self.kept = keep(&self.dir, Kept { has, retired }).await?;
         self.client.renew(&client);
         self.network.renew(&network);
-        self.shared.set(&has.authority, network_keys(&has)?.clone());
+        self.shared.set(&self.kept.has.authority, network_keys(&self.kept.has)?.clone());
         if let (Some(shown), Some(newer)) = (&self.server, server) {
             shown.renew(&newer);
         }
-        self.has = has;
         Ok(())
     }
 }
 
-/// Returns whether an agent's certificates are for its address and do not need to be renewed yet.
-fn lasts(welcome: &JoinResponse, ip: IpAddr, now: Timestamp) -> bool {
-    let is_fresh = |keys: &Keys| is_old(&keys.certificate, now).is_ok_and(|old| !old);
-    let is_reached = |keys: &Keys| read(&keys.certificate).is_ok_and(|it| it.names.contains(&ip.to_string()));
-    welcome.agent.as_ref().is_some_and(is_fresh)
-        && welcome.agent_server.as_ref().is_some_and(|keys| is_fresh(keys) && is_reached(keys))
+fn is_for(welcome: &JoinResponse, node: &str) -> bool {
+    welcome
+        .agent
+        .iter()
+        .flat_map(|keys| tls::read(&keys.certificate))
+        .any(|it| it.subject.common_name == node_user(node))
+}
+
+fn is_aged(welcome: &JoinResponse) -> bool {
+    welcome.agent.as_ref().is_none_or(|keys| is_old(&keys.certificate, Timestamp::now()).unwrap_or(true))
 }
 
 /// Returns the keys of the node's network: the node's own if its servers are from before roles.
@@ -176,8 +255,25 @@ fn secured(welcome: &JoinResponse) -> Result<(ClientTls, ClientTls, Option<Serve
     Ok((client(keys)?, client(network_keys(welcome)?)?, server.transpose()?))
 }
 
-async fn keep(dir: &Dir, welcome: &JoinResponse) -> Result<(), ProcessError> {
-    let text = serde_json::to_string(welcome).expect("texts have a form in JSON");
-    let file = format!("{}/{FILE}", dir.path());
-    files::replace(dir, FILE, &text).await.map_err(|error| ProcessError::Io { file, error })
+/// Reads or creates the secret. It is durable before the first request, whose response may be lost.
+async fn machine_secret(dir: &Dir) -> Result<String, ProcessError> {
+    if let Some(secret) = read(dir, SECRET_FILE).await?.filter(|secret| !secret.is_empty()) {
+        return Ok(secret);
+    }
+    let secret = secret();
+    write(dir, SECRET_FILE, &secret).await.map(|()| secret)
+}
+
+async fn keep(dir: &Dir, kept: Kept) -> Result<Kept, ProcessError> {
+    write(dir, FILE, &serde_json::to_string(&kept).expect("texts have a form in JSON")).await.map(|()| kept)
+}
+
+async fn read(dir: &Dir, name: &str) -> Result<Option<String>, ProcessError> {
+    files::read(dir, name).await.map_err(|error| ProcessError::Io { file: format!("{}/{name}", dir.path()), error })
+}
+
+async fn write(dir: &Dir, name: &str, text: &str) -> Result<(), ProcessError> {
+    files::replace(dir, name, text)
+        .await
+        .map_err(|error| ProcessError::Io { file: format!("{}/{name}", dir.path()), error })
 }

@@ -84,6 +84,7 @@ impl ControlSettings<'_> {
         let mut names = names(&control, self.listen.ip(), self.names);
         names.extend(gateway.map(|ip| ip.to_string()));
         control.api.tls = shared.authority.server(&names, now)?;
+        control.api.names = names;
         control.api.agents = shared.authority.agents_client(AGENTS_CLIENT, now)?;
         shared.supply(&control)?;
         control.api.loopback_pods = self.pods.is_hollow();

@@ -217,28 +217,38 @@ impl Authority {
         })
     }
 
-    /// Issues the client certificate of a node's agent.
-    pub(crate) fn node_pair(&self, node: &str, now: Timestamp) -> Result<Pair, TlsError> {
-        self.client_pair(&node_user(node), Some("system:nodes"), now)
+    /// Issues the client certificate of a node's agent, with the tag of its machine unless that is empty.
+    pub(crate) fn node_pair(&self, node: &str, tag: &str, now: Timestamp) -> Result<Pair, TlsError> {
+        self.tagged_pair((node_user(node), "system:nodes"), tag, now)
     }
 
-    /// Issues the client certificate of a node's network.
-    pub(crate) fn network_pair(&self, node: &str, now: Timestamp) -> Result<Pair, TlsError> {
-        let (user, group) = network_user(node);
-        self.client_pair(&user, Some(group), now)
+    /// Does the same for a node's network.
+    pub(crate) fn network_pair(&self, node: &str, tag: &str, now: Timestamp) -> Result<Pair, TlsError> {
+        self.tagged_pair(network_user(node), tag, now)
     }
 
-    /// Issues the certificate of the agent's own server, which is reached at `ip`.
-    pub(crate) fn node_server_pair(&self, node: &str, ip: IpAddr, now: Timestamp) -> Result<Pair, TlsError> {
-        node_server_pair(&self.issuer(), node, ip, now)
+    fn tagged_pair(&self, (common_name, group): (String, &str), tag: &str, now: Timestamp) -> Result<Pair, TlsError> {
+        let names = if tag.is_empty() { Vec::new() } else { vec![tag.to_owned()] };
+        let wanted =
+            CertificateRequest { common_name, organization: Some(group.to_owned()), names, usage: Usage::Client };
+        tls::issue(&self.issuer(), &wanted, validity(now, CERTIFICATE_LIFE))
+    }
+
+    /// Issues the certificate of the agent's own server, which is reached by `names`.
+    pub(crate) fn node_server_pair(&self, node: &str, names: Vec<String>, now: Timestamp) -> Result<Pair, TlsError> {
+        node_server_pair(&self.issuer(), node, names, now)
     }
 
     /// Does the same for an agent in this process, and registers the certificate for renewal.
     pub(crate) fn node_server(&self, node: &str, ip: IpAddr, now: Timestamp) -> Result<ServerTls, TlsError> {
         let node = node.to_owned();
         rt::lock(&self.issued).nodes.insert(node.clone());
-        let make =
-            move |roots: &Roots, now| ServerTls::new(&node_server_pair(&roots.issuer, &node, ip, now)?, &roots.bundle);
+        let make = move |roots: &Roots, now| {
+            ServerTls::new(
+                &node_server_pair(&roots.issuer, &node, vec![ip.to_string(), node.clone()], now)?,
+                &roots.bundle,
+            )
+        };
         self.issued(now, make, ServerTls::renew)
     }
 
@@ -298,11 +308,11 @@ fn chain(pair: Pair, authority: &Pair) -> Pair {
     Pair { certificate: format!("{}{}", pair.certificate, authority.certificate), ..pair }
 }
 
-fn node_server_pair(authority: &Pair, node: &str, ip: IpAddr, now: Timestamp) -> Result<Pair, TlsError> {
+fn node_server_pair(authority: &Pair, node: &str, names: Vec<String>, now: Timestamp) -> Result<Pair, TlsError> {
     let wanted = CertificateRequest {
         common_name: node_user(node),
         organization: Some("system:nodes".to_owned()),
-        names: vec![ip.to_string(), node.to_owned()],
+        names,
         usage: Usage::Server,
     };
     tls::issue(authority, &wanted, validity(now, CERTIFICATE_LIFE))

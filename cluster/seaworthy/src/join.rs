@@ -12,18 +12,17 @@
 //! that a server has, including the authority's key. Both are made at the first start of the first server and are in
 //! its data directory.
 //!
-//! **Limit:** anybody who has the token for agents can become any node at any address. The server makes the keys and
-//! sends them over TLS.
+//! **Limit:** anybody who has the token for agents can add nodes at any address, under names that are free. The server makes
+//! the keys and sends them over TLS.
 
-use crate::control_settings::SERVER_NAMES;
 pub use crate::keys::ClusterSecrets;
 use crate::keys::Keyring;
 use api::Status;
-use apiserver::User;
-use client::{Client, ClientConfig, JSON, Method, Token};
+use client::{Client, ClientConfig, JSON, Method, Servers, Token};
 use rt::net::TcpStream;
-use rt::time::{Instant, Timestamp, sleep, timeout};
+use rt::time::{Instant, sleep, timeout};
 use rt::tls::{ClientTls, Pair, TlsError, public_key_hash};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::io::ErrorKind;
@@ -32,7 +31,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 /// Prefix of the paths for joining the cluster.
-pub(crate) const JOIN: &str = "/seaworthy/join/";
+const JOIN: &str = "/seaworthy/join/";
 
 /// Group of the identities under which nodes run their network.
 const NODE_NETWORKS: &str = "seaworthy:node-networks";
@@ -150,20 +149,29 @@ impl Secrets {
 }
 
 /// A request to join.
-#[derive(Debug, Serialize, Deserialize)]
-struct JoinRequest {
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(crate) struct JoinRequest {
     /// Name of the node or the server.
-    name: String,
+    pub(crate) name: String,
     /// Address at which a node's agent is reached.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    ip: Option<IpAddr>,
+    pub(crate) ip: Option<IpAddr>,
+    /// The secret of an agent's machine. Older agents have none.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) machine: String,
+    /// An agent's expired certificate. It identifies a machine whose secret the servers have not learned.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) past: Option<Keys>,
 }
 
 /// The response to a request to join.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct JoinResponse {
-    /// The authority's certificate.
+    /// The certificates of the trusted authorities.
     pub(crate) authority: String,
+    /// The revision of the authorities, which each step of a rotation changes.
+    #[serde(default)]
+    pub(crate) trust: String,
     /// `host:port` of every API server.
     pub(crate) servers: Vec<String>,
     /// Client certificate of an agent.
@@ -213,59 +221,10 @@ pub(crate) struct ForServer {
     pub(crate) keyring: Option<Keyring>,
 }
 
-/// Answers a request to join. The end of `path` names the role; `user` was authenticated by a token or a certificate.
-///
-/// # Errors
-/// Returns 403 if the user may not join in this role, 404 if there is no such role, and 400 if the body or the name is
-/// invalid.
-pub(crate) fn welcome(
-    shared: &ClusterSecrets,
-    servers: &[String],
-    user: &User,
-    path: &str,
-    body: &[u8],
-    now: Timestamp,
-) -> Result<JoinResponse, Status> {
-    let named = path.strip_prefix(JOIN).unwrap_or_default();
-    let Some(role) = Role::ALL.into_iter().find(|role| role.name() == named) else {
-        return Err(Status::new(404, "NotFound", "the role must be `server` or `agent`"));
-    };
-    let hello: JoinRequest = serde_json::from_slice(body).map_err(|error| Status::bad_request(error.to_string()))?;
-    let is_admin = user.groups.iter().any(|group| group == "system:masters");
-    let is_itself = role == Role::Agent && user.name == node_user(&hello.name);
-    if user.name != role.user() && !is_admin && !is_itself {
-        return Err(Status::new(403, "Forbidden", format!("{} may not join as {named} {}", user.name, hello.name)));
-    }
-    if let Some(wrong) = api::names::dns1123_subdomain(&hello.name).into_iter().next() {
-        return Err(Status::bad_request(format!("the name {:?} {wrong}", hello.name)));
-    }
-    let (mut agent, mut agent_network, mut agent_server, mut server) = (None, None, None, None);
-    match role {
-        Role::Agent => {
-            if SERVER_NAMES.contains(&hello.name.as_str()) {
-                return Err(Status::bad_request(format!(
-                    "{:?} is reserved for the API server; choose another name",
-                    hello.name
-                )));
-            }
-            let keys = |issued: Result<Pair, TlsError>| issued.map(Keys::from).map_err(Status::internal);
-            agent = Some(keys(shared.authority.node_pair(&hello.name, now))?);
-            agent_network = Some(keys(shared.authority.network_pair(&hello.name, now))?);
-            if let Some(ip) = hello.ip {
-                agent_server = Some(keys(shared.authority.node_server_pair(&hello.name, ip, now))?);
-            }
-        }
-        Role::Server => server = Some(ForServer::of(&shared.keyring())),
-    }
-    tracing::info!(name = hello.name, role = named, "welcome");
-    Ok(JoinResponse {
-        authority: shared.authority.certificate(),
-        servers: servers.to_vec(),
-        agent,
-        agent_network,
-        agent_server,
-        server,
-    })
+/// Checks the name of a node or a server.
+pub(crate) fn check_name(name: &str) -> Result<(), Status> {
+    let wrong = api::names::dns1123_subdomain(name).into_iter().next();
+    wrong.map_or(Ok(()), |wrong| Err(Status::bad_request(format!("the name {name:?} {wrong}"))))
 }
 
 /// The reason why a process cannot join, as a sentence for the operator.
@@ -291,6 +250,29 @@ pub enum JoinError {
         "the certificate authority of the server at {0} does not match the token; copy the token from this cluster again"
     )]
     Foreign(String),
+    /// A server's certificate is not yet or no longer valid.
+    #[error(
+        "by this machine's clock, the certificate of the server at {server} is not valid ({error}); correct the clock here or there"
+    )]
+    Clock {
+        /// The server's address.
+        server: String,
+        /// The error of the handshake.
+        error: String,
+    },
+    /// An agent that has joined cannot verify a server.
+    #[error(
+        "cannot verify the server at {0}; if the authority was rotated meanwhile, restart this agent with the new agent-token"
+    )]
+    Untrusted(String),
+    /// The servers cannot verify an agent's certificate.
+    #[error(
+        "by the servers' clock, this agent's certificate is not valid; compare the clocks, or restart it with agent-token"
+    )]
+    Expired,
+    /// The node was revoked, or has another machine.
+    #[error("{0}; to join again, delete the Node or choose another name, and start with an empty data directory")]
+    ShutOut(String),
     /// A server has refused the request.
     #[error("a server refused the request to join: {0}")]
     Refused(String),
@@ -318,97 +300,101 @@ pub(crate) async fn ask(
     name: &str,
     ip: Option<IpAddr>,
 ) -> Result<JoinResponse, JoinError> {
-    if token.role != role {
-        return Err(JoinError::Role { has: token.role, needs: role });
-    }
-    let (tls, secret) = (ClientTls::pinned(&token.hash)?, Some(Token(token.secret.clone())));
-    ask_known(servers, tls, secret, &token.hash, role, &JoinRequest { name: name.to_owned(), ip }).await
+    let request = JoinRequest { name: name.to_owned(), ip, ..JoinRequest::default() };
+    Caller::with_token(&Servers::new(servers.to_vec()), token, role)?.join(role, &request).await
 }
 
-/// Requests the next certificates of an agent with its current ones.
-///
-/// # Errors
-/// Fails if no server accepts the request.
-pub(crate) async fn renew_certificates(
-    servers: &[String],
-    has: &JoinResponse,
-    node: &str,
-    ip: IpAddr,
-) -> Result<JoinResponse, JoinError> {
-    let tls = ClientTls::new(&has.authority, has.agent.as_ref().map(Pair::from).as_ref())?;
-    let hello = JoinRequest { name: node.to_owned(), ip: Some(ip) };
-    ask_known(servers, tls, None, &public_key_hash(&has.authority)?, Role::Agent, &hello).await
-}
-
-/// Sends a request to join until a server answers. `authority` is the hash of the authority's key.
-async fn ask_known(
-    servers: &[String],
+/// A client of the paths for joining.
+pub(crate) struct Caller {
+    client: Client,
+    servers: Servers,
     tls: ClientTls,
-    token: Option<Token>,
-    authority: &str,
-    role: Role,
-    hello: &JoinRequest,
-) -> Result<JoinResponse, JoinError> {
-    let mut config = ClientConfig::new(servers.to_vec(), "seaworthy-join");
-    config.tls = tls.clone();
-    config.token = token;
-    let client = Client::new(config);
-    let body = serde_json::to_vec(hello).expect("a name has a form in JSON");
-    let path = format!("{JOIN}{}", role.name());
-    let began = Instant::now();
-    loop {
-        match client.request(Method::POST, &path, JSON, body.clone().into()).await {
-            Ok(answer) if answer.code == 200 => return understood(&answer.body, authority),
-            Ok(answer) if answer.code == 401 => {
-                return Err(JoinError::Refused(
-                    "the token is not valid for this cluster, or the certificate has expired".to_owned(),
-                ));
-            }
-            Ok(answer) => {
-                let text = String::from_utf8_lossy(&answer.body).into_owned();
-                let message = serde_json::from_str(&text).ok().and_then(|status: Said| status.message);
-                return Err(JoinError::Refused(message.unwrap_or(text)));
-            }
-            Err(error) => {
-                if let Some(server) = foreign(servers, &tls).await {
-                    return Err(JoinError::Foreign(server));
+    /// The authority's hash in the token; `None` for an agent that shows its certificate.
+    pinned: Option<String>,
+}
+
+impl Caller {
+    /// Creates a client that trusts the authority which the token pins.
+    ///
+    /// # Errors
+    /// Fails if the token is for another role.
+    pub(crate) fn with_token(servers: &Servers, token: &JoinToken, role: Role) -> Result<Self, JoinError> {
+        if token.role != role {
+            return Err(JoinError::Role { has: token.role, needs: role });
+        }
+        Ok(Self::new(servers, ClientTls::pinned(&token.hash)?, Some(token)))
+    }
+
+    pub(crate) fn with_certificate(servers: &Servers, tls: &ClientTls) -> Self {
+        Self::new(servers, tls.clone(), None)
+    }
+
+    fn new(servers: &Servers, tls: ClientTls, token: Option<&JoinToken>) -> Self {
+        let (token, pinned) = token.map(|token| (Token(token.secret.clone()), token.hash.clone())).unzip();
+        let config = ClientConfig { tls: tls.clone(), token, ..ClientConfig::new(Vec::new(), "seaworthy-join") };
+        Self { client: Client::with_servers(config, servers), servers: servers.clone(), tls, pinned }
+    }
+
+    /// Sends a request to join until a server decides it, for [`TIMEOUT`] at most.
+    pub(crate) async fn join(&self, role: Role, request: &JoinRequest) -> Result<JoinResponse, JoinError> {
+        let began = Instant::now();
+        let welcome: JoinResponse = loop {
+            match self.post(role.name(), request).await {
+                Err(JoinError::Unreachable(error)) if began.elapsed() < TIMEOUT => {
+                    tracing::info!(error, "cannot reach a server yet; retrying");
+                    sleep(RETRY).await;
                 }
-                if began.elapsed() > TIMEOUT {
-                    return Err(JoinError::Unreachable(error.to_string()));
-                }
-                tracing::info!(%error, "cannot reach a server yet; retrying");
+                decided => break decided?,
+            }
+        };
+        // The response has to name the authority that has secured the connection.
+        let named = public_key_hash(&welcome.authority)?;
+        if self.pinned.as_ref().is_some_and(|pinned| *pinned != named) {
+            return Err(JoinError::NotUnderstood(
+                "it names a certificate authority other than the server's".to_owned(),
+            ));
+        }
+        Ok(welcome)
+    }
+
+    /// Sends one request to a path below [`JOIN`].
+    pub(crate) async fn post<T: DeserializeOwned>(&self, path: &str, body: &impl Serialize) -> Result<T, JoinError> {
+        let body = serde_json::to_vec(body).expect("texts have a form in JSON");
+        let answer = self.client.request(Method::POST, &format!("{JOIN}{path}"), JSON, body.into()).await;
+        let error = match answer.and_then(client::Response::success) {
+            Ok(body) => return serde_json::from_slice(&body).map_err(|it| JoinError::NotUnderstood(it.to_string())),
+            Err(error) => error,
+        };
+        let message = error.to_string();
+        Err(match error.code() {
+            0 => self.unverified().await.unwrap_or(JoinError::Unreachable(message)),
+            401 if self.pinned.is_some() => JoinError::Refused(
+                "the token is not valid for this cluster, or was rotated; copy it from a server again".to_owned(),
+            ),
+            401 if message == Status::unauthorized().message => JoinError::Expired,
+            401 => JoinError::ShutOut(message),
+            429 | 502..=504 => JoinError::Unreachable(message),
+            _ => JoinError::Refused(message),
+        })
+    }
+
+    /// Returns the error for the first server that answers but cannot prove that it belongs to the cluster.
+    async fn unverified(&self) -> Option<JoinError> {
+        for server in self.servers.addresses() {
+            let handshake = timeout(HANDSHAKE, TcpStream::connect_secured(&server, &self.tls)).await;
+            let Ok(Err(error)) = handshake else { continue };
+            if client::is_outside_validity(&error) {
+                return Some(JoinError::Clock { server, error: error.to_string() });
+            }
+            if error.kind() == ErrorKind::InvalidData {
+                return Some(match self.pinned {
+                    Some(_) => JoinError::Foreign(server),
+                    None => JoinError::Untrusted(format!("{server} ({error})")),
+                });
             }
         }
-        sleep(RETRY).await;
+        None
     }
-}
-
-/// Returns the first server that answers but cannot prove that it belongs to the cluster.
-async fn foreign(servers: &[String], tls: &ClientTls) -> Option<String> {
-    for server in servers {
-        if let Ok(Err(error)) = timeout(HANDSHAKE, TcpStream::connect_secured(server, tls)).await
-            && error.kind() == ErrorKind::InvalidData
-        {
-            return Some(server.clone());
-        }
-    }
-    None
-}
-
-/// The part of a Status with the reason.
-#[derive(Deserialize)]
-struct Said {
-    message: Option<String>,
-}
-
-fn understood(body: &[u8], authority: &str) -> Result<JoinResponse, JoinError> {
-    let welcome: JoinResponse =
-        serde_json::from_slice(body).map_err(|error| JoinError::NotUnderstood(error.to_string()))?;
-    // The response has to name the authority that has secured the connection.
-    if public_key_hash(&welcome.authority)? != authority {
-        return Err(JoinError::NotUnderstood("it names a certificate authority other than the server's".to_owned()));
-    }
-    Ok(welcome)
 }
 
 #[cfg(test)]

@@ -12,6 +12,7 @@ use crate::data_dir::{DataDir, Purpose};
 use crate::keys::{ClusterSecrets, Follower};
 use crate::membership::addresses::host;
 use crate::membership::{ClusterError, KnownCluster, Stage, Tracker};
+use crate::nodes::Nodes;
 use crate::options::ServerOptions;
 use crate::process_error::ProcessError;
 use crate::renewal;
@@ -81,7 +82,9 @@ impl Launch<'_> {
         let mut control = self.control_config(&shared, member.local(), &tracker.known(), sole, now)?;
 
         if self.purpose == Purpose::Server {
-            control.areas.add("join", Join { shared: shared.clone(), servers: self.known.api_servers() });
+            let nodes = Nodes { store: member.local(), authority: shared.authority.clone(), api: control.api.clone() };
+            control.areas.add("nodes", nodes.clone());
+            control.areas.add("join", Join { shared: shared.clone(), nodes });
         } else {
             control.areas.add("join", NoJoining);
         }

@@ -55,16 +55,12 @@ impl AgentProcess {
                 None => PodRange::default().node_named(&config.node),
             };
             let data = DataDir::open(&config.data_dir, Purpose::Agent).await?;
-            let keys = AgentKeys::open(&config, ip, &data).await?;
-            let servers = keys.servers().to_vec();
             let dir = format!("{}/nodes/{}", data.dir.path(), config.node);
-            let mut agent = AgentConfig::new(&config.node, ip, &dir, servers);
+            let keys = AgentKeys::open(&config, ip, &data, &dir).await?;
+            let mut agent = AgentConfig::new(&config.node, ip, &dir, config.servers.clone());
             agent.runtime = config.runtime.clone();
             agent.labels.clone_from(&config.labels);
-            agent.tls = keys.client().clone();
-            agent.network_tls = keys.network().clone();
-            agent.server_tls = keys.server().cloned();
-            agent.keys = Some(keys.shared().clone());
+            keys.equip(&mut agent);
             // Hollow containers have no network of their own, and this machine's is left alone.
             agent.serves_services = false;
             let agent = Agent::start(agent).await?;

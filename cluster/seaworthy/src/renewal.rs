@@ -15,7 +15,7 @@ use std::time::Duration;
 
 /// Interval between checks of the clock. Somebody may set it, and then servers accept no new connections until the
 /// renewal.
-pub(crate) const LOOK_EVERY: Duration = Duration::from_secs(10);
+const LOOK_EVERY: Duration = Duration::from_secs(10);
 
 /// Issues a certificate again with an authority.
 type Renew = Box<dyn Fn(&Roots, Timestamp) -> Result<(), TlsError> + Send + Sync>;

@@ -2,6 +2,7 @@
 
 mod cluster_args;
 mod member;
+mod node;
 mod output;
 mod rotate;
 mod status;
@@ -15,6 +16,8 @@ use std::process::ExitCode;
 
 #[derive(Debug, Subcommand)]
 pub enum AdminCommand {
+    /// Shut a node out of the cluster.
+    Node(node::NodeArgs),
     /// Replace a token or a key on all servers.
     Rotate(rotate::RotateArgs),
     /// Show the servers of a cluster, and what needs attention.
@@ -33,6 +36,7 @@ pub async fn run(command: AdminCommand) -> ExitCode {
 
 async fn dispatch(command: AdminCommand) -> Result<(), Failure> {
     match command {
+        AdminCommand::Node(args) => node::run(args).await,
         AdminCommand::Rotate(args) => rotate::run(args).await,
         AdminCommand::Status(args) => status::run(args).await,
         AdminCommand::Member(args) => member::run(args).await,

@@ -20,7 +20,7 @@ struct Place {
 
 impl Place {
     /// Returns `None` where clocks cannot be moved; panics in CI, where they have to be.
-    fn new() -> Option<Self> {
+    fn new(test: &str) -> Option<Self> {
         let folders = fs::read_dir("/usr/lib").into_iter().flatten().flatten();
         let mut libraries = folders.map(|folder| folder.path().join("faketime/libfaketimeMT.so.1"));
         let Some(library) = libraries.find(|library| library.exists()) else {
@@ -28,7 +28,8 @@ impl Place {
             eprintln!("skipped: there is no libfaketime");
             return None;
         };
-        let dir = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("certificates-{}", std::process::id()));
+        let dir =
+            PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("certificates-{test}-{}", std::process::id()));
         fs::create_dir_all(&dir).unwrap();
         let place = Self { dir, library, processes: Vec::new() };
         place.move_clocks("+0");
@@ -86,7 +87,7 @@ impl Drop for Place {
 
 #[test]
 fn certificates_are_renewed_while_their_processes_run() {
-    let Some(mut place) = Place::new() else { return };
+    let Some(mut place) = Place::new("renewal") else { return };
     let ports = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
     let [api, peer] = ports.map(|port| port.local_addr().unwrap());
     let pods = crate::pod_range();
@@ -117,4 +118,24 @@ fn certificates_are_renewed_while_their_processes_run() {
     // After a sleep that no certificate outlives, the agent needs its token again.
     place.move_clocks("+900d");
     place.until("ok", agent);
+}
+
+#[test]
+fn an_agent_with_a_wrong_clock_names_it_and_pauses_between_renewals() {
+    let Some(mut place) = Place::new("skew") else { return };
+    let mut cluster = crate::fixture::Cluster::new("skew");
+    cluster.found(&["s1"], "");
+    fs::copy(cluster.path("agent-token"), place.dir.join("token")).unwrap();
+    let agent =
+        |node: &str| format!("agent --node {node} --data-dir {node} --server {} --token-file token", cluster.api("s1"));
+    for (node, by) in [("behind", "-2h"), ("beyond", "+400d")] {
+        place.move_clocks(by);
+        place.start("refused.log", &agent(node));
+        place.until("by this machine's clock", || place.read("refused.log"));
+    }
+    place.move_clocks("+250d");
+    place.start("ahead.log", &agent("ahead"));
+    place.until("compare the clock", || place.read("ahead.log"));
+    cluster.node_ready("s1", "ahead");
+    assert_eq!(place.read("ahead.log").matches("renewed this agent's").count(), 1);
 }

@@ -9,6 +9,7 @@ mod encryption;
 mod fixture;
 mod kept;
 mod membership;
+mod nodes;
 mod oidc;
 mod packaging;
 mod processes;

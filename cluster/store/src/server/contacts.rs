@@ -83,7 +83,7 @@ impl MemberLoop {
         let awaits_others = contacts.members.is_empty() && self.config.members.len() > 1;
         if self.raft.leader() == NONE || (roster.is_agreed() && (misses_one || awaits_others)) {
             let addresses = self.config.addresses(&[&roster]);
-            let (tls, inbox) = (self.config.peer_tls.client.clone(), self.inbox.clone());
+            let (tls, inbox) = (self.config.peer_tls.clone(), self.inbox.clone());
             let survey = async move {
                 drop(inbox.send(Input::Surveyed(ask_all(addresses, &tls, &Inquiry::Describe).await)).await);
             };
@@ -130,7 +130,7 @@ impl MemberLoop {
             let entry = roster.members.get(id);
             let route = Route {
                 address: contact.address.as_ref().or(entry.map(|entry| &entry.address.peer))?.clone(),
-                tls: self.config.peer_tls.client.clone(),
+                tls: self.config.peer_tls.clone(),
                 hello: Hello { purpose: Purpose::Messages, cluster_id, from: self.id, to: *id },
             };
             let recipient_reached = entry.map_or(0, |entry| entry.reached);

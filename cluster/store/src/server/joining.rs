@@ -66,7 +66,7 @@ impl Newcomer {
         let mut addresses = config.addresses(&[]);
         let (mut pause, mut logged) = (PAUSE.0, Instant::now());
         loop {
-            let replies = ask_all(addresses, &config.peer_tls.client, &Inquiry::Describe).await;
+            let replies = ask_all(addresses, &config.peer_tls, &Inquiry::Describe).await;
             let why = match self.next_step(config, &replies, random_id())? {
                 Step::Become(identity, roster) => return self.initialize(data, config, identity, roster).await,
                 Step::Apply { leader, cluster } => self.apply(config, leader, cluster).await?,
@@ -167,7 +167,7 @@ impl Newcomer {
     /// Asks the leader for admission, and returns the reason to wait.
     async fn apply(&self, config: &MemberConfig, leader: String, cluster: u64) -> Result<String, StartError> {
         let join = Inquiry::Join { cluster, address: config.own().clone(), disk: self.disk, reads: config.format };
-        let replies = ask_all([leader].into(), &config.peer_tls.client, &join).await;
+        let replies = ask_all([leader].into(), &config.peer_tls, &join).await;
         match descriptions(&replies).find_map(|(_, leader)| leader.objection.clone()) {
             Some(MembershipError::Refused(why)) => Err(StartError::Config(why)),
             Some(MembershipError::Unavailable(why)) => Ok(why),

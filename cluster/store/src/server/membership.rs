@@ -151,7 +151,7 @@ impl Local {
                 }
                 let inquiry = Inquiry::Remove { cluster: roster.cluster, id, waited: began.elapsed() };
                 let own = ask_own(&self.inbox, inquiry.clone()).await;
-                let others = ask_all(config.addresses(&[&roster]), &config.peer_tls.client, &inquiry).await;
+                let others = ask_all(config.addresses(&[&roster]), &config.peer_tls, &inquiry).await;
                 for reply in own.into_iter().chain(others.into_values()) {
                     let Reply::Member(member) = reply else { continue };
                     // A member does not receive the entry that removes it.

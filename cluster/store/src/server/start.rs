@@ -164,7 +164,7 @@ async fn check_place(opened: &Opened, config: &MemberConfig) -> Result<(), Start
         _ if has_moved => config.addresses(&[roster]),
         _ => return Ok(()),
     };
-    let replies = ask_all(addresses, &config.peer_tls.client, &Inquiry::Describe).await;
+    let replies = ask_all(addresses, &config.peer_tls, &Inquiry::Describe).await;
     if descriptions(&replies).any(|(_, other)| other.identity == own) {
         return Err(Refusal::Duplicate.into());
     }

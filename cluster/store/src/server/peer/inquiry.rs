@@ -7,12 +7,12 @@ use crate::format::Format;
 use crate::protocol::{FrameReader, decode, put_frame};
 use crate::roster::plan::MembershipError;
 use crate::roster::{MemberAddress, Roster};
+use crate::server::PeerTls;
 use crate::server::input::Input;
 use crate::wal::Identity;
 use raft::{NONE, NodeId};
 use rt::net::TcpStream;
 use rt::time::timeout;
-use rt::tls::ClientTls;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -73,7 +73,7 @@ pub fn descriptions(replies: &Replies) -> impl Iterator<Item = (&String, &Descri
 }
 
 /// Asks all of `addresses` at once. Leaves out those that do not reply in time.
-pub async fn ask_all(addresses: BTreeSet<String>, tls: &ClientTls, inquiry: &Inquiry) -> Replies {
+pub async fn ask_all(addresses: BTreeSet<String>, tls: &PeerTls, inquiry: &Inquiry) -> Replies {
     let spawn = |address: &String| {
         let asking = ask(address.clone(), tls.clone(), inquiry.clone());
         rt::task::spawn("peer-inquiry", async move { timeout(TIMEOUT, asking).await }).abort_on_drop()
@@ -88,7 +88,7 @@ pub async fn ask_all(addresses: BTreeSet<String>, tls: &ClientTls, inquiry: &Inq
     replies
 }
 
-async fn ask(address: String, tls: ClientTls, inquiry: Inquiry) -> io::Result<Reply> {
+async fn ask(address: String, tls: PeerTls, inquiry: Inquiry) -> io::Result<Reply> {
     let mut stream = dial(&address, &tls).await?;
     let mut out = Hello { purpose: Purpose::Inquiry, cluster_id: 0, from: NONE, to: NONE }.encode().to_vec();
     put_frame(&mut out, &inquiry, MAX_BYTES).map_err(io::Error::other)?;

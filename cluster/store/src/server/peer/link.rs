@@ -14,6 +14,7 @@
 
 use super::frame::{Frame, Hello, MAX_FRAME, Report};
 use crate::protocol::put_frame;
+use crate::server::PeerTls;
 use crate::server::input::Input;
 use bytes::{Buf, BytesMut};
 use raft::NodeId;
@@ -21,7 +22,6 @@ use rt::net::TcpStream;
 use rt::random::Random;
 use rt::task::AbortOnDrop;
 use rt::time::{Instant, sleep, sleep_until, timeout};
-use rt::tls::ClientTls;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -73,7 +73,7 @@ pub struct Route {
     /// Address on which the other member listens for members.
     pub address: String,
     /// TLS settings of the connection.
-    pub tls: ClientTls,
+    pub tls: PeerTls,
     /// First message on the connection.
     pub hello: Hello,
 }
@@ -172,10 +172,14 @@ fn backoff(random: &mut Random) -> Duration {
 }
 
 /// Opens a connection to `address`.
-pub async fn dial(address: &str, tls: &ClientTls) -> io::Result<TcpStream> {
-    let stream = timeout(DIAL_TIMEOUT, TcpStream::connect_secured(address, tls))
+pub async fn dial(address: &str, tls: &PeerTls) -> io::Result<TcpStream> {
+    let stream = timeout(DIAL_TIMEOUT, TcpStream::connect_secured(address, &tls.client))
         .await
         .map_err(|_| io::Error::new(io::ErrorKind::TimedOut, "timed out while connecting"))??;
+    // The same authority signs certificates for others, and one of them may name a member's address.
+    if !tls.admits(stream.peer_subject()) {
+        return Err(io::Error::new(io::ErrorKind::InvalidData, "its certificate is not that of a member"));
+    }
     stream.set_nodelay(true)?;
     Ok(stream)
 }

@@ -1,0 +1,225 @@
+//! The identity of nodes, and agents whose servers change or go back in time.
+
+use crate::fixture::{Cluster, until};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use client::{Client, ClientConfig, JSON, Method};
+use rt::task::block_on;
+use rt::time::timeout;
+use rt::tls::{ClientTls, Pair};
+use serde_json::{Value, json};
+use std::fs;
+use std::net::{SocketAddr, TcpStream};
+use std::process::Command;
+use std::time::Duration;
+
+const PODS: &str = "/api/v1/namespaces/default/pods";
+const SERVICES: &str = "/api/v1/services";
+
+#[track_caller]
+fn call(c: &Cluster, server: &str, method: &str, path: &str, body: &Value) -> Value {
+    let (code, text) = c.request(server, method, path, &if body.is_null() { String::new() } else { body.to_string() });
+    assert!((200..300).contains(&code), "{method} {path}: {code} {text}");
+    serde_json::from_str(&text).unwrap_or_default()
+}
+
+/// Returns the contents of an agent's `agent.json`.
+fn kept(c: &Cluster, dir: &str) -> Value {
+    serde_json::from_slice(&fs::read(c.path(dir).join("agent.json")).unwrap()).unwrap()
+}
+
+/// Returns a client with one of an agent's certificates.
+fn client(kept: &Value, identity: &str, address: String) -> Client {
+    let [certificate, key] = ["certificate", "key"].map(|field| kept[identity][field].as_str().unwrap().to_owned());
+    let tls = ClientTls::new(kept["authority"].as_str().unwrap(), Some(&Pair { certificate, key })).unwrap();
+    Client::new(ClientConfig { tls, ..ClientConfig::new(vec![address], "test") })
+}
+
+/// Waits until both servers answer both identities of a node with this status.
+#[track_caller]
+fn answered(c: &Cluster, kept: &Value, code: u16) {
+    for (server, identity) in ["s1", "s2"].into_iter().flat_map(|it| [(it, "agent"), (it, "agent_network")]) {
+        let ask = async || client(kept, identity, c.api(server)).request(Method::GET, SERVICES, JSON, "".into()).await;
+        until(&format!("{server} answers {identity} with {code}"), || block_on(ask()).is_ok_and(|it| it.code == code));
+    }
+}
+
+fn serving_names(c: &Cluster, dir: &str) -> Vec<String> {
+    rt::tls::read(kept(c, dir)["agent_server"]["certificate"].as_str().unwrap()).unwrap().names
+}
+
+/// Starts an agent for `node` in another directory.
+fn join_as(c: &mut Cluster, dir: &str, node: &str, ip: &str) {
+    c.start(
+        dir,
+        &format!("agent --node {node} --data-dir {dir} --ip {ip} --server {} --token-file agent-token", c.api("s2")),
+    );
+}
+
+#[track_caller]
+fn refused(c: &mut Cluster, dir: &str, why: &str) {
+    assert_eq!(c.exited(dir), 1);
+    assert!(c.log(dir).contains(why), "{}", c.log(dir));
+}
+
+/// Runs a pod on a node, and returns the address at which it serves.
+fn run_pod(c: &Cluster, server: &str, node: &str, name: &str) -> SocketAddr {
+    let container = json!({"name": "web", "image": "hollow/web:1", "ports": [{"containerPort": 8080}]});
+    let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": {"nodeName": node, "containers": [container]}});
+    until("the pod is created", || matches!(c.request(server, "POST", PODS, &pod.to_string()).0, 201 | 409));
+    let path = format!("{PODS}/{name}");
+    until(&format!("{name} runs"), || c.request(server, "GET", &path, "").1.contains(r#""phase":"Running""#));
+    format!("{}:8080", call(c, server, "GET", &path, &Value::Null)["status"]["podIP"].as_str().unwrap())
+        .parse()
+        .unwrap()
+}
+
+fn run(c: &Cluster, program: &str, arguments: &str) -> Vec<u8> {
+    let output = Command::new(program).args(arguments.split(' ')).current_dir(c.path("")).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    output.stdout
+}
+
+#[test]
+fn a_name_belongs_to_one_machine_until_it_is_deleted_or_revoked() {
+    let mut c = Cluster::new("node-names");
+    c.found(&["s1", "s2"], "");
+    let ip = c.pods.node(7).to_string();
+    c.agent("n1", "s1", "");
+    c.node_ready("s1", "n1");
+    let first = kept(&c, "n1");
+    join_as(&mut c, "second", "n1", &ip);
+    refused(&mut c, "second", "the name n1 belongs to another machine");
+
+    // The machine lacks its certificates, as after a lost response.
+    c.kill("n1");
+    fs::remove_file(c.path("n1/agent.json")).unwrap();
+    c.restart("n1");
+    until("n1 has joined again", || c.path("n1/agent.json").exists());
+    answered(&c, &first, 200);
+
+    let join = |server, machine| {
+        c.request(server, "POST", "/seaworthy/join/agent", &json!({"name": "n9", "machine": machine}).to_string()).0
+    };
+    let mut codes = std::thread::scope(|scope| {
+        [("s1", "a"), ("s2", "b")]
+            .map(|(server, machine)| scope.spawn(move || join(server, machine)))
+            .map(|it| it.join().unwrap())
+    });
+    codes.sort_unstable();
+    assert_eq!(codes, [200, 409]);
+
+    c.kill("n1");
+    call(&c, "s1", "DELETE", "/api/v1/nodes/n1", &Value::Null);
+    c.restart("second");
+    c.node_ready("s1", "n1");
+    answered(&c, &first, 401);
+    c.restart("n1");
+    c.logged("n1", "the name n1 belongs to another machine");
+
+    run_pod(&c, "s1", "n1", "web");
+    let bound = json!({"spec": {"boundObjectRef": {"apiVersion": "v1", "kind": "Pod", "name": "web"}}});
+    let token = call(&c, "s1", "POST", "/api/v1/namespaces/default/serviceaccounts/default/token", &bound);
+    let review = json!({"spec": {"token": token["status"]["token"]}});
+    let counts = || {
+        call(&c, "s2", "POST", "/apis/authentication.k8s.io/v1/tokenreviews", &review)["status"]["authenticated"]
+            == true
+    };
+    assert!(counts());
+    assert!(c.run("node revoke n2 --data-dir s1").stderr.contains("there is no node n2"));
+    let second = kept(&c, "second");
+    block_on(async {
+        let (client, limit) = (client(&second, "agent_network", c.api("s2")), Duration::from_secs(20));
+        let mut watch = client.lines(&format!("{SERVICES}?watch=true"), 2 * limit).await.unwrap();
+        assert!(c.ok("node revoke n1 --data-dir s1").contains("rotate agent-token"));
+        timeout(limit, async { while watch.next_line().await.is_some() {} }).await.expect("the watch ends");
+    });
+    assert!(!counts());
+    answered(&c, &second, 401);
+    c.logged("second", "node n1 was revoked");
+    call(&c, "s1", "DELETE", "/api/v1/nodes/n1", &Value::Null);
+    c.ok("node revoke n1 --data-dir s2");
+    fs::remove_file(c.path("second/agent.json")).unwrap();
+    c.restart("second");
+    refused(&mut c, "second", "node n1 was revoked");
+
+    join_as(&mut c, "third", "n1", &ip);
+    c.node_ready("s1", "n1");
+    answered(&c, &first, 401);
+    answered(&c, &second, 401);
+}
+
+#[test]
+fn no_certificate_of_a_node_passes_for_a_servers() {
+    let mut c = Cluster::new("node-certificates");
+    c.found(&["s1", "s2"], "--tls-name api.example");
+    let (shared, own) = (c.api("s1").parse::<SocketAddr>().unwrap().ip(), c.pods.node(7));
+    join_as(&mut c, "beside", "api.example", &shared.to_string());
+    join_as(&mut c, "n1", "n1", &own.to_string());
+    for node in ["api.example", "n1"] {
+        c.node_ready("s1", node);
+        call(&c, "s1", "GET", &format!("/api/v1/nodes/{node}/proxy/metrics/resource"), &Value::Null);
+    }
+    assert_eq!(serving_names(&c, "beside"), [apiserver::node_alias(shared)]);
+    assert_eq!(serving_names(&c, "n1"), [own.to_string(), "n1".to_owned()]);
+
+    let node = call(&c, "s1", "GET", "/api/v1/nodes/n1", &Value::Null);
+    let agent = format!("{own}:{}", node["status"]["daemonEndpoints"]["kubeletEndpoint"]["Port"]);
+    let misled = block_on(async {
+        client(&kept(&c, "beside"), "agent", agent).request(Method::GET, "/healthz", JSON, "".into()).await
+    });
+    assert!(misled.unwrap_err().to_string().contains("not of an API server"));
+
+    let path = "/apis/certificates.k8s.io/v1/certificatesigningrequests";
+    for (names, code) in [("IP:10.96.0.1", 403), ("DNS:n1,DNS:*.example", 403), ("DNS:n1", 200)] {
+        let subject = format!("-subj /O=system:nodes/CN=system:node:n1 -addext subjectAltName={names}");
+        let request =
+            STANDARD.encode(run(&c, "openssl", &format!("req -new -newkey ed25519 -nodes -keyout key {subject}")));
+        let spec = json!({"request": request, "signerName": "kubernetes.io/kubelet-serving", "usages": ["digital signature", "server auth"]});
+        let created = call(&c, "s1", "POST", path, &json!({"metadata": {"generateName": "n1-"}, "spec": spec}));
+        let approval = format!("{path}/{}/approval", created["metadata"]["name"].as_str().unwrap());
+        let approved = c.request(
+            "s1",
+            "PATCH",
+            &approval,
+            r#"{"status": {"conditions": [{"type": "Approved", "status": "True"}]}}"#,
+        );
+        assert_eq!(approved.0, code, "{names}: {}", approved.1);
+    }
+
+    c.server("s1", &["s1", "s2"], &format!("--tls-name {own}"));
+    until("n1 gives up the address", || !serving_names(&c, "n1").contains(&own.to_string()));
+}
+
+#[test]
+fn agents_follow_a_server_whose_older_copy_is_put_back() {
+    let mut c = Cluster::new("node-rewind");
+    c.found(&["s1"], "");
+    c.agent("n1", "s1", "");
+    c.node_ready("s1", "n1");
+    let stays = run_pod(&c, "s1", "n1", "stays");
+    run_pod(&c, "s1", "n1", "returns");
+    c.stop("s1");
+    run(&c, "cp", "-a s1 copy");
+    c.restart("s1");
+    c.ready("s1");
+    c.create("s1", "later", 300);
+    c.agent("n2", "s1", "");
+    c.node_ready("s1", "n2");
+    call(&c, "s1", "DELETE", &format!("{PODS}/returns"), &Value::Null);
+    let lost = run_pod(&c, "s1", "n1", "lost");
+    until("the deleted pod is gone", || c.request("s1", "GET", &format!("{PODS}/returns"), "").0 == 404);
+
+    c.wipe("s1");
+    run(&c, "mv", "copy s1");
+    c.restart("s1");
+    c.ready("s1");
+    run_pod(&c, "s1", "n1", "new");
+    until("the unknown pod has stopped", || TcpStream::connect(lost).is_err());
+    until("the deleted pod serves again", || {
+        c.request("s1", "GET", &format!("{PODS}/returns:8080/proxy/"), "").0 == 200
+    });
+    assert_eq!(run_pod(&c, "s1", "n1", "stays"), stays);
+    call(&c, "s1", "GET", &format!("{PODS}/stays/log"), &Value::Null);
+    c.node_ready("s1", "n2");
+}
