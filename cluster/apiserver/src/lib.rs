@@ -85,7 +85,7 @@ pub use request::request_metrics::{BUCKETS_MS, Durations, RequestKind};
 pub use server::handler::handle;
 pub use server::{ApiServer, StartError, background};
 pub use storage::encryption::Encryption;
-pub use storage::keys::{ENCRYPTION_KEY, object as object_key};
+pub use storage::keys::{ENCRYPTION_KEY, api_servers as api_server_keys, object as object_key};
 pub use storage::memory::MemoryStore;
 pub use storage::store::{BoxFuture, Store};
 pub use view::ApiServerView;

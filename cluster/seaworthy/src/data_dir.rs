@@ -26,7 +26,7 @@ pub(crate) enum Purpose {
 
 impl Purpose {
     /// Returns the content of VERSION.
-    fn format(self) -> &'static str {
+    pub(crate) fn format(self) -> &'static str {
         match self {
             Purpose::Up => "seaworthy up 1\n",
             Purpose::Server => "seaworthy server 1\n",
@@ -36,9 +36,11 @@ impl Purpose {
 }
 
 const LOCK: &str = "LOCK";
-const VERSION: &str = "VERSION";
+pub(crate) const VERSION: &str = "VERSION";
+/// Marks a directory that a restore or a recovery is writing. Its first line is that command.
+pub(crate) const UNFINISHED: &str = "UNFINISHED";
 /// The files that a directory may contain and still count as new.
-const OF_A_NEW_DIRECTORY: [&str; 3] = [LOCK, ".VERSION.tmp", "lost+found"];
+pub(crate) const OF_A_NEW_DIRECTORY: [&str; 3] = [LOCK, ".VERSION.tmp", "lost+found"];
 
 /// A data directory that is locked for this process. Dropping it unlocks it.
 #[derive(Debug)]
@@ -69,9 +71,19 @@ pub enum DataDirError {
         /// One of these files.
         found: String,
     },
+    /// A restore or a recovery was interrupted.
+    #[error("{path} is incomplete, because `{command}` has not finished; repeat that command")]
+    Unfinished { path: String, command: String },
     /// Reading or writing a file failed.
     #[error("{path}: {error}")]
     Io { path: String, error: io::Error },
+}
+
+impl DataDirError {
+    /// Returns the error for a directory whose file `UNFINISHED` contains `marker`.
+    pub(crate) fn unfinished(path: &str, marker: &str) -> Self {
+        Self::Unfinished { path: path.to_owned(), command: marker.lines().next().unwrap_or_default().to_owned() }
+    }
 }
 
 impl DataDir {
@@ -83,13 +95,16 @@ impl DataDir {
         let io = |error| DataDirError::Io { path: path.to_owned(), error };
         let dir = Dir::open(path).await.map_err(io)?;
         let version = files::read(&dir, VERSION).await.map_err(io)?;
-        if version.is_none() {
+        if version.is_none() && !dir.exists(UNFINISHED).await.map_err(io)? {
             let names = dir.list().await.map_err(io)?;
             if let Some(found) = names.into_iter().find(|name| !OF_A_NEW_DIRECTORY.contains(&name.as_str())) {
                 return Err(DataDirError::NotOurs { path: path.to_owned(), found });
             }
         }
         let lock = lock(&dir).await?;
+        if let Some(marker) = files::read(&dir, UNFINISHED).await.map_err(io)? {
+            return Err(DataDirError::unfinished(path, &marker));
+        }
         match version {
             Some(found) if found == purpose.format() => {}
             Some(found) if purpose == Purpose::Server && found == Purpose::Up.format() => {}

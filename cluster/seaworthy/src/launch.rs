@@ -5,6 +5,7 @@
 //! ```
 
 use crate::admin::join::Join;
+use crate::backup::{Origin, Snapshots, Source};
 use crate::control::ControlConfig;
 use crate::control_settings::{ControlSettings, MASTERS};
 use crate::credential_files::CredentialFiles;
@@ -95,6 +96,11 @@ impl Launch<'_> {
         let encryption = control.api.encryption.clone();
 
         let mut tasks = vec![rt::task::spawn("certificates", renewal::run(shared.authority.clone())).abort_on_drop()];
+
+        let origin = Origin { is_up: self.purpose == Purpose::Up, server: self.known.own, ranges: self.known.ranges };
+        let snapshots = Snapshots::new(Source { store: member.local(), shared: shared.clone(), origin });
+        tasks.extend(self.options.snapshots.clone().map(|schedule| snapshots.schedule(schedule)));
+        control.areas.add("snapshot", snapshots);
 
         // Added last, because it reports on the other areas.
         let tls = shared.authority.client("seaworthy-status", Some(MASTERS), now)?;

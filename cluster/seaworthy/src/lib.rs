@@ -15,6 +15,7 @@ mod addresses;
 mod admin;
 mod agent;
 mod agent_keys;
+pub mod backup;
 mod claim;
 mod control;
 mod control_settings;

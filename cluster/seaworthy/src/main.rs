@@ -21,6 +21,7 @@ mod oidc_args;
 mod option_args;
 mod roles;
 mod server_addresses;
+mod snapshot_args;
 mod up_command;
 mod user_data;
 mod version;

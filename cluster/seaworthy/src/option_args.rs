@@ -3,6 +3,7 @@
 use crate::audit_args::AuditArgs;
 use crate::config_file::{ServerFile, Setting, Source};
 use crate::oidc_args::OidcArgs;
+use crate::snapshot_args::ScheduleArgs;
 use crate::version;
 use clap::Args;
 use seaworthy::ServerOptions;
@@ -29,6 +30,8 @@ pub struct OptionArgs {
     /// [default: one profile, default-scheduler, with the defaults of Kubernetes]
     #[arg(long, value_name = "FILE")]
     pub scheduler_config: Option<String>,
+    #[command(flatten)]
+    pub snapshots: ScheduleArgs,
     #[command(flatten)]
     pub audit: AuditArgs,
     #[command(flatten)]
@@ -58,6 +61,7 @@ impl OptionArgs {
             admission_plugins: plugins.map(|setting| setting.read(str::parse)).transpose()?.unwrap_or_default(),
             encryption_key_file: one(self.encryption_key_file, file.encryption_key_file.take()).map(|file| file.value),
             scheduler: scheduler.transpose()?.unwrap_or_default(),
+            snapshots: self.snapshots.schedule(file, source)?,
             audit: self.audit.config(file, source, &read)?,
             oidc: self.oidc.config(file.take_oidc(), source, &read)?,
             build: version::build(),

@@ -1,5 +1,6 @@
 //! The settings that `up` and `server` have in common.
 
+use crate::backup::Schedule;
 use apiserver::{AdmissionPlugins, AuditConfig, Build, OidcConfig};
 
 /// Settings of a store's member and its control plane, none of which is required.
@@ -15,6 +16,8 @@ pub struct ServerOptions {
     pub encryption_key_file: Option<String>,
     /// Profiles of the scheduler.
     pub scheduler: scheduler::Profiles,
+    /// Scheduled snapshots, if there are any.
+    pub snapshots: Option<Schedule>,
     /// The audit log, if there is one.
     pub audit: Option<AuditConfig>,
     /// Outside provider of identities, the same for all servers.

@@ -4,13 +4,16 @@ mod cluster_args;
 mod member;
 mod node;
 mod output;
+mod recover;
 mod rotate;
+mod snapshot;
 mod status;
 
 use cluster_args::ClusterArgs;
 
 use crate::{FAILED, USAGE, fail};
 use clap::Subcommand;
+use seaworthy::backup::BackupError;
 use seaworthy::{AdminError, ProcessError};
 use std::process::ExitCode;
 
@@ -24,6 +27,10 @@ pub enum AdminCommand {
     Status(status::StatusArgs),
     /// List or remove the servers of a cluster.
     Member(member::MemberArgs),
+    /// Save, check or restore a backup of a cluster.
+    Snapshot(snapshot::SnapshotArgs),
+    /// Continue a cluster from one surviving server, after its majority is lost.
+    Recover(recover::RecoverArgs),
 }
 
 /// Runs a command, prints its error if it fails, and returns the exit code.
@@ -40,6 +47,8 @@ async fn dispatch(command: AdminCommand) -> Result<(), Failure> {
         AdminCommand::Rotate(args) => rotate::run(args).await,
         AdminCommand::Status(args) => status::run(args).await,
         AdminCommand::Member(args) => member::run(args).await,
+        AdminCommand::Snapshot(args) => snapshot::run(args).await,
+        AdminCommand::Recover(args) => recover::run(args).await,
     }
 }
 
@@ -71,6 +80,12 @@ impl From<String> for Failure {
 impl From<AdminError> for Failure {
     fn from(error: AdminError) -> Self {
         Self::Failed(error.message)
+    }
+}
+
+impl From<BackupError> for Failure {
+    fn from(error: BackupError) -> Self {
+        Self::Failed(error.to_string())
     }
 }
 

@@ -38,3 +38,10 @@ pub fn table<const N: usize>(headings: [&str; N], rows: impl Iterator<Item = [St
     };
     rows.iter().map(line).collect::<Vec<_>>().join("\n")
 }
+
+/// Formats a number of bytes with a binary unit.
+pub fn size(bytes: u64) -> String {
+    let (shift, unit) =
+        [(30, "GiB"), (20, "MiB")].into_iter().find(|(shift, _)| bytes >> shift > 0).unwrap_or((10, "KiB"));
+    format!("{:.1} {unit}", bytes as f64 / f64::from(1 << shift))
+}

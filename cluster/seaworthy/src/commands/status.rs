@@ -1,6 +1,6 @@
 //! `seaworthy status`.
 
-use super::output::{OutputArgs, table};
+use super::output::{OutputArgs, size, table};
 use super::{ClusterArgs, Failure};
 use clap::Args;
 use seaworthy::{ClusterStatus, MemberStatus, ServerStatus};
@@ -73,10 +73,4 @@ fn row(MemberStatus { member, lag, status }: &MemberStatus) -> [String; 8] {
 
 fn time(unix_seconds: i64) -> String {
     api::Timestamp::from_second(unix_seconds).unwrap_or(api::Timestamp::MAX).to_string()
-}
-
-fn size(bytes: u64) -> String {
-    let (shift, unit) =
-        [(30, "GiB"), (20, "MiB")].into_iter().find(|(shift, _)| bytes >> shift > 0).unwrap_or((10, "KiB"));
-    format!("{:.1} {unit}", bytes as f64 / f64::from(1 << shift))
 }

@@ -2,6 +2,7 @@
 #![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
 
 mod access;
+mod backup;
 mod certificates;
 mod codecs;
 mod docs;
@@ -14,6 +15,7 @@ mod oidc;
 mod packaging;
 mod processes;
 mod rotation;
+mod runbook;
 mod space;
 mod store;
 mod up;

@@ -1,0 +1,37 @@
+//! Snapshots of a whole cluster, and the two ways to a new cluster after a disaster.
+//!
+//! ```text
+//! keys + pinned state ─▶ source ─▶ format ─┬─▶ endpoint ─▶ `snapshot save` ─┬─▶ file ─▶ restore ─┐
+//!                                          └─▶ schedule ────────────────────┘                    ├─▶ successor
+//!                                                            a survivor's directory ─▶ recover ──┘
+//! ```
+//!
+//! `format` does no I/O and knows nothing of where a snapshot is kept. These snapshots are not the store's own, which only
+//! shorten its log.
+//!
+//! **Invariant:** a snapshot has every write that was acknowledged before it began, and reveals no key or Secret
+//! (`a_snapshot_under_load_restores_the_cluster_on_other_addresses`).
+//! **Invariant:** no server starts from an unfinished restore or recovery
+//! (`a_snapshot_of_the_first_version_is_restored_also_after_interruptions`,
+//! `a_survivor_continues_and_the_old_servers_stop`).
+
+mod endpoint;
+mod error;
+mod file;
+mod format;
+mod recover;
+mod restore;
+mod schedule;
+mod source;
+mod successor;
+
+pub(crate) use endpoint::Snapshots;
+pub use endpoint::save;
+pub use error::BackupError;
+pub use file::{Verified, verify};
+pub use format::{FormatError, Header};
+pub use recover::{OtherServer, Recovery};
+pub use restore::{Restored, restore};
+pub use schedule::Schedule;
+pub(crate) use source::{Origin, Source};
+pub use successor::Successor;
