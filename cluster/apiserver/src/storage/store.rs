@@ -92,7 +92,10 @@ impl Store for Local {
     }
 
     fn tree(&self) -> BoxFuture<'_, Result<Tree, ClientError>> {
-        Box::pin(Local::tree(self))
+        // A read on a full disk merely times out, which would hide the cause.
+        Box::pin(async {
+            Local::tree(self).await.map_err(|error| self.unready().map_or(error, ClientError::Unavailable))
+        })
     }
 
     fn latest(&self) -> Tree {
