@@ -341,7 +341,7 @@ impl Caller {
         let welcome: JoinResponse = loop {
             match self.post(role.name(), request).await {
                 Err(JoinError::Unreachable(error)) if began.elapsed() < TIMEOUT => {
-                    tracing::info!(error, "cannot reach a server yet; retrying");
+                    tracing::info!(error, "waiting to join, which needs a running majority of the servers");
                     sleep(RETRY).await;
                 }
                 decided => break decided?,

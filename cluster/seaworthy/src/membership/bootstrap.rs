@@ -62,7 +62,12 @@ impl Bootstrap<'_> {
             }
             addresses::extend(&mut list, invitation.servers);
         }
-        let known = KnownCluster::new(self.own.clone(), self.others(&list), ranges, last);
+        let others = match &last {
+            // The flags may still list servers that were removed.
+            Some(last) if self.stage == Stage::Member && last.family.is_some() => last.others.clone(),
+            Some(_) | None => self.others(&list),
+        };
+        let known = KnownCluster::new(self.own.clone(), others, ranges, last);
         Ok(Bootstrapped { list, known, problem })
     }
 
@@ -76,6 +81,9 @@ impl Bootstrap<'_> {
         let keyring = if has_keys { Some(Keyring::read_identities(self.dir).await?) } else { None };
         match (keyring, &self.config.token) {
             (None, None) if !self.config.join.is_empty() => return Err(token_missing()),
+            (None, None) if self.stage == Stage::Member && !others.is_empty() => {
+                return Err(ClusterError::KeysMissing(self.config.data_dir.clone()).into());
+            }
             (None, None) => strangers::check_none_runs(others).await?,
             (Some(_), None) => {}
             (Some(keyring), Some(token)) if !self.stage.is_provisional() => {

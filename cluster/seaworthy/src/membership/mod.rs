@@ -40,8 +40,8 @@ pub enum ClusterError {
     Exists(String),
     /// Most of the listed servers serve a cluster whose certificates this one cannot verify.
     #[error(
-        "{0} serve a cluster with another certificate authority than this data directory's. Check their addresses and this \
-         machine's clock. To join them, move the directory away and start with an empty one and their token"
+        "{0} serve a cluster with another certificate authority than this data directory's. Check their addresses. \
+         To join them, move the directory away and start with an empty one and their token"
     )]
     ForeignAuthority(String),
     /// The store is of another cluster than the directory around it.
@@ -56,6 +56,11 @@ pub enum ClusterError {
          disk is mounted. If the data is lost, run `seaworthy snapshot restore` into a new directory"
     )]
     StoreMissing(String),
+    /// One of several servers has lost its keys.
+    #[error(
+        "{0} has a store but not the cluster's keys; give the token with --token-file or SEAWORTHY_TOKEN to fetch them"
+    )]
+    KeysMissing(String),
     /// The servers do not take another one.
     #[error("cannot join the cluster: {0}")]
     Closed(String),

@@ -70,7 +70,9 @@ async fn find(servers: &[Named], trusted: Option<&ClientTls>) -> Vec<Stranger> {
 async fn probe(server: Named, trusted: Option<ClientTls>) -> Option<Stranger> {
     if let Some(tls) = trusted {
         let connected = timeout(TIMEOUT, TcpStream::connect_secured(&server.api, &tls)).await.ok()?;
-        connected.err().filter(|error| error.kind() == ErrorKind::InvalidData)?;
+        connected
+            .err()
+            .filter(|error| error.kind() == ErrorKind::InvalidData && !client::is_outside_validity(error))?;
     }
     let description = format!("{} at {}", server.name, server.api);
     let tls = ClientTls::without_verification().ok()?;

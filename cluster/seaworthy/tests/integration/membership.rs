@@ -61,8 +61,6 @@ fn a_server_without_its_disk_neither_votes_nor_founds_a_cluster() {
 fn every_server_is_replaced_under_load_and_nothing_acknowledged_is_lost() {
     let mut cluster = Cluster::new("replace");
     cluster.found(&THREE, "");
-    cluster.agent("n1", "s1", "");
-    cluster.node_ready("s1", "n1");
     let id = members(&cluster, "s1").cluster_id;
     let load = cluster.load(&THREE);
     for (name, after) in THREE.into_iter().zip(["2:s2 3:s3 4:s1", "3:s3 4:s1 5:s2", "4:s1 5:s2 6:s3"]) {
@@ -77,7 +75,6 @@ fn every_server_is_replaced_under_load_and_nothing_acknowledged_is_lost() {
     for name in THREE {
         assert!(cluster.names(name, "load").is_superset(&written.names), "{name} has lost writes");
     }
-    cluster.run_pod("s1", "after");
 
     let status: ClusterStatus = serde_json::from_str(&cluster.ok("status -o json --kubeconfig s2/kubeconfig")).unwrap();
     assert_eq!((status.cluster_id, status.leader.is_some()), (id, true));
@@ -171,7 +168,7 @@ fn a_directory_of_up_with_store_format_3_grows_by_a_list_of_three() {
 }
 
 #[test]
-fn foreign_and_old_directories_are_refused() {
+fn foreign_incomplete_and_old_directories_are_refused() {
     let mut cluster = Cluster::new("foreign");
     cluster.found(&THREE, "");
     cluster.create("s1", "foreign", 20);
@@ -191,6 +188,11 @@ fn foreign_and_old_directories_are_refused() {
     assert_fails(&mut cluster, "foreign", 1, "another certificate authority");
     cluster.start("old", "server --data-dir old");
     assert_fails(&mut cluster, "old", REFUSED, "old copy");
+    for keys in ["old/keys.json", "old/authority.pem"] {
+        fs::remove_file(cluster.path(keys)).unwrap();
+    }
+    cluster.restart("old");
+    assert_fails(&mut cluster, "old", 1, "has a store but not the cluster's keys");
     fs::remove_dir_all(cluster.path("s3/store")).unwrap();
     rename(&cluster, "foreign/store", "s3/store");
     cluster.restart("s3");

@@ -112,13 +112,13 @@ fn an_agent_joins_by_its_token_and_needs_none_afterwards() {
 }
 
 #[test]
-fn servers_with_prepared_secrets_start_in_any_order() {
+fn servers_with_prepared_secrets_start_in_any_order_and_return_with_an_empty_disk() {
     let place = Place::new("prepared");
     rt::task::block_on(async {
         let prepared = PreparedCluster::create(Timestamp::now()).unwrap();
-        let config = ServerProcessConfig { servers: vec![named("s1"), named("s2")], ..place.server() };
+        let config = ServerProcessConfig { servers: ["s1", "s2", "s3"].map(named).to_vec(), ..place.server() };
         let mut servers = Vec::new();
-        for name in ["s2", "s1"] {
+        for name in ["s2", "s3", "s1"] {
             let own = ServerProcessConfig { name: Some(name.to_owned()), data_dir: place.path(name), ..config.clone() };
             prepared.place(&own.data_dir, None).await.unwrap();
             // A server that belongs to a cluster keeps its secrets.
@@ -130,6 +130,12 @@ fn servers_with_prepared_secrets_start_in_any_order() {
         let agent = AgentProcess::start(place.agent(&config, Some(token))).await.unwrap();
         ready(&admin).await;
         agent.shutdown().await;
+
+        servers.pop().unwrap().shutdown().await;
+        fs::remove_dir_all(&config.data_dir).unwrap();
+        prepared.place(&config.data_dir, None).await.unwrap();
+        servers.push(ServerProcess::start(config).await.unwrap());
+        ready(&admin).await;
         for server in servers {
             server.shutdown().await;
         }
