@@ -59,14 +59,6 @@ impl Keyring {
         }
     }
 
-    /// Reads all keys of a data directory. Changes nothing.
-    pub(crate) async fn read(dir: &Dir, key_file: Option<&str>) -> Result<Self, IdentityError> {
-        let (mut keyring, files) = (Self::read_identities(dir).await?, KeyFiles::locate(dir, key_file).await?);
-        keyring.complete(&files.encryption_keys().await?);
-        files.require_encryption_keys(&keyring)?;
-        Ok(keyring)
-    }
-
     /// Writes all keys durably. An interrupted call can be repeated.
     pub(crate) async fn write(&self, dir: &Dir, key_file: Option<&str>) -> Result<(), IdentityError> {
         KeyFiles::locate(dir, key_file).await?.save(self).await

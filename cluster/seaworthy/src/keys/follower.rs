@@ -64,7 +64,7 @@ impl Follower {
     }
 
     async fn watch(&self) {
-        let (mut seen, mut retry_at) = (None, None);
+        let (mut seen, mut retry_at, mut logged) = (None, None, None);
         loop {
             let is_joining = self.store.joining().is_some();
             let state = Some((revision(&self.store.latest()), self.store.roster().version, is_joining));
@@ -76,6 +76,13 @@ impl Follower {
                 let round =
                     self.level(&[]).await.inspect_err(|status| tracing::debug!(%status, "cannot follow the keys"));
                 retry_at = (round.is_err() || self.problem.get().is_some()).then(|| Instant::now() + RETRY);
+                // The first attempt may come before the server that made a key has saved it.
+                if state == seen || retry_at.is_none() {
+                    let before = std::mem::replace(&mut logged, self.problem.get());
+                    if let Some(problem) = logged.as_ref().filter(|_| logged != before) {
+                        tracing::warn!("{problem}");
+                    }
+                }
                 seen = state;
             }
             sleep(POLL).await;
@@ -147,7 +154,7 @@ impl Follower {
             let (mut manifest, members) = (stored.clone(), self.members());
             manifest.publish(&self.shared.keyring(), &members, now());
             if manifest == stored {
-                self.note_problem(self.follow(&manifest, made).await.err());
+                self.problem.set(self.follow(&manifest, made).await.err());
                 manifest.acknowledge(&self.shared.keyring(), &self.members(), now());
             }
             if manifest == stored {
@@ -183,7 +190,7 @@ impl Follower {
             if let Some(theirs) = fetch(&self.shared.authority, &server).await {
                 let mut keyring = Keyring::clone(&self.shared.keyring());
                 keyring.catch_up_with(&theirs);
-                self.note_problem(self.install(keyring).await.err());
+                self.problem.set(self.install(keyring).await.err());
             }
         }
     }
@@ -191,13 +198,6 @@ impl Follower {
     async fn install(&self, keyring: Keyring) -> Result<(), String> {
         self.shared.install(keyring).await.map_err(|error| format!("cannot save the cluster's keys: {error}"))?;
         self.credentials.write(&self.shared).await.map_err(|error| error.to_string())
-    }
-
-    fn note_problem(&self, problem: Option<String>) {
-        if let Some(new) = problem.as_ref().filter(|_| problem != self.problem.get()) {
-            tracing::warn!("{new}");
-        }
-        self.problem.set(problem);
     }
 
     /// Returns the current manifest and its revision.

@@ -164,7 +164,7 @@ fn the_authority_rotates_under_load_while_machines_come_and_go() {
     publishes(&cluster, 1);
     let written = load.finish();
     assert!(!written.names.is_empty() && written.names.is_subset(&cluster.names("s3", "load")));
-    eprintln!("longest pause of writes: {:?}", written.longest_pause);
+    println!("longest pause of writes: {:?}", written.longest_pause);
 
     // Machines that have joined still start with their old token files, but new ones need a new token.
     cluster.restart("s2");
@@ -215,6 +215,8 @@ fn up_rotates_all_its_keys() {
     for what in ["admin-token", "encryption-key", "authority trust", "authority switch"] {
         rotate(&cluster, what);
     }
+    cluster.ok("snapshot save midway --data-dir s1");
+    rotate(&cluster, "server-token");
     let listed = rotate(&cluster, "authority retire --yes");
     assert!(listed.contains("default/early") && !listed.contains("hollow-1"), "{listed}");
     run("late");
@@ -222,6 +224,15 @@ fn up_rotates_all_its_keys() {
     cluster.restart("s1");
     cluster.ready("s1");
     assert_eq!(rotate(&cluster, "status").matches("in use").count(), 6);
+
+    // A restored cluster continues the rotation that its snapshot has caught.
+    cluster.kill("s1");
+    cluster.ok("snapshot restore midway --data-dir s2 --token-file s1/former-server-tokens");
+    cluster.server("s2", &["s2"], "");
+    cluster.ready("s2");
+    until("s2 retires the old authority", || cluster.run("rotate authority retire --yes --data-dir s2").code == 0);
+    assert_eq!(read(&cluster, "s2/authority.pem"), read(&cluster, "s1/authority.pem"));
+    assert_eq!(cluster.request("s2", "GET", &legacy, "").0, 200);
 }
 
 #[test]

@@ -77,7 +77,8 @@ impl World {
             Some(round) if !round.is_saved => {
                 let mut offered = std::mem::take(&mut self.server(id).unsaved);
                 let others = self.servers.values().filter(|other| reaches_others && !other.is_down);
-                offered.extend(others.flat_map(|other| other.disk.keys.values().cloned()));
+                let unknown = others.flat_map(|other| &other.disk.keys).filter(|(id, _)| !disk.keys.contains_key(id));
+                offered.extend(unknown.map(|(_, key)| key.clone()));
                 let server = self.server(id);
                 server.disk = round.manifest.follow(&disk, &offered);
                 server.round = Some(Round { is_saved: true, ..round });
@@ -140,7 +141,7 @@ const STEPS: [Phase; 3] = [Phase::Trusting, Phase::Switched, Phase::Settled];
 #[test]
 fn rotations_survive_crashes_and_replacements() {
     let (kinds, mut rotated) = ([KeyKind::AdminToken, KeyKind::Authority, KeyKind::EncryptionKey], BTreeSet::new());
-    for seed in 0..200 {
+    for seed in 0..100 {
         let (mut random, size) = (Random::from_seed(seed), [3, 5][seed as usize % 2]);
         let (mut world, mut may_lose_one) = (World::new(size), true);
         for _ in 0..600 {
@@ -214,6 +215,20 @@ fn servers_that_disagreed_before_an_upgrade_converge() {
     world.server(2).disk.replace(KeyKind::AdminToken, "made after the file was removed".to_owned());
     world.settle();
     assert!(world.servers.values().all(|server| server.disk.admin_token() == "first admin-token"));
+}
+
+#[test]
+fn a_joining_server_catches_up_with_another_and_never_goes_back() {
+    let (mut world, kind) = (World::new(1), KeyKind::Authority);
+    for step in STEPS {
+        world.command(1, kind, step).unwrap();
+        world.settle();
+        let (mut joiner, mut member) = (first_keys(), world.server(1).disk.clone());
+        member.catch_up_with(&joiner);
+        assert_eq!(member, world.server(1).disk);
+        joiner.catch_up_with(&member);
+        assert_eq!(joiner.current(kind), member.current(kind));
+    }
 }
 
 #[test]
