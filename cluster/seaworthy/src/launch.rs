@@ -88,6 +88,7 @@ impl Launch<'_> {
             control.areas.add("join", Join { shared: shared.clone(), nodes });
         } else {
             control.areas.add("join", NoJoining);
+            control.areas.add("nodes", NoJoining);
         }
         control.areas.add("members", tracker.clone());
 

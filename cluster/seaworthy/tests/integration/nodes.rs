@@ -6,12 +6,13 @@ use base64::engine::general_purpose::STANDARD;
 use client::{Client, ClientConfig, JSON, Method};
 use rt::task::block_on;
 use rt::time::timeout;
-use rt::tls::{ClientTls, Pair};
+use rt::tls::{CertificateRequest, ClientTls, Pair, ServerTls, Usage};
 use serde_json::{Value, json};
 use std::fs;
 use std::net::{SocketAddr, TcpStream};
 use std::process::Command;
 use std::time::Duration;
+use tokio::io::AsyncReadExt;
 
 const PODS: &str = "/api/v1/namespaces/default/pods";
 const SERVICES: &str = "/api/v1/services";
@@ -97,6 +98,13 @@ fn a_name_belongs_to_one_machine_until_it_is_deleted_or_revoked() {
     c.restart("n1");
     until("n1 has joined again", || c.path("n1/agent.json").exists());
     answered(&c, &first, 200);
+
+    // A past certificate identifies a machine too, but only with its key.
+    for (key_of, code) in [("agent_network", 409), ("agent", 200)] {
+        let past = json!({"certificate": first["agent"]["certificate"], "key": first[key_of]["key"]});
+        let request = json!({"name": "n1", "past": past}).to_string();
+        assert_eq!(c.request("s1", "POST", "/seaworthy/join/agent", &request).0, code);
+    }
 
     let join = |server, machine| {
         c.request(server, "POST", "/seaworthy/join/agent", &json!({"name": "n9", "machine": machine}).to_string()).0
@@ -187,6 +195,26 @@ fn no_certificate_of_a_node_passes_for_a_servers() {
         assert_eq!(approved.0, code, "{names}: {}", approved.1);
     }
 
+    // A member says nothing to a node's certificate at another member's address.
+    c.kill("s1");
+    block_on(async {
+        let authority = fs::read_to_string(c.path("s2/authority.pem")).unwrap();
+        let wanted = CertificateRequest {
+            common_name: "system:node:n1".to_owned(),
+            organization: Some("system:nodes".to_owned()),
+            names: vec![shared.to_string()],
+            usage: Usage::Server,
+        };
+        let (certificate, key) = authority.split_at(authority.find("-----BEGIN PRIVATE").unwrap());
+        let issuer = Pair { certificate: certificate.to_owned(), key: key.to_owned() };
+        let pair = rt::tls::issue(&issuer, &wanted, rt::tls::read(certificate).unwrap().validity).unwrap();
+        let listener = rt::net::TcpListener::bind(&c.peer("s1")).await.unwrap();
+        let (stream, _) = timeout(Duration::from_secs(30), listener.accept()).await.unwrap().unwrap();
+        if let Ok(mut stream) = stream.secure(&ServerTls::new(&pair, certificate).unwrap()).await {
+            assert!(stream.read_u8().await.is_err());
+        }
+    });
+
     c.server("s1", &["s1", "s2"], &format!("--tls-name {own}"));
     until("n1 gives up the address", || !serving_names(&c, "n1").contains(&own.to_string()));
 }
@@ -222,4 +250,32 @@ fn agents_follow_a_server_whose_older_copy_is_put_back() {
     assert_eq!(run_pod(&c, "s1", "n1", "stays"), stays);
     call(&c, "s1", "GET", &format!("{PODS}/stays/log"), &Value::Null);
     c.node_ready("s1", "n2");
+}
+
+#[test]
+fn a_majority_of_former_servers_neither_keeps_nor_wins_back_an_agent() {
+    let mut c = Cluster::new("node-fencing");
+    c.found(&["s1", "s2", "s3"], "");
+    c.agent("n1", "s1", "");
+    c.node_ready("s3", "n1");
+    c.stop("s3");
+    let former = run_pod(&c, "s1", "n1", "former");
+    c.stop("s1");
+    c.kill("s2");
+    c.ok("recover --data-dir s3 --yes");
+    c.restart("s1");
+    c.restart("s2");
+    run_pod(&c, "s1", "n1", "attached");
+
+    // Its new peer address keeps the former servers from noticing it.
+    c.start("s3", &format!("server --name s3 --data-dir s3 --address {},{}", c.peer("s4"), c.api("s3")));
+    c.ready("s3");
+    let current = run_pod(&c, "s3", "n1", "current");
+    until("the former cluster's pod has stopped", || TcpStream::connect(former).is_err());
+
+    c.kill("s3");
+    c.restart("n1");
+    c.logged("n1", "no server is available");
+    c.ready("s1");
+    assert!(TcpStream::connect(current).is_ok());
 }
