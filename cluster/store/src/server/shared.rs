@@ -10,7 +10,7 @@ use crate::state::StateMachine;
 use crate::types::{ClientError, Header};
 use crate::wal::Identity;
 use raft::{Index, NONE, NodeId, Role, Term};
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
@@ -25,6 +25,8 @@ pub struct MemberState {
     disk: Mutex<DiskState>,
     state: RwLock<StateMachine>,
     standing: Mutex<RaftStatus>,
+    had_leader: AtomicBool,
+    first_leader: Notify,
     revision: AtomicI64,
     /// Wakes waiting tasks in the order in which they began to wait. (tokio's `watch` uses a random order of its own,
     /// which a seed does not reproduce.)
@@ -71,6 +73,8 @@ impl MemberState {
             revision: AtomicI64::new(state.revision()),
             state: RwLock::new(state),
             standing: Mutex::new(RaftStatus { term: 0, role: Role::Follower, leader: NONE, commit: 0 }),
+            had_leader: AtomicBool::new(false),
+            first_leader: Notify::new(),
             news: Notify::new(),
             config,
         }
@@ -153,6 +157,17 @@ impl MemberState {
     /// Updates the member's status in Raft. Only the loop may do this.
     pub fn set_raft_status(&self, standing: RaftStatus) {
         *self.standing() = standing;
+        if standing.leader != NONE && !self.had_leader.swap(true, Ordering::AcqRel) {
+            self.first_leader.notify_waiters();
+        }
+    }
+
+    /// Waits until this process has known a leader. Before that, its directory may be another cluster's.
+    pub async fn confirmed(&self) {
+        let first_leader = self.first_leader.notified();
+        if !self.had_leader.load(Ordering::Acquire) {
+            first_leader.await;
+        }
     }
 
     /// Wakes the tasks that wait for a new revision, if `revision` is one. Only the loop may do this.

@@ -110,6 +110,7 @@ async fn open(
         return send(answers, id, ToClientBody::Error(error)).await;
     }
     let cursor = Cursor::open(request, shared.state().tree());
+    shared.confirmed().await;
     let bookmark_at = request.progress_notify.then(|| Instant::now() + interval);
     let mut watch = Watch { cursor, bookmark_at };
     if pull(&mut watch, id, shared, interval, answers).await? {
