@@ -181,7 +181,7 @@ pub(crate) fn judge(record: &Record, log: &Log<'_>) -> (Vec<Verdict>, Vec<Outage
 /// clients and nodes saw, which a restore may have undone.
 const JUDGED_ACROSS_RESTORES: &[Guarantee] = {
     use Guarantee::*;
-    &[C8, C16, C18, C19, C30, C32, C36, C40, C45, C48, C49, C51, C55, C63, C67, C76, C80]
+    &[C8, C15, C16, C18, C19, C21, C30, C32, C36, C40, C41, C45, C48, C49, C51, C55, C63, C67, C76, C80]
 };
 
 /// Judges the record of a restored cluster. Guarantees that cannot be judged there are vacuous.

@@ -321,7 +321,9 @@ impl Administrator {
     fn quorum(&self, at_ns: Ns) -> Quorum {
         let Some(newest) = &self.cluster.roster else { return Quorum { at_ns, configurations: Vec::new() } };
         let seen = self.members().filter_map(|member| self.intact(member));
-        let voters = seen.filter(|seen| newest.members.get(&seen.id).is_some_and(|entry| entry.voter));
+        let votes = |roster: &Roster, id| roster.members.get(&id).is_some_and(|entry| entry.voter);
+        // A member that takes itself for a learner does not campaign, so its roster decides nothing.
+        let voters = seen.filter(|seen| votes(newest, seen.id) && votes(&seen.roster, seen.id));
         let rosters: BTreeMap<u64, &Arc<Roster>> =
             voters.map(|seen| &seen.roster).chain([newest]).map(|roster| (roster.version, roster)).collect();
         Quorum { at_ns, configurations: rosters.into_values().map(|roster| self.voters(roster)).collect() }

@@ -1,5 +1,6 @@
 //! Tests of whole trials in both simulators.
 
 mod aims;
+mod membership;
 mod trial;
 mod turmoil;

@@ -4,15 +4,15 @@ use faults::{Actor, Component, Cut, Fault, FaultAction, Informer, Kind, Schedule
 use record::{ClusterEvent, Config, Observation, Outcome, Record, Request};
 use sim::{Swerve, Trial, run, scenario, trial};
 
-const SECOND: u64 = 1_000_000_000;
+pub(crate) const SECOND: u64 = 1_000_000_000;
 
-fn shorter(name: &str, faults_s: u64, calm_s: u64) -> Config {
+pub(crate) fn shorter(name: &str, faults_s: u64, calm_s: u64) -> Config {
     let config = scenario(name).expect("it is listed");
     Config { faults_ns: faults_s * SECOND, calm_ns: calm_s * SECOND, themed: false, ..config }
 }
 
 /// Panics if the record violates a guarantee.
-fn judge(record: &Record) {
+pub(crate) fn judge(record: &Record) {
     assert_eq!(record.panics, [], "seed {}", record.seed);
     for verdict in checkers::judge(record) {
         assert!(verdict.violations.is_empty(), "seed {}: {:?}", record.seed, verdict);
