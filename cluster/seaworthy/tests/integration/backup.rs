@@ -160,7 +160,8 @@ fn up_takes_scheduled_snapshots_and_is_restored_from_one() {
     c.run_pod("u2", "after");
 }
 
-/// The file was saved from one server with the Secret `kept`. Never replace it: add one for each new format.
+/// The file was saved from a server with the Secret `kept` and the pod range 127.220.0.0/16.
+/// Never replace it: add one for each new format.
 fn with_kept_snapshot(test: &str) -> Cluster {
     let c = Cluster::new(test);
     let kept = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/kept");
@@ -173,7 +174,7 @@ fn with_kept_snapshot(test: &str) -> Cluster {
 fn a_snapshot_of_the_first_version_is_restored_also_after_interruptions() {
     let mut c = with_kept_snapshot("kept-snapshot");
     let restore = "snapshot restore good --token-file token --data-dir s1";
-    let server = format!("server --name s1 --data-dir s1 {}", c.list(&["s1"]));
+    let server = format!("server --name s1 --data-dir s1 --pod-cidr {} {}", c.pods, c.list(&["s1"]));
     // The first attempt fails before it writes the keys, and the second after it has created the store.
     refused(&c, &format!("{restore} --encryption-key-file token/keys"), "token/keys");
     refused(&c, &server, "`seaworthy snapshot restore` has not finished");
@@ -187,6 +188,10 @@ fn a_snapshot_of_the_first_version_is_restored_also_after_interruptions() {
     c.start("s1", &server);
     c.ready("s1");
     assert_has_secret(&c, "s1");
+    // A single server of hollow nodes advertises the first address of its pod range.
+    let endpoints = || get(&c, "s1", "endpoints/kubernetes")["subsets"].to_string();
+    until("the server is an endpoint", || endpoints().contains(&c.pods.to_string().replace("0/16", "1")));
+    assert!(!endpoints().contains("127.220.0.1"), "the old server is still an endpoint");
 }
 
 #[test]
