@@ -125,6 +125,8 @@ codecs! {
 // Parts of objects. They share the code of the kinds that contain them.
 codecs! {
     apps::v1::DeploymentSpec,
+    core::v1::Container,
+    core::v1::EphemeralContainer,
     core::v1::NamespaceSpec,
     core::v1::NodeSelector,
     core::v1::PersistentVolumeSpec,

@@ -52,9 +52,13 @@ pub fn row(target: &Target, object: &Value, now: Timestamp) -> Vec<Value> {
     }
 }
 
-/// Returns whether `api` has all rules of a kind, so that [`create_document`] and [`update_document`] serve for it.
+/// Returns whether the stored kind in `api` has all rules for a target, so that [`create_document`] and
+/// [`update_document`] serve for it.
 pub fn has_only_built_in_rules(target: &Target) -> bool {
-    target.custom.is_none() && !is_definition(target) && target.resource.group != admission::GROUP
+    target.custom.is_none()
+        && !is_definition(target)
+        && target.resource.group != admission::GROUP
+        && target.other_version().is_none()
 }
 
 fn is_definition(target: &Target) -> bool {
@@ -111,8 +115,22 @@ fn prepare_built_in(target: &Target, new: Value, old: Option<&Value>) -> Result<
         Some(old) => kinds::prepare_update(resource, new, old, target.subresource)?,
         None => kinds::prepare_create(resource, new)?,
     };
+    if let Some(version) = target.other_version() {
+        version.validate(target.addressed(), &new, old)?;
+    }
     let errors = if resource.group == admission::GROUP { admission::validate(&new, old) } else { Vec::new() };
     if errors.is_empty() { Ok(new) } else { Err(Status::invalid(resource, meta_text(&new, "name"), &errors)) }
+}
+
+/// Merges the equal owner references of an object that a client has sent. Returns warnings about those, and about fields
+/// that will be dropped.
+pub fn receive(target: &Target, object: &mut Value) -> Vec<String> {
+    if target.subresource.is_some() {
+        return Vec::new();
+    }
+    let mut warnings = kinds::dropped_fields(&target.resource, object);
+    warnings.extend(kinds::merge_equal_owners(object));
+    warnings
 }
 
 /// Returns warnings for a person who writes an object.

@@ -34,7 +34,7 @@ pub(crate) fn is_native(name: &str) -> bool {
     !name.contains('/') || name.contains("kubernetes.io/")
 }
 
-fn is_huge_pages(name: &str) -> bool {
+pub(super) fn is_huge_pages(name: &str) -> bool {
     name.starts_with("hugepages-")
 }
 
@@ -147,6 +147,16 @@ pub(super) fn validate_requirements(requirements: &ResourceRequirements, path: &
         let path = limits_path.key(name);
         validate_container_resource(name, &path, errors);
         validate_amount(name, text, &path, errors);
+        if let Some(size) = name.strip_prefix("hugepages-") {
+            let size = Quantity::parse(size).ok().filter(|size| size.is_whole() && size.value() > 0);
+            if size.is_none_or(|size| amount(text).value() % size.value() != 0) {
+                errors.invalid_text(&path, &text.0, format!("{} is not positive integer multiple of {name}", text.0));
+            }
+        }
+    }
+    let has = |is_it: fn(&str) -> bool| limits.keys().chain(requests.keys()).any(|name| is_it(name));
+    if has(is_huge_pages) && !has(|name| matches!(name, "cpu" | "memory")) {
+        errors.forbidden(path, "HugePages require cpu or memory");
     }
     for (name, text) in requests {
         let path = requests_path.key(name);

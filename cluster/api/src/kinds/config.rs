@@ -2,7 +2,7 @@
 
 use super::Kind;
 use super::fields::Field;
-use crate::core::v1::{ConfigMap, Secret, ServiceAccount};
+use crate::core::v1::{ConfigMap, ObjectReference, Secret, ServiceAccount};
 use crate::field::{Errors, METADATA, Path, list, text};
 use crate::table::Column;
 use crate::{ByteString, ObjectExt, Timestamp, names};
@@ -99,7 +99,10 @@ impl Kind for Secret {
         if bytes > MAX_BYTES {
             errors.too_long(&DATA, MAX_BYTES);
         }
-        let has = |key: &str| self.data.as_ref().is_some_and(|data| data.contains_key(key));
+        let has = |key: &str| {
+            let value = self.data.as_ref().and_then(|data| data.get(key));
+            value.is_some_and(|value| key != "ssh-privatekey" || !value.0.is_empty())
+        };
         let required: &[&str] = match text(&self.type_) {
             "kubernetes.io/service-account-token" => {
                 const ACCOUNT: &str = "kubernetes.io/service-account.name";
@@ -120,9 +123,12 @@ impl Kind for Secret {
         }
         for key in [".dockercfg", ".dockerconfigjson"].into_iter().filter(|key| required.contains(key)) {
             let value = self.data.as_ref().and_then(|data| data.get(key));
-            if let Some(Err(error)) = value.map(|value| serde_json::from_slice::<Value>(&value.0)) {
-                errors.invalid_text(&DATA.key(key), "<secret contents redacted>", error.to_string());
-            }
+            let why = match value.map(|value| serde_json::from_slice::<Value>(&value.0)) {
+                None | Some(Ok(Value::Object(_) | Value::Null)) => continue,
+                Some(Ok(_)) => "must be a JSON object".to_owned(),
+                Some(Err(error)) => error.to_string(),
+            };
+            errors.invalid_text(&DATA.key(key), "<secret contents redacted>", why);
         }
     }
 
@@ -141,6 +147,12 @@ impl Kind for Secret {
 impl Kind for ServiceAccount {
     const COLUMNS: &'static [Column] =
         &[Column::names(), Column::new("Secrets", "integer", "Number of secrets that its pods can use."), super::AGE];
+
+    fn fill(&mut self) {
+        for secret in self.secrets.iter_mut().flatten() {
+            *secret = ObjectReference { name: secret.name.take(), ..ObjectReference::default() };
+        }
+    }
 
     fn cells(&self, now: Timestamp) -> Vec<Value> {
         vec![self.name().into(), list(&self.secrets).len().into(), self.age(now)]

@@ -4,6 +4,7 @@ use super::meta::{LABEL_SELECTOR, selector_text};
 use super::policy::{validate_at_most_all, validate_int_or_percent};
 use super::{Kind, differs, next_generation, pod, replicas};
 use crate::apps::v1::{Deployment, DeploymentStatus, DeploymentStrategy, RollingUpdateDeployment};
+use crate::core::v1::PodSpec;
 use crate::field::{Errors, IMMUTABLE, Path, SPEC, STATUS, shown, text};
 use crate::table::Column;
 use crate::{IntOrString, ObjectExt, QuantityText, Timestamp, names};
@@ -49,6 +50,10 @@ impl Kind for Deployment {
         }
         replicas::fill_template(&mut spec.template);
         self.status.get_or_insert_default();
+    }
+
+    fn pod_spec(&mut self) -> Option<&mut PodSpec> {
+        self.spec.as_mut()?.template.spec.as_mut()
     }
 
     fn on_create(&mut self) {

@@ -1,6 +1,7 @@
 //! Endpoints of Services: EndpointSlices and Endpoints. Also IPAddresses, which record the owner of a cluster IP.
 
 use super::meta::NameCheck;
+use super::rules::parts;
 use super::service::validate_reachable_ip;
 use super::{Kind, differs, next_generation, pod};
 use crate::core::v1::{EndpointAddress, Endpoints};
@@ -34,12 +35,13 @@ impl Kind for EndpointSlice {
     fn fill(&mut self) {
         for port in self.ports.iter_mut().flatten() {
             port.name.get_or_insert_default();
-            if text(&port.protocol).is_empty() {
+            if port.protocol.is_none() {
                 port.protocol = Some("TCP".to_owned());
             }
         }
         for endpoint in &mut self.endpoints {
             endpoint.conditions.get_or_insert_default();
+            endpoint.deprecated_topology = None;
         }
     }
 
@@ -156,9 +158,8 @@ fn validate_endpoint(endpoint: &Endpoint, of_type: &str, path: &Path<'_>, errors
     if let Some(host) = &endpoint.hostname {
         errors.each(&path.child("hostname"), host, names::dns1123_label(host));
     }
-    let zones = endpoint.hints.as_ref().map(|hints| list(&hints.for_zones)).unwrap_or_default();
-    for (i, zone) in zones.iter().enumerate() {
-        errors.each(&path.child("hints.forZones").index(i).child("name"), &zone.name, names::label_value(&zone.name));
+    if let Some(hints) = &endpoint.hints {
+        parts::check("discovery/EndpointHints", hints, &path.child("hints"), errors);
     }
 }
 
@@ -262,7 +263,7 @@ fn canonical_ip(name: &str) -> Vec<String> {
 impl Kind for IPAddress {
     const NAME: NameCheck = canonical_ip;
     const COLUMNS: &'static [Column] =
-        &[Column::names(), Column::new("ParentRef", "string", "Object that the IP address belongs to."), super::AGE];
+        &[Column::names(), Column::new("ParentRef", "string", "Object that the IP address belongs to.")];
 
     fn validate(&self, errors: &mut Errors) {
         let path = SPEC.child("parentRef");
@@ -296,7 +297,7 @@ impl Kind for IPAddress {
         }
     }
 
-    fn cells(&self, now: Timestamp) -> Vec<Value> {
+    fn cells(&self, _now: Timestamp) -> Vec<Value> {
         let parent = self.spec.as_ref().map(|spec| &spec.parent_ref);
         let parent = parent.map_or_else(
             || "<none>".to_owned(),
@@ -311,6 +312,6 @@ impl Kind for IPAddress {
                 format!("{shown}/{}", parent.name)
             },
         );
-        vec![self.name().into(), parent.into(), self.age(now)]
+        vec![self.name().into(), parent.into()]
     }
 }

@@ -1,10 +1,11 @@
 //! Events.
 
-use super::Kind;
 use super::fields::{Field, at};
 use super::meta::NameCheck;
+use super::rules::parts;
+use super::{Kind, as_written};
 use crate::core::v1::Event;
-use crate::field::{Errors, Path, text};
+use crate::field::{Errors, IMMUTABLE, Path, ROOT, text};
 use crate::table::{Column, age};
 use crate::{ObjectExt, Timestamp, names};
 use serde_json::Value;
@@ -116,5 +117,20 @@ impl Kind for Event {
             count.into(),
             self.name().into(),
         ]
+    }
+}
+
+/// Validates an Event that is written through `events.k8s.io`, where an update can change only its metadata and series.
+pub(super) fn validate_strictly(new: &Value, old: Option<&Value>, errors: &mut Errors) {
+    const TYPE: &str = "io.k8s.api.core.v1.Event";
+    let Some(old) = old else { return parts::check("events/NewEvent", new, &ROOT, errors) };
+    let (new, old) = (as_written(new, TYPE), as_written(old, TYPE));
+    for name in crate::schema::find_or_custom(TYPE).fields.iter().map(|field| field.name) {
+        match name {
+            _ if new[name] == old[name] => {}
+            "apiVersion" | "kind" | "metadata" => {}
+            "series" => parts::check("events/Series", &new[name], &Path::Root(name), errors),
+            _ => errors.invalid(&Path::Root(name), &new[name], IMMUTABLE),
+        }
     }
 }

@@ -5,7 +5,8 @@ use crate::field::{Errors, IMMUTABLE, METADATA, Path, list, shown, text};
 use crate::meta::v1::{LabelSelector, OwnerReference};
 use crate::names;
 use crate::resource::Resource;
-use std::collections::BTreeMap;
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The type of label selectors in the type table of `schema`.
 pub(super) const LABEL_SELECTOR: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.LabelSelector";
@@ -51,15 +52,12 @@ pub(super) fn before_update(new: &mut ObjectMeta, old: &ObjectMeta) {
 pub(super) fn validate(meta: &ObjectMeta, resource: &Resource, check: NameCheck, errors: &mut Errors) {
     validate_identity(meta, resource.namespaced, check, errors);
     validate_common(meta, errors);
-    validate_finalizers(list(&meta.finalizers), true, errors);
+    validate_finalizers(list(&meta.finalizers), needs_finalizer_prefix(resource), errors);
 }
 
 /// Validates the name, namespace and generation of an object.
 pub(super) fn validate_identity(meta: &ObjectMeta, namespaced: bool, check: NameCheck, errors: &mut Errors) {
-    let prefix = text(&meta.generate_name);
-    if !prefix.is_empty() {
-        errors.each(&METADATA.child("generateName"), prefix, names::as_prefix(check, prefix, true));
-    }
+    validate_prefix(meta, check, errors);
     let name = text(&meta.name);
     if name.is_empty() {
         errors.required(&METADATA.child("name"), "name or generateName is required");
@@ -76,11 +74,63 @@ pub(super) fn validate_identity(meta: &ObjectMeta, namespaced: bool, check: Name
     errors.non_negative(&METADATA.child("generation"), meta.generation.unwrap_or_default());
 }
 
+fn validate_prefix(meta: &ObjectMeta, check: NameCheck, errors: &mut Errors) {
+    let prefix = text(&meta.generate_name);
+    if !prefix.is_empty() {
+        errors.each(&METADATA.child("generateName"), prefix, names::as_prefix(check, prefix, true));
+    }
+}
+
+/// Returns whether upstream refuses finalizers without a domain in a kind.
+fn needs_finalizer_prefix(resource: &Resource) -> bool {
+    !matches!(
+        resource.names(),
+        (
+            "admissionregistration.k8s.io"
+                | "apiregistration.k8s.io"
+                | "coordination.k8s.io"
+                | "node.k8s.io"
+                | "policy",
+            _
+        ) | ("", "Event")
+    )
+}
+
+/// Returns whether upstream validates `generateName` in updates of a kind.
+fn revalidates_prefix(resource: &Resource) -> bool {
+    !matches!(
+        &*resource.kind,
+        "CSIDriver"
+            | "CronJob"
+            | "DaemonSet"
+            | "Deployment"
+            | "HorizontalPodAutoscaler"
+            | "Lease"
+            | "PodTemplate"
+            | "PriorityClass"
+            | "ReplicaSet"
+            | "ResourceQuota"
+            | "ResourceSlice"
+            | "Service"
+            | "ServiceCIDR"
+            | "StatefulSet"
+    )
+}
+
 /// Validates an update of an object's metadata.
-pub(super) fn validate_update(new: &ObjectMeta, old: &ObjectMeta, errors: &mut Errors) {
+pub(super) fn validate_update(
+    new: &ObjectMeta,
+    old: &ObjectMeta,
+    resource: &Resource,
+    check: NameCheck,
+    errors: &mut Errors,
+) {
+    if revalidates_prefix(resource) {
+        validate_prefix(new, check, errors);
+    }
     validate_changes(new, old, errors);
     validate_common(new, errors);
-    validate_finalizers(list(&new.finalizers), true, errors);
+    validate_finalizers(list(&new.finalizers), needs_finalizer_prefix(resource), errors);
 }
 
 /// Checks that an update changes no immutable field, and adds no finalizer during a deletion.
@@ -147,6 +197,14 @@ pub(crate) fn validate_annotations(annotations: &BTreeMap<String, String>, path:
     }
 }
 
+/// Removes owner references that equal an earlier one from an object of any kind. Returns a warning if there were any.
+pub fn merge_equal_owners(object: &mut Value) -> Option<String> {
+    let owners = object.get_mut("metadata")?.get_mut("ownerReferences")?.as_array_mut().filter(|all| all.len() > 1)?;
+    let (count, mut seen) = (owners.len(), BTreeSet::new());
+    owners.retain(|owner| seen.insert(owner.to_string()));
+    (owners.len() < count).then(|| ".metadata.ownerReferences contains duplicate entries, which were merged".to_owned())
+}
+
 fn validate_owners(owners: &[OwnerReference], errors: &mut Errors) {
     let path = METADATA.child("ownerReferences");
     let mut controller: Option<String> = None;
@@ -183,12 +241,12 @@ fn validate_owners(owners: &[OwnerReference], errors: &mut Errors) {
     }
 }
 
-/// Validates finalizers. Only built-in kinds require a prefix.
-pub(super) fn validate_finalizers(finalizers: &[String], built_in: bool, errors: &mut Errors) {
+/// Validates finalizers. Most built-in kinds require a prefix.
+pub(super) fn validate_finalizers(finalizers: &[String], needs_prefix: bool, errors: &mut Errors) {
     let path = METADATA.child("finalizers");
     for (i, name) in finalizers.iter().enumerate() {
         errors.each(&path, name, names::qualified_name(name));
-        if built_in {
+        if needs_prefix {
             validate_finalizer(name, &path.index(i), errors);
         }
     }

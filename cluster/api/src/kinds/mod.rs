@@ -18,6 +18,12 @@
 //! IPs, node ports, admission, and the check that the namespace exists.
 //!
 //! **Invariant:** defaulting is idempotent (`defaults_are_idempotent`).
+//!
+//! **Invariant:** a pod spec keeps its stored form until a client changes it, so that a new default restarts no pod
+//! (`new_defaults_leave_stored_templates_alone`).
+//!
+//! **Invariant:** every field of pods, Services and workloads acts, is refused or causes a warning
+//! (`no_field_is_silently_ignored`).
 
 mod amounts;
 mod config;
@@ -25,12 +31,14 @@ mod deployment;
 mod endpoints;
 mod event;
 mod fields;
+mod go_forms;
 mod lease;
 mod meta;
 mod namespace;
 mod node;
 mod pod;
 mod policy;
+mod ratchet;
 mod replicas;
 pub mod rules;
 mod runtime_class;
@@ -44,11 +52,14 @@ mod warnings;
 
 pub(crate) use amounts::{is_extended, is_native};
 pub use fields::{check_field, field, selectable_fields, selectable_paths};
-pub use pod::{bind, fill_amounts, write_amounts_alike};
+pub use meta::merge_equal_owners;
+pub use pod::{bind, fill_amounts, same_template, write_amounts_alike};
+pub use rules::stamp_phase;
 pub use service::{NODE_PORTS, node_port_out_of_range};
-pub use warnings::{on_any_request, on_write, stored_only};
+pub use warnings::{dropped_fields, on_any_request, on_write, stored_only};
 
 use crate::codec::{Decode, Document};
+use crate::core::v1::PodSpec;
 use crate::field::Errors;
 use crate::meta::v1::ObjectMeta;
 use crate::resource::{Resource, Subresource};
@@ -57,12 +68,10 @@ use crate::status::Status;
 use crate::table::{Column, age};
 use crate::{ObjectExt, QuantityText, Timestamp, names, with_every_kind};
 use fields::Field;
+use go_forms::{misread, with_zero_times, without_empty_names};
 use meta::NameCheck;
 use serde::Serialize;
 use serde_json::Value;
-
-/// Go's zero time.
-const ZERO_TIME: &str = "0001-01-01T00:00:00Z";
 
 const AGE: Column = Column::new("Age", "string", "Time since the object was created.");
 
@@ -84,6 +93,10 @@ pub(crate) trait Kind: Document {
     fn quantities(&mut self, _visit: &mut dyn FnMut(&mut QuantityText)) {}
     /// Sets the defaults of fields that the user omitted. Idempotent.
     fn fill(&mut self) {}
+    /// Returns the spec of a pod, or of the kind's pod template.
+    fn pod_spec(&mut self) -> Option<&mut PodSpec> {
+        None
+    }
     /// Prepares a create.
     fn on_create(&mut self) {}
     /// Prepares an update of the object itself.
@@ -289,6 +302,18 @@ pub fn row(resource: &Resource, object: &Value, now: Timestamp) -> Vec<Value> {
     })
 }
 
+/// Returns the path of a kind's pod template, if it has one.
+fn template_path(resource: &Resource) -> Option<&'static str> {
+    match resource.names() {
+        ("apps", "DaemonSet" | "Deployment" | "ReplicaSet" | "StatefulSet")
+        | ("batch", "Job")
+        | ("", "ReplicationController") => Some("spec.template"),
+        ("batch", "CronJob") => Some("spec.jobTemplate.spec.template"),
+        ("", "PodTemplate") => Some("template"),
+        _ => None,
+    }
+}
+
 /// Returns whether an update of an object that does not exist creates it.
 pub fn allows_create_on_update(resource: &Resource) -> bool {
     matches!(
@@ -316,12 +341,12 @@ fn defaults<T: Kind>(resource: &Resource, object: &Value) -> Result<Value, Statu
 
 fn create<T: Kind>(resource: &Resource, object: Value) -> Result<Value, Status> {
     let object: T = created(resource, &object)?;
-    Ok(object.to_value())
+    Ok(without_empty_names(object.to_value()))
 }
 
 fn create_stored<T: Kind>(resource: &Resource, object: &Value, out: &mut Vec<u8>) -> Result<(), Status> {
     let object: T = created(resource, object)?;
-    write(object, out);
+    write(resource, object, out);
     Ok(())
 }
 
@@ -344,7 +369,7 @@ fn update<T: Kind>(
     let new: T = read(resource, &new)?;
     let old = T::from_value(old).map_err(|error| unreadable(resource, &error))?;
     let object = updated(resource, new, old, subresource)?;
-    Ok(object.to_value())
+    Ok(without_empty_names(object.to_value()))
 }
 
 fn update_stored<T: Kind>(resource: &Resource, update: &Update<'_>, out: &mut Vec<u8>) -> Result<bool, Status> {
@@ -354,7 +379,7 @@ fn update_stored<T: Kind>(resource: &Resource, update: &Update<'_>, out: &mut Ve
     new.metadata_mut().managed_fields = None;
     let object = updated(resource, new, old, update.subresource)?;
     let released = meta::is_released(object.metadata());
-    write(object, out);
+    write(resource, object, out);
     Ok(released)
 }
 
@@ -364,6 +389,7 @@ fn updated<T: Kind>(
     mut old: T,
     subresource: Option<Subresource>,
 ) -> Result<T, Status> {
+    let stored = old.pod_spec().cloned();
     old.fill();
     meta::before_update(new.metadata_mut(), old.metadata());
     match subresource {
@@ -381,14 +407,29 @@ fn updated<T: Kind>(
             | Subresource::Connect(_),
         ) => {}
     }
+    let mut errors = update_errors(resource, &new, &old, subresource);
+    if !errors.is_empty() {
+        let inherited = update_errors(resource, &old, &old, subresource);
+        errors = ratchet::new_errors(resource, (&new.to_value(), errors), (&old.to_value(), inherited));
+    }
+    if let (Some(spec), Some(filled), Some(stored)) = (new.pod_spec(), old.pod_spec(), stored)
+        && *filled != stored
+        && !differs(&*spec, &*filled, "io.k8s.api.core.v1.PodSpec")
+    {
+        *spec = stored;
+    }
+    checked(resource, new, errors)
+}
+
+fn update_errors<T: Kind>(resource: &Resource, new: &T, old: &T, subresource: Option<Subresource>) -> Errors {
     let mut errors = Errors::default();
-    meta::validate_update(new.metadata(), old.metadata(), &mut errors);
+    meta::validate_update(new.metadata(), old.metadata(), resource, T::NAME, &mut errors);
     match subresource {
-        None | Some(Subresource::Scale) => new.validate_update(&old, &mut errors),
-        Some(Subresource::Status) => new.validate_status(&old, &mut errors),
+        None | Some(Subresource::Scale) => new.validate_update(old, &mut errors),
+        Some(Subresource::Status) => new.validate_status(old, &mut errors),
         Some(Subresource::Finalize) => new.validate(&mut errors),
-        Some(Subresource::EphemeralContainers) => new.validate_ephemeral_containers(&old, &mut errors),
-        Some(Subresource::Resize) => new.validate_resize(&old, &mut errors),
+        Some(Subresource::EphemeralContainers) => new.validate_ephemeral_containers(old, &mut errors),
+        Some(Subresource::Resize) => new.validate_resize(old, &mut errors),
         Some(
             Subresource::Approval
             | Subresource::Binding
@@ -397,7 +438,7 @@ fn updated<T: Kind>(
             | Subresource::Connect(_),
         ) => {}
     }
-    checked(resource, new, errors)
+    errors
 }
 
 fn cells<T: Kind>(object: &Value, now: Timestamp) -> Option<Vec<Value>> {
@@ -419,25 +460,10 @@ fn read<T: Kind>(resource: &Resource, object: &Value) -> Result<T, Status> {
         Err(error) => wrong = Some(error),
     });
     if let Some(error) = wrong {
-        return Err(cannot_handle(resource, &error.to_string()));
+        return Err(schema::cannot_be_handled(resource, &error.to_string()));
     }
     object.fill();
     Ok(object)
-}
-
-/// Returns the object with the zero time in conditions whose `lastTransitionTime` is `null` or absent, or `None` if
-/// there are none. Go accepts such conditions, but the types here require a time.
-fn with_zero_times(object: &Value) -> Option<Value> {
-    let mut object = object.clone();
-    let mut changed = false;
-    for condition in object.pointer_mut("/status/conditions")?.as_array_mut()? {
-        let time = condition.as_object_mut()?.entry("lastTransitionTime").or_insert(Value::Null);
-        if time.is_null() {
-            *time = ZERO_TIME.into();
-            changed = true;
-        }
-    }
-    changed.then_some(object)
 }
 
 /// Returns the object if there are no errors.
@@ -447,42 +473,19 @@ fn checked<T: Kind>(resource: &Resource, object: T, errors: Errors) -> Result<T,
 }
 
 /// Appends an object to `out` as a document without its version.
-fn write<T: Kind>(mut object: T, out: &mut Vec<u8>) {
+fn write<T: Kind>(resource: &Resource, mut object: T, out: &mut Vec<u8>) {
     object.metadata_mut().resource_version = None;
+    let start = out.len();
     object.write_document("", out);
+    // Few objects have an empty name, and the others are spared the conversion.
+    if str::from_utf8(&out[start..]).is_ok_and(|json| json.contains(r#"{"name":""}"#)) {
+        out.truncate(start);
+        crate::document::write_value(resource, &without_empty_names(object.to_value()), out);
+    }
 }
 
 fn unreadable(resource: &Resource, error: &serde_json::Error) -> Status {
     Status::internal(format_args!("stored {} cannot be read: {error}", resource.kind))
-}
-
-fn cannot_handle(resource: &Resource, why: &str) -> Status {
-    let Resource { kind, version, .. } = resource;
-    Status::bad_request(format!("{kind} in version {version:?} cannot be handled as a {kind}: {why}"))
-}
-
-/// Turns an error of serde, such as `invalid type: string "a", expected i32`, into Go's words.
-fn misread(resource: &Resource, error: &str) -> Status {
-    let words = error.strip_prefix("invalid type: ").and_then(|rest| rest.split_once(", expected "));
-    let Some((found, expected)) = words else { return cannot_handle(resource, &format!("json: {error}")) };
-    let found = match found.split_whitespace().next().unwrap_or_default() {
-        "integer" | "floating" | "number" => "number",
-        "boolean" => "bool",
-        "sequence" => "array",
-        "map" => "object",
-        other => other,
-    };
-    let expected = match expected {
-        "i32" => "int32",
-        "i64" => "int64",
-        "a boolean" => "bool",
-        "a string" => "string",
-        "a map" => "map[string]string",
-        "a sequence" => "[]",
-        other => other,
-    };
-    let expected = expected.strip_prefix("struct ").unwrap_or(expected);
-    cannot_handle(resource, &format!("json: cannot unmarshal {found} into Go value of type {expected}"))
 }
 
 /// Returns whether two values differ in the form that upstream writes, in which some zero values equal absent ones.

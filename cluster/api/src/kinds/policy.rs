@@ -1,6 +1,7 @@
 //! Policies for evictions and preemption: PodDisruptionBudgets and PriorityClasses.
 
-use super::meta::validate_selector;
+use super::meta::{NameCheck, validate_selector};
+use super::rules::parts;
 use super::{Kind, differs, next_generation};
 use crate::field::{Errors, IMMUTABLE, METADATA, Path, SPEC, STATUS, shown, text};
 use crate::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetStatus};
@@ -38,6 +39,7 @@ pub(super) fn validate_at_most_all(value: &IntOrString, path: &Path<'_>, errors:
 }
 
 impl Kind for PodDisruptionBudget {
+    const NAME: NameCheck = names::path_segment;
     const COLUMNS: &'static [Column] = &[
         Column::names(),
         Column::new("Min Available", "string", "Number of pods that must remain available."),
@@ -91,6 +93,7 @@ impl Kind for PodDisruptionBudget {
 
     fn validate_status(&self, _old: &Self, errors: &mut Errors) {
         let Some(status) = &self.status else { return };
+        parts::check("policy/BudgetStatus", status, &STATUS, errors);
         for (name, value) in [
             ("disruptionsAllowed", status.disruptions_allowed),
             ("currentHealthy", status.current_healthy),
@@ -128,7 +131,7 @@ impl Kind for PriorityClass {
     ];
 
     fn fill(&mut self) {
-        if text(&self.preemption_policy).is_empty() {
+        if self.preemption_policy.is_none() {
             self.preemption_policy = Some("PreemptLowerPriority".to_owned());
         }
     }

@@ -111,6 +111,10 @@ impl Kind for ReplicaSet {
         self.status.get_or_insert_default();
     }
 
+    fn pod_spec(&mut self) -> Option<&mut PodSpec> {
+        self.spec.as_mut()?.template.as_mut()?.spec.as_mut()
+    }
+
     fn on_create(&mut self) {
         self.status = Some(ReplicaSetStatus::default());
         self.metadata.generation = Some(1);
@@ -202,6 +206,10 @@ impl Kind for ReplicationController {
             }
         }
         self.status.get_or_insert_default();
+    }
+
+    fn pod_spec(&mut self) -> Option<&mut PodSpec> {
+        self.spec.as_mut()?.template.as_mut()?.spec.as_mut()
     }
 
     fn on_create(&mut self) {

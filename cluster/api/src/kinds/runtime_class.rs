@@ -4,6 +4,7 @@ use super::Kind;
 use super::amounts;
 use super::meta::validate_labels;
 use super::pod::validate_tolerations;
+use super::rules::parts;
 use crate::core::v1::ResourceRequirements;
 use crate::field::{Errors, Path, list};
 use crate::node::v1::RuntimeClass;
@@ -39,10 +40,12 @@ impl Kind for RuntimeClass {
                 validate_labels(selector, &SCHEDULING.child("nodeSelector"), errors);
             }
             validate_tolerations(list(&scheduling.tolerations), &SCHEDULING.child("tolerations"), errors);
+            parts::check("node/Scheduling", scheduling, &SCHEDULING, errors);
         }
     }
 
     fn validate_update(&self, old: &Self, errors: &mut Errors) {
+        self.validate(errors);
         errors.unchanged(&HANDLER, &self.handler, &old.handler);
     }
 

@@ -810,7 +810,7 @@ fn rows_are_those_of_kubectl() {
         a | 1 | 0 | 0 | 60m | c | nginx | app=a
         a |  | 60m
         a | IPv4 | 80 | 10.0.0.1 | 60m
-        10.0.0.1 | services/ns/a | 60m
+        10.0.0.1 | services/ns/a
         a | runsc | 60m
         a | 1 | N/A | 0 | 60m
         a | 7 | false | 60m | PreemptLowerPriority

@@ -9,9 +9,10 @@
 //!
 //! **Invariant:** what a client writes in a version is what it reads in that version (`nothing_is_lost_on_the_way`).
 
+use crate::field::Errors;
 use crate::resource::{Resource, Source};
 use crate::schema;
-use crate::status::{FieldError, Status};
+use crate::status::Status;
 use serde_json::{Map, Value, json};
 
 /// A version that is not stored.
@@ -24,8 +25,8 @@ pub struct Version {
     type_name: &'static str,
     /// Fields with other names: as served, and as stored.
     renamed: &'static [(&'static str, &'static str)],
-    /// Fields that a new object needs in this version only.
-    required: &'static [&'static str],
+    /// Validation that applies only in this version, of an object and its old state as they are stored.
+    validate: fn(&Value, Option<&Value>, &mut Errors),
     to_stored: fn(&mut Map<String, Value>),
     to_served: fn(&mut Map<String, Value>),
 }
@@ -44,7 +45,7 @@ static VERSIONS: [Version; 2] = [
             ("deprecatedLastTimestamp", "lastTimestamp"),
             ("deprecatedCount", "count"),
         ],
-        required: &["eventTime"],
+        validate: super::event::validate_strictly,
         to_stored: |_| {},
         to_served: |_| {},
     },
@@ -53,7 +54,7 @@ static VERSIONS: [Version; 2] = [
         stored: ["autoscaling", "v2", "HorizontalPodAutoscaler"],
         type_name: "io.k8s.api.autoscaling.v1.HorizontalPodAutoscaler",
         renamed: &[],
-        required: &[],
+        validate: |_, _, _| {},
         to_stored: scaler_to_stored,
         to_served: scaler_to_served,
     },
@@ -130,15 +131,15 @@ impl Version {
         if rest.is_empty() { stored.to_owned() } else { format!("{stored}.{rest}") }
     }
 
-    /// Checks what this version alone asks of new objects.
+    /// Checks what this version alone asks of an object. It and its `old` state are in the stored version.
     ///
     /// # Errors
-    /// 422 with the missing fields.
-    pub fn check_new(&self, resource: &Resource, object: &Value) -> Result<(), Status> {
-        let missing = self.required.iter().filter(|field| object.get(**field).is_none_or(Value::is_null));
-        let errors: Vec<FieldError> = missing.map(|field| FieldError::required(*field, "")).collect();
+    /// 422 with the validation errors.
+    pub fn validate(&self, resource: &Resource, object: &Value, old: Option<&Value>) -> Result<(), Status> {
+        let mut errors = Errors::default();
+        (self.validate)(object, old, &mut errors);
         let name = object.pointer("/metadata/name").and_then(Value::as_str).unwrap_or_default();
-        if errors.is_empty() { Ok(()) } else { Err(Status::invalid(resource, name, &errors)) }
+        if errors.is_empty() { Ok(()) } else { Err(Status::invalid(resource, name, errors.as_slice())) }
     }
 }
 
@@ -298,6 +299,6 @@ mod tests {
         let status = json!({"apiVersion": "v1", "kind": "Status", "message": "m"});
         assert_eq!(version.document(status.clone()), status);
         assert_eq!(version.stored_label("regarding.name"), "involvedObject.name");
-        assert!(version.check_new(resource("events.k8s.io/v1"), &json!({})).is_err());
+        assert!(version.validate(resource("events.k8s.io/v1"), &json!({}), None).is_err());
     }
 }

@@ -1,10 +1,13 @@
 //! Warnings for users who write valid but questionable objects: upstream's `GetWarningsFor...`.
 
-use super::{ROWS, amounts, find, rules};
+use super::pod::{APP_ARMOR, POD_SECCOMP, SECCOMP};
+use super::rules::{at, items, parts, plain};
+use super::{ROWS, amounts, find, rules, template_path};
 use crate::codec::Decode;
-use crate::core::v1::{Container, ContainerPort, EnvVar, PodSpec, PodTemplateSpec, Service, Volume};
-use crate::field::{Path, SPEC, text};
+use crate::core::v1::{Container, ContainerPort, EnvVar, PodSpec, Secret, Service};
+use crate::field::{Path, ROOT, SPEC, list, text};
 use crate::meta::v1::ObjectMeta;
+use crate::names;
 use crate::resource::Resource;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,6 +22,7 @@ const OLD_NODE_LABELS: &[(&str, &str)] = &[
         "deprecated since v1.17; use \"topology.kubernetes.io/region\" instead",
     ),
     ("failure-domain.beta.kubernetes.io/zone", "deprecated since v1.17; use \"topology.kubernetes.io/zone\" instead"),
+    ("node-role.kubernetes.io/master", "deprecated; use \"node-role.kubernetes.io/control-plane\" instead"),
 ];
 
 /// Annotations without effect, with upstream's messages.
@@ -30,8 +34,11 @@ const OLD_ANNOTATIONS: &[(&str, &str)] = &[
     ("security.alpha.kubernetes.io/sysctls", "non-functional in v1.11+; use the \"sysctls\" field instead"),
     ("security.alpha.kubernetes.io/unsafe-sysctls", "non-functional in v1.11+; use the \"sysctls\" field instead"),
 ];
-const SECCOMP: &str = "seccomp.security.alpha.kubernetes.io/pod";
+const NO_APP_ARMOR: &str = "deprecated since v1.30; use the \"appArmorProfile\" field instead";
 const NO_SECCOMP: &str = "non-functional in v1.27+; use the \"seccompProfile\" field instead";
+
+/// Limit on the warnings for one object. Each becomes a header, and some clients accept only 100 of those.
+const MAX_WARNINGS: usize = 32;
 
 /// Returns the warning for every request for this kind.
 pub fn on_any_request(resource: &Resource) -> Option<&'static str> {
@@ -57,28 +64,96 @@ pub fn stored_only(resource: &Resource) -> Option<String> {
 /// Returns the warnings for an object that a user writes.
 pub fn on_write(resource: &Resource, object: &Value) -> Vec<String> {
     let mut warnings = Vec::new();
-    let template = SPEC.child("template");
+    let name = at(object, "metadata.name");
     match resource.names() {
         ("", "Pod") => {
-            let spec = read::<PodSpec>(object.get("spec"));
-            let metadata = read::<ObjectMeta>(object.get("metadata"));
-            of_pod(&spec, &metadata, &SPEC, &crate::field::METADATA, &mut warnings);
+            of_name(name, &mut warnings);
+            of_template(object, &ROOT, &mut warnings);
         }
         ("apps", "Deployment" | "ReplicaSet") | ("", "ReplicationController") => {
-            of_template(object.pointer("/spec/template").unwrap_or(&Value::Null), &template, &mut warnings);
+            of_name(name, &mut warnings);
+            of_template(at(object, "spec.template"), &SPEC.child("template"), &mut warnings);
         }
-        ("", "Service") => of_service(&read::<Service>(Some(object)), &mut warnings),
+        ("", "Service") => {
+            of_service(&read(Some(object)), &mut warnings);
+            parts::warn("core/Service", object, &ROOT, &mut warnings);
+        }
+        ("", "Node") => parts::warn("core/Node", object, &ROOT, &mut warnings),
+        ("", "Secret") if object["type"] == "kubernetes.io/tls" => of_key_pair(read(Some(object)), &mut warnings),
+        ("discovery.k8s.io", _) if object["addressType"] == "FQDN" => {
+            warnings.push("spec.addressType: FQDN endpoints are deprecated".to_owned());
+        }
         _ if find(resource).is_none() => warnings = rules::of(resource).warnings(object),
         _ => {}
     }
+    warnings.truncate(MAX_WARNINGS);
     warnings
 }
 
-/// Adds the warnings for a pod template.
+/// Returns warnings about the fields of a pod or pod template that the server drops, given the object as it was sent.
+pub fn dropped_fields(resource: &Resource, object: &Value) -> Vec<String> {
+    let (pod, path) = match template_path(resource) {
+        Some(path) => (at(object, path), Path::Root(path)),
+        None if resource.names() == ("", "Pod") => (object, ROOT),
+        None => return Vec::new(),
+    };
+    let mut warnings = Vec::new();
+    parts::warn("core/DroppedFields", &pod["spec"], &path.child("spec"), &mut warnings);
+    warnings.truncate(MAX_WARNINGS);
+    warnings
+}
+
+/// Adds the warnings for a pod or pod template.
 pub(super) fn of_template(template: &Value, path: &Path<'_>, warnings: &mut Vec<String>) {
-    let found = read::<PodTemplateSpec>(Some(template));
-    let (spec, metadata) = (found.spec.unwrap_or_default(), found.metadata.unwrap_or_default());
+    let (spec, metadata) = (read(template.get("spec")), read(template.get("metadata")));
     of_pod(&spec, &metadata, &path.child("spec"), &path.child("metadata"), warnings);
+    parts::warn("core/PodWarnings", &template["spec"], &path.child("spec"), warnings);
+    items(at(template, "spec.volumes")).iter().for_each(|volume| of_files(volume, warnings));
+}
+
+/// Warns about a name that pods cannot have as their host name.
+pub(super) fn of_name(name: &Value, warnings: &mut Vec<String>) {
+    let wrong = name.as_str().map(names::dns1123_label).unwrap_or_default();
+    if !wrong.is_empty() {
+        let why = "this is used in Pod names and hostnames, which can result in surprising behavior; a DNS label is \
+                   recommended";
+        warnings.push(format!("metadata.name: {why}: [{}]", wrong.join(" ")));
+    }
+}
+
+/// Returns the warning for a deprecated label of nodes.
+pub(super) fn of_node_label(label: &str, path: &Path<'_>) -> Option<String> {
+    OLD_NODE_LABELS.iter().find(|(known, _)| *known == label).map(|(_, why)| format!("{path}: {why}"))
+}
+
+/// Warns about a TLS Secret whose certificate or key is not in PEM.
+fn of_key_pair(mut secret: Secret, warnings: &mut Vec<String>) {
+    super::Kind::fill(&mut secret);
+    for (key, label) in [("tls.crt", "CERTIFICATE"), ("tls.key", "PRIVATE KEY")] {
+        let blocks = secret.data.as_ref().and_then(|data| pem::parse_many(&data.get(key)?.0).ok());
+        if !blocks.iter().flatten().any(|block| block.tag().ends_with(label)) {
+            warnings.push(format!("tls: {key} has no PEM block of type {label}"));
+        }
+    }
+}
+
+/// Warns about a volume with an empty projection, or with a file whose path is, or leads through, that of another.
+fn of_files(volume: &Value, warnings: &mut Vec<String>) {
+    let (name, projections) = (&volume["name"], items(at(volume, "projected.sources")));
+    if projections.iter().any(|source| source.as_object().is_some_and(serde_json::Map::is_empty)) {
+        warnings.push(format!("volume {name} (Projected) has no sources provided"));
+    }
+    let mut paths = Vec::new();
+    for source in projections.iter().chain([volume]) {
+        let files = ["configMap.items", "secret.items", "downwardAPI.items"].map(|path| items(at(source, path)));
+        let files = files.into_iter().flatten().chain(source.get("serviceAccountToken"));
+        paths.extend(files.map(|file| format!("{}/", plain(&file["path"]).trim_end_matches('/'))));
+    }
+    paths.sort();
+    if let Some(pair) = paths.windows(2).find(|pair| pair[1].starts_with(&pair[0])) {
+        let (first, second) = (pair[0].trim_end_matches('/'), pair[1].trim_end_matches('/'));
+        warnings.push(format!("volume {name}: overlapping paths: {first:?} with {second:?}"));
+    }
 }
 
 /// Parses a part of an object. An invalid part reads as empty, because validation refuses it anyway.
@@ -92,6 +167,9 @@ fn of_service(service: &Service, warnings: &mut Vec<String>) {
     if text(&spec.cluster_ip) == "None" && !matches!(text(&spec.session_affinity), "" | "None") {
         warnings.push("spec.SessionAffinity is ignored for headless services".to_owned());
     }
+    if text(&spec.cluster_ip) == "None" && !list(&spec.external_ips).is_empty() {
+        warnings.push("spec.externalIPs is ignored for headless services".to_owned());
+    }
     if !is_external && !text(&spec.external_name).is_empty() {
         warnings.push("spec.externalName is ignored when spec.type is not \"ExternalName\"".to_owned());
     }
@@ -101,18 +179,15 @@ fn of_service(service: &Service, warnings: &mut Vec<String>) {
 }
 
 fn of_pod(spec: &PodSpec, metadata: &ObjectMeta, path: &Path<'_>, meta_path: &Path<'_>, warnings: &mut Vec<String>) {
-    of_placement(spec, path, warnings);
+    for key in spec.node_selector.iter().flat_map(BTreeMap::keys) {
+        warnings.extend(of_node_label(key, &path.child("nodeSelector").key(key)));
+    }
     let annotations = metadata.annotations.clone().unwrap_or_default();
     let has_seccomp = spec.security_context.as_ref().is_some_and(|context| context.seccomp_profile.is_some());
-    let seccomp = (!has_seccomp).then_some((SECCOMP, NO_SECCOMP));
+    let seccomp = (!has_seccomp).then_some((POD_SECCOMP, NO_SECCOMP));
     for (key, why) in OLD_ANNOTATIONS.iter().copied().chain(seccomp) {
         if annotations.contains_key(key) {
             warnings.push(format!("{}: {why}", meta_path.child("annotations").key(key)));
-        }
-    }
-    for (i, volume) in spec.volumes.iter().flatten().enumerate() {
-        if let Some((name, why)) = old_volume(volume) {
-            warnings.push(format!("{}: {why}", path.child("volumes").index(i).child(name)));
         }
     }
     let aliases = spec.host_aliases.iter().flatten().map(|alias| alias.ip.as_str());
@@ -131,6 +206,16 @@ fn of_pod(spec: &PodSpec, metadata: &ObjectMeta, path: &Path<'_>, meta_path: &Pa
             of_bytes(resources.limits.as_ref(), &format!("{path}.resources.limits"), warnings);
             of_bytes(resources.requests.as_ref(), &format!("{path}.resources.requests"), warnings);
         }
+        let context = container.security_context.as_ref();
+        for (prefix, has_field, why) in [
+            (SECCOMP, context.is_some_and(|it| it.seccomp_profile.is_some()), NO_SECCOMP),
+            (APP_ARMOR, context.is_some_and(|it| it.app_armor_profile.is_some()), NO_APP_ARMOR),
+        ] {
+            let key = format!("{prefix}{}", container.name);
+            if !has_field && annotations.contains_key(&key) {
+                warnings.push(format!("{}: {why}", meta_path.child("annotations").key(&key)));
+            }
+        }
         of_environment(container.env.as_deref().unwrap_or_default(), &path, warnings);
     }
     of_ports(spec, path, warnings);
@@ -138,45 +223,6 @@ fn of_pod(spec: &PodSpec, metadata: &ObjectMeta, path: &Path<'_>, meta_path: &Pa
         let path = path.child("terminationGracePeriodSeconds");
         warnings.push(format!("{path}: must be >= 0; negative values are invalid and will be treated as 1"));
     }
-}
-
-fn of_placement(spec: &PodSpec, path: &Path<'_>, warnings: &mut Vec<String>) {
-    let old = |label: &str| OLD_NODE_LABELS.iter().find(|(known, _)| *known == label).map(|(_, why)| *why);
-    for key in spec.node_selector.iter().flatten().map(|(key, _)| key) {
-        if let Some(why) = old(key) {
-            warnings.push(format!("{}: {why}", path.child("nodeSelector").key(key)));
-        }
-    }
-    for (i, spread) in spec.topology_spread_constraints.iter().flatten().enumerate() {
-        let (list, key) = (path.child("topologySpreadConstraints"), &spread.topology_key);
-        if let Some(why) = old(key) {
-            warnings.push(format!("{}: {key} is {why}", list.index(i).child("topologyKey")));
-        }
-        if spread.label_selector.is_none() {
-            let path = list.index(i);
-            warnings.push(format!("{}: a null labelSelector results in matching no pod", path.child("labelSelector")));
-        }
-    }
-}
-
-/// Returns the name of a deprecated volume source and the message for it.
-fn old_volume(volume: &Volume) -> Option<(&'static str, &'static str)> {
-    let old = [
-        (
-            volume.photon_persistent_disk.is_some(),
-            "photonPersistentDisk",
-            "deprecated in v1.11, non-functional in v1.16+",
-        ),
-        (volume.git_repo.is_some(), "gitRepo", "deprecated in v1.11"),
-        (volume.scale_io.is_some(), "scaleIO", "deprecated in v1.16, non-functional in v1.22+"),
-        (volume.flocker.is_some(), "flocker", "deprecated in v1.22, non-functional in v1.25+"),
-        (volume.storageos.is_some(), "storageOS", "deprecated in v1.22, non-functional in v1.25+"),
-        (volume.quobyte.is_some(), "quobyte", "deprecated in v1.22, non-functional in v1.25+"),
-        (volume.glusterfs.is_some(), "glusterfs", "deprecated in v1.25, non-functional in v1.26+"),
-        (volume.cephfs.is_some(), "cephfs", "deprecated in v1.28, non-functional in v1.31+"),
-        (volume.rbd.is_some(), "rbd", "deprecated in v1.28, non-functional in v1.31+"),
-    ];
-    old.into_iter().find(|(is_there, _, _)| *is_there).map(|(_, name, why)| (name, why))
 }
 
 /// Calls `show` for each name that was in the list before.
@@ -308,14 +354,14 @@ mod tests {
             expect![[r#"
                 spec.nodeSelector[beta.kubernetes.io/os]: deprecated since v1.14; use "kubernetes.io/os" instead
                 metadata.annotations[seccomp.security.alpha.kubernetes.io/pod]: non-functional in v1.27+; use the "seccompProfile" field instead
-                spec.volumes[0].gitRepo: deprecated in v1.11
                 spec.imagePullSecrets[1].name: duplicate name "s"
                 spec.imagePullSecrets[2].name: invalid empty name ""
                 spec.containers[0].resources.requests[memory]: fractional byte value "100m" is invalid, must be an integer
                 spec.containers[0].env[2]: hides previous definition of "A", which may be dropped when using apply
                 spec.containers[0].ports[1]: duplicate port definition with spec.containers[0].ports[0]
                 spec.containers[0].ports[1]: duplicate port name "web" with spec.containers[0].ports[0], services and probes that select ports by name will use spec.containers[0].ports[0]
-                spec.terminationGracePeriodSeconds: must be >= 0; negative values are invalid and will be treated as 1"#]],
+                spec.terminationGracePeriodSeconds: must be >= 0; negative values are invalid and will be treated as 1
+                spec.volumes[0].gitRepo: not supported by Seaworthy's nodes; pods that use it will not start"#]],
         );
         let template = json!({"spec": {"containers": [{"name": "c", "env": [{"name": "A"}, {"name": "A"}]}]}});
         check(

@@ -112,6 +112,8 @@ fn field(row: &[&'static str], ids: &BTreeMap<&'static str, TypeId>) -> Field {
         default: present(row[9]).map(|text| serde_json::from_str(text).expect("defaults are JSON")),
         enums: present(row[10]).map(|values| values.split('|').collect()).unwrap_or_default(),
         emit: match row[11] {
+            // An absent list gets defaults and an empty one is invalid, so decoding has to keep them apart.
+            "o" if row[0].ends_with(".HPAScalingRules") && row[1] == "policies" => Emit::Pointer,
             "a" => Emit::Always,
             "o" => Emit::OmitEmpty,
             "n" => Emit::Nullable,

@@ -152,9 +152,10 @@ impl Call<'_> {
         reply_edited(core, target, edited, form, warnings).await
     }
 
-    /// Pods are mostly changed by programs, which upstream does not warn either.
+    /// Pods are mostly changed by programs, which upstream does not warn either. But people add ephemeral containers.
     fn warns_on_update(&self, target: &Target) -> bool {
-        self.is_read && target.subresource.is_none() && target.resource.names() != ("", "Pod")
+        let is_whole = target.subresource.is_none() && target.resource.names() != ("", "Pod");
+        self.is_read && (is_whole || target.subresource == Some(Subresource::EphemeralContainers))
     }
 
     async fn delete(&self, core: &Core, caller: &Caller<'_>, target: &Target) -> Result<Reply, Status> {
@@ -194,14 +195,11 @@ impl Call<'_> {
 
     /// Decodes the body that a target expects. Returns it in the stored version of a built-in kind, with warnings.
     fn decode_object(&self, target: &Target, options: &str) -> Result<(Value, Vec<String>), Status> {
-        let (object, warnings) = self.parse(&Expected::at(target), options)?;
+        let (mut object, mut warnings) = self.parse(&Expected::at(target), options)?;
         let is_stored_type = target.version.is_none() && target.subresource != Some(Subresource::Scale);
         self.audit.object(&object, || is_stored_type.then(|| model::with_defaults(target, object.clone()).ok())?);
+        warnings.extend(model::receive(target, &mut object));
         let Some(version) = target.other_version() else { return Ok((object, warnings)) };
-        // Objects may have been created through the stored version, which asks for less.
-        if options == "CreateOptions" {
-            version.check_new(target.addressed(), &object)?;
-        }
         Ok((version.to_stored(object), warnings))
     }
 

@@ -137,7 +137,7 @@ impl Attempt<'_> {
         let (mut txn, review) = self.begin(Operation::Create)?;
         admission::enter_namespace(tree, resource, &self.target.namespace, &self.target.name, &mut txn)?;
         let mut sent = Cow::Borrowed(creation.object);
-        if review.is_some() {
+        if review.is_some() || is_completed(resource) {
             sent = Cow::Owned(model::with_defaults(self.target, sent.into_owned())?);
         }
         let mut admitted = Cow::Borrowed(&*sent);
@@ -151,15 +151,15 @@ impl Attempt<'_> {
         let this = Attempt { target, ..self };
         let (key, mut warnings) = (this.key(), Vec::new());
         let taken = || tree.get(&key).map_or(Ok(()), |_| Err(Status::already_exists(resource, &target.name)));
-        let unowned = matches!(admitted, Cow::Owned(_)).then_some((&*sent, &*admitted));
-        let new = if is_service(resource) {
-            let prepared = model::prepare(target, Value::clone(&admitted), None, &mut warnings)?;
+        let new = if is_completed(resource) {
+            let mut object = model::prepare(target, Value::clone(&admitted), None, &mut warnings)?;
             taken()?;
-            let mut object = prepared.clone();
-            core.allocator(tree, &mut core.random()).create(&mut object, &mut txn)?;
-            let before = unowned.map_or(&prepared, |(sent, _)| sent);
-            this.with_owners(document_of(resource, &object), None, creation.owners, Some((before, &object)))?
+            if is_service(resource) {
+                core.allocator(tree, &mut core.random()).create(&mut object, &mut txn)?;
+            }
+            this.with_owners(document_of(resource, &object), None, creation.owners, Some((&*sent, &object)))?
         } else {
+            let unowned = matches!(admitted, Cow::Owned(_)).then_some((&*sent, &*admitted));
             let mut document = vec![PLAIN];
             if model::has_only_built_in_rules(target) {
                 model::create_document(resource, &admitted, &mut document)?;
@@ -247,6 +247,11 @@ pub fn place(target: &Target, object: &mut Value) -> Result<(), Status> {
         ));
     }
     Ok(())
+}
+
+/// Returns whether the server adds more than defaults to the spec of a new object. Its creator does not own those fields.
+fn is_completed(resource: &Resource) -> bool {
+    matches!(resource.names(), ("", "Namespace" | "PersistentVolumeClaim" | "Service") | ("batch", "Job"))
 }
 
 /// Returns whether a resource is that of Services.

@@ -506,7 +506,20 @@ pub fn gone(stored: &Stored) -> Result<Value, Status> {
 
 /// Returns whether upstream answers a delete with the object itself.
 pub fn returns_object(resource: &Resource) -> bool {
-    resource.group.is_empty() && matches!(&*resource.kind, "Pod" | "Service" | "ServiceAccount")
+    match resource.names() {
+        ("", kind) => matches!(
+            kind,
+            "PersistentVolume"
+                | "PersistentVolumeClaim"
+                | "Pod"
+                | "PodTemplate"
+                | "ResourceQuota"
+                | "Service"
+                | "ServiceAccount"
+        ),
+        ("storage.k8s.io", kind) => kind != "CSIStorageCapacity",
+        (group, _) => group == "resource.k8s.io",
+    }
 }
 
 #[cfg(test)]

@@ -272,7 +272,8 @@ fn claims(service: &Value) -> Claims {
     if needs_ip(service) {
         claims.ips.extend(text(service, "clusterIP").parse::<Ipv4Addr>().ok());
     }
-    if needs_ports(service) {
+    // A load balancer that is given no ports keeps those that it names.
+    if matches!(text(service, "type").as_str(), "NodePort" | "LoadBalancer") {
         let ports = service.pointer("/spec/ports").and_then(Value::as_array);
         let claimed = ports.into_iter().flatten().map(|port| (protocol(port), node_port(port)));
         claims.ports.extend(claimed.filter(|(_, port)| *port > 0));

@@ -193,7 +193,7 @@ impl Attempt<'_> {
             Ok(())
         };
         let mut unmutated = None;
-        if review.is_some() && !self.is_scale() {
+        if (review.is_some() && !self.is_scale()) || is_service(resource) {
             new = model::with_defaults(target, new)?;
             unmutated = Some(new.clone());
         }
@@ -211,13 +211,13 @@ impl Attempt<'_> {
         }
         let mutated = unmutated.as_ref().map(|_| new.clone());
         certificates::stamp(target, &mut new, &current, core.now());
+        api::kinds::stamp_phase(resource, &mut new, &current, core.now());
         let mut new = model::prepare(target, new, Some(&current), &mut warnings)?;
         let is_released = delete::is_released(resource, &new);
         let mut unowned = unmutated.zip(mutated);
         if is_service(resource) {
-            let before = unowned.map_or_else(|| new.clone(), |(before, _)| before);
             self.update_claims(&current, &mut new, is_released, txn)?;
-            unowned = Some((before, new.clone()));
+            unowned = unowned.map(|(before, _)| (before, new.clone()));
         }
         let owners = decided.as_deref().map_or(Owners::Changed { sent: sent.as_ref().or(how.sent) }, Owners::Decided);
         let unowned = unowned.as_ref().map(|(before, after)| (before, after));
@@ -270,11 +270,12 @@ impl Attempt<'_> {
                     set_meta(&mut seen, "managedFields", fields);
                 }
                 let (mut object, unknown) = self.decode(Expected::at(self.target).patch(*form, seen, patch)?)?;
-                let warnings = match validation {
+                let mut warnings = match validation {
                     FieldValidation::Strict if !unknown.is_empty() => return Err(strict_patch(patch, &unknown)),
                     FieldValidation::Warn => unknown,
                     FieldValidation::Strict | FieldValidation::Ignore => Vec::new(),
                 };
+                warnings.extend(model::receive(self.target, &mut object));
                 Ok(Proposal { sent: remove_meta(&mut object, "managedFields"), object, decided: None, warnings })
             }
         }
@@ -282,7 +283,9 @@ impl Attempt<'_> {
 
     fn applied(self, live: Option<(&Value, &[u8])>, configuration: &Value, force: bool) -> Result<Proposal, Status> {
         let applied = self.apply(live, configuration, force)?;
-        Ok(Proposal { object: self.decode(applied.object)?.0, decided: Some(applied.stored), ..Proposal::default() })
+        let (mut object, _) = self.decode(applied.object)?;
+        let warnings = model::receive(self.target, &mut object);
+        Ok(Proposal { object, sent: None, decided: Some(applied.stored), warnings })
     }
 
     /// Decodes the result of a patch or apply. Returns it in the stored version of a built-in kind, and its unknown fields.
@@ -301,7 +304,7 @@ impl Attempt<'_> {
         let (target, resource) = (self.target, &self.target.resource);
         // A client that names a version or a UID means an object that existed before.
         let is_new = |object| meta_text(object, "resourceVersion").is_empty() && meta_text(object, "uid").is_empty();
-        let Proposal { mut object, decided, .. } = match how.edit {
+        let Proposal { mut object, decided, warnings, .. } = match how.edit {
             _ if target.subresource.is_some() => return Err(Status::not_found(resource, &target.name)),
             Edit::Replace(object) if is_new(object) && model::allows_create_on_update(resource) => {
                 Proposal { object: object.clone(), ..Proposal::default() }
@@ -319,7 +322,8 @@ impl Attempt<'_> {
         remove_meta(&mut object, "resourceVersion");
         self.core.stamp_new(resource, &mut object, self.caller);
         let owners = decided.as_deref().map_or(Owners::Changed { sent: how.sent }, Owners::Decided);
-        let given = |(value, warnings)| EditOutcome { value, kept: 0, created: true, warnings };
+        let given =
+            |(value, admitted)| EditOutcome { value, kept: 0, created: true, warnings: [warnings, admitted].concat() };
         Ok(match self.create(Creation { object: &object, name: Naming::Path, owners, lease: how.lease }).await? {
             Decision::Write(txn, value) => Decision::Write(txn, given(value)),
             Decision::Keep(value) => Decision::Keep(given(value)),
@@ -341,6 +345,7 @@ fn is_plain(target: &Target) -> bool {
     model::has_only_built_in_rules(target)
         && !is_service(resource)
         && !certificates::is_request(resource)
+        && resource.names() != ("", "PersistentVolume")
         && !admission::concerns_updates(target)
         // The finalizers of a namespace are in its spec.
         && resource.names() != ("", "Namespace")

@@ -129,7 +129,7 @@ fn a_mirror_pod_is_left_as_it_is() {
         let refused = api.call("POST", PODS, &mirror(json!({"serviceAccountName": "default"}))).await;
         expect![[r#"403 Forbidden: pods "p" is forbidden: a mirror pod may not reference service accounts"#]]
             .assert_eq(&brief(&refused));
-        let created = api.call("POST", PODS, &mirror(json!({}))).await;
+        let created = api.call("POST", PODS, &mirror(json!({"nodeName": "n"}))).await;
         assert_eq!((created.code, created.body["spec"].get("volumes")), (201, None), "{}", created.text);
     });
 }

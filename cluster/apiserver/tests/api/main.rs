@@ -21,6 +21,7 @@ mod quotas;
 mod requests;
 mod reviews;
 mod services;
+mod strategies;
 mod tokens;
 mod usage;
 mod versions;

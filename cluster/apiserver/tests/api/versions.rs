@@ -35,9 +35,12 @@ fn an_event_is_the_same_object_in_both_groups() {
         let older = json!({"metadata": {"name": "o"}, "involvedObject": {"namespace": "a"}, "message": "one"});
         api.call("POST", "/api/v1/namespaces/a/events", &older.to_string()).await;
         let mut newer = api.call("GET", &format!("{EVENTS}/o"), "").await.body;
-        newer["note"] = "two".into();
+        newer["metadata"]["labels"] = json!({"a": "b"});
         let replaced = api.call("PUT", &format!("{EVENTS}/o"), &newer.to_string()).await;
-        assert_eq!((replaced.code, &replaced.body["note"]), (200, &json!("two")), "{}", replaced.text);
+        assert_eq!((replaced.code, &replaced.body["note"]), (200, &json!("one")), "{}", replaced.text);
+        let mut changed = replaced.body;
+        changed["note"] = "two".into();
+        assert_eq!(api.call("PUT", &format!("{EVENTS}/o"), &changed.to_string()).await.code, 422);
     });
 }
 

@@ -82,8 +82,11 @@ fn the_retention_policy_decides_who_owns_a_claim() {
         let claims = fake.caches.all::<PersistentVolumeClaim>();
         claims.map(|claim| claim.controller().map_or("-", |owner| &owner.name)).collect::<Vec<_>>().join(" ")
     };
-    let (mut fake, _) =
-        started("v1", &json!({"replicas": 3, "volumeClaimTemplates": [{"metadata": {"name": "data"}}]}));
+    let (mut fake, _) = started(
+        "v1",
+        &json!({"replicas": 3, "volumeClaimTemplates": [{"metadata": {"name": "data"},
+            "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}}]}),
+    );
     assert_eq!(fake.read::<Pod>("db-1")["spec"]["volumes"][0]["persistentVolumeClaim"]["claimName"], "data-db-1");
     assert_eq!(owners(&fake), "- - -");
     after(&mut fake, &json!({"spec": policy("Retain", "Delete")}));

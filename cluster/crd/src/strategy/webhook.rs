@@ -6,7 +6,7 @@ use crate::lifecycle::is_established;
 use api::field::{Errors, Path};
 use api::go::Json;
 use api::names;
-use api::webhook::validate_url;
+use api::webhook::{service_path, validate_url};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use der::{AnyRef, Decode};
@@ -44,24 +44,8 @@ fn validate_service(service: &Value, path: &Path<'_>, errors: &mut Errors) {
     for why in names::port_number(port) {
         errors.invalid(&path.child("port"), port, format_args!("port is not valid: {why}"));
     }
-    let (value, path) = (text(&service["path"]), path.child("path"));
-    let mut rest = value.chars();
-    match rest.next() {
-        None => return,
-        Some('/') if value.len() == 1 => return,
-        Some('/') => {}
-        Some(_) => errors.invalid_text(&path, value, "must start with a '/'"),
-    }
-    let rest = rest.as_str();
-    for (i, segment) in rest.strip_suffix('/').unwrap_or(rest).split('/').enumerate() {
-        if segment.is_empty() {
-            errors.invalid_text(&path, value, format_args!("segment[{i}] may not be empty"));
-            continue;
-        }
-        for why in names::dns1123_subdomain(segment) {
-            errors.invalid_text(&path, value, format_args!("segment[{i}]: {why}"));
-        }
-    }
+    let value = text(&service["path"]);
+    errors.each(&path.child("path"), value, service_path(value));
 }
 
 fn validate_review_versions(versions: &Value, path: &Path<'_>, errors: &mut Errors) {

@@ -1,17 +1,21 @@
-//! Validation of containers: names, images, ports, environment, mounts and resources.
+//! Validation of containers: names, images, ports, environment and resources.
 
 use super::super::amounts;
-use super::volumes::{validate_field_ref, validate_relative, validate_resource_ref};
-use super::{handlers, security};
+use super::super::rules::parts;
+use super::volumes::{validate_field_ref, validate_resource_ref};
+use super::{handlers, mounts, resources, security};
 use crate::IntOrString;
-use crate::core::v1::{Container, ContainerPort, EnvFromSource, EnvVar, PodSpec};
+use crate::codec::{Decode, Encode};
+use crate::core::v1::{Container, ContainerPort, EnvFromSource, EnvVar, PodSpec, Volume};
 use crate::field::{Errors, Path, list, text};
 use crate::names;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Properties that all containers of a pod share.
 struct Shared<'a> {
-    volumes: BTreeSet<&'a str>,
+    volumes: BTreeMap<&'a str, &'a Volume>,
+    claims: BTreeSet<&'a str>,
+    host_users: bool,
     grace_seconds: i64,
     restart_policy: &'a str,
 }
@@ -19,7 +23,9 @@ struct Shared<'a> {
 /// Validates the containers of a pod.
 pub(super) fn validate(spec: &PodSpec, path: &Path<'_>, errors: &mut Errors) {
     let shared = Shared {
-        volumes: list(&spec.volumes).iter().map(|volume| volume.name.as_str()).collect(),
+        volumes: list(&spec.volumes).iter().map(|volume| (volume.name.as_str(), volume)).collect(),
+        claims: list(&spec.resource_claims).iter().map(|claim| claim.name.as_str()).collect(),
+        host_users: spec.host_users != Some(false),
         grace_seconds: spec.termination_grace_period_seconds.unwrap_or_default(),
         restart_policy: text(&spec.restart_policy),
     };
@@ -35,23 +41,22 @@ pub(super) fn validate(spec: &PodSpec, path: &Path<'_>, errors: &mut Errors) {
             errors.duplicate(&path.child("name"), &container.name);
         }
         handlers::validate(container, shared.grace_seconds, &path, errors);
-        if let Some(policy) = &container.restart_policy {
-            validate_own_policy(policy, container, &["Always", "Never", "OnFailure"], &path, errors);
-        }
+        validate_own_policy(container, &path, errors);
     }
     validate_host_ports(&spec.containers, &regular, errors);
     let init = path.child("initContainers");
     for (i, container) in list(&spec.init_containers).iter().enumerate() {
         let path = init.index(i);
         validate_common(container, &shared, &path, errors);
-        if let Some(policy) = &container.restart_policy {
-            validate_own_policy(policy, container, &["Always", "Never", "OnFailure"], &path, errors);
-        }
+        validate_own_policy(container, &path, errors);
         if !seen.insert(container.name.as_str()) {
             errors.duplicate(&path.child("name"), &container.name);
         }
         validate_host_ports(std::slice::from_ref(container), &init, errors);
         if crate::pod::is_sidecar(container) {
+            if !list(&container.restart_policy_rules).is_empty() {
+                errors.forbidden(&path.child("restartPolicyRules"), "may not be set for sidecars");
+            }
             handlers::validate(container, shared.grace_seconds, &path, errors);
         } else {
             for (name, given) in [
@@ -69,29 +74,31 @@ pub(super) fn validate(spec: &PodSpec, path: &Path<'_>, errors: &mut Errors) {
             }
         }
     }
-    validate_ephemeral(spec, &seen, path, errors);
+    validate_ephemeral(spec, &shared, &seen, path, errors);
 }
 
 /// Validates a container's own restart policy and its rules by exit code, as in KEP-5307.
-fn validate_own_policy(policy: &str, container: &Container, allowed: &[&str], path: &Path<'_>, errors: &mut Errors) {
-    if !allowed.contains(&policy) {
-        errors.not_supported(&path.child("restartPolicy"), policy, allowed);
+fn validate_own_policy(container: &Container, path: &Path<'_>, errors: &mut Errors) {
+    if let Some(policy) = &container.restart_policy {
+        errors.supported(&path.child("restartPolicy"), policy, &["Always", "Never", "OnFailure"]);
     }
-    if policy == "Always" && !list(&container.restart_policy_rules).is_empty() {
-        let why = "restartPolicyRules are not allowed when restartPolicy is Always";
-        errors.forbidden(&path.child("restartPolicyRules"), why);
+    if container.restart_policy_rules.is_some() {
+        parts::check("core/RestartRules", container, path, errors);
     }
 }
 
-fn validate_ephemeral(spec: &PodSpec, names: &BTreeSet<&str>, path: &Path<'_>, errors: &mut Errors) {
+fn validate_ephemeral(
+    spec: &PodSpec,
+    shared: &Shared<'_>,
+    names: &BTreeSet<&str>,
+    path: &Path<'_>,
+    errors: &mut Errors,
+) {
     let mut all = names.clone();
     let ephemeral = path.child("ephemeralContainers");
     for (i, container) in list(&spec.ephemeral_containers).iter().enumerate() {
         let path = ephemeral.index(i);
-        validate_name(&container.name, &path, errors);
-        if text(&container.image).is_empty() {
-            errors.required(&path.child("image"), "");
-        }
+        validate_common(&Container::from_json(&container.to_json()).unwrap_or_default(), shared, &path, errors);
         if !all.insert(container.name.as_str()) {
             errors.duplicate(&path.child("name"), &container.name);
         }
@@ -99,17 +106,7 @@ fn validate_ephemeral(spec: &PodSpec, names: &BTreeSet<&str>, path: &Path<'_>, e
         if !target.is_empty() && !names.contains(target) {
             errors.not_found(&path.child("targetContainerName"), target);
         }
-        for (name, given) in [
-            ("ports", !list(&container.ports).is_empty()),
-            ("lifecycle", container.lifecycle.is_some()),
-            ("livenessProbe", container.liveness_probe.is_some()),
-            ("readinessProbe", container.readiness_probe.is_some()),
-            ("startupProbe", container.startup_probe.is_some()),
-        ] {
-            if given {
-                errors.forbidden(&path.child(name), "cannot be set for an Ephemeral Container");
-            }
-        }
+        parts::check("core/EphemeralContainer", container, &path, errors);
     }
 }
 
@@ -129,17 +126,18 @@ fn validate_common(container: &Container, shared: &Shared<'_>, path: &Path<'_>, 
     let policy = text(&container.termination_message_policy);
     errors.one_of(&path.child("terminationMessagePolicy"), policy, &["File", "FallbackToLogsOnError"]);
     validate_ports(list(&container.ports), &path.child("ports"), errors);
-    validate_env(list(&container.env), &path.child("env"), errors);
+    validate_env(list(&container.env), shared, &path.child("env"), errors);
     validate_env_from(list(&container.env_from), &path.child("envFrom"), errors);
-    validate_mounts(container, shared, path, errors);
+    mounts::validate(container, &shared.volumes, path, errors);
     let policy = text(&container.image_pull_policy);
     errors.one_of(&path.child("imagePullPolicy"), policy, &["Always", "IfNotPresent", "Never"]);
     if let Some(resources) = &container.resources {
         amounts::validate_requirements(resources, &path.child("resources"), errors);
+        resources::validate_claims(list(&resources.claims), &shared.claims, &path.child("resources.claims"), errors);
     }
     validate_resize(container, shared, path, errors);
     if let Some(context) = &container.security_context {
-        security::validate_container(context, &path.child("securityContext"), errors);
+        security::validate_container(context, shared.host_users, &path.child("securityContext"), errors);
     }
 }
 
@@ -210,7 +208,7 @@ fn validate_host_ports(containers: &[Container], path: &Path<'_>, errors: &mut E
     }
 }
 
-fn validate_env(env: &[EnvVar], path: &Path<'_>, errors: &mut Errors) {
+fn validate_env(env: &[EnvVar], shared: &Shared<'_>, path: &Path<'_>, errors: &mut Errors) {
     for (i, variable) in env.iter().enumerate() {
         let path = path.index(i);
         if variable.name.is_empty() {
@@ -219,12 +217,12 @@ fn validate_env(env: &[EnvVar], path: &Path<'_>, errors: &mut Errors) {
             errors.each(&path.child("name"), &variable.name, names::env_name(&variable.name));
         }
         if variable.value_from.is_some() {
-            validate_env_source(variable, &path.child("valueFrom"), errors);
+            validate_env_source(variable, shared, &path.child("valueFrom"), errors);
         }
     }
 }
 
-fn validate_env_source(variable: &EnvVar, path: &Path<'_>, errors: &mut Errors) {
+fn validate_env_source(variable: &EnvVar, shared: &Shared<'_>, path: &Path<'_>, errors: &mut Errors) {
     const FIELDS: &[&str] = &[
         "metadata.name",
         "metadata.namespace",
@@ -261,7 +259,17 @@ fn validate_env_source(variable: &EnvVar, path: &Path<'_>, errors: &mut Errors) 
             errors.each(&path.child("key"), key, names::config_key(key));
         }
     }
-    given += i32::from(from.file_key_ref.is_some());
+    if let Some(file) = &from.file_key_ref {
+        given += 1;
+        parts::check("core/FileKeySelector", file, &path.child("fileKeyRef"), errors);
+        if shared.volumes.get(file.volume_name.as_str()).is_none_or(|volume| volume.empty_dir.is_none()) {
+            errors.invalid_text(
+                &path.child("fileKeyRef.volumeName"),
+                &file.volume_name,
+                "must name an emptyDir volume",
+            );
+        }
+    }
     if given == 0 {
         let why =
             "must specify one of: `fieldRef`, `resourceFieldRef`, `configMapKeyRef`, `secretKeyRef` or `fileKeyRef`";
@@ -301,60 +309,6 @@ fn validate_env_from(sources: &[EnvFromSource], path: &Path<'_>, errors: &mut Er
             errors.invalid_text(&path, "", "must specify one of: `configMapRef` or `secretRef`");
         } else if given > 1 {
             errors.invalid_text(&path, "", "may not have more than one field specified at a time");
-        }
-    }
-}
-
-fn validate_mounts(container: &Container, shared: &Shared<'_>, path: &Path<'_>, errors: &mut Errors) {
-    let devices = list(&container.volume_devices);
-    let (mut paths, mounts_path) = (BTreeSet::new(), path.child("volumeMounts"));
-    for (i, mount) in list(&container.volume_mounts).iter().enumerate() {
-        let path = mounts_path.index(i);
-        if mount.name.is_empty() {
-            errors.required(&path.child("name"), "");
-        }
-        if !shared.volumes.contains(mount.name.as_str()) {
-            errors.not_found(&path.child("name"), &mount.name);
-        }
-        if mount.mount_path.is_empty() {
-            errors.required(&path.child("mountPath"), "");
-        }
-        if !paths.insert(mount.mount_path.as_str()) {
-            errors.invalid_text(&path.child("mountPath"), &mount.mount_path, "must be unique");
-        }
-        if devices.iter().any(|device| device.name == mount.name) {
-            errors.invalid_text(&path.child("name"), &mount.name, "must not already exist in volumeDevices");
-        }
-        if devices.iter().any(|device| device.device_path == mount.mount_path) {
-            let why = "must not already exist as a path in volumeDevices";
-            errors.invalid_text(&path.child("mountPath"), &mount.mount_path, why);
-        }
-        let (sub_path, expression) = (text(&mount.sub_path), text(&mount.sub_path_expr));
-        validate_relative(sub_path, &mounts_path.child("subPath"), errors);
-        if !expression.is_empty() {
-            if !sub_path.is_empty() {
-                let why = "subPathExpr and subPath are mutually exclusive";
-                errors.invalid_text(&path.child("subPathExpr"), expression, why);
-            }
-            validate_relative(expression, &mounts_path.child("subPathExpr"), errors);
-        }
-        if let Some(propagation) = &mount.mount_propagation {
-            const KNOWN: &[&str] = &["Bidirectional", "HostToContainer", "None"];
-            if !KNOWN.contains(&propagation.as_str()) {
-                errors.not_supported(&path.child("mountPropagation"), propagation, KNOWN);
-            }
-        }
-    }
-    let devices_path = path.child("volumeDevices");
-    for (i, device) in devices.iter().enumerate() {
-        let path = devices_path.index(i);
-        if device.name.is_empty() {
-            errors.required(&path.child("name"), "");
-        } else if !shared.volumes.contains(device.name.as_str()) {
-            errors.not_found(&path.child("name"), &device.name);
-        }
-        if device.device_path.is_empty() {
-            errors.required(&path.child("devicePath"), "");
         }
     }
 }

@@ -3,17 +3,19 @@
 use super::super::amounts;
 use crate::IntOrString;
 use crate::core::v1::{
-    Container, EmptyDirVolumeSource, EphemeralContainer, LifecycleHandler, Pod, PodIP, PodSecurityContext, PodSpec,
-    PodStatus, Probe, Volume,
+    Container, EmptyDirVolumeSource, EnvVar, EphemeralContainer, LifecycleHandler, Pod, PodIP, PodSecurityContext,
+    PodSpec, PodStatus, Probe, Volume,
 };
 use crate::field::text;
-use crate::pod::{aggregate, is_pod_level_resource, requests_of};
+use crate::pod::{aggregate, is_pod_level_resource, limits_of, requests_of};
 use std::collections::BTreeMap;
 
 /// Mode of files in volumes that are made from API objects: `0644`.
 const FILE_MODE: i32 = 0o644;
 /// Time that a pod may take to terminate, in seconds.
 const GRACE_SECONDS: i64 = 30;
+/// Length limit of names in registries.
+const MAX_IMAGE_BYTES: usize = 255;
 /// Lifetime of a projected token, in seconds.
 const TOKEN_SECONDS: i64 = 3600;
 
@@ -52,8 +54,30 @@ pub(super) fn fill_pod(pod: &mut Pod) {
             }
         }
     }
+    fill_huge_pages(spec);
     fill_amounts(spec);
     fill_status(pod.status.get_or_insert_default());
+}
+
+/// Replaces a negative grace period by one second.
+pub(super) fn raise_negative_grace(spec: &mut PodSpec) {
+    if spec.termination_grace_period_seconds.is_some_and(|seconds| seconds < 0) {
+        spec.termination_grace_period_seconds = Some(1);
+    }
+}
+
+/// Gives a pod with resources of its own the limits on huge pages that its containers need.
+fn fill_huge_pages(spec: &mut PodSpec) {
+    if spec.resources.as_ref().is_none_or(|own| own.limits.is_none() && own.requests.is_none()) {
+        return;
+    }
+    let needed = aggregate(spec, &|container| limits_of(container.resources.as_ref()));
+    let own = spec.resources.get_or_insert_default();
+    for (name, sum) in needed {
+        if amounts::is_huge_pages(&name) && own.requests.as_ref().is_none_or(|requests| !requests.contains_key(&name)) {
+            own.limits.get_or_insert_default().entry(name).or_insert_with(|| sum.to_text());
+        }
+    }
 }
 
 /// Sets the requests that follow from limits: those of each container, and those of the pod as a whole.
@@ -76,8 +100,10 @@ pub fn fill_amounts(spec: &mut PodSpec) {
         && let Some(limits) = resources.limits.as_ref().filter(|limits| !limits.is_empty())
     {
         // The sum of the containers' requests has priority over the limits.
-        let asked =
-            asked.into_iter().filter(|(name, _)| is_pod_level_resource(name)).map(|(name, sum)| (name, sum.to_text()));
+        let asked = asked
+            .into_iter()
+            .filter(|(name, _)| matches!(name.as_str(), "cpu" | "memory"))
+            .map(|(name, sum)| (name, sum.to_text()));
         let limits = limits
             .iter()
             .filter(|(name, _)| is_pod_level_resource(name))
@@ -91,6 +117,11 @@ pub fn fill_amounts(spec: &mut PodSpec) {
 
 /// Keeps `podIP` equal to the first of `podIPs`. If they differ, `podIP` wins, because old agents only know that one.
 fn fill_status(status: &mut PodStatus) {
+    // These fields are behind feature gates that are off.
+    status.extended_resource_claim_status = None;
+    for container in status.container_statuses.iter_mut().chain(&mut status.init_container_statuses).flatten() {
+        container.allocated_resources_status = None;
+    }
     for ip in [&mut status.pod_ip, &mut status.host_ip, &mut status.nominated_node_name, &mut status.phase] {
         drop_empty(ip);
     }
@@ -102,7 +133,7 @@ fn fill_status(status: &mut PodStatus) {
     }
 }
 
-/// Sets the defaults of a pod's spec, also in templates.
+/// Sets the defaults of a pod's spec, also in templates, and drops the fields behind feature gates that are off.
 pub(in super::super) fn fill_spec(spec: &mut PodSpec) {
     or_text(&mut spec.dns_policy, "ClusterFirst");
     or_text(&mut spec.restart_policy, "Always");
@@ -130,6 +161,7 @@ pub(in super::super) fn fill_spec(spec: &mut PodSpec) {
     }
     spec.ephemeral_containers.iter_mut().flatten().for_each(fill_ephemeral);
     amounts::round(&mut spec.overhead);
+    spec.workload_ref = None;
 }
 
 fn fill_container(container: &mut Container) {
@@ -149,11 +181,18 @@ fn fill_container(container: &mut Container) {
     if let Some(lifecycle) = &mut container.lifecycle {
         lifecycle.post_start.iter_mut().for_each(fill_handler);
         lifecycle.pre_stop.iter_mut().for_each(fill_handler);
+        lifecycle.stop_signal = None;
     }
-    for env in container.env.iter_mut().flatten() {
-        if let Some(field) = env.value_from.as_mut().and_then(|from| from.field_ref.as_mut()) {
-            or_text(&mut field.api_version, "v1");
-        }
+    container.env.iter_mut().flatten().for_each(fill_variable);
+}
+
+fn fill_variable(variable: &mut EnvVar) {
+    let Some(source) = &mut variable.value_from else { return };
+    if let Some(field) = &mut source.field_ref {
+        or_text(&mut field.api_version, "v1");
+    }
+    if let Some(file) = &mut source.file_key_ref {
+        file.optional.get_or_insert(false);
     }
 }
 
@@ -163,6 +202,7 @@ fn fill_ephemeral(container: &mut EphemeralContainer) {
     or_text(&mut container.termination_message_path, "/dev/termination-log");
     or_text(&mut container.termination_message_policy, "File");
     container.resources.get_or_insert_default();
+    container.env.iter_mut().flatten().for_each(fill_variable);
 }
 
 /// Returns the default pull policy: `Always` for the tag `latest`, which moves and is implied without a tag or digest.
@@ -170,7 +210,12 @@ fn pull_policy(image: &str) -> &'static str {
     let (name, digest) = image.split_once('@').map_or((image, false), |(name, _)| (name, true));
     let last = name.rsplit('/').next().unwrap_or_default();
     let tag = last.split_once(':').map(|(_, tag)| tag);
+    // A malformed name has no tag. The kubelet reports what exactly is wrong with it.
+    let is_malformed = !name.starts_with(|c: char| c.is_ascii_alphanumeric() || c == '[')
+        || name.len() > MAX_IMAGE_BYTES
+        || last.chars().take_while(|c| *c != ':').any(|c| !matches!(c, 'a'..='z' | '0'..='9' | '.' | '_' | '-'));
     match (tag, digest) {
+        _ if is_malformed => "IfNotPresent",
         (Some("latest"), _) | (None, false) => "Always",
         (Some(_), _) | (None, true) => "IfNotPresent",
     }
@@ -201,6 +246,7 @@ fn fill_volume(volume: &mut Volume) {
     if super::volumes::sources(volume).is_empty() {
         volume.empty_dir = Some(EmptyDirVolumeSource::default());
     }
+    fill_storage(volume);
     if let Some(secret) = &mut volume.secret {
         secret.default_mode.get_or_insert(FILE_MODE);
     }
@@ -223,6 +269,7 @@ fn fill_volume(volume: &mut Volume) {
     if let Some(projected) = &mut volume.projected {
         projected.default_mode.get_or_insert(FILE_MODE);
         for source in projected.sources.iter_mut().flatten() {
+            (source.cluster_trust_bundle, source.pod_certificate) = (None, None);
             if let Some(token) = &mut source.service_account_token {
                 token.expiration_seconds.get_or_insert(TOKEN_SECONDS);
             }
@@ -232,6 +279,31 @@ fn fill_volume(volume: &mut Volume) {
                 }
             }
         }
+    }
+}
+
+/// Sets the defaults of volumes whose storage is outside the node.
+fn fill_storage(volume: &mut Volume) {
+    if let Some(template) = volume.ephemeral.as_mut().and_then(|source| source.volume_claim_template.as_mut()) {
+        template.spec.volume_mode.get_or_insert_with(|| "Filesystem".to_owned());
+    }
+    if let Some(iscsi) = &mut volume.iscsi {
+        or_text(&mut iscsi.iscsi_interface, "default");
+    }
+    if let Some(rbd) = &mut volume.rbd {
+        or_text(&mut rbd.pool, "rbd");
+        or_text(&mut rbd.user, "admin");
+        or_text(&mut rbd.keyring, "/etc/ceph/keyring");
+    }
+    if let Some(disk) = &mut volume.azure_disk {
+        or_text(&mut disk.caching_mode, "ReadWrite");
+        or_text(&mut disk.fs_type, "ext4");
+        or_text(&mut disk.kind, "Shared");
+        disk.read_only.get_or_insert(false);
+    }
+    if let Some(disk) = &mut volume.scale_io {
+        or_text(&mut disk.storage_mode, "ThinProvisioned");
+        or_text(&mut disk.fs_type, "xfs");
     }
 }
 

@@ -1,10 +1,13 @@
 //! Pods.
 
+mod annotations;
 mod containers;
 mod defaults;
 mod handlers;
+mod mounts;
 mod print;
 mod resize;
+mod resources;
 mod scheduling;
 mod security;
 mod spec;
@@ -13,6 +16,7 @@ mod tests;
 mod update;
 mod volumes;
 
+pub(super) use annotations::{APP_ARMOR, POD_SECCOMP, SECCOMP};
 pub(super) use containers::{validate_port, validate_port_number};
 pub use defaults::fill_amounts;
 pub(super) use defaults::{fill_spec, is_unset};
@@ -59,11 +63,17 @@ impl Kind for Pod {
         defaults::fill_pod(self);
     }
 
+    fn pod_spec(&mut self) -> Option<&mut PodSpec> {
+        self.spec.as_mut()
+    }
+
     fn on_create(&mut self) {
         self.metadata.generation = Some(1);
+        annotations::copy_app_armor(self);
         let labels = self.labels().clone();
         let spec = self.spec.get_or_insert_default();
         scheduling::merge_label_keys(spec, &labels);
+        defaults::raise_negative_grace(spec);
         let mut status = PodStatus {
             phase: Some("Pending".to_owned()),
             qos_class: Some(QosClass::compute(spec).name().to_owned()),
@@ -75,6 +85,7 @@ impl Kind for Pod {
                 status: "False".to_owned(),
                 reason: Some("SchedulingGated".to_owned()),
                 message: Some("Scheduling is blocked due to non-empty scheduling gates".to_owned()),
+                last_transition_time: self.metadata.creation_timestamp.clone(),
                 ..PodCondition::default()
             }]);
         }
@@ -85,6 +96,9 @@ impl Kind for Pod {
         self.status.clone_from(&old.status);
         if let (Some(spec), Some(before)) = (&mut self.spec, &old.spec) {
             scheduling::keep_default_tolerations(spec, before);
+            if spec.termination_grace_period_seconds != before.termination_grace_period_seconds {
+                defaults::raise_negative_grace(spec);
+            }
         }
         if differs(&self.spec, &old.spec, "io.k8s.api.core.v1.PodSpec") {
             next_generation(&mut self.metadata, &old.metadata);
@@ -124,7 +138,8 @@ impl Kind for Pod {
 
     fn validate(&self, errors: &mut Errors) {
         let Some(spec) = &self.spec else { return };
-        spec::validate_own_annotations(self.annotations(), &METADATA.child("annotations"), errors);
+        annotations::validate(self.annotations(), spec, &METADATA.child("annotations"), errors);
+        volumes::validate_claim_names(self.name(), list(&spec.volumes), errors);
         spec::validate(spec, true, &SPEC, errors);
         let init = list(&spec.init_containers);
         for (name, containers) in [("containers", &spec.containers[..]), ("initContainers", init)] {
@@ -167,6 +182,17 @@ impl Kind for Pod {
     fn cells(&self, now: Timestamp) -> Vec<Value> {
         print::cells(self, now)
     }
+}
+
+/// Returns whether two templates are equal once both have this release's defaults. A stored template keeps its form, but
+/// a copy that is written later gets all defaults.
+pub fn same_template(one: &PodTemplateSpec, other: &PodTemplateSpec) -> bool {
+    let filled = |template: &PodTemplateSpec| {
+        let mut spec = template.spec.clone();
+        spec.iter_mut().for_each(fill_spec);
+        spec
+    };
+    one.metadata == other.metadata && (one.spec == other.spec || filled(one) == filled(other))
 }
 
 /// Writes every quantity of a template as a plain number, so that equal quantities are equal strings.

@@ -1,13 +1,10 @@
 //! The subresource `resize`, which changes the resources of a pod's containers while they run.
 
-use super::spec;
+use super::{annotations, spec};
 use crate::core::v1::{Container, Pod, PodSpec, ResourceRequirements};
 use crate::field::{Errors, Path, SPEC, list};
 use crate::pod::{QosClass, is_sidecar};
 use crate::{ObjectExt, ObjectMeta};
-
-/// Annotation of a mirror pod, with which the API shows a pod that the kubelet read from a file.
-const MIRROR_ANNOTATION: &str = "kubernetes.io/config.mirror";
 
 /// Keeps everything of the old pod except for the resources of its containers. If containers were added, removed or
 /// moved, the new spec stays, so that validation refuses it.
@@ -31,7 +28,7 @@ pub(super) fn keep_the_rest(new: &mut Pod, old: &Pod) {
 
 /// Validates an update of `resize`.
 pub(super) fn validate(new: &Pod, old: &Pod, errors: &mut Errors) {
-    if old.annotations().contains_key(MIRROR_ANNOTATION) {
+    if old.annotations().contains_key(annotations::MIRROR) {
         errors.forbidden(&Path::Root("[]"), "static pods cannot be resized");
         return;
     }

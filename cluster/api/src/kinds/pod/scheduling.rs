@@ -31,19 +31,19 @@ pub(super) fn keep_default_tolerations(new: &mut PodSpec, old: &PodSpec) {
     }
 }
 
-/// Validates all constraints. If `is_pod`, the selectors already contain the pod's labels that `matchLabelKeys` name.
-pub(super) fn validate(spec: &PodSpec, is_pod: bool, path: &Path<'_>, errors: &mut Errors) {
+/// Validates all constraints.
+pub(super) fn validate(spec: &PodSpec, path: &Path<'_>, errors: &mut Errors) {
     if let Some(selector) = &spec.node_selector {
         validate_labels(selector, &path.child("nodeSelector"), errors);
     }
     if let Some(affinity) = &spec.affinity {
-        validate_affinity(affinity, is_pod, &path.child("affinity"), errors);
+        validate_affinity(affinity, &path.child("affinity"), errors);
     }
-    validate_spread(list(&spec.topology_spread_constraints), is_pod, &path.child("topologySpreadConstraints"), errors);
+    validate_spread(list(&spec.topology_spread_constraints), &path.child("topologySpreadConstraints"), errors);
     validate_tolerations(list(&spec.tolerations), &path.child("tolerations"), errors);
 }
 
-fn validate_affinity(affinity: &Affinity, is_pod: bool, path: &Path<'_>, errors: &mut Errors) {
+fn validate_affinity(affinity: &Affinity, path: &Path<'_>, errors: &mut Errors) {
     if let Some(nodes) = &affinity.node_affinity {
         validate_node_affinity(nodes, &path.child("nodeAffinity"), errors);
     }
@@ -64,7 +64,7 @@ fn validate_affinity(affinity: &Affinity, is_pod: bool, path: &Path<'_>, errors:
         let path = path.child(name);
         let all = path.child(REQUIRED);
         for (i, term) in required.map(list).unwrap_or_default().iter().enumerate() {
-            validate_pod_term(term, is_pod, &all.index(i), errors);
+            validate_pod_term(term, &all.index(i), errors);
         }
         let all = path.child(PREFERRED);
         for (i, WeightedPodAffinityTerm { pod_affinity_term, weight }) in
@@ -72,7 +72,7 @@ fn validate_affinity(affinity: &Affinity, is_pod: bool, path: &Path<'_>, errors:
         {
             let path = all.index(i);
             validate_weight(*weight, &path, errors);
-            validate_pod_term(pod_affinity_term, is_pod, &path.child("podAffinityTerm"), errors);
+            validate_pod_term(pod_affinity_term, &path.child("podAffinityTerm"), errors);
         }
     }
 }
@@ -177,7 +177,7 @@ fn validate_topology_key(key: &str, path: &Path<'_>, errors: &mut Errors) {
     }
 }
 
-fn validate_pod_term(term: &PodAffinityTerm, is_pod: bool, path: &Path<'_>, errors: &mut Errors) {
+fn validate_pod_term(term: &PodAffinityTerm, path: &Path<'_>, errors: &mut Errors) {
     if let Some(selector) = &term.label_selector {
         validate_selector(selector, &path.child("labelSelector"), errors);
     }
@@ -188,7 +188,15 @@ fn validate_pod_term(term: &PodAffinityTerm, is_pod: bool, path: &Path<'_>, erro
         errors.each(&path.child("namespace"), name, names::dns1123_label(name));
     }
     for (name, keys) in [("matchLabelKeys", &term.match_label_keys), ("mismatchLabelKeys", &term.mismatch_label_keys)] {
-        validate_label_keys(list(keys), term.label_selector.as_ref(), is_pod, name, path, errors);
+        validate_label_keys(list(keys), term.label_selector.as_ref(), name, path, errors);
+    }
+    let mismatched: BTreeSet<_> = list(&term.mismatch_label_keys).iter().collect();
+    for (i, key) in list(&term.match_label_keys).iter().enumerate().filter(|(_, key)| mismatched.contains(key)) {
+        errors.invalid_text(
+            &path.child("matchLabelKeys").index(i),
+            key,
+            "exists in both matchLabelKeys and mismatchLabelKeys",
+        );
     }
     validate_topology_key(&term.topology_key, &path.child("topologyKey"), errors);
 }
@@ -196,7 +204,6 @@ fn validate_pod_term(term: &PodAffinityTerm, is_pod: bool, path: &Path<'_>, erro
 fn validate_label_keys(
     keys: &[String],
     selector: Option<&LabelSelector>,
-    is_pod: bool,
     name: &str,
     path: &Path<'_>,
     errors: &mut Errors,
@@ -211,15 +218,16 @@ fn validate_label_keys(
     for (i, key) in keys.iter().enumerate() {
         errors.each(&path.index(i), key, names::qualified_name(key));
         let labels = selector.match_labels.as_ref();
-        let known = labels.is_some_and(|labels| labels.contains_key(key))
-            || list(&selector.match_expressions).iter().any(|requirement| requirement.key == *key);
-        if known && !is_pod {
+        // A pod's selector has the key once, from `merge_label_keys`.
+        let uses = usize::from(labels.is_some_and(|labels| labels.contains_key(key)))
+            + list(&selector.match_expressions).iter().filter(|requirement| requirement.key == *key).count();
+        if uses > 1 && name == "matchLabelKeys" {
             errors.invalid_text(&path.index(i), key, format!("exists in both {name} and labelSelector"));
         }
     }
 }
 
-fn validate_spread(constraints: &[TopologySpreadConstraint], is_pod: bool, path: &Path<'_>, errors: &mut Errors) {
+fn validate_spread(constraints: &[TopologySpreadConstraint], path: &Path<'_>, errors: &mut Errors) {
     const ACTIONS: &[&str] = &["DoNotSchedule", "ScheduleAnyway"];
     const POLICIES: &[&str] = &["Honor", "Ignore"];
     let mut seen = BTreeSet::new();
@@ -228,7 +236,9 @@ fn validate_spread(constraints: &[TopologySpreadConstraint], is_pod: bool, path:
         if constraint.max_skew <= 0 {
             errors.invalid(&path.child("maxSkew"), constraint.max_skew, "must be greater than zero");
         }
-        validate_topology_key(&constraint.topology_key, &path.child("topologyKey"), errors);
+        if constraint.topology_key.is_empty() {
+            errors.required(&path.child("topologyKey"), "can not be empty");
+        }
         let action = constraint.when_unsatisfiable.as_str();
         if !ACTIONS.contains(&action) {
             errors.not_supported(&path.child("whenUnsatisfiable"), action, ACTIONS);
@@ -256,7 +266,7 @@ fn validate_spread(constraints: &[TopologySpreadConstraint], is_pod: bool, path:
             }
         }
         let keys = list(&constraint.match_label_keys);
-        validate_label_keys(keys, constraint.label_selector.as_ref(), is_pod, "matchLabelKeys", &path, errors);
+        validate_label_keys(keys, constraint.label_selector.as_ref(), "matchLabelKeys", &path, errors);
         if let Some(selector) = &constraint.label_selector {
             validate_selector(selector, &path.child("labelSelector"), errors);
         }

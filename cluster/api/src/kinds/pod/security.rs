@@ -34,12 +34,12 @@ pub(super) fn validate_pod(spec: &PodSpec, path: &Path<'_>, errors: &mut Errors)
     validate_seccomp(context.seccomp_profile.as_ref(), &path.child("seccompProfile"), errors);
     validate_app_armor(context.app_armor_profile.as_ref(), &path.child("appArmorProfile"), errors);
     for (name, value, allowed) in [
-        ("fsGroupChangePolicy", &context.fs_group_change_policy, ["Always", "OnRootMismatch"]),
-        ("supplementalGroupsPolicy", &context.supplemental_groups_policy, ["Merge", "Strict"]),
-        ("seLinuxChangePolicy", &context.se_linux_change_policy, ["MountOption", "Recursive"]),
+        ("fsGroupChangePolicy", &context.fs_group_change_policy, &["Always", "OnRootMismatch"][..]),
+        ("supplementalGroupsPolicy", &context.supplemental_groups_policy, &["Merge", "Strict"]),
+        ("seLinuxChangePolicy", &context.se_linux_change_policy, &["Recursive"]),
     ] {
         if let Some(value) = value.as_deref().filter(|value| !allowed.contains(value)) {
-            errors.not_supported(&path.child(name), value, &allowed);
+            errors.not_supported(&path.child(name), value, allowed);
         }
     }
 }
@@ -148,7 +148,7 @@ fn validate_app_armor(profile: Option<&AppArmorProfile>, path: &Path<'_>, errors
 }
 
 /// Validates the security context of a container.
-pub(super) fn validate_container(context: &SecurityContext, path: &Path<'_>, errors: &mut Errors) {
+pub(super) fn validate_container(context: &SecurityContext, host_users: bool, path: &Path<'_>, errors: &mut Errors) {
     validate_id(context.run_as_user, &path.child("runAsUser"), errors);
     validate_id(context.run_as_group, &path.child("runAsGroup"), errors);
     if let Some(mount) = &context.proc_mount
@@ -158,6 +158,9 @@ pub(super) fn validate_container(context: &SecurityContext, path: &Path<'_>, err
     }
     validate_seccomp(context.seccomp_profile.as_ref(), &path.child("seccompProfile"), errors);
     validate_app_armor(context.app_armor_profile.as_ref(), &path.child("appArmorProfile"), errors);
+    if host_users && text(&context.proc_mount) == "Unmasked" {
+        errors.invalid_text(&path.child("procMount"), "Unmasked", "`hostUsers` must be false to use `Unmasked`");
+    }
     if context.allow_privilege_escalation == Some(false) {
         if context.privileged == Some(true) {
             let why = "cannot set `allowPrivilegeEscalation` to false and `privileged` to true";

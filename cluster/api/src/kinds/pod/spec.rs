@@ -1,8 +1,8 @@
 //! Validation of a pod's spec, in pods and in templates.
 
-use super::super::amounts;
 use super::super::meta::{validate_annotations, validate_labels};
-use super::{containers, scheduling, security, volumes};
+use super::super::rules::parts;
+use super::{annotations, containers, resources, scheduling, security, volumes};
 use crate::core::v1::{PodDNSConfig, PodSpec, PodTemplateSpec};
 use crate::field::{Errors, Path, list, shown, text};
 use crate::names;
@@ -15,17 +15,6 @@ const MAX_SEARCHES: usize = 32;
 /// Length limit of all search domains with spaces between them, that of libc.
 const MAX_SEARCH_BYTES: usize = 2048;
 
-/// Validates the annotation with a pod's deletion cost.
-pub(super) fn validate_own_annotations(annotations: &BTreeMap<String, String>, path: &Path<'_>, errors: &mut Errors) {
-    const COST: &str = "controller.kubernetes.io/pod-deletion-cost";
-    if let Some(cost) = annotations.get(COST) {
-        let plain = cost.trim_start_matches('-') == "0" || !cost.trim_start_matches('-').starts_with('0');
-        if cost.parse::<i32>().is_err() || !plain || cost.starts_with('+') {
-            errors.invalid_text(&path.key(COST), cost, "must be a 32bit integer");
-        }
-    }
-}
-
 /// Validates a pod template.
 pub(in super::super) fn validate_template(template: &PodTemplateSpec, path: &Path<'_>, errors: &mut Errors) {
     let empty = BTreeMap::new();
@@ -34,8 +23,8 @@ pub(in super::super) fn validate_template(template: &PodTemplateSpec, path: &Pat
     let annotations = metadata.and_then(|metadata| metadata.annotations.as_ref()).unwrap_or(&empty);
     validate_labels(labels, &path.child("labels"), errors);
     validate_annotations(annotations, &path.child("annotations"), errors);
-    validate_own_annotations(annotations, &path.child("annotations"), errors);
     let spec = template.spec.clone().unwrap_or_default();
+    annotations::validate(annotations, &spec, &path.child("annotations"), errors);
     validate(&spec, false, &path.child("spec"), errors);
     if !list(&spec.ephemeral_containers).is_empty() {
         errors.forbidden(&path.child("spec.ephemeralContainers"), "ephemeral containers not allowed in pod template");
@@ -49,16 +38,14 @@ pub(super) fn validate(spec: &PodSpec, is_pod: bool, path: &Path<'_>, errors: &m
     }
     volumes::validate(list(&spec.volumes), &path.child("volumes"), errors);
     containers::validate(spec, path, errors);
-    if let Some(resources) = &spec.resources {
-        amounts::validate_requirements(resources, &path.child("resources"), errors);
-    }
+    resources::validate_pod(spec, path, errors);
     validate_host_network(spec, is_pod, path, errors);
     let policy = text(&spec.restart_policy);
     errors.one_of(&path.child("restartPolicy"), policy, &["Always", "OnFailure", "Never"]);
     let dns = &["ClusterFirstWithHostNet", "ClusterFirst", "Default", "None"];
     errors.one_of(&path.child("dnsPolicy"), text(&spec.dns_policy), dns);
     security::validate_pod(spec, &path.child("securityContext"), errors);
-    scheduling::validate(spec, is_pod, path, errors);
+    scheduling::validate(spec, path, errors);
     validate_dns(spec.dns_config.as_ref(), text(&spec.dns_policy), &path.child("dnsConfig"), errors);
     for (i, gate) in list(&spec.readiness_gates).iter().enumerate() {
         let kind = &gate.condition_type;
@@ -88,11 +75,13 @@ pub(super) fn validate(spec: &PodSpec, is_pod: bool, path: &Path<'_>, errors: &m
     if let Some(policy) = &spec.preemption_policy {
         errors.one_of(&path.child("preemptionPolicy"), policy, &["PreemptLowerPriority", "Never"]);
     }
-    for (name, amount) in spec.overhead.iter().flatten() {
-        amounts::validate_amount(name, amount, &path.child("overhead").key(name), errors);
-    }
-    if let Some(os) = &spec.os {
-        errors.one_of(&path.child("os.name"), &os.name, &["linux", "windows"]);
+    // Few pods have any of these fields, and the others are spared the conversion.
+    if spec.os.is_some()
+        || spec.host_users.is_some()
+        || spec.hostname_override.is_some()
+        || spec.resource_claims.is_some()
+    {
+        parts::check("core/RarePodSpec", spec, path, errors);
     }
 }
 
@@ -107,8 +96,7 @@ fn validate_names(spec: &PodSpec, path: &Path<'_>, errors: &mut Errors) {
         ("runtimeClassName", &spec.runtime_class_name, names::dns1123_subdomain),
     ];
     for (name, value, check) in checked {
-        let value = text(value);
-        if !value.is_empty() {
+        if let Some(value) = value {
             errors.each(&path.child(name), value, check(value));
         }
     }
@@ -129,9 +117,6 @@ fn validate_host_network(spec: &PodSpec, is_pod: bool, path: &Path<'_>, errors: 
                 errors.invalid(&path.child("ports").index(j).child("hostPort"), host, why);
             }
         }
-    }
-    if spec.host_users == Some(false) {
-        errors.forbidden(&path.child("hostNetwork"), "when `pod.Spec.HostUsers` is false");
     }
 }
 

@@ -353,7 +353,7 @@ fn security_contexts_are_checked() {
             spec.securityContext.seccompProfile.localhostProfile: Required value: must be set when seccomp type is Localhost
             spec.securityContext.appArmorProfile.localhostProfile: Invalid value: "p": can only be set when AppArmor type is Localhost
             spec.securityContext.supplementalGroupsPolicy: Unsupported value: "None": supported values: "Merge", "Strict"
-            spec.securityContext.seLinuxChangePolicy: Unsupported value: "Never": supported values: "MountOption", "Recursive""#]],
+            spec.securityContext.seLinuxChangePolicy: Unsupported value: "Never": supported values: "Recursive""#]],
     );
 }
 

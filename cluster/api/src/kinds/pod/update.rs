@@ -1,10 +1,9 @@
 //! Validation of updates of a pod: only a few fields may change.
 
 use super::super::differs;
-use super::{scheduling, spec};
-use crate::ObjectExt;
-use crate::core::v1::{Container, ContainerStatus, Pod, PodSpec, Toleration};
-use crate::field::{Errors, METADATA, Path, SPEC, STATUS, list, shown, text};
+use super::{annotations, scheduling, spec};
+use crate::core::v1::{Container, ContainerStatus, Pod, PodSpec, PodStatus, Toleration};
+use crate::field::{Errors, Path, SPEC, STATUS, list, shown, text};
 use crate::names;
 use std::collections::BTreeSet;
 
@@ -16,15 +15,14 @@ const MAY_CHANGE: &str = "pod updates may not change fields other than `spec.con
 /// Validates an update of the pod.
 pub(super) fn validate(new: &Pod, old: &Pod, errors: &mut Errors) {
     let (Some(new_spec), Some(old_spec)) = (&new.spec, &old.spec) else { return };
-    spec::validate_own_annotations(new.annotations(), &METADATA.child("annotations"), errors);
+    annotations::validate_update(new, old, new_spec, errors);
     spec::validate(new_spec, true, &SPEC, errors);
-    let before = errors.len();
     for (name, new, old) in [
         ("containers", &new_spec.containers[..], &old_spec.containers[..]),
         ("initContainers", list(&new_spec.init_containers), list(&old_spec.init_containers)),
     ] {
         validate_containers(new, old, &SPEC.child(name), errors);
-        if errors.len() > before {
+        if new.len() != old.len() {
             return;
         }
     }
@@ -182,7 +180,7 @@ fn validate_gated_affinity(munged: &mut PodSpec, old: &PodSpec, errors: &mut Err
             munged.affinity = None;
         }
         (Some(affinity), _) => affinity.node_affinity = old_nodes,
-        (None, _) if old_nodes.is_some() => munged.affinity.clone_from(&old.affinity),
+        (None, _) if old_nodes.is_some() => munged.affinity.get_or_insert_default().node_affinity = old_nodes,
         (None, _) => {}
     }
 }
@@ -191,8 +189,15 @@ fn validate_gated_affinity(munged: &mut PodSpec, old: &PodSpec, errors: &mut Err
 pub(super) fn validate_status(new: &Pod, old: &Pod, errors: &mut Errors) {
     let (Some(status), Some(before)) = (&new.status, &old.status) else { return };
     let (Some(new_spec), Some(old_spec)) = (&new.spec, &old.spec) else { return };
-    let conditions = METADATA.child("conditions");
+    annotations::validate_update(new, old, new_spec, errors);
+    errors.non_negative(&STATUS.child("observedGeneration"), status.observed_generation.unwrap_or_default());
+    validate_claim_statuses(status, new_spec, errors);
+    let conditions = STATUS.child("conditions");
     for (i, condition) in list(&status.conditions).iter().enumerate() {
+        errors.non_negative(
+            &conditions.index(i).child("observedGeneration"),
+            condition.observed_generation.unwrap_or_default(),
+        );
         let kind = condition.type_.as_str();
         if !matches!(kind, "PodScheduled" | "Ready" | "Initialized") {
             errors.each(&conditions.index(i).child("Type"), kind, names::qualified_name(kind));
@@ -208,17 +213,17 @@ pub(super) fn validate_status(new: &Pod, old: &Pod, errors: &mut Errors) {
     errors.unchanged(&STATUS.child("qosClass"), text(&status.qos_class), text(&before.qos_class));
     let policy = text(&old_spec.restart_policy);
     let none = BTreeSet::new();
-    let sidecars: BTreeSet<&str> = crate::pod::sidecars(old_spec).map(|container| container.name.as_str()).collect();
     // A container with its own restart policy can be restarted whatever the pod's policy is.
     let own: BTreeSet<&str> = old_spec
         .containers
         .iter()
+        .chain(list(&old_spec.init_containers))
         .filter(|container| container.restart_policy.is_some())
         .map(|container| container.name.as_str())
         .collect();
     for (name, new, old, policy, restarted) in [
         ("containerStatuses", &status.container_statuses, &before.container_statuses, policy, &own),
-        ("initContainerStatuses", &status.init_container_statuses, &before.init_container_statuses, policy, &sidecars),
+        ("initContainerStatuses", &status.init_container_statuses, &before.init_container_statuses, policy, &own),
         (
             "ephemeralContainerStatuses",
             &status.ephemeral_container_statuses,
@@ -236,6 +241,16 @@ pub(super) fn validate_status(new: &Pod, old: &Pod, errors: &mut Errors) {
     }
     validate_ips(&pod_ips, &STATUS.child("podIPs"), errors);
     validate_ips(&host_ips, &STATUS.child("hostIPs"), errors);
+}
+
+fn validate_claim_statuses(status: &PodStatus, spec: &PodSpec, errors: &mut Errors) {
+    let mut known: BTreeSet<_> = list(&spec.resource_claims).iter().map(|claim| &claim.name).collect();
+    for (i, claim) in list(&status.resource_claim_statuses).iter().enumerate() {
+        if !known.remove(&claim.name) {
+            let why = "must be unique and match the name of an entry in `spec.resourceClaims`";
+            errors.invalid_text(&STATUS.child("resourceClaimStatuses").index(i).child("name"), &claim.name, why);
+        }
+    }
 }
 
 /// Checks that a container that has ended for good is not restarted.

@@ -1,10 +1,12 @@
-//! Validation of a pod's volumes: the number of sources of each, and the fields of common ones.
+//! Validation of a pod's volumes: the number of sources of each, and the fields of common ones. The table of
+//! rules has the others, most of which PersistentVolumes share.
 
 use super::super::amounts::amount;
+use super::super::rules::parts;
 use crate::core::v1::{
     DownwardAPIVolumeFile, KeyToPath, ObjectFieldSelector, ProjectedVolumeSource, ResourceFieldSelector, Volume,
 };
-use crate::field::{Errors, Path, list, text};
+use crate::field::{Errors, Path, SPEC, list, text};
 use crate::names;
 use std::collections::BTreeSet;
 
@@ -71,14 +73,13 @@ fn validate_source(volume: &Volume, path: &Path<'_>, errors: &mut Errors) {
         errors.required(path, "must specify a volume type");
         return;
     };
-    let path = &path.child(first);
+    let (volume_path, path) = (path, &path.child(first));
     if let Some(empty) = volume.empty_dir.as_ref().and_then(|dir| dir.size_limit.as_ref())
         && amount(empty).is_negative()
     {
         errors.forbidden(&path.child("sizeLimit"), "SizeLimit field must be a valid resource quantity");
     }
     match *first {
-        "hostPath" => validate_host_path(volume, path, errors),
         "secret" => {
             let Some(secret) = &volume.secret else { return };
             if text(&secret.secret_name).is_empty() {
@@ -98,20 +99,6 @@ fn validate_source(volume: &Volume, path: &Path<'_>, errors: &mut Errors) {
         "persistentVolumeClaim" if volume.persistent_volume_claim.as_ref().is_some_and(|c| c.claim_name.is_empty()) => {
             errors.required(&path.child("claimName"), "");
         }
-        "nfs" => {
-            let Some(nfs) = &volume.nfs else { return };
-            if nfs.server.is_empty() {
-                errors.required(&path.child("server"), "");
-            }
-            if nfs.path.is_empty() {
-                errors.required(&path.child("path"), "");
-            } else if !nfs.path.starts_with('/') {
-                errors.invalid_text(&path.child("path"), &nfs.path, "must be an absolute path");
-            }
-        }
-        "csi" if volume.csi.as_ref().is_some_and(|csi| csi.driver.is_empty()) => {
-            errors.required(&path.child("driver"), "");
-        }
         "downwardAPI" => {
             let Some(downward) = &volume.downward_api else { return };
             validate_mode(downward.default_mode, &path.child("defaultMode"), errors);
@@ -124,22 +111,28 @@ fn validate_source(volume: &Volume, path: &Path<'_>, errors: &mut Errors) {
                 validate_projected(projected, path, errors);
             }
         }
-        _ => {}
+        "emptyDir" | "persistentVolumeClaim" => {}
+        _ => parts::check("core/Volume", volume, volume_path, errors),
     }
 }
 
-fn validate_host_path(volume: &Volume, path: &Path<'_>, errors: &mut Errors) {
-    const TYPES: &[&str] =
-        &["", "BlockDevice", "CharDevice", "Directory", "DirectoryOrCreate", "File", "FileOrCreate", "Socket"];
-    let Some(host_path) = &volume.host_path else { return };
-    if host_path.path.is_empty() {
-        errors.required(&path.child("path"), "");
-    } else if host_path.path.split('/').any(|part| part == "..") {
-        errors.invalid_text(&path.child("path"), &host_path.path, "must not contain '..'");
+/// Checks the names that the claims of a pod's ephemeral volumes will have.
+pub(super) fn validate_claim_names(pod: &str, volumes: &[Volume], errors: &mut Errors) {
+    let (path, mut created) = (SPEC.child("volumes"), BTreeSet::new());
+    // Cut, so that an overlong name is not copied for each volume.
+    let pod = &pod[..pod.floor_char_boundary(names::SUBDOMAIN_MAX)];
+    for (i, volume) in volumes.iter().enumerate().filter(|(_, volume)| volume.ephemeral.is_some()) {
+        let claim = format!("{pod}-{}", volume.name);
+        if claim.len() > names::SUBDOMAIN_MAX {
+            errors.invalid_text(&path.index(i).child("name"), &volume.name, format!("PVC name {claim:?} is too long"));
+        }
+        created.insert(claim);
     }
-    let of_type = text(&host_path.type_);
-    if !TYPES.contains(&of_type) {
-        errors.not_supported(&path.child("type"), of_type, TYPES);
+    for (i, volume) in volumes.iter().enumerate() {
+        if let Some(source) = volume.persistent_volume_claim.as_ref().filter(|it| created.contains(&it.claim_name)) {
+            let why = "must not name the claim of an ephemeral volume";
+            errors.invalid_text(&path.index(i).child("persistentVolumeClaim.claimName"), &source.claim_name, why);
+        }
     }
 }
 
@@ -183,8 +176,15 @@ pub(super) fn validate_relative(file: &str, path: &Path<'_>, errors: &mut Errors
 
 fn validate_projected(projected: &ProjectedVolumeSource, path: &Path<'_>, errors: &mut Errors) {
     validate_mode(projected.default_mode, &path.child("defaultMode"), errors);
-    let all = path.child("sources");
+    let (all, mut files) = (path.child("sources"), BTreeSet::new());
     for (i, source) in list(&projected.sources).iter().enumerate() {
+        let keys = source.secret.iter().map(|it| &it.items).chain(source.config_map.iter().map(|it| &it.items));
+        let fields = source.downward_api.iter().flat_map(|it| list(&it.items)).map(|item| &item.path);
+        for file in keys.flat_map(list).map(|item| &item.path).chain(fields) {
+            if !file.is_empty() && !files.insert(file) {
+                errors.invalid_text(path, file, "conflicting duplicate paths");
+            }
+        }
         let path = all.index(i);
         let mut given = 0;
         if let Some(secret) = &source.secret {
@@ -223,11 +223,8 @@ fn validate_projected(projected: &ProjectedVolumeSource, path: &Path<'_>, errors
             }
             validate_file_path(&token.path, &path.child("path"), errors);
         }
-        given += i32::from(source.cluster_trust_bundle.is_some()) + i32::from(source.pod_certificate.is_some());
         if given > 1 {
             errors.forbidden(&path, "may not specify more than 1 volume type per source");
-        } else if given == 0 {
-            errors.required(&path, "must specify a volume type");
         }
     }
 }
@@ -251,10 +248,7 @@ fn validate_downward_file(file: &DownwardAPIVolumeFile, path: &Path<'_>, errors:
 /// Validates a reference to a field of the pod.
 pub(super) fn validate_field_ref(field: &ObjectFieldSelector, allowed: &[&str], path: &Path<'_>, errors: &mut Errors) {
     let name = field.field_path.as_str();
-    if text(&field.api_version).is_empty() {
-        errors.required(&path.child("apiVersion"), "");
-        return;
-    }
+    errors.one_of(&path.child("apiVersion"), text(&field.api_version), &["v1"]);
     if name.is_empty() {
         errors.required(&path.child("fieldPath"), "");
         return;
@@ -318,5 +312,11 @@ pub(super) fn validate_resource_ref(
         && !name.starts_with("requests.hugepages-")
     {
         errors.not_supported(&path.child("resource"), name, RESOURCES);
+    }
+    const BYTES: &[&str] = &["1", "1k", "1M", "1G", "1T", "1P", "1E", "1Ki", "1Mi", "1Gi", "1Ti", "1Pi", "1Ei"];
+    let units = if name.ends_with(".cpu") { &["1m", "1"][..] } else { BYTES };
+    let divisor = field.divisor.as_ref().map(amount).filter(|divisor| !divisor.is_zero()).map(|it| it.to_string());
+    if let Some(divisor) = divisor.filter(|divisor| !units.contains(&divisor.as_str())) {
+        errors.invalid_text(&path.child("divisor"), &divisor, format!("must be one of {}", units.join(", ")));
     }
 }

@@ -48,6 +48,8 @@ pub(super) enum Check {
     Unique(String),
     /// The list has no others beside this value.
     Alone(String),
+    /// The object has exactly one of these fields.
+    ExactlyOne(Vec<&'static str>),
     Function(CheckFunction),
 }
 
@@ -57,6 +59,8 @@ pub(super) enum Bound {
     Number(i64),
     /// The value of another field. If that is absent, there is no limit.
     Field(Reference),
+    /// The value of another field that is omitted if it is zero.
+    Count(Reference),
 }
 
 impl Bound {
@@ -64,6 +68,7 @@ impl Bound {
         match self {
             Bound::Number(number) => Some(*number),
             Bound::Field(field) => field.read(place).as_i64(),
+            Bound::Count(field) => Some(field.read(place).as_i64().unwrap_or_default()),
         }
     }
 }
@@ -85,8 +90,18 @@ impl Rule {
             Check::Invalid(shown) if shown.is_empty() => errors.invalid(&path, value, message),
             Check::Invalid(shown) => errors.invalid(&path, shown, message),
             Check::Format(format) => {
-                if let Some(text) = value.as_str().filter(|text| !text.is_empty()) {
+                // A second error adds nothing for a string that was just reported as missing.
+                let is_reported = || errors.as_slice().last().is_some_and(|last| last.field == path.to_string());
+                if let Some(text) = value.as_str().filter(|text| !text.is_empty() || !is_reported()) {
                     errors.each(&path, text, format(text));
+                }
+            }
+            Check::ExactlyOne(names) => {
+                let why = || format!("must specify exactly one of: `{}`", names.join("`, `"));
+                match names.iter().filter(|name| !value[**name].is_null()).count() {
+                    0 => errors.required(&path, &why()),
+                    1 => {}
+                    _ => errors.invalid(&path, value, why()),
                 }
             }
             Check::Unique(name) => refuse_duplicates(value, name, &path, errors),
@@ -156,7 +171,6 @@ pub(super) fn format(name: &str) -> Option<Format> {
         "label-1035" => names::dns1035_label,
         "subdomain" => names::dns1123_subdomain,
         "segment" => names::path_segment,
-        "any" => |_| Vec::new(),
         "subdomain-lower" => |value| names::dns1123_subdomain(&value.to_lowercase()),
         "three-labels" => three_labels,
         "qualified" => names::qualified_name,
@@ -169,8 +183,68 @@ pub(super) fn format(name: &str) -> Option<Format> {
         "cron-job" => cron_job,
         "schedule" => |value| cron::Schedule::parse(value).err().into_iter().collect(),
         "time-zone" => time_zone,
+        "label-value" => names::label_value,
+        "variable" => names::env_name,
+        "absolute" => |value| unless(value.starts_with('/'), "must be an absolute path"),
+        "relative" => |value| unless(!value.starts_with('/'), "must be a relative path"),
+        "no-backsteps" => |value| unless(value.split('/').all(|part| part != ".."), "must not contain '..'"),
+        "api-version" => |value| unless(value.matches('/').count() < 2, "must be a version, or a group and a version"),
+        "with-group" => |value| unless(value.find('/') > Some(0), "apiVersion must specify API group"),
+        "with-domain" => |value| unless(value.contains('/'), "must be a standard name or fully qualified"),
+        "subdomains" => |value| value.split('/').flat_map(names::dns1123_subdomain).take(1).collect(),
+        "service-path" => crate::webhook::service_path,
+        "url-pattern" => url_pattern,
+        "reason" => reason,
+        "iscsi-name" => iscsi_name,
+        "attribute" => attribute,
         _ => return None,
     })
+}
+
+fn unless(is_valid: bool, why: &str) -> Vec<String> {
+    if is_valid { Vec::new() } else { vec![why.to_owned()] }
+}
+
+/// Checks a non-resource URL of a FlowSchema.
+fn url_pattern(value: &str) -> Vec<String> {
+    let fixed = value.strip_suffix("/*").unwrap_or(value);
+    let is_path = value.starts_with('/') && !value.contains("//") && !fixed.contains([' ', '*']);
+    unless(value == "*" || is_path, "must be an absolute path without spaces, with '*' only as its last segment")
+}
+
+/// Checks the reason of a condition.
+fn reason(value: &str) -> Vec<String> {
+    let is_valid = value.starts_with(|c: char| c.is_ascii_alphabetic())
+        && !value.ends_with([',', ':'])
+        && value.chars().all(|c| c.is_ascii_alphanumeric() || "_,:".contains(c));
+    unless(is_valid, "must start with a letter and consist of letters, digits and '_', with ',' or ':' between them")
+}
+
+/// Checks the name of an iSCSI target or initiator.
+fn iscsi_name(value: &str) -> Vec<String> {
+    let is_id = |id: &str, length: usize| id.len() == length && id.chars().all(|c| c.is_ascii_alphanumeric());
+    let is_valid = match value.split_once('.') {
+        Some(("eui", id)) => is_id(id, 16),
+        Some(("naa", id)) => is_id(id, 32),
+        Some(("iqn", rest)) => rest.split_once(':').is_some_and(|(authority, name)| {
+            authority.replace(|c: char| c.is_ascii_digit(), "0").starts_with("0000-00.")
+                && !name.is_empty()
+                && !name.contains([',', ';', '*', '&', '$', '|', ' '])
+        }),
+        _ => false,
+    };
+    unless(is_valid, "must be valid format starting with iqn, eui, or naa")
+}
+
+/// Checks the name of a device's attribute or capacity: an identifier with an optional domain.
+pub(super) fn attribute(value: &str) -> Vec<String> {
+    let (domain, name) = value.split_once('/').map_or((None, value), |(domain, name)| (Some(domain), name));
+    let is_identifier = (1..=32).contains(&name.len())
+        && !name.starts_with(|c: char| c.is_ascii_digit())
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
+    let mut wrong = unless(is_identifier, "must be a C identifier of at most 32 characters");
+    wrong.extend(domain.into_iter().flat_map(|domain| names::dns1123_subdomain(&domain.to_lowercase())));
+    wrong
 }
 
 /// Checks the host of an Ingress: a DNS name, whose first label can be a wildcard.
@@ -215,6 +289,9 @@ fn cron_job(value: &str) -> Vec<String> {
 }
 
 fn time_zone(value: &str) -> Vec<String> {
+    if value.is_empty() {
+        return vec!["timeZone must be nil or non-empty string".to_owned()];
+    }
     if value.eq_ignore_ascii_case("Local") {
         return vec!["timeZone must be an explicit time zone as defined in https://www.iana.org/time-zones".to_owned()];
     }

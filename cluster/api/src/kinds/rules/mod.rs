@@ -13,17 +13,22 @@
 //! (`defaults_are_idempotent`).
 
 mod cells;
+mod changes;
 mod checks;
 mod functions;
+pub(super) mod parts;
 mod shows;
 mod table;
 #[cfg(test)]
 pub(super) mod tests;
 mod walk;
 
-use super::Update;
-use super::fields::{at, check_label};
+pub use functions::stamp_phase;
+pub(super) use walk::{at, items, plain};
+
+use super::fields::{self, check_label};
 use super::meta::{self, NameCheck};
+use super::{Update, ratchet, template_path};
 use crate::codec::Decode;
 use crate::field::{Errors, IMMUTABLE};
 use crate::meta::v1::ObjectMeta;
@@ -32,6 +37,7 @@ use crate::status::Status;
 use crate::table::Column;
 use crate::{Timestamp, document, names, schema};
 use cells::Cell;
+use changes::{Change, How};
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
@@ -48,6 +54,10 @@ pub struct Rules {
     name: NameCheck,
     /// The fields whose changes increase the generation. Without any, the kind has no generation.
     generation: Vec<Vec<Step>>,
+    /// The generation of a new object.
+    first_generation: Option<i64>,
+    /// Fields behind feature gates that are off.
+    gated: Vec<Vec<Step>>,
     /// True if an update of `status` cannot change metadata, either.
     status_keeps_metadata: bool,
     defaults: Vec<Filling>,
@@ -61,7 +71,7 @@ pub struct Rules {
     columns: Vec<Column>,
     cells: Vec<Cell>,
     fields: Vec<Label>,
-    warnings: Tree<(Vec<Condition>, functions::Warn)>,
+    warnings: Tree<(Vec<Condition>, Warning)>,
 }
 
 impl Default for Rules {
@@ -71,6 +81,8 @@ impl Default for Rules {
             is_data: false,
             name: names::dns1123_subdomain,
             generation: Vec::new(),
+            first_generation: None,
+            gated: Vec::new(),
             status_keeps_metadata: false,
             defaults: Vec::new(),
             prepare: Vec::new(),
@@ -99,28 +111,17 @@ struct Filling {
 enum With {
     /// The value for fields that are absent.
     Value(Value),
-    /// The value for fields that are absent or zero.
+    /// The value for fields that are absent, empty or zero.
     Nonzero(Value),
     /// A function that completes the value of a field.
     Function(functions::Fill),
 }
 
-/// A check that compares an object with its former state.
+/// A warning about a field that is present.
 #[derive(Clone, Debug)]
-struct Change {
-    /// The path of a single field.
-    path: Vec<Step>,
-    how: How,
-    message: String,
-}
-
-#[derive(Clone, Debug)]
-enum How {
-    /// The field does not change.
-    Immutable,
-    /// Changes of the field are forbidden, except for those of these fields in it.
-    Fixed(Vec<String>),
-    Function(functions::Compare),
+enum Warning {
+    Message(&'static str),
+    Function(functions::Warn),
 }
 
 /// A field that selectors can use, besides those of metadata.
@@ -193,11 +194,10 @@ impl Rules {
             map.remove("status");
         }
         let mut object = self.read(resource, object)?;
+        self.drop_gated(&mut object, &NULL);
         let mut metadata = metadata_of(&object);
         meta::before_create(&mut metadata);
-        if !self.generation.is_empty() {
-            metadata.generation = Some(1);
-        }
+        metadata.generation = self.first_generation.or(metadata.generation);
         set_metadata(&mut object, &metadata)?;
         for prepare in &self.prepare {
             prepare(&mut object, None);
@@ -210,21 +210,22 @@ impl Rules {
         checked(resource, object, errors)
     }
 
-    /// Prepares an update for the store: copies from `old` what the caller may not change, increases the generation and
+    /// Prepares an update for the store: copies from `stored` what the caller may not change, increases the generation and
     /// validates. `subresource` is the one that the request addresses. A change of `scale` counts as one of the object
     /// itself.
     ///
     /// # Errors
-    /// 400 if the body is not an object of the kind, 422 with the validation errors, 500 if `old` cannot be read.
+    /// 400 if the body is not an object of the kind, 422 with the validation errors, 500 if `stored` cannot be read.
     pub fn prepare_update(
         &self,
         resource: &Resource,
         new: Value,
-        old: &Value,
+        stored: &Value,
         subresource: Option<Subresource>,
     ) -> Result<Value, Status> {
         let mut new = self.read(resource, new)?;
-        let old = self.read(resource, old.clone()).map_err(|status| Status::internal(&status.message))?;
+        let old = self.read(resource, stored.clone()).map_err(|status| Status::internal(&status.message))?;
+        self.drop_gated(&mut new, &old);
         let before = metadata_of(&old);
         let mut metadata = metadata_of(&new);
         meta::before_update(&mut metadata, &before);
@@ -260,14 +261,47 @@ impl Rules {
                 new["metadata"]["generation"] = next.into();
             }
         }
-        meta::validate_update(&metadata_of(&new), &before, &mut errors);
-        let (checks, changes) =
-            if is_status { (&self.status_checks, &self.status_changes) } else { (&self.checks, &self.changes) };
-        checks.visit(&Place::root(&new), &mut |rule, place| rule.run(place, &mut errors));
-        for change in changes {
-            change.run(&new, &old, &mut errors);
+        self.check_update(resource, &new, &old, is_status, &mut errors);
+        if !errors.is_empty() {
+            let mut inherited = Errors::default();
+            self.check_update(resource, &old, &old, is_status, &mut inherited);
+            errors = ratchet::new_errors(resource, (&new, errors), (&old, inherited));
+        }
+        if let Some(path) = template_path(resource).filter(|path| same(at(&new, path), at(&old, path))) {
+            set(&mut new, &format!("/{}", path.replace('.', "/")), at(stored, path).clone());
         }
         checked(resource, new, errors)
+    }
+
+    fn check_update(&self, resource: &Resource, new: &Value, old: &Value, is_status: bool, errors: &mut Errors) {
+        meta::validate_update(&metadata_of(new), &metadata_of(old), resource, self.name, errors);
+        let (checks, changes) =
+            if is_status { (&self.status_checks, &self.status_changes) } else { (&self.checks, &self.changes) };
+        checks.visit(&Place::root(new), &mut |rule, place| rule.run(place, errors));
+        let is_invalid = |object: &Value, path: &str| {
+            let mut found = Errors::default();
+            checks.visit(&Place::root(object), &mut |rule, place| rule.run(place, &mut found));
+            found.as_slice().iter().any(|error| ratchet::is_within(error, path))
+        };
+        for change in changes {
+            change.run(new, old, &|path| is_invalid(old, path) && !is_invalid(new, path), errors);
+        }
+    }
+
+    /// Removes the fields behind feature gates that are off, unless the old object uses them.
+    fn drop_gated(&self, object: &mut Value, old: &Value) {
+        let present = |object: &Value, path: &[Step]| {
+            let mut pointers = Vec::new();
+            Place::root(object)
+                .all(path, &mut |place| pointers.extend((!place.value.is_null()).then(|| place.pointer())));
+            pointers
+        };
+        for path in self.gated.iter().filter(|path| present(old, path).is_empty()) {
+            for pointer in present(object, path) {
+                let (parent, name) = pointer.rsplit_once('/').unwrap_or_default();
+                object.pointer_mut(parent).into_iter().for_each(|parent| remove(parent, name));
+            }
+        }
     }
 
     /// Does the same as [`Rules::prepare_create`] and appends the object to `out`; see [`super::create_document`].
@@ -308,8 +342,8 @@ impl Rules {
 
     /// Returns every field of an object that selectors can use, by its label.
     pub fn selectable_fields(&self, object: &Value) -> BTreeMap<&str, String> {
-        let metadata = METADATA_LABELS.into_iter().map(|label| (label, at(object, label, "")));
-        let own = self.fields.iter().map(|label| (label.name.as_str(), at(object, &label.path, label.absent)));
+        let metadata = METADATA_LABELS.into_iter().map(|label| (label, fields::at(object, label, "")));
+        let own = self.fields.iter().map(|label| (label.name.as_str(), fields::at(object, &label.path, label.absent)));
         metadata.chain(own).collect()
     }
 
@@ -335,12 +369,16 @@ impl Rules {
     /// Returns the warnings for an object that a user creates.
     pub fn warnings(&self, object: &Value) -> Vec<String> {
         let mut warnings = Vec::new();
-        self.warnings.visit(&Place::root(object), &mut |(when, warn), place| {
-            if when.iter().all(|condition| condition.holds(place)) {
-                warn(place, &mut warnings);
-            }
-        });
+        self.warn(&Place::root(object), &mut warnings);
         warnings
+    }
+
+    fn warn(&self, place: &Place<'_>, warnings: &mut Vec<String>) {
+        self.warnings.visit(place, &mut |(when, warning), place| match warning {
+            _ if place.value.is_null() || !when.iter().all(|condition| condition.holds(place)) => {}
+            Warning::Message(message) => warnings.push(format!("{}: {message}", place.path())),
+            Warning::Function(warn) => warn(place, warnings),
+        });
     }
 
     /// Adds a column with the source of its cells. One with the name `Name` replaces that of names.
@@ -378,7 +416,7 @@ impl Filling {
         let mut pointers = Vec::new();
         Place::root(object).all(&self.path, &mut |place| {
             let is_due = match &self.with {
-                With::Value(_) => is_empty(place.value),
+                With::Value(_) => place.value.is_null(),
                 With::Nonzero(_) => is_empty(place.value) || place.value.as_i64() == Some(0),
                 With::Function(_) => !place.value.is_null(),
             };
@@ -395,27 +433,11 @@ impl Filling {
     }
 }
 
-impl Change {
-    fn run(&self, new: &Value, old: &Value, errors: &mut Errors) {
-        let (value, before) = (single(new, &self.path), single(old, &self.path));
-        let message = if self.message.is_empty() { IMMUTABLE } else { &self.message };
-        Place::root(new).all(&self.path, &mut |place| match &self.how {
-            How::Immutable if !same(value, before) => errors.invalid(&place.path(), value, message),
-            How::Fixed(except) if !same(&without(value, except), &without(before, except)) => {
-                errors.forbidden(&place.path(), message);
-            }
-            How::Function(compare) => compare(new, old, errors),
-            How::Immutable | How::Fixed(_) => {}
-        });
+/// Removes a field from an object.
+fn remove(object: &mut Value, name: &str) {
+    if let Value::Object(map) = object {
+        map.remove(name);
     }
-}
-
-fn without(value: &Value, names: &[String]) -> Value {
-    let mut value = value.clone();
-    if let Value::Object(map) = &mut value {
-        names.iter().for_each(|name| drop(map.remove(name)));
-    }
-    value
 }
 
 /// Returns the value of a single field, or null.
@@ -458,7 +480,7 @@ fn keep_metadata(new: &mut ObjectMeta, old: &ObjectMeta) {
 /// Returns the object if there are no errors.
 fn checked(resource: &Resource, object: Value, errors: Errors) -> Result<Value, Status> {
     let errors = errors.into_unique();
-    let name = at(&object, "metadata.name", "");
+    let name = fields::at(&object, "metadata.name", "");
     if errors.is_empty() { Ok(object) } else { Err(Status::invalid(resource, &name, &errors)) }
 }
 

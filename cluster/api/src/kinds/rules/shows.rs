@@ -18,7 +18,7 @@ pub(super) fn text(name: &str) -> Option<Text> {
         "labels" => labels,
         "seconds" => |value| human_duration(SignedDuration::from_secs(number(value))),
         "reference" => |value| format!("{}/{}", plain(get(value, "kind")), plain(get(value, "name"))),
-        "claim" => claim,
+        "namespaced" => namespaced,
         "ready" => |set| format!("{}/{}", number(at(set, "status.readyReplicas")), number(at(set, "spec.replicas"))),
         "job-status" => |job| job_status(job).to_owned(),
         "completions" => completions,
@@ -42,6 +42,7 @@ pub(super) fn text(name: &str) -> Option<Text> {
         "accounts" => |subjects| of_kind(subjects, "ServiceAccount"),
         "certificate" => certificate,
         "claim-state" => claim_state,
+        "available" => available,
         "dangling" => dangling,
         "param-kind" => |kind| format!("{}/{}", plain(get(kind, "apiVersion")), plain(get(kind, "kind"))),
         "param-ref" => param_ref,
@@ -49,8 +50,8 @@ pub(super) fn text(name: &str) -> Option<Text> {
     })
 }
 
-/// Returns the claim that a volume is for, if there is one.
-fn claim(reference: &Value) -> String {
+/// Returns the namespace and name in a reference, if there is one.
+fn namespaced(reference: &Value) -> String {
     let (namespace, name) = (plain(get(reference, "namespace")), plain(get(reference, "name")));
     if name.is_empty() { String::new() } else { format!("{namespace}/{name}") }
 }
@@ -244,6 +245,14 @@ fn claim_state(claim: &Value) -> String {
 fn dangling(conditions: &Value) -> String {
     let condition = items(conditions).iter().find(|condition| get(condition, "type") == "Dangling");
     condition.map_or("?".to_owned(), |condition| plain(get(condition, "status")).into_owned())
+}
+
+/// Returns whether an APIService is available, with the reason if it is not.
+fn available(conditions: &Value) -> String {
+    let condition = items(conditions).iter().find(|condition| get(condition, "type") == "Available");
+    let Some(condition) = condition else { return "Unknown".to_owned() };
+    let (status, reason) = (plain(get(condition, "status")), plain(get(condition, "reason")));
+    if status == "True" || reason.is_empty() { status.into_owned() } else { format!("{status} ({reason})") }
 }
 
 fn param_ref(reference: &Value) -> String {

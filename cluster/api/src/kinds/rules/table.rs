@@ -3,7 +3,7 @@
 use super::cells::Cell;
 use super::checks::{self, Bound, Check, Rule};
 use super::walk::{Condition, Reference, Step, Test, steps};
-use super::{Change, Filling, How, Label, Rules, With, functions};
+use super::{Change, Filling, How, Label, Rules, Warning, With, functions};
 use crate::table::Column;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -32,6 +32,7 @@ type Cells = [&'static str; 5];
 pub(super) struct Table {
     sections: BTreeMap<&'static str, Vec<Cells>>,
     kinds: Vec<&'static str>,
+    typed_parts: Vec<(&'static str, &'static str)>,
 }
 
 impl Table {
@@ -40,7 +41,7 @@ impl Table {
         let mut lines = text.lines();
         assert_eq!(cells(lines.next().unwrap_or_default()), COLUMNS, "columns of rules.tsv");
         let (mut sections, mut kinds) = (BTreeMap::<_, Vec<Cells>>::new(), Vec::new());
-        let mut name = "";
+        let (mut name, mut typed_parts) = ("", Vec::new());
         for line in lines {
             let row = cells(line);
             match row[1] {
@@ -49,17 +50,24 @@ impl Table {
                     assert!(sections.insert(name, Vec::new()).is_none(), "{name} is in rules.tsv twice");
                     if row[1] == "kind" {
                         kinds.push(name);
+                    } else if !row[2].is_empty() {
+                        typed_parts.push((name, row[2]));
                     }
                 }
                 _ => sections.entry(name).or_default().push(row),
             }
         }
-        Self { sections, kinds }
+        Self { sections, kinds, typed_parts }
     }
 
     /// Returns the names of all kinds, such as `apps/StatefulSet`. Those of the core group begin with the slash.
     pub fn kinds(&self) -> &[&'static str] {
         &self.kinds
+    }
+
+    /// Returns the names of the parts that code uses, each with its type.
+    pub fn typed_parts(&self) -> &[(&'static str, &'static str)] {
+        &self.typed_parts
     }
 
     /// Returns the rows of a kind, with those of the parts that it includes.
@@ -131,7 +139,11 @@ impl Rules {
         match row.rule {
             "data" => self.is_data = true,
             "name" => self.name = checks::format(row.value).ok_or_else(unknown)?,
-            "generation" => self.generation.push(row.path.clone()),
+            "generation" => {
+                self.generation.push(row.path.clone());
+                self.first_generation = (row.value != "updates").then_some(1);
+            }
+            "drop" => self.gated.push(row.path.clone()),
             "keeps-metadata" => self.status_keeps_metadata = true,
             "default" | "nonzero" => {
                 let value = serde_json::from_str(row.value).map_err(|error| error.to_string())?;
@@ -143,7 +155,11 @@ impl Rules {
                 self.defaults.push(Filling { path: row.path.clone(), when, with });
             }
             "prepare" => self.prepare.push(functions::prepare(row.value).ok_or_else(unknown)?),
-            "warn" => self.warnings.add(&row.path, (when, functions::warn(row.value).ok_or_else(unknown)?)),
+            "warn" if row.value.is_empty() => self.warnings.add(&row.path, (when, Warning::Message(row.message))),
+            "warn" => {
+                let function = functions::warn(row.value).ok_or_else(unknown)?;
+                self.warnings.add(&row.path, (when, Warning::Function(function)));
+            }
             "immutable" | "fixed" | "compare" => {
                 let change = Change { path: row.path.clone(), how: how(row)?, message: row.message.to_owned() };
                 if is_status { &mut self.status_changes } else { &mut self.changes }.push(change);
@@ -204,9 +220,10 @@ fn conditions(row: &Row) -> Result<Vec<Condition>, String> {
 
 fn check(row: &Row) -> Result<Check, String> {
     let number = || row.value.parse().map_err(|_| format!("{:?} is no number", row.value));
+    let field = || Reference::new(&row.path, &[&row.base[..], &steps(row.value)].concat());
     let bound = || match row.value.parse() {
         Ok(number) => Ok(Bound::Number(number)),
-        Err(_) => Reference::new(&row.path, &[&row.base[..], &steps(row.value)].concat()).map(Bound::Field),
+        Err(_) => field().map(Bound::Field),
     };
     Ok(match row.rule {
         "required" => Check::Required,
@@ -214,6 +231,7 @@ fn check(row: &Row) -> Result<Check, String> {
         "forbidden" => Check::Forbidden,
         "invalid" => Check::Invalid(row.value.to_owned()),
         "min" => Check::AtLeast(bound()?),
+        "max-count" => Check::AtMost(Bound::Count(field()?)),
         "max" => Check::AtMost(bound()?),
         "range" => {
             let limits =
@@ -225,6 +243,7 @@ fn check(row: &Row) -> Result<Check, String> {
         "format" => Check::Format(checks::format(row.value).ok_or_else(|| unknown(row))?),
         "bytes" => Check::Bytes(number()?),
         "items" => Check::Items(number()?),
+        "exactly-one" => Check::ExactlyOne(row.value.split('|').collect()),
         "alone" => Check::Alone(row.value.to_owned()),
         "unique" => Check::Unique(row.value.to_owned()),
         "check" | "check-new" => Check::Function(functions::check(row.value).ok_or_else(|| unknown(row))?),

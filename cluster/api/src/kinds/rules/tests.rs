@@ -335,7 +335,6 @@ fn other_kinds_get_upstreams_defaults() {
             reclaimPolicy: "Delete"
             volumeBindingMode: "Immediate"
             CSIDriver:
-            metadata.generation: 1
             spec.attachRequired: true
             spec.fsGroupPolicy: "ReadWriteOnceWithFSType"
             spec.podInfoOnMount: false
@@ -434,14 +433,16 @@ fn kind_at(ty: &'static Type, path: &[Step]) -> Option<Kind> {
 #[test]
 fn paths_of_rules_exist() {
     let table = Table::parse(TABLE);
-    for (name, (group, kind)) in table.kinds().iter().zip(kinds()) {
-        let ty = schema::find(&resource(group, kind).type_name).unwrap();
+    let types = kinds().into_iter().map(|(group, kind)| resource(group, kind).type_name.to_string());
+    let parts = table.typed_parts().iter().map(|(name, ty)| (name, format!("io.k8s.api.{ty}")));
+    for (name, ty) in table.kinds().iter().zip(types).chain(parts) {
+        let ty = schema::find(&ty).unwrap();
         for row in table.rows(name) {
             assert!(kind_at(ty, &row.path).is_some(), "{name}: {row:?}");
             for (field, _) in &row.when {
                 assert!(kind_at(ty, field).is_some(), "{name}: {row:?}");
             }
-            if matches!(row.rule, "min" | "max") && row.value.parse::<i64>().is_err() {
+            if matches!(row.rule, "min" | "max" | "max-count") && row.value.parse::<i64>().is_err() {
                 assert!(kind_at(ty, &[&row.base[..], &steps(row.value)].concat()).is_some(), "{name}: {row:?}");
             }
         }
@@ -520,6 +521,7 @@ fn wrong_workloads_are_refused_as_upstream_refuses_them() {
             spec.replicas: Invalid value: -1: must be greater than or equal to 0
             spec.selector: Required value
             spec.template.metadata.labels: Invalid value: {"app":"b"}: `selector` does not match template `labels`
+            spec.template.spec.containers: Required value
             spec.template.spec.activeDeadlineSeconds: Forbidden: activeDeadlineSeconds in StatefulSet is not Supported
 
             StatefulSet /spec/selector
@@ -599,10 +601,6 @@ fn wrong_volumes_and_quotas_are_refused_as_upstream_refuses_them() {
             spec.accessModes: Forbidden: may not use ReadWriteOncePod with other access modes
             spec.resources[storage]: Invalid value: "0": must be greater than zero
             spec.volumeMode: Unsupported value: "x": supported values: "Block", "Filesystem"
-            spec.dataSource.name: Required value
-            spec.dataSource: Invalid value: "x": must be 'PersistentVolumeClaim' when referencing the default apiGroup
-            spec.dataSourceRef.name: Required value
-            spec.dataSourceRef: Invalid value: "x": must be 'PersistentVolumeClaim' when referencing the default apiGroup
 
             PersistentVolumeClaim /spec
             spec.accessModes: Required value: at least 1 access mode is required
@@ -612,8 +610,8 @@ fn wrong_volumes_and_quotas_are_refused_as_upstream_refuses_them() {
             spec.accessModes: Required value
             spec.capacity: Unsupported value: {"cpu":"1"}: supported values: "storage"
             spec.persistentVolumeReclaimPolicy: Unsupported value: "x": supported values: "Delete", "Recycle", "Retain"
-            spec.nodeAffinity: Required value: Local volume requires node affinity
             spec.csi.driver: Required value
+            spec.nodeAffinity: Required value: Local volume requires node affinity
             spec.csi.volumeHandle: Required value
             spec.csi: Forbidden: may not specify more than 1 volume type
 
@@ -734,6 +732,7 @@ fn wrong_networks_roles_and_scalers_are_refused_as_upstream_refuses_them() {
             spec.behavior.scaleUp.policies[0].type: Unsupported value: "x": supported values: "Percent", "Pods"
             spec.behavior.scaleUp.policies[0].value: Invalid value: 0: must be greater than zero
             spec.behavior.scaleUp.policies[0].periodSeconds: Invalid value: 1801: must be less than or equal to 1800
+            spec.scaleTargetRef.apiVersion: Required value: apiVersion must specify API group
 
             HorizontalPodAutoscaler /spec/maxReplicas
             spec.maxReplicas: Required value: must be set and greater than 0
@@ -901,6 +900,7 @@ fn other_wrong_objects_are_refused_as_upstream_refuses_them() {
             spec.driver: Invalid value: "A_b": a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '-' or '.', and must start and end with an alphanumeric character (e.g. 'example.com', regex used for validation is '[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*')
             spec.pool.name: Required value
             spec.pool.resourceSliceCount: Invalid value: 0: must be greater than zero
+            spec: Required value: must specify exactly one of: `nodeName`, `nodeSelector`, `allNodes`, `perDeviceNodeSelection`
 
             CSINode /spec/drivers
             spec.drivers[0].nodeID: Required value
@@ -926,7 +926,7 @@ fn check_updates(cases: &[(&'static str, &'static str, &str, Value)], expected: 
         let subresource = pointer.starts_with("/status").then_some(Subresource::Status);
         let updated = change(&stored, subresource, |new| set(new, pointer, value.clone()));
         let said = match &updated {
-            Ok(updated) => format!("ok, generation {}", at(updated, "metadata.generation", "none")),
+            Ok(updated) => format!("ok, generation {}", fields::at(updated, "metadata.generation", "none")),
             Err(_) => wrong(updated),
         };
         lines.push(format!("{kind} {pointer}: {said}"));
@@ -987,7 +987,7 @@ fn updates_change_what_upstream_lets_them_change() {
             RoleBinding /roleRef/name: roleRef: Invalid value: {"apiGroup":"rbac.authorization.k8s.io","kind":"ClusterRole","name":"edit"}: cannot change roleRef
             StorageClass /reclaimPolicy: reclaimPolicy: Forbidden: updates to reclaimPolicy are forbidden.
             StorageClass /volumeBindingMode: volumeBindingMode: Invalid value: "WaitForFirstConsumer": field is immutable
-            CSINode /spec/drivers/0/nodeID: CSINodeDriver: Invalid value: {"name":"a.io","nodeID":"b","topologyKeys":null}: field is immutable
+            CSINode /spec/drivers/0/nodeID: spec.drivers: Invalid value: {"name":"a.io","nodeID":"b","topologyKeys":null}: field is immutable
             CertificateSigningRequest /spec/signerName: ok, generation none
             ResourceClaim /spec/devices/requests/0/name: spec: Invalid value: {"devices":{"requests":[{"exactly":{"allocationMode":"ExactCount","count":1,"deviceClassName":"gpu"},"name":"b"}]}}: field is immutable"#]],
     );
@@ -1099,7 +1099,7 @@ fn tables_show_what_upstream_shows() {
         StorageClass: Name="a" Provisioner="a.io/disk" ReclaimPolicy="Delete" VolumeBindingMode="Immediate" AllowVolumeExpansion=false Age="60s"
         CSIDriver: Name="a" AttachRequired=true PodInfoOnMount=false StorageCapacity=false TokenRequests="<unset>" RequiresRepublish=false Modes="Persistent" Age="60s"
         CSINode: Name="a" Drivers=1 Age="60s"
-        CSIStorageCapacity: Name="a" StorageClassName="a" Capacity="1Gi"
+        CSIStorageCapacity: Name="a" Created At="1970-01-01T00:00:00Z"
         VolumeAttachment: Name="a" Attacher="a.io" PV="v" Node="n" Attached=false Age="60s"
         VolumeAttributesClass: Name="a" DriverName="a.io" Age="60s"
         CertificateSigningRequest: Name="a" Age="60s" SignerName="a.io/signer" Requestor="" RequestedDuration="<none>" Condition="Approved,Issued"
@@ -1114,7 +1114,7 @@ fn tables_show_what_upstream_shows() {
         ResourceClaimTemplate: Name="a" Age="60s"
         ResourceSlice: Name="a" Node="n" Driver="a.io" Pool="n" Age="60s"
         CustomResourceDefinition: Name="gadgets.a.io" Created At="1970-01-01T00:00:00Z"
-        APIService: Name="v1.a.io" Service="Local" Age="60s""#]].assert_eq(&lines.join("\n"));
+        APIService: Name="v1.a.io" Service="Local" Available="Unknown" Age="60s""#]].assert_eq(&lines.join("\n"));
 }
 
 #[test]
@@ -1140,8 +1140,8 @@ fn creators_are_warned_as_upstream_warns_them() {
     let warnings =
         [claim, ingress, job].iter().flat_map(|object| rules_of(object).0.warnings(object)).collect::<Vec<_>>();
     expect![[r#"
-        metadata.annotations[volume.beta.kubernetes.io/storage-class]: deprecated since v1.8; use "storageClassName" attribute instead
         spec.resources.requests[storage]: fractional byte value "1500m" is invalid, must be an integer
+        metadata.annotations[volume.beta.kubernetes.io/storage-class]: deprecated since v1.8; use "storageClassName" attribute instead
         annotation "kubernetes.io/ingress.class" is deprecated, please use 'spec.ingressClassName' instead
         metadata.name: this is used in Pod names and hostnames, which can result in surprising behavior; a DNS label is recommended: [must not contain dots]
         spec.template.spec.terminationGracePeriodSeconds: must be >= 0; negative values are invalid and will be treated as 1"#]].assert_eq(&warnings.join("\n"));

@@ -47,6 +47,11 @@ impl<'a> Place<'a> {
         Self { value: object, path: None, parent: None }
     }
 
+    /// Returns the place of a value whose surroundings are unknown.
+    pub fn at(value: &'a Value, path: Path<'a>) -> Self {
+        Self { value, path: Some(path), parent: None }
+    }
+
     /// Returns the path for messages. Only the object itself has none.
     pub fn path(&self) -> Path<'_> {
         self.path.unwrap_or(Path::Root(""))
@@ -138,12 +143,12 @@ pub(super) fn get<'a>(value: &'a Value, name: &str) -> &'a Value {
 }
 
 /// Returns the value at a path of names with dots between them, or null.
-pub(super) fn at<'a>(value: &'a Value, path: &str) -> &'a Value {
+pub(in crate::kinds) fn at<'a>(value: &'a Value, path: &str) -> &'a Value {
     path.split('.').fold(value, get)
 }
 
 /// Returns a string as it is and other plain values as JSON has them. Absent values and empty lists are empty.
-pub(super) fn plain(value: &Value) -> Cow<'_, str> {
+pub(in crate::kinds) fn plain(value: &Value) -> Cow<'_, str> {
     match value {
         Value::Null => "".into(),
         Value::String(text) => text.into(),
@@ -158,7 +163,7 @@ pub(super) fn is_empty(value: &Value) -> bool {
 }
 
 /// Returns the items of a list, or none if the value is no list.
-pub(super) fn items(value: &Value) -> &[Value] {
+pub(in crate::kinds) fn items(value: &Value) -> &[Value] {
     value.as_array().map(Vec::as_slice).unwrap_or_default()
 }
 

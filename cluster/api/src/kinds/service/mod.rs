@@ -10,7 +10,9 @@ pub(super) use validation::validate_reachable_ip;
 use super::fields::Field;
 use super::meta::NameCheck;
 use super::{Kind, pod};
-use crate::core::v1::{ClientIPConfig, Service, ServicePort, ServiceSpec, ServiceStatus, SessionAffinityConfig};
+use crate::core::v1::{
+    ClientIPConfig, LoadBalancerStatus, Service, ServicePort, ServiceSpec, ServiceStatus, SessionAffinityConfig,
+};
 use crate::field::{Errors, STATUS, list, text};
 use crate::status::FieldError;
 use crate::table::Column;
@@ -63,7 +65,7 @@ impl Kind for Service {
     }
 
     fn on_create(&mut self) {
-        let load_balancer = Some(crate::core::v1::LoadBalancerStatus::default());
+        let load_balancer = Some(LoadBalancerStatus::default());
         self.status = Some(ServiceStatus { conditions: None, load_balancer });
         let spec = self.spec.get_or_insert_default();
         if list(&spec.cluster_ips).is_empty()
@@ -82,6 +84,9 @@ impl Kind for Service {
         drop_dependent(spec, &before);
         keep_allocated(spec, &before);
         fill_families(spec);
+        if text(&spec.type_) != "LoadBalancer" {
+            self.status.get_or_insert_default().load_balancer = Some(LoadBalancerStatus::default());
+        }
     }
 
     fn on_status(&mut self, old: &Self) {
@@ -113,6 +118,13 @@ impl Kind for Service {
             let (ip, host) = (text(&ingress.ip), text(&ingress.hostname));
             if !ip.is_empty() {
                 errors.each(&path.index(i).child("ip"), ip, names::ip(ip));
+            }
+            match &ingress.ip_mode {
+                Some(_) if ip.is_empty() => {
+                    errors.forbidden(&path.index(i).child("ipMode"), "may not be specified when `ip` is not set")
+                }
+                Some(mode) => errors.supported(&path.index(i).child("ipMode"), mode, &["Proxy", "VIP"]),
+                None => {}
             }
             if !host.is_empty() {
                 errors.each(&path.index(i).child("hostname"), host, names::dns1123_subdomain(host));
@@ -221,20 +233,32 @@ fn fill_spec(spec: &mut ServiceSpec) {
     if spec.internal_traffic_policy.is_none() && needs_cluster_ip(spec) {
         spec.internal_traffic_policy = Some("Cluster".to_owned());
     }
+    if text(&spec.type_) == "ExternalName" {
+        spec.internal_traffic_policy.take_if(|policy| matches!(policy.as_str(), "Cluster" | "Local"));
+    }
     if text(&spec.type_) == "LoadBalancer" {
         spec.allocate_load_balancer_node_ports.get_or_insert(true);
     }
 }
 
-/// Sets a single address family: that of the requested cluster IP, else IPv4.
+/// Sets the address family of the requested cluster IP, else IPv4. A headless Service without a selector gets both
+/// families, because its endpoints need not be in the cluster.
 fn fill_families(spec: &mut ServiceSpec) {
     if text(&spec.type_) == "ExternalName" {
         return;
     }
-    spec.ip_family_policy.get_or_insert_with(|| "SingleStack".to_owned());
+    let is_manual = is_headless(spec) && spec.selector.iter().flatten().next().is_none();
+    spec.ip_family_policy.get_or_insert_with(|| if is_manual { "RequireDualStack" } else { "SingleStack" }.to_owned());
     if list(&spec.ip_families).is_empty() {
         let six = spec.cluster_ip.as_deref().is_some_and(|ip| ip.contains(':'));
         spec.ip_families = Some(vec![if six { "IPv6" } else { "IPv4" }.to_owned()]);
+    }
+    if let Some(families) = &mut spec.ip_families
+        && families.len() == 1
+        && is_manual
+        && text(&spec.ip_family_policy) != "SingleStack"
+    {
+        families.push(if families[0] == "IPv4" { "IPv6" } else { "IPv4" }.to_owned());
     }
 }
 
@@ -294,7 +318,8 @@ fn drop_dependent(new: &mut ServiceSpec, old: &ServiceSpec) {
             new.internal_traffic_policy = None;
         }
     }
-    if needs_node_port(old) && !needs_node_port(new) {
+    let may_have_node_ports = |spec: &ServiceSpec| matches!(text(&spec.type_), "NodePort" | "LoadBalancer");
+    if may_have_node_ports(old) && !may_have_node_ports(new) {
         let node_ports = |spec: &ServiceSpec| -> BTreeSet<i32> {
             list(&spec.ports).iter().filter_map(|port| port.node_port).collect()
         };
@@ -334,16 +359,25 @@ fn keep_allocated(new: &mut ServiceSpec, old: &ServiceSpec) {
         if list(&new.ip_families).is_empty() {
             new.ip_families.clone_from(&old.ip_families);
         }
+        if new.ip_family_policy.is_none() {
+            new.ip_family_policy.clone_from(&old.ip_family_policy);
+        }
+        if text(&new.ip_family_policy) == "SingleStack" && new.ip_families == old.ip_families {
+            new.ip_families.iter_mut().for_each(|families| families.truncate(1));
+        }
     }
     if needs_node_port(old) && needs_node_port(new) {
         let used: BTreeSet<(String, i32)> = list(&new.ports)
             .iter()
             .filter_map(|port| Some((text(&port.protocol).to_owned(), port.node_port?)))
             .collect();
+        let names: BTreeSet<_> = list(&new.ports).iter().map(|port| port.name.clone()).collect();
         for port in new.ports.iter_mut().flatten().filter(|port| port.node_port.is_none()) {
-            let before = list(&old.ports)
-                .iter()
-                .find(|before| before.port == port.port && text(&before.protocol) == text(&port.protocol));
+            let is_renamed = |before: &&ServicePort| {
+                before.port == port.port && before.protocol == port.protocol && !names.contains(&before.name)
+            };
+            let ports = list(&old.ports);
+            let before = ports.iter().find(|before| before.name == port.name).or_else(|| ports.iter().find(is_renamed));
             port.node_port = before
                 .and_then(|before| before.node_port)
                 .filter(|number| !used.contains(&(text(&port.protocol).to_owned(), *number)));

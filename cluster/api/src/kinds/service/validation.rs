@@ -171,10 +171,14 @@ fn validate_cluster_ips(spec: &ServiceSpec, errors: &mut Errors) {
         let known = &["PreferDualStack", "RequireDualStack", "SingleStack"];
         errors.one_of(&SPEC.child("ipFamilyPolicy"), policy, known);
     }
+    if text(&spec.ip_family_policy) == "SingleStack" && ips.len().max(list(&spec.ip_families).len()) == 2 {
+        let why = "must be 'RequireDualStack' or 'PreferDualStack' for two families or cluster IPs";
+        errors.invalid_text(&SPEC.child("ipFamilyPolicy"), "SingleStack", why);
+    }
     let (families, path) = (list(&spec.ip_families), SPEC.child("ipFamilies"));
     let mut seen = BTreeSet::new();
     for (i, family) in families.iter().enumerate() {
-        errors.one_of(&path.index(i), family, &["IPv4", "IPv6"]);
+        errors.supported(&path.index(i), family, &["IPv4", "IPv6"]);
         if !seen.insert(family) {
             errors.duplicate(&path.index(i), family);
         }
@@ -274,7 +278,7 @@ fn validate_traffic(spec: &ServiceSpec, errors: &mut Errors) {
 }
 
 pub(super) fn validate_kept(new: &ServiceSpec, old: &ServiceSpec, errors: &mut Errors) {
-    if needs_cluster_ip(old) && needs_cluster_ip(new) {
+    if needs_cluster_ip(old) && needs_cluster_ip(new) && !(is_headless(old) && is_headless(new)) {
         for (name, unset, new, old) in [
             ("clusterIPs", "primary clusterIP can not be unset", list(&new.cluster_ips), list(&old.cluster_ips)),
             ("ipFamilies", "primary ipFamily can not be unset", list(&new.ip_families), list(&old.ip_families)),

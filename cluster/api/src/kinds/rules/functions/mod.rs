@@ -1,6 +1,7 @@
 //! Functions for what no general rule can say. The table refers to them by name.
 
 mod certificates;
+mod job_status;
 mod network;
 mod others;
 mod quotas;
@@ -8,12 +9,14 @@ mod storage;
 mod workloads;
 
 pub(super) use certificates::keep_decisions;
+pub use storage::stamp_phase;
 pub(super) use storage::{class, of_bound};
 
-use super::super::meta::{validate_labels, validate_selector};
+use super::super::meta::{validate_annotations, validate_labels, validate_selector};
+use super::super::warnings;
 use super::checks::CheckFunction;
 use super::typed;
-use super::walk::Place;
+use super::walk::{Place, get, plain};
 use crate::field::Errors;
 use serde_json::Value;
 
@@ -31,7 +34,7 @@ pub(super) fn fill(name: &str) -> Option<Fill> {
     Some(match name {
         "template" => workloads::fill_template,
         "limit" => quotas::fill_limit,
-        "claim" => storage::fill_claim,
+        "amounts" => quotas::round,
         _ => return None,
     })
 }
@@ -41,6 +44,8 @@ pub(super) fn prepare(name: &str) -> Option<Prepare> {
     Some(match name {
         "job" => workloads::prepare_job,
         "daemon-set" => workloads::prepare_daemon_set,
+        "claim" => storage::prepare_claim,
+        "volume" => storage::prepare_volume,
         "certificate" => certificates::prepare,
         _ => return None,
     })
@@ -54,7 +59,15 @@ pub(super) fn check(name: &str) -> Option<CheckFunction> {
         "int-or-percent" => workloads::int_or_percent,
         "at-most-all" => workloads::at_most_all,
         "template" => workloads::template,
-        "template-metadata" => workloads::template_metadata,
+        "template-metadata" => template_metadata,
+        "stateful-template" => workloads::stateful_template,
+        "generated-selector" => workloads::generated_selector,
+        "job-status" => job_status::check,
+        "data-sources" => storage::data_sources,
+        "claim-resources" => storage::claim_resources,
+        "topologies" => storage::topologies,
+        "device-request" => others::device_request,
+        "attribute-names" => others::attribute_names,
         "selects-template" => workloads::selects_template,
         "indexed-names" => workloads::indexed_names,
         "domain-path" => workloads::domain_path,
@@ -93,6 +106,7 @@ pub(super) fn check(name: &str) -> Option<CheckFunction> {
 pub(super) fn compare(name: &str) -> Option<Compare> {
     Some(match name {
         "job" => workloads::compare_jobs,
+        "job-status" => job_status::compare,
         "collisions" => workloads::compare_collisions,
         "scopes" => quotas::compare_scopes,
         "volume" => storage::compare_volumes,
@@ -108,7 +122,12 @@ pub(super) fn compare(name: &str) -> Option<Compare> {
 pub(super) fn warn(name: &str) -> Option<Warn> {
     Some(match name {
         "template" => workloads::warn_template,
-        "pod-name" => workloads::warn_name,
+        "pod-name" => |place, found| warnings::of_name(place.value, found),
+        "node-label" => |place, found| found.extend(warnings::of_node_label(&plain(place.value), &place.path())),
+        "no-selector" => workloads::warn_selector,
+        "history" => workloads::warn_history,
+        "cidr" => network::warn_cidr,
+        "quota" => quotas::warn_quota,
         "storage" => storage::warn_storage,
         "old-class" => storage::warn_class,
         "ingress-class" => network::warn_class,
@@ -125,5 +144,18 @@ fn selector(place: &Place<'_>, errors: &mut Errors) {
 fn labels(place: &Place<'_>, errors: &mut Errors) {
     if let Some(labels) = typed(place.value) {
         validate_labels(&labels, &place.path(), errors);
+    }
+}
+
+/// Validates the metadata of a template for claims, which has only labels and annotations.
+fn template_metadata(place: &Place<'_>, errors: &mut Errors) {
+    labels(&place.field("labels"), errors);
+    if let Some(annotations) = typed(get(place.value, "annotations")) {
+        validate_annotations(&annotations, &place.path().child("annotations"), errors);
+    }
+    for (name, value) in place.value.as_object().into_iter().flatten() {
+        if !value.is_null() && !matches!(name.as_str(), "labels" | "annotations") {
+            errors.forbidden(&place.path().child(name), "cannot be set");
+        }
     }
 }

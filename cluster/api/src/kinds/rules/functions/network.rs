@@ -110,3 +110,11 @@ pub(super) fn compare_cidrs(new: &Value, old: &Value, errors: &mut Errors) {
         }
     }
 }
+
+/// Warns about a network with bits after its prefix, which may have been meant as a single address.
+pub(super) fn warn_cidr(place: &Place<'_>, warnings: &mut Vec<String>) {
+    if let Some(cidr) = names::cidr(plain(place.value).trim()).filter(|cidr| *cidr != cidr.trunc()) {
+        let (path, network, single) = (place.path(), cidr.trunc(), IpNet::from(cidr.addr()));
+        warnings.push(format!("{path}: CIDR value \"{cidr}\" is ambiguous; use \"{network}\" or \"{single}\""));
+    }
+}

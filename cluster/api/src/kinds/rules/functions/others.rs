@@ -1,6 +1,7 @@
-//! Functions for autoscalers, webhooks and APIServices.
+//! Functions for autoscalers, webhooks, APIServices and devices.
 
-use super::super::walk::{Place, get, plain};
+use super::super::checks;
+use super::super::walk::{Place, at, get, items, plain};
 use crate::field::Errors;
 use crate::webhook;
 
@@ -46,5 +47,26 @@ pub(super) fn api_service_name(place: &Place<'_>, errors: &mut Errors) {
     let name = plain(place.value);
     if *name != expected {
         errors.invalid_text(&place.path(), &name, format!("must be `spec.version+\".\"+spec.group`: {expected:?}"));
+    }
+}
+
+/// Checks a reference to a request of a ResourceClaim or its template: `request` or `request/subrequest`.
+pub(super) fn device_request(place: &Place<'_>, errors: &mut Errors) {
+    /// Longer lists are refused anyway, and searching them for each reference would take quadratic time.
+    const MAX_REQUESTS: usize = 32;
+    let (spec, reference) = (get(place.object(), "spec"), plain(place.value));
+    let mut requests = at(spec.get("spec").unwrap_or(spec), "devices.requests");
+    for name in reference.split('/') {
+        let Some(request) = items(requests).iter().take(MAX_REQUESTS).find(|request| request["name"] == name) else {
+            return errors.invalid_text(&place.path(), &reference, "must be the name of a request in the claim");
+        };
+        requests = get(request, "firstAvailable");
+    }
+}
+
+/// Validates the names of a device's attributes or capacities.
+pub(super) fn attribute_names(place: &Place<'_>, errors: &mut Errors) {
+    for (name, _) in place.value.as_object().into_iter().flatten() {
+        errors.each(&place.path().key(name), name, checks::attribute(name));
     }
 }

@@ -25,6 +25,15 @@ pub(super) fn fill_limit(limit: &mut Value) {
     }
 }
 
+/// Rounds the quantities in a map up to thousandths.
+pub(super) fn round(amounts: &mut Value) {
+    for (_, value) in amounts.as_object_mut().into_iter().flatten() {
+        if let Some(quantity) = amount(value) {
+            *value = quantity.round_up_milli().to_string().into();
+        }
+    }
+}
+
 fn amount(value: &Value) -> Option<Quantity> {
     Quantity::parse(value.as_str()?).ok()
 }
@@ -206,5 +215,18 @@ pub(super) fn compare_scopes(new: &Value, old: &Value, errors: &mut Errors) {
     let scopes = |object| items(at(object, "spec.scopes")).iter().map(plain).collect::<BTreeSet<_>>();
     if scopes(new) != scopes(old) {
         errors.invalid(&SPEC.child("scopes"), at(new, "spec.scopes"), super::super::IMMUTABLE);
+    }
+}
+
+/// Warns about a quota that allows more requests than limits.
+pub(super) fn warn_quota(place: &Place<'_>, warnings: &mut Vec<String>) {
+    for name in ["cpu", "memory", "ephemeral-storage"] {
+        let of = |prefix: &str| amount(get(place.value, &format!("{prefix}{name}")));
+        if let (Some(request), Some(limit)) = (of("requests.").or_else(|| of("")), of("limits."))
+            && request > limit
+        {
+            warnings
+                .push(format!("ResourceQuota requests.{name} ({request}) should be less than limits.{name} ({limit})"));
+        }
     }
 }

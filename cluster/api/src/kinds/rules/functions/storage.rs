@@ -1,11 +1,13 @@
 //! Functions for volumes and their claims.
 
 use super::super::super::pod::validate_node_selector;
-use super::super::typed;
 use super::super::walk::{NULL, Place, at, get, is_empty, items, plain, same};
+use super::super::{object_in, remove, typed};
 use crate::field::{Errors, Path, SPEC};
 use crate::quantity::Quantity;
+use crate::{Resource, Timestamp, names};
 use serde_json::Value;
+use std::collections::BTreeSet;
 
 /// Fields of a volume's spec that say where it is.
 const SOURCES: [&str; 22] = [
@@ -36,18 +38,55 @@ const SOURCES: [&str; 22] = [
 /// The annotation that was used for the class before the field existed.
 const OLD_CLASS: &str = "volume.beta.kubernetes.io/storage-class";
 
+const PHASE_TIME: &str = "lastPhaseTransitionTime";
+
 /// Limit on the parameters of a class, keys and values, in bytes.
 const PARAMETERS_MAX_BYTES: usize = 256 * 1024;
 /// Limit on the number of a class's parameters.
 const PARAMETERS_MAX: usize = 512;
 
-/// Copies the source of a claim's data between the old and the new field.
-pub(super) fn fill_claim(spec: &mut Value) {
+/// Records that a new volume is pending since its creation.
+pub(super) fn prepare_volume(volume: &mut Value, old: Option<&Value>) {
+    let created = at(volume, "metadata.creationTimestamp").clone();
+    if old.is_none() && !created.is_null() {
+        object_in(volume, "status").insert(PHASE_TIME.to_owned(), created);
+    }
+}
+
+/// Sets the time of a PersistentVolume's last change of phase, unless the writer has done so. Ignores other kinds.
+pub fn stamp_phase(resource: &Resource, new: &mut Value, old: &Value, now: Timestamp) {
+    if resource.names() != ("", "PersistentVolume") {
+        return;
+    }
+    let (status, before) = (get(new, "status"), get(old, "status"));
+    if status[PHASE_TIME].is_null() || status[PHASE_TIME] == before[PHASE_TIME] {
+        let is_same = before["phase"] == status["phase"].as_str().unwrap_or("Pending");
+        let time = if is_same { before[PHASE_TIME].clone() } else { crate::schema::write_time(now, false).into() };
+        object_in(new, "status").insert(PHASE_TIME.to_owned(), time);
+    }
+}
+
+/// Drops the sources of a claim's data that upstream drops, and copies the others between the old and the new field.
+pub(super) fn prepare_claim(claim: &mut Value, stored: Option<&Value>) {
+    let spec = &mut claim["spec"];
+    if stored.is_none_or(|stored| at(stored, "spec.dataSourceRef").is_null()) {
+        if !is_empty(at(spec, "dataSourceRef.namespace")) {
+            remove(spec, "dataSourceRef");
+        }
+        let is_known = matches!(
+            (&*plain(at(spec, "dataSource.apiGroup")), &*plain(at(spec, "dataSource.kind"))),
+            ("", "PersistentVolumeClaim") | ("snapshot.storage.k8s.io", "VolumeSnapshot")
+        );
+        if !is_known && get(spec, "dataSourceRef").is_null() {
+            remove(spec, "dataSource");
+        }
+    }
     let (old, new) = (get(spec, "dataSource").clone(), get(spec, "dataSourceRef").clone());
     if !old.is_null() && new.is_null() {
         spec["dataSourceRef"] = old;
     } else if old.is_null() && !new.is_null() && is_empty(get(&new, "namespace")) {
         spec["dataSource"] = new;
+        remove(&mut spec["dataSource"], "namespace");
     }
 }
 
@@ -88,6 +127,38 @@ pub(super) fn data_source(place: &Place<'_>, errors: &mut Errors) {
     if !place.value.is_null() && kind != "PersistentVolumeClaim" {
         let why = "must be 'PersistentVolumeClaim' when referencing the default apiGroup";
         errors.invalid(&place.path(), kind, why);
+    }
+}
+
+/// Checks that the old and the new field for the source of a claim's data agree.
+pub(super) fn data_sources(place: &Place<'_>, errors: &mut Errors) {
+    let (old, new) = (get(place.value, "dataSource"), get(place.value, "dataSourceRef"));
+    if ["apiGroup", "kind", "name", "namespace"].iter().any(|name| plain(get(old, name)) != plain(get(new, name))) {
+        errors.invalid(&place.path().child("dataSource"), old, "must match dataSourceRef");
+    }
+}
+
+/// Validates the names of the resources in a claim's status.
+pub(super) fn claim_resources(place: &Place<'_>, errors: &mut Errors) {
+    for (name, _) in place.value.as_object().into_iter().flatten() {
+        errors.each(&place.path(), name, names::qualified_name(name));
+        if crate::kinds::is_native(name) {
+            errors.supported(&place.path(), name, &["storage"]);
+        }
+    }
+}
+
+/// Checks that no two topologies of a class are equal, in whichever order they list keys and values.
+pub(super) fn topologies(place: &Place<'_>, errors: &mut Errors) {
+    let mut seen = BTreeSet::new();
+    for (i, term) in items(place.value).iter().enumerate() {
+        let expressions = get(term, "matchLabelExpressions");
+        let labels = items(expressions)
+            .iter()
+            .flat_map(|it| items(&it["values"]).iter().map(|value| (plain(&it["key"]), plain(value))));
+        if !seen.insert(labels.collect::<BTreeSet<_>>()) {
+            errors.duplicate_value(&place.path().index(i).child("matchLabelExpressions"), expressions);
+        }
     }
 }
 
@@ -152,6 +223,9 @@ pub(super) fn compare_volumes(new: &Value, old: &Value, errors: &mut Errors) {
         let why = "spec.persistentvolumesource is immutable after creation";
         errors.forbidden(&SPEC.child("persistentvolumesource"), why);
     }
+    if !get(old, "volumeAttributesClassName").is_null() && get(new, "volumeAttributesClassName").is_null() {
+        errors.forbidden(&SPEC.child("volumeAttributesClassName"), "update from non-nil value to nil is forbidden");
+    }
     let unchanged = [("volumeMode", true), ("nodeAffinity", !get(old, "nodeAffinity").is_null())];
     for (name, _) in unchanged.into_iter().filter(|(name, is_set)| *is_set && !same(get(new, name), get(old, name))) {
         errors.invalid(&Path::Root(name), get(new, name), super::super::IMMUTABLE);
@@ -162,12 +236,11 @@ pub(super) fn compare_volumes(new: &Value, old: &Value, errors: &mut Errors) {
 pub(super) fn compare_claims(new: &Value, old: &Value, errors: &mut Errors) {
     let (spec, before) = (get(new, "spec"), get(old, "spec"));
     let (mut now, mut then) = (spec.clone(), before.clone());
-    let forget = |spec: &mut Value, name: &str| drop(spec.as_object_mut().and_then(|map| map.remove(name)));
     // The volume, and the class if there was no default one, are set once, after the claim is created.
     for name in ["volumeName", "storageClassName"] {
         if get(before, name).is_null() {
-            forget(&mut now, name);
-            forget(&mut then, name);
+            remove(&mut now, name);
+            remove(&mut then, name);
         }
     }
     if at(new, "status.phase") == "Bound" {
@@ -175,7 +248,7 @@ pub(super) fn compare_claims(new: &Value, old: &Value, errors: &mut Errors) {
             if let Some(storage) = spec.pointer_mut("/resources/requests/storage") {
                 *storage = Value::Null;
             }
-            forget(spec, "volumeAttributesClassName");
+            remove(spec, "volumeAttributesClassName");
         }
     }
     if !same(&now, &then) {
@@ -183,13 +256,21 @@ pub(super) fn compare_claims(new: &Value, old: &Value, errors: &mut Errors) {
             "spec is immutable after creation except resources.requests and volumeAttributesClassName for bound claims";
         errors.forbidden(&SPEC, why);
     }
+    let annotation = |claim| get(at(claim, "metadata.annotations"), OLD_CLASS);
+    // The class can move from the annotation to the field.
+    if annotation(new) != annotation(old) && class(new) != annotation(old) {
+        errors.invalid(&Path::Root("metadata.annotations").child(OLD_CLASS), annotation(new), super::super::IMMUTABLE);
+    }
     let storage = |spec| amount(at(spec, "resources.requests.storage"));
     if storage(spec) < storage(before) && storage(spec) <= amount(at(old, "status.capacity.storage")) {
         let why = "field can not be less than status.capacity";
         errors.forbidden(&SPEC.child("resources.requests.storage"), why);
     }
     let class = get(spec, "volumeAttributesClassName");
-    if !get(before, "volumeAttributesClassName").is_null() && is_empty(class) {
+    if !at(old, "status.currentVolumeAttributesClassName").is_null()
+        && class != get(before, "volumeAttributesClassName")
+        && is_empty(class)
+    {
         let to = if class.is_null() { "nil" } else { "an empty string" };
         let why = format!("update from non-nil value to {to} is forbidden");
         errors.forbidden(&SPEC.child("volumeAttributesClassName"), &why);
@@ -212,13 +293,15 @@ pub(super) fn parameters(place: &Place<'_>, errors: &mut Errors) {
     }
 }
 
-/// Checks that the drivers that a node keeps stay as they are.
+/// Checks that the drivers that a node keeps stay as they are, except for their limits on volumes.
 pub(super) fn compare_drivers(new: &Value, old: &Value, errors: &mut Errors) {
     let drivers = |object| items(at(object, "spec.drivers"));
     for driver in drivers(new) {
         let before = drivers(old).iter().find(|before| get(before, "name") == get(driver, "name"));
-        if before.is_some_and(|before| !same(before, driver)) {
-            errors.invalid(&Path::Root("CSINodeDriver"), driver, super::super::IMMUTABLE);
+        if before
+            .is_some_and(|before| ["nodeID", "topologyKeys"].iter().any(|name| !same(&before[name], &driver[name])))
+        {
+            errors.invalid(&SPEC.child("drivers"), driver, super::super::IMMUTABLE);
         }
     }
 }

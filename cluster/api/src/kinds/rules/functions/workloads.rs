@@ -1,12 +1,12 @@
 //! Functions for kinds that create pods.
 
-use super::super::super::meta::{selects, validate_annotations, validate_labels};
+use super::super::super::meta::selects;
 use super::super::super::policy::{validate_at_most_all, validate_int_or_percent};
-use super::super::super::{pod, replicas, warnings};
+use super::super::super::{pod, replicas, warnings, without_empty_names};
 use super::super::walk::{Place, at, get, is_empty, items, plain, same};
 use super::super::{object_in, typed};
 use crate::codec::Encode;
-use crate::core::v1::PodTemplateSpec;
+use crate::core::v1::{PersistentVolumeClaimVolumeSource, PodTemplateSpec, Volume};
 use crate::field::{Errors, METADATA, Path, SPEC};
 use crate::meta::v1::LabelSelector;
 use crate::{IntOrString, names};
@@ -28,7 +28,7 @@ const JOB_LABELS: [(&str, bool); 4] = [
 pub(super) fn fill_template(value: &mut Value) {
     if let Some(mut template) = typed::<PodTemplateSpec>(value) {
         replicas::fill_template(&mut template);
-        *value = template.to_value();
+        *value = without_empty_names(template.to_value());
     }
 }
 
@@ -56,13 +56,13 @@ pub(super) fn prepare_job(job: &mut Value, old: Option<&Value>) {
 
 /// Counts the changes of a DaemonSet's template, in an annotation.
 pub(super) fn prepare_daemon_set(set: &mut Value, old: Option<&Value>) {
+    let recorded = |set: &Value| {
+        plain(get(at(set, "metadata.annotations"), TEMPLATE_GENERATION)).parse::<i64>().unwrap_or(1).max(1)
+    };
     let generation = match old {
-        None => 1,
-        Some(old) => {
-            let before = get(at(old, "metadata.annotations"), TEMPLATE_GENERATION);
-            let changed = !same(at(set, "spec.template"), at(old, "spec.template"));
-            plain(before).parse::<i64>().unwrap_or(1) + i64::from(changed)
-        }
+        // A restored DaemonSet keeps its count, which its pods have in a label.
+        None => recorded(set),
+        Some(old) => recorded(old).saturating_add(i64::from(!same(at(set, "spec.template"), at(old, "spec.template")))),
     };
     object_in(&mut set["metadata"], "annotations")
         .insert(TEMPLATE_GENERATION.to_owned(), generation.to_string().into());
@@ -89,14 +89,46 @@ pub(super) fn template(place: &Place<'_>, errors: &mut Errors) {
     }
 }
 
-/// Validates only the labels and annotations of a pod template.
-pub(super) fn template_metadata(place: &Place<'_>, errors: &mut Errors) {
-    let (path, metadata) = (place.path(), get(place.value, "metadata"));
-    if let Some(labels) = typed(get(metadata, "labels")) {
-        validate_labels(&labels, &path.child("labels"), errors);
+/// Validates the pod template of a StatefulSet as its pods will have it: with volumes for the claims, and with another
+/// host name.
+pub(super) fn stateful_template(place: &Place<'_>, errors: &mut Errors) {
+    let Some(mut template) = typed::<PodTemplateSpec>(place.value) else { return };
+    let spec = template.spec.get_or_insert_default();
+    (spec.hostname, spec.subdomain) = (None, None);
+    let claims = items(place.around("volumeClaimTemplates")).iter().map(|claim| plain(at(claim, "metadata.name")));
+    // The rules of the claim templates report invalid names.
+    let mut claims: BTreeSet<String> =
+        claims.filter(|name| names::dns1123_label(name).is_empty()).map(String::from).collect();
+    let of_claim = |name: String| Volume {
+        persistent_volume_claim: Some(PersistentVolumeClaimVolumeSource { claim_name: name.clone(), read_only: None }),
+        name,
+        ..Volume::default()
+    };
+    let volumes = spec.volumes.get_or_insert_default();
+    for volume in volumes.iter_mut() {
+        if let Some(name) = claims.take(&volume.name) {
+            *volume = of_claim(name);
+        }
     }
-    if let Some(annotations) = typed(get(metadata, "annotations")) {
-        validate_annotations(&annotations, &path.child("annotations"), errors);
+    volumes.extend(claims.into_iter().map(of_claim));
+    pod::validate_template(&template, &place.path(), errors);
+}
+
+/// Checks that a Job without a manual selector has its own labels, and not those of a Job that it was copied from.
+pub(super) fn generated_selector(place: &Place<'_>, errors: &mut Errors) {
+    let (job, path) = (place.value, SPEC.child("template.metadata.labels"));
+    let mut own = BTreeMap::new();
+    for (label, is_uid) in JOB_LABELS {
+        let expected = plain(at(job, if is_uid { "metadata.uid" } else { "metadata.name" }));
+        let found = plain(get(at(job, "spec.template.metadata.labels"), label));
+        if found != expected {
+            errors.invalid_text(&path.key(label), &found, format!("must be '{expected}'"));
+        }
+        own.insert(label.to_owned(), expected.into_owned());
+    }
+    let selector = at(job, "spec.selector");
+    if typed(selector).is_some_and(|selector| !selects(&selector, &own)) {
+        errors.invalid(&SPEC.child("selector"), selector, "`selector` not auto-generated");
     }
 }
 
@@ -185,12 +217,12 @@ pub(super) fn success_rule(place: &Place<'_>, errors: &mut Errors) {
     let (path, indexes, count) =
         (place.path(), get(place.value, "succeededIndexes"), get(place.value, "succeededCount").as_i64());
     let completions = place.around("completions").as_i64().unwrap_or_default();
-    let listed = match indexes.as_str().map(|text| count_indexes(text, completions)) {
+    let listed = match indexes.as_str().map(|text| parse_indexes(text, completions)) {
         Some(Err(why)) => {
             errors.invalid(&path.child("succeededIndexes"), indexes, format!("error parsing succeededIndexes: {why}"));
             Some(0)
         }
-        Some(Ok(listed)) => Some(listed),
+        Some(Ok(listed)) => Some(listed.iter().map(|(first, last)| last - first + 1).sum::<i64>()),
         None => None,
     };
     let limits = [
@@ -210,8 +242,8 @@ pub(super) fn success_rule(place: &Place<'_>, errors: &mut Errors) {
     }
 }
 
-/// Returns the number of indexes in a text such as `1,3-5`.
-fn count_indexes(text: &str, completions: i64) -> Result<i64, String> {
+/// Returns the first and last index of each interval in a text such as `1,3-5`.
+pub(super) fn parse_indexes(text: &str, completions: i64) -> Result<Vec<(i64, i64)>, String> {
     let number = |part: &str| match part.parse::<i64>() {
         Ok(index) if index >= completions => Err(format!("too large index: {part:?}")),
         Ok(index) => Ok(index),
@@ -220,7 +252,7 @@ fn count_indexes(text: &str, completions: i64) -> Result<i64, String> {
     let order = |before: i64, next: i64| {
         if before < next { Ok(()) } else { Err(format!("non-increasing order, previous: {before}, current: {next}")) }
     };
-    let (mut last, mut total) = (None, 0);
+    let (mut last, mut intervals) = (None, Vec::new());
     for interval in text.split(',').filter(|_| !text.is_empty()) {
         let parts: Vec<&str> = interval.split('-').collect();
         let (first, end) = match parts[..] {
@@ -239,9 +271,9 @@ fn count_indexes(text: &str, completions: i64) -> Result<i64, String> {
         };
         last.map_or(Ok(()), |last| order(last, first))?;
         last = Some(end);
-        total += end - first + 1;
+        intervals.push((first, end));
     }
-    Ok(total)
+    Ok(intervals)
 }
 
 /// Checks the fields of a Job that can change in some states only.
@@ -305,12 +337,16 @@ pub(super) fn warn_template(place: &Place<'_>, warnings: &mut Vec<String>) {
     warnings::of_template(place.value, &place.path(), warnings);
 }
 
-/// Warns about a name that pods cannot have as their host name.
-pub(super) fn warn_name(place: &Place<'_>, warnings: &mut Vec<String>) {
-    let wrong = names::dns1123_label(&plain(place.value));
-    if !wrong.is_empty() {
-        let why = "this is used in Pod names and hostnames, which can result in surprising behavior; a DNS label is \
-                   recommended";
-        warnings.push(format!("{}: {why}: [{}]", place.path(), wrong.join(" ")));
+/// Warns about a negative limit on the revisions of a StatefulSet.
+pub(super) fn warn_history(place: &Place<'_>, warnings: &mut Vec<String>) {
+    if place.value.as_i64().is_some_and(|limit| limit < 0) {
+        warnings.push(format!("{}: a negative value keeps all revisions; use 0 or more", place.path()));
+    }
+}
+
+/// Warns about an affinity term or a spread constraint without a selector.
+pub(super) fn warn_selector(place: &Place<'_>, warnings: &mut Vec<String>) {
+    if get(place.value, "labelSelector").is_null() {
+        warnings.push(format!("{}.labelSelector: a null labelSelector results in matching no pod", place.path()));
     }
 }

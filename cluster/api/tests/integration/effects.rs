@@ -1,0 +1,118 @@
+//! Walks the schemas of pods, Services and workloads, and checks what `effects.txt` says about each field.
+
+use crate::common::{causes, create, edited, resource, valid, warnings, yaml};
+use api::schema::{self, Field, Kind};
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+const KINDS: [&str; 9] = [
+    "Pod",
+    "Service",
+    "Deployment",
+    "ReplicaSet",
+    "ReplicationController",
+    "StatefulSet",
+    "DaemonSet",
+    "Job",
+    "CronJob",
+];
+
+/// Types that controllers copy into the objects that they create.
+const COPIED: [&str; 3] = ["ObjectMeta", "PersistentVolumeClaim", "PersistentVolumeClaimSpec"];
+
+#[test]
+fn no_field_is_silently_ignored() {
+    let mut walk = Walk::default();
+    for line in include_str!("effects.txt").lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
+        let [types, class, fields] = line.split(" | ").collect::<Vec<_>>()[..] else { panic!("{line}") };
+        for ty in types.split(' ') {
+            walk.classes.extend(fields.split(' ').map(|field| ((ty, field), class)));
+        }
+    }
+    for valid in KINDS.map(valid) {
+        walk.visit(&valid, &schema::find(&resource(&valid).type_name).unwrap().field("spec").unwrap().kind, "spec");
+    }
+    assert!(walk.wrong.is_empty(), "{:#?}", walk.wrong);
+    let unknown: Vec<_> = walk.classes.keys().filter(|field| !walk.seen.contains(*field)).collect();
+    assert!(unknown.is_empty(), "not in the schema: {unknown:?}");
+}
+
+#[derive(Default)]
+struct Walk {
+    classes: BTreeMap<(&'static str, &'static str), &'static str>,
+    seen: BTreeSet<(&'static str, &'static str)>,
+    sources: BTreeMap<&'static str, String>,
+    wrong: BTreeSet<String>,
+}
+
+impl Walk {
+    fn visit(&mut self, valid: &Value, kind: &Kind, path: &str) {
+        let ty = match kind {
+            Kind::List(item) | Kind::Map(item) => return self.visit(valid, item, &format!("{path}[0]")),
+            Kind::Object(id) if !COPIED.contains(&id.get().short_name()) => id.get(),
+            _ => return,
+        };
+        for field in &ty.fields {
+            let (key, path) = ((ty.short_name(), field.name), format!("{path}.{}", field.name));
+            let class = self.classes.get(&key).copied().unwrap_or("in any class");
+            let is_first = self.seen.insert(key);
+            let holds = match class.split_once(' ').unwrap_or((class, "")) {
+                ("acts", module) => {
+                    self.visit(valid, &field.kind, &path);
+                    !is_first || reads(self.sources.entry(module).or_insert_with(|| source(module)), field.name)
+                }
+                ("refused", value) => {
+                    // As in Kubernetes, causes do not name the item of a downward API volume.
+                    let cause = path.replace("downwardAPI.items[0]", "downwardAPI");
+                    causes(&create(&with(valid, &path, field, value))).contains(&cause.as_str())
+                }
+                ("warned", value) => {
+                    warnings(&with(valid, &path, field, value)).iter().any(|it| it.starts_with(&format!("{path}: ")))
+                }
+                _ => false,
+            };
+            if !holds {
+                self.wrong.insert(format!("{key:?} is not: {class}"));
+            }
+        }
+    }
+}
+
+/// Returns an object with a field set to `value`, or else to the simplest value of its type.
+fn with(valid: &Value, path: &str, field: &Field, value: &str) -> Value {
+    let value = match &field.kind {
+        _ if !value.is_empty() => yaml(value),
+        Kind::List(_) => json!([{}]),
+        Kind::String => json!("word"),
+        _ => json!({}),
+    };
+    edited(valid, path, &value)
+}
+
+/// Returns whether code accesses a field, of a Rust type or of JSON.
+fn reads(code: &str, field: &str) -> bool {
+    code.match_indices(&field.to_lowercase()).any(|(at, name)| {
+        let (before, after) = (&code[..at], &code[at + name.len()..]);
+        before.ends_with(['.', '"', '/']) && !after.starts_with(|c: char| c.is_alphanumeric() || c == '(')
+    })
+}
+
+/// Returns the code of a module such as `kubelet::pod`, in lower case and without underscores, comments and tests.
+fn source(module: &str) -> String {
+    let (package, module) = module.split_once("::").unwrap_or((module, ""));
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../{package}/src/{}", module.replace("::", "/")));
+    let (mut code, mut paths) = (String::new(), vec![if path.is_dir() { path } else { path.with_extension("rs") }]);
+    while let Some(path) = paths.pop() {
+        if let Ok(entries) = path.read_dir() {
+            paths
+                .extend(entries.map(|entry| entry.unwrap().path()).filter(|path| path.file_stem().unwrap() != "tests"));
+            continue;
+        }
+        let text = std::fs::read_to_string(&path).unwrap_or_default();
+        for line in text.lines().take_while(|line| *line != "mod tests {").filter(|it| !it.trim().starts_with("//")) {
+            code.extend([line, "\n"]);
+        }
+    }
+    code.replace('_', "").to_lowercase()
+}

@@ -1,0 +1,9 @@
+//! Tests of the crate through its public interface.
+
+#![cfg(test)]
+
+mod answers;
+mod common;
+mod effects;
+mod facts;
+mod upgrades;
