@@ -1,7 +1,7 @@
 //! The templates that a StatefulSet or DaemonSet has had, as ControllerRevisions. `kubectl rollout history` lists them, and
 //! `kubectl rollout undo` restores one.
 
-use crate::fields::{label, size};
+use crate::fields::label;
 use crate::{lag, name, owner};
 use api::apps::v1::ControllerRevision;
 use api::core::v1::{Pod, PodTemplateSpec};
@@ -47,7 +47,9 @@ impl History {
         let owner::Claims { own: mut older, mut writes } = owner::claim(caches, owner, |_| true, selects);
         older.sort_by_key(|revision| (revision.revision, revision.created()));
         let next = older.last().map_or(1, |last| last.revision.saturating_add(1));
-        let is_present = |other: &Arc<ControllerRevision>| revision::template(other).as_ref() == Some(of.template);
+        let is_present = |other: &Arc<ControllerRevision>| {
+            revision::template(other).is_some_and(|other| api::kinds::same_template(&other, of.template))
+        };
         let mut collisions = of.collisions;
         let latest = if let Some(place) = older.iter().rposition(is_present) {
             let latest = older.remove(place);
@@ -81,10 +83,13 @@ impl History {
         lag::catch_up::<ControllerRevision>(caches, owner.metadata()).filter(|_| !self.writes.is_empty())
     }
 
-    /// Deletes the oldest unused revisions, so that `limit` of them remain.
+    /// Deletes the oldest unused revisions, so that `limit` of them remain. A negative limit keeps all.
     pub(crate) fn truncate(&self, limit: Option<i32>, is_used: impl Fn(&ControllerRevision) -> bool) -> Vec<Write> {
         let unused = self.older.iter().rev().filter(|revision| !revision.is_terminating() && !is_used(revision));
-        unused.skip(limit.map_or(KEPT, size)).map(|revision| Write::delete(&**revision)).collect()
+        unused
+            .skip(limit.map_or(KEPT, |limit| usize::try_from(limit).unwrap_or(usize::MAX)))
+            .map(|revision| Write::delete(&**revision))
+            .collect()
     }
 }
 

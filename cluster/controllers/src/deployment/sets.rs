@@ -131,7 +131,11 @@ pub fn divide(sets: &[Arc<ReplicaSet>], template: &PodTemplateSpec) -> (Option<S
     let mut sets: Vec<&Arc<ReplicaSet>> = sets.iter().collect();
     sets.sort_by_cached_key(|set| age(set));
     let wanted = without_hash(template);
-    let place = sets.iter().position(|set| set.template().is_some_and(|template| without_hash(template) == wanted));
+    let find = |same: fn(&PodTemplateSpec, &PodTemplateSpec) -> bool| {
+        sets.iter().position(|set| set.template().is_some_and(|template| same(&without_hash(template), &wanted)))
+    };
+    // An exact match first: sets from before an upgrade can differ in nothing but a field that has a default by now.
+    let place = find(PartialEq::eq).or_else(|| find(api::kinds::same_template));
     let new = place.map(|place| Set::new(sets.remove(place).clone()));
     (new, sets.into_iter().cloned().map(Set::new).collect())
 }
