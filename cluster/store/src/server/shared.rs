@@ -99,6 +99,7 @@ impl MemberState {
         Arc::clone(&rt::lock(&self.roster))
     }
 
+    /// Publishes a newer roster.
     pub fn set_roster(&self, roster: Arc<Roster>) {
         *rt::lock(&self.roster) = roster;
     }
@@ -108,6 +109,7 @@ impl MemberState {
         rt::lock(&self.joining).clone()
     }
 
+    /// Publishes the reason why the member is no voter, or that it is one.
     pub fn set_joining(&self, why: Option<String>) {
         *rt::lock(&self.joining) = why;
     }
@@ -117,10 +119,12 @@ impl MemberState {
         self.joining().map(|why| ClientError::Unavailable(format!("this member is still joining: {why}")))
     }
 
+    /// Returns the condition of the disk at the last tick.
     pub fn disk(&self) -> DiskState {
         *rt::lock(&self.disk)
     }
 
+    /// Publishes the condition of the disk.
     pub fn set_disk(&self, disk: DiskState) {
         *rt::lock(&self.disk) = disk;
     }
@@ -130,6 +134,7 @@ impl MemberState {
         rt::lock(&self.health)
     }
 
+    /// Returns this member's progress and space.
     pub fn own_health(&self) -> MemberHealth {
         let (disk_full, state) = (self.disk() == DiskState::Full, self.state());
         MemberHealth {
