@@ -10,9 +10,10 @@ use crate::runtime::Runtime;
 use client::ClientConfig;
 use faults::aim::Host;
 use std::ffi::OsString;
-use std::fs;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::{fs, io};
 
 #[derive(Debug)]
 pub(crate) struct Place {
@@ -161,15 +162,25 @@ impl Place {
         words
     }
 
-    /// Returns the client configuration of an administrator for all API servers, from the first server's kubeconfig.
+    /// Returns the client configuration of an administrator for all API servers. It has a certificate, because a server
+    /// that is cut off accepts no token, and its history has to be sampled all the same.
     ///
     /// # Errors
-    /// Fails if the kubeconfig is missing or invalid.
-    pub(crate) fn admin(&self) -> Result<ClientConfig, Error> {
-        let path = self.of_server(0, "kubeconfig");
-        let config = client_config(&path).map_err(|error| {
-            Error::machine("the administrator's credentials cannot be read")(std::io::Error::other(error))
-        })?;
+    /// Fails if `program` issues no valid kubeconfig.
+    pub(crate) fn admin(&self, program: &Path) -> Result<ClientConfig, Error> {
+        let issue = || {
+            let mut command = Command::new(program);
+            command.args(["kubeconfig", "--user", "admin", "--group", "system:masters", "--server", &self.apis[0]]);
+            let output = command.arg("--data-dir").arg(self.folder.join(name("s", 0))).output()?;
+            if !output.status.success() {
+                return Err(io::Error::other(String::from_utf8_lossy(&output.stderr).into_owned()));
+            }
+            // Only its owner can enter a data directory.
+            let path = self.of_server(0, "trial-kubeconfig");
+            fs::write(&path, output.stdout)?;
+            client_config(&path).map_err(io::Error::other)
+        };
+        let config = issue().map_err(Error::machine("the administrator's credentials cannot be issued"))?;
         Ok(ClientConfig { endpoints: self.apis(), ..config })
     }
 }

@@ -217,7 +217,7 @@ async fn trial(order: &Order) -> Result<Record, Error> {
     let processes: Vec<_> = servers.chain(agents).collect();
     let begun = rt::time::Instant::now();
     let mut field = Field::new(processes, network);
-    let admin = begin(&mut field, &place, &order.config, cluster.nodes).await?;
+    let admin = begin(&mut field, &place, order, cluster.nodes).await?;
     eprintln!(
         "{} servers and {} agents are ready after {} s; faults strike for {} s, and {} s are left in peace",
         order.config.members,
@@ -327,18 +327,18 @@ fn record(order: &Order, struck: Struck, heard: Observed, seen: Samples, asked: 
 }
 
 /// Starts all processes and waits until every node is ready. Returns the administrator's client configuration.
-async fn begin(field: &mut Field, place: &Place, config: &Config, nodes: u32) -> Result<ClientConfig, Error> {
+async fn begin(field: &mut Field, place: &Place, order: &Order, nodes: u32) -> Result<ClientConfig, Error> {
     // The first server creates the credentials with which all others join it.
     field.start(Host::Member(0))?;
     let token = place.agent_token();
     until(field, "the first server's tokens", async || token.exists()).await?;
-    for member in 1..config.members {
+    for member in 1..order.config.members {
         field.start(Host::Member(member))?;
     }
     for node in 0..nodes {
         field.start(Host::Node(node))?;
     }
-    let admin = place.admin()?;
+    let admin = place.admin(&order.program)?;
     let api = Client::new(admin.clone());
     until(field, "ready nodes", async || {
         let ready = api.list::<Node>("", &ListOptions::default()).await;

@@ -58,9 +58,10 @@ impl Authenticator for KeyAuthenticator {
     }
 
     fn needs_current_state(&self, token: &str, path: &str) -> bool {
-        // Status, metrics and debugging must work without a majority, and so must the joins that precede the founding.
-        let is_guarded =
-            path.starts_with("/api") || (path.starts_with("/seaworthy/") && !path.starts_with("/seaworthy/status"));
+        // Status and metrics must work without a majority, and so must the joins that precede the founding.
+        let is_guarded = path.starts_with("/api")
+            || path.starts_with("/debug/history/")
+            || (path.starts_with("/seaworthy/") && !path.starts_with("/seaworthy/status"));
         let keyring = self.shared.keyring();
         is_guarded
             && (keyring.published || revision(&self.store.latest()) > 0)

@@ -94,6 +94,7 @@ fn tokens_and_the_encryption_key_rotate_on_all_servers() {
     cluster.restart("s3");
     until("s3 listens", || cluster.request("s3", "GET", "/version", "").0 == 200);
     assert_eq!(code_of_token(&cluster, "s3", &old[0]), 503);
+    assert_eq!(cluster.request("s3", "GET", "/debug/history/1", "").0, 503, "the history shows Secrets");
     fs::remove_file(cluster.path("s2/keys.json")).unwrap();
     cluster.restart("s1");
     cluster.restart("s2");
