@@ -113,6 +113,20 @@ jobs:
       - name: Operators on controller-runtime and kube-rs
         run: cargo test -p seaworthy --test kubectl -- --ignored
 
+  python:
+    runs-on: ubuntu-latest
+    timeout-minutes: 10
+    env:
+      SCRIPTS: cluster/apiserver/tests/api/audit
+    steps:
+      - uses: actions/checkout@v4
+      - name: Lints and types
+        run: |
+          python3 -m venv "$RUNNER_TEMP/lint" && . "$RUNNER_TEMP/lint/bin/activate"
+          pip install ruff mypy types-PyYAML
+          ruff check "$SCRIPTS"
+          mypy --strict "$SCRIPTS"
+
   upgrade:
     runs-on: ubuntu-latest
     timeout-minutes: 90

@@ -14,6 +14,7 @@ import subprocess
 import tempfile
 import threading
 import time
+from typing import Any
 
 import yaml
 
@@ -30,7 +31,7 @@ API_SERVER = f"""kube-apiserver --etcd-servers {CLIENTS} --bind-address 127.0.0.
 
 
 class Webhook(http.server.BaseHTTPRequestHandler):
-    def do_POST(self):
+    def do_POST(self) -> None:
         review = json.loads(self.rfile.read(int(self.headers["content-length"])))
         review["response"] = {"uid": review["request"]["uid"], "allowed": True, "auditAnnotations": {"seen": "yes", "a/b": "no"}}
         if self.path.startswith("/patch"):
@@ -38,12 +39,12 @@ class Webhook(http.server.BaseHTTPRequestHandler):
             review["response"].update(patchType="JSONPatch", patch=base64.b64encode(patch).decode())
         body = json.dumps({} if self.path.startswith("/broken") else review).encode()
         self.send_response(200)
-        self.send_header("content-length", len(body))
+        self.send_header("content-length", str(len(body)))
         self.end_headers()
         self.wfile.write(body)
 
 
-def start_webhook():
+def start_webhook() -> str:
     server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Webhook)
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     tls.load_cert_chain("crt", "key")
@@ -52,19 +53,20 @@ def start_webhook():
     return f"https://127.0.0.1:{server.server_port}"
 
 
-def send(request):
+def send(request: dict[str, Any]) -> int:
     headers = {"audit-id": request["id"], "user-agent": "test", "content-type": request.get("type", "application/json")}
     if token := request.get("token", "ann"):
         headers["authorization"] = f"Bearer {token}"
     body = request.get("body", "")
     connection = http.client.HTTPSConnection("127.0.0.1", PORT, context=ssl.create_default_context(cafile="crt"))
-    connection.request(*request["call"].split(), body if isinstance(body, str) else json.dumps(body), headers | request.get("headers", {}))
+    method, path = request["call"].split()
+    connection.request(method, path, body if isinstance(body, str) else json.dumps(body), headers | request.get("headers", {}))
     response = connection.getresponse()
     response.read()
     return response.status
 
 
-def wait_until_ready():
+def wait_until_ready() -> None:
     for _ in range(120):
         time.sleep(1)
         try:
@@ -75,7 +77,7 @@ def wait_until_ready():
     raise SystemExit("kube-apiserver did not become ready")
 
 
-def record():
+def record() -> None:
     authority = base64.b64encode(pathlib.Path("crt").read_bytes()).decode()
     text = (HERE / "requests.yaml").read_text().replace("WEBHOOK", start_webhook()).replace("AUTHORITY", authority)
     requests = yaml.safe_load(text)
