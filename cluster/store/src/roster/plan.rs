@@ -53,7 +53,10 @@ pub fn next(roster: &Roster, seen: &Observations) -> Option<Roster> {
 fn advance(roster: &Roster, learner: NodeId, seen: &Observations) -> Option<Roster> {
     let entry = &roster.members[&learner];
     let next = match roster.named(&entry.address.name).find(|(_, other)| other.voter) {
-        Some((former, _)) if answered(seen, former, ANSWERS_WITHIN) => return Some(without(roster, learner)),
+        // A learner that runs stays, because the message may be a delayed one of a process that has ended.
+        Some((former, _)) if answered(seen, former, ANSWERS_WITHIN) => {
+            return (!answered(seen, learner, GONE_AFTER)).then(|| without(roster, learner));
+        }
         Some((former, _)) if answered(seen, former, GONE_AFTER) => return None,
         // Removing comes first: a fourth voter beside a dead one would need all three others for a majority.
         Some((former, _)) => without(roster, former),
@@ -189,7 +192,8 @@ mod tests {
     #[test]
     fn a_member_that_answers_is_never_replaced() {
         assert_eq!(admitted("A B C", address("c")), "wait");
-        assert_eq!(steps("A B C c"), ["A1 B2 C3"]);
+        assert!(steps("A B C c").is_empty());
+        assert_eq!(steps("A B C c-"), ["A1 B2 C3"]);
     }
 
     #[test]
