@@ -237,11 +237,16 @@ impl Cluster {
 
     /// Adds a node to the cluster, on which no pods of other tests run. It leaves with the returned host.
     pub fn add_node(&self, name: &str) -> Host {
+        self.reserve_node(name);
+        self.shared.start_node(name)
+    }
+
+    /// Creates a Node with a taint that keeps the pods of other tests off it.
+    pub fn reserve_node(&self, name: &str) {
         let taint = format!("{{key: test, value: {}, effect: NoSchedule}}", self.namespace);
         self.check(&format!(
             "kubectl apply -f - <<'END'\napiVersion: v1\nkind: Node\nmetadata: {{name: {name}}}\nspec: {{taints: [{taint}]}}\nEND"
         ));
-        self.shared.start_node(name)
     }
 }
 

@@ -281,6 +281,7 @@ fn a_node_leaves_the_runtime_of_its_host_as_it_was() {
     let before = state();
     // An agent with another data directory counts as another machine, for which the name must be free.
     cluster.check("kubectl delete node n8");
+    cluster.reserve_node("n8");
     start_agent_with(&node, &format!("--runtime unix://{socket} --data-dir n8/second --root-dir n8/second-pods"));
     run_far_pod(&cluster, "n8");
     node.stop("log", "TERM");
