@@ -157,7 +157,7 @@ jobs:
       - name: Packages
         run: >
           apt-get update -qq && apt-get install -qq --no-install-recommends containerd runc containernetworking-plugins
-          iptables nftables busybox-static debootstrap e2fsprogs qemu-system-x86
+          iptables nftables iproute2 busybox-static debootstrap e2fsprogs qemu-system-x86
       - name: kubectl
         run: |
           curl -fsSLo /usr/local/bin/kubectl https://dl.k8s.io/release/v1.35.0/bin/linux/amd64/kubectl
