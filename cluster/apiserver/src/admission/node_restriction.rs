@@ -7,8 +7,9 @@ use crate::identity::references;
 use crate::storage::lookup;
 use crate::storage::stored::{Stored, meta, meta_text};
 use api::authentication::v1::BoundObjectReference;
-use api::core::v1::Pod;
+use api::core::v1::{PersistentVolume, PersistentVolumeClaim, Pod, Volume};
 use api::resource::Subresource;
+use api::storage::v1::CSIDriver;
 use api::{Status, resource};
 use rbac::{User, node_name};
 use serde_json::{Map, Value};
@@ -269,7 +270,7 @@ pub fn check_token(
     let sources = volumes.filter_map(|volume| volume.pointer("/projected/sources")?.as_array()).flatten();
     let mut tokens = sources.filter_map(|source| source.get("serviceAccountToken"));
     let of = |token: &Value| token.get("audience").and_then(Value::as_str).unwrap_or_default() == audience;
-    if tokens.any(of) {
+    if tokens.any(of) || has_driver_for(request, &stored.parse()?, audience) {
         return Ok(());
     }
     let asked = rbac::Attributes {
@@ -284,6 +285,21 @@ pub fn check_token(
     }
     let why = format!("{user} is not authorized to request tokens for this audience");
     refused(&format!("audience {audience:?} not found in pod spec volume, {why}"))
+}
+
+/// Returns whether the CSI driver of one of the pod's volumes asks for tokens with this audience.
+fn has_driver_for(request: &AdmissionRequest<'_>, pod: &Pod, audience: &str) -> bool {
+    let of_claim = |volume: &Volume| {
+        let name = api::volume::claim_name(pod, volume)?;
+        let claim: PersistentVolumeClaim = lookup::typed(request.tree, &request.target.namespace, &name).ok()?;
+        let bound: PersistentVolume = lookup::typed(request.tree, "", api::volume::named_volume(&claim)?).ok()?;
+        Some(api::csi::source(&bound)?.driver.clone())
+    };
+    let volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
+    volumes
+        .filter_map(|volume| volume.csi.as_ref().map(|csi| csi.driver.clone()).or_else(|| of_claim(volume)))
+        .filter_map(|name| lookup::typed::<CSIDriver>(request.tree, "", &name).ok()?.spec.token_requests)
+        .any(|requests| requests.iter().any(|it| it.audience == audience))
 }
 
 /// Returns a text in an object, or an empty one if it is absent.
