@@ -18,8 +18,7 @@
 //!
 //! Limits: the simulated network knows TCP connections to cluster IPs alone. Names have the cluster's domain, and
 //! `service.namespace` and `service.namespace.svc` as a search list would complete them; names of pods stand for any address,
-//! whether or not a pod has it; no `ExternalName`. Pods are recognised by the Node's `podCIDRs`: without them, a node takes
-//! its own pods for clients from outside.
+//! whether or not a pod has it; no `ExternalName`.
 
 mod health;
 mod host;
@@ -38,7 +37,7 @@ pub use nftables::{Nftables, remove};
 pub use tables::{Changed, Tables};
 
 use api::ObjectExt;
-use api::core::v1::{Node, Service};
+use api::core::v1::{Node, Pod, Service};
 use api::discovery::v1::EndpointSlice;
 use client::{Client, Informers};
 use dns::Slices;
@@ -54,6 +53,9 @@ use std::time::Duration;
 /// Shortest time between two updates of the host's network. A rollout changes slices many times a second, and clients
 /// retry connections that fail because the tables lag for a moment. Upstream's default `minSyncPeriod` is a second.
 pub const SYNC_EVERY: Duration = Duration::from_millis(100);
+
+/// Longest wait for a pod's address, which comes through the API. Containers must also start while that is down.
+const POD_KNOWN_WITHIN: Duration = Duration::from_secs(2);
 
 /// Label of a node with the name of its zone.
 const ZONE: &str = "topology.kubernetes.io/zone";
@@ -72,6 +74,8 @@ pub struct ProxyConfig {
     pub network: Arc<dyn HostNetwork>,
     /// Addresses of Services that a process on the node itself serves, such as that of cluster DNS. They get no rules.
     pub served_here: Vec<IpAddr>,
+    /// True if another CNI plugin assigns the addresses of pods, which then need not be in the Node's `podCIDRs`.
+    pub foreign_ipam: bool,
 }
 
 impl ProxyConfig {
@@ -83,6 +87,7 @@ impl ProxyConfig {
             view: Arc::default(),
             network: Arc::new(Simulated),
             served_here: Vec::new(),
+            foreign_ipam: false,
         }
     }
 }
@@ -104,6 +109,15 @@ impl ProxyView {
     /// Returns why the host's network did not take the last tables, if so, and what to do.
     pub fn trouble(&self) -> Option<String> {
         rt::lock(&self.trouble).clone()
+    }
+
+    /// Waits for a short time until the rules know a pod's addresses, so that its first connections keep their source.
+    pub async fn await_pod(&self, addresses: &[IpAddr]) {
+        let knows = |tables: &Tables| addresses.iter().all(|ip| tables.pods().iter().any(|range| range.contains(*ip)));
+        let began = Instant::now();
+        while began.elapsed() < POD_KNOWN_WITHIN && !rt::lock(&self.applied).as_ref().is_some_and(knows) {
+            rt::time::sleep(SYNC_EVERY / 4).await;
+        }
     }
 
     fn set(&self, tables: Tables) {
@@ -135,6 +149,9 @@ async fn follow(config: &ProxyConfig, client: Client) {
         // It tells its zone and the addresses of its pods.
         informers.follow_fields::<Node>(&format!("metadata.name={}", config.node));
     }
+    if config.foreign_ipam {
+        informers.follow_fields::<Pod>(&format!("spec.nodeName={}", config.node));
+    }
     let following = informers.start();
     let mut subscription = following.subscribe();
     // Until everything was listed once, a missing object may still exist, so connections go on by the tables that are
@@ -153,7 +170,12 @@ async fn follow(config: &ProxyConfig, client: Client) {
         if tables.set_zone(node.and_then(|node| node.labels().get(ZONE)).map_or("", String::as_str)) {
             touched.extend(caches.all::<Service>().map(|it| (it.namespace().to_owned(), it.name().to_owned())));
         }
-        changed.rules |= tables.set_pods(node.map(|node| pod_ranges(node)).unwrap_or_default());
+        let pods = if config.foreign_ipam {
+            pod_addresses(caches.all::<Pod>().map(|pod| &**pod))
+        } else {
+            node.map(|node| pod_ranges(node)).unwrap_or_default()
+        };
+        changed.rules |= tables.set_pods(pods);
         for key in touched {
             let service = caches.get::<Service>(&key.0, &key.1);
             changed |= tables.update(&key, service.map(|service| &**service), slices.of(&key));
@@ -176,6 +198,14 @@ async fn follow(config: &ProxyConfig, client: Client) {
         }
         rt::time::sleep(SYNC_EVERY.saturating_sub(started.elapsed())).await;
     }
+}
+
+/// Returns the addresses that pods hold, each as a range.
+fn pod_addresses<'a>(pods: impl Iterator<Item = &'a Pod>) -> Vec<Range> {
+    let has_own = |pod: &&Pod| !api::pod::is_terminal(pod) && pod.spec.iter().all(|it| it.host_network != Some(true));
+    let listed = pods.filter(has_own).filter_map(|pod| pod.status.as_ref()?.pod_ips.as_ref()).flatten();
+    let addresses: BTreeSet<IpAddr> = listed.filter_map(|it| it.ip.parse().ok()).collect();
+    addresses.into_iter().map(Range::of).collect()
 }
 
 /// Returns the address ranges of a node's pods.

@@ -101,6 +101,7 @@ impl NodeNetwork {
             view: config.proxy.clone(),
             network: Arc::new(rules),
             served_here: vec![dns],
+            foreign_ipam: runtime.pod_network == PodNetwork::None,
             ..ProxyConfig::new(&config.node, &config.domain)
         };
         tasks.push({
@@ -188,7 +189,10 @@ impl PodGuard for Guard {
     fn protect<'a>(&'a self, pod: &'a Pod, addresses: &'a [IpAddr]) -> BoxFuture<'a, Result<(), String>> {
         match &self.policies {
             Some(policies) => Box::pin(policies.protect(pod, addresses)),
-            None => Box::pin(async { Ok(()) }),
+            None => Box::pin(async move {
+                self.services.await_pod(addresses).await;
+                Ok(())
+            }),
         }
     }
 }
