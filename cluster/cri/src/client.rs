@@ -74,6 +74,10 @@ pub(crate) struct Known {
     pub(crate) version: String,
     pub(crate) trouble: Option<String>,
     pub(crate) cgroup_driver: CgroupDriver,
+    /// True until the node's own network is configured, before which the runtime cannot be ready.
+    pub(crate) awaits_pod_cidr: bool,
+    /// Names of images that must not be collected, although the runtime may not mark them.
+    pub(crate) pinned: BTreeSet<String>,
     /// Details of containers, by container id.
     pub(crate) containers: BTreeMap<String, Details>,
     /// Addresses of sandboxes, by sandbox id. The runtime forgets them when it stops a sandbox.
@@ -107,7 +111,9 @@ impl Cri {
                 }
                 sleep(LOOK_EVERY).await;
             }
+            shared.known().awaits_pod_cidr = shared.network.is_some();
             shared.learn_cgroup_driver().await;
+            shared.pin_sandbox_image().await;
             if health::refresh(&shared).await.is_err() {
                 // Upstream's words. The next health check replaces them soon.
                 let trouble = "container runtime status check may not have completed yet";
@@ -175,6 +181,16 @@ impl CriState {
             }
         };
         self.known().cgroup_driver = if systemd { CgroupDriver::Systemd } else { CgroupDriver::Cgroupfs };
+    }
+
+    /// Pins the sandbox image in containerd's configuration, which containerd 1.6 does not do by itself.
+    async fn pin_sandbox_image(&self) -> Option<()> {
+        let request = proto::StatusRequest { verbose: true };
+        let answer: proto::StatusResponse = self.call("Status", &request, VERSION_LIMIT, Subject::Other).await.ok()?;
+        let config: serde_json::Value = serde_json::from_str(answer.info.get("config")?).ok()?;
+        let name = kubelet::images::canonical_name(config.get("sandboxImage")?.as_str()?)?;
+        self.known().pinned.insert(name);
+        Some(())
     }
 
     /// Queries the runtime's name and version.

@@ -7,8 +7,8 @@ use std::io;
 /// Number of attempts to read a log without a rotation in between. A rotation takes a while, so more should not be
 /// needed.
 const ATTEMPTS: usize = 3;
-/// Configurations are not secret.
-const MODE: u32 = 0o644;
+/// Additions to containerd's configuration may hold passwords.
+const MODE: u32 = 0o600;
 const DIR_MODE: u32 = 0o755;
 
 /// Reads the end of a file.

@@ -31,7 +31,8 @@ pub(crate) async fn run(shared: Arc<CriState>) {
         let trouble = shared.known().trouble.clone();
         if trouble != told {
             shared.changes.trouble_changed();
-            if let Some(trouble) = &trouble {
+            let is_expected = |trouble: &str| trouble.contains("NetworkReady") && shared.known().awaits_pod_cidr;
+            if let Some(trouble) = trouble.as_ref().filter(|it| !is_expected(it)) {
                 tracing::warn!("{trouble}");
             }
         }

@@ -179,7 +179,6 @@ pub(crate) fn credentials(credentials: &Credentials) -> proto::AuthConfig {
     proto::AuthConfig {
         username: credentials.username.clone(),
         password: credentials.password.clone(),
-        server_address: credentials.server.clone(),
         identity_token: credentials.identity_token.clone(),
     }
 }

@@ -43,7 +43,7 @@ impl ContainerRuntime for Cri {
     fn pull_image<'a>(
         &'a self,
         image: &'a str,
-        credentials: &'a [Credentials],
+        credentials: Option<&'a Credentials>,
         sandbox: &'a SandboxConfig,
     ) -> BoxFuture<'a, Result<Image, RuntimeError>> {
         Box::pin(self.shared.pull(image, credentials, sandbox))
@@ -53,7 +53,7 @@ impl ContainerRuntime for Cri {
         Box::pin(async move {
             let answer: proto::ListImagesResponse =
                 self.shared.call("ListImages", &Empty::default(), CALL, Subject::Other).await?;
-            let mut images: Vec<Image> = answer.images.into_iter().map(image_of).collect();
+            let mut images: Vec<Image> = answer.images.into_iter().map(|it| image_of(it, &self.shared)).collect();
             images.sort_by(|a, b| a.id.cmp(&b.id));
             Ok(images)
         })
@@ -272,6 +272,7 @@ impl CriState {
         let text = network.configuration(cidr).map_err(RuntimeError::Refused)?;
         let written = files::replace(&network.conf_dir, cni::FILE, &text).await;
         written.map_err(|error| RuntimeError::Disk(format!("{}/{}: {error}", network.conf_dir, cni::FILE)))?;
+        self.known().awaits_pod_cidr = false;
         let began = Instant::now();
         loop {
             health::refresh(self).await?;
@@ -284,37 +285,24 @@ impl CriState {
         }
     }
 
-    async fn image(&self, name: &str) -> Result<Option<Image>, RuntimeError> {
+    pub(crate) async fn image(&self, name: &str) -> Result<Option<Image>, RuntimeError> {
         let request = proto::ImageRequest { image: Some(request::image(name)) };
         let answer: proto::ImageStatusResponse = self.call("ImageStatus", &request, CALL, Subject::Image).await?;
-        Ok(answer.image.map(image_of))
+        Ok(answer.image.map(|it| image_of(it, self)))
     }
 
     async fn pull(
         &self,
         name: &str,
-        credentials: &[Credentials],
+        credentials: Option<&Credentials>,
         sandbox: &SandboxConfig,
     ) -> Result<Image, RuntimeError> {
-        let mut shown: Vec<Option<proto::AuthConfig>> =
-            credentials.iter().map(|it| Some(request::credentials(it))).collect();
-        if shown.is_empty() {
-            shown.push(None);
-        }
-        let mut result = Err(RuntimeError::Image(format!("{name} was not pulled")));
-        for auth in shown {
-            let request = proto::PullImageRequest {
-                image: Some(request::image(name)),
-                auth,
-                sandbox_config: Some(request::sandbox(sandbox)),
-            };
-            result = self.call::<_, String>("PullImage", &request, PULL, Subject::Image).await;
-            // Without a definite answer, the credentials were not refused, so the others are not tried.
-            if result.as_ref().map_or_else(|error| !error.is_definite(), |_| true) {
-                break;
-            }
-        }
-        let id = result?;
+        let request = proto::PullImageRequest {
+            image: Some(request::image(name)),
+            auth: credentials.map(request::credentials),
+            sandbox_config: Some(request::sandbox(sandbox)),
+        };
+        let id: String = self.call("PullImage", &request, PULL, Subject::Image).await?;
         // Look it up by id, because the name may refer to another image by now.
         let pulled = self.image(&id).await?;
         pulled.ok_or_else(|| RuntimeError::Image(format!("{name} was pulled, but is no longer there")))
@@ -359,7 +347,8 @@ fn whole_seconds(duration: Duration) -> i64 {
     i64::try_from(duration.as_secs()).unwrap_or(i64::MAX).saturating_add(up)
 }
 
-fn image_of(image: proto::Image) -> Image {
+fn image_of(image: proto::Image, cri: &CriState) -> Image {
+    let is_kept = image.repo_tags.iter().chain(&image.repo_digests).any(|name| cri.known().pinned.contains(name));
     Image {
         reference: image.repo_digests.first().unwrap_or(&image.id).clone(),
         id: image.id,
@@ -368,7 +357,7 @@ fn image_of(image: proto::Image) -> Image {
         size_bytes: image.size,
         uid: image.uid,
         username: image.username,
-        pinned: image.pinned,
+        pinned: image.pinned || is_kept,
     }
 }
 

@@ -442,6 +442,7 @@ fn a_node_starts_although_its_runtime_is_killed_over_and_over() {
     rt::task::block_on(async {
         let mut node = TestNode::start("stubborn").await;
         drop(node.cri);
+        std::fs::remove_file(format!("{}/imported.json", node.config.dir)).unwrap();
         let mut last = None;
         let kills = async {
             for _ in 0..KILLS {
@@ -505,11 +506,16 @@ fn images_are_pulled_with_credentials_and_by_mirrors() {
         return;
     }
     rt::task::block_on(async {
-        let (open, private) = (Registry::start("open", false).await, Registry::start("private", true).await);
+        let (open, private) =
+            (Registry::start("open", false, false).await, Registry::start("private", true, true).await);
         open.push("team/app");
         let name = private.push("team/app");
         let mirror = ("registry.example".to_owned(), format!("http://{}", open.address));
-        let node = TestNode::with("pull", |config| config.registries.mirrors.push(mirror)).await;
+        let node = TestNode::with("pull", |config| {
+            config.registries.mirrors.push(mirror);
+            config.registries.authorities.insert(private.address.clone(), format!("{}/tls.pem", private.dir.display()));
+        })
+        .await;
         let result = AssertUnwindSafe(pull(&node, &name)).catch_unwind().await;
         node.end().await;
         if let Err(panic) = result {
@@ -524,24 +530,58 @@ async fn pull(node: &TestNode, private: &str) {
         username: Registry::USER[0].to_owned(),
         password: password.to_owned(),
         identity_token: String::new(),
-        server: String::new(),
     };
-    let by_mirror = node.cri.pull_image("registry.example/team/app:1", &[], &sandbox).await.unwrap();
+    let by_mirror = node.cri.pull_image("registry.example/team/app:1", None, &sandbox).await.unwrap();
     assert_eq!(by_mirror.tags, ["registry.example/team/app:1"]);
     assert!(by_mirror.reference.starts_with("registry.example/team/app@sha256:"), "{by_mirror:?}");
-    for wrong in [&[][..], &[credentials("guess")]] {
+    for wrong in [None, Some(&credentials("guess"))] {
         let error = node.cri.pull_image(private, wrong, &sandbox).await.unwrap_err();
         assert!(matches!(&error, RuntimeError::Image(_)), "{error:?}");
     }
-    let right = [credentials("guess"), credentials(Registry::USER[1])];
-    let pulled = node.cri.pull_image(private, &right, &sandbox).await.unwrap();
+    let right = credentials(Registry::USER[1]);
+    let pulled = node.cri.pull_image(private, Some(&right), &sandbox).await.unwrap();
     assert_eq!((&pulled.id, node.cri.image(private).await.unwrap().as_ref()), (&by_mirror.id, Some(&pulled)));
     node.cri.remove_image(&pulled.id).await.unwrap();
     node.cri.remove_image(&pulled.id).await.unwrap();
     assert_eq!(node.cri.image(private).await.unwrap(), None);
     // The registry is asked directly, because containerd would ask `registry.example` for images that its mirror lacks.
-    let missing = node.cri.pull_image(&private.replace("app", "none"), &right, &sandbox).await.unwrap_err();
+    let missing = node.cri.pull_image(&private.replace("app", "none"), Some(&right), &sandbox).await.unwrap_err();
     assert!(missing.to_string().contains("not found"), "{missing}");
+}
+
+#[test]
+fn archives_are_imported_once_and_their_images_stay() {
+    on_node("archives", async |node| {
+        let mut config = node.config.clone();
+        let folder = format!("{}/archives", config.dir);
+        std::fs::create_dir(&folder).unwrap();
+        let compressors = ["bzip2", "gzip", "xz", "zstd"].into_iter();
+        let tools: Vec<_> = compressors.filter(|tool| Command::new(tool).arg("--help").output().is_ok()).collect();
+        for tool in &tools {
+            let path = format!("{folder}/{tool}.tar");
+            std::fs::write(&path, common::busybox(&format!("{tool}:1")).to_bytes()).unwrap();
+            assert!(Command::new(tool).args(["-1qk", &path]).status().unwrap().success());
+            std::fs::remove_file(path).unwrap();
+        }
+        let bad = format!("{folder}/bad.tar");
+        std::fs::write(&bad, "not an archive").unwrap();
+        config.image_archives.push(folder);
+        let restart = async || {
+            let cri = containerd::start(&config, &node.linux).await.unwrap();
+            let began = Instant::now();
+            // The other two are busybox and the sandbox image.
+            while cri.images().await.unwrap().iter().filter(|image| image.pinned).count() < tools.len() + 2 {
+                assert!(began.elapsed() < LIMIT, "{:?}", cri.images().await);
+                sleep(Duration::from_millis(20)).await;
+            }
+            std::fs::metadata(format!("{}/imported.json", config.dir)).unwrap().modified().unwrap()
+        };
+        let imported_at = restart().await;
+        std::fs::remove_file(bad).unwrap();
+        assert_eq!(restart().await, imported_at);
+        node.cri.remove_image("gzip:1").await.unwrap();
+        assert_ne!(restart().await, imported_at);
+    });
 }
 
 /// Simulates a reboot: ends the node's processes, and removes its mounts and everything that was in memory.

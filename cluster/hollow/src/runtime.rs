@@ -57,7 +57,7 @@ impl ContainerRuntime for Hollow {
     fn pull_image<'a>(
         &'a self,
         image: &'a str,
-        _: &'a [Credentials],
+        _: Option<&'a Credentials>,
         _: &'a SandboxConfig,
     ) -> BoxFuture<'a, Result<Image, RuntimeError>> {
         self.call(self.0.pull(image))

@@ -6,6 +6,7 @@
 //! runtime      interface to a container runtime                     (trait ContainerRuntime)
 //! csi          mounts the volumes of CSI drivers                    (trait Driver)
 //! devices      gives containers the devices of plug-ins             (trait DevicePlugin)
+//! images       credentials for pulls                                (trait CredentialProvider)
 //! server       the agent's own port: logs, terminals, ports, metrics
 //! translate    turns a pod's spec into settings for a runtime: pure (ContainerSettings)
 //! probe        startup, liveness and readiness probes over the network
@@ -16,6 +17,7 @@ mod admission;
 pub mod agent;
 pub mod csi;
 pub mod devices;
+pub mod images;
 pub mod pod;
 mod probe;
 mod resources;
@@ -27,7 +29,8 @@ pub mod upkeep;
 mod volumes;
 
 pub use agent::{
-    Agent, AgentConfig, AgentView, Capacity, ContainerView, Folders, MachineInfo, PodGuard, PodView, StartError,
+    Agent, AgentConfig, AgentView, Capacity, ContainerView, Folders, MachineInfo, PodGuard, PodView, Registration,
+    StartError,
 };
 pub use runtime::ContainerRuntime;
 pub use translate::ContainerSettings;

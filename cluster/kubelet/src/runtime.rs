@@ -46,11 +46,11 @@ pub trait ContainerRuntime: Send + Sync + 'static {
     /// Returns the image of this name if it is on the node.
     fn image<'a>(&'a self, image: &'a str) -> BoxFuture<'a, Result<Option<Image>, RuntimeError>>;
 
-    /// Pulls an image. Tries the `credentials` one after the other, or none if there are none.
+    /// Pulls an image.
     fn pull_image<'a>(
         &'a self,
         image: &'a str,
-        credentials: &'a [Credentials],
+        credentials: Option<&'a Credentials>,
         sandbox: &'a SandboxConfig,
     ) -> BoxFuture<'a, Result<Image, RuntimeError>>;
 
@@ -182,7 +182,7 @@ pub struct Image {
 }
 
 /// Credentials for an image registry.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq)]
 pub struct Credentials {
     /// User name; empty with a token.
     pub username: String,
@@ -190,13 +190,11 @@ pub struct Credentials {
     pub password: String,
     /// Identity token, which is exchanged for an access token.
     pub identity_token: String,
-    /// The registry that they are for.
-    pub server: String,
 }
 
 impl std::fmt::Debug for Credentials {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Credentials").field("server", &self.server).finish_non_exhaustive()
+        f.debug_struct("Credentials").finish_non_exhaustive()
     }
 }
 

@@ -71,6 +71,10 @@ impl Driver for NodeService {
     fn call<'a>(&'a self, call: &'a Call) -> BoxFuture<'a, Result<(), DriverError>> {
         Box::pin(self.perform(call.clone()))
     }
+
+    fn max_volumes(&self) -> BoxFuture<'_, Result<Option<i64>, DriverError>> {
+        Box::pin(async move { Ok(Some(self.ask::<NodeInfo>("NodeGetInfo", &()).await?.max_volumes)) })
+    }
 }
 
 /// Returns what a failure says about the call's effect. Some codes mean that the driver may still be at work.

@@ -107,8 +107,10 @@ async fn try_to_register(socket: &Socket, drivers: &Drivers, owners: &Owners) ->
         check(&plugin)?;
         let service = NodeService::new(if plugin.endpoint.is_empty() { &socket.0 } else { &plugin.endpoint });
         let info = service.info().await?;
-        drivers.register(&plugin.name, info, Arc::new(service));
+        drivers.register(&plugin.name, info.clone(), Arc::new(service));
         rt::lock(owners).insert(plugin.name.clone(), socket.clone());
+        // The driver stays in the list, so that its mounted volumes are still served.
+        drivers.check_topology(&info)?;
         tracing::info!(driver = plugin.name, "registered a CSI driver");
         Ok::<(), String>(())
     };

@@ -9,14 +9,14 @@ use crate::network::{self, NodeNetwork};
 use crate::runtime::{Opened, RuntimeConfig, RuntimeError};
 use client::{Client, ClientConfig, Servers};
 use hollow::{Hollow, HollowConfig, HollowFaults, Programs, StandardPrograms};
-use kubelet::ContainerRuntime;
 use kubelet::csi::Drivers;
+use kubelet::images::{CredentialProvider, DockerConfig};
+use kubelet::{ContainerRuntime, Registration};
 use linux::Linux;
 use proxy::{ProxyConfig, ProxyView};
 use rt::lock;
 use rt::task::{AbortOnDrop, BoxFuture};
 use rt::tls::{ClientTls, ServerTls};
-use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -53,9 +53,11 @@ pub struct AgentConfig {
     pub network_tls: ClientTls,
     /// TLS settings of the agent's own server, which serves logs and terminals. Without them there is no such server.
     pub server_tls: Option<ServerTls>,
+    /// Zone of a hollow node whose labels name none.
     pub zone: String,
-    /// Further labels of the Node. A zone among them replaces `zone`.
-    pub labels: BTreeMap<String, String>,
+    pub registration: Registration,
+    /// Built-in sources of the node's own credentials for registries.
+    pub credential_providers: Vec<Arc<dyn CredentialProvider>>,
     /// The cluster's DNS domain.
     pub domain: String,
     pub runtime: RuntimeConfig,
@@ -89,7 +91,8 @@ impl AgentConfig {
             network_tls: ClientTls::default(),
             server_tls: None,
             zone: "local".to_owned(),
-            labels: BTreeMap::new(),
+            registration: Registration::default(),
+            credential_providers: Vec::new(),
             domain: "cluster.local".to_owned(),
             runtime: RuntimeConfig::default(),
             programs: Arc::new(StandardPrograms),
@@ -190,15 +193,19 @@ impl Base {
         let mut kubelet = kubelet::AgentConfig::new(&config.node, config.ip, &config.data_dir);
         kubelet.status_interval = STATUS_INTERVAL;
         kubelet.upkeep = config.runtime.upkeep.clone();
-        kubelet.labels.insert(ZONE.to_owned(), config.zone.clone());
-        kubelet.labels.extend(config.labels.clone());
+        kubelet.capacity.pods = kubelet.upkeep.max_pods;
+        kubelet.containers.unsafe_sysctls.clone_from(&kubelet.upkeep.unsafe_sysctls);
+        kubelet.registration = config.registration.clone();
+        kubelet.credential_providers.clone_from(&config.credential_providers);
+        kubelet.credential_plugins = config.runtime.load_plugins().await?;
         if let Some(tls) = config.server_tls.clone() {
             kubelet.listen = Some(SocketAddr::new(config.ip, KUBELET_PORT));
             kubelet.tls = tls;
         }
         let runtime: Arc<dyn ContainerRuntime> = match config.runtime.open(&config.data_dir, config.ip).await? {
             Some(Opened { runtime, cgroup_driver, capacity, folders }) => {
-                kubelet.capacity = capacity;
+                kubelet.capacity = kubelet::Capacity { pods: kubelet.capacity.pods, ..capacity };
+                kubelet.credential_providers.insert(0, Arc::new(DockerConfig(folders.root.clone())));
                 kubelet.folders = folders;
                 kubelet.containers.cgroup_driver = Some(cgroup_driver);
                 let services = config.runtime.services;
@@ -208,6 +215,7 @@ impl Base {
                 runtime
             }
             None => {
+                kubelet.registration.labels.entry(ZONE.to_owned()).or_insert_with(|| config.zone.clone());
                 kubelet.drivers.clone_from(&config.drivers);
                 let hollow = HollowConfig::new(&config.node, config.ip, &config.data_dir);
                 let hollow = HollowConfig { has_filesystem: config.kernel.is_some(), ..hollow };

@@ -1,6 +1,7 @@
 //! The command line.
 
 use crate::commands::AdminCommand;
+use crate::node_args::NodeArgs;
 use crate::option_args::OptionArgs;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use store::Format;
@@ -96,8 +97,8 @@ HTTP requests and probes, and exit as configured. The image name selects the beh
 other image runs a web server. On Linux, you can reach pods at their IP addresses from this machine without further setup.
 
 With --runtime containerd, this machine is the node and can run any image. This requires root, and the Debian packages
-containerd, runc, containernetworking-plugins and iptables or their equivalents. Containers keep running after this process
-exits; to stop them, run `seaworthy reset`.
+containerd, runc, containernetworking-plugins, iptables, nftables and iproute2 or their equivalents. Containers keep
+running after this process exits; to stop them, run `seaworthy reset`.
 
 All data is kept in the data directory. To resume the cluster after a stop or a crash, run the same command again.
 
@@ -143,6 +144,8 @@ pub struct UpArgs {
     pub service_cidr: Option<seaworthy::ServiceCidr>,
     #[command(flatten)]
     pub containers: RuntimeArgs,
+    #[command(flatten)]
+    pub registration: NodeArgs,
     /// File to write the kubeconfig to. An existing file is only overwritten if seaworthy wrote it. [default: kubeconfig
     /// in the data directory]
     #[arg(long, value_name = "FILE")]
@@ -166,8 +169,18 @@ pub struct RuntimeArgs {
     #[arg(long = "registry-ca", value_name = "HOST=FILE")]
     pub registry_authorities: Vec<String>,
     /// Image archive written by `docker save`, or a directory of such archives, to import at startup; can be repeated.
+    /// Archives may be compressed.
     #[arg(long = "image-archive", value_name = "PATH")]
     pub image_archives: Vec<String>,
+    /// TOML file to merge into the configuration of the node's containerd, in version 2 of its format; can be repeated.
+    #[arg(long = "containerd-config", value_name = "FILE")]
+    pub containerd_configs: Vec<String>,
+    /// The kubelet's CredentialProviderConfig, or a directory of such files: programs that log in to registries.
+    #[arg(long = "image-credential-provider-config", value_name = "PATH")]
+    pub provider_config: Option<String>,
+    /// Directory with the programs of the credential providers.
+    #[arg(long = "image-credential-provider-bin-dir", value_name = "DIR")]
+    pub provider_bin_dir: Option<String>,
     /// Directory for the volumes and logs of real pods. Set it if another agent on this machine uses the default.
     /// [default: /var/lib/kubelet, with logs in /var/log/pods and /var/log/containers]
     #[arg(long, value_name = "DIR")]
@@ -180,7 +193,7 @@ pub struct RuntimeArgs {
     /// Name servers for a zone outside of the cluster, which cluster DNS asks instead of the node's own. Can be repeated.
     #[arg(long = "stub-zone", value_name = "ZONE=IP,IP")]
     pub stub_zones: Vec<String>,
-    /// Field of Kubernetes' KubeletConfiguration for a node with real containers, such as
+    /// Field of Kubernetes' KubeletConfiguration, such as maxPods=200, allowedUnsafeSysctls=net.core.*,
     /// evictionHard.memory.available=200Mi, systemReserved.cpu=500m or shutdownGracePeriod=30s. Can be repeated.
     #[arg(long = "node-setting", value_name = "NAME=VALUE")]
     pub node_settings: Vec<String>,
@@ -264,8 +277,7 @@ pub struct ServerArgs {
 
 const AGENT_EXAMPLES: &str = "\
 An agent joins through any server that answers, learns the addresses of all servers, and fails over to another when one
-fails. A configuration file has the same names as the flags: node, data-dir, server, ip, token-file, pod-cidr, service-cidr,
-runtime, registry-mirror, registry-ca, image-archive, root-dir, pod-network, node-setting, node-label.
+fails. A configuration file has the same names as the flags.
 
 Examples:
   Add a node to the servers from `seaworthy server --help`:
@@ -309,10 +321,8 @@ pub struct AgentArgs {
     pub service_cidr: Option<String>,
     #[command(flatten)]
     pub containers: RuntimeArgs,
-    /// Label of the Node, set when the agent creates it; can be repeated. Of the labels in kubernetes.io, only those that
-    /// Kubernetes lets a node set are allowed, such as topology.kubernetes.io/zone and node.kubernetes.io/instance-type.
-    #[arg(long = "node-label", value_name = "KEY=VALUE")]
-    pub node_labels: Vec<String>,
+    #[command(flatten)]
+    pub registration: NodeArgs,
     /// Test whether this machine can be a node with real containers, print what is wrong and how to fix it, and exit.
     #[arg(long, conflicts_with = "uninstall")]
     pub check: bool,
@@ -372,6 +382,12 @@ pub struct UserDataArgs {
     /// Label of all nodes; can be repeated. Labels of a single machine can be in its file /etc/seaworthy/node-labels.
     #[arg(long = "node-label", value_name = "KEY=VALUE")]
     pub node_labels: Vec<String>,
+    /// Taint of all nodes; can be repeated.
+    #[arg(long = "node-taint", value_name = "KEY[=VALUE]:EFFECT")]
+    pub node_taints: Vec<String>,
+    /// Set to `external` if a cloud controller manager initializes the Nodes and sets their addresses.
+    #[arg(long, value_name = "external")]
+    pub cloud_provider: Option<String>,
     #[command(flatten)]
     pub containers: RuntimeArgs,
 }

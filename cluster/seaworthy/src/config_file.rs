@@ -102,10 +102,17 @@ pub struct AgentFile {
     pub registry_mirror: Option<Vec<Spanned<String>>>,
     pub registry_ca: Option<Vec<Spanned<String>>>,
     pub image_archive: Option<Vec<Spanned<String>>>,
+    pub containerd_config: Option<Vec<Spanned<String>>>,
+    pub image_credential_provider_config: Option<Spanned<String>>,
+    pub image_credential_provider_bin_dir: Option<Spanned<String>>,
     pub root_dir: Option<Spanned<String>>,
     pub pod_network: Option<Spanned<String>>,
     pub stub_zone: Option<Vec<Spanned<String>>>,
     pub node_setting: Option<Vec<Spanned<String>>>,
+    pub node_taint: Option<Vec<Spanned<String>>>,
+    pub node_external_ip: Option<Vec<Spanned<String>>>,
+    pub provider_id: Option<Spanned<String>>,
+    pub cloud_provider: Option<Spanned<String>>,
     pub node_label: Option<Vec<Spanned<String>>>,
 }
 

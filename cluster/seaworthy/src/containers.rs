@@ -12,6 +12,9 @@ pub struct Containers<'a> {
     pub registry_mirrors: Vec<Setting<'a>>,
     pub registry_authorities: Vec<Setting<'a>>,
     pub image_archives: Vec<Setting<'a>>,
+    pub containerd_configs: Vec<Setting<'a>>,
+    pub provider_config: Option<Setting<'a>>,
+    pub provider_bin_dir: Option<Setting<'a>>,
     pub root_dir: Option<Setting<'a>>,
     pub pod_network: Option<Setting<'a>>,
     pub stub_zones: Vec<Setting<'a>>,
@@ -27,6 +30,9 @@ impl Containers<'static> {
             registry_mirrors: all(args.registry_mirrors),
             registry_authorities: all(args.registry_authorities),
             image_archives: all(args.image_archives),
+            containerd_configs: all(args.containerd_configs),
+            provider_config: args.provider_config.map(Setting::flag),
+            provider_bin_dir: args.provider_bin_dir.map(Setting::flag),
             root_dir: args.root_dir.map(Setting::flag),
             pod_network: args.pod_network.map(Setting::flag),
             stub_zones: all(args.stub_zones),
@@ -43,13 +49,11 @@ impl Containers<'_> {
     pub fn config(&self) -> Result<RuntimeConfig, String> {
         let kind = self.runtime.as_ref().map(|setting| setting.read(str::parse::<RuntimeKind>)).transpose()?;
         let kind = kind.unwrap_or_default();
-        let own = [&self.registry_mirrors, &self.registry_authorities, &self.image_archives].map(|it| it.first());
+        let own = [&self.registry_mirrors, &self.registry_authorities, &self.image_archives, &self.containerd_configs];
         if let Some(setting) = own.into_iter().flatten().next()
             && kind != RuntimeKind::Containerd
         {
-            return setting.read(|text| {
-                Err(format!("{text}: settings for registries and image archives require --runtime containerd"))
-            });
+            return setting.read(|text| Err(format!("{text}: this setting requires --runtime containerd")));
         }
         let all = |settings: &[Setting<'_>], read: fn(&str) -> Result<(String, String), String>| {
             settings.iter().map(|setting| setting.read(read)).collect::<Result<Vec<_>, String>>()
@@ -58,10 +62,15 @@ impl Containers<'_> {
             mirrors: all(&self.registry_mirrors, mirror)?,
             authorities: all(&self.registry_authorities, authority)?.into_iter().collect(),
         };
-        let image_archives = self.image_archives.iter().map(|setting| setting.read(absolute));
-        let image_archives = image_archives.collect::<Result<_, String>>()?;
-        let of_real =
-            [self.node_settings.first(), self.stub_zones.first(), self.root_dir.as_ref(), self.pod_network.as_ref()];
+        let admits_pods =
+            |it: &Setting<'_>| ["maxPods=", "allowedUnsafeSysctls="].iter().any(|name| it.value.starts_with(name));
+        let of_real = [
+            self.node_settings.iter().find(|it| !admits_pods(it)),
+            self.provider_config.as_ref(),
+            self.stub_zones.first(),
+            self.root_dir.as_ref(),
+            self.pod_network.as_ref(),
+        ];
         if let Some(setting) = of_real.into_iter().flatten().next()
             && kind == RuntimeKind::Hollow
         {
@@ -80,7 +89,9 @@ impl Containers<'_> {
         Ok(RuntimeConfig {
             kind,
             registries,
-            image_archives,
+            image_archives: paths(&self.image_archives)?,
+            containerd_configs: paths(&self.containerd_configs)?,
+            credential_plugins: self.credential_plugins()?,
             upkeep,
             root_dir,
             pod_network,
@@ -88,6 +99,18 @@ impl Containers<'_> {
             ..RuntimeConfig::default()
         })
     }
+
+    fn credential_plugins(&self) -> Result<Option<(String, String)>, String> {
+        match (&self.provider_config, &self.provider_bin_dir) {
+            (Some(config), Some(bin_dir)) => Ok(Some((config.read(absolute)?, bin_dir.read(absolute)?))),
+            (None, None) => Ok(None),
+            _ => Err("set both --image-credential-provider-config and --image-credential-provider-bin-dir".to_owned()),
+        }
+    }
+}
+
+fn paths(settings: &[Setting<'_>]) -> Result<Vec<String>, String> {
+    settings.iter().map(|setting| setting.read(absolute)).collect()
 }
 
 /// Parses `HOST=URL`.

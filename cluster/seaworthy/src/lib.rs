@@ -50,6 +50,7 @@ mod up;
 
 pub use apiserver::{AdmissionPluginError, AdmissionPlugins, Build, OidcConfig, ServiceCidr, ServiceCidrError};
 pub use cri::containerd::Registries;
+pub use kubelet::Registration;
 pub use podnet::PodNetwork;
 
 pub use addresses::{PodRange, RangeError};

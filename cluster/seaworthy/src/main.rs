@@ -16,6 +16,7 @@ mod containers;
 mod kv;
 mod logs;
 mod members;
+mod node_args;
 mod node_labels;
 mod oidc_args;
 mod option_args;

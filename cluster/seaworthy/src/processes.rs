@@ -13,8 +13,8 @@ use crate::data_dir::{DataDir, Purpose};
 use crate::join::JoinToken;
 use crate::process_error::ProcessError;
 use crate::runtime::{Machine, RuntimeConfig};
+use kubelet::Registration;
 use rt::task::{AbortOnDrop, BoxFuture};
-use std::collections::BTreeMap;
 use std::fmt;
 use std::net::IpAddr;
 
@@ -30,8 +30,7 @@ pub struct AgentProcessConfig {
     pub servers: Vec<String>,
     /// Token to join with if there is no certificate or only an old one.
     pub token: Option<JoinToken>,
-    /// Labels that the Node gets when it is created, besides those that every Node has.
-    pub labels: BTreeMap<String, String>,
+    pub registration: Registration,
 }
 
 /// A running node agent. Dropping it stops it at once, like a kill.
@@ -59,7 +58,7 @@ impl AgentProcess {
             let keys = AgentKeys::open(&config, ip, &data, &dir).await?;
             let mut agent = AgentConfig::new(&config.node, ip, &dir, config.servers.clone());
             agent.runtime = config.runtime.clone();
-            agent.labels.clone_from(&config.labels);
+            agent.registration = config.registration.clone();
             keys.equip(&mut agent);
             // Hollow containers have no network of their own, and this machine's is left alone.
             agent.serves_services = false;

@@ -3,7 +3,6 @@
 use crate::args::{AgentArgs, ServerArgs};
 use crate::config_file::{AgentFile, ServerFile, Setting, Source};
 use crate::containers::Containers;
-use crate::node_labels;
 use crate::server_addresses::{self, address, named};
 use crate::up_command::default_dir;
 use crate::{FAILED, REFUSED, USAGE, ended, fail, say};
@@ -100,7 +99,8 @@ pub fn agent_config(
     read: impl Fn(&str) -> Result<String, String>,
 ) -> Result<AgentProcessConfig, String> {
     let source = &given.source;
-    let file: AgentFile = source.parse()?;
+    let mut file: AgentFile = source.parse()?;
+    let registration = args.registration.registration(&mut file, source)?;
     let one = |flag, file| Setting::of(flag, file, source);
     let node =
         one(args.node, file.node).ok_or("the node's name is missing: set --node, or node in the configuration file")?;
@@ -118,13 +118,14 @@ pub fn agent_config(
         registry_mirrors: all(args.containers.registry_mirrors, file.registry_mirror),
         registry_authorities: all(args.containers.registry_authorities, file.registry_ca),
         image_archives: all(args.containers.image_archives, file.image_archive),
+        containerd_configs: all(args.containers.containerd_configs, file.containerd_config),
+        provider_config: one(args.containers.provider_config, file.image_credential_provider_config),
+        provider_bin_dir: one(args.containers.provider_bin_dir, file.image_credential_provider_bin_dir),
         root_dir: one(args.containers.root_dir, file.root_dir),
         pod_network: one(args.containers.pod_network, file.pod_network),
         stub_zones: all(args.containers.stub_zones, file.stub_zone),
         node_settings: all(args.containers.node_settings, file.node_setting),
     };
-    let labels = all(args.node_labels, file.node_label);
-    let labels = labels.iter().map(|setting| setting.read(node_labels::parse)).collect::<Result<_, _>>()?;
     Ok(AgentProcessConfig {
         data_dir: data_dir(one(args.data_dir, file.data_dir), given, "agent")?,
         ip,
@@ -132,7 +133,7 @@ pub fn agent_config(
         node: node.value,
         servers,
         token: token(one(args.token_file, file.token_file), given, read)?,
-        labels,
+        registration,
     })
 }
 

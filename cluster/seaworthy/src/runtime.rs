@@ -8,6 +8,7 @@ use crate::{files, network};
 use apiserver::ServiceCidr;
 use cri::containerd::{self, ContainerdConfig, Registries};
 use cri::{Cri, CriConfig};
+use kubelet::images::{Plugin, load_plugins};
 use kubelet::upkeep::Upkeep;
 use kubelet::upkeep::cgroups::CgroupDriver;
 use kubelet::{Capacity, ContainerRuntime, Folders};
@@ -76,8 +77,12 @@ pub struct RuntimeConfig {
     pub kind: RuntimeKind,
     /// Mirrors and authorities of registries, for a containerd that the node runs itself.
     pub registries: Registries,
-    /// Archives of images that this containerd imports at each start, and folders of such archives.
+    /// Archives of images that this containerd imports, and folders of such archives.
     pub image_archives: Vec<String>,
+    /// Files to merge into the configuration of this containerd.
+    pub containerd_configs: Vec<String>,
+    /// Path of the configuration of credential providers, and the directory of their programs.
+    pub credential_plugins: Option<(String, String)>,
     /// Address range of all pods of the cluster. Traffic within it keeps its source address.
     pub pods: PodRange,
     /// Address range of the cluster IPs of Services.
@@ -107,6 +112,9 @@ pub enum RuntimeError {
     /// The machine's runtime does not answer.
     #[error(transparent)]
     Cri(#[from] cri::OpenError),
+    /// The configuration of the credential providers is wrong.
+    #[error("cannot load the image credential providers: {0}")]
+    Plugins(String),
     /// The machine's properties cannot be read.
     #[error("cannot read this machine's properties: {0}")]
     Machine(std::io::Error),
@@ -182,11 +190,18 @@ impl RuntimeConfig {
     /// Returns what is missing, and how to get it.
     pub fn check(&self) -> BoxFuture<'_, Result<(), RuntimeError>> {
         Box::pin(async move {
+            self.load_plugins().await?;
             match self.kind {
                 RuntimeKind::Hollow | RuntimeKind::Socket(_) => Ok(()),
                 RuntimeKind::Containerd => Ok(containerd::check(&Linux::real()).await?),
             }
         })
+    }
+
+    /// Reads the configuration of the credential providers.
+    pub(crate) async fn load_plugins(&self) -> Result<Vec<Arc<Plugin>>, RuntimeError> {
+        let Some((config, bin_dir)) = &self.credential_plugins else { return Ok(Vec::new()) };
+        load_plugins(config, bin_dir, Linux::real().processes).await.map_err(RuntimeError::Plugins)
     }
 
     /// Starts a real runtime, or connects to it, with files below `dir`, an absolute path. `ip` is the node's address.
@@ -207,6 +222,7 @@ impl RuntimeConfig {
                 let config = ContainerdConfig {
                     registries: self.registries.clone(),
                     image_archives: self.image_archives.clone(),
+                    additions: self.containerd_configs.clone(),
                     cluster_cidrs: vec![self.pods.to_string()],
                     pod_mtu: podnet::pod_mtu(self.pod_network, ip, &Linux::real())
                         .await
@@ -247,7 +263,7 @@ pub fn end_containers(data_dir: &str) -> BoxFuture<'_, Result<usize, ProcessErro
             }
             if has_containerd {
                 let config = ContainerdConfig::new(&containerd);
-                let end = async { containerd::end(containerd::start(&config, &linux).await?, &config, &linux).await };
+                let end = async { containerd::end(containerd::resume(&config, &linux).await?, &config, &linux).await };
                 ended += end.await.map_err(RuntimeError::from)?;
             }
             ended += end_pods_at_socket(&dir, &linux).await?;

@@ -31,6 +31,7 @@ use api::core::v1::Node;
 use api::{ObjectExt, Status, is_node_ready};
 use apiserver::{ExtensionRequest, ExtensionResponse, ServiceCidr, User};
 use client::{Client, ClientConfig, ListOptions};
+use kubelet::Registration;
 use rt::task::BoxFuture;
 use rt::time::{Timestamp, sleep};
 use std::collections::BTreeMap;
@@ -64,6 +65,8 @@ pub struct UpConfig {
     /// Range of the cluster IPs of Services.
     pub services: ServiceCidr,
     pub runtime: RuntimeConfig,
+    /// Settings of each Node.
+    pub registration: Registration,
     /// Path of the kubeconfig; by default in the data directory.
     pub kubeconfig: Option<String>,
     pub options: ServerOptions,
@@ -80,6 +83,7 @@ impl UpConfig {
             pods: PodRange::default(),
             services: ServiceCidr::default(),
             runtime: RuntimeConfig::default(),
+            registration: Registration::default(),
             kubeconfig: None,
             options: ServerOptions::default(),
         }
@@ -234,6 +238,9 @@ fn check(config: &UpConfig) -> Result<(), ProcessError> {
     if config.runtime.is_real() {
         return Ok(());
     }
+    if config.nodes > 1 && config.registration.provider_id.is_some() {
+        return Err(ProcessError::Config("--provider-id names one machine; use it with one node".to_owned()));
+    }
     if config.nodes > config.pods.nodes() {
         let (range, most) = (config.pods, config.pods.nodes());
         return Err(ProcessError::Config(format!(
@@ -278,6 +285,7 @@ async fn agent(
     let dir = format!("{}/nodes/{node}", data.dir.path());
     let mut agent = AgentConfig::new(node, machine.ip, &dir, vec![api_server.to_owned()]);
     agent.runtime = RuntimeConfig { pods: config.pods, services: config.services, ..config.runtime.clone() };
+    agent.registration = config.registration.clone();
     agent.tls = authority.client(&node_user(node), Some("system:nodes"), now)?;
     let (network, networks) = network_user(node);
     agent.network_tls = authority.client(&network, Some(networks), now)?;

@@ -1,7 +1,7 @@
 //! `seaworthy up` from its arguments to its exit code, and the commands `kubeconfig` and `reset` for its data.
 
 use crate::args::{KubeconfigArgs, UpArgs};
-use crate::config_file::{ServerFile, Source};
+use crate::config_file::{AgentFile, ServerFile, Source};
 use crate::containers::Containers;
 use crate::{FAILED, USAGE, ended, fail, say};
 use rt::time::{Instant, Timestamp, timeout};
@@ -37,6 +37,7 @@ pub fn up_config(
         pods: args.pod_cidr.unwrap_or(pods),
         services: args.service_cidr.unwrap_or_default(),
         runtime,
+        registration: args.registration.registration(&mut AgentFile::default(), &Source::default())?,
         kubeconfig: args.kubeconfig,
         options: args.options.options(&mut ServerFile::default(), &Source::default(), read)?,
         data_dir,
@@ -141,7 +142,9 @@ async fn attend(up: &Up, began: Instant, real: bool, data_dir: &str) {
 /// Returns the commands to type next.
 fn next(kubeconfig: &str, data_dir: &str, real: bool) -> String {
     let containers = if real {
-        "Containers keep running after this process exits; to stop them, run `seaworthy reset`."
+        &format!(
+            "Containers keep running after this process exits; to stop them, run `seaworthy reset --data-dir {data_dir}`."
+        )
     } else {
         "Containers are simulated. To run real images: sudo seaworthy up --runtime containerd"
     };

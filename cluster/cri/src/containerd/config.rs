@@ -31,10 +31,12 @@ pub(super) fn containerd(facts: &Facts) -> String {
             .map(|it| quoted(&it));
     let [conf_dir, registries] = [cni_conf_dir.clone(), registries_dir(dir)].map(|it| quoted(&it));
     format!(
-        r#"# Written by seaworthy at each start.
+        r#"# Written by seaworthy at each start. To add settings, use --containerd-config.
 version = 2
 root = {root}
 state = {state}
+# Otherwise containerd runs on without CRI if its settings are wrong.
+required_plugins = ["io.containerd.grpc.v1.cri"]
 
 [grpc]
 address = {socket}
@@ -44,6 +46,7 @@ path = {opt}
 
 [plugins."io.containerd.grpc.v1.cri"]
 sandbox_image = "{IMAGE}"
+enable_cdi = true
 restrict_oom_score_adj = {restricted_oom_score}
 
 [plugins."io.containerd.grpc.v1.cri".cni]
@@ -73,7 +76,7 @@ pub(super) fn registries_dir(dir: &str) -> String {
 pub(super) fn registries(registries: &Registries) -> BTreeMap<String, String> {
     let Registries { mirrors, authorities } = registries;
     let names: BTreeSet<&String> = mirrors.iter().map(|(host, _)| host).chain(authorities.keys()).collect();
-    let authority = |host: &str| match authorities.get(host) {
+    let authority = |host: &str| match authorities.get(host).or(authorities.get("*")) {
         Some(file) => format!("ca = {}\n", quoted(file)),
         None => String::new(),
     };
@@ -86,9 +89,15 @@ pub(super) fn registries(registries: &Registries) -> BTreeMap<String, String> {
         };
         let mut text = match server {
             Some(host) => format!("server = {}\n{}", quoted(&format!("https://{host}")), authority(name)),
-            None => String::new(),
+            None => authority(name),
         };
-        for (_, url) in mirrors.iter().filter(|(host, _)| host == name) {
+        // containerd reads only one file for a registry, so that of `*` does not apply to it.
+        let mirrored = if mirrors.iter().any(|(host, _)| host == name) { name.as_str() } else { "*" };
+        if mirrors.iter().all(|(host, _)| host != mirrored) {
+            // Before version 2, containerd rejects a file without this table.
+            text.push_str("\n[host]\n");
+        }
+        for (_, url) in mirrors.iter().filter(|(host, _)| host == mirrored) {
             let host = url.split_once("://").map_or(url.as_str(), |(_, rest)| rest);
             let host = host.split_once('/').map_or(host, |(host, _)| host);
             // Writing to a string cannot fail.
@@ -142,9 +151,15 @@ mod tests {
             server = "https://mirror.example:5000"
             ca = "/a.pem"
 
+            [host."https://cache.example"]
+            capabilities = ["pull", "resolve"]
+
             # own.example
             server = "https://own.example"
             ca = "/b.pem"
+
+            [host."https://cache.example"]
+            capabilities = ["pull", "resolve"]
         "#]]
         .assert_eq(&all.join("\n"));
     }

@@ -4,6 +4,7 @@
 //! ```text
 //! DIR/config.toml, registries/, cni/    written at each start
 //! DIR/root/                             images and layers of containers
+//! DIR/imported.json                     archives that need no further import
 //! DIR/containerd.log
 //! RUN/containerd.sock, process, state/  cleared by a reboot, which also ends the containers
 //! RUN/cni/                              allocated pod addresses, cleared by a reboot too
@@ -17,6 +18,8 @@
 //! **Invariant:** no other runtime of the machine sees the containers of a node, and the node's agent sees none of
 //! theirs (`nodes_on_one_machine_do_not_see_each_other` in tests/containerd.rs).
 
+mod additions;
+mod cni_links;
 mod config;
 mod images;
 mod needs;
@@ -29,24 +32,23 @@ use rt::task::BoxFuture;
 use crate::client::{Cri, CriConfig, OpenError};
 use crate::cni::PodNetwork;
 use crate::files;
+use cni_links::CniLinks;
 use config::Facts;
+use images::Importer;
 use linux::Linux;
 use linux::cgroups::Version;
+use linux::processes::Program;
 use process::Supervisor;
 use rt::fs;
-use rt::time::{Instant, sleep};
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Time to wait for containerd. Loading the state of many containers takes a while.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
-/// Pause between a failed import of images and the check whether containerd still runs.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
-/// Number of failed imports with one containerd process before giving up, and the pause between them. An import can
-/// fail because containerd garbage-collects a part of the image at the same time.
-const IMPORT_ATTEMPTS: u32 = 3;
-const IMPORT_PAUSE: Duration = Duration::from_secs(1);
+/// Size limit of a configuration file. containerd's defaults take 10 KB.
+const CONFIG_BYTES: usize = 1 << 20;
 /// This folder exists if the machine was booted with systemd.
 const SYSTEMD: &str = "/run/systemd/system";
 /// Folder of the sockets. A socket's path can have at most 107 bytes, which a path in a data directory easily exceeds.
@@ -67,8 +69,10 @@ pub struct ContainerdConfig {
     /// network of its own.
     pub cni_conf_dir: Option<String>,
     pub registries: Registries,
-    /// Archives of images, or folders with such archives, to import at each start.
+    /// Archives of images, or folders with such archives, to import at the start and to keep.
     pub image_archives: Vec<String>,
+    /// Files to merge into containerd's configuration, in this order.
+    pub additions: Vec<String>,
 }
 
 /// Mirrors and certificate authorities of registries.
@@ -142,56 +146,79 @@ pub fn start<'a>(config: &'a ContainerdConfig, linux: &'a Linux) -> BoxFuture<'a
         let found = needs::check(&*linux.processes).await.map_err(StartError::Needs)?;
         let layout = linux.cgroups.layout().await.map_err(|error| StartError::Needs(error.to_string()))?;
         let systemd = layout.version() == Version::V2 && fs::metadata(SYSTEMD).await.is_ok();
+        let links = CniLinks { dir: format!("{}/cni/bin", config.dir), distribution: found.cni_bin_dir.clone() };
+        let links = config.cni_conf_dir.is_some().then_some(links);
         let facts = Facts {
             dir: config.dir.clone(),
             run_dir: config.run_dir.clone(),
-            cni_bin_dir: found.cni_bin_dir,
+            cni_bin_dir: links.as_ref().map_or(found.cni_bin_dir, |links| links.dir.clone()),
             cni_conf_dir: cni_conf_dir(config),
             systemd_cgroups: systemd,
             restricted_oom_score: found.restricted_oom_score,
         };
-        let changed = write(config, &facts).await?;
-        let keeper = Supervisor::new(config, linux);
-        keeper.start(changed).await?;
-        let network = config.cni_conf_dir.is_none().then(|| PodNetwork {
-            conf_dir: cni_conf_dir(config),
-            data_dir: format!("{}/cni", config.run_dir),
-            cluster_cidrs: config.cluster_cidrs.clone(),
-            mtu: config.pod_mtu,
-        });
-        let connection = CriConfig { socket: config.socket(), network, connect_timeout: START_TIMEOUT };
-        let architecture = linux.machine.facts().await.map(|facts| facts.architecture).unwrap_or_default();
-        let opening = async {
-            let opened = Cri::open(connection, linux).await;
-            let cri = opened.map_err(|OpenError::Silent(error)| StartError::Containerd(error))?;
-            let (began, mut failures) = (Instant::now(), 0);
-            loop {
-                let process = keeper.process();
-                let Err(error) = images::import(&cri, config, &*linux.processes, &architecture).await else {
-                    return Ok(cri);
-                };
-                // A killed process closes its connections a moment before it counts as ended.
-                sleep(LOOK_EVERY).await;
-                if keeper.is_still(process).await {
-                    failures += 1;
-                    if failures == IMPORT_ATTEMPTS {
-                        return Err(error);
-                    }
-                    sleep(IMPORT_PAUSE).await;
-                } else if began.elapsed() >= START_TIMEOUT {
-                    return Err(error);
-                }
-                tracing::warn!(%error, "retrying the import of images");
-            }
-        };
-        let mut cri = tokio::select! {
-            biased;
-            opened = opening => opened?,
-            error = keeper.keep_until_it_fails() => return Err(StartError::Containerd(error)),
-        };
-        cri.keep(rt::task::spawn("containerd", keeper.run()).abort_on_drop());
+        let changed = write(config, &facts, linux).await?;
+        let links = links.map(|links| rt::task::spawn("cni-links", links.keep()).abort_on_drop());
+        let mut cri = run(config, linux, changed).await?;
+        if let Some(links) = links {
+            cri.keep(links);
+        }
         Ok(cri)
     })
+}
+
+/// Like [`start`], but prefers the configuration of the last start, whose runtime handlers and CNI plugins are needed
+/// to end its pods.
+///
+/// # Errors
+/// Those of [`start`].
+pub fn resume<'a>(config: &'a ContainerdConfig, linux: &'a Linux) -> BoxFuture<'a, Result<Cri, StartError>> {
+    Box::pin(async move {
+        check(linux).await?;
+        if fs::metadata(&process::config_path(&config.dir)).await.is_ok() {
+            fs::create_dir_all(&config.run_dir, 0o711).await.map_err(io(&config.run_dir))?;
+            match run(config, linux, false).await {
+                Ok(cri) => return Ok(cri),
+                Err(error) => tracing::warn!(%error, "trying containerd's default configuration"),
+            }
+        }
+        start(config, linux).await
+    })
+}
+
+/// Runs containerd with the configuration on disk, and imports images. With `anew`, restarts it if it runs.
+async fn run(config: &ContainerdConfig, linux: &Linux, anew: bool) -> Result<Cri, StartError> {
+    let keeper = Arc::new(Supervisor::new(config, linux));
+    keeper.start(anew).await?;
+    let network = config.cni_conf_dir.is_none().then(|| PodNetwork {
+        conf_dir: cni_conf_dir(config),
+        data_dir: format!("{}/cni", config.run_dir),
+        cluster_cidrs: config.cluster_cidrs.clone(),
+        mtu: config.pod_mtu,
+    });
+    let connection = CriConfig { socket: config.socket(), network, connect_timeout: START_TIMEOUT };
+    let architecture = linux.machine.facts().await.map(|facts| facts.architecture).unwrap_or_default();
+    let opening = async {
+        let silent = |OpenError::Silent(error)| StartError::Containerd(format!("{error} (see {})", keeper.log()));
+        let mut cri = Cri::open(connection, linux).await.map_err(silent)?;
+        let importer = Importer {
+            cri: cri.shared.clone(),
+            containerd: keeper.clone(),
+            config: config.clone(),
+            processes: linux.processes.clone(),
+            architecture,
+        };
+        importer.import_sandbox().await?;
+        importer.import_archives().await?;
+        cri.keep(rt::task::spawn("sandbox-image", importer.keep_sandbox()).abort_on_drop());
+        Ok::<_, StartError>(cri)
+    };
+    let mut cri = tokio::select! {
+        biased;
+        opened = opening => opened?,
+        error = keeper.keep_until_it_fails() => return Err(StartError::Containerd(error)),
+    };
+    cri.keep(rt::task::spawn("containerd", keeper.run()).abort_on_drop());
+    Ok(cri)
 }
 
 /// Stops a node's containers and its containerd, and keeps its images. Returns the number of sandboxes that it had.
@@ -214,17 +241,17 @@ pub fn end<'a>(cri: Cri, config: &'a ContainerdConfig, linux: &'a Linux) -> BoxF
 }
 
 /// Writes the configuration. Returns whether containerd has to be restarted to read it.
-async fn write(config: &ContainerdConfig, facts: &Facts) -> Result<bool, StartError> {
-    let io = |path: &str| {
-        let path = path.to_owned();
-        move |error| StartError::Io { path, error }
-    };
+async fn write(config: &ContainerdConfig, facts: &Facts, linux: &Linux) -> Result<bool, StartError> {
     for dir in [&config.dir, &config.run_dir] {
         fs::create_dir_all(dir, 0o711).await.map_err(io(dir))?;
     }
     // Check the files first, because containerd would report a misspelt path only when it uses it.
     for file in config.registries.authorities.values().chain(&config.image_archives) {
         fs::metadata(file).await.map_err(io(file))?;
+    }
+    let mut text = config::containerd(facts);
+    for path in &config.additions {
+        text = extend(&text, path, &config.run_dir, linux).await.map_err(io(path))?;
     }
     // containerd reads the registries' files at each pull. Files of registries that are no longer configured must go.
     let registries = config::registries_dir(&config.dir);
@@ -236,14 +263,28 @@ async fn write(config: &ContainerdConfig, facts: &Facts) -> Result<bool, StartEr
         let dir = format!("{registries}/{name}");
         files::replace(&dir, "hosts.toml", &text).await.map_err(io(&dir))?;
     }
-    let text = config::containerd(facts);
     let path = process::config_path(&config.dir);
-    let before = fs::read(&path, 1 << 20).await.unwrap_or_default();
+    let before = fs::read(&path, CONFIG_BYTES).await.unwrap_or_default();
     if before == text.as_bytes() {
         return Ok(false);
     }
     files::replace(&config.dir, process::CONFIG, &text).await.map_err(io(&path))?;
     Ok(true)
+}
+
+/// Merges a file into a configuration. containerd checks the result, before a running one is stopped for it.
+async fn extend(text: &str, path: &str, run_dir: &str, linux: &Linux) -> io::Result<String> {
+    let addition = fs::read(path, CONFIG_BYTES).await?;
+    let text = additions::add(text, &String::from_utf8_lossy(&addition)).map_err(io::Error::other)?;
+    files::replace(run_dir, "candidate.toml", &text).await?;
+    let arguments = ["--config", &format!("{run_dir}/candidate.toml"), "config", "dump"].map(str::to_owned).to_vec();
+    let program = Program { name: "containerd".to_owned(), arguments, ..Program::default() };
+    linux.processes.run(&program, b"", START_TIMEOUT).await?.success("containerd")?;
+    Ok(text)
+}
+
+fn io(path: &str) -> impl FnOnce(io::Error) -> StartError {
+    move |error| StartError::Io { path: path.to_owned(), error }
 }
 
 #[cfg(test)]

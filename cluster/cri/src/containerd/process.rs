@@ -56,7 +56,7 @@ impl Supervisor {
         self.daemon.process()
     }
 
-    fn log(&self) -> String {
+    pub(super) fn log(&self) -> String {
         log_path(&self.dir)
     }
 
@@ -120,7 +120,7 @@ impl Supervisor {
     }
 
     /// Restarts containerd whenever it ends.
-    pub(super) async fn run(self) {
+    pub(super) async fn run(self: Arc<Self>) {
         loop {
             sleep(LOOK_EVERY).await;
             if !self.is_running().await {

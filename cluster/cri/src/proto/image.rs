@@ -47,7 +47,8 @@ pub(crate) struct ImageStatusResponse {
     pub(crate) image: Option<Image>,
 }
 
-/// Has no `Debug`, which could print a password.
+/// Lacks `server_address`, as the kubelet's requests do: containerd would drop the credentials unless it is a URL of the
+/// very host that it asks. `Debug` shows no field.
 #[derive(Clone, PartialEq, prost::Message)]
 #[prost(skip_debug)]
 pub(crate) struct AuthConfig {
@@ -55,15 +56,13 @@ pub(crate) struct AuthConfig {
     pub(crate) username: String,
     #[prost(string, tag = "2")]
     pub(crate) password: String,
-    #[prost(string, tag = "4")]
-    pub(crate) server_address: String,
     #[prost(string, tag = "5")]
     pub(crate) identity_token: String,
 }
 
 impl std::fmt::Debug for AuthConfig {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("AuthConfig").field("server_address", &self.server_address).finish_non_exhaustive()
+        f.debug_struct("AuthConfig").finish_non_exhaustive()
     }
 }
 

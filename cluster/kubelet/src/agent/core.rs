@@ -64,11 +64,11 @@ impl Core {
         clock: Clock,
     ) -> Core {
         let allocatable = config.allocatable();
-        let labels = super::node::labels(&config);
+        let labels = super::registration::labels(&config);
         let node = NodeFacts {
             name: config.node.clone(),
             labels,
-            taints: config.taints.clone(),
+            taints: config.registration.taints.clone(),
             allocatable,
             unsafe_sysctls: config.containers.unsafe_sysctls.clone(),
         };

@@ -7,10 +7,12 @@ use super::records::Records;
 use super::{env, files, guard, images, sandbox};
 use crate::csi::Mounter;
 use crate::devices::Devices;
+use crate::images::PullRecords;
 use crate::pod::{FailureKind, Kind, Record, Step, Volumes, find, sizes};
 use crate::runtime::{
     ContainerConfig, ContainerRuntime, ContainerState, Image, Listing, RuntimeError, Sandbox, SandboxConfig,
 };
+use crate::state_file::Kept;
 use crate::translate::{self, Addresses, Start};
 use crate::volumes;
 use api::ObjectExt;
@@ -33,6 +35,7 @@ pub(super) struct Tools {
     pub(super) runtime: Arc<dyn ContainerRuntime>,
     pub(super) recorder: Recorder,
     pub(super) records: Arc<Records>,
+    pub(super) pulls: Kept<PullRecords>,
     pub(super) config: AgentConfig,
     /// Caches of the Services that containers get environment variables for, if this node sets those.
     pub(super) services: Option<Following>,

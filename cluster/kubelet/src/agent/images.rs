@@ -2,14 +2,16 @@
 
 use super::effects::{StepResult, Tools, Work, note};
 use super::sandbox;
+use crate::images::{Keyring, Login, PROVIDER_LIMIT, PullRecords};
 use crate::pod::{FailureKind, find};
-use crate::runtime::{Credentials, Image};
-use crate::translate::{Keyring, PullPolicy, Reference, duration};
+use crate::runtime::{Image, RuntimeError, SandboxConfig};
+use crate::translate::{PullPolicy, Reference, duration};
+use crate::upkeep::images::is_of;
 use api::ObjectExt;
 use api::core::v1::{Pod, Secret};
 use client::Note;
 use client::plan::reference;
-use rt::time::Instant;
+use rt::time::{Instant, timeout};
 
 /// Finds a container's image on the node or pulls it, according to its pull policy.
 pub(super) async fn pull(tools: &Tools, work: &Work, name: &str) -> StepResult {
@@ -27,8 +29,15 @@ pub(super) async fn pull(tools: &Tools, work: &Work, name: &str) -> StepResult {
         }
     };
     let policy = PullPolicy::of(&container);
-    if policy != PullPolicy::Always
-        && let Ok(Some(found)) = tools.runtime.image(&image.image).await
+    let found = if policy == PullPolicy::Always { Ok(None) } else { tools.runtime.image(&image.image).await };
+    if let Err(error) = &found {
+        let message = format!("Failed to inspect image \"{written}\": {error}");
+        say(true, "InspectFailed", message.clone());
+        say(true, "Failed", "Error: ImageInspectError".to_owned());
+        return StepResult::Nothing(FailureKind::Inspect, message);
+    }
+    if let Ok(Some(found)) = found
+        && may_use(tools, work, &image, &found).await
     {
         let message =
             format!("Container image \"{written}\" already present on machine and can be accessed by the pod");
@@ -65,16 +74,112 @@ pub(super) async fn pull(tools: &Tools, work: &Work, name: &str) -> StepResult {
     }
 }
 
-async fn fetch(tools: &Tools, work: &Work, image: &Reference) -> Result<Image, String> {
-    let credentials = credentials(tools, &work.pod, image).await?;
-    let attempt = work.sandbox.as_ref().map_or(0, |sandbox| sandbox.attempt);
-    let (sandbox, _) = sandbox::config(tools, &work.pod, attempt).await?;
-    tools.runtime.pull_image(&image.image, &credentials, &sandbox).await.map_err(|error| error.to_string())
+/// Returns whether a pod may use an image on the node without showing its credentials to the registry.
+async fn may_use(tools: &Tools, work: &Work, name: &Reference, image: &Image) -> bool {
+    let allows = |logins: &[Login]| tools.pulls.read(|records| records.allows(image, logins));
+    // A restart must not depend on the API server, which has the pod's Secrets.
+    let has_used = work.listing.containers.iter().any(|container| is_of(image, &container.image_id));
+    if !tools.config.upkeep.verifies_pulls || has_used || allows(&[]) {
+        return true;
+    }
+    logins(tools, &work.pod, &name.repository).await.is_ok_and(|logins| allows(&logins))
 }
 
-/// Returns the credentials that the pod's pull secrets hold for an image's registry. Reports missing secrets in an
-/// event and goes on without them, as the image may not need them.
-async fn credentials(tools: &Tools, pod: &Pod, image: &Reference) -> Result<Vec<Credentials>, String> {
+/// Pulls an image with each of the credentials in turn, or without any if there are none.
+async fn fetch(tools: &Tools, work: &Work, name: &Reference) -> Result<Image, String> {
+    let logins = logins(tools, &work.pod, &name.repository).await?;
+    let attempt = work.sandbox.as_ref().map_or(0, |sandbox| sandbox.attempt);
+    let (sandbox, _) = sandbox::config(tools, &work.pod, attempt).await?;
+    let mut errors = Vec::new();
+    for place in 0..logins.len().max(1) {
+        let pulled = match logins.get(place) {
+            Some(login) if login.is_private() => pull_for_pod(tools, name, login, &sandbox).await,
+            login => pull_for_all(tools, name, login, &sandbox).await,
+        };
+        match pulled {
+            Ok(image) => return Ok(image),
+            Err(error) if error.is_definite() => errors.push(error),
+            // The credentials were not refused, so others would not help.
+            Err(error) => return Err(error.to_string()),
+        }
+    }
+    Err(api::go::aggregate(errors))
+}
+
+/// Pulls an image without credentials or with those of the node, which opens it to all pods.
+async fn pull_for_all(
+    tools: &Tools,
+    name: &Reference,
+    login: Option<&Login>,
+    sandbox: &SandboxConfig,
+) -> Result<Image, RuntimeError> {
+    let image = tools.runtime.pull_image(&name.image, login.map(|it| &it.credentials), sandbox).await?;
+    if !tools.pulls.read(|records| records.allows(&image, &[])) {
+        record(tools, |records| records.finish(name, &image.id, None)).await?;
+    }
+    Ok(image)
+}
+
+/// Pulls an image with a pod's credentials. The intent is on disk first, so that no crash leaves the image open.
+async fn pull_for_pod(
+    tools: &Tools,
+    name: &Reference,
+    login: &Login,
+    sandbox: &SandboxConfig,
+) -> Result<Image, RuntimeError> {
+    let older = tools.pulls.read(PullRecords::ids);
+    let mut open = tools.runtime.images().await?;
+    tools.pulls.change(|records| records.prune(&older, &open));
+    tools.pulls.read(|records| open.retain(|image| records.allows(image, &[])));
+    record(tools, |records| records.begin(name)).await?;
+    let pulled = tools.runtime.pull_image(&name.image, Some(&login.credentials), sandbox).await;
+    match &pulled {
+        Ok(image) => {
+            let owner = open.iter().all(|it| it.id != image.id).then_some(login);
+            record(tools, |records| records.finish(name, &image.id, owner)).await?;
+        }
+        Err(error) if error.is_definite() => record(tools, |records| records.fail(name)).await?,
+        Err(_) => {}
+    }
+    pulled
+}
+
+async fn record(tools: &Tools, change: impl FnOnce(&mut PullRecords)) -> Result<(), RuntimeError> {
+    tools.pulls.change(change);
+    tools.pulls.save().await.map_err(|error| RuntimeError::Disk(error.to_string()))
+}
+
+/// Returns the credentials for a repository in Kubernetes' order: the pod's, the node's, and those of plugins.
+async fn logins(tools: &Tools, pod: &Pod, repository: &str) -> Result<Vec<Login>, String> {
+    let warn = |why: String| {
+        let message = format!("Unable to get the node's credentials for {repository}: {why}");
+        let reason = "FailedToRetrieveImageCredentials";
+        tools.recorder.record(&Note { regarding: reference(pod), warning: true, reason, message });
+    };
+    let mut logins = pull_secrets(tools, pod).await?.logins(repository);
+    for provider in &tools.config.credential_providers {
+        match timeout(PROVIDER_LIMIT, provider.credentials(repository)).await {
+            Ok(Ok(found)) => logins.extend(found.into_iter().map(Login::of_node)),
+            Ok(Err(why)) => warn(why),
+            Err(_) => warn(format!("no answer within {}", duration(PROVIDER_LIMIT))),
+        }
+    }
+    let mut of_plugins = Keyring::default();
+    for plugin in &tools.config.credential_plugins {
+        match plugin.keyring(&tools.client, pod, repository).await {
+            Ok(keyring) => of_plugins.append(keyring),
+            Err(error) => {
+                tracing::warn!(error, provider = plugin.name(), repository, "a credential provider failed");
+                warn(format!("the provider {} failed; see the agent's log", plugin.name()));
+            }
+        }
+    }
+    logins.extend(of_plugins.logins(repository));
+    Ok(logins)
+}
+
+/// Reads the pod's pull secrets. Reports missing ones in an event and goes on, as the image may not need them.
+async fn pull_secrets(tools: &Tools, pod: &Pod) -> Result<Keyring, String> {
     let references = pod.spec.iter().flat_map(|spec| spec.image_pull_secrets.iter().flatten());
     let (mut secrets, mut missing) = (Vec::new(), Vec::new());
     for name in references.map(|reference| reference.name.as_str()).filter(|name| !name.is_empty()) {
@@ -91,5 +196,5 @@ async fn credentials(tools: &Tools, pod: &Pod, image: &Reference) -> Result<Vec<
         let reason = "FailedToRetrieveImagePullSecret";
         tools.recorder.record(&Note { regarding: reference(pod), warning: true, reason, message });
     }
-    Ok(Keyring::new(&secrets)?.credentials(&image.repository))
+    Keyring::new(&secrets)
 }

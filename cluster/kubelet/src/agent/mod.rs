@@ -27,25 +27,28 @@ mod images;
 mod listing;
 mod node;
 mod records;
+mod registration;
 mod sandbox;
 mod upkeep;
 mod view;
 mod writer;
 
 pub use guard::PodGuard;
+pub use registration::Registration;
 pub use upkeep::MachineInfo;
 pub use view::{AgentView, ContainerView, PodView};
 
 use crate::csi::{self, Drivers, Mounter};
 use crate::devices::{DevicePlugins, Devices};
+use crate::images::{CredentialProvider, Plugin};
 use crate::pod::ProbeResults;
 use crate::probe::Report;
 use crate::runtime::ContainerRuntime;
 use crate::server::{self, Server};
+use crate::state_file::Kept;
 use crate::translate::ContainerSettings;
 use crate::upkeep::Upkeep;
 use crate::volumes::{Volumes, claims};
-use api::core::v1::Taint;
 use client::{Client, Following, Recorder};
 use effects::{Outcome, Tools};
 use linux::Linux;
@@ -54,7 +57,6 @@ use mark::sometimes;
 use records::Records;
 use rt::task::{AbortOnDrop, BoxFuture, spawn};
 use rt::tls::ServerTls;
-use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -75,10 +77,11 @@ pub struct AgentConfig {
     /// Directory of the agent's records.
     pub data_dir: String,
     pub capacity: Capacity,
-    /// Labels of the Node besides those that follow from its name, such as zone and region.
-    pub labels: BTreeMap<String, String>,
-    /// Taints that the Node is registered with.
-    pub taints: Vec<Taint>,
+    pub registration: Registration,
+    /// Sources of the node's own credentials for registries.
+    pub credential_providers: Vec<Arc<dyn CredentialProvider>>,
+    /// Programs that provide further credentials.
+    pub credential_plugins: Vec<Arc<Plugin>>,
     /// The range of pod addresses; by default the Node's `spec.podCIDR`.
     pub pod_cidr: Option<String>,
     /// Interval between renewals of the node's Lease. Kubernetes uses a quarter of the Lease's duration.
@@ -164,8 +167,9 @@ impl AgentConfig {
             ip,
             data_dir: data_dir.to_owned(),
             capacity: Capacity::default(),
-            labels: BTreeMap::new(),
-            taints: Vec::new(),
+            registration: Registration::default(),
+            credential_providers: Vec::new(),
+            credential_plugins: Vec::new(),
             pod_cidr: None,
             lease_interval: Duration::from_secs(10),
             lease_duration: Duration::from_secs(40),
@@ -376,6 +380,7 @@ async fn open_tools(
     let tools = Tools {
         config: config.clone(),
         services: tells_services.then(|| following.clone()),
+        pulls: Kept::open(&config.data_dir, "image-pulls").await?,
         questions: Questions::default(),
         volumes: linux.map(|linux| Volumes::new(config, client.clone(), recorder.clone(), linux, mounter.clone())),
         groups: linux.and_then(|linux| cgroups::Groups::new(linux, config)),
@@ -394,6 +399,7 @@ fn serve_volumes_and_devices(linux: Option<&Linux>, tools: &Tools, following: &F
     let files = linux.map(|linux| (tools.config.folders.clone(), linux.clone()));
     let mut tasks = vec![spawn("kubelet-reclaim", claims::reclaim(files, tools.client.clone(), following.clone()))];
     if let (Some(drivers), Some(mounter)) = (tools.config.drivers.clone(), tools.mounter.clone()) {
+        tasks.push(spawn("kubelet-volume-limits", csi::refresh_limits(drivers.clone(), tools.client.clone())));
         tasks.push(spawn("kubelet-drivers", csi::announce(drivers, tools.client.clone(), following.clone())));
         tasks.push(spawn("kubelet-remount", mounter.refresh(following.clone())));
     }

@@ -5,6 +5,7 @@
 
 use super::AgentConfig;
 use super::health::Health;
+use super::registration::{self, architecture};
 use super::view::AgentState;
 use crate::csi::Mounter;
 use crate::devices::Devices;
@@ -13,8 +14,7 @@ use crate::upkeep::measure::to_signed;
 use crate::upkeep::threshold::Condition;
 use api::coordination::v1::{Lease, LeaseSpec};
 use api::core::v1::{
-    DaemonEndpoint, Node, NodeAddress, NodeCondition, NodeDaemonEndpoints, NodeSpec, NodeStatus, NodeSwapStatus,
-    NodeSystemInfo,
+    DaemonEndpoint, Node, NodeCondition, NodeDaemonEndpoints, NodeStatus, NodeSwapStatus, NodeSystemInfo,
 };
 use api::meta::v1::{MicroTime, OwnerReference};
 use api::object::seconds;
@@ -23,7 +23,6 @@ use api::{Object, ObjectExt, ObjectMeta, QuantityText, Timestamp};
 use client::{Client, Clock, Error, Subscription};
 use linux::machine::Facts;
 use mark::sometimes;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -41,51 +40,6 @@ const NETWORK_WITHIN: Duration = Duration::from_secs(10);
 const CONFLICTS: u32 = 5;
 /// The Kubernetes version that this agent is compatible with.
 const VERSION: &str = "v1.35.0";
-/// Labels that follow from the machine. The agent corrects them on an existing Node.
-const OWN_LABELS: [&str; 9] = [
-    "kubernetes.io/hostname",
-    "kubernetes.io/os",
-    "kubernetes.io/arch",
-    "beta.kubernetes.io/os",
-    "beta.kubernetes.io/arch",
-    "topology.kubernetes.io/zone",
-    "topology.kubernetes.io/region",
-    "failure-domain.beta.kubernetes.io/zone",
-    "failure-domain.beta.kubernetes.io/region",
-];
-
-/// Returns the labels of the Node.
-pub(super) fn labels(config: &AgentConfig) -> BTreeMap<String, String> {
-    let architecture = architecture(config);
-    let mut labels: BTreeMap<String, String> = [
-        ("kubernetes.io/hostname", config.node.as_str()),
-        ("kubernetes.io/os", "linux"),
-        ("kubernetes.io/arch", architecture),
-        ("beta.kubernetes.io/os", "linux"),
-        ("beta.kubernetes.io/arch", architecture),
-    ]
-    .into_iter()
-    .map(|(key, value)| (key.to_owned(), value.to_owned()))
-    .collect();
-    labels.extend(config.labels.clone());
-    labels
-}
-
-fn architecture(config: &AgentConfig) -> &str {
-    config.machine.as_ref().map_or("amd64", |machine| &machine.facts.architecture)
-}
-
-/// Returns the Node for its registration.
-pub(super) fn node(config: &AgentConfig) -> Node {
-    Node {
-        metadata: ObjectMeta { name: Some(config.node.clone()), labels: Some(labels(config)), ..ObjectMeta::default() },
-        spec: Some(NodeSpec {
-            taints: (!config.taints.is_empty()).then(|| config.taints.clone()),
-            ..NodeSpec::default()
-        }),
-        status: None,
-    }
-}
 
 /// The facts that the Node's status depends on.
 pub(super) struct Known {
@@ -116,9 +70,7 @@ pub(super) fn status(config: &AgentConfig, known: &Known, before: Option<&NodeSt
     (status.capacity, status.allocatable) = (Some(capacity), Some(allocatable));
     status.volumes_in_use = Some(volumes_in_use.clone()).filter(|names| !names.is_empty());
     status.images = health.images.clone().or(status.images);
-    let address = |type_: &str, address: String| NodeAddress { type_: type_.to_owned(), address };
-    status.addresses =
-        Some(vec![address("InternalIP", config.ip.to_string()), address("Hostname", config.node.clone())]);
+    status.addresses = Some(registration::addresses(config, status.addresses.take().unwrap_or_default()));
     let port = DaemonEndpoint { port: config.listen.map_or(0, |address| i32::from(address.port())) };
     status.daemon_endpoints = Some(NodeDaemonEndpoints { kubelet_endpoint: Some(port) });
     let facts = config.machine.as_ref().map(|machine| &machine.facts);
@@ -326,9 +278,9 @@ impl NodeStatusLoop {
         status(&self.config, &known, node.status.as_ref(), wall)
     }
 
-    /// Creates the Node, or adopts an existing one and corrects the labels that follow from the machine.
+    /// Creates the Node, or adopts an existing one.
     async fn register(&self, client: &Client) -> Result<Node, Error> {
-        let mut new = node(&self.config);
+        let mut new = registration::new_node(&self.config);
         new.status = Some(self.status(&new, self.clock.now().wall));
         match client.create(&new).await {
             Ok(node) => return Ok(node),
@@ -336,16 +288,13 @@ impl NodeStatusLoop {
             Err(error) => return Err(error),
         }
         sometimes!("node agent adopts a Node that exists");
-        let mut node = client.get::<Node>("", &self.config.node).await?;
-        let mut labels = node.labels().clone();
-        for (key, value) in labels_to_keep(&self.config) {
-            labels.insert(key, value);
+        let found = client.get::<Node>("", &self.config.node).await?;
+        let node = registration::adopt(&self.config, found.clone());
+        let node = if node == found { found } else { client.update(&node).await? };
+        for remedy in registration::unapplied(&self.config.registration, &node) {
+            tracing::warn!("the Node exists, and lacks a setting that only new Nodes take; to apply it, {remedy}");
         }
-        if labels == *node.labels() {
-            return Ok(node);
-        }
-        node.metadata.labels = Some(labels);
-        client.update(&node).await
+        Ok(node)
     }
 
     async fn write(&self, client: &Client, mut node: Node) -> Result<Node, Error> {
@@ -358,10 +307,6 @@ impl NodeStatusLoop {
         }
         Err(Error::Unreachable("too many conflicts while updating the Node".to_owned()))
     }
-}
-
-fn labels_to_keep(config: &AgentConfig) -> impl Iterator<Item = (String, String)> {
-    labels(config).into_iter().filter(|(key, _)| OWN_LABELS.contains(&key.as_str()))
 }
 
 /// Task that renews the node's Lease.

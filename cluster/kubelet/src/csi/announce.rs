@@ -11,6 +11,8 @@ use std::time::Duration;
 
 /// Annotation of a Node whose volumes the controller attaches.
 const MANAGED: &str = "volumes.kubernetes.io/controller-managed-attach-detach";
+/// The zone that earlier releases gave every node. A driver knows better.
+const PLACEHOLDER: (&str, &str) = ("topology.kubernetes.io/zone", "local");
 /// Pause after a failure.
 const RETRY: Duration = Duration::from_secs(2);
 
@@ -19,7 +21,7 @@ type Infos = BTreeMap<String, Option<DriverInfo>>;
 
 /// Runs forever. `following` has the Node.
 pub(crate) async fn announce(drivers: Drivers, client: Client, following: Following) {
-    let (mut registered, mut nodes) = (drivers.0.subscribe(), following.subscribe_to(&[Node::resource()]));
+    let (mut registered, mut nodes) = (drivers.all.subscribe(), following.subscribe_to(&[Node::resource()]));
     let mut announced = None;
     loop {
         let info = |(name, it): (&String, &Option<super::driver::Registered>)| {
@@ -28,14 +30,17 @@ pub(crate) async fn announce(drivers: Drivers, client: Client, following: Follow
         let infos: Infos = registered.borrow_and_update().iter().map(info).collect();
         let node = following.caches().all::<Node>().next().cloned();
         if let Some(node) = node
-            && announced.as_ref().is_none_or(|(uid, before)| uid != node.uid() || *before != infos)
+            && announced
+                .as_ref()
+                .is_none_or(|(uid, labels, before)| uid != node.uid() || labels != node.labels() || *before != infos)
         {
+            rt::lock(&drivers.node_labels).clone_from(node.labels());
             if let Err(error) = write(&client, &node, &infos).await {
                 tracing::debug!(%error, "cannot announce the node's CSI drivers yet");
                 rt::time::sleep(RETRY).await;
                 continue;
             }
-            announced = Some((node.uid().to_owned(), infos));
+            announced = Some((node.uid().to_owned(), node.labels().clone(), infos));
         }
         tokio::select! {
             biased;
@@ -48,12 +53,8 @@ pub(crate) async fn announce(drivers: Drivers, client: Client, following: Follow
 async fn write(client: &Client, node: &Node, infos: &Infos) -> Result<(), Error> {
     let mut infos = infos.clone();
     for (name, info) in &mut infos {
-        if let Some(label) = info.as_ref().and_then(|info| collision(node, info)) {
-            tracing::error!(
-                driver = name,
-                label,
-                "detected topology value collision: give the node the driver's label"
-            );
+        if let Some(why) = info.as_ref().and_then(|info| collision(node.labels(), info)) {
+            tracing::error!(driver = name, "{why}");
             *info = None;
         }
     }
@@ -86,10 +87,12 @@ fn empty(node: &Node) -> CSINode {
     CSINode { metadata, ..CSINode::default() }
 }
 
-/// Returns a label of the driver's topology for which the node has another value.
-fn collision(node: &Node, info: &DriverInfo) -> Option<String> {
-    let differs = |(key, value): &(&String, &String)| node.labels().get(*key).is_some_and(|own| own != *value);
-    info.topology.iter().find(differs).map(|(key, value)| format!("{key}={value}"))
+/// Describes a label of the driver's topology for which the node has another value.
+pub(super) fn collision(labels: &BTreeMap<String, String>, info: &DriverInfo) -> Option<String> {
+    info.topology.iter().find_map(|(key, value)| {
+        let own = labels.get(key).filter(|own| *own != value && (key.as_str(), own.as_str()) != PLACEHOLDER)?;
+        Some(format!("topology collision: the driver reports {key}={value}, but the Node has {own}; correct its label"))
+    })
 }
 
 /// Returns the labels and annotations that the Node lacks, if any.
@@ -111,7 +114,8 @@ fn node_patch(node: &Node, infos: &Infos) -> Option<ObjectMeta> {
     is_needed.then(|| ObjectMeta { uid, resource_version, labels, annotations, ..ObjectMeta::default() })
 }
 
-/// Returns the next list of the CSINode, or `None` if it is right. An entry cannot change, so it is removed first.
+/// Returns the next list of the CSINode, or `None` if it is right. Only the limit of an entry can change;
+/// for other changes it is removed first.
 fn next_drivers(listed: &[CSINodeDriver], infos: &Infos) -> Option<Vec<CSINodeDriver>> {
     let entry = |name: &String, info: &DriverInfo| CSINodeDriver {
         name: name.clone(),
@@ -121,10 +125,14 @@ fn next_drivers(listed: &[CSINodeDriver], infos: &Infos) -> Option<Vec<CSINodeDr
             .then(|| VolumeNodeResources { count: Some(i32::try_from(info.max_volumes).unwrap_or(i32::MAX)) }),
     };
     let wanted: Vec<_> = infos.iter().filter_map(|(name, info)| Some(entry(name, info.as_ref()?))).collect();
-    let mut next: Vec<_> =
-        listed.iter().filter(|it| !infos.contains_key(&it.name) || wanted.contains(it)).cloned().collect();
+    let kept = |old: &CSINodeDriver| {
+        let is_same =
+            |new: &&CSINodeDriver| CSINodeDriver { allocatable: new.allocatable.clone(), ..old.clone() } == **new;
+        if infos.contains_key(&old.name) { wanted.iter().find(is_same).cloned() } else { Some(old.clone()) }
+    };
+    let mut next: Vec<_> = listed.iter().filter_map(kept).collect();
     if next.len() == listed.len() {
-        next.extend(wanted.into_iter().filter(|it| !listed.contains(it)));
+        next.extend(wanted.into_iter().filter(|new| listed.iter().all(|old| old.name != new.name)));
     }
     (next != listed).then_some(next)
 }
@@ -163,6 +171,15 @@ mod tests {
             json!({"labels": {"rack": "a"}, "annotations": {MANAGED: "true", NODE_IDS: r#"{"disks":"i-1"}"#}})
         );
         assert_eq!(node_patch(&Node { metadata, ..Node::default() }, &infos), None);
-        assert_eq!(collision(&node(json!({"rack": "b"})), &info("i-1")).as_deref(), Some("rack=a"));
+        assert!(collision(node(json!({"rack": "b"})).labels(), &info("i-1")).unwrap().contains("rack=a"));
+        let zone = |name: &str| BTreeMap::from([(PLACEHOLDER.0.to_owned(), name.to_owned())]);
+        assert_eq!(collision(&zone("local"), &DriverInfo { topology: zone("eu-west-1a"), ..info("i-1") }), None);
+    }
+
+    #[test]
+    fn a_limit_changes_in_place() {
+        let infos = |max_volumes| Infos::from([("disks".into(), Some(DriverInfo { max_volumes, ..info("i-1") }))]);
+        let listed = next_drivers(&[], &infos(9)).unwrap();
+        assert_eq!(next_drivers(&listed, &infos(8)), next_drivers(&[], &infos(8)));
     }
 }

@@ -3,13 +3,18 @@
 use crate::runtime::BoxFuture;
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use tokio::sync::watch;
 
 /// The node service of a driver. The agent makes one call at a time for each volume, and may repeat any call.
 pub trait Driver: Send + Sync + 'static {
     /// Performs a call within a limited time.
     fn call<'a>(&'a self, call: &'a Call) -> BoxFuture<'a, Result<(), DriverError>>;
+
+    /// Returns the present limit of volumes on the node, or `None` if it never changes.
+    fn max_volumes(&self) -> BoxFuture<'_, Result<Option<i64>, DriverError>> {
+        Box::pin(async { Ok(None) })
+    }
 }
 
 /// A call of the node service. `staging` is empty for a driver that does not stage.
@@ -100,27 +105,39 @@ pub(super) struct Registered {
 
 /// The drivers of a node by name, with `None` for those that have left. Clones share the list.
 #[derive(Clone, Default)]
-pub struct Drivers(pub(super) Arc<watch::Sender<BTreeMap<String, Option<Registered>>>>);
+pub struct Drivers {
+    pub(super) all: Arc<watch::Sender<BTreeMap<String, Option<Registered>>>>,
+    /// The labels of the Node, once it is known.
+    pub(super) node_labels: Arc<Mutex<BTreeMap<String, String>>>,
+}
 
 impl Drivers {
     /// Adds a driver, or replaces the one of this name.
     pub fn register(&self, name: &str, info: DriverInfo, service: Arc<dyn Driver>) {
-        self.0.send_modify(|all| drop(all.insert(name.to_owned(), Some(Registered { info, service }))));
+        self.all.send_modify(|all| drop(all.insert(name.to_owned(), Some(Registered { info, service }))));
+    }
+
+    /// Checks a driver's topology against the labels of the Node.
+    ///
+    /// # Errors
+    /// Names a label that differs. The driver is left out of the CSINode until that is corrected.
+    pub fn check_topology(&self, info: &DriverInfo) -> Result<(), String> {
+        super::announce::collision(&rt::lock(&self.node_labels), info).map_or(Ok(()), Err)
     }
 
     /// Removes a driver. Its volumes stay mounted until it is back.
     pub fn deregister(&self, name: &str) {
-        self.0.send_modify(|all| drop(all.insert(name.to_owned(), None)));
+        self.all.send_modify(|all| drop(all.insert(name.to_owned(), None)));
     }
 
     pub(super) fn get(&self, name: &str) -> Result<Registered, String> {
-        let found = self.0.borrow().get(name).cloned().flatten();
+        let found = self.all.borrow().get(name).cloned().flatten();
         found.ok_or_else(|| format!("driver name {name} not found in the list of registered CSI drivers"))
     }
 }
 
 impl fmt::Debug for Drivers {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_list().entries(self.0.borrow().keys()).finish()
+        f.debug_list().entries(self.all.borrow().keys()).finish()
     }
 }

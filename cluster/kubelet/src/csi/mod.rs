@@ -15,11 +15,13 @@ mod announce;
 mod calls;
 mod driver;
 mod ledger;
+mod limits;
 mod refresh;
 mod request;
 
 pub(crate) use announce::announce;
 pub use driver::{Access, AccessMode, Call, Capabilities, Driver, DriverError, DriverInfo, Drivers};
+pub(crate) use limits::refresh_limits;
 pub(crate) use request::staging_root;
 
 use crate::agent::{AgentConfig, Folders};

@@ -221,6 +221,8 @@ pub enum FailureKind {
     Pull,
     /// The image name in the spec is invalid.
     ImageName,
+    /// The runtime cannot tell whether it has the image.
+    Inspect,
     /// The image is not on the node, and the pull policy forbids pulling it.
     NeverPull,
     /// The container's configuration is invalid.
@@ -255,6 +257,7 @@ impl Failure {
                 Duration::from_secs((1_u64 << self.count.saturating_sub(1).min(5)).min(30))
             }
             FailureKind::ImageName
+            | FailureKind::Inspect
             | FailureKind::NeverPull
             | FailureKind::Config
             | FailureKind::Create

@@ -293,6 +293,7 @@ fn waiting_for(life: &DecisionBuilder<'_>, named: Named<'_>, kind: FailureKind, 
         }
         FailureKind::Pull => waiting_state("ErrImagePull", Some(message.to_owned())),
         FailureKind::ImageName => waiting_state("InvalidImageName", Some(message.to_owned())),
+        FailureKind::Inspect => waiting_state("ImageInspectError", Some(message.to_owned())),
         FailureKind::NeverPull => waiting_state("ErrImageNeverPull", Some(message.to_owned())),
         FailureKind::Config => waiting_state("CreateContainerConfigError", Some(message.to_owned())),
         FailureKind::Create => waiting_state("CreateContainerError", Some(message.to_owned())),

@@ -56,12 +56,31 @@ impl Reference {
         if !path.split('/').all(is_component) || !tag.is_none_or(is_tag) || !digest.is_none_or(is_digest) {
             return Err(format());
         }
-        if registry.len() + 1 + path.len() > MAX_NAME {
+        if !is_host(registry) && !is_component(registry) {
+            return Err(format());
+        }
+        if path.len() > MAX_NAME {
             return Err(wrong(&format!("repository name must not be more than {MAX_NAME} characters")));
         }
         let is_whole = tag.is_some() || digest.is_some();
         let image = if is_whole { image.to_owned() } else { format!("{image}:{DEFAULT_TAG}") };
         Ok(Reference { repository: format!("{registry}/{path}"), image })
+    }
+
+    /// Returns the name under which runtimes list the image: the repository with the digest, or else with the tag.
+    pub(crate) fn canonical(&self) -> String {
+        let version = self.image.find('@').or_else(|| self.image.rfind(':')).map_or("", |at| &self.image[at..]);
+        format!("{}{version}", self.repository)
+    }
+}
+
+/// Returns whether a text is a host name or an IPv6 address in brackets, with an optional port.
+fn is_host(text: &str) -> bool {
+    let is_port = |port: &str| !port.is_empty() && port.bytes().all(|it| it.is_ascii_digit());
+    let host = text.rsplit_once(':').filter(|(_, port)| is_port(port)).map_or(text, |(host, _)| host);
+    match host.strip_prefix('[').and_then(|it| it.strip_suffix(']')) {
+        Some(address) => address.parse::<std::net::Ipv6Addr>().is_ok(),
+        None => api::names::dns1123_subdomain(&host.to_ascii_lowercase()).is_empty(),
     }
 }
 
@@ -87,12 +106,9 @@ fn is_tag(tag: &str) -> bool {
 }
 
 fn is_digest(digest: &str) -> bool {
-    digest.split_once(':').is_some_and(|(algorithm, hash)| {
-        algorithm.starts_with(|first: char| first.is_ascii_alphabetic())
-            && algorithm.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_+.".contains(letter))
-            && hash.len() >= 32
-            && hash.chars().all(|digit| digit.is_ascii_hexdigit())
-    })
+    let (algorithm, hash) = digest.split_once(':').unwrap_or_default();
+    matches!((algorithm, hash.len()), ("sha256", 64) | ("sha384", 96) | ("sha512", 128))
+        && hash.chars().all(|digit| matches!(digit, '0'..='9' | 'a'..='f'))
 }
 
 /// A policy for pulling an image.
@@ -161,6 +177,9 @@ mod tests {
         for (image, why) in [
             ("ubuntuX", "invalid reference format: repository name (library/ubuntuX) must be lowercase"),
             ("a b", "invalid reference format"),
+            ("a.io:port/b", "invalid reference format"),
+            ("${REGISTRY}/b", "invalid reference format"),
+            ("a@sha256:0123456789abcdef0123456789abcdef", "invalid reference format"),
             ("a:", "invalid reference format"),
             ("a..b", "invalid reference format"),
             ("a@sha256:12", "invalid reference format"),

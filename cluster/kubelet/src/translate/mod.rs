@@ -12,7 +12,6 @@
 mod downward;
 mod environment;
 mod image;
-mod keyring;
 mod network;
 mod resources;
 mod security;
@@ -22,10 +21,9 @@ mod sysctls;
 pub(crate) use downward::{Addresses, field, resource};
 pub(crate) use environment::{Sources, environment, expand, references};
 pub(crate) use image::{PullPolicy, Reference, duration};
-pub(crate) use keyring::Keyring;
 pub(crate) use network::{HostNames, dns, hosts, is_stub, node_hosts, resolver};
 pub(crate) use resources::container as container_resources;
-pub(crate) use sysctls::forbidden as forbidden_sysctl;
+pub(crate) use sysctls::{allowlist as sysctl_allowlist, forbidden as forbidden_sysctl};
 
 use crate::agent::AgentConfig;
 use crate::runtime::{ContainerConfig, Image, Listing, Mount, Namespaces, PodId, Sandbox, SandboxConfig};

@@ -33,6 +33,22 @@ pub(super) fn dotted(name: &str) -> String {
     name.to_owned()
 }
 
+/// Parses the setting `allowedUnsafeSysctls`: names or patterns, separated by commas.
+///
+/// # Errors
+/// Fails for one that would let a pod change the whole node.
+pub(crate) fn allowlist(text: &str) -> Result<Vec<String>, String> {
+    let check = |pattern: String| {
+        let name = pattern.strip_suffix('*').unwrap_or(&pattern);
+        let is_name = name.chars().all(|it| matches!(it, 'a'..='z' | '0'..='9' | '.' | '/' | '_' | '-'));
+        if is_name && IPC.iter().chain(&["net."]).any(|start| name.starts_with(start)) {
+            return Ok(pattern);
+        }
+        Err(format!("{pattern:?} is not a namespaced sysctl; these are {}* and net.*", IPC.join("*, ")))
+    };
+    text.split(',').map(str::trim).filter(|it| !it.is_empty()).map(dotted).map(check).collect()
+}
+
 /// Returns why a pod may not set one of its sysctls, if so. `allowed` lists further sysctls; a `*` at the end stands
 /// for any text.
 pub(crate) fn forbidden(pod: &Pod, allowed: &[String]) -> Option<String> {

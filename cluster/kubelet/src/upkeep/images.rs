@@ -15,7 +15,7 @@ const NAMES: usize = 5;
 /// The settings for the removal of images.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ImagePolicy {
-    /// Disk usage in percent at which images are removed.
+    /// Disk usage in percent at which images are removed; 100 for never.
     pub high_percent: u8,
     /// Disk usage in percent at which the removal stops.
     pub low_percent: u8,
@@ -96,23 +96,17 @@ impl ImageUse {
 /// Returns the number of bytes to free on a disk of `capacity` bytes, of which `available` are left.
 pub fn bytes_to_free(available: u64, capacity: u64, policy: &ImagePolicy) -> u64 {
     let (available, capacity) = (u128::from(available.min(capacity)), u128::from(capacity));
-    if capacity == 0 || 100 - available * 100 / capacity < u128::from(policy.high_percent) {
+    if capacity == 0 || policy.high_percent == 100 || 100 - available * 100 / capacity < u128::from(policy.high_percent)
+    {
         return 0;
     }
     let wanted = capacity * u128::from(100_u8.saturating_sub(policy.low_percent)) / 100;
     u64::try_from(wanted.saturating_sub(available)).unwrap_or(u64::MAX)
 }
 
-/// Returns as many of `unused` as it takes to free `bytes`, or all that may be removed.
-pub fn to_remove<'a>(unused: &'a [Unused], bytes: u64, policy: &ImagePolicy, now: Duration) -> Vec<&'a Unused> {
-    let mut freed = 0_u64;
-    let old_enough = unused.iter().filter(|image| now.saturating_sub(image.first_seen) >= policy.min_age);
-    let needed = old_enough.take_while(|image| {
-        let goes = freed < bytes;
-        freed = freed.saturating_add(image.size_bytes);
-        goes
-    });
-    needed.collect()
+/// Returns the images in `unused` that are old enough to be removed.
+pub fn removable<'a>(unused: &'a [Unused], policy: &ImagePolicy, now: Duration) -> Vec<&'a Unused> {
+    unused.iter().filter(|image| now.saturating_sub(image.first_seen) >= policy.min_age).collect()
 }
 
 /// Formats a size as Kubernetes does: `1.5 GiB`.
@@ -129,7 +123,7 @@ pub fn size(bytes: u64) -> String {
 }
 
 /// Returns whether this is a container's image, which the container's runtime calls `name`.
-fn is_of(image: &Image, name: &str) -> bool {
+pub(crate) fn is_of(image: &Image, name: &str) -> bool {
     let names = image.tags.iter().chain(&image.digests);
     image.id == name || image.reference == name || names.into_iter().any(|it| it == name)
 }
@@ -171,7 +165,7 @@ mod tests {
     }
 
     /// Checks the unused images after each minute. `minutes` has the existing images and, after a slash, those in use.
-    /// Brackets show which are removed first to free 15 bytes, with images of 10 bytes each.
+    /// Brackets show the first two to be removed.
     fn check(policy: &ImagePolicy, minutes: &[&str], expected: &[&str]) {
         let mut uses = ImageUse::default();
         let shown = minutes.iter().zip(0..).map(|(minute, at)| {
@@ -181,7 +175,7 @@ mod tests {
             let now = Duration::from_secs(60 * at);
             let unused = uses.note(&images, &used, policy, now);
             let names = |images: Vec<&Unused>| images.iter().map(|it| it.id.as_str()).collect::<Vec<_>>().join(" ");
-            let goes = names(to_remove(&unused, 15, policy, now));
+            let goes = names(removable(&unused, policy, now).into_iter().take(2).collect());
             let expired = names(uses.expired(&unused, policy, now));
             let all = names(unused.iter().collect());
             format!("{all} [{goes}]{}{expired}", if expired.is_empty() { "" } else { " expired " })
@@ -220,6 +214,7 @@ mod tests {
     fn a_disk_is_freed_from_the_high_to_the_low_mark() {
         let free = |available| bytes_to_free(available, 1000, &ImagePolicy::default());
         assert_eq!([160, 150, 10, 2000].map(free), [0, 50, 190, 0]);
+        assert_eq!(bytes_to_free(0, 1000, &ImagePolicy { high_percent: 100, ..ImagePolicy::default() }), 0);
         assert_eq!(bytes_to_free(0, 0, &ImagePolicy::default()), 0);
         assert_eq!([1023, 1024, 3 << 29, 1 << 41].map(size), ["1023 B", "1.0 KiB", "1.5 GiB", "2.0 TiB"]);
     }

@@ -31,7 +31,7 @@ use shutdown::ShutdownPeriod;
 use std::time::Duration;
 use threshold::{Signal, Threshold};
 
-/// The settings that keep a node healthy, with Kubernetes' defaults.
+/// The settings that keep a node healthy and limit its pods, with Kubernetes' defaults.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Upkeep {
     /// Resources that the system and the node's own programs need, so that pods cannot have them: `cpu` in thousandths
@@ -45,6 +45,11 @@ pub struct Upkeep {
     pub soft_grace_s: u64,
     pub images: ImagePolicy,
     pub logs: LogPolicy,
+    pub max_pods: i64,
+    /// Sysctls that pods may set in addition to the safe ones.
+    pub unsafe_sysctls: Vec<String>,
+    /// True if an image that was pulled with a pod's credentials is kept from pods without valid ones.
+    pub verifies_pulls: bool,
     /// Grace periods of pods when the machine shuts down. Without any, the shutdown does not wait for pods.
     pub shutdown: Vec<ShutdownPeriod>,
 }
@@ -67,6 +72,9 @@ impl Default for Upkeep {
             soft_grace_s: 0,
             images: ImagePolicy::default(),
             logs: LogPolicy::default(),
+            max_pods: crate::Capacity::default().pods,
+            unsafe_sysctls: Vec::new(),
+            verifies_pulls: true,
             shutdown: Vec::new(),
         }
     }

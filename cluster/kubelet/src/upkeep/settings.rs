@@ -5,6 +5,7 @@ use super::Upkeep;
 use super::shutdown::ShutdownPeriod;
 use super::threshold::{Amount, Signal, Threshold};
 use crate::resources::amount;
+use crate::translate::sysctl_allowlist;
 use api::quantity::Quantity;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,8 +21,8 @@ impl Upkeep {
         let (mut shutdown, mut critical) = (Duration::ZERO, Duration::ZERO);
         for (name, value) in settings {
             let wrong = |why: String| format!("{name}={value}: {why}");
-            let (name, key) = name.split_once('.').unwrap_or((name, ""));
-            match name {
+            let (field, key) = name.split_once('.').unwrap_or((name, ""));
+            match field {
                 "systemReserved" | "kubeReserved" => {
                     Quantity::parse(value).map_err(|error| wrong(error.to_string()))?;
                     let reserved = upkeep.reserved.entry(key.to_owned()).or_default();
@@ -45,28 +46,9 @@ impl Upkeep {
                 "evictionMinimumReclaim" => {
                     reclaims.insert(key.parse::<Signal>().map_err(wrong)?, value.parse::<Amount>().map_err(wrong)?);
                 }
-                "evictionPressureTransitionPeriod" => upkeep.pressure_transition = duration(value).map_err(wrong)?,
-                "evictionMaxPodGracePeriod" => upkeep.soft_grace_s = number(value).map_err(wrong)?,
-                "imageGCHighThresholdPercent" => upkeep.images.high_percent = percent(value).map_err(wrong)?,
-                "imageGCLowThresholdPercent" => upkeep.images.low_percent = percent(value).map_err(wrong)?,
-                "imageMinimumGCAge" => upkeep.images.min_age = duration(value).map_err(wrong)?,
-                "imageMaximumGCAge" => {
-                    upkeep.images.max_age = Some(duration(value).map_err(wrong)?).filter(|age| !age.is_zero());
-                }
-                "containerLogMaxSize" => {
-                    let size = Quantity::parse(value).map_err(|error| wrong(error.to_string()))?.value();
-                    let size = u64::try_from(size).ok().filter(|size| *size > 0);
-                    upkeep.logs.max_bytes = size.ok_or_else(|| wrong("the size must be greater than 0".to_owned()))?;
-                }
-                "containerLogMaxFiles" => {
-                    let files = number(value).map_err(wrong)?;
-                    let files = usize::try_from(files).ok().filter(|files| *files > 1);
-                    upkeep.logs.max_files =
-                        files.ok_or_else(|| wrong("the number of files must be at least 2".to_owned()))?;
-                }
                 "shutdownGracePeriod" => shutdown = duration(value).map_err(wrong)?,
                 "shutdownGracePeriodCriticalPods" => critical = duration(value).map_err(wrong)?,
-                _ => return Err(wrong("unknown setting".to_owned())),
+                _ => upkeep.set(name, value).map_err(wrong)?,
             }
         }
         for (signal, below) in soft {
@@ -86,6 +68,41 @@ impl Upkeep {
         }
         upkeep.shutdown = ShutdownPeriod::divide(shutdown, critical);
         Ok(upkeep)
+    }
+
+    /// Applies a setting that depends on no other.
+    fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
+        match name {
+            "evictionPressureTransitionPeriod" => self.pressure_transition = duration(value)?,
+            "evictionMaxPodGracePeriod" => self.soft_grace_s = number(value)?,
+            "imageGCHighThresholdPercent" => self.images.high_percent = percent(value)?,
+            "imageGCLowThresholdPercent" => self.images.low_percent = percent(value)?,
+            "imageMinimumGCAge" => self.images.min_age = duration(value)?,
+            "imageMaximumGCAge" => self.images.max_age = Some(duration(value)?).filter(|age| !age.is_zero()),
+            "imagePullCredentialsVerificationPolicy" => {
+                self.verifies_pulls = match value {
+                    "NeverVerify" => false,
+                    "NeverVerifyPreloadedImages" => true,
+                    _ => return Err("expected NeverVerify or NeverVerifyPreloadedImages".to_owned()),
+                };
+            }
+            "containerLogMaxSize" => {
+                let size = Quantity::parse(value).map_err(|error| error.to_string())?.value();
+                let size = u64::try_from(size).ok().filter(|size| *size > 0);
+                self.logs.max_bytes = size.ok_or("the size must be greater than 0")?;
+            }
+            "containerLogMaxFiles" => {
+                let files = usize::try_from(number(value)?).ok().filter(|files| *files > 1);
+                self.logs.max_files = files.ok_or("the number of files must be at least 2")?;
+            }
+            "maxPods" => {
+                let pods = value.parse::<i32>().ok().filter(|pods| *pods > 0);
+                self.max_pods = pods.ok_or("expected a whole number above 0")?.into();
+            }
+            "allowedUnsafeSysctls" => self.unsafe_sysctls.extend(sysctl_allowlist(value)?),
+            _ => return Err("unknown setting".to_owned()),
+        }
+        Ok(())
     }
 }
 
@@ -135,6 +152,9 @@ mod tests {
     #[test]
     fn what_makes_no_sense_is_named() {
         for (text, why) in [
+            ("maxPods=-1", "above 0"),
+            ("allowedUnsafeSysctls=net.*,kernel.*", "\"kernel.*\" is not a namespaced sysctl"),
+            ("allowedUnsafeSysctls=net.*.a", "not a namespaced sysctl"),
             ("maxPod=5", "unknown setting"),
             ("evictionHard.swap=1", "unsupported eviction signal"),
             ("evictionSoft.pid.available=5%", "needs evictionSoftGracePeriod.pid.available"),

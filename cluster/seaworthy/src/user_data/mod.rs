@@ -11,7 +11,9 @@
 //! **Invariant:** the file fits into the user data of EC2, which has 16 KiB (`the_file_is_valid_and_fits`).
 
 use crate::args::{RuntimeArgs, UserDataArgs};
+use crate::config_file::{AgentFile, Source};
 use crate::containers::Containers;
+use crate::node_args::NodeArgs;
 use crate::{node_labels, say};
 use rt::time::Timestamp;
 use seaworthy::{JoinToken, PodRange, PreparedCluster, kubeconfig};
@@ -135,7 +137,7 @@ fn plan(args: &UserDataArgs) -> Result<Plan, String> {
     Ok(Plan {
         servers_are_nodes: !args.dedicated_servers,
         server_settings: settings(&ranges, &[("server", named), ("tls-name", args.tls_names.clone())]),
-        node_settings: settings(&ranges, &[("server", apis)]) + &of_runtime(containers)?,
+        node_settings: settings(&ranges, &[("server", apis)]) + &of_runtime(containers)? + &of_node(args)?,
         node_labels: args.node_labels.clone(),
         servers,
         archive,
@@ -183,6 +185,15 @@ fn archive(args: &UserDataArgs) -> Result<(String, String), String> {
     Ok((archive, sum.to_lowercase()))
 }
 
+/// Returns the settings of the Nodes, apart from their labels.
+fn of_node(args: &UserDataArgs) -> Result<String, String> {
+    let (node_taints, cloud_provider) = (args.node_taints.clone(), args.cloud_provider.clone());
+    let cloud = cloud_provider.clone().map(|name| ("cloud-provider", name));
+    let text = settings(cloud.as_slice(), &[("node-taint", node_taints.clone())]);
+    let node = NodeArgs { node_taints, cloud_provider, ..NodeArgs::default() };
+    node.registration(&mut AgentFile::default(), &Source::default()).map(|_| text)
+}
+
 /// Returns the settings of the container runtime.
 fn of_runtime(containers: RuntimeArgs) -> Result<String, String> {
     let RuntimeArgs {
@@ -190,23 +201,34 @@ fn of_runtime(containers: RuntimeArgs) -> Result<String, String> {
         registry_mirrors,
         registry_authorities,
         image_archives,
+        containerd_configs,
+        provider_config,
+        provider_bin_dir,
         root_dir,
         pod_network,
         stub_zones,
         node_settings,
     } = containers;
     let authorities = registry_authorities.iter().filter_map(|text| text.split_once('=')).map(|(_, file)| file);
-    for path in authorities.chain(image_archives.iter().chain(&root_dir).map(String::as_str)) {
+    let paths = image_archives.iter().chain(&containerd_configs).chain(&provider_config).chain(&provider_bin_dir);
+    for path in authorities.chain(paths.chain(&root_dir).map(String::as_str)) {
         if !path.starts_with('/') {
             return Err(format!("{path:?} has to be the absolute path of a file or folder on the machines"));
         }
     }
-    let single = [("runtime", runtime), ("root-dir", root_dir), ("pod-network", pod_network)];
+    let single = [
+        ("runtime", runtime),
+        ("root-dir", root_dir),
+        ("pod-network", pod_network),
+        ("image-credential-provider-config", provider_config),
+        ("image-credential-provider-bin-dir", provider_bin_dir),
+    ];
     let single: Vec<(&str, String)> = single.into_iter().filter_map(|(name, value)| Some((name, value?))).collect();
     let lists = [
         ("registry-mirror", registry_mirrors),
         ("registry-ca", registry_authorities),
         ("image-archive", image_archives),
+        ("containerd-config", containerd_configs),
         ("stub-zone", stub_zones),
         ("node-setting", node_settings),
     ];

@@ -67,7 +67,7 @@ impl Cluster {
         let shared = {
             let mut known = rt::lock(&SHARED);
             known.upgrade().unwrap_or_else(|| {
-                let new = Arc::new(Shared::start("shared", 202));
+                let new = Arc::new(Shared::start("shared", 202, "", |_| {}));
                 *known = Arc::downgrade(&new);
                 new
             })
@@ -77,7 +77,12 @@ impl Cluster {
 
     /// Does the same on a cluster that no other test uses; see [`Shared::start`].
     pub fn alone(name: &str, number: u8) -> Self {
-        Self::on(Arc::new(Shared::start(name, number)), name)
+        Self::configured(name, number, "", |_| {})
+    }
+
+    /// Does the same with further flags. `prepare` writes the files that they name into the cluster's directory.
+    pub fn configured(name: &str, number: u8, flags: &str, prepare: impl FnOnce(&Path)) -> Self {
+        Self::on(Arc::new(Shared::start(name, number, flags, prepare)), name)
     }
 
     fn on(shared: Arc<Shared>, name: &str) -> Self {
@@ -121,17 +126,18 @@ impl Drop for Cluster {
 
 impl Shared {
     /// Starts a cluster whose pods and Services have addresses that begin with 10, and then `number` or ten less.
-    fn start(name: &str, number: u8) -> Self {
+    fn start(name: &str, number: u8, flags: &str, prepare: impl FnOnce(&Path)) -> Self {
         let _range = AddressRange::claim(number);
         let dir = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("containers-{name}-{}", std::process::id()));
         fs::create_dir_all(&dir).unwrap();
+        prepare(&dir);
         let [registry, api] = free_ports();
         let docker_registry = serve_images(&dir, registry);
         // These settings keep other clusters on this machine untouched.
         let arguments = format!(
             "up --runtime containerd --data-dir data --root-dir kubelet --listen 0.0.0.0:{api} \
              --pod-cidr 10.{number}.0.0/16 --service-cidr 10.{}.0.0/16 \
-             --registry-mirror docker.io=http://127.0.0.1:{registry} {FULL_MACHINE}",
+             --registry-mirror docker.io=http://127.0.0.1:{registry} {FULL_MACHINE} {flags}",
             number - 10
         );
         let shared = Self { dir, registry, arguments, server: Mutex::default(), docker_registry, _range };

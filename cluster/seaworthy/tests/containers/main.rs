@@ -13,8 +13,11 @@
 
 mod cluster;
 mod machine;
+#[path = "../../../cri/tests/common/registry.rs"]
+mod registry;
 #[path = "../kubectl/session.rs"]
 mod session;
+mod settings;
 
 use cluster::Cluster;
 use machine::{can_run_containers, until};

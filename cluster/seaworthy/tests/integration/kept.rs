@@ -9,7 +9,6 @@ use rt::time::{Timestamp, sleep, timeout};
 use seaworthy::{
     AgentProcess, AgentProcessConfig, Authority, Named, RuntimeConfig, ServerProcess, ServerProcessConfig, Up, UpConfig,
 };
-use std::collections::BTreeMap;
 use std::fs;
 use std::net::TcpListener;
 use std::path::PathBuf;
@@ -119,7 +118,7 @@ fn a_server_and_an_agent_of_12580ff_go_on() {
             data_dir: kept.path("n1"),
             servers: vec![api.clone()],
             token: None,
-            labels: BTreeMap::new(),
+            registration: seaworthy::Registration::default(),
         });
         let agent = agent.await.unwrap();
         let authority = Authority::existing(&kept.path("s1")).await.unwrap();

@@ -10,7 +10,6 @@ use seaworthy::{
     AgentProcess, AgentProcessConfig, Authority, JoinError, JoinToken, Named, PodRange, PreparedCluster, ProcessError,
     RuntimeConfig, ServerProcess, ServerProcessConfig,
 };
-use std::collections::BTreeMap;
 use std::fs;
 use std::net::TcpListener;
 use std::path::PathBuf;
@@ -51,7 +50,7 @@ impl Place {
             data_dir: self.path("n1"),
             servers: vec![server.servers[0].api.clone()],
             token,
-            labels: BTreeMap::new(),
+            registration: seaworthy::Registration::default(),
         }
     }
 

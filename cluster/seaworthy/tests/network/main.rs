@@ -18,6 +18,7 @@
 #![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
 
 mod cluster;
+mod foreign_cni;
 mod host;
 #[path = "../containers/machine.rs"]
 mod machine;

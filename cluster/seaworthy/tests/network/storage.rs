@@ -56,9 +56,11 @@ fn each_identity_of_a_stateful_set_keeps_its_data() {
     let entry = r#"[{"allocatable":{"count":9},"name":"disks.example.com","nodeID":"id-n10","topologyKeys":["disks.example.com/rack"]}]"#;
     sees(&cluster, "kubectl get csinode n10 -o jsonpath={.spec.drivers}", entry);
     cluster.check("kubectl apply -f $MANIFESTS/disks.yaml");
+    fs::write(disks.join("slot-taken"), "").unwrap();
     let mut identities = Identities(&cluster, Default::default());
     identities.are_replaced_on("n10");
     assert_eq!(cluster.check("kubectl exec db-1 -- cat /inline/greeting"), "hello db-1 open\n");
+    sees(&cluster, "kubectl get csinode n10 -o jsonpath={.spec.drivers[0].allocatable.count}", "8");
 
     // A new agent finds the driver again, and ends the mounts of pods that were deleted while none ran.
     cluster.check("kubectl cordon n10");

@@ -1,7 +1,7 @@
 //! Lists the node's images, and removes unused ones.
 
 use super::{Memory, UpkeepLoop, is_due};
-use crate::upkeep::images::{Unused, bytes_to_free, shown, size, to_remove};
+use crate::upkeep::images::{Unused, bytes_to_free, removable, shown, size};
 use std::time::Duration;
 
 /// Interval between listings of images for the Node's status, as in Kubernetes.
@@ -47,8 +47,8 @@ impl UpkeepLoop {
             return;
         }
         let mut freed = 0_u64;
-        for image in to_remove(&unused, wanted, policy, now) {
-            if self.remove_image(&image.id).await {
+        for image in removable(&unused, policy, now) {
+            if freed < wanted && self.remove_image(&image.id).await {
                 freed = freed.saturating_add(image.size_bytes);
             }
         }
@@ -68,7 +68,7 @@ impl UpkeepLoop {
     pub(super) async fn remove_unused_images(&self, memory: &mut Memory) {
         let Some(unused) = self.unused_images(memory).await else { return };
         let now = self.clock.now().monotonic;
-        for image in to_remove(&unused, u64::MAX, &self.config.upkeep.images, now) {
+        for image in removable(&unused, &self.config.upkeep.images, now) {
             self.remove_image(&image.id).await;
         }
     }

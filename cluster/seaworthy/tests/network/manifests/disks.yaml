@@ -1,7 +1,12 @@
 apiVersion: storage.k8s.io/v1
 kind: CSIDriver
 metadata: {name: disks.example.com}
-spec: {podInfoOnMount: true, fsGroupPolicy: File, volumeLifecycleModes: [Persistent, Ephemeral]}
+spec:
+  podInfoOnMount: true
+  fsGroupPolicy: File
+  volumeLifecycleModes: [Persistent, Ephemeral]
+  tokenRequests: [{audience: disks}]
+  nodeAllocatableUpdatePeriodSeconds: 10
 ---
 apiVersion: storage.k8s.io/v1
 kind: StorageClass

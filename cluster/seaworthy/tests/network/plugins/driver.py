@@ -54,7 +54,8 @@ def is_attached(handle):
 
 
 def NodeGetInfo(request, context):
-    return {1: f"id-{NODE}", 2: 9, 3: {1: entries({"disks.example.com/rack": "one"})}}
+    limit = 8 if os.path.exists("switch/disks/slot-taken") else 9
+    return {1: f"id-{NODE}", 2: limit, 3: {1: entries({"disks.example.com/rack": "one"})}}
 
 
 def NodeGetCapabilities(request, context):
