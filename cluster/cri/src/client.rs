@@ -6,7 +6,7 @@ use crate::listing::Details;
 use crate::watch::Changes;
 use crate::{health, proto, watch};
 use grpc::{CallError, Client};
-use kubelet::runtime::RuntimeError;
+use kubelet::runtime::{Features, RuntimeError};
 use kubelet::upkeep::cgroups::CgroupDriver;
 use linux::Linux;
 use linux::cgroups::Cgroups;
@@ -78,6 +78,7 @@ pub(crate) struct Known {
     pub(crate) awaits_pod_cidr: bool,
     /// Names of images that must not be collected, although the runtime may not mark them.
     pub(crate) pinned: BTreeSet<String>,
+    pub(crate) features: Features,
     /// Details of containers, by container id.
     pub(crate) containers: BTreeMap<String, Details>,
     /// Addresses of sandboxes, by sandbox id. The runtime forgets them when it stops a sandbox.
@@ -114,6 +115,7 @@ impl Cri {
             shared.known().awaits_pod_cidr = shared.network.is_some();
             shared.learn_cgroup_driver().await;
             shared.pin_sandbox_image().await;
+            shared.learn_apparmor().await;
             if health::refresh(&shared).await.is_err() {
                 // Upstream's words. The next health check replaces them soon.
                 let trouble = "container runtime status check may not have completed yet";

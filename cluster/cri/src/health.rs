@@ -12,8 +12,8 @@ use std::time::Duration;
 const EVERY: Duration = Duration::from_secs(5);
 /// A runtime that takes longer to report its status hangs.
 const LIMIT: Duration = Duration::from_secs(10);
-/// Time without an answer before the runtime counts as down. A restart takes seconds.
-const SILENCE: Duration = Duration::from_secs(10);
+/// Time without an answer before the runtime counts as down, as in upstream.
+const SILENCE: Duration = Duration::from_secs(30);
 
 /// Keeps the runtime's part of the node's Ready condition up to date.
 pub(crate) async fn run(shared: Arc<CriState>) {
@@ -43,6 +43,7 @@ pub(crate) async fn run(shared: Arc<CriState>) {
 /// Queries the runtime's status.
 pub(crate) async fn refresh(shared: &CriState) -> Result<(), RuntimeError> {
     let answer: StatusResponse = shared.call("Status", &Empty::default(), LIMIT, Subject::Other).await?;
+    shared.take_features(&answer);
     shared.known().trouble = trouble(&answer);
     Ok(())
 }

@@ -5,8 +5,8 @@ use crate::errors::{Subject, ignore_not_found};
 use crate::proto::{self, Empty};
 use crate::{cni, files, health, labels, request};
 use kubelet::runtime::{
-    BoxFuture, ContainerConfig, ContainerRuntime, ContainerStats, Credentials, ExecOutput, FilesystemUsage, Image,
-    Listing, LogPart, Resources, RuntimeError, SandboxConfig, Terminal,
+    BoxFuture, ContainerConfig, ContainerRuntime, ContainerStats, Credentials, ExecOutput, Features, FilesystemUsage,
+    Image, Listing, LogPart, Resources, RuntimeError, SandboxConfig, Terminal,
 };
 use rt::net::TcpStream;
 use rt::time::{Instant, sleep};
@@ -30,6 +30,10 @@ impl ContainerRuntime for Cri {
 
     fn has_filesystem(&self) -> bool {
         true
+    }
+
+    fn features(&self) -> Features {
+        self.shared.known().features
     }
 
     fn set_pod_cidr<'a>(&'a self, cidr: &'a str) -> BoxFuture<'a, Result<(), RuntimeError>> {
@@ -145,14 +149,7 @@ impl ContainerRuntime for Cri {
         command: &'a [String],
         limit: Duration,
     ) -> BoxFuture<'a, Result<ExecOutput, RuntimeError>> {
-        Box::pin(async move {
-            let (container_id, cmd) = (id.to_owned(), command.to_vec());
-            let request = proto::ExecSyncRequest { container_id, cmd, timeout: whole_seconds(limit) };
-            let answer: proto::ExecSyncResponse =
-                self.shared.call("ExecSync", &request, CALL + limit, Subject::Id(id)).await?;
-            let output = [answer.stdout, answer.stderr].concat();
-            Ok(ExecOutput { code: answer.exit_code, output: String::from_utf8_lossy(&output).into_owned() })
-        })
+        Box::pin(self.shared.exec(id, command, limit))
     }
 
     fn open<'a>(&'a self, id: &'a str, what: &'a Terminal) -> BoxFuture<'a, Result<Session, RuntimeError>> {
@@ -342,7 +339,7 @@ async fn dial(url: &str) -> Result<(TcpStream, String), RuntimeError> {
 }
 
 /// Rounds up to whole seconds, the unit of CRI. 0 would mean "at once" or "no limit".
-fn whole_seconds(duration: Duration) -> i64 {
+pub(crate) fn whole_seconds(duration: Duration) -> i64 {
     let up = i64::from(duration.subsec_nanos() > 0);
     i64::try_from(duration.as_secs()).unwrap_or(i64::MAX).saturating_add(up)
 }

@@ -221,7 +221,16 @@ fn commands_and_ports_are_reached() {
         let answer = node.cri.exec(&id, &words("/bin/cat /tmp/index.html /none"), LIMIT).await.unwrap();
         assert_eq!(answer.code, 1);
         assert!(answer.output.starts_with("hello") && answer.output.contains("No such file"), "{answer:?}");
-        let late = node.cri.exec(&id, &words("/bin/sleep 1000"), Duration::from_secs(1)).await;
+        let (slow, limit) = (words("/bin/sleep 1000"), Duration::from_secs(2));
+        assert_eq!(node.cri.exec(&id, &slow, limit).await, Err(RuntimeError::TimedOut));
+        let stall = async {
+            for (signal, after) in [("STOP", limit / 4), ("CONT", limit)] {
+                sleep(after).await;
+                let line = format!("kill -{signal} {}", process(&node.config).pid);
+                assert!(std::process::Command::new("sh").args(["-c", &line]).status().unwrap().success());
+            }
+        };
+        let (late, ()) = tokio::join!(node.cri.exec(&id, &slow, limit), stall);
         assert!(matches!(late, Err(RuntimeError::Unanswered(_))), "{late:?}");
 
         let terminal =

@@ -337,10 +337,13 @@ impl HollowState {
             return Ok(self.config.ip);
         }
         let mut inner = self.lock();
-        let taken =
-            inner.state.sandboxes.values().filter(|it| !it.config.host_network).map(|it| it.config.ip).collect();
         let cidr = inner.cidr.ok_or_else(|| RuntimeError::Network("the node has no pod CIDR yet".to_owned()))?;
-        let ip = cidr.allocate(&taken, inner.state.last_ip).ok_or_else(|| {
+        let free = |of_stopped: bool| {
+            let holders =
+                inner.state.sandboxes.values().filter(|it| !it.config.host_network && (it.ready || !of_stopped));
+            cidr.allocate(&holders.map(|it| it.config.ip).collect(), inner.state.last_ip)
+        };
+        let ip = free(false).or_else(|| free(true)).ok_or_else(|| {
             sometimes!("addresses of a hollow node used up");
             RuntimeError::Network("no addresses are left in the node's pod CIDR".to_owned())
         })?;

@@ -5,11 +5,11 @@ use crate::state::{ContainerRecord, Phase};
 use crate::{Hollow, hollow_image};
 use client::clock::wall;
 use kubelet::runtime::{
-    BoxFuture, ContainerConfig, ContainerRuntime, ContainerStats, Credentials, ExecOutput, FilesystemUsage, Image,
-    Listing, LogPart, PodId, Resources, RuntimeError, SandboxConfig, Terminal,
+    BoxFuture, ContainerConfig, ContainerRuntime, ContainerStats, Credentials, ExecOutput, Features, FilesystemUsage,
+    Image, Listing, LogPart, PodId, Resources, RuntimeError, SandboxConfig, Terminal,
 };
 use rt::net::TcpStream;
-use rt::time::sleep;
+use rt::time::{sleep, timeout};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -36,6 +36,11 @@ impl ContainerRuntime for Hollow {
 
     fn has_filesystem(&self) -> bool {
         self.0.config.has_filesystem
+    }
+
+    fn features(&self) -> Features {
+        // Hollow containers have no processes to confine, so no pod has to be refused.
+        Features { apparmor: true, recursive_read_only: true, strict_groups: true }
     }
 
     fn set_pod_cidr<'a>(&'a self, cidr: &'a str) -> BoxFuture<'a, Result<(), RuntimeError>> {
@@ -138,9 +143,13 @@ impl ContainerRuntime for Hollow {
         &'a self,
         id: &'a str,
         command: &'a [String],
-        _: Duration,
+        limit: Duration,
     ) -> BoxFuture<'a, Result<ExecOutput, RuntimeError>> {
-        self.call(self.0.exec(id, command))
+        let call = self.call(async move { Ok(timeout(limit, self.0.exec(id, command)).await) });
+        Box::pin(async move {
+            let answer = call.await.map_err(|error| RuntimeError::Unanswered(error.to_string()))?;
+            answer.unwrap_or(Err(RuntimeError::TimedOut))
+        })
     }
 
     fn open<'a>(&'a self, id: &'a str, what: &'a Terminal) -> BoxFuture<'a, Result<Session, RuntimeError>> {

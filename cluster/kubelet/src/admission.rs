@@ -4,7 +4,9 @@
 
 use crate::pod::Resize;
 use crate::resources::{self, Amounts};
-use crate::translate::forbidden_sysctl;
+use crate::runtime::Features;
+use crate::translate::{forbidden_sysctl, needs_apparmor};
+use api::ObjectExt;
 use api::core::v1::{Pod, Taint};
 use api::matching::{NodeRequirement, tolerates};
 use std::collections::BTreeMap;
@@ -43,6 +45,10 @@ pub fn admit(pod: &Pod, others: &[&Pod], node: &NodeFacts) -> Result<(), Refusal
     if let Some(message) = forbidden_sysctl(pod, &node.unsafe_sysctls) {
         return Err(Refusal { reason: "SysctlForbidden".to_owned(), message });
     }
+    if pod.labels().get("kubernetes.io/os").is_some_and(|os| os != "linux") {
+        let message = "the pod's label kubernetes.io/os names another operating system than linux".to_owned();
+        return Err(Refusal { reason: "PodOSSelectorNodeLabelDoesNotMatch".to_owned(), message });
+    }
     let os = pod.spec.as_ref().and_then(|spec| spec.os.as_ref());
     if os.is_some_and(|os| os.name != "linux") {
         let message = "Failed to admit pod as the OS field doesn't match node OS".to_owned();
@@ -67,6 +73,23 @@ pub fn admit(pod: &Pod, others: &[&Pod], node: &NodeFacts) -> Result<(), Refusal
         return Err(Refusal::predicate("TaintToleration", "node(s) had taints that the pod didn't tolerate"));
     }
     Ok(())
+}
+
+/// Checks that the node can enforce the pod's security context.
+pub fn supports(pod: &Pod, features: Features) -> Result<(), Refusal> {
+    let policy =
+        pod.spec.as_ref().and_then(|spec| spec.security_context.as_ref()?.supplemental_groups_policy.as_deref());
+    let (reason, message) = if policy == Some("Strict") && !features.strict_groups {
+        (
+            "SupplementalGroupsPolicyNotSupported",
+            "supplementalGroupsPolicy Strict needs a newer container runtime, such as containerd 2",
+        )
+    } else if !features.apparmor && needs_apparmor(pod) {
+        ("AppArmor", "the pod needs an AppArmor profile, but AppArmor is not enabled on this node")
+    } else {
+        return Ok(());
+    };
+    Err(Refusal { reason: reason.to_owned(), message: message.to_owned() })
 }
 
 /// Decides whether a pod that runs beside `others` can get the new sizes that its spec asks for.
@@ -101,7 +124,7 @@ fn lacks(pod: &Pod, others: &[&Pod], node: &NodeFacts) -> Option<(String, String
     order.chain(rest).find_map(|resource| {
         let requested = asked.get(&resource).copied().unwrap_or(0);
         let taken = used.get(&resource).copied().unwrap_or(0);
-        let capacity = node.allocatable.get(&resource).copied()?;
+        let capacity = node.allocatable.get(&resource).copied().or(resource.starts_with("hugepages-").then_some(0))?;
         let fits = requested <= 0 || requested <= capacity.saturating_sub(taken);
         (!fits).then(|| (resource, format!("requested: {requested}, used: {taken}, capacity: {capacity}")))
     })
@@ -119,6 +142,7 @@ mod tests {
     use api::core::v1::Toleration;
     use api::core::v1::{Container, ContainerPort, PodSpec, ResourceRequirements};
     use expect_test::{Expect, expect};
+    use serde_json::json;
 
     /// Builds a pod from words: `cpu=1` and `memory=1Gi` are requests, `port=80` is a host port, `zone=a` a node
     /// selector, and `tolerates=key` a toleration.
@@ -196,6 +220,27 @@ mod tests {
             None,
             expect!["OutOfpods: Node didn't have enough resource: pods, requested: 1, used: 3, capacity: 3"],
         );
+    }
+
+    #[test]
+    fn a_pod_that_needs_a_missing_feature_is_refused() {
+        let profile = |kind: &str| json!({"appArmorProfile": {"type": kind}});
+        for (shared, own, reason) in [
+            (json!({"supplementalGroupsPolicy": "Strict"}), json!({}), Some("SupplementalGroupsPolicyNotSupported")),
+            (json!({"supplementalGroupsPolicy": "Merge"}), profile("Unconfined"), None),
+            (profile("RuntimeDefault"), json!({}), Some("AppArmor")),
+            (profile("Unconfined"), profile("Localhost"), Some("AppArmor")),
+        ] {
+            let spec = json!({"securityContext": shared, "containers": [{"name": "a", "securityContext": own}]});
+            let pod: Pod = serde_json::from_value(json!({"metadata": {}, "spec": spec})).unwrap();
+            assert_eq!(supports(&pod, Features::default()).err().map(|it| it.reason).as_deref(), reason);
+            assert_eq!(supports(&pod, Features { apparmor: true, strict_groups: true, ..Features::default() }), Ok(()));
+        }
+        let refusal = |pod: &Pod| admit(pod, &[], &NodeFacts::default()).unwrap_err().reason;
+        let mut pod = pod("hugepages-2Mi=2Mi");
+        assert_eq!(refusal(&pod), "OutOfhugepages-2Mi");
+        pod.metadata.labels = Some([("kubernetes.io/os".to_owned(), "windows".to_owned())].into());
+        assert_eq!(refusal(&pod), "PodOSSelectorNodeLabelDoesNotMatch");
     }
 
     #[test]

@@ -35,10 +35,8 @@ pub trait ContainerRuntime: Send + Sync + 'static {
     /// Returns whether containers can see files of the node. If not, the agent sets up no volumes.
     fn has_filesystem(&self) -> bool;
 
-    /// Returns whether the runtime can make the mounts below a read-only mount read-only, too.
-    fn makes_recursive_read_only(&self) -> bool {
-        false
-    }
+    /// Returns the optional features that work on this node.
+    fn features(&self) -> Features;
 
     /// Sets the range of addresses for the pods on this node. The agent calls this after each of its starts.
     fn set_pod_cidr<'a>(&'a self, cidr: &'a str) -> BoxFuture<'a, Result<(), RuntimeError>>;
@@ -99,8 +97,8 @@ pub trait ContainerRuntime: Send + Sync + 'static {
     /// [`Self::trouble`] has changed.
     fn changed(&self) -> BoxFuture<'_, Vec<String>>;
 
-    /// Runs a command in a running container, for probes and hooks. The caller limits its own wait; with `limit`, the
-    /// runtime can end a command that nobody waits for any more.
+    /// Runs a command in a running container, for probes and hooks. Fails with [`RuntimeError::TimedOut`] only if
+    /// the command outlasted `limit` while the runtime worked; a runtime that stalls leaves the call unanswered.
     fn exec<'a>(
         &'a self,
         id: &'a str,
@@ -127,6 +125,17 @@ pub trait ContainerRuntime: Send + Sync + 'static {
     fn filesystem(&self) -> BoxFuture<'_, Result<FilesystemUsage, RuntimeError>>;
 }
 
+/// The optional features of a runtime and its machine.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Features {
+    /// True if AppArmor profiles are enforced.
+    pub apparmor: bool,
+    /// True if the mounts below a read-only mount can be read-only, too.
+    pub recursive_read_only: bool,
+    /// True if a process can do without the groups that its image gives to its user.
+    pub strict_groups: bool,
+}
+
 /// An error of a container runtime.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RuntimeError {
@@ -148,13 +157,16 @@ pub enum RuntimeError {
     /// The runtime refused, for a reason of its own.
     #[error("{0}")]
     Refused(String),
+    /// A command in a container did not end in time.
+    #[error("command timed out")]
+    TimedOut,
     /// There was no answer: the runtime is down, or took too long. The call may have had its effect.
     #[error("{0}")]
     Unanswered(String),
 }
 
 impl RuntimeError {
-    /// Returns whether the call certainly had no effect.
+    /// Returns whether the outcome of the call is known.
     pub fn is_definite(&self) -> bool {
         !matches!(self, RuntimeError::Unanswered(_))
     }

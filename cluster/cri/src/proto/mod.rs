@@ -53,6 +53,18 @@ pub(crate) struct StatusResponse {
     pub(crate) status: Option<RuntimeStatus>,
     #[prost(btree_map = "string, string", tag = "2")]
     pub(crate) info: Pairs,
+    #[prost(message, repeated, tag = "3")]
+    pub(crate) runtime_handlers: Vec<RuntimeHandler>,
+    /// Field 1 of `RuntimeFeatures`.
+    #[prost(message, optional, tag = "4")]
+    pub(crate) supplemental_groups_policy: Option<bool>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct RuntimeHandler {
+    /// Field 1 of `RuntimeHandlerFeatures`.
+    #[prost(message, optional, tag = "2")]
+    pub(crate) recursive_read_only_mounts: Option<bool>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

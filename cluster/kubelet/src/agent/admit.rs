@@ -59,7 +59,7 @@ impl Core {
         let others = self.other_pods(&inner, pod.uid());
         let others: Vec<&Pod> = others.iter().map(|pod| &**pod).collect();
         let refused = inner.health.admit(pod).and_then(|()| admission::admit(pod, &others, &self.node));
-        if let Err(refusal) = refused {
+        if let Err(refusal) = refused.and_then(|()| admission::supports(pod, self.tools.runtime.features())) {
             sometimes!("pod refused by its node");
             let message = refusal.message.clone();
             let reason = event_reason(&refusal.reason);
@@ -90,18 +90,23 @@ impl Core {
 
 /// Returns a refusal's reason as the static string that events need.
 fn event_reason(reason: &str) -> &'static str {
-    match reason {
-        "OutOfcpu" => "OutOfcpu",
-        "OutOfmemory" => "OutOfmemory",
-        "OutOfpods" => "OutOfpods",
-        "OutOfephemeral-storage" => "OutOfephemeral-storage",
-        "NodeAffinity" => "NodeAffinity",
-        "NodePorts" => "NodePorts",
-        "TaintToleration" => "TaintToleration",
-        "Evicted" => "Evicted",
-        "NodeShutdown" => "NodeShutdown",
-        "SysctlForbidden" => "SysctlForbidden",
-        "PodOSNotSupported" => "PodOSNotSupported",
-        _ => "UnexpectedAdmissionError",
-    }
+    const KNOWN: &[&str] = &[
+        "AppArmor",
+        "Evicted",
+        "NodeAffinity",
+        "NodePorts",
+        "NodeShutdown",
+        "OutOfcpu",
+        "OutOfephemeral-storage",
+        "OutOfhugepages-1Gi",
+        "OutOfhugepages-2Mi",
+        "OutOfmemory",
+        "OutOfpods",
+        "PodOSNotSupported",
+        "PodOSSelectorNodeLabelDoesNotMatch",
+        "SupplementalGroupsPolicyNotSupported",
+        "SysctlForbidden",
+        "TaintToleration",
+    ];
+    KNOWN.iter().find(|known| **known == reason).unwrap_or(&"UnexpectedAdmissionError")
 }

@@ -38,6 +38,7 @@ impl Core {
             facts: &entry.facts,
             node_ip: self.config.ip,
             network_ready,
+            features: self.tools.runtime.features(),
             runtime: &self.runtime_name,
             previous: &entry.status,
             now,
@@ -78,11 +79,14 @@ impl Core {
 
     fn run_post_start_hooks(&mut self, entry: &mut Entry, record: &Record) {
         let ip = record.ip.unwrap_or(self.config.ip);
+        entry.hooks.retain(|id, _| entry.listing.containers.iter().any(|it| it.id == *id));
         for container in entry.facts.begin_hooks(&entry.listing).into_iter().cloned() {
             let (tools, pod, sender) = (self.tools.clone(), entry.pod.clone(), self.sender.clone());
-            self.spawn("kubelet-hook", async move {
+            let state = entry.hooks.entry(container.id.clone()).or_default();
+            let task = rt::task::spawn("kubelet-hook", async move {
                 drop(sender.send(hooks::post_start(&tools, &pod, &container.name, &container.id, ip).await).await);
             });
+            state.post_start = Some(task.abort_on_drop());
         }
     }
 
@@ -104,8 +108,9 @@ impl Core {
         for stop in &decision.stops {
             entry.facts.stopping.insert(stop.id.clone(), now.monotonic + stop.grace);
             let (tools, pod, stop, sender) = (self.tools.clone(), entry.pod.clone(), stop.clone(), self.sender.clone());
+            let hooked = entry.hooks.entry(stop.id.clone()).or_default().pre_stop.clone();
             self.spawn("kubelet-stop", async move {
-                drop(sender.send(hooks::stop(&tools, &pod, &stop, ip).await).await);
+                drop(sender.send(hooks::stop(&tools, &pod, &stop, ip, &hooked).await).await);
             });
         }
     }

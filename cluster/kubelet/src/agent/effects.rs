@@ -162,7 +162,7 @@ async fn perform(tools: &Tools, work: &Work, step: &Step, cancel: &Notify) -> Ou
                 }
             }
             Step::RemoveVolumes => remove_volumes(tools, work).await,
-            Step::CreateSandbox { attempt } => sandbox::create(tools, &work.pod, *attempt).await,
+            Step::CreateSandbox { attempt } => sandbox::create(tools, work, *attempt).await,
             Step::Pull { container } => {
                 tokio::select! {
                     biased;
@@ -329,7 +329,7 @@ async fn configure(
     let (around, _) = sandbox::config(tools, pod, start.sandbox.attempt).await?;
     let mut mounts = start.mounts;
     if let Some(volumes) = &tools.volumes {
-        mounts.extend(volumes.mounts(pod, container, &env, tools.runtime.makes_recursive_read_only()).await?);
+        mounts.extend(volumes.mounts(pod, container, &env, tools.runtime.features().recursive_read_only).await?);
     } else if let Some(mounter) = &tools.mounter {
         mounts.extend(mounter.hollow_mounts(pod, container));
     }

@@ -1,6 +1,7 @@
 //! The agent's state of one pod, and its updates from steps, probes and listings.
 
 use super::effects::{self, Outcome, StepResult, Tools};
+use super::hooks::Hooks;
 use super::listing::Listed;
 use crate::pod::{
     Facts, Failure, FailureKind, Hook, SANDBOX, Step, VOLUMES, Verdict, Volumes, containers, same, shown,
@@ -40,6 +41,8 @@ pub(super) struct Entry {
     pub(super) step: Option<(Step, Arc<Notify>, AbortOnDrop<()>)>,
     /// Running probes by container name and kind, with the id of the container that they probe.
     pub(super) probes: BTreeMap<(String, Kind), (String, AbortOnDrop<()>)>,
+    /// Lifecycle hooks by container id.
+    pub(super) hooks: BTreeMap<String, Hooks>,
     /// Totals of the pod's probe results since this agent started.
     pub(super) probed: Arc<Totals>,
     /// True if the pod's deletion was handed to the writer.
@@ -77,6 +80,7 @@ impl Entry {
             ended: false,
             step: None,
             probes: BTreeMap::new(),
+            hooks: BTreeMap::new(),
             probed: Arc::default(),
             confirmed: false,
             wake: None,
@@ -161,7 +165,7 @@ impl Tools {
         match outcome.left {
             StepResult::Done => drop(entry.facts.failures.remove(&name)),
             StepResult::Image(image) => {
-                entry.facts.failures.remove(&name);
+                entry.facts.failures.retain(|of, failure| *of != name || failure.is_of_creation());
                 entry.facts.images.insert(name.clone(), image);
             }
             StepResult::Resized(sizes) => {
@@ -194,8 +198,8 @@ impl Tools {
     }
 
     pub(super) fn take_report(&self, node: &str, entry: &mut Entry, report: &Report) {
-        if let Some(failure) = &report.failure {
-            let message = format!("{} probe failed: {failure}", report.kind.title());
+        if let Some(problem) = &report.problem {
+            let message = format!("{} probe {problem}", report.kind.title());
             self.recorder.record(&effects::note(&entry.pod, &report.container, true, "Unhealthy", message));
         }
         if let Some(warning) = &report.warning {

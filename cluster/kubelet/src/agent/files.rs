@@ -82,7 +82,7 @@ pub(super) async fn mount_last_words(
     Ok(Some(Mount { container_path: path, host_path, relabel: true, ..Mount::default() }))
 }
 
-/// Writes the `/etc/hosts` of a pod's containers. Returns `None` if the container mounts its own, or uses the node's.
+/// Writes the `/etc/hosts` of a pod's containers. Returns `None` if the container mounts its own.
 ///
 /// # Errors
 /// Any error of the file system.
@@ -97,11 +97,11 @@ pub(super) async fn mount_hosts(
     }
     let spec = pod.spec.as_ref();
     let text = if spec.and_then(|spec| spec.host_network) == Some(true) {
-        if spec.is_none_or(|spec| spec.host_aliases.as_ref().is_none_or(Vec::is_empty)) {
-            // The runtime provides the node's own file.
-            return Ok(None);
+        // Without a readable file, the runtime provides what the node has, unless aliases would be lost.
+        match fs::read(HOSTS, MAX_BYTES).await {
+            Err(_) if spec.is_none_or(|spec| spec.host_aliases.as_ref().is_none_or(Vec::is_empty)) => return Ok(None),
+            own => node_hosts(pod, &String::from_utf8_lossy(&own?)),
         }
-        node_hosts(pod, &String::from_utf8_lossy(&fs::read(HOSTS, MAX_BYTES).await?))
     } else {
         let ips: &[IpAddr] = &sandbox.ips;
         hosts(pod, ips, &HostNames::of(pod, &tools.config))

@@ -11,19 +11,31 @@ use api::ObjectExt;
 use api::core::v1::Pod;
 use client::Note;
 use client::plan::reference;
+use rt::task::AbortOnDrop;
 use rt::time::{Instant, sleep, timeout};
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::OnceCell;
 
 /// Shortest time that a container gets to stop after its preStop hook, as in Kubernetes.
 const MIN_GRACE: Duration = Duration::from_secs(2);
 
+/// The hooks of one container.
+#[derive(Default)]
+pub(super) struct Hooks {
+    /// The task of the postStart hook, which must not outlast the container.
+    pub(super) post_start: Option<AbortOnDrop<()>>,
+    /// Set after the preStop hook, so that it runs once even if the stop is repeated or its grace period is shortened.
+    pub(super) pre_stop: Arc<OnceCell<()>>,
+}
+
 /// Stops a container: runs its preStop hook, which counts against the grace period, then asks the runtime to stop it.
-pub(super) async fn stop(tools: &Tools, pod: &Pod, stop: &Stop, ip: IpAddr) -> Message {
+pub(super) async fn stop(tools: &Tools, pod: &Pod, stop: &Stop, ip: IpAddr, hooked: &OnceCell<()>) -> Message {
     tools.recorder.record(&note(pod, &stop.container, false, "Killing", stop.message.clone()));
     let began = Instant::now();
     if stop.hook {
-        pre_stop(tools, pod, stop, ip).await;
+        let _ = timeout(stop.grace, hooked.get_or_init(|| pre_stop(tools, pod, stop, ip))).await;
     }
     let left = stop.grace.saturating_sub(began.elapsed()).max(MIN_GRACE);
     mark::effect(COMPONENT, pod.name(), 0, true);
@@ -49,7 +61,7 @@ pub(super) async fn pre_stop(tools: &Tools, pod: &Pod, stop: &Stop, ip: IpAddr) 
     let Some(hook) = hook else { return };
     let check = Check::of_hook(hook, named.container, ip);
     if let Ok(Err(error)) = timeout(stop.grace, perform(&check, &*tools.runtime, &stop.id)).await {
-        tracing::debug!(error, pod = pod.name(), container = stop.container, "preStop hook failed");
+        tracing::debug!(%error, pod = pod.name(), container = stop.container, "preStop hook failed");
         let message = "PreStopHook failed".to_owned();
         tools.recorder.record(&note(pod, &stop.container, true, "FailedPreStopHook", message));
     }
@@ -64,7 +76,7 @@ pub(super) async fn post_start(tools: &Tools, pod: &Pod, container: &str, id: &s
         None => Ok(()),
     };
     if let Err(error) = &result {
-        tracing::debug!(error, pod = pod.name(), container, "postStart hook failed");
+        tracing::debug!(%error, pod = pod.name(), container, "postStart hook failed");
         let message = "PostStartHook failed".to_owned();
         tools.recorder.record(&note(pod, container, true, "FailedPostStartHook", message));
     }

@@ -275,7 +275,7 @@ impl NodeStatusLoop {
             volumes_in_use: self.mounter.as_ref().map(|mounter| mounter.in_use()).unwrap_or_default(),
             devices: self.devices.as_ref().map(|devices| devices.counts()).unwrap_or_default(),
         };
-        status(&self.config, &known, node.status.as_ref(), wall)
+        NodeStatus { features: self.shared.node_features(), ..status(&self.config, &known, node.status.as_ref(), wall) }
     }
 
     /// Creates the Node, or adopts an existing one.

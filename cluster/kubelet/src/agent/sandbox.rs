@@ -1,6 +1,6 @@
 //! Creates the sandboxes of pods.
 
-use super::effects::{StepResult, Tools};
+use super::effects::{StepResult, Tools, Work};
 use super::files;
 use crate::pod::FailureKind;
 use crate::runtime::SandboxConfig;
@@ -13,14 +13,19 @@ use rt::net::TcpListener;
 use std::io;
 
 /// Creates a pod's sandbox.
-pub(super) async fn create(tools: &Tools, pod: &Pod, attempt: u32) -> StepResult {
+pub(super) async fn create(tools: &Tools, work: &Work, attempt: u32) -> StepResult {
+    let pod = &*work.pod;
     let say = |reason, message| {
         tools.recorder.record(&Note { regarding: reference(pod), warning: true, reason, message });
     };
+    if !work.listing.sandboxes.is_empty() {
+        let message = "Pod sandbox changed, it will be killed and re-created.".to_owned();
+        tools.recorder.record(&Note { regarding: reference(pod), warning: false, reason: "SandboxChanged", message });
+    }
     let made = match config(tools, pod, attempt).await {
         Ok((config, left_out)) => {
             left_out.into_iter().for_each(|message| say("DNSConfigForming", message));
-            run(tools, pod, &config).await
+            run(tools, work, &config).await
         }
         Err(message) => Err(message),
     };
@@ -33,9 +38,13 @@ pub(super) async fn create(tools: &Tools, pod: &Pod, attempt: u32) -> StepResult
     }
 }
 
-async fn run(tools: &Tools, pod: &Pod, config: &SandboxConfig) -> Result<String, String> {
+async fn run(tools: &Tools, work: &Work, config: &SandboxConfig) -> Result<String, String> {
+    // A dead sandbox keeps its address and its host ports until it is stopped.
+    for dead in &work.listing.sandboxes {
+        tools.runtime.stop_sandbox(&dead.id).await.map_err(|error| error.to_string())?;
+    }
     if let Some(groups) = &tools.groups {
-        groups.make_for(pod).await.map_err(|error| format!("cannot create the pod's cgroup: {error}"))?;
+        groups.make_for(&work.pod).await.map_err(|error| format!("cannot create the pod's cgroup: {error}"))?;
     }
     if tools.runtime.has_filesystem() {
         check_ports(config).await?;

@@ -8,6 +8,7 @@ use crate::pod::Verdict;
 use crate::runtime::{ContainerRuntime, ContainerState};
 use crate::server::{KnownPod, NodeUsage, Pods};
 use api::ObjectExt;
+use api::core::v1::NodeFeatures;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 use tokio::sync::Notify;
@@ -121,6 +122,11 @@ impl AgentState {
             let missing = missing.or_else(|| inner.health.network.clone());
             missing.or_else(|| inner.health.is_shutting_down.then(|| "node is shutting down".to_owned()))
         })
+    }
+
+    /// Returns the value of the Node's `status.features`.
+    pub(super) fn node_features(&self) -> Option<NodeFeatures> {
+        self.runtime.features().strict_groups.then_some(NodeFeatures { supplemental_groups_policy: Some(true) })
     }
 
     pub(super) fn runtime_version(&self) -> String {

@@ -6,7 +6,7 @@
 use super::life::DecisionBuilder;
 use super::record::{Facts, Record, Verdict};
 use super::status;
-use crate::runtime::Listing;
+use crate::runtime::{Features, Listing};
 use api::core::v1::{Container, Pod, PodStatus};
 use api::pod::is_terminal_phase;
 use client::{Note, Now};
@@ -31,6 +31,7 @@ pub struct View<'a> {
     pub node_ip: IpAddr,
     /// True once sandboxes can have addresses of their own.
     pub network_ready: bool,
+    pub features: Features,
     /// The runtime's name, which begins container ids in a status.
     pub runtime: &'a str,
     /// The status that was decided last, or that the API has.
@@ -154,6 +155,7 @@ pub fn pod_actions(view: &View<'_>) -> Decision {
         });
     }
     life.note_backoff(&status);
+    life.note_resize(&status);
     Decision {
         record: life.planned.unwrap_or(life.record),
         stops: life.stops,

@@ -8,9 +8,7 @@
 
 use super::record::Record;
 use super::spec::{containers, sizes};
-use api::QuantityText;
 use api::core::v1::{Container, Pod, ResourceRequirements};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 impl Record {
@@ -39,7 +37,7 @@ impl Record {
         {
             for container in spec.containers.iter_mut().chain(spec.init_containers.iter_mut().flatten()) {
                 if let Some(granted) = self.allocation(&container.name) {
-                    set_sizes(container, granted);
+                    container.resources = Some(with_sizes(container, granted));
                 }
             }
         }
@@ -47,17 +45,16 @@ impl Record {
     }
 }
 
-/// Replaces CPU and memory, and keeps other resources such as devices.
-fn set_sizes(container: &mut Container, sizes: &ResourceRequirements) {
-    type List = Option<BTreeMap<String, QuantityText>>;
-    let replace = |list: &mut List, by: &List| {
-        let list = list.get_or_insert_default();
-        list.retain(|name, _| !matches!(name.as_str(), "cpu" | "memory"));
-        list.extend(by.clone().unwrap_or_default());
-    };
-    let resources = container.resources.get_or_insert_default();
-    replace(&mut resources.requests, &sizes.requests);
-    replace(&mut resources.limits, &sizes.limits);
+/// Returns a container's resources with other CPU and memory.
+pub(super) fn with_sizes(container: &Container, sizes: &ResourceRequirements) -> ResourceRequirements {
+    let mut resources = container.resources.clone().unwrap_or_default();
+    for (list, by) in [(&mut resources.requests, &sizes.requests), (&mut resources.limits, &sizes.limits)] {
+        let mut amounts = list.take().unwrap_or_default();
+        amounts.retain(|name, _| !matches!(name.as_str(), "cpu" | "memory"));
+        amounts.extend(by.clone().unwrap_or_default());
+        *list = (!amounts.is_empty()).then_some(amounts);
+    }
+    resources
 }
 
 #[cfg(test)]

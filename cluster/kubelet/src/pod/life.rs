@@ -7,6 +7,7 @@ use super::status;
 use crate::runtime::{Container, ContainerState, Exit, Sandbox};
 use api::core::v1::{PodStatus, ResourceRequirements};
 use client::Note;
+use client::plan::reference;
 use mark::sometimes;
 use std::time::Duration;
 
@@ -111,11 +112,10 @@ impl<'a> DecisionBuilder<'a> {
 
     /// Copies the runtime's state of the latest starts into the record, for when the runtime no longer has it.
     pub(super) fn take_note(&mut self) {
-        if let Some(sandbox) = self.sandbox {
-            let host_network = self.view.pod.spec.as_ref().and_then(|spec| spec.host_network) == Some(true);
-            let ip = if host_network { Some(self.view.node_ip) } else { sandbox.ips.first().copied() };
-            self.record.ip = ip.or(self.record.ip);
-        }
+        let host_network = self.view.pod.spec.as_ref().and_then(|spec| spec.host_network) == Some(true);
+        let ip =
+            if host_network { Some(self.view.node_ip) } else { self.sandbox.and_then(|it| it.ips.first().copied()) };
+        self.record.ip = ip.or(self.record.ip);
         self.believe_late_starts();
         for name in self.containers.iter().map(|named| named.name()).collect::<Vec<_>>() {
             if self.view.facts.busy.as_deref() == Some(name) || self.record.container(name).starts == 0 {
@@ -184,8 +184,9 @@ impl<'a> DecisionBuilder<'a> {
             });
         } else if self.is_past_deadline() {
             sometimes!("pod ran longer than its deadline");
-            self.record.verdict =
-                over("DeadlineExceeded", "Pod was active on the node longer than the specified deadline");
+            let message = "Pod was active on the node longer than the specified deadline";
+            self.record.verdict = over("DeadlineExceeded", message);
+            self.note(false, "DeadlineExceeded", message.to_owned());
         } else if self.lost_its_only_try() || self.failed_to_initialize() {
             self.record.verdict = over("", "");
         }
@@ -235,7 +236,9 @@ impl<'a> DecisionBuilder<'a> {
     }
 
     pub(super) fn starts_again(&self, named: Named<'_>, code: i32) -> bool {
-        spec::restarts(self.view.pod, named, code) && !spec::at_most_once(self.view.pod, named)
+        let record = self.record.container(named.name());
+        let is_replaced = record.id.is_some() && record.id == record.replaced;
+        (is_replaced || spec::restarts(self.view.pod, named, code)) && !spec::at_most_once(self.view.pod, named)
     }
 
     /// Returns the sizes that a container runs with and those that are granted to it, if they differ.
@@ -284,6 +287,27 @@ impl<'a> DecisionBuilder<'a> {
             }
         };
         backoff.saturating_sub(passed)
+    }
+
+    fn note(&mut self, warning: bool, reason: &'static str, message: String) {
+        self.notes.push(Note { regarding: reference(self.view.pod), warning, reason, message });
+    }
+
+    /// Records an event whenever a resize reaches another stage.
+    pub(super) fn note_resize(&mut self, status: &PodStatus) {
+        let [before, now] = [self.view.previous, status]
+            .map(|status| status.conditions.iter().flatten().find(|it| it.type_.starts_with("PodResize")));
+        let stages = [before, now].map(|condition| condition.map(|it| it.reason.as_deref().unwrap_or("Started")));
+        let message = now.and_then(|it| it.message.clone()).unwrap_or_default();
+        match stages {
+            [before, now] if before == now => {}
+            [_, Some("Deferred")] => self.note(true, "ResizeDeferred", message),
+            [_, Some("Infeasible")] => self.note(true, "ResizeInfeasible", message),
+            [_, Some("Error")] => self.note(true, "ResizeError", message),
+            [_, Some(_)] => self.note(false, "ResizeStarted", "Pod resize started".to_owned()),
+            [Some("Started" | "Error"), None] => self.note(false, "ResizeCompleted", "Pod resize completed".to_owned()),
+            [_, None] => {}
+        }
     }
 
     /// Records an event whenever a container starts to wait for its backoff.

@@ -83,6 +83,9 @@ pub struct ContainerRecord {
     /// CPU and memory that the latest container runs with, in the form of [`sizes`](super::sizes); `None` if unknown.
     #[serde(default)]
     pub sizes: Option<ResourceRequirements>,
+    /// Id of the last container that the agent stopped in order to restart it. Its exit code does not count.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replaced: Option<String>,
 }
 
 /// A final decision about a pod.
@@ -243,6 +246,12 @@ pub enum FailureKind {
 const FRESH: Duration = Duration::from_secs(1);
 
 impl Failure {
+    /// Returns whether a container could not be created although its image was there. Such a failure shows until a
+    /// start succeeds.
+    pub(crate) fn is_of_creation(&self) -> bool {
+        matches!(self.kind, FailureKind::Config | FailureKind::Create)
+    }
+
     /// Returns the time until which the failure shows as an error, before it shows as a backoff.
     pub(super) fn fresh_until(&self) -> Duration {
         self.at + FRESH
@@ -291,7 +300,9 @@ impl Record {
         record.allocate(pod);
         let statuses = status.init_container_statuses.iter().chain(&status.container_statuses);
         for status in statuses.chain(&status.ephemeral_container_statuses).flatten() {
-            record.allocated.extend(status.resources.clone().map(|shown| (status.name.clone(), shown)));
+            record
+                .allocated
+                .extend(status.resources.as_ref().map(|shown| (status.name.clone(), spec::resizable(shown))));
             if let Some(container) = restored(status, wall) {
                 record.containers.insert(status.name.clone(), container);
             }
@@ -332,6 +343,7 @@ static NEVER_STARTED: ContainerRecord = ContainerRecord {
     last: None,
     backoff_s: 0,
     sizes: None,
+    replaced: None,
 };
 
 /// Restores the lost record of a container from its status in the API. Returns `None` if the container never started.
@@ -360,6 +372,7 @@ fn restored(status: &ContainerStatus, wall: Timestamp) -> Option<ContainerRecord
         last: None,
         backoff_s: 0,
         sizes: None,
+        replaced: None,
     })
 }
 

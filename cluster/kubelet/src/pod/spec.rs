@@ -72,7 +72,11 @@ pub fn ephemeral(pod: &Pod) -> Vec<Container> {
 
 /// Returns the part of a container's resources that can change while it runs.
 pub fn sizes(container: &Container) -> ResourceRequirements {
-    let Some(resources) = &container.resources else { return ResourceRequirements::default() };
+    container.resources.as_ref().map(resizable).unwrap_or_default()
+}
+
+/// Returns the CPU and memory among resources.
+pub(super) fn resizable(resources: &ResourceRequirements) -> ResourceRequirements {
     let sizes = |amounts: &Option<BTreeMap<String, QuantityText>>| {
         let amounts = amounts.iter().flatten().filter(|(name, _)| matches!(name.as_str(), "cpu" | "memory"));
         let amounts: BTreeMap<_, _> = amounts.map(|(name, amount)| (name.clone(), amount.clone())).collect();

@@ -3,15 +3,16 @@
 //! Transition times come from the previous status, so that equal facts give an equal status.
 
 use super::actions::Wanted;
+use super::allocation::with_sizes;
 use super::life::{DecisionBuilder, State};
 use super::record::{
     ContainerRecord, FailureKind, Hook, Resize, SANDBOX, UNKNOWN_CODE, UNKNOWN_REASON, VOLUMES, Verdict, unknown_exit,
 };
-use super::spec::{Kind, Named};
+use super::spec::{self, Kind, Named};
 use crate::runtime::Exit;
 use api::core::v1::{
     ContainerState, ContainerStateRunning, ContainerStateTerminated, ContainerStateWaiting, ContainerStatus, HostIP,
-    Pod, PodCondition, PodIP, PodStatus, ResourceRequirements,
+    Pod, PodCondition, PodIP, PodStatus, VolumeMount, VolumeMountStatus,
 };
 use api::object::seconds;
 use api::pod::{QosClass, is_terminal_phase};
@@ -34,6 +35,8 @@ const OWN_CONDITIONS: [&str; 7] = [
 const DISRUPTION: &str = "DisruptionTarget";
 /// Reason of that condition if the node ended the pod.
 const BY_NODE: &str = "TerminationByKubelet";
+/// Size limit of the termination messages of a pod, as in Kubernetes. Each container gets an equal share.
+const MESSAGES_BYTES: usize = 12 * 1024;
 
 fn is_own(condition: &PodCondition) -> bool {
     OWN_CONDITIONS.contains(&condition.type_.as_str()) || is_disruption(condition)
@@ -60,7 +63,8 @@ pub(super) fn status(life: &DecisionBuilder<'_>, ending: bool) -> PodStatus {
         resource_claim_statuses: life.view.pod.status.as_ref().and_then(|it| it.resource_claim_statuses.clone()),
         ..PodStatus::default()
     };
-    let shows_ip = life.sandbox.is_some() || life.view.previous.pod_ip.is_some();
+    let shows_ip =
+        life.sandbox.is_some() || life.view.previous.pod_ip.is_some() || life.record.ip == Some(life.view.node_ip);
     if let Some(ip) = life.record.ip.filter(|_| shows_ip) {
         status.pod_ip = Some(ip.to_string());
         status.pod_ips = Some(vec![PodIP { ip: ip.to_string() }]);
@@ -80,7 +84,36 @@ pub(super) fn status(life: &DecisionBuilder<'_>, ending: bool) -> PodStatus {
         close(&mut status, life.view.now.wall);
     }
     status.conditions = Some(conditions(life, &status));
+    keep_completed(life, &mut status);
+    normalize(&mut status, life.containers.len());
     status
+}
+
+/// Keeps the status of an init container while it runs again in a new sandbox. Unless the pod always restarts, the API refuses
+/// every status in which a container has left its success behind.
+fn keep_completed(life: &DecisionBuilder<'_>, status: &mut PodStatus) {
+    let code = |status: &ContainerStatus| Some(status.state.as_ref()?.terminated.as_ref()?.exit_code);
+    let before = life.view.previous.init_container_statuses.iter().flatten();
+    for ((now, before), named) in status.init_container_statuses.iter_mut().flatten().zip(before).zip(&life.containers)
+    {
+        let is_final = named.kind == Kind::Init && code(before) == Some(0) && spec::policy(life.view.pod) != "Always";
+        if is_final && code(now).is_none() {
+            now.clone_from(before);
+        }
+    }
+}
+
+/// Sorts containers by name, except for init containers, and shortens their termination messages.
+fn normalize(status: &mut PodStatus, containers: usize) {
+    let mut lists = [&mut status.container_statuses, &mut status.ephemeral_container_statuses];
+    lists.iter_mut().filter_map(|list| list.as_mut()).for_each(|list| list.sort_by(|a, b| a.name.cmp(&b.name)));
+    let all = lists.into_iter().chain([&mut status.init_container_statuses]).flatten().flatten();
+    let states = all.flat_map(|container| container.state.iter_mut().chain(&mut container.last_state));
+    for message in states.filter_map(|state| state.terminated.as_mut()?.message.as_mut()) {
+        while message.len() > MESSAGES_BYTES / containers {
+            message.pop();
+        }
+    }
 }
 
 fn rejected(life: &DecisionBuilder<'_>, reason: &str, message: &str) -> PodStatus {
@@ -180,11 +213,11 @@ fn container_status(life: &DecisionBuilder<'_>, named: Named<'_>) -> ContainerSt
     let last = record.last.as_ref().map(|(id, exit)| ended_state(id.as_ref(), exit, scheme));
     // A start counts only once it has happened, because it can be taken back until then.
     let pending = u32::from(matches!(life.state(named.name()), State::Starting | State::Created(_)));
-    let has_sizes = |sizes: &ResourceRequirements| sizes.requests.is_some() || sizes.limits.is_some();
+    let resources = |sizes| with_sizes(named.container, sizes);
     // The scheduler would otherwise count a pod that waits to start with sizes that it was refused.
     let shows_sizes =
-        record.starts > 0 || matches!(life.view.facts.resize, Resize::Deferred(_) | Resize::Infeasible(_));
-    let allocated = life.record.allocation(named.name()).filter(|_| shows_sizes).cloned().filter(has_sizes);
+        record.starts > pending || matches!(life.view.facts.resize, Resize::Deferred(_) | Resize::Infeasible(_));
+    let allocated = life.record.allocation(named.name()).filter(|_| shows_sizes).map(resources);
     let mut status = ContainerStatus {
         name: named.name().to_owned(),
         image: named.container.image.clone().unwrap_or_default(),
@@ -192,9 +225,10 @@ fn container_status(life: &DecisionBuilder<'_>, named: Named<'_>) -> ContainerSt
         container_id: full_id(&record.id),
         restart_count: i32::try_from(record.starts.saturating_sub(1 + pending)).unwrap_or(i32::MAX),
         started: Some(false),
-        last_state: last,
+        last_state: Some(last.unwrap_or_default()),
         allocated_resources: allocated.as_ref().and_then(|sizes| sizes.requests.clone()),
         resources: allocated,
+        volume_mounts: volume_mounts(life, named),
         ..ContainerStatus::default()
     };
     let failure = life.view.facts.failures.get(named.name());
@@ -203,7 +237,10 @@ fn container_status(life: &DecisionBuilder<'_>, named: Named<'_>) -> ContainerSt
             status.container_id = full_id(&Some(container.id.clone()));
             status.started = Some(life.is_started(named, &container.id));
             status.ready = is_ready(life, named, &container.id);
-            status.resources = record.sizes.clone().filter(has_sizes);
+            status.resources = record.sizes.as_ref().map(resources);
+            if life.is_redefined(named) {
+                status.image.clone_from(&record.image);
+            }
             let running = ContainerStateRunning { started_at: Some(seconds(started_at)) };
             ContainerState { running: Some(running), ..ContainerState::default() }
         }
@@ -217,13 +254,15 @@ fn container_status(life: &DecisionBuilder<'_>, named: Named<'_>) -> ContainerSt
                 None => ended_or_backoff(life, named, &mut status, record, &exit),
             }
         }
-        State::Starting => match &record.last {
-            Some((id, exit)) => {
-                status.container_id = full_id(id);
-                ended_state(id.as_ref(), exit, scheme)
+        State::Starting => {
+            status.container_id = record.last.as_ref().and_then(|(id, _)| full_id(id));
+            match (failure.filter(|failure| failure.is_of_creation()), &record.last) {
+                (Some(failure), _) => waiting_for(life, named, failure.kind, &failure.message),
+                (None, Some((_, exit))) if looks_final(life, named, exit) => waiting_state("ContainerCreating", None),
+                (None, Some((id, exit))) => ended_state(id.as_ref(), exit, scheme),
+                (None, None) => waiting(life),
             }
-            None => waiting(life),
-        },
+        }
         State::Fresh | State::Created(_) => match failure {
             Some(failure) => waiting_for(life, named, failure.kind, &failure.message),
             None => waiting(life),
@@ -240,6 +279,22 @@ fn container_status(life: &DecisionBuilder<'_>, named: Named<'_>) -> ContainerSt
     status
 }
 
+fn volume_mounts(life: &DecisionBuilder<'_>, named: Named<'_>) -> Option<Vec<VolumeMountStatus>> {
+    let status = |mount: &VolumeMount| {
+        let read_only = mount.read_only.filter(|read_only| *read_only);
+        let is_asked = matches!(mount.recursive_read_only.as_deref(), Some("Enabled" | "IfPossible"));
+        let mode = if is_asked && life.view.features.recursive_read_only { "Enabled" } else { "Disabled" };
+        VolumeMountStatus {
+            name: mount.name.clone(),
+            mount_path: mount.mount_path.clone(),
+            read_only,
+            recursive_read_only: read_only.map(|_| mode.to_owned()),
+        }
+    };
+    let mounts = named.container.volume_mounts.as_ref().filter(|mounts| !mounts.is_empty())?;
+    Some(mounts.iter().map(status).collect())
+}
+
 /// Returns the state of a dead container: its exit, or `CrashLoopBackOff` while its next start has to wait.
 fn ended_or_backoff(
     life: &DecisionBuilder<'_>,
@@ -252,10 +307,13 @@ fn ended_or_backoff(
     let again = life.starts_again(named, exit.code);
     let is_over = life.record.verdict.is_some() || life.view.wanted == Wanted::End;
     let held = life.backoff_left(named.name(), exit) > Duration::ZERO;
-    if !again || is_over || !held {
+    if !again || is_over || !(held || looks_final(life, named, exit)) {
         return ended_state(record.id.as_ref(), exit, scheme);
     }
     status.last_state = Some(ended_state(record.id.as_ref(), exit, scheme));
+    if !held {
+        return waiting_state("ContainerCreating", None);
+    }
     let backoff = backoff_text(life.backoff(named.name(), exit));
     let pod = &life.record;
     let message = format!(
@@ -266,6 +324,12 @@ fn ended_or_backoff(
         pod.uid
     );
     waiting_state("CrashLoopBackOff", Some(message))
+}
+
+/// Returns whether the restart policy ends a container with this exit. The API would refuse any later state, so the exit of a
+/// container that the agent replaces shows only as its last state.
+fn looks_final(life: &DecisionBuilder<'_>, named: Named<'_>, exit: &Exit) -> bool {
+    named.kind == Kind::Regular && !spec::restarts(life.view.pod, named, exit.code)
 }
 
 /// Formats whole seconds as Go does: `1m20s`.

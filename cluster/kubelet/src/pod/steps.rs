@@ -35,6 +35,8 @@ impl<'a> DecisionBuilder<'a> {
             return;
         }
         match self.sandbox {
+            // Init containers must not run beside the containers of a dead sandbox.
+            None if self.view.listing.containers.iter().any(is_running) => return,
             None => self.make_sandbox(),
             Some(sandbox) => {
                 self.run_ephemeral();
@@ -77,6 +79,7 @@ impl<'a> DecisionBuilder<'a> {
             is_running(container) && !starting && (!latest || !here)
         });
         for stray in strays.collect::<Vec<_>>() {
+            self.replace(stray);
             let message = format!("Stopping container {}", stray.name);
             self.stop(stray, Duration::from_secs(self.record.grace_s), message);
         }
@@ -102,10 +105,26 @@ impl<'a> DecisionBuilder<'a> {
             } else {
                 continue;
             };
+            if !hook_failed {
+                self.replace(container);
+            }
             let own = probe.and_then(|probe| probe.termination_grace_period_seconds);
             let own = own.and_then(|seconds| u64::try_from(seconds).ok()).map(Duration::from_secs);
             let grace = own.unwrap_or_else(|| spec::grace(self.view.pod));
             self.stop(container, grace, message);
+        }
+    }
+
+    /// Notes that a container has to start again whatever its exit code, if it restarts after failures.
+    fn replace(&mut self, container: &Container) {
+        let restarts = self.containers.iter().any(|named| {
+            named.name() == container.name && named.kind == Kind::Regular && self.starts_again(*named, 137)
+        });
+        if let Some(record) = self.record.containers.get_mut(&container.name)
+            && restarts
+            && record.id.as_ref() == Some(&container.id)
+        {
+            record.replaced = Some(container.id.clone());
         }
     }
 
@@ -271,6 +290,7 @@ impl<'a> DecisionBuilder<'a> {
             last: before.exit.clone().map(|exit| (before.id.clone(), exit)).or_else(|| before.last.clone()),
             backoff_s,
             sizes: self.record.allocation(named.name()).cloned().or_else(|| Some(spec::sizes(named.container))),
+            replaced: before.replaced.clone(),
         };
         self.step = Some(Step::Start { container: named.name().to_owned(), attempt: before.starts });
         let mut planned = self.record.clone();
@@ -306,7 +326,7 @@ impl<'a> DecisionBuilder<'a> {
     pub(super) fn collect(&mut self) {
         let old = self.view.listing.containers.iter().find(|container| {
             let later = self.record.container(&container.name).starts.saturating_sub(container.attempt + 1);
-            !is_running(container) && (later > 1 || (later == 1 && !self.is_here(Some(container))))
+            !is_running(container) && later > 1
         });
         if let Some(old) = old {
             self.step = Some(Step::RemoveContainer { id: old.id.clone() });

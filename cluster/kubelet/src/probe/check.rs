@@ -1,13 +1,14 @@
 //! A single check of a container by HTTP, TCP, gRPC or a command, and the actions of hooks.
 
 use super::http::Get;
-use crate::runtime::ContainerRuntime;
+use crate::runtime::{ContainerRuntime, RuntimeError};
+use crate::translate::expand;
 use api::IntOrString;
 use api::core::v1::{Container, HTTPGetAction, LifecycleHandler, Probe};
 use grpc::health::{self, ServingStatus};
 use grpc::{CallError, code};
 use rt::net::TcpStream;
-use rt::time::{Instant, timeout};
+use rt::time::{Instant, sleep, timeout};
 use std::io;
 use std::net::IpAddr;
 use std::time::Duration;
@@ -15,7 +16,23 @@ use std::time::Duration;
 /// The `User-Agent` of probes.
 const PROBE_AGENT: &str = "kube-probe/1.35";
 /// Time limit of a hook's action. In Kubernetes, only the grace period limits it.
-const HOOK_LIMIT: Duration = Duration::from_secs(600);
+const HOOK_LIMIT: Duration = Duration::from_secs(24 * 3600);
+/// Pause before a hook's command is sent again to a runtime that did not answer.
+const HOOK_RETRY: Duration = Duration::from_secs(2);
+
+/// The reason why a check did not succeed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Problem {
+    /// The container is unhealthy.
+    #[error("failed: {0}")]
+    Failed(String),
+    /// The check could not be made, which says nothing about the container.
+    #[error("errored and resulted in unknown state: {0}")]
+    Errored(String),
+    /// The runtime did not answer, which says nothing about the container or the check.
+    #[error("errored and resulted in unknown state: {0}")]
+    Unanswered(String),
+}
 
 /// A check that a probe makes, or the action of a hook.
 #[derive(Clone, Debug)]
@@ -35,15 +52,20 @@ pub enum Check {
     Exec(Vec<String>),
     /// Waits for this time; only for hooks.
     Sleep(Duration),
-    /// Fails with this reason, because the probe or hook is invalid.
-    Impossible(String),
+    /// Has this problem, because the probe or hook is invalid.
+    Impossible(Problem),
 }
 
 impl Check {
     /// Returns the check of a probe of `container`, in a pod at `ip`.
     pub fn of(probe: &Probe, container: &Container, ip: IpAddr) -> Check {
         if let Some(exec) = &probe.exec {
-            Check::Exec(exec.command.clone().unwrap_or_default())
+            // As in Kubernetes, only literal values are known here; a variable with `valueFrom` is empty.
+            let value = |name: &str| {
+                let variable = container.env.iter().flatten().rfind(|variable| variable.name == name)?;
+                Some(variable.value.as_deref().unwrap_or_default())
+            };
+            Check::Exec(exec.command.iter().flatten().map(|word| expand(word, value)).collect())
         } else if let Some(get) = &probe.http_get {
             http(get, container, ip, PROBE_AGENT)
         } else if let Some(tcp) = &probe.tcp_socket {
@@ -52,10 +74,10 @@ impl Check {
             let service = grpc.service.clone().unwrap_or_default();
             match u16::try_from(grpc.port) {
                 Ok(port) => Check::Grpc { address: join(&ip.to_string(), port), service },
-                Err(_) => Check::Impossible(format!("couldn't find port: {}", grpc.port)),
+                Err(_) => invalid(format!("couldn't find port: {}", grpc.port)),
             }
         } else {
-            Check::Impossible("missing probe handler".to_owned())
+            invalid("missing probe handler".to_owned())
         }
     }
 
@@ -68,68 +90,78 @@ impl Check {
         } else if let Some(sleep) = &hook.sleep {
             Check::Sleep(Duration::from_secs(u64::try_from(sleep.seconds).unwrap_or(0)))
         } else {
-            Check::Impossible("invalid handler".to_owned())
+            invalid("invalid handler".to_owned())
         }
     }
 
     /// Makes the check, for at most `limit`. If the container is well, may return a warning for people.
     ///
     /// # Errors
-    /// The problem with the container, as text for people.
+    /// The problem with the container or with the check.
     pub async fn run(
         &self,
         runtime: &dyn ContainerRuntime,
         id: &str,
         limit: Duration,
-    ) -> Result<Option<String>, String> {
-        if let Check::Http(get) = self {
-            return match get.send(limit).await? {
+    ) -> Result<Option<String>, Problem> {
+        let found = match self {
+            Check::Http(get) => get.send(limit).await.and_then(|response| match response {
                 (200..300, _) => Ok(None),
                 (300..400, body) => {
                     Ok(Some(format!("Probe terminated redirects, Response body: {}", String::from_utf8_lossy(&body))))
                 }
                 (code, _) => Err(format!("HTTP probe failed with statuscode: {code}")),
-            };
-        }
-        self.act(runtime, id, limit).await.map(|()| None)
-    }
-
-    /// Does the action of a hook, for at most `limit`. Any response to an HTTP request counts as success.
-    async fn act(&self, runtime: &dyn ContainerRuntime, id: &str, limit: Duration) -> Result<(), String> {
-        match self {
-            Check::Http(get) => match (get.send(limit).await, get.without_tls()) {
-                // Falls back to plain HTTP as Kubernetes does, which used to send such requests without TLS.
-                (Err(_), Some(plain)) => plain.send(limit).await.map(|_| ()),
-                (outcome, _) => outcome.map(|_| ()),
-            },
+            }),
             Check::Tcp(address) => match timeout(limit, TcpStream::connect(address)).await {
-                Ok(Ok(_)) => Ok(()),
+                Ok(Ok(_)) => Ok(None),
                 Ok(Err(error)) => Err(dial_error(address, &error)),
                 Err(_) => Err(format!("dial tcp {address}: i/o timeout")),
             },
-            Check::Grpc { address, service } => grpc(address, service, limit).await,
-            Check::Exec(command) => match timeout(limit, runtime.exec(id, command, limit)).await {
-                Ok(Ok(output)) if output.code == 0 => Ok(()),
-                Ok(Ok(output)) if output.output.is_empty() => Err(format!("command exited with {}", output.code)),
-                Ok(Ok(output)) => Err(output.output),
-                Ok(Err(error)) => Err(error.to_string()),
-                Err(_) => Err(format!("command {:?} timed out", command.join(" "))),
+            Check::Grpc { address, service } => grpc(address, service, limit).await.map(|()| None),
+            Check::Exec(command) => match runtime.exec(id, command, limit).await {
+                Ok(output) if output.code == 0 => Ok(None),
+                Ok(output) if output.output.is_empty() => Err(format!("command exited with {}", output.code)),
+                Ok(output) => Err(output.output),
+                Err(RuntimeError::TimedOut) => Err(format!("command {:?} timed out", command.join(" "))),
+                Err(RuntimeError::Unanswered(why)) => return Err(Problem::Unanswered(why)),
+                Err(error) => return Err(Problem::Errored(error.to_string())),
             },
-            Check::Sleep(time) => match timeout(limit, rt::time::sleep(*time)).await {
-                Ok(()) => Ok(()),
-                Err(_) => Err("container terminated before sleep hook finished".to_owned()),
-            },
-            Check::Impossible(why) => Err(why.clone()),
+            Check::Sleep(time) => {
+                sleep(limit.min(*time)).await;
+                Ok(None)
+            }
+            Check::Impossible(problem) => return Err(problem.clone()),
+        };
+        found.map_err(Problem::Failed)
+    }
+}
+
+/// Does the action of a hook. Any response to an HTTP request counts as success.
+///
+/// A command is repeated until the runtime answers: hooks are delivered at least once, and a failure can kill the container.
+///
+/// # Errors
+/// The problem with the container or with the hook.
+pub async fn perform(check: &Check, runtime: &dyn ContainerRuntime, id: &str) -> Result<(), Problem> {
+    if let Check::Http(get) = check {
+        let sent = match (get.send(HOOK_LIMIT).await, get.without_tls()) {
+            // Kubernetes falls back too, because it used to send such requests without TLS.
+            (Err(_), Some(plain)) => plain.send(HOOK_LIMIT).await,
+            (outcome, _) => outcome,
+        };
+        return sent.map(drop).map_err(Problem::Failed);
+    }
+    let began = Instant::now();
+    loop {
+        match check.run(runtime, id, HOOK_LIMIT).await {
+            Err(Problem::Unanswered(_)) if began.elapsed() < HOOK_LIMIT => sleep(HOOK_RETRY).await,
+            outcome => return outcome.map(drop),
         }
     }
 }
 
-/// Does the action of a hook, for at most 10 minutes. The caller may set a shorter limit.
-///
-/// # Errors
-/// The problem, as text for people.
-pub async fn perform(check: &Check, runtime: &dyn ContainerRuntime, id: &str) -> Result<(), String> {
-    check.act(runtime, id, HOOK_LIMIT).await
+fn invalid(why: String) -> Check {
+    Check::Impossible(Problem::Errored(why))
 }
 
 pub(super) fn dial_error(address: &str, error: &io::Error) -> String {
@@ -142,12 +174,17 @@ pub(super) fn dial_error(address: &str, error: &io::Error) -> String {
 }
 
 fn http(get: &HTTPGetAction, container: &Container, ip: IpAddr, agent: &str) -> Check {
-    Get::new(get, container, ip, agent).map_or_else(Check::Impossible, Check::Http)
+    match Get::new(get, container, ip, agent) {
+        Ok(get) => Check::Http(get),
+        // Kubernetes notices an invalid header only when it sends the request, and counts that as a failure.
+        Err(why) if port(&get.port, container).is_ok() => Check::Impossible(Problem::Failed(why)),
+        Err(why) => invalid(why),
+    }
 }
 
 fn tcp_to(host: Option<&str>, to: &IntOrString, container: &Container, ip: IpAddr) -> Check {
     let host = host.filter(|host| !host.is_empty()).map_or_else(|| ip.to_string(), str::to_owned);
-    port(to, container).map_or_else(Check::Impossible, |port| Check::Tcp(join(&host, port)))
+    port(to, container).map_or_else(invalid, |port| Check::Tcp(join(&host, port)))
 }
 
 /// Returns the number of a port that is given by number or name.

@@ -1,21 +1,27 @@
 //! Probes: [`Count`] draws conclusions from their results (pure), and [`Check`] runs them against containers.
+//!
+//! **Invariant:** a runtime that stalls or dies gets no container killed (`a_silent_runtime_gets_no_container_killed`).
 
 mod check;
 mod http;
 
-pub use check::{Check, perform};
+pub use check::{Check, Problem, perform};
 
 use crate::runtime::ContainerRuntime;
 use api::core::v1::{Container, Pod, Probe};
 use rt::lock;
 use rt::random::Random;
 use rt::task::AbortOnDrop;
-use rt::time::{Instant, sleep_until};
+use rt::time::{Instant, sleep_until, timeout};
 use std::collections::BTreeMap;
+use std::mem::discriminant;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::mpsc;
+
+/// Time in which a working runtime lists a pod.
+const LIST_LIMIT: Duration = Duration::from_secs(2);
 
 /// The kind of a probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -109,11 +115,6 @@ impl Count {
             Kind::Readiness => false,
         }
     }
-
-    /// Returns whether the latest result is the first failure in a row.
-    pub fn is_first_failure(&self) -> bool {
-        self.run == Some((false, 1))
-    }
 }
 
 /// A report of a probe.
@@ -127,8 +128,8 @@ pub struct Report {
     pub kind: Kind,
     /// The verdict, if it changed.
     pub verdict: Option<bool>,
-    /// The problem, if this is the first failure in a row.
-    pub failure: Option<String>,
+    /// The problem, if the result before had none of its kind.
+    pub problem: Option<Problem>,
     /// A warning about a container that is well, if it is new.
     pub warning: Option<String>,
 }
@@ -195,7 +196,7 @@ pub fn watch<M: From<Report> + Send + 'static>(
         id: subject.id,
         kind,
         verdict: None,
-        failure: None,
+        problem: None,
         warning: None,
     };
     let task = Watching { check, count, next, period, limit, report, totals: subject.totals };
@@ -220,17 +221,21 @@ impl Watching {
     async fn run<M: From<Report>>(mut self, runtime: Arc<dyn ContainerRuntime>, reports: mpsc::Sender<M>) {
         while !lock(&self.count).is_decided() {
             sleep_until(self.next).await;
-            let found = self.check.run(&*runtime, &self.report.id, self.limit).await;
-            self.totals.count(&self.report.container, self.report.kind, found.is_ok());
-            let verdict = lock(&self.count).take(found.is_ok());
-            let (warning, failure) = match found {
-                Ok(warning) => (warning, None),
-                Err(failure) => (None, Some(failure).filter(|_| lock(&self.count).is_first_failure())),
+            let (success, warning, problem) = match self.probe(&*runtime).await {
+                Ok(warning) => (Some(true), warning, None),
+                Err(problem @ Problem::Failed(_)) => (Some(false), None, Some(problem)),
+                Err(problem @ (Problem::Errored(_) | Problem::Unanswered(_))) => (None, None, Some(problem)),
             };
+            let verdict = success.and_then(|success| {
+                self.totals.count(&self.report.container, self.report.kind, success);
+                lock(&self.count).take(success)
+            });
+            let before = std::mem::replace(&mut self.report.problem, problem.clone());
+            let problem = problem.filter(|problem| before.as_ref().map(discriminant) != Some(discriminant(problem)));
             let warned = std::mem::replace(&mut self.report.warning, warning.clone());
             let warning = warning.filter(|warning| warned.as_ref() != Some(warning));
-            if verdict.is_some() || failure.is_some() || warning.is_some() {
-                let report = Report { verdict, failure, warning, ..self.report.clone() };
+            if verdict.is_some() || problem.is_some() || warning.is_some() {
+                let report = Report { verdict, problem, warning, ..self.report.clone() };
                 if reports.send(report.into()).await.is_err() {
                     return;
                 }
@@ -241,6 +246,17 @@ impl Watching {
                 self.next = self.next + self.period;
             }
         }
+    }
+
+    /// Makes one check. A failure that can kill counts only while the runtime answers: containers write their logs through
+    /// the runtime, so they block when it stalls.
+    async fn probe(&self, runtime: &dyn ContainerRuntime) -> Result<Option<String>, Problem> {
+        let found = self.check.run(runtime, &self.report.id, self.limit).await;
+        let can_kill = self.report.kind != Kind::Readiness && matches!(found, Err(Problem::Failed(_)));
+        if can_kill && !matches!(timeout(LIST_LIMIT, runtime.list(Some(&self.report.pod_uid))).await, Ok(Ok(_))) {
+            return Err(Problem::Unanswered("the container runtime does not answer".to_owned()));
+        }
+        found
     }
 }
 

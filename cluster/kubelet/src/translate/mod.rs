@@ -23,6 +23,7 @@ pub(crate) use environment::{Sources, environment, expand, references};
 pub(crate) use image::{PullPolicy, Reference, duration};
 pub(crate) use network::{HostNames, dns, hosts, is_stub, node_hosts, resolver};
 pub(crate) use resources::container as container_resources;
+pub(crate) use security::needs_apparmor;
 pub(crate) use sysctls::{allowlist as sysctl_allowlist, forbidden as forbidden_sysctl};
 
 use crate::agent::AgentConfig;

@@ -80,6 +80,14 @@ pub(super) fn sandbox(pod: &Pod) -> Security {
     }
 }
 
+/// Returns whether a container of the pod asks to be confined by AppArmor.
+pub(crate) fn needs_apparmor(pod: &Pod) -> bool {
+    crate::pod::containers(pod).into_iter().any(|named| {
+        let (shared, own) = contexts(pod, Some(named.container));
+        apparmor(pod, named.container, &shared, &own).is_some_and(|profile| profile != Profile::Unconfined)
+    })
+}
+
 fn contexts(pod: &Pod, container: Option<&Container>) -> (PodSecurityContext, SecurityContext) {
     let shared = pod.spec.as_ref().and_then(|spec| spec.security_context.clone());
     let own = container.and_then(|container| container.security_context.clone());

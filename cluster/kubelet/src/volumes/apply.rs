@@ -8,7 +8,7 @@ use super::payload::{Owner, Payload};
 use super::plan::{Medium, Plan};
 use super::update::{DATA, VolumeChange, VolumeContent, update};
 use api::Timestamp;
-use linux::mounts::{Bind, Mounts, Tmpfs};
+use linux::mounts::{Bind, Mounts, Propagation, Tmpfs};
 use rt::fs::{self, Kind};
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -243,7 +243,8 @@ pub(super) async fn unmount(mounts: &dyn Mounts, top: &str) -> io::Result<()> {
 pub(crate) async fn bind(mounts: &dyn Mounts, volume: &str, path: &str, target: &str) -> io::Result<()> {
     unmount(mounts, target).await?;
     let create = Some(fs::metadata(volume).await?.mode);
-    let bind = Bind { subpath: path.to_owned(), create, ..Bind::default() };
+    // Runtimes refuse `HostToContainer` for a private mount. A shared one would pass its unmounts on to the node.
+    let bind = Bind { subpath: path.to_owned(), create, propagation: Propagation::Slave, ..Bind::default() };
     gone(fs::remove_file(target).await).or_else(|error| match error.kind() {
         ErrorKind::IsADirectory => Ok(()),
         _ => Err(error),

@@ -98,6 +98,7 @@ fn power_loss_ends_all_containers() {
         sleep(s(30)).await;
         assert_eq!(phase_of(&scene.api.pod("b").unwrap()), "Failed");
         assert_eq!(scene.faults.running().len(), 1, "only a runs");
+        assert!(scene.heard("Pod sandbox changed"));
     });
 }
 

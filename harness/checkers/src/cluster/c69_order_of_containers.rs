@@ -152,6 +152,7 @@ impl<'a> Containers<'a> {
     }
 
     /// Returns whether a probe or a hook of the container may have failed: because it is made to, or because of a fault.
+    /// Faults of the agent and of the runtime are no excuse.
     fn may_be_unhealthy(&self, container: &Container, run: &Run<'_>, at_ns: Ns) -> bool {
         let has_hook = container.lifecycle.as_ref().is_some_and(|hooks| hooks.post_start.is_some());
         let is_checked = has_hook || container.liveness_probe.is_some() || container.startup_probe.is_some();
@@ -159,7 +160,7 @@ impl<'a> Containers<'a> {
         is_checked
             && (hangs(container)
                 || fails_hook(container)
-                || strikes.any(|it| !matches!(it.kind, Kind::NodeKill | Kind::NodeRestart)))
+                || strikes.any(|it| !matches!(it.kind, Kind::NodeKill | Kind::NodeRestart | Kind::ContainerRuntime)))
     }
 }
 
@@ -210,6 +211,20 @@ mod tests {
         let mut reported_late = restarted_at(12);
         reported_late.strike(Kind::NodeDisk, 5, 11).nodes = vec![0];
         reported_late.passes(check, Guarantee::C69, 5);
+    }
+
+    #[test]
+    fn a_fault_of_the_runtime_is_no_reason_to_fail_a_probe() {
+        let stopped_during = |kind| {
+            let mut history = ClusterHistoryBuilder::new();
+            let spec = json!({"nodeName": "n1", "containers": [{"name": "main", "livenessProbe": {}}]});
+            history.object("core/pods", "p", None, json!({"spec": spec}));
+            history.starts(0, "p", "main", "m1").at(10).signals(0, "p", "main", "m1", false);
+            history.strike(kind, 5, 11).nodes = vec![0];
+            history
+        };
+        stopped_during(Kind::NodePause).passes(check, Guarantee::C69, 1);
+        stopped_during(Kind::ContainerRuntime).flags(check, "although its pod had to run");
     }
 
     #[test]

@@ -49,6 +49,7 @@ fn recreated(image: &str) -> Value {
 
 fn draw_pod(name: &str, random: &mut Random) -> ApiWrite {
     let probe = |failures: u32| json!({"httpGet": {"port": "http"}, "periodSeconds": 2, "failureThreshold": failures});
+    let through_runtime = json!({"exec": {"command": ["true"]}, "periodSeconds": 2, "failureThreshold": 1});
     let variable = |name: &str, value: &str| json!([{"name": name, "value": value}]);
     let mut main = json!({
         "name": "main",
@@ -69,7 +70,10 @@ fn draw_pod(name: &str, random: &mut Random) -> ApiWrite {
             main["env"] =
                 json!([{"name": "HOLLOW_START_MS", "value": "7000"}, {"name": "HOLLOW_RUN_MS", "value": "14000"}]);
         }
-        3 => spec["readinessGates"] = json!([{"conditionType": GATE}]),
+        3 => {
+            spec["readinessGates"] = json!([{"conditionType": GATE}]);
+            main["livenessProbe"] = through_runtime;
+        }
         4 => {
             let init = |name: &str, image: &str| json!({"name": name, "image": image, "env": variable("HOLLOW_RUN_MS", "1500")});
             spec["initContainers"] = json!([
@@ -97,7 +101,7 @@ fn draw_pod(name: &str, random: &mut Random) -> ApiWrite {
             main["image"] = one_of(random, &["hollow/web:1", "hollow/hang:1"]).into();
             main["lifecycle"] = json!({"postStart": {"exec": {"command": ["false"]}}});
         }
-        _ => {}
+        _ => main["livenessProbe"] = through_runtime,
     }
     spec["containers"] = json!([main]);
     create_pod(name, &json!({"app": "edited"}), &spec)

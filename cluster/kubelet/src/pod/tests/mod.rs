@@ -6,6 +6,7 @@
 //! what was done and the resulting status.
 
 mod model;
+mod restarts;
 mod unanswered_starts;
 
 use super::{Step, Volumes};
@@ -271,7 +272,7 @@ fn a_deadline_fails_the_pod() {
         expect![[r#"
             deadline.60: sandbox 0, start a 0 -> Running a=runs+/0 READY
             wait.59:  -> Running a=runs+/0 READY
-            wait.1: stop a 30s -> Running a=runs+/0 READY
+            wait.1: stop a 30s, DeadlineExceeded -> Running a=runs+/0 READY
             exit.a=143: stop sandbox -> Failed(DeadlineExceeded) a=ended:143/0 over
         "#]],
     );
@@ -286,7 +287,7 @@ fn a_reboot_starts_all_anew_unless_that_is_forbidden() {
         go: sandbox 0, start x 0 -> Pending x=runs/0 a=PodInitializing/0
         exit.x=0: start a 0 -> Running x=ended:0+/0 a=runs+/0 READY
         reboot: sandbox 1, start x 1 -> Running x=runs/1 a=ended:137/0
-        exit.x=0: start a 1, no sandbox -> Running x=ended:0+/1 a=runs+/1 READY
+        exit.x=0: start a 1 -> Running x=ended:0+/1 a=runs+/1 READY
     "#]],
     );
     check(
@@ -433,9 +434,9 @@ fn containers_are_resized_while_they_run_unless_they_want_to_start_anew() {
         "size.a=1 size.a=2 size.b=1! exit.b=143",
         expect![[r#"
             size.a=1: sandbox 0, start a 0, start b 0 -> Running a=runs+/0 b=runs+/0 READY
-            size.a=2: resize a -> Running a=runs+/0 b=runs+/0 READY
-            size.b=1!: stop b 30s -> Running a=runs+/0 b=runs+/0 READY PodResizeInProgress
-            exit.b=143: start b 1 -> Running a=runs+/0 b=runs+/1 READY
+            size.a=2: ResizeStarted, resize a, ResizeCompleted -> Running a=runs+/0 b=runs+/0 READY
+            size.b=1!: stop b 30s, ResizeStarted -> Running a=runs+/0 b=runs+/0 READY PodResizeInProgress
+            exit.b=143: ResizeCompleted, start b 1 -> Running a=runs+/0 b=runs+/1 READY
         "#]],
     );
 }
@@ -447,10 +448,10 @@ fn a_container_that_restarts_during_a_deferred_resize_keeps_its_old_sizes() {
         "size.a=1 full size.a=2 exit.a=1 space",
         expect![[r#"
             size.a=1: sandbox 0, start a 0 -> Running a=runs+/0 READY
-            full:  -> Running a=runs+/0 READY PodResizePending
+            full: ResizeDeferred -> Running a=runs+/0 READY PodResizePending
             size.a=2:  -> Running a=runs+/0 READY PodResizePending
             exit.a=1: start a 1 -> Running a=runs+/1 READY PodResizePending
-            space: resize a -> Running a=runs+/1 READY
+            space: ResizeStarted, resize a, ResizeCompleted -> Running a=runs+/1 READY
         "#]],
     );
 }

@@ -1,7 +1,7 @@
 //! A pod, its agent and its runtime as plain data, and the words that change them.
 
 use crate::pod::*;
-use crate::runtime::{Container, ContainerState, Exit, Image, Listing, PodId, Sandbox};
+use crate::runtime::{Container, ContainerState, Exit, Features, Image, Listing, PodId, Sandbox};
 use api::core::v1::{
     Container as Spec, ContainerResizePolicy, ContainerStatus, EphemeralContainer, Lifecycle, LifecycleHandler, Pod,
     PodSpec, PodStatus, Probe, ResourceRequirements,
@@ -111,6 +111,7 @@ impl Model {
             facts: &self.facts,
             node_ip: "10.0.0.1".parse().unwrap(),
             network_ready: true,
+            features: Features::default(),
             runtime: "hollow",
             previous: &self.status,
             now,
@@ -253,6 +254,7 @@ impl Model {
             "unready" => self.probe(name, |it| it.readiness = Some(false)),
             "up" => self.probe(name, |it| it.startup = Some(true)),
             "sick" => self.probe(name, |it| it.liveness = Some(false)),
+            "nosandbox" => self.listing.sandboxes.iter_mut().for_each(|it| it.ready = false),
             "reboot" => self.reboot(),
             "wiped" => {
                 self.listing = Listing::default();

@@ -1,0 +1,51 @@
+//! Restarts that the agent causes itself, and their statuses.
+
+use super::*;
+
+#[test]
+fn a_container_that_is_stopped_for_a_restart_cannot_succeed() {
+    for cause in ["sick.a", "change.a=hollow/web:2", "size.a=1!", "nosandbox"] {
+        let mut life = Model::new("OnFailure: a+l");
+        for word in ["go", cause, "agent", "exit.a=0", "exit.a=0"] {
+            life.word(word);
+            life.settle();
+        }
+        assert_eq!(life.shown(), "Succeeded a=ended:0/1 over", "{cause}");
+    }
+}
+
+#[test]
+fn a_new_sandbox_waits_for_the_containers_of_the_dead_one_and_keeps_their_logs() {
+    let mut life = Model::new("Always: a");
+    life.settle();
+    life.word("nosandbox");
+    assert_eq!(life.settle(), ["stop a 30s"]);
+    life.exit("a", 0);
+    assert_eq!(life.settle(), ["sandbox 1", "start a 1"]);
+    assert_eq!(life.listing.containers.len(), 2);
+}
+
+#[test]
+fn an_init_container_stays_completed_while_it_runs_again() {
+    check(
+        "OnFailure: i.x a",
+        "go exit.x=0 reboot exit.x=0",
+        expect![[r#"
+            go: sandbox 0, start x 0 -> Pending x=runs/0 a=PodInitializing/0
+            exit.x=0: start a 0 -> Running x=ended:0+/0 a=runs+/0 READY
+            reboot: sandbox 1, start x 1 -> Running x=ended:0+/0 a=ended:137/0
+            exit.x=0: start a 1 -> Running x=ended:0+/1 a=runs+/1 READY
+        "#]],
+    );
+}
+
+#[test]
+fn termination_messages_share_twelve_kibibytes() {
+    let mut life = Model::new("Never: a b c e");
+    life.settle();
+    life.exit("a", 0);
+    let ContainerState::Exited(exit) = &mut life.listing.containers[0].state else { panic!("it has exited") };
+    exit.message = format!("a{}", "ä".repeat(2000));
+    let status = serde_json::json!(life.decide().status);
+    assert_eq!(status["containerStatuses"][0]["state"]["terminated"]["message"].as_str().map(str::len), Some(3071));
+}

@@ -1,0 +1,134 @@
+//! Probes, hooks, statuses and events. The expected results are the kubelet's, from `cargo compare pods`.
+
+use crate::scene::{Scene, first, is_ready, s, web, with_node};
+use hollow::{Fault, RuntimeTrouble};
+use rt::time::sleep;
+use serde_json::{Value, json};
+
+/// Returns a pod whose container has these fields too.
+fn pod(name: &str, fields: &Value) -> Value {
+    let mut pod = json!(web(name, "hollow/web:1", "Always", &[]));
+    pod["spec"]["containers"][0].as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
+    pod
+}
+
+fn create(scene: &Scene, name: &str, fields: &Value) {
+    scene.api.put("pods", "default", pod(name, fields));
+}
+
+fn liveness(kind: &str, action: &Value) -> Value {
+    json!({"livenessProbe": {kind: action, "periodSeconds": 1, "failureThreshold": 1, "initialDelaySeconds": 2}})
+}
+
+fn restarts(scene: &Scene, name: &str) -> i32 {
+    first(&scene.api.pod(name).unwrap()).1
+}
+
+#[test]
+fn a_silent_runtime_gets_no_container_killed() {
+    let calm = RuntimeTrouble::default();
+    for trouble in [
+        RuntimeTrouble { down: true, ..calm },
+        RuntimeTrouble { mute: true, ..calm },
+        RuntimeTrouble { flaky: true, ..calm },
+    ] {
+        with_node(1, move |scene| async move {
+            create(&scene, "exec", &liveness("exec", &json!({"command": ["true"]})));
+            create(&scene, "http", &liveness("httpGet", &json!({"port": 80})));
+            create(&scene, "hook", &json!({"lifecycle": {"postStart": {"exec": {"command": ["sleep", "20"]}}}}));
+            sleep(s(15)).await;
+            scene.faults.set_runtime(trouble);
+            if !trouble.flaky {
+                // A server blocks when nobody reads its log.
+                scene.faults.inject(&scene.target("http"), Fault::Hang);
+            }
+            sleep(s(40)).await;
+            scene.faults.clear(&scene.target("http"));
+            sleep(s(5)).await;
+            scene.faults.set_runtime(calm);
+            sleep(s(40)).await;
+            assert_eq!(["exec", "http", "hook"].map(|name| restarts(&scene, name)), [0; 3], "{trouble:?}");
+            assert!(is_ready(&scene.api.pod("hook").unwrap()));
+            scene.faults.inject(&scene.target("exec"), Fault::Hang);
+            scene.until("a restart after a timeout", s(30), |scene| (restarts(scene, "exec") > 0).then_some(())).await;
+        });
+    }
+}
+
+#[test]
+fn a_probe_that_cannot_be_made_has_no_result() {
+    with_node(1, |scene| async move {
+        create(&scene, "a", &liveness("httpGet", &json!({"port": "nope"})));
+        create(&scene, "b", &liveness("tcpSocket", &json!({"port": "nope"})));
+        sleep(s(30)).await;
+        assert!(scene.heard("Liveness probe errored") && !scene.heard("failed liveness probe"));
+    });
+}
+
+#[test]
+fn the_command_of_a_probe_has_variables() {
+    with_node(1, |scene| async move {
+        let probe = json!({"exec": {"command": ["sh", "-c", "exit $(A)"]}});
+        create(&scene, "a", &json!({"env": [{"name": "A", "value": "7"}], "readinessProbe": probe}));
+        scene.until("the event", s(30), |scene| scene.heard("command exited with 7").then_some(())).await;
+    });
+}
+
+#[test]
+fn a_long_pre_stop_hook_runs_once_to_its_end() {
+    with_node(1, |scene| async move {
+        create(&scene, "a", &json!({"lifecycle": {"preStop": {"sleep": {"seconds": 700}}}}));
+        scene.ready("a").await;
+        for grace_s in [2000, 1500] {
+            scene.api.delete_pod("a", grace_s);
+            sleep(s(345)).await;
+        }
+        assert_eq!(scene.faults.running().len(), 1);
+        scene.gone("a", s(20)).await;
+    });
+}
+
+#[test]
+fn an_error_of_the_configuration_is_written_once() {
+    with_node(1, |scene| async move {
+        create(&scene, "a", &json!({"envFrom": [{"secretRef": {"name": "nope"}}]}));
+        sleep(s(10)).await;
+        let before = scene.api.history("a");
+        assert!(json!(before.last()).to_string().contains("CreateContainerConfigError"));
+        sleep(s(60)).await;
+        assert_eq!(scene.api.history("a").len(), before.len());
+    });
+}
+
+#[test]
+fn statuses_are_sorted_and_list_mounts_and_resources() {
+    with_node(1, |scene| async move {
+        let resources = json!({"requests": {"cpu": "1", "example.com/thing": "1"}});
+        let mut mounts = json!([{"name": "v", "mountPath": "/a"}, {"name": "v", "mountPath": "/b", "readOnly": true}]);
+        let mut pod = pod("a", &json!({"volumeMounts": mounts, "resources": resources}));
+        pod["spec"]["containers"].as_array_mut().unwrap().push(json!({"name": "another", "image": "hollow/sleep:1"}));
+        scene.api.put("pods", "default", pod);
+        let status = &json!(scene.ready("a").await.status)["containerStatuses"][1];
+        mounts[1]["recursiveReadOnly"] = "Disabled".into();
+        assert_eq!(
+            [&status["volumeMounts"], &status["resources"], &status["lastState"]],
+            [&mounts, &resources, &json!({})]
+        );
+    });
+}
+
+#[test]
+fn a_container_that_is_replaced_never_shows_as_completed() {
+    with_node(1, |scene| async move {
+        let mut pod = pod("a", &liveness("exec", &json!({"command": ["false"]})));
+        pod["spec"]["restartPolicy"] = "OnFailure".into();
+        scene.api.put("pods", "default", pod);
+        sleep(s(60)).await;
+        assert!(restarts(&scene, "a") >= 2);
+        let has_completed = |field: &str| {
+            let mut statuses = scene.api.history("a").into_iter().map(|pod| json!(pod.status));
+            statuses.any(|status| status["containerStatuses"][0][field]["terminated"]["exitCode"] == 0)
+        };
+        assert!(has_completed("lastState") && !has_completed("state"));
+    });
+}
