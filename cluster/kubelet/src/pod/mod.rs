@@ -17,6 +17,7 @@
 
 mod actions;
 mod allocation;
+mod conditions;
 mod life;
 mod record;
 mod spec;
@@ -26,11 +27,12 @@ mod steps;
 mod tests;
 
 pub use actions::{Decision, Step, Stop, View, Wanted, pod_actions};
+pub(crate) use conditions::merged;
+pub use conditions::same;
 pub(crate) use record::is_running;
 pub use record::{
     ContainerRecord, Eviction, Facts, Failure, FailureKind, Hook, ProbeResults, Record, Resize, SANDBOX, VOLUMES,
     Verdict, Volumes,
 };
 pub use spec::{Kind, Named, containers, ephemeral, find, grace, policy_is_never, sizes};
-pub use status::same;
-pub(crate) use status::{merged, shown};
+pub(crate) use status::shown;
