@@ -115,6 +115,10 @@ pub trait Task: Send + Sync {
 #[async_trait]
 pub trait Network {
     async fn connect_tcp(&self, address: &str) -> io::Result<Box<dyn TcpStream>>;
+    /// Connects with a firewall mark on all packets. A network without marks ignores it.
+    async fn connect_marked(&self, address: SocketAddr, _mark: u32) -> io::Result<Box<dyn TcpStream>> {
+        self.connect_tcp(&address.to_string()).await
+    }
     async fn bind_tcp(&self, address: &str) -> io::Result<Box<dyn TcpListener>>;
     async fn bind_or_stand_in(&self, address: SocketAddr) -> io::Result<Box<dyn TcpListener>>;
     async fn bind_udp(&self, address: &str) -> io::Result<Box<dyn UdpSocket>>;

@@ -27,6 +27,7 @@ async fn ask(api: &Api, user: &str, group: &str, valid_from: i64, path: &str) ->
         common_name: user.to_owned(),
         organizations: vec![group.to_owned()],
         valid_from: Some(Timestamp { unix_ns: valid_from * 1_000_000_000 }),
+        valid_until: None,
         names: Vec::new(),
     };
     let peer =

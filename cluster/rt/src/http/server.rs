@@ -36,6 +36,8 @@ pub struct Connections {
     pub http2: http2::Builder<Executor>,
     /// Time after which a connection without requests is closed.
     pub idle_timeout: Duration,
+    /// Speaks HTTP/2 without negotiation, to a client that has begun with its preface.
+    pub prior_knowledge: bool,
 }
 
 /// The answer to one request.
@@ -58,7 +60,7 @@ impl Connections {
         let (mut http1, mut http2) = (http1::Builder::new(), http2::Builder::new(Executor));
         http1.auto_date_header(false);
         http2.auto_date_header(false);
-        Self { http1, http2, idle_timeout }
+        Self { http1, http2, idle_timeout, prior_knowledge: false }
     }
 
     /// Serves a connection, and then the session that its last request may have opened. When `stop` completes, the connection
@@ -110,7 +112,7 @@ impl Connections {
                     Ok::<_, Infallible>(response.map(|body| Tracked { body, _busy: busy }))
                 }
             });
-            if stream.speaks_http2() {
+            if self.prior_knowledge || stream.speaks_http2() {
                 let connection = self.http2.serve_connection(Io::new(stream), service);
                 run(connection, http2::Connection::graceful_shutdown, activity, stop).await?;
             } else {

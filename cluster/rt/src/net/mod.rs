@@ -14,6 +14,7 @@ use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 mod filter;
+mod prefixed;
 mod range;
 mod redirect;
 mod udp;
@@ -53,6 +54,19 @@ impl TcpStream {
     /// the handshake takes longer than 10 s.
     pub async fn connect_secured(address: &str, tls: &ClientTls) -> io::Result<TcpStream> {
         tls::connect(tls, address, Self::connect(address).await?).await
+    }
+
+    /// Connects as [`TcpStream::connect`] does, with a mark by which the host's packet filter recognises the packets.
+    ///
+    /// # Errors
+    /// Those of `connect`; `PermissionDenied` without `CAP_NET_ADMIN`.
+    pub async fn connect_marked(address: SocketAddr, mark: u32) -> io::Result<TcpStream> {
+        Ok(TcpStream { socket: backend::current().connect_marked(address, mark).await?, tls: None })
+    }
+
+    /// Puts bytes back, so that the next reads return them first.
+    pub fn unread(self, prefix: bytes::Bytes) -> TcpStream {
+        TcpStream { socket: Box::new(prefixed::Prefixed { prefix, socket: self.socket }), tls: self.tls }
     }
 
     /// Secures an accepted connection as `tls` configures. Separate from accepting, so that a slow client does not
@@ -184,6 +198,12 @@ macro_rules! forward_io {
             }
         }
 
+        forward_writes!($type);
+    };
+}
+
+macro_rules! forward_writes {
+    ($type:ty) => {
         impl AsyncWrite for $type {
             fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
                 Pin::new(&mut self.socket).poll_write(cx, bytes)
@@ -214,3 +234,4 @@ macro_rules! forward_io {
 
 forward_io!(TcpStream);
 forward_io!(UnixStream);
+forward_writes!(prefixed::Prefixed);

@@ -9,14 +9,14 @@ use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::os::unix::fs::{FileTypeExt, PermissionsExt};
 use std::time::Duration;
-use tokio::net::{TcpListener, TcpStream, UdpSocket, UnixListener, UnixSocket, UnixStream};
+use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket, UnixListener, UnixSocket, UnixStream};
 
 /// TCP keep-alive: idle time before the first probe, interval between probes, and number of unanswered probes allowed.
 const ALIVE_AFTER: Duration = Duration::from_secs(60);
 const ALIVE_EVERY: Duration = Duration::from_secs(20);
 const ALIVE_ASKED: u32 = 3;
 
-/// Limit of connections that wait to be accepted at a Unix socket. Equals Linux' own limit.
+/// Limit of connections that wait to be accepted. Equals Linux' default of `net.core.somaxconn`.
 const BACKLOG: u32 = 4096;
 
 #[async_trait]
@@ -25,8 +25,16 @@ impl Network for Real {
         Ok(Box::new(connect(address).await?))
     }
 
+    async fn connect_marked(&self, address: SocketAddr, mark: u32) -> io::Result<Box<dyn backend::TcpStream>> {
+        let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+        socket2::SockRef::from(&socket).set_mark(mark)?;
+        let stream = socket.connect(address).await?;
+        notice_silence(&stream)?;
+        Ok(Box::new(stream))
+    }
+
     async fn bind_tcp(&self, address: &str) -> io::Result<Box<dyn backend::TcpListener>> {
-        Ok(Box::new(Listener { socket: TcpListener::bind(address).await?, _stand_in: None }))
+        Ok(Box::new(Listener { socket: listen(address).await?, _stand_in: None }))
     }
 
     async fn bind_or_stand_in(&self, address: SocketAddr) -> io::Result<Box<dyn backend::TcpListener>> {
@@ -74,6 +82,13 @@ async fn connect(address: &str) -> io::Result<TcpStream> {
     };
     notice_silence(&stream)?;
     Ok(stream)
+}
+
+async fn listen(address: &str) -> io::Result<TcpListener> {
+    let listener = TcpListener::bind(address).await?;
+    // Listening again replaces the library's backlog of 128.
+    socket2::SockRef::from(&listener).listen(BACKLOG.cast_signed())?;
+    Ok(listener)
 }
 
 async fn accept(listener: &TcpListener) -> io::Result<(TcpStream, SocketAddr)> {
@@ -175,6 +190,16 @@ impl backend::UdpSocket for UdpSocket {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_burst_of_connections_waits_to_be_accepted() {
+        crate::task::block_on(async {
+            let listener = listen("127.0.0.1:0").await.unwrap();
+            for _ in 0..300 {
+                std::net::TcpStream::connect_timeout(&listener.local_addr().unwrap(), Duration::from_secs(5)).unwrap();
+            }
+        });
+    }
 
     #[test]
     fn both_ends_of_a_connection_notice_silence() {

@@ -5,6 +5,7 @@ use super::listed::Listed;
 use super::no_verification::NoVerification;
 use super::optional_client_cert::OptionalClientCert;
 use super::pinned::Pinned;
+use super::provider::provider;
 use super::session::Front;
 use super::{
     Certificate, CertificateRequest, ClientTls, Pair, ServerCertificate, ServerTls, TlsError, Usage, Validity, x509,
@@ -17,7 +18,6 @@ use rcgen::{
 };
 use rustls::client::danger::ServerCertVerifier;
 use rustls::client::{WantsClientCert, WebPkiServerVerifier};
-use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
@@ -142,8 +142,14 @@ pub(super) fn server(pair: &Pair, clients: &str, http2: bool) -> Result<ServerTl
 
 pub(super) fn server_certificate(pair: &Pair) -> Result<ServerCertificate, TlsError> {
     let (chain, key) = chain_and_key(pair)?;
-    let certified = CertifiedKey::from_der(chain, key, &provider());
-    Ok(ServerCertificate(Arc::new(certified.map_err(|error| malformed("a server's certificate", &error))?)))
+    let key = provider().key_provider.load_private_key(key).map_err(|error| malformed("a private key", &error))?;
+    // rustls' own comparison refuses certificates of version 1, and unknown critical extensions.
+    let certified = chain.first().and_then(|first| x509::public_key(first));
+    let certified = certified.ok_or_else(|| not_understood("a server's certificate"))?;
+    if key.public_key().is_some_and(|public| *public != *certified) {
+        return Err(malformed("a server's certificate", &"it does not match the private key"));
+    }
+    Ok(ServerCertificate(Arc::new(CertifiedKey::new(chain, key))))
 }
 
 pub(super) fn names(certificate: &ServerCertificate, host: &str) -> bool {
@@ -196,8 +202,9 @@ pub(super) fn outside(authorities: Option<&str>, pair: Option<&Pair>) -> Result<
 fn listed(authorities: &str) -> Result<Listed, TlsError> {
     let (certificates, mut roots) = (chain(authorities)?, RootCertStore::empty());
     roots.add_parsable_certificates(certificates.iter().cloned());
-    let signed = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider()).build();
-    Ok(Listed { certificates, signed: signed.map_err(|_| not_understood("the list of authorities"))? })
+    let roots = Arc::new(roots);
+    let signed = WebPkiServerVerifier::builder_with_provider(roots.clone(), provider()).build();
+    Ok(Listed { certificates, roots, signed: signed.map_err(|_| not_understood("the list of authorities"))? })
 }
 
 /// Completes the settings of a client with its certificate, if it has one.
@@ -211,12 +218,6 @@ fn showing(config: ConfigBuilder<ClientConfig, WantsClientCert>, pair: Option<&P
     };
     config.alpn_protocols = vec![PROTOCOL.to_vec()];
     Ok(ClientTls(Some(Live::new(Arc::new(config).into()))))
-}
-
-/// Returns the cryptography provider. It is passed at each use, because a process has no default provider unless it
-/// sets one.
-fn provider() -> Arc<CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
 }
 
 fn first(pem: &str) -> Result<CertificateDer<'static>, TlsError> {

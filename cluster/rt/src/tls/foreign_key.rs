@@ -1,5 +1,6 @@
 //! Public keys of others who sign JSON Web Tokens (RFC 7518).
 
+use p521::ecdsa::signature::Verifier;
 use ring::signature::{
     self, ECDSA_P256_SHA256_FIXED, ECDSA_P384_SHA384_FIXED, EcdsaVerificationAlgorithm, RsaParameters,
     RsaPublicKeyComponents, UnparsedPublicKey,
@@ -14,21 +15,31 @@ pub enum ForeignKey {
     P256 { x: Vec<u8>, y: Vec<u8> },
     /// A point on the curve P-384.
     P384 { x: Vec<u8>, y: Vec<u8> },
+    /// A point on the curve P-521.
+    P521 { x: Vec<u8>, y: Vec<u8> },
 }
 
 impl ForeignKey {
     /// Algorithms for which signatures can be verified, by their names in tokens.
-    pub const ALGORITHMS: [&'static str; 8] = ["RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384"];
+    pub const ALGORITHMS: [&'static str; 9] =
+        ["RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "ES512"];
 
     /// Returns whether this key made `signature` for `message` with this algorithm.
     pub fn verifies(&self, algorithm: &str, message: &[u8], signature: &[u8]) -> bool {
         match (self, algorithm) {
             (ForeignKey::Rsa { n, e }, _) => rsa(algorithm).is_some_and(|parameters| {
+                // Java writes a leading zero as the sign, which ring refuses.
+                let [n, e] = [n, e].map(|number| &number[number.iter().take_while(|byte| **byte == 0).count()..]);
                 RsaPublicKeyComponents { n, e }.verify(parameters, message, signature).is_ok()
             }),
             (ForeignKey::P256 { x, y }, "ES256") => on_curve(&ECDSA_P256_SHA256_FIXED, [x, y], message, signature),
             (ForeignKey::P384 { x, y }, "ES384") => on_curve(&ECDSA_P384_SHA384_FIXED, [x, y], message, signature),
-            (ForeignKey::P256 { .. } | ForeignKey::P384 { .. }, _) => false,
+            (ForeignKey::P521 { x, y }, "ES512") => {
+                p521::ecdsa::VerifyingKey::from_sec1_bytes(&[&[4][..], x, y].concat())
+                    .and_then(|key| key.verify(message, &p521::ecdsa::Signature::from_slice(signature)?))
+                    .is_ok()
+            }
+            (ForeignKey::P256 { .. } | ForeignKey::P384 { .. } | ForeignKey::P521 { .. }, _) => false,
         }
     }
 }
@@ -92,10 +103,25 @@ mod tests {
         f192dd1fcc39d32893dabcf756e4bb1c881fe7469c2e59c5495d6a99e159fd169dd3137e349b06a83bc07f8bb9874f497523 \
         162128d43d50";
         let bytes = |digits: &str| hex::decode(digits.replace(' ', "")).unwrap();
+        let padded = ForeignKey::Rsa { n: bytes(&format!("00{n}")), e: vec![0, 1, 0, 1] };
+        assert!(padded.verifies("RS256", b"message", &bytes(signature)));
         let key = ForeignKey::Rsa { n: bytes(n), e: vec![1, 0, 1] };
         assert!(key.verifies("RS256", b"message", &bytes(signature)));
         assert!(
             !key.verifies("PS256", b"message", &bytes(signature)) && !key.verifies("RS256", b"m", &bytes(signature))
         );
+    }
+
+    #[test]
+    fn verifies_a_p521_signature_by_openssl() {
+        let point = "00e8fd853983486cd388bc144cca0485516361beed6dcf3009e3c7e9120f0f7bc68d89ba188dbcc6ad19b4d8\
+            46e91de8ce0b87d077a523b5cf409e2052c8d66d2c5101632c5c9e9d764738dd538db5aa4045c9942aa369fb\
+            bbd9c78ecb02128937f59c61f50778d6111898059ba2a0dd976945de561a0d8542d47e464a3257c2cebe3ca5";
+        let signature = "011aeab165ff84c6b944bbc29d6a70570a3f16b1276ede7041c9a8a5bd1ca312c0ca100a70b1cc2c2ab26b1e\
+            c1dd712f900619c0a7c55d4af337d22f2d0935d6d91d01d671b6d6867117a97050f144bcd19a0c5b2ab2df50\
+            62cac1e97f99f17def3033272d6f740a0d666fa036d3c8d67a1d42c310a3cd1f07979d92903f9bd0e42e08b0";
+        let [point, signature] = [point, signature].map(|digits| hex::decode(digits).unwrap());
+        let key = ForeignKey::P521 { x: point[..66].to_vec(), y: point[66..].to_vec() };
+        assert!(key.verifies("ES512", b"message", &signature) && !key.verifies("ES512", b"m", &signature));
     }
 }

@@ -1,20 +1,22 @@
-//! Certificate verification that also trusts a server whose own certificate is in the list of authorities.
-//!
-//! Many webhooks serve the self-signed certificate that is their `caBundle`. Go accepts that, and webpki does not if the
-//! certificate is marked as an authority, as those of `openssl req -x509` are.
+//! Certificate verification that, like Go's and unlike webpki's, accepts a server whose certificate is marked as an
+//! authority, as those of `openssl req -x509` are. It may be in the list of authorities itself, or be signed by one.
 
-use super::x509;
+use super::provider::provider;
+use super::x509::{self, Demoted};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{WebPkiServerVerifier, verify_server_name};
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::client::{WebPkiServerVerifier, verify_server_cert_signed_by_trust_anchor, verify_server_name};
+use rustls::pki_types::{
+    AlgorithmIdentifier, CertificateDer, InvalidSignature, ServerName, SignatureVerificationAlgorithm, UnixTime,
+};
 use rustls::server::ParsedCertificate;
-use rustls::{CertificateError, DigitallySignedStruct, Error, SignatureScheme};
+use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 use std::sync::Arc;
 
 /// Verifier that accepts the listed certificates and those that they have signed.
 #[derive(Debug)]
 pub(super) struct Listed {
     pub(super) certificates: Vec<CertificateDer<'static>>,
+    pub(super) roots: Arc<RootCertStore>,
     pub(super) signed: Arc<WebPkiServerVerifier>,
 }
 
@@ -28,7 +30,10 @@ impl ServerCertVerifier for Listed {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         if !self.certificates.iter().any(|listed| listed == end_entity) {
-            return self.signed.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now);
+            return match x509::demote(end_entity) {
+                Some(demoted) => self.verify_demoted(&demoted, intermediates, server_name, now),
+                None => self.signed.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now),
+            };
         }
         let validity = x509::certificate(end_entity).ok_or(CertificateError::BadEncoding)?.fields.validity;
         let now_ns = i128::from(now.as_secs()) * 1_000_000_000;
@@ -62,5 +67,43 @@ impl ServerCertVerifier for Listed {
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.signed.supported_verify_schemes()
+    }
+}
+
+impl Listed {
+    /// Lets webpki make all of its checks on the copy, but verify the signature over the original.
+    fn verify_demoted(
+        &self,
+        demoted: &Demoted,
+        intermediates: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        let algorithms = provider().signature_verification_algorithms.all;
+        let algorithms: Vec<_> = algorithms.iter().map(|algorithm| OverOriginal(*algorithm, demoted)).collect();
+        let algorithms: Vec<&dyn SignatureVerificationAlgorithm> = algorithms.iter().map(|it| it as _).collect();
+        let certificate = CertificateDer::from(demoted.certificate.as_slice());
+        let certificate = ParsedCertificate::try_from(&certificate)?;
+        verify_server_cert_signed_by_trust_anchor(&certificate, &self.roots, intermediates, now, &algorithms)?;
+        verify_server_name(&certificate, name)?;
+        Ok(ServerCertVerified::assertion())
+    }
+}
+
+#[derive(Debug)]
+struct OverOriginal<'a>(&'a dyn SignatureVerificationAlgorithm, &'a Demoted);
+
+impl SignatureVerificationAlgorithm for OverOriginal<'_> {
+    fn verify_signature(&self, key: &[u8], message: &[u8], signature: &[u8]) -> Result<(), InvalidSignature> {
+        let Self(algorithm, Demoted { contents, original, .. }) = self;
+        algorithm.verify_signature(key, if message == contents { original } else { message }, signature)
+    }
+
+    fn public_key_alg_id(&self) -> AlgorithmIdentifier {
+        self.0.public_key_alg_id()
+    }
+
+    fn signature_alg_id(&self) -> AlgorithmIdentifier {
+        self.0.signature_alg_id()
     }
 }

@@ -18,7 +18,7 @@
 //! The simulator has no TLS, because keys and handshakes draw randomness that does not come from its seed. There, creating
 //! a key or settings fails with [`TlsError::Unsupported`], streams are plain, and the address of a peer is its identity.
 //!
-//! **Limits:** certificates are X.509 version 3; the keys that are made here are P-256 keys. Certificates cannot be revoked before they expire.
+//! **Limits:** verified certificates are X.509 version 3; the keys that are made here are P-256 keys. Certificates cannot be revoked before they expire.
 //!
 //! **Invariant:** a stream is returned only after its handshake, and its peer's subject is verified
 //! (`a_client_with_a_certificate_of_another_authority_is_nobody` in tests/integration/tls.rs).
@@ -39,6 +39,7 @@ mod listed;
 mod no_verification;
 mod optional_client_cert;
 mod pinned;
+mod provider;
 mod request;
 mod session;
 mod token_key;
@@ -95,6 +96,8 @@ pub struct Subject {
     pub organizations: Vec<String>,
     /// Time from which the certificate is valid.
     pub valid_from: Option<Timestamp>,
+    /// Time at which the certificate expires.
+    pub valid_until: Option<Timestamp>,
     /// Alternative names in the certificate: host names and IP addresses.
     pub names: Vec<String>,
 }
@@ -326,6 +329,15 @@ impl ClientTls {
     pub fn without_verification() -> Result<Self, TlsError> {
         supported()?;
         certificates::outside(None, None)
+    }
+
+    /// Returns a copy of these settings that offers HTTP/2 instead of HTTP/1.1. It is not renewed with them.
+    pub fn for_http2(&self) -> Self {
+        Self(self.0.as_ref().map(|connector| {
+            let mut config = rustls::ClientConfig::clone(connector.get().config());
+            config.alpn_protocols = vec![certificates::HTTP2.to_vec()];
+            Live::new(Arc::new(config).into())
+        }))
     }
 
     /// Secures a connection that is carried by another one, to the server at `address`. Returns it unchanged if connections

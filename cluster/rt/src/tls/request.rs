@@ -6,7 +6,7 @@
 //!
 //! A certificate has subject, public key and names exactly as they were asked for; everything else comes from the issuer.
 //!
-//! **Limits:** keys are RSA from 2048 bits, P-256, P-384 and Ed25519, signatures those that TLS accepts.
+//! **Limits:** keys are RSA from 2048 bits, P-256, P-384, P-521 and Ed25519, signatures those that TLS accepts.
 
 use super::x509::{self, Signed, TbsCertificate};
 use super::{Pair, Subject, TlsError, Validity};
@@ -166,7 +166,7 @@ impl SigningRequest {
 fn verify(signed: &Signed<'_>, public_key: &Any) -> Option<()> {
     let public_key: SubjectPublicKeyInfoRef<'_> = public_key.decode_as().ok()?;
     let key_algorithm = Any::encode_from(&public_key.algorithm).ok()?;
-    let known = rustls::crypto::ring::default_provider().signature_verification_algorithms.all;
+    let known = super::provider::provider().signature_verification_algorithms.all;
     let mut verifiers = known.iter().filter(|it| {
         it.signature_alg_id().as_ref() == signed.algorithm.value()
             && it.public_key_alg_id().as_ref() == key_algorithm.value()

@@ -13,7 +13,7 @@ use std::net::IpAddr;
 use x509_cert::Version;
 use x509_cert::ext::Extension;
 use x509_cert::ext::pkix::name::GeneralName;
-use x509_cert::ext::pkix::{SubjectAltName, SubjectKeyIdentifier};
+use x509_cert::ext::pkix::{BasicConstraints, SubjectAltName, SubjectKeyIdentifier};
 use x509_cert::name::Name;
 use x509_cert::time::Time;
 
@@ -28,7 +28,7 @@ pub(super) struct Signed<'a> {
 /// The signed contents of a certificate.
 #[derive(Sequence)]
 pub(super) struct TbsCertificate<'a> {
-    #[asn1(context_specific = "0")]
+    #[asn1(context_specific = "0", default = "Default::default")]
     pub(super) version: Version,
     pub(super) serial_number: AnyRef<'a>,
     pub(super) algorithm: AnyRef<'a>,
@@ -54,7 +54,7 @@ pub(super) struct Parsed<'a> {
     pub(super) key_id: Option<SubjectKeyIdentifier>,
 }
 
-/// Parses a certificate. Returns `None` if it is malformed or of version 1.
+/// Parses a certificate. Returns `None` if it is malformed.
 pub(super) fn certificate(der: &[u8]) -> Option<Parsed<'_>> {
     let contents: TbsCertificate<'_> = Signed::from_der(der).ok()?.contents.decode_as().ok()?;
     let [from, until] = contents.validity[..] else { return None };
@@ -65,8 +65,12 @@ pub(super) fn certificate(der: &[u8]) -> Option<Parsed<'_>> {
         AlternativeName::Ip(ip) => Some(ip.to_string()),
         AlternativeName::Email(_) | AlternativeName::Uri(_) => None,
     });
-    let subject =
-        Subject { valid_from: Some(validity.from), names: names.clone().collect(), ..subject(contents.subject)? };
+    let subject = Subject {
+        valid_from: Some(validity.from),
+        valid_until: Some(validity.until),
+        names: names.clone().collect(),
+        ..subject(contents.subject)?
+    };
     let key_id = extension::<SubjectKeyIdentifier>(&extensions);
     Some(Parsed {
         fields: Certificate { subject, names: names.collect(), validity },
@@ -75,6 +79,33 @@ pub(super) fn certificate(der: &[u8]) -> Option<Parsed<'_>> {
         public_key: contents.public_key.to_der().ok()?,
         key_id: key_id.and_then(|it| SubjectKeyIdentifier::from_der(it.extn_value.as_bytes()).ok()),
     })
+}
+
+/// Returns a certificate's SubjectPublicKeyInfo in DER.
+pub(super) fn public_key(der: &[u8]) -> Option<Vec<u8>> {
+    Signed::from_der(der).ok()?.contents.decode_as::<TbsCertificate<'_>>().ok()?.public_key.to_der().ok()
+}
+
+/// A copy of an authority's certificate without its basic constraints. All fields are in DER.
+#[derive(Debug)]
+pub(super) struct Demoted {
+    pub(super) certificate: Vec<u8>,
+    pub(super) contents: Vec<u8>,
+    /// The contents that the issuer signed.
+    pub(super) original: Vec<u8>,
+}
+
+/// Returns `None` unless the certificate is marked as an authority.
+pub(super) fn demote(der: &[u8]) -> Option<Demoted> {
+    let signed = Signed::from_der(der).ok()?;
+    let mut contents: TbsCertificate<'_> = signed.contents.decode_as().ok()?;
+    let extensions = contents.extensions.as_mut()?;
+    let constraints = extension::<BasicConstraints>(extensions)?;
+    BasicConstraints::from_der(constraints.extn_value.as_bytes()).ok().filter(|it| it.ca)?;
+    extensions.retain(|it| extension::<BasicConstraints>(&[*it]).is_none());
+    let contents = contents.to_der().ok()?;
+    let certificate = Signed { contents: AnyRef::from_der(&contents).ok()?, ..signed }.to_der().ok()?;
+    Some(Demoted { certificate, contents, original: signed.contents.to_der().ok()? })
 }
 
 /// Decodes a time, clamped to the years 1970 to 2262.

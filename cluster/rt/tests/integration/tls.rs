@@ -314,3 +314,58 @@ fn a_connection_ends_when_the_authority_of_its_client_is_no_longer_trusted() {
         }
     });
 }
+
+/// Runs openssl in a new directory. Returns the authority `ca.crt`, and the pair `tls.crt` and `tls.key`.
+fn openssl(authority_curve: &str, key: &str, signing: &str, extensions: &str) -> (String, Pair) {
+    let script = format!(
+        "set -e; dir=$(mktemp -d); trap 'rm -r $dir' EXIT; cd $dir
+         openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:{authority_curve} -nodes -subj /CN=ca -keyout ca.key -out ca.crt
+         openssl {key} -out tls.key
+         printf '{extensions}' >extensions
+         openssl req -new -key tls.key -subj /CN=localhost | openssl x509 -req -CA ca.crt -CAkey ca.key {signing} -out tls.crt
+         cat ca.crt; echo @; cat tls.crt; echo @; cat tls.key"
+    );
+    let output = std::process::Command::new("sh").args(["-c", &script]).output().unwrap();
+    let text = String::from_utf8(output.stdout).unwrap();
+    let [authority, certificate, key] = text.split('@').collect::<Vec<_>>()[..] else {
+        panic!("{}", String::from_utf8_lossy(&output.stderr))
+    };
+    (authority.to_owned(), Pair { certificate: certificate.to_owned(), key: key.to_owned() })
+}
+
+fn connects(pair: &Pair, client: ClientTls, host: &str) -> bool {
+    let server = ServerTls::by_name([].into(), ServerCertificate::new(pair).unwrap()).unwrap();
+    rt::task::block_on(talk(server, client, host)).1.is_ok()
+}
+
+const P256_KEY: &str = "ecparam -genkey -name prime256v1";
+
+#[test]
+fn outside_servers_may_have_the_certificates_that_go_accepts() {
+    for (curve, key, hash, extension, is_valid) in [
+        ("P-256", "ecparam -genkey -name secp521r1", "sha256", "", true),
+        ("P-521", "genpkey -algorithm ec -pkeyopt ec_paramgen_curve:P-521", "sha512", "", true),
+        ("P-521", P256_KEY, "sha256", "", true),
+        ("P-521", P256_KEY, "sha384", "", true),
+        ("P-256", P256_KEY, "sha512", "", true),
+        ("P-384", P256_KEY, "sha512", "", true),
+        ("P-256", P256_KEY, "sha256", "basicConstraints=critical,CA:TRUE", true),
+        ("P-256", P256_KEY, "sha256", "basicConstraints=CA:TRUE\nextendedKeyUsage=clientAuth", false),
+    ] {
+        let extensions = format!("subjectAltName=IP:127.0.0.1\n{extension}");
+        let make = || openssl(curve, key, &format!("-{hash} -extfile extensions"), &extensions);
+        let ((authority, pair), (namesake, _)) = (make(), make());
+        let attempts = [(&authority, "127.0.0.1"), (&authority, "localhost"), (&namesake, "127.0.0.1")];
+        let results = attempts.map(|(trusted, host)| connects(&pair, ClientTls::for_others(trusted).unwrap(), host));
+        assert_eq!(results, [is_valid, false, false], "{curve} {key} {hash} {extension}");
+    }
+}
+
+#[test]
+fn a_certificate_without_extensions_is_served_with_its_own_key_only() {
+    // OpenSSL before 3.2 makes these of version 1.
+    let [(_, pair), (_, other)] = [(); 2].map(|()| openssl("P-256", P256_KEY, "", ""));
+    assert_eq!(read(&pair.certificate).unwrap().subject.common_name, "localhost");
+    assert!(connects(&pair, ClientTls::without_verification().unwrap(), "127.0.0.1"));
+    assert!(ServerCertificate::new(&Pair { key: other.key, ..pair }).is_err());
+}
