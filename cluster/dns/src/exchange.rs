@@ -5,6 +5,8 @@
 
 use crate::cache::Key;
 use crate::message::{Code, Message, Question, Response, TCP_BYTES, UDP_BYTES};
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use rt::net::{TcpStream, UdpSocket};
 use rt::time::{Instant, sleep, timeout};
 use std::collections::BTreeSet;
@@ -15,7 +17,8 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 /// Time that all servers together have. Resolvers of clients wait for 5 s.
 const LIMIT: Duration = Duration::from_millis(4500);
-/// Time that one server has before the next one is asked: as long as most recursive lookups take.
+/// Time that one server has before the next one is asked: as long as most recursive lookups take. Its answer still
+/// counts afterwards.
 const SERVER_LIMIT: Duration = Duration::from_millis(1500);
 /// Number of times that each server is asked. Datagrams may be lost.
 const ROUNDS: usize = 3;
@@ -38,36 +41,39 @@ pub(crate) fn is_conclusive(response: &Response) -> bool {
 
 /// Asks servers, in order, until one gives an answer about the name. If all respond with errors, returns the last one.
 pub(crate) async fn ask(servers: &[SocketAddr], key: &Key) -> Outcome {
-    let begun = Instant::now();
+    let end = Instant::now() + LIMIT;
     let mut outcome = Outcome::default();
-    for _ in 0..ROUNDS {
-        let mut all_respond = true;
-        for server in servers {
-            let left = LIMIT.saturating_sub(begun.elapsed());
-            if left.is_zero() {
-                return outcome;
-            }
-            match timeout(left.min(SERVER_LIMIT), ask_server(*server, key)).await {
-                Ok(Ok(response)) => {
-                    outcome.silent.remove(server);
-                    let is_last = is_conclusive(&response);
-                    outcome.response = Some(response);
-                    if is_last {
+    let mut pending = FuturesUnordered::new();
+    let (mut asked, mut next_at) = (0, Instant::now());
+    loop {
+        let now = Instant::now();
+        let all_responded = asked >= servers.len() && outcome.silent.is_empty();
+        let has_next = asked < ROUNDS * servers.len() && !all_responded;
+        if now >= end || (pending.is_empty() && !has_next) {
+            return outcome;
+        }
+        if has_next && now >= next_at {
+            let server = servers[asked % servers.len()];
+            outcome.silent.insert(server);
+            pending.push(async move { (server, ask_server(server, key).await) });
+            (asked, next_at) = (asked + 1, now + SERVER_LIMIT);
+            continue;
+        }
+        let wait = if has_next { next_at.min(end) } else { end } - now;
+        match timeout(wait, pending.next()).await {
+            Ok(Some((server, result))) => {
+                if let Ok(response) = result {
+                    outcome.silent.remove(&server);
+                    if is_conclusive(outcome.response.insert(response)) {
                         return outcome;
                     }
                 }
-                Ok(Err(_)) | Err(_) => {
-                    all_respond = false;
-                    outcome.silent.insert(*server);
-                }
+                next_at = Instant::now() + if asked % servers.len() == 0 { PAUSE } else { Duration::ZERO };
             }
+            Ok(None) => sleep(wait).await,
+            Err(_) => {}
         }
-        if all_respond {
-            break;
-        }
-        sleep(PAUSE).await;
     }
-    outcome
 }
 
 async fn ask_server(server: SocketAddr, key: &Key) -> io::Result<Response> {

@@ -21,7 +21,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// Most clients that wait for other servers, as in CoreDNS' default configuration. Each question has a socket.
+/// Most clients that wait for other servers, as in CoreDNS' default configuration. Each question has up to three sockets.
 const WAITING: usize = 1000;
 /// Time after which a client gets an answer that is no longer valid, if there is one (RFC 8767, section 5).
 const SERVE_STALE_AFTER: Duration = Duration::from_millis(1800);

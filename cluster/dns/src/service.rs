@@ -1,4 +1,6 @@
 //! The names of one Service, after the Kubernetes DNS specification 1.1.0.
+//!
+//! As in CoreDNS, every name with an address also has SRV records, and the endpoints of any Service have names.
 
 use crate::name::Name;
 use api::ObjectExt;
@@ -78,8 +80,9 @@ impl ServiceRecords {
                 records.add("", Data::Alias(alias));
             }
         } else if is_headless(service) {
-            slices.for_each(|slice| records.add_endpoints(slice));
+            slices.for_each(|slice| records.add_endpoints(slice, true));
         } else {
+            slices.for_each(|slice| records.add_endpoints(slice, false));
             let ips = cluster_ips(service);
             for ip in &ips {
                 records.add_address("", *ip);
@@ -91,11 +94,18 @@ impl ServiceRecords {
         records
     }
 
-    fn add_endpoints(&mut self, slice: &EndpointSlice) {
+    fn add_endpoints(&mut self, slice: &EndpointSlice, is_headless: bool) {
         for endpoint in ready([slice].into_iter()) {
             for ip in ips(endpoint) {
                 // An endpoint without a hostname needs a name all the same, for SRV records to lead to.
                 let host = endpoint.hostname.clone().unwrap_or_else(|| dashed(ip)).to_ascii_lowercase();
+                self.add(&host, Data::Address(ip));
+                for number in slice.ports.iter().flatten().filter_map(|port| port.port?.try_into().ok()) {
+                    self.add(&host, Data::Port { number, host: host.clone() });
+                }
+                if !is_headless {
+                    continue;
+                }
                 self.add("", Data::Address(ip));
                 self.add_address(&host, ip);
                 for port in slice.ports.iter().flatten() {
@@ -115,10 +125,11 @@ impl ServiceRecords {
         self.pointers.entry(ip).or_default().insert(name.to_owned());
     }
 
-    /// Adds a port. Ports without a name have no records.
+    /// Adds a port. One without a name has a record only at the Service's own name.
     fn add_port(&mut self, name: Option<&str>, protocol: Option<&str>, number: i32, host: &str) {
-        let Some(name) = name.filter(|name| !name.is_empty()) else { return };
         let Ok(number) = u16::try_from(number) else { return };
+        self.add("", Data::Port { number, host: host.to_owned() });
+        let Some(name) = name.filter(|name| !name.is_empty()) else { return };
         let protocol = format!("_{}", protocol.unwrap_or("TCP").to_ascii_lowercase());
         self.add(&format!("_{}.{protocol}", name.to_ascii_lowercase()), Data::Port { number, host: host.to_owned() });
         self.names.entry(protocol).or_default();

@@ -93,6 +93,16 @@ fn a_service_has_its_addresses_and_ports() {
 }
 
 #[test]
+fn names_that_coredns_adds_to_the_specification_resolve() {
+    let ask = |question: &str| ask(&zone(), &format!("{question}.default.svc.cluster.local"), 0);
+    assert_eq!(ask("SRV db"), ask("SRV _pg._tcp.db").replace("_pg._tcp.", ""));
+    assert_eq!(ask("SRV web").matches(" SRV ").count(), 2);
+    assert!(ask("SRV db-0.db").contains("SRV 0 100 5432 db-0.db."));
+    assert!(ask("A 10-1-0-2.web").ends_with("A 10.1.0.2\n"));
+    assert!(ask("A 10-1-0-3.web").starts_with("NXDOMAIN"));
+}
+
+#[test]
 fn a_headless_service_has_its_ready_endpoints() {
     check(
         "A db.default.svc.cluster.local

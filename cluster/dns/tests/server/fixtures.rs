@@ -133,6 +133,8 @@ async fn read(stream: &mut TcpStream) -> Vec<u8> {
 pub enum Manner {
     Plain,
     Silent,
+    /// Takes 1.7 s for each answer.
+    Slow,
     /// Refuses to look up anything.
     Refusing,
     /// Answers with 100 addresses, too many for a datagram.
@@ -189,6 +191,9 @@ async fn serve_udp(socket: UdpSocket, state: State) {
         if manner == Manner::Silent {
             continue;
         }
+        if manner == Manner::Slow {
+            sleep(Duration::from_millis(1700)).await;
+        }
         let answer = answer(&query, manner, 1);
         if manner == Manner::Confused {
             let wrong = self::answer(&query, manner, 66);
@@ -228,7 +233,7 @@ fn answer(query: &Message, manner: Manner, last: u8) -> Message {
             let authorities = vec![Record::authority(&zone, TTL_S, &zone, &zone, [1, 2, 3, 4, TTL_S])];
             Response { authorities, ..Response::of(Code::NXDOMAIN) }
         }
-        Manner::Plain | Manner::Silent | Manner::Confused => {
+        Manner::Plain | Manner::Silent | Manner::Slow | Manner::Confused => {
             Response { answers: vec![address(last)], ..Response::default() }
         }
     };

@@ -124,6 +124,14 @@ fn another_server_helps_if_one_is_silent_or_refuses() {
 }
 
 #[test]
+fn a_late_answer_counts() {
+    block_on(async {
+        let slow = Other::start(Manner::Slow).await;
+        assert_eq!(Server::alone(config(&[&slow])).await.ask("A a.example").await, "NOERROR 60 A 192.0.2.1");
+    });
+}
+
+#[test]
 fn only_the_answer_to_the_question_counts() {
     block_on(async {
         let other = Other::start(Manner::Confused).await;
@@ -260,8 +268,8 @@ mod simulated {
              30 s silent, unknown: SERVFAIL
              92 s silent, known: NOERROR 30 A 192.0.2.1
              97 s again: NOERROR 30 A 192.0.2.1
-            102 s one too many: 1
-            132 s it is back: NOERROR 60 A 192.0.2.1
+            101 s one too many: 1
+            131 s it is back: NOERROR 60 A 192.0.2.1
             142 s itself: SERVFAIL
             142 s questions: 1 cached, 1010 not"#]]
         .assert_eq(told.rsplit_once('\n').unwrap().0);
