@@ -1,10 +1,22 @@
 //! Selects the Ingresses that the built-in controller serves. Its proxies and the writer of their status must agree.
 
 use crate::ObjectExt;
+use crate::core::v1::Service;
 use crate::networking::v1::{Ingress, IngressClass};
+use crate::service::Port;
+
+/// Annotation of the Service `default/kubernetes` by which servers turn the controller off. All of its parts watch
+/// Services anyway.
+pub const DISABLED: &str = "seaworthy.dev/ingress-disabled";
+
+/// The ports of the controller on each node.
+pub const PORTS: [Port<'static>; 2] = [Port::tcp(80), Port::tcp(443)];
+
+/// Firewall mark of the controller's packets to pods, which subjects them to NetworkPolicies.
+pub const PACKET_MARK: u32 = 0x800;
 
 /// Value of `spec.controller` in the IngressClasses of this controller.
-const CONTROLLER: &str = "seaworthy.dev/ingress";
+pub const CONTROLLER: &str = "seaworthy.dev/ingress";
 /// Name of the class that is this controller's even if there is no such IngressClass.
 const CLASS: &str = "seaworthy";
 
@@ -30,6 +42,23 @@ pub fn is_built_in<'a>(ingress: &Ingress, classes: impl IntoIterator<Item = &'a 
             newest.is_some_and(has_our_controller)
         }
     }
+}
+
+/// Returns whether the controller is turned off. `service` looks up a Service by namespace and name.
+pub fn is_disabled<S: AsRef<Service>>(service: impl FnOnce(&str, &str) -> Option<S>) -> bool {
+    service("default", "kubernetes").is_some_and(|service| service.as_ref().annotations().contains_key(DISABLED))
+}
+
+/// Returns the ports that an Ingress needs: that of HTTPS only if it has TLS.
+pub fn ports(ingress: &Ingress) -> &'static [Port<'static>] {
+    let has_tls = ingress.spec.as_ref().and_then(|spec| spec.tls.as_ref()).is_some_and(|tls| !tls.is_empty());
+    if has_tls { &PORTS } else { &PORTS[..1] }
+}
+
+/// Returns the IP addresses in an Ingress' status.
+pub fn addresses(ingress: &Ingress) -> impl Iterator<Item = &String> {
+    let balancer = ingress.status.iter().flat_map(|status| &status.load_balancer);
+    balancer.flat_map(|balancer| balancer.ingress.iter().flatten()).filter_map(|address| address.ip.as_ref())
 }
 
 fn has_our_controller(class: &IngressClass) -> bool {

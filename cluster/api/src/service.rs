@@ -1,9 +1,75 @@
 //! What Services and their endpoints say of themselves, read without options.
 
-use crate::core::v1::Service;
+use crate::core::v1::{LoadBalancerIngress, Service};
 use crate::discovery::v1::Endpoint;
 use std::collections::BTreeSet;
+use std::fmt;
 use std::net::IpAddr;
+
+/// Type of the condition that marks the addresses in a Service's status as those of the built-in load balancer.
+pub const NODE_ADDRESSES: &str = "seaworthy.dev/NodeAddresses";
+
+/// Ports that every node needs, with their users. No Service gets them at a node's address.
+pub const SYSTEM_PORTS: [(Port<'static>, &str); 3] = [
+    (Port::tcp(22), "SSH"),
+    (Port::tcp(10_250), "the kubelet"),
+    (Port { number: 8472, protocol: "UDP" }, "the pod network"),
+];
+
+/// A port number with its protocol.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Port<'a> {
+    pub number: i32,
+    /// `TCP`, `UDP` or `SCTP`.
+    pub protocol: &'a str,
+}
+
+impl<'a> Port<'a> {
+    /// Creates a port from the API's fields, in which TCP is the default.
+    pub fn new(number: i32, protocol: Option<&'a str>) -> Self {
+        Self { number, protocol: protocol.unwrap_or("TCP") }
+    }
+
+    /// Creates a TCP port.
+    pub const fn tcp(number: i32) -> Self {
+        Self { number, protocol: "TCP" }
+    }
+}
+
+impl fmt::Display for Port<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.number, self.protocol)
+    }
+}
+
+/// Returns the ports in a Service's spec.
+pub fn ports(service: &Service) -> impl Iterator<Item = Port<'_>> {
+    let ports = service.spec.iter().flat_map(|spec| spec.ports.iter().flatten());
+    ports.map(|port| Port::new(port.port, port.protocol.as_deref()))
+}
+
+/// Returns `spec.externalIPs`.
+pub fn external_ips(service: &Service) -> &[String] {
+    service.spec.as_ref().and_then(|spec| spec.external_ips.as_deref()).unwrap_or_default()
+}
+
+/// Returns `status.loadBalancer.ingress`.
+pub fn balancer_addresses(service: &Service) -> &[LoadBalancerIngress] {
+    let balancer = service.status.as_ref().and_then(|status| status.load_balancer.as_ref());
+    balancer.and_then(|balancer| balancer.ingress.as_deref()).unwrap_or_default()
+}
+
+/// Returns the ports of the spec that the built-in load balancer has granted, or `None` if the status is not its work.
+pub fn granted_ports(service: &Service) -> Option<Vec<Port<'_>>> {
+    service.status.as_ref()?.conditions.iter().flatten().find(|condition| condition.type_ == NODE_ADDRESSES)?;
+    let is_granted = |port: &Port<'_>| match balancer_addresses(service).first().map(|address| &address.ports) {
+        Some(Some(listed)) => listed.iter().any(|it| it.port == port.number && it.protocol == port.protocol),
+        // Earlier releases granted all ports and listed none.
+        Some(None) => true,
+        None => false,
+    };
+    Some(ports(service).filter(is_granted).collect())
+}
 
 /// Returns whether a Service has no cluster IP by choice.
 pub fn is_headless(service: &Service) -> bool {

@@ -43,6 +43,10 @@ pub struct Config {
     /// True if nodes serve cluster DNS, at [`ServiceCidr::dns`], and Ingresses. Then the Service `kube-dns` and an
     /// IngressClass are among the objects that every cluster has.
     pub node_gateways: bool,
+    /// If false, the built-in Ingress controller is turned off on all nodes, and its IngressClass is deleted.
+    pub ingress: bool,
+    /// If false, the StorageClass `local-path` is deleted. Its volumes stay.
+    pub local_storage: bool,
     /// First and last node port of Services; upstream's range by default.
     pub node_ports: (u16, u16),
     /// Approximate time between bookmarks for a watch that requested them.
@@ -158,6 +162,8 @@ impl Config {
             audit: None,
             service_cidr: ServiceCidr::default(),
             node_gateways: false,
+            ingress: true,
+            local_storage: true,
             node_ports: (30_000, 32_767),
             bookmark_interval: Duration::from_secs(10),
             history: Some(Duration::from_secs(300)),

@@ -58,6 +58,7 @@ use api::core::v1::Pod;
 use client::Controller;
 use issuer::Issuer;
 use refusal::reported;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// Options of the controllers. The defaults are upstream's.
@@ -67,6 +68,10 @@ pub struct Config {
     pub cluster_cidr: String,
     /// Prefix length of a node's part of that range.
     pub node_cidr_mask_size: u8,
+    /// Gives Services of type LoadBalancer the addresses of the nodes. If false, such addresses are withdrawn.
+    pub load_balancers: bool,
+    /// TCP ports of the API servers and the store, which no load balancer gets.
+    pub server_ports: rt::Live<BTreeSet<u16>>,
     /// Time that a node may be silent before it counts as lost; upstream's `--node-monitor-grace-period`.
     pub node_monitor_grace_period: Duration,
     /// The same for a node that never reported; upstream's `--node-startup-grace-period`.
@@ -95,6 +100,8 @@ impl Default for Config {
         Self {
             cluster_cidr: "10.244.0.0/16".to_owned(),
             node_cidr_mask_size: 24,
+            load_balancers: true,
+            server_ports: rt::Live::default(),
             node_monitor_grace_period: Duration::from_secs(50),
             node_startup_grace_period: Duration::from_secs(60),
             node_monitor_period: Duration::from_secs(5),
@@ -126,8 +133,8 @@ pub fn all(config: &Config) -> Vec<Box<dyn Controller>> {
         Box::new(endpointslice::SLICES),
         Box::new(garbage::ROW),
         Box::new(namespace::ROW),
-        Box::new(nodeaddresses::INGRESSES),
-        Box::new(nodeaddresses::SERVICES),
+        Box::new(nodeaddresses::Ingresses(config.clone())),
+        Box::new(nodeaddresses::Services(config.clone())),
         Box::new(nodecidr::NodeCidr::new(config)),
         Box::new(nodelifecycle::NodeLifecycle::new(config.clone())),
         Box::new(podgc::PodGc::new(config)),
@@ -154,7 +161,6 @@ pub fn all(config: &Config) -> Vec<Box<dyn Controller>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::collections::BTreeSet;
 
     #[test]
     fn every_controller_has_a_name_of_its_own_and_watches_kinds_that_are_served() {

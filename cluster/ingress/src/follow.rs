@@ -12,6 +12,7 @@ use rt::time::{Instant, Timestamp, sleep, timeout};
 use rt::tls::{ServerCertificate, ServerTls, TlsError, Validity, authority};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::watch;
 
 /// Shortest time between two updates of the table. A rollout changes EndpointSlices many times a second, and requests
 /// that meet an endpoint which has just gone are sent to another.
@@ -33,6 +34,7 @@ pub(crate) struct Follower {
     proxy: Arc<Proxy>,
     tls: ServerTls,
     self_signed: Option<ServerCertificate>,
+    disabled: watch::Sender<bool>,
 }
 
 impl Follower {
@@ -60,7 +62,17 @@ impl Follower {
         };
         let recorder = Recorder::new(client.clone(), COMPONENT, node);
         let (table, tls) = (Table::default(), ServerTls::default());
-        let mut follower = Self { client, recorder, following, subscription, table, proxy, tls, self_signed };
+        let mut follower = Self {
+            client,
+            recorder,
+            following,
+            subscription,
+            table,
+            proxy,
+            tls,
+            self_signed,
+            disabled: watch::Sender::new(false),
+        };
         follower.tls = follower.settings();
         // There are no changes if there are no objects.
         let _ = timeout(Duration::ZERO, follower.update()).await;
@@ -70,6 +82,11 @@ impl Follower {
     /// Returns the settings of the port for HTTPS, which change with the table.
     pub(crate) fn tls(&self) -> ServerTls {
         self.tls.clone()
+    }
+
+    /// Returns whether the cluster has disabled the controller, now and later.
+    pub(crate) fn disabled(&self) -> watch::Receiver<bool> {
+        self.disabled.subscribe()
     }
 
     /// Follows changes for ever.
@@ -97,7 +114,9 @@ impl Follower {
         let changes = self.subscription.next().await;
         let mut touched = Touched::default();
         changes.iter().for_each(|change| touched.add(change));
-        if self.table.update(&self.following.caches(), &touched) {
+        let caches = self.following.caches();
+        self.disabled.send_replace(api::ingress::is_disabled(|namespace, name| caches.get::<Service>(namespace, name)));
+        if self.table.update(&caches, &touched) {
             self.tls.renew(&self.settings());
         }
         self.proxy.set_routes(self.table.routes());

@@ -3,7 +3,7 @@
 //! ```text
 //! API server ──informers──▶ table (pure) ──routes, certificates──┐
 //!                                                                ▼
-//! client ──HTTP/1.1, HTTP/2, TLS──▶ ports 80 and 443 of a node ──▶ proxy ──HTTP/1.1──▶ pod
+//! client ──HTTP/1.1, HTTP/2, TLS──▶ ports 80 and 443 of a node ──▶ proxy ──HTTP/1.1, HTTP/2──▶ pod
 //! ```
 //!
 //! It serves the Ingresses of the class `seaworthy`; see [`api::ingress`]. While the API server is away, it goes on with
@@ -14,7 +14,7 @@
 //! | annotation | values |
 //! |---|---|
 //! | `ssl-redirect`, `force-ssl-redirect` | `"false"` serves plain requests to hosts with TLS; `"true"` of the latter redirects them all |
-//! | `backend-protocol` | `HTTP`, `HTTPS` |
+//! | `backend-protocol` | `HTTP`, `HTTPS`, `GRPC`, `GRPCS`; by default the Service's `appProtocol` decides |
 //! | `proxy-body-size` | largest body of a request, such as `8m`; there is no limit by default |
 //! | `proxy-read-timeout` | seconds within which the pod begins its response; 300 by default |
 //! | `rewrite-target` | path that pods get, in which `$2` or `$1` stands for what `(/\|$)(.*)` or `/(.*)` at the end of the rule's path matches |
@@ -23,8 +23,7 @@
 //! Others that ask for what is so anyway, such as `proxy-buffering`, are accepted. An Ingress with one that keeps clients
 //! out and is not supported, such as `auth-url`, refuses everybody.
 //!
-//! **Limits:** HTTP/1.1 to pods, and so no gRPC; no regular expressions in paths; no Services of type `ExternalName`; the
-//! address of a load balancer in front of the nodes counts as that of the client. A request that must not be repeated,
+//! **Limits:** no regular expressions in paths; no Services of type `ExternalName`. A request that must not be repeated,
 //! such as a POST, fails with 502 if its pod ends the connection without an answer.
 
 mod follow;
@@ -36,6 +35,7 @@ mod table;
 use client::Client;
 use follow::Follower;
 use proxy::Proxy;
+use rt::net::Range;
 use rt::task::BoxFuture;
 use server::{Port, Stop};
 use std::net::SocketAddr;
@@ -50,6 +50,9 @@ pub struct IngressConfig {
     pub https: SocketAddr,
     /// Name of the node, for Events.
     pub node: String,
+    pub trusted: TrustedProxies,
+    /// Sets [`api::ingress::PACKET_MARK`] on packets to pods, which needs `CAP_NET_ADMIN`.
+    pub marks_packets: bool,
     /// Completes when the controller is to end. It then finishes the requests in progress.
     pub until: BoxFuture<'static, ()>,
     /// The view in which the controller publishes the addresses that it serves.
@@ -59,8 +62,25 @@ pub struct IngressConfig {
 impl IngressConfig {
     /// Returns the configuration of a controller that runs for ever.
     pub fn new(http: SocketAddr, https: SocketAddr) -> Self {
-        Self { http, https, node: String::new(), until: Box::pin(std::future::pending()), view: Arc::default() }
+        Self {
+            http,
+            https,
+            node: String::new(),
+            trusted: TrustedProxies::default(),
+            marks_packets: false,
+            until: Box::pin(std::future::pending()),
+            view: Arc::default(),
+        }
     }
+}
+
+/// The proxies and load balancers that may speak for their clients.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TrustedProxies {
+    /// Peers whose `X-Forwarded-*` headers count.
+    pub headers: Vec<Range>,
+    /// Peers that may begin a connection with a PROXY header.
+    pub proxy_protocol: Vec<Range>,
 }
 
 /// The addresses at which a controller serves.
@@ -85,41 +105,52 @@ impl IngressView {
 /// If the future is dropped, all connections are cut.
 ///
 /// The ports open as soon as the API server has answered for the first time. A port that is in use is reported and tried
-/// again, while the other one is served.
+/// again, while the other one is served. Both are closed while the cluster has disabled the controller.
 pub fn run(config: IngressConfig, client: Client) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        let IngressConfig { http, https, node, until, view } = config;
-        let (stopping, stopped) = watch::channel(false);
-        let stop = Stop(stopped);
-        let proxy = Arc::new(Proxy::new(https.port()));
-        let serve = async {
-            let follower = tokio::select! {
-                biased;
-                () = stop.wait() => return,
-                follower = Follower::start(client, &node, proxy.clone()) => follower,
-            };
-            let plain = Port { proxy: proxy.clone(), tls: None };
-            let secured = Port { proxy: proxy.clone(), tls: Some(follower.tls()) };
-            let plain = plain.run(http, stop.clone(), |address| view.0.send_modify(|open| open[0] = Some(address)));
-            let secured = secured.run(https, stop.clone(), |address| {
-                proxy.set_https_port(address.port());
-                view.0.send_modify(|open| open[1] = Some(address));
-            });
-            tokio::select! {
-                biased;
-                ((), ()) = async { tokio::join!(plain, secured) } => {}
-                () = follower.run() => {}
-            }
+        let IngressConfig { http, https, node, trusted, marks_packets, mut until, view } = config;
+        let proxy = Arc::new(Proxy::new(https.port(), trusted, marks_packets));
+        let follower = tokio::select! {
+            biased;
+            () = &mut until => return,
+            follower = Follower::start(client, &node, proxy.clone()) => follower,
         };
-        let stop = async {
-            until.await;
-            stopping.send_replace(true);
-            std::future::pending().await
+        let (tls, mut disabled) = (follower.tls(), follower.disabled());
+        let serve = async {
+            while switched(&mut disabled, false, &mut until).await {
+                let (stopping, stopped) = watch::channel(false);
+                let plain = Port { proxy: proxy.clone(), tls: None };
+                let secured = Port { proxy: proxy.clone(), tls: Some(tls.clone()) };
+                let plain = plain
+                    .run(http, Stop(stopped.clone()), |address| view.0.send_modify(|open| open[0] = Some(address)));
+                let secured = secured.run(https, Stop(stopped), |address| {
+                    proxy.set_https_port(address.port());
+                    view.0.send_modify(|open| open[1] = Some(address));
+                });
+                let stop = async {
+                    let goes_on = switched(&mut disabled, true, &mut until).await;
+                    view.0.send_replace([None; 2]);
+                    stopping.send_replace(true);
+                    goes_on
+                };
+                if !tokio::join!(stop, plain, secured).0 {
+                    break;
+                }
+            }
         };
         tokio::select! {
             biased;
             () = serve => {}
-            () = stop => {}
+            () = follower.run() => {}
         }
     })
+}
+
+/// Waits until `switch` has the value `to`. Returns false if `until` completes first.
+async fn switched(switch: &mut watch::Receiver<bool>, to: bool, until: &mut BoxFuture<'static, ()>) -> bool {
+    tokio::select! {
+        biased;
+        () = until => false,
+        reached = switch.wait_for(|value| *value == to) => reached.is_ok(),
+    }
 }

@@ -14,10 +14,11 @@
 //! **Invariant:** apart from that, the filter depends on the present objects alone, and not on the order in which they came
 //! (`changes_give_the_same_filter_as_a_fresh_start`).
 
+use crate::gateways::Gateways;
 use crate::groups::{ANY_PORT, Endpoints, Groups};
 use crate::rules::{AllowedPorts, Endpoint, NamedPort, Namespaces, Peer, Policy, Rule, Selection};
 use api::ObjectExt;
-use api::core::v1::{Namespace, Pod};
+use api::core::v1::{Namespace, Node, Pod};
 use api::networking::v1::NetworkPolicy;
 use mark::sometimes;
 use rt::net::{Allowed, Filter, Peers, PodFilter, Ports, Protocol};
@@ -35,6 +36,7 @@ type Key = (String, String);
 pub struct Compiler {
     node: String,
     dns: Dns,
+    gateways: Gateways,
     policies: BTreeMap<Key, Policy>,
     namespaces: Namespaces,
     pods: BTreeMap<Key, PodEntry>,
@@ -79,6 +81,7 @@ impl Compiler {
         Compiler {
             node: node.to_owned(),
             dns: Dns::new(dns),
+            gateways: Gateways::new(),
             policies: BTreeMap::new(),
             namespaces: BTreeMap::new(),
             pods: BTreeMap::new(),
@@ -110,6 +113,11 @@ impl Compiler {
     /// Takes in that a policy is gone.
     pub fn remove_policy(&mut self, policy: &NetworkPolicy) {
         self.changed |= self.policies.remove(&key(policy)).is_some();
+    }
+
+    /// Takes in a node with an Ingress controller, or `None` if it is gone.
+    pub fn set_node(&mut self, name: &str, node: Option<&Node>) {
+        self.changed |= self.gateways.set(name, node);
     }
 
     /// Takes in a new or changed namespace.
@@ -268,9 +276,9 @@ impl Compiler {
             return None;
         }
         self.groups.begin();
-        let Compiler { policies, groups, endpoints, namespaces, dns, departed, .. } = self;
+        let Compiler { policies, groups, endpoints, namespaces, dns, gateways, departed, .. } = self;
         let (endpoints, policies) = (&*endpoints, &*policies);
-        let mut tables = Tables { groups, endpoints, namespaces, dns };
+        let mut tables = Tables { groups, endpoints, namespaces, dns, gateways };
         let mut filter = Filter::default();
         let local = endpoints.iter().filter(|(_, pod)| pod.is_local).map(|(address, pod)| (address, Some(pod)));
         for (address, pod) in local.chain(departed.iter().map(|(address, pod)| (address, pod.as_ref()))) {
@@ -281,7 +289,7 @@ impl Compiler {
             let mut rules = PodFilter::default();
             for policy in in_namespace(policies, &pod.namespace).filter(|policy| policy.selects(&pod.labels)) {
                 if let Some(ingress) = &policy.ingress {
-                    let allowed = ingress.iter().flat_map(|rule| tables.allowed(rule, pod));
+                    let allowed = ingress.iter().flat_map(|rule| tables.allowed_or_gateways(rule, pod));
                     rules.ingress.get_or_insert_default().extend(allowed);
                 }
                 if let Some(egress) = &policy.egress {
@@ -304,6 +312,7 @@ struct Tables<'a> {
     endpoints: &'a Endpoints,
     namespaces: &'a Namespaces,
     dns: &'a Dns,
+    gateways: &'a Gateways,
 }
 
 impl Tables<'_> {
@@ -317,6 +326,15 @@ impl Tables<'_> {
             }
             Peer::Pods(selection) => self.pods(selection, &ports),
         }
+    }
+
+    /// Returns what a rule about connections to `pod` allows.
+    fn allowed_or_gateways(&mut self, rule: &Rule, pod: &Endpoint) -> Vec<Allowed> {
+        let mut allowed = self.allowed(rule, pod);
+        if let Some(peers) = self.gateways.selected(&rule.peer, self.namespaces) {
+            allowed.extend(rule.ports.of(pod).map(|ports| Allowed { peers, ports }));
+        }
+        allowed
     }
 
     /// Returns what a rule about connections from `pod` allows.

@@ -3,7 +3,7 @@
 use crate::compile::{Compiler, version};
 use crate::host::HostFilter;
 use api::ObjectExt;
-use api::core::v1::{Namespace, Pod};
+use api::core::v1::{Namespace, Node, Pod};
 use api::networking::v1::NetworkPolicy;
 use client::{Change, Client, Following, Informers, Subscription};
 use rt::net::Filter;
@@ -32,7 +32,7 @@ pub struct PolicyConfig {
     /// The node's name.
     pub node: String,
     /// Addresses at which the node serves cluster DNS. Rules about pods with the label `k8s-app: kube-dns` in
-    /// `kube-system` apply to them.
+    /// `kube-system` apply to them. Empty if nodes serve neither DNS nor Ingresses.
     pub dns: Vec<IpAddr>,
     /// The kernel that applies the rules.
     pub host: Arc<dyn HostFilter>,
@@ -76,6 +76,7 @@ pub fn start(config: PolicyConfig, client: Client) -> Policies {
     let follower = Follower {
         following: following.clone(),
         follows_pods: false,
+        has_gateways: !config.dns.is_empty(),
         compiler: Compiler::new(&config.node, &config.dns),
         host: config.host,
         waiting: Vec::new(),
@@ -126,6 +127,7 @@ struct Follower {
     following: Following,
     /// Pods and namespaces are followed from the first policy on: without any, they do not matter.
     follows_pods: bool,
+    has_gateways: bool,
     compiler: Compiler,
     host: Arc<dyn HostFilter>,
     waiting: Vec<Start>,
@@ -164,6 +166,9 @@ impl Follower {
             // A pod that waits has seen policies that may be among these changes.
             self.take(&pending(&mut subscription).await);
             if self.compiler.has_policies() && !self.follows_pods {
+                if self.has_gateways {
+                    self.following.follow_kind(Node::resource());
+                }
                 self.following.follow_kind(Namespace::resource());
                 self.following.follow_kind(Pod::resource());
                 self.following.synced().await;
@@ -186,6 +191,9 @@ impl Follower {
 
     fn take(&mut self, changes: &[Change]) {
         for change in changes {
+            if change.resource.is::<Node>() {
+                self.compiler.set_node(&change.name, change.new::<Node>().as_deref());
+            }
             if let Some(policy) = change.new::<NetworkPolicy>() {
                 let selects_any = self.compiler.set_policy(&policy);
                 if self.follows_pods && !selects_any {

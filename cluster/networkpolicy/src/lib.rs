@@ -6,7 +6,8 @@
 //! ```
 //!
 //! Each node filters the connections of its own pods: those that they make and, if they go to another pod, those that
-//! this pod accepts on its node. The node itself always reaches its pods, as probes have to.
+//! this pod accepts on its node. The node itself always reaches its pods, as probes have to. Its Ingress
+//! controller counts as a pod.
 //!
 //! Limits: a pod that uses its node's network is not restricted, and other pods' rules allow it by its address alone.
 //! When a policy forbids an open connection, packets from the side that opened it are dropped. Replies still pass: a UDP
@@ -17,6 +18,7 @@
 
 mod compile;
 mod follow;
+mod gateways;
 mod groups;
 mod host;
 mod rules;

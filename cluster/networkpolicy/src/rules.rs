@@ -185,7 +185,7 @@ impl Block {
         Some(Block { range: block.cidr.parse().ok()?, except })
     }
 
-    fn contains(&self, address: IpAddr) -> bool {
+    pub(crate) fn contains(&self, address: IpAddr) -> bool {
         self.range.contains(address) && !self.except.iter().any(|except| except.contains(address))
     }
 }

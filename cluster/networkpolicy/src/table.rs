@@ -9,8 +9,10 @@
 //! selected pods are in named sets, so that a script says little when one pod comes or goes.
 //!
 //! Every packet in the direction of a connection's first one is judged, so that an open connection ends when a policy
-//! forbids it. Packets of the node itself pass through neither hook on their way to its pods.
+//! forbids it. Packets of the node itself pass through neither hook on their way to its pods. The hook output
+//! judges those of its Ingress controller.
 
+use api::ingress::PACKET_MARK;
 use rt::net::{Allowed, Filter, Peers, PodFilter, Ports, Protocol, Range};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
@@ -145,7 +147,13 @@ impl Table {
         for (rules, number) in &self.chains {
             let _ = writeln!(text, "chain rules{number} {{\n{rules}}}");
         }
-        text + HOOKS
+        text += HOOKS;
+        let _ = writeln!(
+            text,
+            "chain output {{\ntype filter hook output priority filter; policy accept;\n\
+             meta mark != {PACKET_MARK:#x} accept\nip daddr vmap @ingress4\nip6 daddr vmap @ingress6\n}}"
+        );
+        text
     }
 
     /// Returns the script that turns this table into `new`. It is empty if they are equal.
@@ -407,7 +415,7 @@ mod tests {
             drop
             }
         "#]]
-        .assert_eq(first.text().strip_suffix(HOOKS).unwrap());
+        .assert_eq(first.text().split_once(HOOKS).unwrap().0);
         let changed = pods(&["10.1.0.1", "10.1.0.3", "fd00::1"]);
         let second = first.next(&filter(&["10.0.0.1", "10.0.0.3", "fd00::2"], &[rule(&changed)]));
         expect![[r#"

@@ -101,6 +101,35 @@ fn check(policies: &str, expected: Expect) {
 }
 
 #[test]
+fn the_ingress_controller_is_a_pod_of_kube_system_on_each_node() {
+    let named = "podSelector: {matchLabels: {app.kubernetes.io/name: seaworthy-ingress}}";
+    for (peer, expected) in [
+        ("namespaceSelector: {}", [true, true, false]),
+        (
+            &format!("{named}, namespaceSelector: {{matchLabels: {{kubernetes.io/metadata.name: kube-system}}}}"),
+            [true, true, false],
+        ),
+        (named, [false; 3]),
+        ("namespaceSelector: {matchLabels: {team: a}}", [false; 3]),
+        ("ipBlock: {cidr: 192.0.2.0/24}", [true; 3]),
+        ("ipBlock: {cidr: 0.0.0.0/0, except: [192.0.2.0/24, 10.0.0.0/8]}", [false; 3]),
+    ] {
+        let mut compiler = compiler();
+        for number in [1, 2] {
+            let status = json!({"addresses": [{"type": "InternalIP", "address": format!("192.0.2.{number}")}]});
+            let node = json!({"metadata": {}, "spec": {"podCIDRs": [format!("10.1.{number}.0/24")]}, "status": status});
+            compiler.set_node(&format!("n{number}"), Some(&object(node)));
+        }
+        compiler.set_policy(&policy("p", &format!("ingress: [{{from: [{{{peer}}}], ports: [{{port: http}}]}}]")));
+        let filter = compiler.filter().unwrap();
+        let accepts =
+            |from: &str, port| filter.accepts([10, 0, 1, 1].into(), from.parse().unwrap(), Default::default(), port);
+        assert_eq!(["10.1.1.1", "10.1.2.1", "192.0.2.2"].map(|from| accepts(from, 80)), expected, "{peer}");
+        assert!(!accepts("10.1.2.1", 81));
+    }
+}
+
+#[test]
 fn a_policy_without_rules_allows_nothing_in_its_directions() {
     check(
         "podSelector: {matchLabels: {app: db}}",

@@ -1,6 +1,6 @@
 //! Keeps the kernel's routes as planned.
 
-use crate::forwarding::{Forwarding, TABLE};
+use crate::forwarding::{Forwarding, INGRESS_TABLE, TABLE};
 use crate::member::Member;
 use crate::plan::{Plan, changes, interface_of, plan, tunnel_mtu};
 use crate::reach::{self, Ways};
@@ -50,6 +50,13 @@ pub fn run(config: PodNetworkConfig, client: Client, linux: Linux) -> BoxFuture<
         loop {
             next(&mut subscription, &mut members).await;
             let mut troubles = forwarding.keep(&config, &linux).await;
+            let own = members.get(&config.node).map_or(&[][..], |own| &own.ranges);
+            if let Err(error) = forwarding.identify_ingress(&config.pods, own, &linux).await {
+                let text = format!(
+                    "the NetworkPolicies of other nodes cannot recognise this node's Ingress controller: {error}"
+                );
+                troubles.push(Trouble { text, is_fault: false });
+            }
             let members: Vec<Member> = members.values().cloned().collect();
             match apply(&config, &members, &linux).await {
                 Ok(plan) => {
@@ -115,6 +122,7 @@ pub fn remove<'a>(pods: &'a [Range], linux: &'a Linux) -> BoxFuture<'a, io::Resu
     Box::pin(async move {
         let links = linux.network.links(TUNNEL).await?;
         linux.network.change_links(&changes(&BTreeSet::new(), &links)).await?;
+        linux.network.remove_table(INGRESS_TABLE).await?;
         linux.network.remove_table(TABLE).await?;
         for range in pods {
             linux.network.disallow_forwarding(*range).await?;

@@ -5,6 +5,7 @@
 
 use crate::PodNetworkConfig;
 use crate::view::Trouble;
+use api::ingress::PACKET_MARK;
 use linux::Linux;
 use linux::network::{Range, Setting};
 use rt::time::Instant;
@@ -14,6 +15,8 @@ use std::time::Duration;
 
 /// Name of the table with the rules for packets that leave the cluster.
 pub(crate) const TABLE: &str = "seaworthy-pods";
+/// Name of the table for the Ingress controller's packets. It stays as it is until the node's range is known.
+pub(crate) const INGRESS_TABLE: &str = "seaworthy-ingress";
 const CHAIN: &str = "postrouting";
 /// Interval at which the machine's firewall is asked for our rules. That runs several programs.
 const FIREWALL_EVERY: Duration = Duration::from_secs(60);
@@ -25,6 +28,8 @@ pub(crate) struct Forwarding {
     firewall: Option<(Instant, Vec<Trouble>)>,
     /// Number of rules in the table, once it is made.
     rules: Option<u32>,
+    /// The content of [`INGRESS_TABLE`].
+    ingress: String,
 }
 
 impl Forwarding {
@@ -50,6 +55,23 @@ impl Forwarding {
         }
         troubles.extend(self.firewall.iter().flat_map(|(_, refused)| refused.iter().cloned()));
         troubles
+    }
+
+    /// Makes the Ingress controller's packets to pods come from the gateway address of the node's `own` ranges. Nothing
+    /// else sends from it to other nodes, so their NetworkPolicies can tell the controller from masqueraded clients.
+    pub(crate) async fn identify_ingress(&mut self, pods: &[Range], own: &[Range], linux: &Linux) -> io::Result<()> {
+        let rule = |own: &Range| {
+            let (all, family) = (pods.iter().find(|all| all.overlaps(*own))?, if own.is_ipv4() { "ip" } else { "ip6" });
+            Some(format!("    meta mark {PACKET_MARK:#x} {family} daddr {all} snat {family} to {}\n", own.at(1)?))
+        };
+        let rules: String = own.iter().filter_map(rule).collect();
+        let is_lost = linux.network.count_rules(INGRESS_TABLE, CHAIN).await?.unwrap_or(0) == 0;
+        if !rules.is_empty() && (is_lost || rules != self.ingress) {
+            let table = format!("chain {CHAIN} {{\n    type nat hook postrouting priority srcnat;\n{rules}}}\n");
+            linux.network.set_table(INGRESS_TABLE, &table).await?;
+            self.ingress = rules;
+        }
+        Ok(())
     }
 
     async fn masquerade(&mut self, config: &PodNetworkConfig, linux: &Linux) -> io::Result<()> {

@@ -22,7 +22,9 @@
 
 mod health;
 mod host;
+mod machine;
 mod nftables;
+mod reserved;
 mod rules;
 mod service;
 mod stale;
@@ -33,14 +35,18 @@ mod testing;
 
 pub use dns::ServiceKey;
 pub use host::{HostNetwork, Simulated};
+pub use machine::Machine;
 pub use nftables::{Nftables, remove};
 pub use tables::{Changed, Tables};
 
 use api::ObjectExt;
 use api::core::v1::{Node, Pod, Service};
 use api::discovery::v1::EndpointSlice;
-use client::{Client, Informers};
+use api::networking::v1::{Ingress, IngressClass};
+use client::{Client, Informers, Note, Recorder};
 use dns::Slices;
+use machine::Observed;
+use reserved::Reserved;
 use rt::net::{Names, Range, Redirects};
 use rt::task::BoxFuture;
 use rt::time::Instant;
@@ -49,6 +55,7 @@ use std::io;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
+use tokio::sync::watch;
 
 /// Shortest time between two updates of the host's network. A rollout changes slices many times a second, and clients
 /// retry connections that fail because the tables lag for a moment. Upstream's default `minSyncPeriod` is a second.
@@ -68,6 +75,8 @@ pub struct ProxyConfig {
     pub node: String,
     /// The cluster's domain: `cluster.local`.
     pub domain: String,
+    /// The node's machine, if it is real.
+    pub machine: Option<Machine>,
     /// The view in which the proxy publishes the tables that it has applied.
     pub view: Arc<ProxyView>,
     /// The network that redirects connections.
@@ -84,6 +93,7 @@ impl ProxyConfig {
         ProxyConfig {
             node: node.to_owned(),
             domain: domain.to_owned(),
+            machine: None,
             view: Arc::default(),
             network: Arc::new(Simulated),
             served_here: Vec::new(),
@@ -142,17 +152,13 @@ pub fn run(config: ProxyConfig, client: Client) -> BoxFuture<'static, ()> {
 }
 
 async fn follow(config: &ProxyConfig, client: Client) {
-    let mut informers = Informers::new(client);
-    informers.follow::<Service>();
-    informers.follow::<EndpointSlice>();
-    if !config.node.is_empty() {
-        // It tells its zone and the addresses of its pods.
-        informers.follow_fields::<Node>(&format!("metadata.name={}", config.node));
-    }
-    if config.foreign_ipam {
-        informers.follow_fields::<Pod>(&format!("spec.nodeName={}", config.node));
-    }
-    let following = informers.start();
+    let recorder = config.machine.as_ref().map(|_| Recorder::new(client.clone(), "kube-proxy", &config.node));
+    let (observations, mut observed) = watch::channel(Observed::default());
+    let _observer = match config.machine.clone() {
+        Some(machine) => Some(machine.watch(observations).await),
+        None => None,
+    };
+    let following = informers(config, client).start();
     let mut subscription = following.subscribe();
     // Until everything was listed once, a missing object may still exist, so connections go on by the tables that are
     // there.
@@ -163,7 +169,11 @@ async fn follow(config: &ProxyConfig, client: Client) {
     // Replaces whatever an earlier process left in the host's network.
     let mut changed = Changed::ALL;
     loop {
-        let changes = subscription.next().await;
+        let changes = tokio::select! {
+            biased;
+            changes = subscription.next() => changes,
+            Ok(()) = observed.changed() => Vec::new(),
+        };
         let mut touched = slices.follow(&changes);
         let caches = following.caches();
         let node = caches.get::<Node>("", &config.node);
@@ -176,9 +186,19 @@ async fn follow(config: &ProxyConfig, client: Client) {
             node.map(|node| pod_ranges(node)).unwrap_or_default()
         };
         changed.rules |= tables.set_pods(pods);
+        if config.machine.is_some() {
+            touched.extend(tables.set_reserved(Reserved::new(&caches, observed.borrow_and_update().clone())));
+        }
         for key in touched {
+            let reported = tables.conflicts(&key);
             let service = caches.get::<Service>(&key.0, &key.1);
             changed |= tables.update(&key, service.map(|service| &**service), slices.of(&key));
+            if let (Some(recorder), Some(service)) = (&recorder, service) {
+                tables
+                    .conflicts(&key)
+                    .difference(&reported)
+                    .for_each(|why| recorder.record(&conflict(service, &config.node, why)));
+            }
         }
         let started = Instant::now();
         if changed.any() {
@@ -200,12 +220,35 @@ async fn follow(config: &ProxyConfig, client: Client) {
     }
 }
 
+fn informers(config: &ProxyConfig, client: Client) -> Informers {
+    let mut informers = Informers::new(client);
+    informers.follow::<Service>();
+    informers.follow::<EndpointSlice>();
+    if config.machine.is_some() {
+        informers.follow::<Node>();
+        informers.follow::<Ingress>();
+        informers.follow::<IngressClass>();
+    } else if !config.node.is_empty() {
+        // It tells its zone and the addresses of its pods.
+        informers.follow_fields::<Node>(&format!("metadata.name={}", config.node));
+    }
+    if config.foreign_ipam {
+        informers.follow_fields::<Pod>(&format!("spec.nodeName={}", config.node));
+    }
+    informers
+}
+
 /// Returns the addresses that pods hold, each as a range.
 fn pod_addresses<'a>(pods: impl Iterator<Item = &'a Pod>) -> Vec<Range> {
     let has_own = |pod: &&Pod| !api::pod::is_terminal(pod) && pod.spec.iter().all(|it| it.host_network != Some(true));
     let listed = pods.filter(has_own).filter_map(|pod| pod.status.as_ref()?.pod_ips.as_ref()).flatten();
     let addresses: BTreeSet<IpAddr> = listed.filter_map(|it| it.ip.parse().ok()).collect();
     addresses.into_iter().map(Range::of).collect()
+}
+
+fn conflict(service: &Service, node: &str, why: &str) -> Note {
+    let message = format!("{why}, so node {node} does not forward it to this Service; choose another port or address");
+    Note { regarding: client::plan::reference(service), warning: true, reason: "PortConflict", message }
 }
 
 /// Returns the address ranges of a node's pods.

@@ -157,7 +157,8 @@ pub(crate) fn elements(key: &ServiceKey, exposure: &Exposure) -> BTreeMap<Elemen
         let (protocol, number) = (port.protocol, port.number);
         let chain = |kind| -> Arc<str> { port_chain(kind, key, port).into() };
         let (cluster, outside) = (chain("cluster"), exposure.external_local.then(|| chain("external")));
-        for ip in external() {
+        let is_served = |ip: &&IpAddr| !port.withheld.contains(ip);
+        for ip in external().filter(is_served) {
             elements.insert(Element::Service(*ip, protocol, number), cluster.clone());
             if let Some(outside) = &outside {
                 elements.insert(Element::Outside(*ip, protocol, number), outside.clone());
@@ -165,7 +166,8 @@ pub(crate) fn elements(key: &ServiceKey, exposure: &Exposure) -> BTreeMap<Elemen
         }
         if exposure.sources.is_some() {
             let sources: Arc<str> = service_chain("sources", key).into();
-            let guarded = exposure.balancer_ips.iter().map(|ip| Element::Guarded(*ip, protocol, number));
+            let guarded =
+                exposure.balancer_ips.iter().filter(is_served).map(|ip| Element::Guarded(*ip, protocol, number));
             elements.extend(guarded.map(|element| (element, sources.clone())));
         }
         if let Some(node_port) = port.node_port {

@@ -3,7 +3,7 @@
 use api::ObjectExt;
 use api::core::v1::{Service, ServicePort, ServiceSpec};
 use api::discovery::v1::{Endpoint, EndpointSlice};
-use api::service::{cluster_ips, is_headless, is_ready, serves_while_terminating};
+use api::service::{balancer_addresses, cluster_ips, is_headless, is_ready, serves_while_terminating};
 use rt::net::{Backends, Protocol, Range};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -50,6 +50,8 @@ pub struct Exposure {
     pub ports: Vec<Port>,
     /// Addresses of the endpoints on this node, which may connect to themselves.
     pub here: BTreeSet<IpAddr>,
+    /// The ports that it does not get on this node, each with its user.
+    pub conflicts: BTreeSet<String>,
 }
 
 /// What a load balancer learns when it asks a node whether to send connections of one Service.
@@ -67,6 +69,8 @@ pub struct Port {
     pub protocol: Protocol,
     pub number: u16,
     pub node_port: Option<u16>,
+    /// External and load balancer addresses at which the port is not redirected.
+    pub withheld: BTreeSet<IpAddr>,
     /// Endpoints for connections under the policy `Cluster`. Empty if there are no such connections.
     pub cluster: Vec<SocketAddr>,
     /// Endpoints on this node. Empty if no policy is `Local`.
@@ -164,9 +168,7 @@ pub fn expose<'a>(
 
 /// Returns the load balancer's addresses, except those of one that sends its connections to the node's own address.
 fn balancer_ips(service: &Service) -> Vec<IpAddr> {
-    let balancer = service.status.as_ref().and_then(|status| status.load_balancer.as_ref());
-    let ingress = balancer.and_then(|balancer| balancer.ingress.as_ref()).into_iter().flatten();
-    let direct = ingress.filter(|ingress| ingress.ip_mode.as_deref() != Some("Proxy"));
+    let direct = balancer_addresses(service).iter().filter(|ingress| ingress.ip_mode.as_deref() != Some("Proxy"));
     direct.filter_map(|ingress| ingress.ip.as_ref()?.parse().ok()).collect()
 }
 

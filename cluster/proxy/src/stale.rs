@@ -25,7 +25,8 @@ impl Flows {
         for service in tables.services().values().map(|service| &service.exposure) {
             let is_udp = |port: &&Port| port.protocol == Protocol::Udp;
             for port in service.ports.iter().filter(is_udp) {
-                for ip in service.cluster_ips.iter().chain(&service.external_ips).chain(&service.balancer_ips) {
+                let external = service.external_ips.iter().chain(&service.balancer_ips);
+                for ip in service.cluster_ips.iter().chain(external.filter(|ip| !port.withheld.contains(ip))) {
                     // The first Service that claims an address has it, as in the rules.
                     let at = SocketAddr::new(*ip, port.number);
                     flows.addresses.entry(at).or_insert_with(|| port.serving.clone());

@@ -3,6 +3,7 @@
 //! The maps are persistent: versions share what did not change, which matters when a thousand nodes run in one process.
 //! For the same reason, the names of pods' addresses are a rule of the resolver and not entries.
 
+use crate::reserved::Reserved;
 use crate::rules::{self, Element};
 use crate::service;
 use crate::service::{Exposure, Location};
@@ -22,6 +23,7 @@ use std::sync::Arc;
 #[derive(Clone, Debug)]
 pub struct Tables {
     place: Location,
+    reserved: Arc<Reserved>,
     domain: String,
     served_here: BTreeSet<IpAddr>,
     /// Addresses of the node's pods.
@@ -76,6 +78,7 @@ impl Tables {
     pub fn new(node: &str, domain: &str) -> Self {
         Self {
             place: Location { node: node.to_owned(), zone: String::new() },
+            reserved: Arc::default(),
             domain: domain.to_owned(),
             served_here: BTreeSet::new(),
             pods: Vec::new(),
@@ -115,7 +118,8 @@ impl Tables {
         slices: impl Iterator<Item = &'a EndpointSlice> + Clone,
     ) -> Changed {
         let mut new = service.map_or_else(Contribution::default, |service| {
-            let exposure = service::expose(service, slices.clone(), &self.place, &self.served_here);
+            let mut exposure = service::expose(service, slices.clone(), &self.place, &self.served_here);
+            self.reserved.restrict(service, &mut exposure);
             Contribution {
                 redirects: exposure.redirects(),
                 names: dns::names(service, slices, &self.domain),
@@ -146,6 +150,22 @@ impl Tables {
             services.values().find_map(|service| service.elements.get(element)).cloned()
         });
         Changed { redirects, names, rules: elements || old.exposure != new.exposure }
+    }
+
+    /// Sets the reserved ports. Returns the Services that have to be updated.
+    pub(crate) fn set_reserved(&mut self, reserved: Reserved) -> Vec<ServiceKey> {
+        if *self.reserved == reserved {
+            return Vec::new();
+        }
+        self.reserved = Arc::new(reserved);
+        let affected =
+            self.services.iter().filter(|(_, it)| it.exposure.is_external() || !it.exposure.conflicts.is_empty());
+        affected.map(|(key, _)| key.clone()).collect()
+    }
+
+    /// Returns the reserved ports that a Service asks for, each with its user.
+    pub(crate) fn conflicts(&self, key: &ServiceKey) -> BTreeSet<String> {
+        self.services.get(key).map(|service| service.exposure.conflicts.clone()).unwrap_or_default()
     }
 
     /// Returns each Service's part, in order of namespace and name.

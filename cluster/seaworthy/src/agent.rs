@@ -237,7 +237,7 @@ impl Base {
         let (mut kubelet, mut network, mut plugins, mut proxy) = (self.kubelet.clone(), None, Vec::new(), None);
         if config.runtime.is_real() {
             plugins = serve_plugins(&mut kubelet);
-            let started = network.insert(NodeNetwork::start(config, runtime.clone(), client).await);
+            let started = network.insert(NodeNetwork::start(config, runtime.clone(), servers, client).await);
             kubelet.guard = Some(started.guard.clone());
         } else if config.serves_services {
             kubelet.guard = Some(network::guard_simulated(&config.node, runtime.clone(), client("network-policies")));

@@ -190,6 +190,12 @@ pub struct RuntimeArgs {
     /// unix:///PATH]
     #[arg(long, value_name = "NETWORK")]
     pub pod_network: Option<String>,
+    /// CIDR range of proxies in front of Ingresses whose X-Forwarded-* headers are trusted. Can be repeated.
+    #[arg(long, value_name = "RANGE")]
+    pub ingress_trusted_proxy: Vec<String>,
+    /// CIDR range of load balancers in front of Ingresses that send the PROXY protocol. Can be repeated.
+    #[arg(long, value_name = "RANGE")]
+    pub ingress_proxy_protocol: Vec<String>,
     /// Name servers for a zone outside of the cluster, which cluster DNS asks instead of the node's own. Can be repeated.
     #[arg(long = "stub-zone", value_name = "ZONE=IP,IP")]
     pub stub_zones: Vec<String>,

@@ -2,7 +2,9 @@
 
 use crate::args::RuntimeArgs;
 use crate::config_file::Setting;
+use ingress::TrustedProxies;
 use kubelet::upkeep::Upkeep;
+use rt::net::Range;
 use seaworthy::{PodNetwork, Registries, RuntimeConfig, RuntimeKind, StubZones};
 use std::net::SocketAddr;
 
@@ -17,6 +19,8 @@ pub struct Containers<'a> {
     pub provider_bin_dir: Option<Setting<'a>>,
     pub root_dir: Option<Setting<'a>>,
     pub pod_network: Option<Setting<'a>>,
+    pub ingress_trusted_proxy: Vec<Setting<'a>>,
+    pub ingress_proxy_protocol: Vec<Setting<'a>>,
     pub stub_zones: Vec<Setting<'a>>,
     pub node_settings: Vec<Setting<'a>>,
 }
@@ -35,6 +39,8 @@ impl Containers<'static> {
             provider_bin_dir: args.provider_bin_dir.map(Setting::flag),
             root_dir: args.root_dir.map(Setting::flag),
             pod_network: args.pod_network.map(Setting::flag),
+            ingress_trusted_proxy: all(args.ingress_trusted_proxy),
+            ingress_proxy_protocol: all(args.ingress_proxy_protocol),
             stub_zones: all(args.stub_zones),
             node_settings: all(args.node_settings),
         }
@@ -70,6 +76,8 @@ impl Containers<'_> {
             self.stub_zones.first(),
             self.root_dir.as_ref(),
             self.pod_network.as_ref(),
+            self.ingress_trusted_proxy.first(),
+            self.ingress_proxy_protocol.first(),
         ];
         if let Some(setting) = of_real.into_iter().flatten().next()
             && kind == RuntimeKind::Hollow
@@ -95,6 +103,10 @@ impl Containers<'_> {
             upkeep,
             root_dir,
             pod_network,
+            trusted_proxies: TrustedProxies {
+                headers: ranges(&self.ingress_trusted_proxy)?,
+                proxy_protocol: ranges(&self.ingress_proxy_protocol)?,
+            },
             stub_zones: all_zones(&self.stub_zones)?,
             ..RuntimeConfig::default()
         })
@@ -129,6 +141,15 @@ fn authority(text: &str) -> Result<(String, String), String> {
     let (host, file) =
         parts.ok_or_else(|| format!("{text} is not of the form HOST=FILE, such as own.example=/etc/ca.pem"))?;
     Ok((host.to_owned(), absolute(file)?))
+}
+
+/// Parses ranges and single addresses, separated by commas.
+fn ranges(settings: &[Setting<'_>]) -> Result<Vec<Range>, String> {
+    let range = |text: &str| text.parse().map(Range::of).or_else(|_| text.parse::<Range>());
+    let lists = settings
+        .iter()
+        .map(|it| it.read(|list| list.split(',').map(str::trim).map(range).collect::<Result<Vec<_>, _>>()));
+    Ok(lists.collect::<Result<Vec<_>, _>>()?.concat())
 }
 
 fn all_zones(settings: &[Setting<'_>]) -> Result<StubZones, String> {

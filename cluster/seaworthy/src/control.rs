@@ -2,6 +2,7 @@
 
 use crate::admin::Areas;
 use crate::debug_endpoints::DebugEndpoints;
+use crate::disabled::{self, Disabled};
 use crate::known_servers;
 use api::ObjectExt;
 use apiserver::{
@@ -42,6 +43,7 @@ pub struct ControlConfig {
     /// Set after a change of the live values in `controllers`.
     pub(crate) reload: rt::Live<()>,
     pub scheduler: Profiles,
+    pub disabled: Disabled,
     /// The way in which clients authenticate.
     pub access: Access,
     /// The handlers of the paths under `/seaworthy/`.
@@ -120,6 +122,7 @@ impl ControlConfig {
             controllers: controllers::Config::default(),
             reload: rt::Live::default(),
             scheduler: Profiles::default(),
+            disabled: Disabled::default(),
             access: Access::Vouched(Arc::new(AllowAll)),
             areas: Areas::default(),
             view: Arc::new(|local| Arc::new(local)),
@@ -147,7 +150,9 @@ impl ControlConfig {
 }
 
 impl Control {
-    pub(crate) async fn start(config: ControlConfig, store: &Member) -> Result<Self, StartError> {
+    pub(crate) async fn start(mut config: ControlConfig, store: &Member) -> Result<Self, StartError> {
+        config.api.ingress = !config.disabled.contains(disabled::INGRESS);
+        config.api.local_storage = !config.disabled.contains(disabled::LOCAL_STORAGE);
         let authenticator = config.authenticator();
         if config.sole {
             while !store.local().has_leader() {
@@ -155,7 +160,7 @@ impl Control {
             }
         }
         let servers = Servers::pinned(config.api_servers.clone());
-        let publishing = known_servers::publish(store.local(), config.api.servers.clone(), servers.clone());
+        let publishing = known_servers::publish(store.local(), &config, servers.clone());
         let authorizer = Arc::new(ClusterAuthorizer::new(Arc::new(store.local())));
         let asked = Arc::clone(&authorizer);
         let view = (config.view)(store.local());
@@ -181,23 +186,26 @@ impl Control {
         settings.issuer.may_create = Some(may_create(asked));
         settings.issuer.sign_token = Some(sign_token(config.api.tokens.clone()));
         driver.reload = config.reload.clone();
-        let audited = settings.clone();
-        driver.auditors = Arc::new(move || controllers::all(&audited));
+        let disabled = config.disabled.clone();
+        let enabled = Arc::new(move || disabled.controllers(&settings));
+        driver.auditors = enabled.clone();
         let client = config.client(CONTROLLERS, &servers);
         let controllers = rt::task::supervise("controllers", move || {
-            client::run_controllers(driver.clone(), client.clone(), controllers::all(&settings))
+            client::run_controllers(driver.clone(), client.clone(), enabled())
         });
 
         scheduler_config.profiles = config.scheduler.clone();
         scheduler_config.lease.sole = config.sole;
         let client = config.client(SCHEDULER, &servers);
-        let scheduling =
-            rt::task::supervise("scheduler", move || scheduler::run(scheduler_config.clone(), client.clone()));
+        let scheduling = (!config.disabled.contains(disabled::SCHEDULER)).then(|| {
+            rt::task::supervise("scheduler", move || scheduler::run(scheduler_config.clone(), client.clone()))
+        });
 
         let local = store.local();
         let purging = rt::task::supervise("purge", move || crate::reencryption::purge_on_request(local.clone()));
 
-        Ok(Self { api, components, _tasks: vec![purging, controllers, scheduling, publishing] })
+        let _tasks = [purging, controllers].into_iter().chain(scheduling).chain([publishing]).collect();
+        Ok(Self { api, components, _tasks })
     }
 
     pub(crate) fn components(&self) -> BTreeMap<&'static str, ComponentView> {

@@ -16,7 +16,7 @@ use crate::process_error::ProcessError;
 use crate::runtime::StubZones;
 use client::{Client, ClientConfig};
 use dns::DnsConfig;
-use ingress::IngressConfig;
+use ingress::{IngressConfig, TrustedProxies};
 use linux::Linux;
 use linux::processes::{Daemon, Program};
 use rt::disk::Dir;
@@ -65,6 +65,12 @@ struct GatewayFile {
     dns: IpAddr,
     /// Name servers of zones outside of the cluster.
     stub_zones: StubZones,
+    /// The fields of [`TrustedProxies`].
+    #[serde(default)]
+    trusted_proxies: [Vec<String>; 2],
+    /// True if the node enforces NetworkPolicies itself. Other CNI plugins have their own use for packet marks.
+    #[serde(default)]
+    marks_packets: bool,
     /// Ranges of all pods of the cluster, those of earlier configurations too. They are for whoever removes the node.
     pods: Vec<String>,
     /// Inode of the program that runs. Another one means that the program was upgraded.
@@ -106,7 +112,11 @@ pub fn run_gateway<'a>(path: &'a str, end: BoxFuture<'static, ()>) -> BoxFuture<
         };
         let _dns = rt::task::spawn("cluster-dns", keep_dns(dns, client("cluster-dns"))).abort_on_drop();
         let everywhere = |port| SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), port);
+        let [headers, proxy_protocol] =
+            settings.trusted_proxies.each_ref().map(|all| all.iter().filter_map(|it| it.parse().ok()).collect());
         let ingress = IngressConfig {
+            trusted: TrustedProxies { headers, proxy_protocol },
+            marks_packets: settings.marks_packets,
             node: settings.node.clone(),
             until: Box::pin(end),
             ..IngressConfig::new(everywhere(HTTP_PORT), everywhere(HTTPS_PORT))
@@ -177,6 +187,8 @@ pub(crate) struct GatewayConfig {
     pub(crate) domain: String,
     pub(crate) dns: IpAddr,
     pub(crate) stub_zones: StubZones,
+    pub(crate) trusted: TrustedProxies,
+    pub(crate) marks_packets: bool,
     pub(crate) keys: NetworkKeys,
 }
 
@@ -226,6 +238,9 @@ impl Gateway {
             domain: config.domain,
             dns: config.dns,
             stub_zones: config.stub_zones,
+            trusted_proxies: [config.trusted.headers, config.trusted.proxy_protocol]
+                .map(|all| all.iter().map(Range::to_string).collect()),
+            marks_packets: config.marks_packets,
             program: inode,
         };
         let daemon = daemon(&config.dir, &config.run_dir, &config.program, linux);
@@ -293,6 +308,8 @@ mod tests {
             keys: keys("1"),
             domain: "cluster.local".to_owned(),
             dns: [10, 96, 0, 10].into(),
+            trusted_proxies: Default::default(),
+            marks_packets: true,
             program: 7,
         };
         assert!(is_same_gateway(&old, &GatewayFile { keys: keys("2"), authority: "y".to_owned(), ..old.clone() }));

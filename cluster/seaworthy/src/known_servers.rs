@@ -5,10 +5,10 @@
 //!         └▶ its API server ── /seaworthy/servers ─▶ all clients of an agent ─▶ servers.json ─▶ its next start, its gateway
 //! ```
 
+use crate::control::ControlConfig;
 use crate::files;
 use apiserver::ServerList;
 use client::{Learned, Servers};
-use rt::Live;
 use rt::disk::Dir;
 use rt::task::AbortOnDrop;
 use rt::time::sleep;
@@ -31,9 +31,20 @@ const READ_EVERY: Duration = Duration::from_millis(100);
 /// Pause after the file could not be written.
 const SAVE_RETRY: Duration = Duration::from_secs(5);
 
-/// Passes the roster on to a server's API server and its own clients, at once and whenever it changes.
-pub(crate) fn publish(store: Local, list: Live<Arc<ServerList>>, own: Servers) -> AbortOnDrop<()> {
+/// Passes the roster on to a server's API server, its controllers and its own clients, at once and whenever it changes.
+pub(crate) fn publish(store: Local, control: &ControlConfig, own: Servers) -> AbortOnDrop<()> {
+    let (list, ports, reload) =
+        (control.api.servers.clone(), control.controllers.server_ports.clone(), control.reload.clone());
+    let own_ports = ports.get();
     let pass_on = move |roster: &Roster| {
+        let members =
+            roster.members.values().map(|member| &member.address).filter(|it| **it != crate::up::own_address());
+        let used: BTreeSet<u16> =
+            members.flat_map(|it| [port(&it.peer), port(&it.client)]).flatten().chain(own_ports.clone()).collect();
+        if ports.get() != used {
+            ports.set(used);
+            reload.set(());
+        }
         let (generation, addresses) = (roster.generation, api_addresses(roster));
         own.set(Learned { generation: Some(generation), addresses: addresses.clone() });
         let newer = ServerList { generation, addresses };
@@ -54,6 +65,11 @@ pub(crate) fn publish(store: Local, list: Live<Arc<ServerList>>, own: Servers) -
         }
     };
     rt::task::spawn("server-list", follow).abort_on_drop()
+}
+
+/// Returns the port of `host:port`.
+pub(crate) fn port(address: &str) -> Option<u16> {
+    address.rsplit_once(':')?.1.parse().ok()
 }
 
 /// Includes learners, so that clients know a new server before the last old one can be removed.

@@ -11,6 +11,7 @@ use crate::control_settings::{ControlSettings, MASTERS};
 use crate::credential_files::CredentialFiles;
 use crate::data_dir::{DataDir, Purpose};
 use crate::keys::{ClusterSecrets, Follower};
+use crate::known_servers;
 use crate::membership::addresses::host;
 use crate::membership::{ClusterError, KnownCluster, Stage, Tracker};
 use crate::nodes::Nodes;
@@ -166,6 +167,12 @@ impl Launch<'_> {
         let mut control = settings.config(shared, store, now)?;
         control.api.audit = self.options.audit.clone();
         control.api.oidc = self.options.oidc.clone();
+        control.api.tokens.set_issuer(self.options.issuer.clone());
+        control.disabled = self.options.disabled.clone();
+        // The roster lacks these if they differ from the addresses that others dial.
+        let ports =
+            self.store.listen_peer.as_deref().and_then(known_servers::port).into_iter().chain([self.listen.port()]);
+        control.controllers.server_ports.set(ports.collect());
         control.scheduler = self.options.scheduler.clone();
         if let Some(most) = self.options.max_requests_in_flight {
             control.api.max_requests_in_flight = most;

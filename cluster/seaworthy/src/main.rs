@@ -13,6 +13,7 @@ mod audit_args;
 mod commands;
 mod config_file;
 mod containers;
+mod issuer_args;
 mod kv;
 mod logs;
 mod members;

@@ -12,7 +12,7 @@ use crate::addresses::range;
 use crate::agent::AgentConfig;
 use crate::gateway::{self, Gateway, GatewayConfig};
 use api::core::v1::Pod;
-use client::Client;
+use client::{Client, Servers};
 use cri::containerd::ContainerdConfig;
 use kubelet::runtime::{BoxFuture, PodId, Sandbox};
 use kubelet::{ContainerRuntime, PodGuard};
@@ -90,6 +90,7 @@ impl NodeNetwork {
     pub(crate) async fn start(
         config: &AgentConfig,
         containers: Arc<dyn ContainerRuntime>,
+        servers: &Servers,
         client: impl Fn(&str) -> Client,
     ) -> NodeNetwork {
         let (linux, names, runtime) = (Linux::real(), Names::of(&config.data_dir), &config.runtime);
@@ -98,6 +99,11 @@ impl NodeNetwork {
 
         let rules = proxy::Nftables::new(linux.network.clone(), &names.services);
         let proxy = ProxyConfig {
+            machine: Some(proxy::Machine {
+                network: linux.network.clone(),
+                servers: servers.clone(),
+                services: range(runtime.services),
+            }),
             view: config.proxy.clone(),
             network: Arc::new(rules),
             served_here: vec![dns],
@@ -142,6 +148,8 @@ impl NodeNetwork {
                 domain: config.domain.clone(),
                 dns,
                 stub_zones: runtime.stub_zones.clone(),
+                trusted: runtime.trusted_proxies.clone(),
+                marks_packets: runtime.pod_network != PodNetwork::None,
                 keys: keys.clone(),
             };
             let gateway = Gateway::new(gateway, &linux).await;

@@ -1,6 +1,7 @@
 //! The flags for an outside provider of identities, with the names and the defaults of `kube-apiserver`.
 
 use crate::config_file::{OidcFile, Setting, Source};
+use apiserver::HttpsProxy;
 use clap::Args;
 use rt::tls::{ClientTls, ForeignKey};
 use seaworthy::OidcConfig;
@@ -97,9 +98,21 @@ impl OidcArgs {
             required_claims: required.into_iter().collect::<BTreeMap<_, _>>(),
             signing_algs: algorithms.map_or(Ok(vec!["RS256".to_owned()]), |algorithms| algorithms.read(known))?,
             tls: ClientTls::for_others(&authorities).map_err(|error| format!("--oidc-ca-file: {error}"))?,
+            proxy: proxy(),
             issuer_url,
         }))
     }
+}
+
+fn proxy() -> Option<HttpsProxy> {
+    let variable =
+        |names: [&str; 2]| names.into_iter().filter_map(|it| std::env::var(it).ok()).find(|it| !it.is_empty());
+    let exceptions = variable(["NO_PROXY", "no_proxy"]).unwrap_or_default();
+    let proxy = HttpsProxy::parse(&variable(["HTTPS_PROXY", "https_proxy"])?, &exceptions);
+    if proxy.is_none() {
+        tracing::warn!("HTTPS_PROXY is not of the form http://HOST:PORT; connecting to the OIDC provider directly");
+    }
+    proxy
 }
 
 fn https(text: &str) -> Result<String, String> {

@@ -2,11 +2,12 @@
 
 use crate::audit_args::AuditArgs;
 use crate::config_file::{ServerFile, Setting, Source};
+use crate::issuer_args::IssuerArgs;
 use crate::oidc_args::OidcArgs;
 use crate::snapshot_args::ScheduleArgs;
 use crate::version;
 use clap::Args;
-use seaworthy::ServerOptions;
+use seaworthy::{Disabled, ServerOptions};
 
 #[derive(Debug, Default, Args)]
 pub struct OptionArgs {
@@ -26,6 +27,10 @@ pub struct OptionArgs {
     /// [default: the file of the last start, at first DATA-DIR/encryption-keys]
     #[arg(long, value_name = "FILE")]
     pub encryption_key_file: Option<String>,
+    /// Built-in components to turn off, separated by commas: ingress, servicelb, local-storage, scheduler, or a controller
+    /// such as cronjob-controller. Can be repeated. The same for all servers.
+    #[arg(long, value_name = "NAMES")]
+    pub disable: Vec<String>,
     /// KubeSchedulerConfiguration file with the scheduler's profiles, in YAML or JSON. The same for all servers.
     /// [default: one profile, default-scheduler, with the defaults of Kubernetes]
     #[arg(long, value_name = "FILE")]
@@ -36,6 +41,8 @@ pub struct OptionArgs {
     pub audit: AuditArgs,
     #[command(flatten)]
     pub oidc: OidcArgs,
+    #[command(flatten)]
+    pub issuer: IssuerArgs,
 }
 
 impl OptionArgs {
@@ -55,6 +62,11 @@ impl OptionArgs {
         let plugins = one(self.enable_admission_plugins, file.enable_admission_plugins.take());
         let scheduler = one(self.scheduler_config, file.scheduler_config.take());
         let scheduler = scheduler.map(|setting| setting.read(|path| profiles(path, &read)));
+        let mut disabled = Disabled::default();
+        for setting in Setting::all(self.disable, file.disable.take(), source) {
+            setting.read(|names| names.split(',').try_for_each(|name| disabled.insert(name.trim())))?;
+        }
+        let oidc = self.oidc.config(file.take_oidc(), source, &read)?;
         Ok(ServerOptions {
             quota_bytes: quota.map(|setting| setting.read(bytes)).transpose()?,
             max_requests_in_flight: in_flight.map(|setting| setting.read(requests)).transpose()?,
@@ -63,7 +75,9 @@ impl OptionArgs {
             scheduler: scheduler.transpose()?.unwrap_or_default(),
             snapshots: self.snapshots.schedule(file, source)?,
             audit: self.audit.config(file, source, &read)?,
-            oidc: self.oidc.config(file.take_oidc(), source, &read)?,
+            disabled,
+            issuer: self.issuer.config(file, source, oidc.as_ref())?,
+            oidc,
             build: version::build(),
         })
     }

@@ -1,7 +1,8 @@
 //! The settings that `up` and `server` have in common.
 
 use crate::backup::Schedule;
-use apiserver::{AdmissionPlugins, AuditConfig, Build, OidcConfig};
+use crate::disabled::Disabled;
+use apiserver::{AdmissionPlugins, AuditConfig, Build, IssuerConfig, OidcConfig};
 
 /// Settings of a store's member and its control plane, none of which is required.
 #[derive(Clone, Debug, Default)]
@@ -14,6 +15,10 @@ pub struct ServerOptions {
     pub admission_plugins: AdmissionPlugins,
     /// File of the keys that encrypt Secrets; `None` for the one of the last start, at first in the data directory.
     pub encryption_key_file: Option<String>,
+    /// Components that do not run, the same for all servers.
+    pub disabled: Disabled,
+    /// The issuer of service account tokens, the same for all servers.
+    pub issuer: IssuerConfig,
     /// Profiles of the scheduler.
     pub scheduler: scheduler::Profiles,
     /// Scheduled snapshots, if there are any.

@@ -89,6 +89,8 @@ pub struct RuntimeConfig {
     pub services: ServiceCidr,
     /// The way to the pods of other nodes.
     pub pod_network: PodNetwork,
+    /// The proxies in front of Ingresses.
+    pub trusted_proxies: ingress::TrustedProxies,
     /// Name servers that cluster DNS asks for the names of certain zones.
     pub stub_zones: StubZones,
     /// Path of this program, which the node's gateway runs as well. Without it the node serves neither cluster DNS nor

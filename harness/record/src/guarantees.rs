@@ -76,7 +76,7 @@ guarantees! {
     C42 Controllers Safety "Creations stay within what was asked for and lost.";
     C43 Network Safety "A Service leads only to its present endpoints.";
     C44 Network Safety "No connection comes about that policies forbid.";
-    C45 Network Liveness(CONVERGE_NS) "Load balancers come to list exactly the ready nodes.";
+    C45 Network Liveness(CONVERGE_NS) "One load balancer per port lists the ready nodes.";
     C46 Api Safety "Rights count once given, and soon end once taken.";
     C47 Api Safety "No pod is created beyond a quota.";
     C48 Nodes Liveness(CONVERGE_NS) "What really runs comes to be what the API says.";

@@ -61,7 +61,7 @@ impl Core {
         if path.starts_with("/api") {
             self.catch_up().await?;
         }
-        match self.user_of_token(token, &self.config.tokens.audiences).await {
+        match self.user_of_token(token, &self.config.tokens.accepted_audiences()).await {
             Ok((user, _)) => Ok(user),
             Err(TokenError::Unconfirmed(status)) => Err(status),
             Err(TokenError::Refused(why)) => {
@@ -83,7 +83,7 @@ impl Core {
         let provider =
             self.oidc.as_ref().filter(|provider| issuer.as_deref().is_some_and(|issuer| provider.is(issuer)));
         match issuer {
-            Some(issuer) if issuer == tokens.issuer => {
+            Some(issuer) if tokens.is_issuer(&issuer) => {
                 self.service_account(token, wanted).await.map(|(user, claims)| (user, claims.aud))
             }
             Some(issuer) if issuer == secret_token::ISSUER => {
@@ -106,7 +106,7 @@ impl Core {
     /// Returns whether a token claims to be one of a service account of this cluster.
     fn is_of_account(&self, token: &str) -> bool {
         claimed_issuer(token)
-            .is_some_and(|issuer| issuer == self.config.tokens.issuer || issuer == secret_token::ISSUER)
+            .is_some_and(|issuer| self.config.tokens.is_issuer(&issuer) || issuer == secret_token::ISSUER)
     }
 
     /// Returns the service account that a token belongs to, and the token's claims.

@@ -119,7 +119,8 @@ async fn token(core: &Core, asked: &TokenReviewSpec) -> Result<TokenReviewStatus
     core.catch_up().await?;
     let tokens = &core.config.tokens;
     let text = asked.token.as_deref().unwrap_or_default();
-    let wanted = asked.audiences.as_ref().filter(|audiences| !audiences.is_empty()).unwrap_or(&tokens.audiences);
+    let accepted = tokens.accepted_audiences();
+    let wanted = asked.audiences.as_ref().filter(|audiences| !audiences.is_empty()).unwrap_or(&accepted);
     let found = match core.authenticator.user_of_token(text) {
         // Tokens without audiences are for the API servers.
         Some(user) => Ok((user, tokens.audiences.clone())),

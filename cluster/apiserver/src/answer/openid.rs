@@ -26,7 +26,7 @@ pub fn configuration(config: &Config) -> Result<Reply, Status> {
     public_keys(config)?;
     let body = json!({
         "issuer": config.tokens.issuer,
-        "jwks_uri": format!("https://{}{KEYS}", address(config)),
+        "jwks_uri": config.tokens.jwks_uri.clone().unwrap_or_else(|| format!("https://{}{KEYS}", address(config))),
         "response_types_supported": ["id_token"],
         "subject_types_supported": ["public"],
         "id_token_signing_alg_values_supported": ["ES256"],

@@ -1,5 +1,6 @@
 //! Objects that every cluster has. The first server creates them, and they are created again if somebody deletes them.
 
+mod disabled;
 pub mod policy;
 
 use crate::admission::NAMESPACES;
@@ -25,6 +26,7 @@ pub async fn run(core: &Core, port: u16) {
     for (target, object) in objects(core, port) {
         keep_trying(core, &target.name, || make(core, &target, &object)).await;
     }
+    keep_trying(core, "the switches of --disable", || disabled::apply(core, true)).await;
     keep_trying(core, "the default roles of namespaces", || policy::reconcile(core)).await;
     keep_trying(core, "the settings for aggregated API servers", || front_proxy::publish(core)).await;
     tracing::info!("all built-in objects exist");
@@ -59,6 +61,9 @@ pub async fn keep(core: &Core, port: u16) {
             if let Err(status) = make(core, target, object).await {
                 tracing::debug!(%status, name = target.name, "cannot restore a built-in object");
             }
+        }
+        if let Err(status) = disabled::apply(core, false).await {
+            tracing::debug!(%status, "cannot remove the objects of disabled components");
         }
         if let Err(status) = front_proxy::publish(core).await {
             tracing::debug!(%status, "cannot restore the settings for aggregated API servers");
@@ -132,9 +137,10 @@ fn objects(core: &Core, port: u16) -> Vec<(Target, Value)> {
         // A user who brings another controller makes its class the default: of several, the newest counts.
         let class = json!({
             "metadata": {"name": "seaworthy", "annotations": {"ingressclass.kubernetes.io/is-default-class": "true"}},
-            "spec": {"controller": "seaworthy.dev/ingress"},
+            "spec": {"controller": api::ingress::CONTROLLER},
         });
         objects.push((Target::built_in("networking.k8s.io", "IngressClass", "", "seaworthy"), class));
     }
+    objects.retain(|(target, _)| !disabled::covers(core, target));
     objects
 }

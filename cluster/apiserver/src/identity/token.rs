@@ -34,6 +34,20 @@ pub const UNKNOWN: &str = "invalid bearer token";
 /// Message for a token whose pod, node or secret is gone.
 const INVALIDATED: &str = "service account token has been invalidated";
 
+/// The default issuer, the same as kubeadm's. It stays valid as issuer and audience, because running pods have its tokens.
+const DEFAULT_ISSUER: &str = "https://kubernetes.default.svc.cluster.local";
+
+/// The names under which a cluster issues tokens. Empty fields keep the defaults.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct IssuerConfig {
+    /// Accepted issuers. New tokens have the first.
+    pub issuers: Vec<String>,
+    /// The URL of the public keys in the discovery document.
+    pub jwks_uri: Option<String>,
+    /// Audiences of the API servers; by default the issuers.
+    pub audiences: Vec<String>,
+}
+
 /// Configuration of service account tokens. All servers of a cluster need the same.
 #[derive(Clone, Debug)]
 pub struct TokenConfig {
@@ -41,6 +55,10 @@ pub struct TokenConfig {
     pub keys: rt::Live<Vec<TokenKey>>,
     /// Issuer of the tokens: the URL below which others find the public key.
     pub issuer: String,
+    /// Further issuers whose tokens are accepted.
+    pub earlier_issuers: Vec<String>,
+    /// The URL of the public keys, if it is not this server's.
+    pub jwks_uri: Option<String>,
     /// Audiences of tokens that name none: the API servers.
     pub audiences: Vec<String>,
     /// Shortest lifetime that a request may name.
@@ -52,9 +70,17 @@ pub struct TokenConfig {
 impl Default for TokenConfig {
     /// Returns a configuration with kubeadm's issuer and upstream's times.
     fn default() -> Self {
-        let issuer = "https://kubernetes.default.svc.cluster.local".to_owned();
+        let issuer = DEFAULT_ISSUER.to_owned();
         let audiences = vec![issuer.clone()];
-        Self { keys: rt::Live::new(vec![TokenKey::default()]), audiences, issuer, min_seconds: 600, leeway_seconds: 60 }
+        Self {
+            keys: rt::Live::new(vec![TokenKey::default()]),
+            audiences,
+            issuer,
+            earlier_issuers: Vec::new(),
+            jwks_uri: None,
+            min_seconds: 600,
+            leeway_seconds: 60,
+        }
     }
 }
 
@@ -162,6 +188,27 @@ struct LiveMeta {
 }
 
 impl TokenConfig {
+    /// Replaces the default issuer and audience.
+    pub fn set_issuer(&mut self, IssuerConfig { issuers, jwks_uri, audiences }: IssuerConfig) {
+        if let Some((first, earlier)) = issuers.split_first() {
+            (self.issuer, self.earlier_issuers) = (first.clone(), earlier.to_vec());
+        }
+        if let Some(given) = [audiences, issuers].into_iter().find(|it| !it.is_empty()) {
+            self.audiences = given;
+        }
+        self.jwks_uri = jwks_uri;
+    }
+
+    pub(crate) fn is_issuer(&self, issuer: &str) -> bool {
+        issuer == self.issuer || issuer == DEFAULT_ISSUER || self.earlier_issuers.iter().any(|it| it == issuer)
+    }
+
+    /// Returns the audiences of tokens that the API servers accept.
+    pub(crate) fn accepted_audiences(&self) -> Vec<String> {
+        let others = self.audiences.iter().map(String::as_str).filter(|it| *it != DEFAULT_ISSUER);
+        others.chain([DEFAULT_ISSUER]).map(str::to_owned).collect()
+    }
+
     /// Signs a token.
     ///
     /// # Errors
@@ -182,7 +229,7 @@ impl TokenConfig {
     /// # Errors
     /// The reason why it is refused, in upstream's words.
     pub fn verify(&self, token: &str, audiences: &[String], now: Timestamp) -> Result<Claims, String> {
-        let claims: Claims = self.signed(token).filter(|claims: &Claims| claims.iss == self.issuer).ok_or(UNKNOWN)?;
+        let claims: Claims = self.signed(token).filter(|claims: &Claims| self.is_issuer(&claims.iss)).ok_or(UNKNOWN)?;
         if !claims.aud.iter().any(|audience| audiences.contains(audience)) {
             let Claims { aud, .. } = claims;
             return Err(format!("token audiences {aud:?} is invalid for the target audiences {audiences:?}"));

@@ -6,6 +6,7 @@ use http::request::Parts;
 use http::uri::{Authority, PathAndQuery};
 use http::{Method, Request, Uri, Version};
 use hyper::body::Body;
+use rt::net::Range;
 use std::net::{IpAddr, SocketAddr};
 
 /// Headers that belong to one connection. `Trailer` is not among them: it announces what follows the body.
@@ -37,10 +38,38 @@ const FORWARDED: [&str; 8] = [
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Origin {
     pub(crate) client: IpAddr,
-    /// The address at which it arrived.
-    pub(crate) local: SocketAddr,
-    /// Whether it came over TLS.
+    /// The port to which the client connected.
+    pub(crate) port: u16,
+    /// True if the client used TLS.
     pub(crate) secured: bool,
+    /// True if the request's forwarded headers are those of a trusted proxy.
+    pub(crate) is_forwarded: bool,
+}
+
+impl Origin {
+    /// Applies the forwarded headers of a request if the peer is among `proxies`.
+    pub(crate) fn behind(self, proxies: &[Range], headers: &HeaderMap) -> Self {
+        let is_proxy = |ip| proxies.iter().any(|range| range.contains(ip));
+        if !is_proxy(self.client) {
+            return self;
+        }
+        // Each proxy appends its peer. Entries before the last untrusted address are that client's own claims.
+        let lines = headers.get_all("x-forwarded-for").iter().rev();
+        let mut client = self.client;
+        for hop in lines.flat_map(|line| line.as_bytes().rsplit(|byte| *byte == b',')) {
+            let hop = str::from_utf8(hop).unwrap_or_default().trim();
+            match hop.parse().or_else(|_| hop.parse::<SocketAddr>().map(|with_port| with_port.ip())) {
+                Ok(ip) if is_proxy(client) => client = IpAddr::to_canonical(&ip),
+                Ok(_) | Err(_) => break,
+            }
+        }
+        let scheme = first_in(headers, "x-forwarded-proto");
+        let secured =
+            scheme.map_or(self.secured, |it| it.eq_ignore_ascii_case("https") || it.eq_ignore_ascii_case("wss"));
+        let port = first_in(headers, "x-forwarded-port").and_then(|port| port.parse().ok());
+        let port = port.or(scheme.map(|_| if secured { 443 } else { 80 })).unwrap_or(self.port);
+        Self { client, port, secured, is_forwarded: true }
+    }
 }
 
 /// The host that a request is for.
@@ -140,8 +169,9 @@ impl Outgoing {
         headers.insert(header::HOST, value(&host.sent)?);
         headers.insert("x-forwarded-for", value(&origin.client.to_string())?);
         headers.insert("x-real-ip", value(&origin.client.to_string())?);
-        headers.insert("x-forwarded-host", value(&host.sent)?);
-        headers.insert("x-forwarded-port", value(&origin.local.port().to_string())?);
+        let forwarded_host = first_in(&head.headers, "x-forwarded-host").filter(|_| origin.is_forwarded);
+        headers.insert("x-forwarded-host", value(forwarded_host.unwrap_or(&host.sent))?);
+        headers.insert("x-forwarded-port", value(&origin.port.to_string())?);
         headers.insert("x-forwarded-proto", HeaderValue::from_static(scheme));
         headers.insert("x-forwarded-scheme", HeaderValue::from_static(scheme));
         if !headers.contains_key(REQUEST_ID) {
@@ -160,6 +190,16 @@ impl Outgoing {
             headers.insert(header::CONNECTION, HeaderValue::from_static("Upgrade"));
         }
         Ok(Self { method: head.method.clone(), uri, headers })
+    }
+
+    /// Converts the request to HTTP/2, in which the URI has the host.
+    pub(crate) fn into_http2(mut self, secured: bool) -> Result<Self, http::Error> {
+        let host = self.headers.remove(header::HOST).filter(|host| !host.is_empty());
+        let uri = Uri::builder().scheme(if secured { "https" } else { "http" }).path_and_query(self.uri.to_string());
+        self.uri = uri.authority(host.as_ref().map_or(b"localhost".as_slice(), HeaderValue::as_bytes)).build()?;
+        self.headers.remove(header::CONNECTION);
+        self.headers.remove(header::TRANSFER_ENCODING);
+        Ok(self)
     }
 
     pub(crate) fn request<B>(&self, body: B) -> Request<B> {
@@ -212,6 +252,10 @@ pub(crate) fn end_to_end(headers: &HeaderMap) -> HeaderMap {
         passed.remove(header::CONTENT_LENGTH);
     }
     passed
+}
+
+fn first_in<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+    headers.get(name)?.to_str().ok()?.split(',').next().map(str::trim)
 }
 
 /// Returns the members of a header that is a list.

@@ -17,15 +17,16 @@ mod upload;
 pub(crate) use head::Origin;
 pub(crate) use reply::Reply;
 
+use crate::TrustedProxies;
 use crate::table::{Backend, Found, Routes};
 use futures::FutureExt;
 use head::{Host, Outgoing, end_to_end};
-use http::header::{CONNECTION, CONTENT_LENGTH, HeaderValue, UPGRADE};
+use http::header::{CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, HeaderValue, UPGRADE};
 use http::request::Parts;
 use http::{Method, Request, Response, StatusCode, Version};
 use hyper::body::Incoming;
 use hyper::upgrade::OnUpgrade;
-use pool::{Connection, Lease, Pool};
+use pool::{Connection, Lease, Pool, Sender};
 use reply::{Download, Refusal};
 use rt::http::Io;
 use rt::random::Random;
@@ -52,6 +53,7 @@ const CHALLENGES: &str = "/.well-known/acme-challenge/";
 
 /// What all requests share.
 pub(crate) struct Proxy {
+    pub(crate) trusted: TrustedProxies,
     routes: Mutex<Routes>,
     pool: Arc<Pool>,
     random: Mutex<Random>,
@@ -65,10 +67,11 @@ pub(crate) type Tunnel = BoxFuture<'static, ()>;
 type Answer = (Response<Reply>, Option<Tunnel>);
 
 impl Proxy {
-    pub(crate) fn new(https_port: u16) -> Self {
+    pub(crate) fn new(https_port: u16, trusted: TrustedProxies, marks_packets: bool) -> Self {
         Self {
+            trusted,
             routes: Mutex::default(),
-            pool: Arc::new(Pool::new()),
+            pool: Arc::new(Pool::new(marks_packets)),
             random: Mutex::new(rt::random::stream("ingress")),
             https_port: AtomicU16::new(https_port),
         }
@@ -92,6 +95,7 @@ impl Proxy {
     pub(crate) async fn answer(self: Arc<Self>, origin: Origin, mut request: Request<Incoming>) -> Answer {
         let client = hyper::upgrade::on(&mut request);
         let (head, body) = request.into_parts();
+        let origin = origin.behind(&self.trusted.headers, &head.headers);
         match self.forward(origin, &head, body, client).await {
             Ok(answer) => answer,
             Err(refusal) => {
@@ -112,8 +116,12 @@ impl Proxy {
         let (host, found) = admit(&self.routes(), origin, head, self.https_port.load(Ordering::Relaxed))?;
         let settings = &found.route.settings;
         let Some(backend) = &found.route.backend else { return Err(unavailable()) };
-        let upload = Upload::new(body, settings.max_body);
+        // Only HTTP/1.1 can upgrade a connection.
+        let backend = &Backend { http2: backend.http2 && head::upgrade(head).is_none(), ..backend.clone() };
+        let is_grpc = head.headers.get(CONTENT_TYPE).is_some_and(|it| it.as_bytes().starts_with(b"application/grpc"));
+        let upload = Upload::new(body, settings.max_body, backend.http2 && is_grpc);
         let outgoing = Outgoing::new(head, &host, origin, found.rewritten.as_deref(), &upload, &self.request_id())
+            .and_then(|it| if backend.http2 { it.into_http2(backend.secured) } else { Ok(it) })
             .map_err(|_| Refusal::new(StatusCode::BAD_REQUEST, "the request's headers cannot be forwarded"))?;
         let limit = settings.response_timeout.unwrap_or(RESPONSE_TIMEOUT);
         let (mut response, lease, connection) = self.send(backend, &outgoing, upload, limit).await?;
@@ -166,7 +174,8 @@ impl Proxy {
                 continue;
             };
             let connected = match lost {
-                0 => lease.connection(outgoing.is_idempotent()).await,
+                // A pod that closes an HTTP/2 connection says which requests it has not taken.
+                0 => lease.connection(outgoing.is_idempotent() || backend.http2).await,
                 _ => lease.connect().await.map(|connection| (connection, false)),
             };
             let (mut connection, is_kept) = match connected {
@@ -223,13 +232,18 @@ async fn exchange(
     uploading: &Uploading,
     limit: Duration,
 ) -> Result<Outcome, Refusal> {
-    let mut response = pin!(connection.sender.try_send_request(request));
+    // The streams of HTTP/2 outlive the task that accepts new ones.
+    let ends_with_task = matches!(connection.sender, Sender::Http1(_));
+    let mut response = pin!(match &mut connection.sender {
+        Sender::Http1(sender) => sender.try_send_request(request).left_future(),
+        Sender::Http2(sender) => sender.try_send_request(request).right_future(),
+    });
     let response = loop {
         tokio::select! {
             biased;
             response = response.as_mut() => break Some(response),
             // A request that comes at the very moment at which the connection ends is forgotten without an error.
-            _ = &mut connection.task => break response.as_mut().now_or_never(),
+            _ = &mut connection.task, if ends_with_task => break response.as_mut().now_or_never(),
             () = sleep(limit) => {}
         }
         // The pod may wait for the end of the body, which takes its time.
@@ -241,12 +255,21 @@ async fn exchange(
         Some(Ok(response)) => Outcome::Answered(response),
         Some(Err(mut error)) => match error.take_message() {
             Some(request) => Outcome::Unsent(Some(request.into_body())),
+            None if is_unprocessed(error.error()) => Outcome::Unsent(None),
             None => Outcome::Lost,
         },
         None => {
             mark::sometimes!("a request met the end of its connection");
             Outcome::Unsent(None)
         }
+    })
+}
+
+/// Returns whether an HTTP/2 server guarantees that it has not acted on a request (RFC 9113, section 8.7).
+fn is_unprocessed(error: &hyper::Error) -> bool {
+    let cause = std::error::Error::source(error).and_then(|cause| cause.downcast_ref::<h2::Error>());
+    cause.filter(|cause| cause.is_remote()).is_some_and(|cause| {
+        cause.reason() == Some(if cause.is_go_away() { h2::Reason::NO_ERROR } else { h2::Reason::REFUSED_STREAM })
     })
 }
 

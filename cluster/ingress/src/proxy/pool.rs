@@ -1,12 +1,16 @@
 //! Connections to pods: which endpoint gets a request, and which connections are kept for later ones.
 //!
+//! An HTTP/2 connection also carries one request at a time, so that a slow client stalls nobody else.
+//!
 //! **Invariant:** no connection is kept to an endpoint that the table does not have (`Pool::retain` after each change,
 //! `Lease::finish` after each request).
 
 use super::upload::Upload;
 use crate::table::{Backend, Routes};
-use hyper::client::conn::http1::{self, SendRequest};
-use rt::http::Io;
+use api::ingress::PACKET_MARK;
+use futures::FutureExt;
+use hyper::client::conn::{http1, http2};
+use rt::http::{Executor, Io};
 use rt::net::TcpStream;
 use rt::task::AbortOnDrop;
 use rt::time::{Instant, timeout};
@@ -35,6 +39,8 @@ const SURE_FOR: Duration = Duration::from_secs(1);
 const READY_TIMEOUT: Duration = Duration::from_millis(5);
 /// Largest header of a response, and buffer for its body.
 const BUFFER_BYTES: usize = 64 << 10;
+/// Bytes of an HTTP/2 response that a pod may send before the client has taken them.
+const WINDOW_BYTES: u32 = 256 << 10;
 
 /// Endpoints that have or had connections.
 #[derive(Default)]
@@ -42,6 +48,8 @@ pub(crate) struct Pool {
     state: Mutex<State>,
     /// For pods that are spoken to over TLS. Their certificates are seldom for their addresses.
     tls: ClientTls,
+    tls_http2: ClientTls,
+    marks_packets: bool,
 }
 
 #[derive(Default)]
@@ -84,9 +92,30 @@ impl Endpoint {
 
 /// A connection to a pod. It is closed when this is dropped.
 pub(crate) struct Connection {
-    pub(crate) sender: SendRequest<Upload>,
+    pub(crate) sender: Sender,
     /// Ends with the connection.
     pub(crate) task: AbortOnDrop<()>,
+}
+
+pub(crate) enum Sender {
+    Http1(http1::SendRequest<Upload>),
+    Http2(http2::SendRequest<Upload>),
+}
+
+impl Sender {
+    fn is_closed(&self) -> bool {
+        match self {
+            Self::Http1(sender) => sender.is_closed(),
+            Self::Http2(sender) => sender.is_closed(),
+        }
+    }
+
+    async fn ready(&mut self) -> hyper::Result<()> {
+        match self {
+            Self::Http1(sender) => sender.ready().await,
+            Self::Http2(sender) => sender.ready().await,
+        }
+    }
 }
 
 /// An endpoint that was chosen for a request, which counts as busy until this is dropped.
@@ -97,9 +126,10 @@ pub(crate) struct Lease {
 }
 
 impl Pool {
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(marks_packets: bool) -> Self {
         // Without TLS, as in the simulator, connections are plain.
-        Self { state: Mutex::default(), tls: ClientTls::without_verification().unwrap_or_default() }
+        let tls = ClientTls::without_verification().unwrap_or_default();
+        Self { state: Mutex::default(), tls_http2: tls.for_http2(), tls, marks_packets }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -193,16 +223,29 @@ impl Lease {
 
     async fn dial(&self) -> io::Result<Connection> {
         let address = self.address.to_string();
-        let stream = if self.backend.secured {
-            TcpStream::connect_secured(&address, &self.pool.tls).await?
+        let stream = if self.pool.marks_packets {
+            TcpStream::connect_marked(self.address, PACKET_MARK).await?
         } else {
             TcpStream::connect(&address).await?
         };
         stream.set_nodelay(true)?;
-        let handshake = http1::Builder::new().max_buf_size(BUFFER_BYTES).handshake(Io::new(stream)).await;
-        let (sender, connection) = handshake.map_err(io::Error::other)?;
+        let tls = if self.backend.http2 { &self.pool.tls_http2 } else { &self.pool.tls };
+        let stream = Io::new(if self.backend.secured { tls.secure(&address, stream).await? } else { Box::new(stream) });
+        let (sender, connection) = if self.backend.http2 {
+            let handshake = http2::Builder::new(Executor)
+                .initial_stream_window_size(WINDOW_BYTES)
+                .max_send_buf_size(BUFFER_BYTES)
+                .max_header_list_size(BUFFER_BYTES as u32)
+                .handshake(stream);
+            let (sender, connection) = handshake.await.map_err(io::Error::other)?;
+            (Sender::Http2(sender), connection.boxed())
+        } else {
+            let handshake = http1::Builder::new().max_buf_size(BUFFER_BYTES).handshake(stream);
+            let (sender, connection) = handshake.await.map_err(io::Error::other)?;
+            (Sender::Http1(sender), connection.with_upgrades().boxed())
+        };
         let run = async move {
-            if let Err(error) = connection.with_upgrades().await {
+            if let Err(error) = connection.await {
                 tracing::debug!(%error, "a connection to a pod ended");
             }
         };

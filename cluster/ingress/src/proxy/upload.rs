@@ -32,6 +32,8 @@ struct State {
     /// Bytes that may still come.
     left: u64,
     failed: Option<UploadError>,
+    /// True for a gRPC stream, in which the client may be silent for any time.
+    is_stream: bool,
     silence: Option<Sleep>,
     /// Time of the last frame.
     read_at: Instant,
@@ -52,7 +54,7 @@ pub(crate) enum UploadError {
 
 impl Upload {
     /// Creates the body of the first attempt, of at most `limit` bytes.
-    pub(crate) fn new(body: Incoming, limit: Option<u64>) -> Self {
+    pub(crate) fn new(body: Incoming, limit: Option<u64>, is_stream: bool) -> Self {
         let state = State {
             body,
             attempt: 0,
@@ -61,6 +63,7 @@ impl Upload {
             kept_bytes: 0,
             left: limit.unwrap_or(u64::MAX),
             failed: None,
+            is_stream,
             silence: None,
             read_at: Instant::now(),
         };
@@ -112,6 +115,9 @@ impl State {
 
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, UploadError>>> {
         let Poll::Ready(frame) = Pin::new(&mut self.body).poll_frame(cx) else {
+            if self.is_stream {
+                return Poll::Pending;
+            }
             let silence = self.silence.get_or_insert_with(|| sleep(SILENCE_LIMIT));
             ready!(Pin::new(silence).poll(cx));
             return Poll::Ready(Some(Err(UploadError::Silent)));

@@ -1,9 +1,12 @@
 //! A client's connection.
 
+use super::preface::Preface;
 use super::{Port, Stop};
 use crate::proxy::Origin;
 use rt::http::{Answer, Connections};
 use rt::net::TcpStream;
+use rt::time::timeout;
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,19 +26,16 @@ const CONNECTION_WINDOW_BYTES: u32 = 1 << 20;
 
 /// Serves a connection to its end. The header `Date` is left to the pods.
 pub(super) async fn serve(port: Arc<Port>, stream: TcpStream, client: SocketAddr, stop: Stop) {
-    let (Ok(()), Ok(local)) = (stream.set_nodelay(true), stream.local_addr()) else { return };
-    let stream = match &port.tls {
-        Some(tls) => match stream.secure(tls).await {
-            Ok(stream) => stream,
-            Err(error) => {
-                tracing::debug!(%client, %error, "TLS handshake with a client failed");
-                return;
-            }
-        },
-        None => stream,
+    let opened = tokio::select! {
+        biased;
+        opened = timeout(IDLE_TIMEOUT, open(&port, stream, client)) => opened.unwrap_or(Err(io::ErrorKind::TimedOut.into())),
+        () = stop.wait() => return,
     };
-    let origin = Origin { client: client.ip().to_canonical(), local, secured: port.tls.is_some() };
-    let mut connections = Connections::new(IDLE_TIMEOUT);
+    let (stream, origin, prior_knowledge) = match opened {
+        Ok(opened) => opened,
+        Err(error) => return tracing::debug!(%client, %error, "the handshake with a client failed"),
+    };
+    let mut connections = Connections { prior_knowledge, ..Connections::new(IDLE_TIMEOUT) };
     connections.http1.max_buf_size(BUFFER_BYTES);
     connections
         .http2
@@ -54,4 +54,27 @@ pub(super) async fn serve(port: Arc<Port>, stream: TcpStream, client: SocketAddr
     if let Err(error) = connections.serve(stream, answer, stop.wait()).await {
         tracing::debug!(%client, %error, "a client's connection ended");
     }
+}
+
+/// Reads all that precedes the first request. Also returns whether the client speaks HTTP/2 without TLS.
+async fn open(port: &Port, stream: TcpStream, peer: SocketAddr) -> io::Result<(TcpStream, Origin, bool)> {
+    stream.set_nodelay(true)?;
+    let mut origin = Origin {
+        client: peer.ip().to_canonical(),
+        port: stream.local_addr()?.port(),
+        secured: port.tls.is_some(),
+        is_forwarded: false,
+    };
+    let mut preface = Preface::new(stream);
+    if port.proxy.trusted.proxy_protocol.iter().any(|range| range.contains(origin.client))
+        && let Some((client, port)) = preface.proxy_header().await?
+    {
+        // A load balancer that ends TLS shows it only by its port.
+        origin = Origin { client: client.to_canonical(), port, secured: origin.secured || port == 443, ..origin };
+    }
+    if let Some(tls) = &port.tls {
+        return Ok((preface.into_stream().secure(tls).await?, origin, false));
+    }
+    let is_http2 = preface.is_http2().await?;
+    Ok((preface.into_stream(), origin, is_http2))
 }

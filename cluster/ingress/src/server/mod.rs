@@ -1,6 +1,7 @@
 //! A port of the node, and its connections.
 
 mod connection;
+mod preface;
 
 use crate::proxy::Proxy;
 use futures::StreamExt;

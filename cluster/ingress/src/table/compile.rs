@@ -1,7 +1,7 @@
 //! One Ingress, read: what it contributes to each host, and what is wrong with it.
 
 use super::certificates::{Certificate, Certificates};
-use super::endpoints::port_name;
+use super::endpoints::find_port;
 use super::path::PathMatch;
 use super::settings::Settings;
 use super::{Backend, Problem, Route};
@@ -162,7 +162,7 @@ impl Reader<'_> {
             return None;
         }
         let (number, port) = wanted.port.as_ref().map_or((None, None), |port| (port.number, port.name.as_deref()));
-        let Some(known) = port_name(service, number, port) else {
+        let Some(known) = find_port(service, number, port) else {
             let port = number.map_or_else(|| port.unwrap_or_default().to_owned(), |number| number.to_string());
             self.warn(
                 "PortNotFound",
@@ -170,7 +170,14 @@ impl Reader<'_> {
             );
             return None;
         };
-        Some(Backend { service: (namespace.into(), name.as_str().into()), port: known, secured: self.settings.secured })
+        let protocol = known.app_protocol.as_deref().unwrap_or_default().to_ascii_lowercase();
+        let http2 = self.settings.http2.unwrap_or(matches!(&*protocol, "kubernetes.io/h2c" | "h2c" | "http2" | "grpc"));
+        Some(Backend {
+            service: (namespace.into(), name.as_str().into()),
+            port: known.name.as_deref().unwrap_or_default().into(),
+            secured: self.settings.secured,
+            http2,
+        })
     }
 
     fn tls(&mut self, tls: &IngressTLS, hosts: &mut BTreeMap<String, Part>, certificates: &mut Certificates) {

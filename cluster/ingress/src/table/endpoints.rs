@@ -1,7 +1,7 @@
 //! The endpoints of Services to which requests go.
 
 use api::ObjectExt;
-use api::core::v1::Service;
+use api::core::v1::{Service, ServicePort};
 use api::discovery::v1::EndpointSlice;
 use api::service::{is_ready, serves_while_terminating};
 use client::cache::Id;
@@ -48,10 +48,9 @@ pub(super) fn ports<'a>(slices: impl Iterator<Item = &'a EndpointSlice>) -> Port
     ready.into_iter().map(|(name, addresses)| (name.into(), addresses.into_iter().collect())).collect()
 }
 
-/// Returns the name of a Service's port, by which endpoints know it, from the number or name in an Ingress.
-pub(super) fn port_name(service: &Service, number: Option<i32>, name: Option<&str>) -> Option<Arc<str>> {
+/// Returns a Service's port by the number or name in an Ingress.
+pub(super) fn find_port<'a>(service: &'a Service, number: Option<i32>, name: Option<&str>) -> Option<&'a ServicePort> {
     let mut ports = service.spec.as_ref()?.ports.iter().flatten();
     let named = |own: &Option<String>| name.is_some_and(|name| own.as_deref() == Some(name));
-    let port = ports.find(|port| number.map_or_else(|| named(&port.name), |number| port.port == number))?;
-    Some(port.name.as_deref().unwrap_or_default().into())
+    ports.find(|port| number.map_or_else(|| named(&port.name), |number| port.port == number))
 }

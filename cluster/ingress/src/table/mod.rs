@@ -66,9 +66,10 @@ impl fmt::Display for Problem {
 pub(crate) struct Backend {
     pub(crate) service: Id,
     /// Name of the port, by which endpoints know it.
-    port: Arc<str>,
+    pub(crate) port: Arc<str>,
     /// Whether its pods are spoken to over TLS.
     pub(crate) secured: bool,
+    pub(crate) http2: bool,
 }
 
 /// Where the requests of a rule go.

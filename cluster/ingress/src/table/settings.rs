@@ -37,6 +37,8 @@ pub(crate) struct Settings {
     pub(crate) redirect: Option<bool>,
     /// Whether pods are spoken to over TLS.
     pub(crate) secured: bool,
+    /// Selects HTTP/2 or HTTP/1.1 for pods; `None` leaves that to the Service's `appProtocol`.
+    pub(super) http2: Option<bool>,
     /// Limit of a request's body in bytes.
     pub(crate) max_body: Option<u64>,
     /// Time within which the pod has to begin its response.
@@ -72,9 +74,10 @@ impl Settings {
                 _ => return Err(wrong("\"true\" or \"false\"")),
             },
             "backend-protocol" => match value.to_ascii_uppercase().as_str() {
-                "HTTP" => self.secured = false,
-                "HTTPS" => self.secured = true,
-                _ => return Err(wrong("HTTP or HTTPS")),
+                known @ ("HTTP" | "HTTPS" | "GRPC" | "GRPCS") => {
+                    (self.secured, self.http2) = (known.ends_with('S'), Some(known.starts_with("GRPC")));
+                }
+                _ => return Err(wrong("HTTP, HTTPS, GRPC or GRPCS")),
             },
             "proxy-body-size" => match bytes_of(value) {
                 // As in nginx, 0 is no limit.
@@ -134,7 +137,7 @@ mod tests {
         let pairs = annotations.lines().map(|line| line.trim().split_once('=').unwrap());
         let annotations = pairs.map(|(name, value)| (format!("{PREFIX}{name}"), value.to_owned())).collect();
         let mut problems = Vec::new();
-        let Settings { redirect, secured, max_body, response_timeout, regex: _, rewrite: _, clients } =
+        let Settings { redirect, secured, max_body, response_timeout, clients, .. } =
             Settings::parse(&annotations, &mut problems);
         let clients = clients.map(|ranges| ranges.iter().map(Range::to_string).collect::<Vec<_>>());
         let shown = [
@@ -179,14 +182,14 @@ mod tests {
     #[test]
     fn what_is_not_honoured_is_told() {
         check(
-            "backend-protocol=GRPC
+            "backend-protocol=FCGI
              proxy-body-size=big
              proxy-read-timeout=1h
              ssl-redirect=no
              app-root=/home",
             expect![[r#"
                 InvalidAnnotation: the annotation nginx.ingress.kubernetes.io/app-root is not supported and has no effect; remove it
-                InvalidAnnotation: the annotation nginx.ingress.kubernetes.io/backend-protocol has the value "GRPC", which has no effect; use HTTP or HTTPS
+                InvalidAnnotation: the annotation nginx.ingress.kubernetes.io/backend-protocol has the value "FCGI", which has no effect; use HTTP, HTTPS, GRPC or GRPCS
                 InvalidAnnotation: the annotation nginx.ingress.kubernetes.io/proxy-body-size has the value "big", which has no effect; use a size such as 8m
                 InvalidAnnotation: the annotation nginx.ingress.kubernetes.io/proxy-read-timeout has the value "1h", which has no effect; use a number of seconds
                 InvalidAnnotation: the annotation nginx.ingress.kubernetes.io/ssl-redirect has the value "no", which has no effect; use "true" or "false"

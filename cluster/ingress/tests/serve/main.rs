@@ -3,6 +3,7 @@
 
 mod certificates;
 mod changes;
+mod front;
 mod process;
 mod streams;
 mod world;

@@ -206,6 +206,8 @@ fn of_runtime(containers: RuntimeArgs) -> Result<String, String> {
         provider_bin_dir,
         root_dir,
         pod_network,
+        ingress_trusted_proxy,
+        ingress_proxy_protocol,
         stub_zones,
         node_settings,
     } = containers;
@@ -229,6 +231,8 @@ fn of_runtime(containers: RuntimeArgs) -> Result<String, String> {
         ("registry-ca", registry_authorities),
         ("image-archive", image_archives),
         ("containerd-config", containerd_configs),
+        ("ingress-trusted-proxy", ingress_trusted_proxy),
+        ("ingress-proxy-protocol", ingress_proxy_protocol),
         ("stub-zone", stub_zones),
         ("node-setting", node_settings),
     ];

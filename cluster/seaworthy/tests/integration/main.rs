@@ -5,6 +5,7 @@ mod access;
 mod backup;
 mod certificates;
 mod codecs;
+mod components;
 mod docs;
 mod encryption;
 mod fixture;

@@ -1,4 +1,4 @@
-//! Tests tokens of an outside provider, which is a small server on loopback.
+//! Tests tokens of an outside provider, which is a small server on loopback and its own HTTP proxy.
 
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
@@ -18,6 +18,7 @@ const WHO: &str = "/apis/authentication.k8s.io/v1/selfsubjectreviews";
 /// A provider of identities. Dropping it stops it.
 struct Provider {
     url: String,
+    proxy: String,
     keys: Arc<Mutex<Vec<TokenKey>>>,
     authority: Pair,
     _serving: AbortOnDrop<()>,
@@ -36,34 +37,44 @@ impl Provider {
         let wanted = CertificateRequest {
             common_name: "provider".to_owned(),
             organization: None,
-            names: vec!["127.0.0.1".to_owned()],
+            names: vec!["provider.test".to_owned()],
             usage: Usage::Server,
         };
         let tls = ServerTls::new(&issue(&authority, &wanted, validity).unwrap(), &authority.certificate).unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let url = format!("https://127.0.0.1:{}/realm", listener.local_addr().unwrap().port());
+        let url = "https://provider.test/realm".to_owned();
+        let proxy = format!("http://a:%40@{}", listener.local_addr().unwrap());
         let keys = Arc::new(Mutex::new(vec![key]));
         let (issuer, shown) = (url.clone(), Arc::clone(&keys));
         let serve = async move {
-            while let Ok((stream, _)) = listener.accept().await {
-                let Ok(mut stream) = stream.secure(&tls).await else { continue };
+            while let Ok((mut stream, _)) = listener.accept().await {
                 let mut request = vec![0; 4096];
+                let read = stream.read(&mut request).await.unwrap();
+                let connect = String::from_utf8_lossy(&request[..read]);
+                assert!(
+                    connect.starts_with("CONNECT provider.test:443 ") && connect.contains("Basic YTpA"),
+                    "{connect}"
+                );
+                stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await.unwrap();
+                let Ok(mut stream) = stream.secure(&tls).await else { continue };
                 let read = stream.read(&mut request).await.unwrap_or_default();
                 let request = String::from_utf8_lossy(&request[..read]).into_owned();
+                assert!(request.contains("User-Agent: seaworthy/"));
                 let body = match request.split(' ').nth(1).unwrap_or_default() {
                     "/realm/.well-known/openid-configuration" => {
-                        json!({"issuer": issuer, "jwks_uri": format!("{issuer}/keys")})
+                        json!({"issuer": issuer, "jwks_uri": format!("{issuer}/moved")})
                     }
                     "/realm/keys" => json!({"keys": rt::lock(&shown).iter().map(jwk).collect::<Vec<_>>()}),
                     _ => Value::Null,
                 };
+                let status = if body.is_null() { "302 Found\r\nLocation: keys" } else { "200 OK" };
                 let body = body.to_string();
-                let head = format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\nConnection: close\r\n\r\n", body.len());
+                let head = format!("HTTP/1.1 {status}\r\nContent-Length: {}\r\nConnection: close\r\n\r\n", body.len());
                 let _ = stream.write_all(format!("{head}{body}").as_bytes()).await;
                 let _ = stream.shutdown().await;
             }
         };
-        Self { url, keys, authority, _serving: rt::task::spawn("provider", serve).abort_on_drop() }
+        Self { url, proxy, keys, authority, _serving: rt::task::spawn("provider", serve).abort_on_drop() }
     }
 
     /// Returns the settings of a server that accepts the provider's tokens.
@@ -77,6 +88,7 @@ impl Provider {
             groups_prefix: String::new(),
             required_claims: BTreeMap::new(),
             signing_algs: vec!["ES256".to_owned()],
+            proxy: Some(apiserver::HttpsProxy::parse(&self.proxy, "").unwrap()),
             tls: ClientTls::for_others(&self.authority.certificate).unwrap(),
         }
     }

@@ -1,5 +1,5 @@
 //! C45: in the quiet phase, the status of a Service of type LoadBalancer comes to list the addresses of the nodes that
-//! are ready.
+//! are ready, unless its port has another owner. The Services of trials have one port each.
 
 use super::facts::{NODES, node_is_ready};
 use super::workloads::{SERVICES, Settling, is_going};
@@ -8,9 +8,14 @@ use crate::findings::Findings;
 use record::{Guarantee, Verdict};
 use std::collections::BTreeSet;
 
+const SSH: i32 = 22;
+const HTTP: i32 = 80;
+const INGRESSES: &str = "/registry/networking.k8s.io/ingresses/";
+const INGRESS_CLASS: &str = "/registry/networking.k8s.io/ingressclasses/seaworthy";
+
 /// Judges, for each Service that exists at the end of the trial and ever was of this type, the time until its status has
 /// exactly these addresses, or none if it has another type now. The time counts from the start of the quiet phase, or
-/// from the last change of the Service's spec or of the ready nodes if that is later.
+/// from the last change of the Service's spec, of the ready nodes or of a rival for its port, if that is later.
 ///
 /// With `externalTrafficPolicy: Local`, the addresses depend on the endpoints too, and are not judged.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
@@ -25,14 +30,32 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         });
         changed_ns = changes.map(|commit| commit.at_ns).max().unwrap_or(0).max(changed_ns);
     }
+    let serves_ingresses = timeline.below(INGRESS_CLASS).next().is_some() && timeline.below(INGRESSES).next().is_some();
     for (key, history) in timeline.below(SERVICES) {
         let Some(Object::Service(last)) = timeline.at_end(key) else { continue };
         let is_local = last.spec.as_ref().is_some_and(|spec| spec.external_traffic_policy.as_deref() == Some("Local"));
         if is_local || is_going(&last.metadata) || !history.iter().filter_map(|it| service(it)).any(is_balanced) {
             continue;
         }
-        let expected = if is_balanced(last) { ready.clone() } else { BTreeSet::new() };
+        // Records lack the statuses of Ingresses.
+        if serves_ingresses && port(last) == Some(HTTP) && listed(last).is_empty() {
+            continue;
+        }
         let mut settling = Settling::default();
+        let is_rival = |other: &Service| is_balanced(other) && port(other) == port(last);
+        let mut is_taken = port(last) == Some(SSH);
+        for (_, commits) in timeline.below(SERVICES).filter(|(other, _)| *other != key) {
+            let mut rival = None;
+            for commit in commits {
+                let new = service(commit).filter(|it| is_rival(it));
+                if rival.is_some() != new.is_some() {
+                    settling.not_before(commit.at_ns);
+                }
+                rival = new;
+            }
+            is_taken |= rival.is_some_and(|it| !listed(it).is_empty());
+        }
+        let expected = if is_balanced(last) && !is_taken { ready.clone() } else { BTreeSet::new() };
         settling.not_before(changed_ns);
         let mut before: Option<&Service> = None;
         for commit in history {
@@ -54,6 +77,10 @@ fn service(commit: &Commit) -> Option<&Service> {
         Some(Object::Service(service)) => Some(service),
         _ => None,
     }
+}
+
+fn port(service: &Service) -> Option<i32> {
+    Some(service.spec.as_ref()?.ports.as_ref()?.first()?.port)
 }
 
 fn is_balanced(service: &Service) -> bool {
@@ -86,12 +113,16 @@ mod tests {
     }
 
     fn service(history: &mut ClusterHistoryBuilder, of_type: &str, ips: &[&str]) {
+        named(history, "w", 80, of_type, ips);
+    }
+
+    fn named(history: &mut ClusterHistoryBuilder, name: &str, port: u16, of_type: &str, ips: &[&str]) {
         let ips: Vec<String> = ips.iter().map(|ip| format!(r#"{{"ip":"{ip}"}}"#)).collect();
         let json = format!(
-            r#"{{"metadata":{{"name":"w"}},"spec":{{"type":"{of_type}"}},"status":{{"loadBalancer":{{"ingress":[{}]}}}}}}"#,
+            r#"{{"metadata":{{"name":"{name}"}},"spec":{{"type":"{of_type}","ports":[{{"port":{port}}}]}},"status":{{"loadBalancer":{{"ingress":[{}]}}}}}}"#,
             ips.join(",")
         );
-        history.put("core/services/default/w", &json);
+        history.put(&format!("core/services/default/{name}"), &json);
     }
 
     /// Two nodes, of which the second ceases to be ready at 200 s.
@@ -115,6 +146,21 @@ mod tests {
         service(&mut history, "ClusterIP", &["10.2.0.1"]);
         service(&mut history, "ClusterIP", &[]);
         history.passes(check, Guarantee::C45, 1);
+    }
+
+    #[test]
+    fn each_port_but_that_of_ssh_has_exactly_one_owner() {
+        let with = |port, ips: &[&str]| {
+            let mut history = history();
+            service(&mut history, "LoadBalancer", &["10.2.0.1"]);
+            named(&mut history, "x", port, "LoadBalancer", ips);
+            history
+        };
+        for port in [80, 22] {
+            with(port, &[]).passes(check, Guarantee::C45, 2);
+            with(port, &["10.2.0.1"]).flags(check, "expected {}");
+        }
+        with(81, &[]).flags(check, r#"has the addresses {}, expected {"10.2.0.1"}"#);
     }
 
     #[test]

@@ -115,7 +115,9 @@ fn budget(random: &mut Random) -> Value {
 fn service(random: &mut Random) -> Value {
     let type_ = one_of(random, &["ClusterIP", "NodePort", "LoadBalancer", "ExternalName"]);
     let name = (type_ == "ExternalName").then_some("db.example.com");
-    json!({"spec": {"type": type_, "externalName": name, "selector": labels(random), "ports": [{"port": 80}]}})
+    // The load balancers of apps compete for port 80, and no load balancer gets that of SSH.
+    let ports = json!([{"port": ([80, 81, 22][random.below(3) as usize])}]);
+    json!({"spec": {"type": type_, "externalName": name, "selector": labels(random), "ports": ports}})
 }
 
 fn ingress(random: &mut Random) -> Value {

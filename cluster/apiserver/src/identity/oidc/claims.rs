@@ -1,5 +1,6 @@
 //! What the claims in a provider's token say: upstream's rules, in its order and words.
 
+use super::HttpsProxy;
 use crate::identity::auth::User;
 use crate::identity::credentials::AUTHENTICATED;
 use api::Timestamp;
@@ -33,6 +34,7 @@ pub struct OidcConfig {
     pub signing_algs: Vec<String>,
     /// TLS settings for connections to the provider.
     pub tls: ClientTls,
+    pub proxy: Option<HttpsProxy>,
 }
 
 /// The claims that every token needs.
@@ -40,30 +42,26 @@ pub struct OidcConfig {
 struct Standard {
     #[serde(default)]
     aud: OneOrMany,
-    #[serde(default)]
-    exp: f64,
-    nbf: Option<f64>,
+    exp: Option<Value>,
+    nbf: Option<Value>,
 }
 
 /// A claim that is a text or a list of texts.
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
 #[serde(untagged)]
 enum OneOrMany {
     One(String),
-    Many(Vec<String>),
-}
-
-impl Default for OneOrMany {
-    fn default() -> Self {
-        Self::Many(Vec::new())
-    }
+    Many(Vec<Option<String>>),
+    #[default]
+    Null,
 }
 
 impl OneOrMany {
     fn into_vec(self) -> Vec<String> {
         match self {
             Self::One(text) => vec![text],
-            Self::Many(texts) => texts,
+            Self::Many(texts) => texts.into_iter().flatten().collect(),
+            Self::Null => Vec::new(),
         }
     }
 }
@@ -110,6 +108,7 @@ impl OidcConfig {
     fn check(&self, claims: &Map<String, Value>, now: Timestamp) -> Result<(), String> {
         let standard = Standard::deserialize(Value::Object(claims.clone()));
         let Standard { aud, exp, nbf } = standard.map_err(|error| format!("failed to unmarshal claims: {error}"))?;
+        let (exp, nbf) = (exp.map(seconds).transpose()?.unwrap_or_default(), nbf.map(seconds).transpose()?);
         let (audiences, now) = (aud.into_vec(), now.as_second());
         if !audiences.contains(&self.client_id) {
             return Err(format!("expected audience in {:?} got {audiences:?}", [&self.client_id]));
@@ -127,6 +126,12 @@ impl OidcConfig {
             Some(_) | None => Ok(()),
         }
     }
+}
+
+/// Reads a time. Some providers put the number in quotes.
+fn seconds(time: Value) -> Result<f64, String> {
+    let number = time.as_f64().or_else(|| serde_json::from_str(time.as_str()?).ok());
+    number.ok_or_else(|| format!("failed to unmarshal claims: {time} is not a time"))
 }
 
 fn claim<T: DeserializeOwned>(claims: &Map<String, Value>, name: &str) -> Result<T, String> {
@@ -153,6 +158,7 @@ mod tests {
             required_claims: BTreeMap::from([("team".to_owned(), "a".to_owned())]),
             signing_algs: Vec::new(),
             tls: ClientTls::default(),
+            proxy: None,
         };
         let mut all = json!({"aud": "kubernetes", "nbf": 1_000, "exp": 2_000, "sub": "ann", "team": "a"});
         all.as_object_mut().unwrap().extend(claims.as_object().unwrap().clone());
@@ -175,6 +181,24 @@ mod tests {
             1_500,
             json!({"email": "a@b", "email_verified": true}),
             expect!["id:a@b of system:authenticated"],
+        );
+        check(
+            "sub",
+            1_500,
+            json!({"groups": null, "exp": "2000", "nbf": "1000.5"}),
+            expect!["id:ann of system:authenticated"],
+        );
+        check(
+            "sub",
+            1_500,
+            json!({"groups": ["one", null], "nbf": null}),
+            expect!["id:ann of g:one, system:authenticated"],
+        );
+        check(
+            "sub",
+            1_500,
+            json!({"exp": "inf"}),
+            expect![[r#"oidc: verify token: oidc: failed to unmarshal claims: "inf" is not a time"#]],
         );
         check("sub", 700, json!({}), expect!["id:ann of system:authenticated"]);
     }

@@ -40,8 +40,7 @@ struct Key {
 #[derive(Deserialize)]
 struct Header {
     alg: String,
-    #[serde(default)]
-    kid: String,
+    kid: Option<String>,
 }
 
 impl KeySet {
@@ -51,7 +50,8 @@ impl KeySet {
     /// The reason why there is no key in it.
     pub fn parse(document: &[u8]) -> Result<Self, String> {
         let Document { keys } = serde_json::from_slice(document).map_err(|error| format!("invalid keys: {error}"))?;
-        let keys: Vec<_> = keys.into_iter().filter_map(|key| read(serde_json::from_value(key).ok()?)).collect();
+        let keys: Vec<_> =
+            keys.into_iter().filter_map(|key| read(serde_json::from_value(without_nulls(key)).ok()?)).collect();
         if keys.is_empty() {
             Err("there is no usable key among the provider's keys".to_owned())
         } else {
@@ -75,6 +75,7 @@ impl KeySet {
             let why = format!("id token signed with unsupported algorithm, expected {algorithms:?} got {alg:?}");
             return Err(Unverified::Refused(format!("oidc: verify token: oidc: {why}")));
         }
+        let kid = kid.unwrap_or_default();
         let mut fitting = self.0.iter().filter(|(known, _)| kid.is_empty() || *known == kid);
         if !fitting.any(|(_, key)| key.verifies(&alg, signed.as_bytes(), &signature)) {
             return Err(Unverified::UnknownKey);
@@ -83,8 +84,16 @@ impl KeySet {
     }
 }
 
+/// Go reads a field that is null as an absent one.
+fn without_nulls(mut key: Value) -> Value {
+    if let Some(fields) = key.as_object_mut() {
+        fields.retain(|_, value| !value.is_null());
+    }
+    key
+}
+
 fn read(key: Key) -> Option<(String, ForeignKey)> {
-    let bytes = |text: &str| URL_SAFE_NO_PAD.decode(text).ok().filter(|bytes| !bytes.is_empty());
+    let bytes = |text: &str| URL_SAFE_NO_PAD.decode(text.trim_end_matches('=')).ok().filter(|bytes| !bytes.is_empty());
     if !matches!(&*key.purpose, "" | "sig") {
         return None;
     }
@@ -92,6 +101,7 @@ fn read(key: Key) -> Option<(String, ForeignKey)> {
         ("RSA", _) => ForeignKey::Rsa { n: bytes(&key.n)?, e: bytes(&key.e)? },
         ("EC", "P-256") => ForeignKey::P256 { x: bytes(&key.x)?, y: bytes(&key.y)? },
         ("EC", "P-384") => ForeignKey::P384 { x: bytes(&key.x)?, y: bytes(&key.y)? },
+        ("EC", "P-521") => ForeignKey::P521 { x: bytes(&key.x)?, y: bytes(&key.y)? },
         _ => return None,
     };
     Some((key.kid, read))
@@ -108,7 +118,7 @@ mod tests {
     fn keys_that_do_not_sign_tokens_are_skipped() {
         let parse = |text: &str| KeySet::parse(text.as_bytes()).map(|keys| keys.0.len());
         let rsa = r#"{"kty": "RSA", "kid": "a", "use": "sig", "n": "AQAB", "e": "AQAB"}"#;
-        let ours = r#"{"kty": "EC", "crv": "P-256", "x": "AQAB", "y": "AQAB"}"#;
+        let ours = r#"{"kty": "EC", "crv": "P-256", "n": null, "x": "AQAB", "y": "AQAB"}"#;
         let other = r#"{"kty": "OKP", "crv": "Ed25519", "x": "AQAB"}, {"kty": "RSA", "use": "enc", "n": "AQAB", "e": "AQAB"}, 7"#;
         assert_eq!(parse(&format!(r#"{{"keys": [{rsa}, {ours}, {other}]}}"#)), Ok(2));
         assert!(parse(&format!(r#"{{"keys": [{other}]}}"#)).is_err() && parse("x").is_err());

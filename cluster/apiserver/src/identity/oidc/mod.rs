@@ -12,8 +12,10 @@
 //! **Limits:** one provider; no distributed claims, no CEL expressions.
 
 mod claims;
+mod fetch;
 mod keys;
 mod provider;
 
 pub use claims::OidcConfig;
+pub use fetch::HttpsProxy;
 pub use provider::Provider;

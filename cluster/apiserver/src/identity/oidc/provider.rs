@@ -4,10 +4,7 @@ use super::claims::OidcConfig;
 use super::keys::{KeySet, Unverified};
 use crate::identity::auth::User;
 use api::Timestamp;
-use bytes::Bytes;
-use http::{Request, StatusCode, Uri, header};
 use rt::lock;
-use rt::net::TcpStream;
 use rt::time::{Instant, sleep, timeout};
 use serde::Deserialize;
 use std::fmt;
@@ -20,9 +17,6 @@ const RETRY: Duration = Duration::from_secs(10);
 
 /// Limit for one request to the provider, from the connection to the end of the answer.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
-
-/// Limit for an answer. Documents of large providers have a few kilobytes.
-const MAX_BYTES: usize = 1 << 20;
 
 /// Path of the description of a provider, below its URL.
 const DISCOVERY: &str = "/.well-known/openid-configuration";
@@ -148,28 +142,8 @@ impl Provider {
         KeySet::parse(&self.get(&description.jwks_uri).await?)
     }
 
-    async fn get(&self, url: &str) -> Result<Bytes, String> {
-        let answer = timeout(ANSWER_WITHIN, self.get_now(url)).await;
+    async fn get(&self, url: &str) -> Result<Vec<u8>, String> {
+        let answer = timeout(ANSWER_WITHIN, super::fetch::get(&self.config, url)).await;
         answer.unwrap_or_else(|_| Err("the provider takes too long".to_owned())).map_err(|why| format!("{url}: {why}"))
-    }
-
-    async fn get_now(&self, url: &str) -> Result<Bytes, String> {
-        let uri: Uri = url.parse().map_err(|error| format!("{error}"))?;
-        let host = uri.host().filter(|_| uri.scheme_str() == Some("https")).ok_or("it is not an https URL")?;
-        let address = format!("{host}:{}", uri.port_u16().unwrap_or(443));
-        let stream = TcpStream::connect_secured(&address, &self.config.tls).await.map_err(|error| error.to_string())?;
-        let path = uri.path_and_query().map_or("/", |path| path.as_str());
-        let authority = uri.authority().map_or("", |authority| authority.as_str());
-        let request = Request::get(path).header(header::HOST, authority).header(header::ACCEPT, "application/json");
-        let request = request.body(()).map_err(|error| error.to_string())?;
-        let answer = rt::http::send(Box::new(stream), request).await.map_err(|error| error.to_string())?;
-        if answer.status() != StatusCode::OK {
-            return Err(format!("the provider answers {}", answer.status()));
-        }
-        let body = answer.body(MAX_BYTES + 1).await.map_err(|error| error.to_string())?;
-        if body.len() > MAX_BYTES {
-            return Err(format!("the response is longer than {MAX_BYTES} bytes"));
-        }
-        Ok(body.into())
     }
 }

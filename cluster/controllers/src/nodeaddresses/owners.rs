@@ -1,0 +1,161 @@
+//! The owner of each port of the nodes.
+//!
+//! The cluster's own ports come first, then those that a status already lists. Free ports go to the oldest Ingress, or
+//! Service that can have all of its ports. Ingresses share theirs. Host ports and external IPs take a port on single nodes.
+
+use super::{MOST, has_other_provider, is_balanced, is_built_in, is_ingress_disabled};
+use crate::Config;
+use api::core::v1::{Pod, Service};
+use api::networking::v1::Ingress;
+use api::service::{self, Port, SYSTEM_PORTS, external_ips, granted_ports};
+use api::{ObjectExt, Timestamp, ingress};
+use client::Caches;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+pub(super) struct Owners<'a> {
+    caches: &'a Caches,
+    ports: BTreeMap<Port<'a>, Owner<'a>>,
+}
+
+/// The ports and addresses that a Service or Ingress gets.
+pub(super) struct Grant<'a> {
+    pub(super) addresses: BTreeSet<String>,
+    pub(super) ports: Vec<Port<'a>>,
+    /// The first reason why it gets less than it wants.
+    pub(super) conflict: Option<String>,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Owner<'a> {
+    System(&'static str),
+    Service(&'a str, &'a str),
+    Pod(&'a str, &'a str),
+    Ingresses,
+}
+
+struct Claim<'a> {
+    owner: Owner<'a>,
+    created: Timestamp,
+    wanted: Vec<Port<'a>>,
+    held: Vec<Port<'a>>,
+}
+
+impl<'a> Owners<'a> {
+    pub(super) fn new(caches: &'a Caches, config: &Config) -> Self {
+        let servers =
+            config.server_ports.get().into_iter().map(|port| (Port::tcp(port.into()), "the cluster's servers"));
+        // Servers on port 443 of their own machines must not stop Ingresses. Proxies protect the servers' addresses.
+        let servers = servers.filter(|(port, _)| !ingress::PORTS.contains(port));
+        let mut ports: BTreeMap<_, _> =
+            servers.chain(SYSTEM_PORTS).map(|(port, user)| (port, Owner::System(user))).collect();
+        let services =
+            caches.all::<Service>().filter(|it| config.load_balancers && is_balanced(it) && !has_other_provider(it));
+        let is_enabled = !is_ingress_disabled(caches);
+        let ingresses = caches.all::<Ingress>().filter(|it| is_enabled && is_built_in(caches, it));
+        let mut claims: Vec<_> =
+            services.map(|it| Claim::of_service(it)).chain(ingresses.map(|it| Claim::of_ingress(it))).collect();
+        // Several hold a port after an upgrade or a race. This order keeps the one to which proxies send the traffic.
+        for claim in &claims {
+            for port in &claim.held {
+                ports.entry(*port).or_insert(claim.owner);
+            }
+        }
+        claims.sort_by_key(|claim| claim.created);
+        for claim in claims {
+            let is_available = |port| ports.get(port).is_none_or(|owner| *owner == claim.owner);
+            if claim.owner == Owner::Ingresses || claim.wanted.iter().all(is_available) {
+                for port in &claim.wanted {
+                    ports.entry(*port).or_insert(claim.owner);
+                }
+            }
+        }
+        Self { caches, ports }
+    }
+
+    /// Decides for a Service. `nodes` are the eligible addresses, by the name of the node.
+    pub(super) fn of_service(&self, service: &'a Service, nodes: BTreeMap<&str, String>) -> Grant<'a> {
+        let selector = service.spec.as_ref().and_then(|spec| spec.selector.as_ref());
+        let is_backend = |pod: &Pod| {
+            pod.namespace() == service.namespace()
+                && selector.is_some_and(|it| it.iter().all(|(key, value)| pod.labels().get(key) == Some(value)))
+        };
+        self.grant(&Claim::of_service(service), nodes, |node, port| {
+            let pod = self.caches.pods_on(node).find(|pod| host_ports(pod).any(|it| it == port) && !is_backend(pod))?;
+            Some(Owner::Pod(pod.namespace(), pod.name()))
+        })
+    }
+
+    /// Decides for an Ingress. No pod has its ports as host ports, because the controller listens on them.
+    pub(super) fn of_ingress(&self, ingress: &'a Ingress, nodes: BTreeMap<&str, String>) -> Grant<'a> {
+        self.grant(&Claim::of_ingress(ingress), nodes, |_, _| None)
+    }
+
+    fn grant(
+        &self,
+        claim: &Claim<'a>,
+        nodes: BTreeMap<&str, String>,
+        pod_on: impl Fn(&str, Port<'_>) -> Option<Owner<'a>>,
+    ) -> Grant<'a> {
+        let owners = || claim.wanted.iter().filter_map(|port| Some((*port, *self.ports.get(port)?)));
+        let ports: Vec<_> = owners().filter(|(_, owner)| *owner == claim.owner).map(|(port, _)| port).collect();
+        let lost = owners().find(|(_, owner)| *owner != claim.owner);
+        let mut conflict = lost.map(|(port, owner)| format!("port {port} of the nodes is used by {owner}"));
+        // Proxies keep the external IPs of younger Services off granted ports.
+        let older =
+            self.caches.all::<Service>().filter(|it| !external_ips(it).is_empty() && it.created() < claim.created);
+        let older: Vec<_> = older.collect();
+        let is_free = |(node, address): &(&str, String)| {
+            let taken = ports.iter().find_map(|port| {
+                let service = older
+                    .iter()
+                    .find(|it| external_ips(it).contains(address) && service::ports(it).any(|it| it == *port));
+                let owner =
+                    service.map(|it| Owner::Service(it.namespace(), it.name())).or_else(|| pod_on(node, *port))?;
+                Some(format!("port {port} of node {node} is used by {owner}"))
+            });
+            let is_free = taken.is_none() && !ports.is_empty();
+            conflict = conflict.take().or(taken);
+            is_free
+        };
+        // In order of name, so that the selection stays the same while nodes join.
+        let addresses = nodes.into_iter().filter(is_free).map(|(_, address)| address).take(MOST).collect();
+        Grant { addresses, ports, conflict }
+    }
+}
+
+impl<'a> Claim<'a> {
+    fn of_service(service: &'a Service) -> Self {
+        Self {
+            owner: Owner::Service(service.namespace(), service.name()),
+            created: service.created(),
+            wanted: service::ports(service).filter(|_| !service.is_terminating()).collect(),
+            held: granted_ports(service).unwrap_or_default(),
+        }
+    }
+
+    fn of_ingress(ingress: &Ingress) -> Self {
+        let wanted = ingress::ports(ingress).to_vec();
+        let held = if ingress::addresses(ingress).next().is_some() { wanted.clone() } else { Vec::new() };
+        Self { owner: Owner::Ingresses, created: ingress.created(), wanted, held }
+    }
+}
+
+/// Returns the host ports of a pod, if it runs.
+pub(super) fn host_ports(pod: &Pod) -> impl Iterator<Item = Port<'_>> {
+    let runs = pod.status.as_ref().is_some_and(|status| status.phase.as_deref() == Some("Running"));
+    let containers = pod.spec.iter().filter(move |_| runs).flat_map(|spec| &spec.containers);
+    let ports = containers.flat_map(|container| container.ports.iter().flatten());
+    ports.filter_map(|port| Some(Port::new(port.host_port?, port.protocol.as_deref())))
+}
+
+impl fmt::Display for Owner<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::System(user) => f.write_str(user),
+            Self::Service(namespace, name) => write!(f, "the Service {namespace}/{name}"),
+            Self::Pod(namespace, name) => write!(f, "the pod {namespace}/{name}"),
+            Self::Ingresses => f.write_str("the built-in Ingress controller"),
+        }
+    }
+}

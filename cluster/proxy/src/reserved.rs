@@ -1,0 +1,206 @@
+//! The ports that no Service may take on a real node.
+//!
+//! The controller of load balancers decides only the addresses that it writes itself. External IPs, node ports and the
+//! addresses of other providers reach the proxy unchecked, and only a node knows its own programs.
+//!
+//! **Invariant:** no Service cuts off SSH, the servers or the kubelets (`no_kind_of_service_takes_a_needed_port`).
+
+use crate::machine::Observed;
+use crate::service::{Exposure, Port};
+use api::core::v1::{Node, Service};
+use api::ingress;
+use api::networking::v1::{Ingress, IngressClass};
+use api::service::{SYSTEM_PORTS, balancer_addresses, granted_ports};
+use client::Caches;
+use rt::net::Protocol;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
+
+const SERVERS: &str = "the cluster's servers";
+const PROGRAM: &str = "a program on the node";
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Reserved {
+    machine: Observed,
+    /// The addresses of all nodes.
+    nodes: BTreeSet<IpAddr>,
+    /// The ports that the statuses of built-in load balancers and Ingresses list.
+    granted: BTreeMap<(Protocol, u16), BTreeSet<IpAddr>>,
+}
+
+impl Reserved {
+    pub(crate) fn new(caches: &Caches, mut machine: Observed) -> Self {
+        let mut granted = BTreeMap::<_, BTreeSet<IpAddr>>::new();
+        for service in caches.all::<Service>() {
+            for port in granted_ports(service).into_iter().flatten().filter_map(key) {
+                granted.entry(port).or_default().extend(ips(balancer_addresses(service).iter().flat_map(|it| &it.ip)));
+            }
+        }
+        if !ingress::is_disabled(|namespace, name| caches.get::<Service>(namespace, name)) {
+            // The Ingress controller always listens, but owns its ports only while an Ingress needs them.
+            machine.listeners.retain(|(protocol, at)| !ingress::PORTS.map(key).contains(&Some((*protocol, at.port()))));
+            let classes = || caches.all::<IngressClass>().map(|class| &**class);
+            for ingress in caches.all::<Ingress>().filter(|it| ingress::is_built_in(it, classes())) {
+                for port in ingress::ports(ingress).iter().copied().filter_map(key) {
+                    granted.entry(port).or_default().extend(ips(ingress::addresses(ingress)));
+                }
+            }
+        }
+        let statuses = caches.all::<Node>().flat_map(|node| &node.status);
+        let nodes = ips(statuses.flat_map(|status| status.addresses.iter().flatten()).map(|it| &it.address)).collect();
+        Self { machine, nodes, granted }
+    }
+
+    /// Takes the reserved ports out of a Service's exposure, and notes the conflicts there.
+    pub(crate) fn restrict(&self, service: &Service, exposure: &mut Exposure) {
+        let Exposure { ports, external_ips, balancer_ips, conflicts, health, .. } = exposure;
+        let granted = granted_ports(service);
+        for port in ports {
+            let (protocol, number) = (port.protocol, port.number);
+            let is_granted =
+                granted.as_ref().is_none_or(|all| all.iter().any(|it| key(*it) == Some((protocol, number))));
+            for ip in external_ips.iter().chain(balancer_ips.iter().filter(|_| is_granted)) {
+                let is_owner = is_granted && granted.is_some() && balancer_ips.contains(ip);
+                if let Some(user) = self.user(*ip, port, is_owner) {
+                    conflicts.insert(format!("{}/{} is used by {user}", SocketAddr::new(*ip, number), protocol.name()));
+                    port.withheld.insert(*ip);
+                } else if !is_owner && self.is_server(*ip) && !self.is_own(*ip) {
+                    // The store's port is unknown here. A proxy on that machine redirects the free ports.
+                    port.withheld.insert(*ip);
+                }
+            }
+            // The controller reports these.
+            port.withheld.extend(balancer_ips.iter().filter(|_| !is_granted));
+            let is_taken = |number: &mut u16| {
+                self.listeners(protocol, *number).any(|ip| !ip.is_loopback())
+                    && !self.serves_itself(&port.cluster, *number)
+            };
+            if let Some(number) = port.node_port.take_if(is_taken) {
+                conflicts.insert(format!("node port {number}/{} is used by {PROGRAM}", protocol.name()));
+            }
+        }
+        // Its listener would take the port while the server restarts.
+        if let Some(health) = health.take_if(|it| self.servers().any(|at| at.port() == it.port && self.is_own(at.ip())))
+        {
+            conflicts.insert(format!("node port {}/tcp is used by {SERVERS}", health.port));
+        }
+    }
+
+    fn user(&self, ip: IpAddr, port: &Port, is_owner: bool) -> Option<&'static str> {
+        let Port { protocol, number, .. } = *port;
+        let is_machine = self.is_own(ip) || self.is_server(ip) || self.nodes.contains(&ip);
+        if let Some((_, user)) = SYSTEM_PORTS.iter().find(|(it, _)| is_machine && key(*it) == Some((protocol, number)))
+        {
+            return Some(user);
+        }
+        let is_api =
+            |at: &SocketAddr| at.port() == number && (at.ip() == ip || self.is_own(at.ip()) && self.is_own(ip));
+        let listens = self.listeners(protocol, number).any(|at| at == ip || at.is_unspecified() && self.is_own(ip));
+        if protocol == Protocol::Tcp && self.servers().any(is_api) {
+            Some(SERVERS)
+        } else if self.machine.services.is_some_and(|range| range.contains(ip)) {
+            Some("the range of cluster IPs")
+        } else if listens && !self.serves_itself(&port.cluster, number) {
+            Some(PROGRAM)
+        } else {
+            let is_taken = !is_owner && self.granted.get(&(protocol, number)).is_some_and(|all| all.contains(&ip));
+            is_taken.then_some("a load balancer or an Ingress")
+        }
+    }
+
+    /// Returns whether the program on a port is one of the endpoints, such as a pod on the host's network.
+    fn serves_itself(&self, endpoints: &[SocketAddr], number: u16) -> bool {
+        endpoints.iter().any(|at| at.port() == number && self.is_own(at.ip()))
+    }
+
+    fn listeners(&self, protocol: Protocol, number: u16) -> impl Iterator<Item = IpAddr> {
+        self.machine
+            .listeners
+            .iter()
+            .filter(move |(of, at)| *of == protocol && at.port() == number)
+            .map(|(_, at)| at.ip())
+    }
+
+    fn servers(&self) -> impl Iterator<Item = &SocketAddr> {
+        self.machine.servers.values().flatten()
+    }
+
+    fn is_server(&self, ip: IpAddr) -> bool {
+        self.servers().any(|at| at.ip() == ip)
+    }
+
+    fn is_own(&self, ip: IpAddr) -> bool {
+        ip.is_loopback() || self.machine.addresses.contains(&ip)
+    }
+}
+
+fn key(port: api::service::Port<'_>) -> Option<(Protocol, u16)> {
+    Protocol::parse(Some(port.protocol)).zip(port.number.try_into().ok())
+}
+
+fn ips<'a>(texts: impl Iterator<Item = &'a String>) -> impl Iterator<Item = IpAddr> {
+    texts.filter_map(|text| text.parse().ok())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Tables;
+    use serde_json::{Value, from_value, json};
+
+    /// Returns whether the node 10.0.0.1 redirects anything for a Service. 10.0.0.2 is another node, 10.0.0.3 a server.
+    fn redirects(spec: Value, status: Value) -> bool {
+        let listeners = ["[::]:2222", "10.0.0.1:30443", "127.0.0.1:30001", "0.0.0.0:80", "0.0.0.0:443"];
+        let machine = Observed {
+            addresses: [[10, 0, 0, 1].into()].into(),
+            listeners: listeners.map(|at| (Protocol::Tcp, at.parse().unwrap())).into(),
+            servers: ["127.0.0.1:7443", "10.0.0.3:6443"].map(|at| (at.to_owned(), vec![at.parse().unwrap()])).into(),
+            services: "10.96.0.0/16".parse().ok(),
+        };
+        let node = json!({"metadata": {}, "status": {"addresses": [{"type": "InternalIP", "address": "10.0.0.2"}]}});
+        let ingress =
+            json!({"metadata": {}, "spec": {"ingressClassName": "seaworthy"}, "status": status_with("10.0.0.1")});
+        let service: Service = from_value(json!({"metadata": {}, "spec": spec, "status": status})).unwrap();
+        let caches =
+            Caches::new().with::<Node>(from_value(node).unwrap()).with::<Ingress>(from_value(ingress).unwrap());
+        let mut tables = Tables::new("n1", "cluster.local");
+        tables.set_reserved(Reserved::new(&caches.with(service.clone()), machine));
+        tables.update(&Default::default(), Some(&service), std::iter::empty());
+        !tables.elements().is_empty()
+    }
+
+    fn status_with(ip: &str) -> Value {
+        json!({"loadBalancer": {"ingress": [{"ip": ip}]}})
+    }
+
+    #[test]
+    fn no_kind_of_service_takes_a_needed_port() {
+        for (ip, needed, free) in [
+            ("10.0.0.1", &[22, 80, 2222, 7443, 10_250, 30_443][..], &[443, 8472, 30_001][..]),
+            ("10.0.0.2", &[22, 10_250], &[2222]),
+            ("10.0.0.3", &[22, 2380, 6443], &[]),
+            ("10.96.0.1", &[443], &[]),
+            ("192.0.2.1", &[], &[22, 80, 6443]),
+        ] {
+            for port in needed.iter().chain(free) {
+                let ports = json!([{"port": port}]);
+                let external = redirects(json!({"ports": ports, "externalIPs": [ip]}), json!({}));
+                let spec = json!({"ports": ports, "loadBalancerSourceRanges": ["192.0.2.0/24"], "externalTrafficPolicy": "Local"});
+                assert_eq!([external, redirects(spec, status_with(ip))], [free.contains(port); 2], "{ip}:{port}");
+            }
+        }
+        let node_port = |port: u16| redirects(json!({"ports": [{"port": 1, "nodePort": port}]}), json!({}));
+        assert_eq!([30_443, 30_001].map(node_port), [false, true]);
+    }
+
+    #[test]
+    fn a_built_in_load_balancer_has_only_the_ports_in_its_status() {
+        let mut status = status_with("10.0.0.3");
+        status["loadBalancer"]["ingress"][0]["ports"] = json!([{"port": 81, "protocol": "TCP"}]);
+        status["conditions"] = json!([{
+            "type": api::service::NODE_ADDRESSES, "status": "True", "reason": "", "message": "",
+            "lastTransitionTime": "2020-01-01T00:00:00Z",
+        }]);
+        assert_eq!([81, 82].map(|port| redirects(json!({"ports": [{"port": port}]}), status.clone())), [true, false]);
+    }
+}
