@@ -48,6 +48,7 @@ pub(super) fn create_missing(view: &View<'_>, ordinal: i64, plan: &mut Plan) {
         plan.note(view.set, "SuccessfulCreate", message);
         let mut metadata = owner::dependent(view.set, name, Some(&template.metadata));
         metadata.owner_references = wanted_owner(view, ordinal).map(|owner| vec![owner]);
+        metadata.finalizers.clone_from(&template.metadata.finalizers);
         view.spec.selector.match_labels.iter().flatten().for_each(|(key, value)| label(&mut metadata, key, value));
         plan.writes.push(Write::create(&PersistentVolumeClaim { metadata, spec: template.spec.clone(), status: None }));
     }
@@ -64,7 +65,12 @@ pub(super) fn set_owners(view: &View<'_>, plan: &mut Plan) {
     for claim in of_pods.chain(left).filter(|claim| !claim.is_terminating()) {
         let Some((_, ordinal)) = split_name(claim.name()) else { continue };
         let is_ours = |owner: &OwnerReference| owner.uid == view.set.uid() || is_pod(view, ordinal, owner);
-        let wanted = wanted_owner(view, ordinal).filter(|_| claim.controller().is_none_or(is_ours));
+        let mut wanted = wanted_owner(view, ordinal);
+        if wanted.take_if(|_| !claim.controller().is_none_or(is_ours)).is_some() {
+            let message =
+                format!("The retention policy does not apply to claim {}, which has another controller", claim.name());
+            plan.warn(view.set, "ConflictingController", message);
+        }
         if !claim.owners().iter().filter(|owner| is_ours(owner)).eq(&wanted) {
             let others = claim.owners().iter().filter(|owner| !is_ours(owner)).cloned();
             let patch = ObjectMeta { owner_references: Some(others.chain(wanted).collect()), ..ObjectMeta::default() };

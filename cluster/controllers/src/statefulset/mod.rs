@@ -8,6 +8,8 @@
 //!
 //! **Invariant:** an identity has at most one pod, because the pod's name is the identity and no delete here is forced (C13).
 //!
+//! **Invariant:** a template that fails replaces no further pod (`a_bad_update_spares_the_pods_that_it_has_not_reached`).
+//!
 //! Unlike upstream, a pod that cannot start is replaced when the template changes, so a rollback needs no manual delete.
 
 mod claims;
@@ -128,6 +130,34 @@ impl View<'_> {
         self.ordinals().start + i64::from(rolling.and_then(|rolling| rolling.partition).unwrap_or(0))
     }
 
+    /// Returns the active pods of a revision that are above an ordinal and not surplus.
+    fn above(&self, ordinal: i64, revision: &ControllerRevision) -> impl Iterator<Item = &Pod> {
+        let pods = self.pods.range(ordinal + 1..self.ordinals().end).map(|(_, pod)| *pod);
+        pods.filter(move |pod| pod::is_active(pod) && revision_of(pod) == revision.name())
+    }
+
+    /// Returns whether a new template has an unavailable pod above an ordinal.
+    fn is_update_failing(&self, ordinal: i64) -> bool {
+        self.update.name() != self.current.name() && self.above(ordinal, self.update).any(|pod| !self.is_available(pod))
+    }
+
+    /// Returns whether the pods above an ordinal speak for the old template: the new one fails, or only the old one has worked.
+    fn prefers_current(&self, ordinal: i64) -> bool {
+        let works = |revision| self.above(ordinal, revision).any(pod::is_ready);
+        self.is_update_failing(ordinal) || (works(self.current) && !works(self.update))
+    }
+
+    /// Returns whether a new pod gets the old template. As upstream, the partition alone decides if there is one.
+    fn is_held_back(&self, ordinal: i64) -> bool {
+        let strategy = self.spec.update_strategy.as_ref().filter(|it| it.type_.as_deref() == Some("RollingUpdate"));
+        ordinal < self.partition()
+            || (strategy.is_some_and(|it| it.rolling_update.is_none()) && self.prefers_current(ordinal))
+    }
+
+    fn is_ordered(&self) -> bool {
+        self.spec.pod_management_policy.as_deref() != Some("Parallel")
+    }
+
     fn min_ready_seconds(&self) -> i32 {
         self.spec.min_ready_seconds.unwrap_or(0)
     }
@@ -147,7 +177,7 @@ impl View<'_> {
     }
 
     fn new_pod(&self, ordinal: i64) -> Pod {
-        let held_back = (ordinal < self.partition()).then(|| revision::template(self.current)).flatten();
+        let held_back = self.is_held_back(ordinal).then(|| revision::template(self.current)).flatten();
         let (template, revision) =
             held_back.as_ref().map_or((&self.spec.template, self.update), |template| (template, self.current));
         let mut pod = pod::from_template(template, self.set.namespace());
@@ -167,7 +197,10 @@ impl View<'_> {
         let number = |is: &dyn Fn(&Pod) -> bool| self.pods.values().filter(|pod| is(pod)).count();
         let at =
             |revision: &ControllerRevision| number(&|pod| !pod.is_terminating() && revision_of(pod) == revision.name());
-        let (ready, updated) = (number(&pod::is_ready), at(self.update));
+        // As upstream, a terminating pod counts for as long as it is ready.
+        let is_ready = |pod: &Pod| !pod::is_terminal(pod) && pod::is_ready(pod);
+        let available = number(&|pod| is_ready(pod) && pod::is_available(pod, self.min_ready_seconds(), self.now));
+        let (ready, updated) = (number(&is_ready), at(self.update));
         let wanted = self.spec.replicas.unwrap_or(1);
         let is_rolled_out = [self.pods.len(), ready, updated].map(count) == [wanted; 3];
         let current = if is_rolled_out { self.update } else { self.current };
@@ -176,7 +209,7 @@ impl View<'_> {
         status.current_revision.clone_from(&current.metadata.name);
         status.update_revision.clone_from(&self.update.metadata.name);
         set_count(&mut status.ready_replicas, ready);
-        set_count(&mut status.available_replicas, number(&|pod| self.is_available(pod)));
+        set_count(&mut status.available_replicas, available);
         set_count(&mut status.current_replicas, at(current));
         set_count(&mut status.updated_replicas, updated);
         status

@@ -1,7 +1,7 @@
 //! The order in which the pods of a StatefulSet are created, removed and updated.
 
 use super::{View, claims};
-use crate::fields::{count, patch_metadata};
+use crate::fields::{count, patch_metadata, size};
 use crate::history::revision_of;
 use crate::percent::scaled;
 use crate::pod::{self, BURST};
@@ -11,7 +11,7 @@ use client::{Plan, Write};
 
 /// Plans the creates and deletes of pods.
 pub(super) fn plan(view: &View<'_>, plan: &mut Plan) {
-    let is_ordered = view.spec.pod_management_policy.as_deref() != Some("Parallel");
+    let is_ordered = view.is_ordered();
     for ordinal in view.ordinals() {
         let is_available = fill(view, ordinal, plan);
         if (is_ordered && !is_available) || plan.writes.len() >= BURST {
@@ -35,18 +35,17 @@ fn fill(view: &View<'_>, ordinal: i64, plan: &mut Plan) -> bool {
         create(view, ordinal, plan);
         return false;
     };
-    if view.is_available(pod) {
+    if pod::is_active(pod) {
         restore_identity(view, ordinal, pod, plan);
+    }
+    if view.is_available(pod) {
         return true;
     }
     if pod.is_terminating() {
         plan.wait(format!("pod {} is terminating", pod.name()));
     } else if pod::is_terminal(pod) {
-        let (namespace, set) = (view.set.namespace(), view.set.name());
-        let message = format!("StatefulSet {namespace}/{set} is recreating terminated Pod {}", pod.name());
-        plan.warn(view.set, "RecreatingTerminatedPod", message);
         delete(view, pod, plan);
-    } else if is_outdated(view, ordinal, pod) && is_stuck(view, pod) {
+    } else if is_replaced_early(view, ordinal, pod) {
         mark::sometimes!("a stateful pod of a broken template is replaced");
         delete(view, pod, plan);
     } else {
@@ -92,23 +91,30 @@ fn remove_in_order(view: &View<'_>, last: &Pod, lower: &[&Pod], plan: &mut Plan)
     }
 }
 
-/// Deletes outdated pods from the highest ordinal down, as far as `maxUnavailable` allows.
+/// Deletes outdated pods from the highest ordinal down, as far as `maxUnavailable` allows. Without that field, as upstream, one pod
+/// is replaced at a time whatever the state of the lower ones.
 fn roll(view: &View<'_>, plan: &mut Plan) {
     let replicas = view.spec.replicas.unwrap_or(1);
     let rolling = view.spec.update_strategy.as_ref().and_then(|strategy| strategy.rolling_update.as_ref());
     let limit = rolling.and_then(|rolling| scaled(rolling.max_unavailable.as_ref()?, replicas, false).ok());
-    let members = || view.pods.range(view.ordinals());
-    let unavailable = replicas - count(members().filter(|(_, pod)| view.is_available(pod)).count());
-    let mut allowed = limit.unwrap_or(1).max(1) - unavailable;
-    let is_left = |pod: &Pod| pod::is_active(pod) && !is_stuck(view, pod);
-    for (_, pod) in members().rev().filter(|(ordinal, pod)| is_outdated(view, **ordinal, pod) && is_left(pod)) {
-        if view.is_available(pod) {
-            if allowed <= 0 {
-                return;
+    let available = count(view.pods.range(view.ordinals()).filter(|(_, pod)| view.is_available(pod)).count());
+    let mut spare = limit.map_or(1, |limit| limit.max(1) - (replicas - available));
+    let mut turns = size(limit.unwrap_or(1)).clamp(1, BURST);
+    for ordinal in view.ordinals().rev() {
+        if let Some(pod) = view.pods.get(&ordinal).filter(|pod| pod::is_active(pod)) {
+            let (is_outdated, is_available) = (is_outdated(view, ordinal, pod), view.is_available(pod));
+            if is_available && (!is_outdated || spare <= 0) {
+                continue;
             }
-            allowed -= 1;
+            if is_outdated {
+                spare -= i32::from(is_available);
+                delete(view, pod, plan);
+            }
         }
-        delete(view, pod, plan);
+        turns -= 1;
+        if turns == 0 {
+            return;
+        }
     }
 }
 
@@ -116,6 +122,13 @@ fn roll(view: &View<'_>, plan: &mut Plan) {
 fn is_outdated(view: &View<'_>, ordinal: i64, pod: &Pod) -> bool {
     let strategy = view.spec.update_strategy.as_ref().and_then(|strategy| strategy.type_.as_deref());
     strategy != Some("OnDelete") && ordinal >= view.partition() && revision_of(pod) != view.update.name()
+}
+
+/// Returns whether a pod that holds up an ordered set gets the new template before its turn.
+fn is_replaced_early(view: &View<'_>, ordinal: i64, pod: &Pod) -> bool {
+    let is_current = revision_of(pod) == view.current.name();
+    let is_spared = || if is_current { view.prefers_current(ordinal) } else { view.is_update_failing(ordinal) };
+    view.is_ordered() && is_outdated(view, ordinal, pod) && is_stuck(view, pod) && !is_spared()
 }
 
 /// Returns whether waiting for a pod may be in vain: it cannot start, or its template was never rolled out.

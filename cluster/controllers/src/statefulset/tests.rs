@@ -109,3 +109,70 @@ fn a_huge_set_is_planned_in_bursts() {
     fake.create::<StatefulSet>("db", workload("v1", &json!({"replicas": i32::MAX, "podManagementPolicy": "Parallel"})));
     assert_eq!(fake.plan::<StatefulSet>(&mut { ROW }, "db").writes.len(), pod::BURST);
 }
+
+fn set_ready(fake: &mut Fake, pod: &str, ready: &str, waiting: Option<&str>) {
+    let container = json!({"name": "c", "state": {"waiting": {"reason": waiting}}});
+    let status = json!({"conditions": [{"type": "Ready", "status": ready}], "containerStatuses": [container]});
+    fake.patch::<Pod>(pod, &json!({"status": status}));
+}
+
+#[test]
+fn a_bad_update_spares_the_pods_that_it_has_not_reached() {
+    for policy in ["OrderedReady", "Parallel"] {
+        let fields = json!({"replicas": 3, "podManagementPolicy": policy, "updateStrategy": {"type": "RollingUpdate"}});
+        let (mut fake, _) = started("v1", &fields);
+        assert_eq!(after(&mut fake, &with_image("broken")), "-2 | +2");
+        set_ready(&mut fake, "db-0", "False", Some("CrashLoopBackOff"));
+        assert_eq!(rounds(&mut fake), "");
+        fake.remove::<Pod>("d", "db-0");
+        assert_eq!(rounds(&mut fake), "+0");
+        assert_eq!(fake.read::<Pod>("db-0")["spec"]["containers"][0]["image"], "v1");
+        assert_eq!(after(&mut fake, &with_image("v2")), "-2 | +2 | -1 | +1 | -0 | +0");
+    }
+}
+
+#[test]
+fn a_crashing_pod_of_a_working_template_gets_no_untried_one_before_its_turn() {
+    let (mut fake, _) = started("v1", &json!({"replicas": 2}));
+    set_ready(&mut fake, "db-0", "False", Some("CrashLoopBackOff"));
+    assert_eq!(after(&mut fake, &with_image("broken")), "");
+    set_ready(&mut fake, "db-0", "True", None);
+    assert_eq!(rounds(&mut fake), "-1 | +1");
+}
+
+#[test]
+fn unready_parallel_pods_are_replaced_in_turn() {
+    for (limit, unready, expected) in
+        [(None, "012", "-2 | +2"), (None, "0", "-2 | +2"), (Some(1), "0", "-0 | +0"), (Some(2), "012", "-2 -1 | +1 +2")]
+    {
+        for waiting in [None, Some("CrashLoopBackOff")] {
+            let strategy = json!({"rollingUpdate": {"maxUnavailable": limit}});
+            let (mut fake, _) =
+                started("v1", &json!({"replicas": 3, "podManagementPolicy": "Parallel", "updateStrategy": strategy}));
+            unready.chars().for_each(|ordinal| set_ready(&mut fake, &format!("db-{ordinal}"), "False", waiting));
+            assert_eq!(after(&mut fake, &with_image("broken")), expected, "{limit:?} {unready}");
+        }
+    }
+}
+
+#[test]
+fn a_terminating_pod_is_available_while_it_is_ready() {
+    let (mut fake, _) = started("v1", &json!({}));
+    fake.patch::<StatefulSet>("db", &with_image("v2"));
+    assert_eq!(fake.run::<StatefulSet>(&mut { ROW }, "db"), "-db-0");
+    assert_eq!(fake.read::<StatefulSet>("db")["status"]["availableReplicas"], 1);
+}
+
+#[test]
+fn a_claim_has_the_finalizers_of_its_template_and_keeps_another_controller() {
+    let spec = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
+    let templates = json!([{"metadata": {"name": "data", "finalizers": ["example.com/backup"]}, "spec": spec}]);
+    let policy = json!({"whenDeleted": "Delete"});
+    let (mut fake, _) =
+        started("v1", &json!({"volumeClaimTemplates": templates, "persistentVolumeClaimRetentionPolicy": policy}));
+    assert_eq!(fake.read::<PersistentVolumeClaim>("data-db-0")["metadata"]["finalizers"][0], "example.com/backup");
+    let other = json!({"apiVersion": "example.com/v1", "kind": "Pool", "name": "p", "uid": "p", "controller": true});
+    fake.patch::<PersistentVolumeClaim>("data-db-0", &json!({"metadata": {"ownerReferences": [other]}}));
+    let plan = fake.plan::<StatefulSet>(&mut { ROW }, "db");
+    assert_eq!((plan.writes.len(), plan.notes[0].reason), (0, "ConflictingController"));
+}

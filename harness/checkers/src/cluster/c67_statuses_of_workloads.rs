@@ -94,8 +94,8 @@ impl End<'_> {
         self.pods.iter().copied().filter(|pod| controller_uid(pod).is_some_and(|uid| owners.contains(&uid))).collect()
     }
 
-    fn available(&self, said: i64, pods: &[&Pod]) -> Count {
-        ("availableReplicas", said, if self.has_true_clocks { count(pods, serves) } else { said })
+    fn available(&self, said: i64, ready: i64) -> Count {
+        ("availableReplicas", said, if self.has_true_clocks { ready } else { said })
     }
 
     fn of_replica_set(&self, set: &ReplicaSet) -> Option<Vec<Count>> {
@@ -104,7 +104,7 @@ impl End<'_> {
             generation(&set.metadata, status.observed_generation),
             ("replicas", status.replicas.into(), count(&pods, is_active)),
             ("readyReplicas", number(status.ready_replicas), count(&pods, serves)),
-            self.available(number(status.available_replicas), &pods),
+            self.available(number(status.available_replicas), count(&pods, serves)),
         ])
     }
 
@@ -117,7 +117,7 @@ impl End<'_> {
             ("replicas", number(status.replicas), count(&pods, is_active)),
             ("readyReplicas", number(status.ready_replicas), count(&pods, serves)),
             ("updatedReplicas", number(status.updated_replicas), count(&pods, is_of(&spec.template))),
-            self.available(number(status.available_replicas), &pods),
+            self.available(number(status.available_replicas), count(&pods, serves)),
         ])
     }
 
@@ -126,11 +126,12 @@ impl End<'_> {
             (workload.spec.as_ref()?, workload.status.as_ref()?, self.pods_of(&[workload.uid()]));
         let generation = generation(&workload.metadata, Some(status.observed_generation));
         if key.starts_with(STATEFUL_SETS) {
+            let ready = count(&pods, |pod| !is_terminal(pod) && is_ready(pod));
             return Some(vec![
                 generation,
                 ("replicas", status.replicas, count(&pods, |_| true)),
-                ("readyReplicas", status.ready_replicas, count(&pods, is_ready)),
-                self.available(status.available_replicas, &pods),
+                ("readyReplicas", status.ready_replicas, ready),
+                self.available(status.available_replicas, ready),
                 ("updatedReplicas", status.updated_replicas, count(&pods, is_of(&spec.template))),
             ]);
         }
