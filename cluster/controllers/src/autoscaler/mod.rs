@@ -176,7 +176,12 @@ impl Round<'_> {
         if current < least {
             return Some((least, "Current number of replicas below Spec.MinReplicas".to_owned()));
         }
-        let (proposed, metric) = self.propose(scale, current, &memory.answers)?;
+        let Some((proposed, metric)) = self.propose(scale, current, &memory.answers) else {
+            if let Some(cause) = self.plan.notes.first().map(|note| note.message.clone()) {
+                self.plan.warn(self.autoscaler, "FailedComputeMetricsReplicas", cause);
+            }
+            return None;
+        };
         let message = format!("the HPA was able to successfully calculate a replica count from {metric}");
         self.set(ACTIVE, true, "ValidMetricFound", &message);
         let (stable, (reason, message)) = memory.recent.stabilize(self.spec, current, proposed, self.now.monotonic);

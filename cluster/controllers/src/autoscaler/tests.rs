@@ -10,6 +10,7 @@ struct Scaled {
     controller: Autoscalers,
     replicas: i64,
     paths: Vec<String>,
+    events: Vec<&'static str>,
 }
 
 impl Scaled {
@@ -26,7 +27,7 @@ impl Scaled {
             );
         }
         fake.run_pods();
-        Self { fake, controller: Autoscalers::default(), replicas: 4, paths: Vec::new() }
+        Self { fake, controller: Autoscalers::default(), replicas: 4, paths: Vec::new(), events: Vec::new() }
     }
 
     /// Decides after a while, with these values in thousandths for the first pods. Returns the size.
@@ -44,6 +45,7 @@ impl Scaled {
                 }
             }
             if plan.reads.is_empty() {
+                self.events = plan.notes.iter().map(|note| note.reason).collect();
                 return self.replicas;
             }
             let answers =
@@ -137,5 +139,7 @@ fn a_missing_metric_prevents_scaling_down_but_not_up() {
     let of = |name: &str| json!({"type": "Resource", "resource": {"name": name, "target": {"type": "Utilization", "averageUtilization": 80}}});
     let mut scaled = at_once(&json!([of("cpu"), of("memory")]));
     assert_eq!((scaled.after(15, &[20; 4]), scaled.reason(1)), (4, json!("FailedGetResourceMetric")));
+    assert_eq!(scaled.events, ["FailedGetResourceMetric", "FailedComputeMetricsReplicas"]);
     assert_eq!(scaled.after(15, &[120; 4]), 6);
+    assert_eq!(scaled.events, ["FailedGetResourceMetric", "SuccessfulRescale"]);
 }

@@ -17,14 +17,59 @@ use api::core::v1::ObjectReference;
 use api::cron::{Schedule, TimeZone, time_zone};
 use api::{ObjectExt, Time, Timestamp};
 use client::plan::reference;
-use client::{Caches, Key, Now, Plan, Propagation, Row, Watch, Write};
+use client::{Caches, Controller, Key, Now, Plan, Propagation, Watch, Write};
+use std::collections::BTreeMap;
 
-/// The controller.
-pub const ROW: Row = Row {
-    name: "cronjob-controller",
-    watches: || vec![Watch::own::<CronJob>(), Watch::controlled_by::<Job, CronJob>()],
-    reconcile,
-};
+/// The controller. It remembers when schedules were edited. As upstream, a new leader takes an earlier tick of an edited schedule
+/// for a missed one.
+#[derive(Default)]
+pub struct CronJobs {
+    followed: BTreeMap<Key, Followed>,
+}
+
+/// The schedule of a CronJob that is not suspended, as of its last reconcile.
+struct Followed {
+    uid: String,
+    /// The schedule and its time zone.
+    times: (String, Option<String>),
+    /// Time of the last edit. Earlier ticks were never due.
+    since: Timestamp,
+    /// The tick that is to start next.
+    awaited: Timestamp,
+}
+
+impl Controller for CronJobs {
+    fn name(&self) -> &'static str {
+        "cronjob-controller"
+    }
+
+    fn watches(&self) -> Vec<Watch> {
+        vec![Watch::own::<CronJob>(), Watch::controlled_by::<Job, CronJob>()]
+    }
+
+    fn reconcile(&mut self, caches: &Caches, key: &Key, now: Now) -> Plan {
+        let before = self.followed.remove(key);
+        let cron = caches.get::<CronJob>(&key.namespace, &key.name).map(|cron| &**cron);
+        let Some(cron @ CronJob { spec: Some(spec), .. }) = cron else { return Plan::nothing() };
+        let times = (spec.schedule.clone(), spec.time_zone.clone());
+        let since = match before.filter(|before| before.uid == cron.uid()) {
+            // An edit does not cancel a run that is overdue.
+            Some(before) if before.times != times && before.awaited > now.wall => now.wall,
+            Some(before) => before.since.min(now.wall),
+            None => Timestamp::MIN,
+        };
+        let mut followed = Followed { uid: cron.uid().to_owned(), times, since, awaited: Timestamp::MAX };
+        let plan = plan(caches, cron, spec, &mut followed, now);
+        if spec.suspend != Some(true) {
+            self.followed.insert(key.clone(), followed);
+        }
+        plan
+    }
+
+    fn restart(&mut self) {
+        self.followed.clear();
+    }
+}
 
 /// Annotation with the tick of a Job.
 const TICK: &str = "batch.kubernetes.io/cronjob-scheduled-timestamp";
@@ -41,10 +86,8 @@ struct View<'a> {
     now: Timestamp,
 }
 
-fn reconcile(caches: &Caches, key: &Key, now: Now) -> Plan {
+fn plan(caches: &Caches, cron: &CronJob, spec: &CronJobSpec, followed: &mut Followed, now: Now) -> Plan {
     let mut plan = Plan::nothing();
-    let cron = caches.get::<CronJob>(&key.namespace, &key.name).map(|cron| &**cron);
-    let Some(cron @ CronJob { spec: Some(spec), .. }) = cron else { return plan };
     let jobs = caches.controlled::<Job>(cron.uid()).filter(|job| job.namespace() == cron.namespace());
     let mut jobs: Vec<&Job> = jobs.map(|job| &**job).collect();
     jobs.sort_by_key(|job| job.created());
@@ -70,7 +113,7 @@ fn reconcile(caches: &Caches, key: &Key, now: Now) -> Plan {
             .for_each(|job| view.delete(job, &mut plan));
     }
     if spec.suspend != Some(true)
-        && let Err((reason, message)) = view.follow_schedule(last, &mut plan)
+        && let Err((reason, message)) = view.follow_schedule(last, followed, &mut plan)
     {
         plan.warn(cron, reason, message);
     }
@@ -88,9 +131,12 @@ impl View<'_> {
     }
 
     fn status(&self, old: &CronJobStatus, plan: &mut Plan) -> CronJobStatus {
+        let has_replaced = self.spec.concurrency_policy.as_deref() == Some("Replace")
+            && self.jobs.iter().any(|job| tick_of(job).map(Time) > old.last_schedule_time);
         for listed in old.active.iter().flatten() {
             let name = listed.name.as_deref().unwrap_or_default();
             match self.jobs.iter().find(|job| job.metadata.uid == listed.uid).map(|job| finished(job)) {
+                None if has_replaced => {}
                 None => plan.note(self.cron, "MissingJob", format!("Active job went missing: {name}")),
                 Some(Some(end)) => {
                     plan.note(
@@ -117,7 +163,12 @@ impl View<'_> {
     ///
     /// # Errors
     /// Reason and message of a warning that says why no Job starts.
-    fn follow_schedule(&self, last: Timestamp, plan: &mut Plan) -> Result<(), (&'static str, String)> {
+    fn follow_schedule(
+        &self,
+        last: Timestamp,
+        followed: &mut Followed,
+        plan: &mut Plan,
+    ) -> Result<(), (&'static str, String)> {
         let (text, zone) = (&self.spec.schedule, self.spec.time_zone.as_deref().unwrap_or("UTC"));
         let zone = time_zone(zone).map_err(|why| ("UnknownTimeZone", format!("invalid timeZone: {zone:?}: {why}")))?;
         let schedule = Schedule::parse(text)
@@ -126,8 +177,13 @@ impl View<'_> {
         let next = schedule.next(&zone, due.unwrap_or(last));
         let next = next.ok_or_else(|| ("InvalidSchedule", format!("invalid schedule: {text} : no date matches it")))?;
         plan.requeue(wall::wait(next, 0, self.now));
+        let due = due.filter(|tick| *tick > followed.since);
+        followed.awaited = due.unwrap_or(next);
         let Some(tick) = due else { return Ok(()) };
-        let missed = || std::iter::successors(Some(last), |at| schedule.next(&zone, *at)).take_while(|at| *at < tick);
+        let missed = || {
+            std::iter::successors(Some(last.max(followed.since)), |at| schedule.next(&zone, *at))
+                .take_while(|at| *at < tick)
+        };
         match self.spec.starting_deadline_seconds {
             Some(deadline_s) if self.now.as_second() - tick.as_second() > deadline_s => {
                 mark::sometimes!("a tick of a CronJob is too late to start");

@@ -122,6 +122,11 @@ impl View<'_> {
         self.places.iter().filter(|place| place.fit == Fit::Wanted)
     }
 
+    /// Returns the nodes that keep their pod until it is outdated, and get no new one.
+    fn tolerated(&self) -> impl Iterator<Item = &Place<'_>> {
+        self.places.iter().filter(|place| place.fit == Fit::Tolerated)
+    }
+
     fn is_updated(&self, pod: &Pod) -> bool {
         self.hashes.contains(&revision_of(pod))
     }
@@ -137,7 +142,9 @@ impl View<'_> {
         };
         let misplaced =
             self.places.iter().filter(|it| matches!(it.fit, Fit::Tolerated | Fit::Unfit) && !it.pods.is_empty());
-        let (desired, available) = (self.wanted().count(), number(&|pod| self.is_available(pod)));
+        // As upstream, a terminating pod counts for as long as it is ready.
+        let available = number(&|pod| pod::is_available(pod, self.spec.min_ready_seconds.unwrap_or(0), self.now));
+        let desired = self.wanted().count();
         status.observed_generation = Some(self.set.generation());
         status.desired_number_scheduled = count(desired);
         status.current_number_scheduled = count(number(&|_| true));

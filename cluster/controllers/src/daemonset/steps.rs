@@ -73,9 +73,14 @@ fn surplus<'a>(view: &View<'_>, place: &Place<'a>, surges: bool) -> Vec<&'a Pod>
 
 fn delete_outdated<'a>(view: &'a View<'a>, limit: usize) -> Vec<Step<'a>> {
     let unavailable = view.wanted().filter(|place| !place.pods.iter().any(|pod| view.is_available(pod))).count();
-    let outdated = view.wanted().flat_map(active).filter(|pod| !view.is_updated(pod));
+    retire(view, view.wanted().chain(view.tolerated()), limit.saturating_sub(unavailable))
+}
+
+/// Deletes the outdated pods of these nodes: all that are unavailable, and `spare` others.
+fn retire<'a>(view: &View<'_>, places: impl Iterator<Item = &'a Place<'a>>, spare: usize) -> Vec<Step<'a>> {
+    let outdated = places.flat_map(active).filter(|pod| !view.is_updated(pod));
     let (serving, broken): (Vec<&Pod>, Vec<&Pod>) = outdated.partition(|pod| view.is_available(pod));
-    broken.into_iter().chain(serving.into_iter().take(limit.saturating_sub(unavailable))).map(Step::Delete).collect()
+    broken.into_iter().chain(serving.into_iter().take(spare)).map(Step::Delete).collect()
 }
 
 fn surge<'a>(view: &'a View<'a>, limit: usize) -> Vec<Step<'a>> {
@@ -84,5 +89,9 @@ fn surge<'a>(view: &'a View<'a>, limit: usize) -> Vec<Step<'a>> {
         view.wanted().filter(|it| matches!(it.pods[..], [pod] if pod::is_active(pod) && !view.is_updated(pod)));
     let (serving, broken): (Vec<_>, Vec<_>) = outdated.partition(|place| view.is_available(place.pods[0]));
     let next = broken.into_iter().chain(serving.into_iter().take(limit.saturating_sub(surging)));
-    next.map(|place| Step::CreateOn(place.node)).collect()
+    // A pod that gets no successor goes once enough others serve.
+    let served = view.wanted().chain(view.tolerated()).filter(|it| it.pods.iter().any(|pod| view.is_available(pod)));
+    let mut steps = retire(view, view.tolerated(), served.count().saturating_sub(view.wanted().count()));
+    steps.extend(next.map(|place| Step::CreateOn(place.node)));
+    steps
 }

@@ -77,3 +77,23 @@ fn a_new_revision_gets_its_number_from_a_current_cache() {
     let plan = fake.plan::<DaemonSet>(&mut controller, "logs");
     assert_eq!((plan.writes.len(), plan.needs.len()), (0, 1));
 }
+
+#[test]
+fn an_update_removes_the_pod_of_a_node_that_gets_no_new_one() {
+    for surge in [0, 1] {
+        let mut cluster = Cluster::new(
+            &json!({"updateStrategy": {"rollingUpdate": {"maxSurge": surge, "maxUnavailable": 1 - surge}}}),
+        );
+        cluster.after::<Node>("a", &json!({"spec": {"taints": [{"key": "reserved", "effect": "NoSchedule"}]}}));
+        cluster.after::<DaemonSet>("logs", &with_image("v2"));
+        assert_eq!(cluster.0.names::<Pod>().len(), 2);
+    }
+}
+
+#[test]
+fn a_terminating_pod_is_available_while_it_is_ready() {
+    let Cluster(mut fake, mut controller) = Cluster::new(&json!({}));
+    fake.patch::<DaemonSet>("logs", &with_image("v2"));
+    assert!(fake.run::<DaemonSet>(&mut controller, "logs").starts_with('-'));
+    assert_eq!(fake.read::<DaemonSet>("logs")["status"]["numberAvailable"], 3);
+}

@@ -5,11 +5,16 @@ use crate::owner;
 use crate::percent::scaled;
 use crate::replicaset::Replicated;
 use api::apps::v1::{Deployment, ReplicaSet, StatefulSet};
+use api::autoscaling::v1::Scale;
 use api::core::v1::{Pod, ReplicationController};
-use api::policy::v1::PodDisruptionBudgetSpec;
+use api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec};
+use api::resource::{Resource, Subresource};
 use api::{IntOrString, ObjectExt};
-use client::Caches;
+use client::{Answers, Caches};
 use std::collections::BTreeMap;
+
+/// The UID and the replicas of a controller, or the reason why they are unknown.
+pub type Size = Result<(String, i32), String>;
 
 /// The numbers of pods that a budget implies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,15 +53,47 @@ pub fn desired(spec: Option<&PodDisruptionBudgetSpec>, view: &BudgetView<'_>) ->
 fn expected(view: &BudgetView<'_>) -> Result<i32, String> {
     let mut sizes: BTreeMap<String, i32> = BTreeMap::new();
     for pod in view.pods.iter().filter(|pod| pod.controller().is_some()) {
-        let (uid, size) = (view.scale)(pod).ok_or_else(|| format!("found no controllers for pod {:?}", pod.name()))?;
+        let (uid, size) = (view.scale)(pod)?;
         sizes.insert(uid, size);
     }
     Ok(sizes.values().fold(0, |sum: i32, size| sum.saturating_add(*size)))
 }
 
+/// Returns whether a budget depends on the sizes of its pods' controllers.
+pub fn needs_sizes(budget: &PodDisruptionBudget) -> bool {
+    let spec = budget.spec.as_ref();
+    spec.is_some_and(|it| it.max_unavailable.is_some() || matches!(it.min_available, Some(IntOrString::String(_))))
+}
+
+/// Returns whether a kind has the subresource `scale`.
+pub fn has_scale(kind: &Resource) -> bool {
+    kind.subresources.contains(&Subresource::Scale)
+}
+
+/// Returns the path of the scale of a pod's controller, unless the caches have its size.
+pub fn scale_path(caches: &Caches, pod: &Pod) -> Option<String> {
+    let owner = pod.controller()?;
+    let kind = caches.resource(owner.api_version.split_once('/').map_or("", |(group, _)| group), &owner.kind)?;
+    let is_cached = kind.is::<StatefulSet>() || kind.is::<ReplicaSet>() || kind.is::<ReplicationController>();
+    (has_scale(kind) && !is_cached).then(|| kind.path(pod.namespace(), &api::go::url::escape(&owner.name)) + "/scale")
+}
+
+/// Returns the size of a pod's controller. `scales` has the answers for [`scale_path`].
+pub fn size_of(caches: &Caches, scales: &Answers, pod: &Pod) -> Size {
+    let size = match scale_path(caches, pod).and_then(|path| scales.get(&path)) {
+        Some(answer) => {
+            let scale: Scale = serde_json::from_slice(answer.as_ref()?).map_err(|error| error.to_string())?;
+            let uid = scale.metadata.uid.filter(|uid| pod.controller().is_some_and(|owner| owner.uid == *uid));
+            uid.map(|uid| (uid, scale.spec.and_then(|spec| spec.replicas).unwrap_or(0)))
+        }
+        None => cached_size(caches, pod),
+    };
+    size.ok_or_else(|| format!("found no controllers for pod {:?}", pod.name()))
+}
+
 /// Returns UID and size of a pod's controller: a StatefulSet, a ReplicationController, a ReplicaSet, or the
 /// Deployment above that.
-pub fn scale_of(caches: &Caches, pod: &Pod) -> Option<(String, i32)> {
+fn cached_size(caches: &Caches, pod: &Pod) -> Option<(String, i32)> {
     if let Some(set) = owner::of::<StatefulSet, Pod>(caches, pod) {
         return Some((set.uid().to_owned(), set.spec.as_ref().and_then(|spec| spec.replicas).unwrap_or(1)));
     }

@@ -16,14 +16,14 @@ mod expected;
 #[cfg(test)]
 mod tests;
 
-use crate::pod;
+use crate::{lag, pod};
 use api::apps::v1::{Deployment, ReplicaSet, StatefulSet};
 use api::core::v1::{Pod, ReplicationController};
 use api::meta::v1::Condition;
 use api::object::seconds;
 use api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetStatus};
 use api::{Object, ObjectExt, SignedDuration, Time, Timestamp, selector};
-use client::{Caches, Key, Now, Plan, Row, Watch, Write};
+use client::{Answers, Caches, Controller, Key, Now, Plan, Watch, Write};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,20 +38,64 @@ const DISRUPTION_ALLOWED: &str = "DisruptionAllowed";
 /// Delay before the next look at a budget if the cache of pods is older than the budget.
 const CATCH_UP: Duration = Duration::from_secs(1);
 
-/// Creates the controller. Its keys are budgets.
-pub fn row() -> Row {
-    Row { name: "disruption-controller", watches, reconcile }
+/// The controller. Its keys are budgets.
+#[derive(Default)]
+pub struct Budgets {
+    /// The scales of custom controllers that were read for the next plan of a budget.
+    scales: BTreeMap<Key, Answers>,
 }
 
-fn watches() -> Vec<Watch> {
-    vec![
-        Watch::own::<PodDisruptionBudget>(),
-        Watch::map::<Pod>(|caches, pod| budgets(caches, pod.namespace(), pod.labels())),
-        owners::<Deployment>(),
-        owners::<StatefulSet>(),
-        owners::<ReplicaSet>(),
-        owners::<ReplicationController>(),
-    ]
+impl Controller for Budgets {
+    fn name(&self) -> &'static str {
+        "disruption-controller"
+    }
+
+    fn watches(&self) -> Vec<Watch> {
+        vec![
+            Watch::own::<PodDisruptionBudget>(),
+            Watch::map::<Pod>(|caches, pod| budgets(caches, pod.namespace(), pod.labels())),
+            owners::<Deployment>(),
+            owners::<StatefulSet>(),
+            owners::<ReplicaSet>(),
+            owners::<ReplicationController>(),
+            Watch::every(
+                |kind| expected::has_scale(kind) && api::resource::find(&kind.group, &kind.kind).is_none(),
+                |caches, _, owner| {
+                    let pods = caches.controlled::<Pod>(owner.uid.as_deref().unwrap_or_default());
+                    pods.flat_map(|pod| budgets(caches, pod.namespace(), pod.labels())).collect()
+                },
+            ),
+        ]
+    }
+
+    fn reconcile(&mut self, caches: &Caches, key: &Key, now: Now) -> Plan {
+        let scales = self.scales.remove(key).unwrap_or_default();
+        let Some(budget) = caches.get::<PodDisruptionBudget>(&key.namespace, &key.name) else { return Plan::nothing() };
+        let pods: Vec<Arc<Pod>> =
+            caches.list::<Pod>(&key.namespace).filter(|pod| selects(budget, pod.labels())).cloned().collect();
+        let sized = pods.iter().filter(|_| expected::needs_sizes(budget));
+        let paths: BTreeSet<String> = sized.filter_map(|pod| expected::scale_path(caches, pod)).collect();
+        if paths.iter().any(|path| !scales.contains_key(path)) {
+            return Plan { reads: paths.into_iter().collect(), ..Plan::nothing() };
+        }
+        let pods_revision = caches.revision(Pod::resource());
+        let knows_all = budget.resource_version().parse().is_ok_and(|revision: i64| pods_revision >= revision);
+        let scale = |pod: &Pod| expected::size_of(caches, &scales, pod);
+        let mut plan = plan(budget, &BudgetView { pods: &pods, knows_all, scale: &scale }, now.wall);
+        if !paths.is_empty() {
+            // A read may have failed, or a change may have come just after it.
+            plan.requeue(lag::POLL);
+        }
+        plan
+    }
+
+    fn answered(&mut self, key: &Key, answers: Answers) {
+        self.scales.insert(key.clone(), answers);
+    }
+
+    fn restart(&mut self) {
+        self.scales.clear();
+    }
 }
 
 /// Watches owners of pods. Most of their updates are of the status, on which no budget depends.
@@ -84,24 +128,14 @@ fn selects(budget: &PodDisruptionBudget, labels: &BTreeMap<String, String>) -> b
     selector.is_some_and(|selector| selector::matches(selector, labels))
 }
 
-fn reconcile(caches: &Caches, key: &Key, now: Now) -> Plan {
-    let Some(budget) = caches.get::<PodDisruptionBudget>(&key.namespace, &key.name) else { return Plan::nothing() };
-    let pods: Vec<Arc<Pod>> =
-        caches.list::<Pod>(&key.namespace).filter(|pod| selects(budget, pod.labels())).cloned().collect();
-    let pods_revision = caches.revision(Pod::resource());
-    let knows_all = budget.resource_version().parse().is_ok_and(|revision: i64| pods_revision >= revision);
-    let scale = |pod: &Pod| expected::scale_of(caches, pod);
-    plan(budget, &BudgetView { pods: &pods, knows_all, scale: &scale }, now.wall)
-}
-
 /// Everything that a plan needs to know besides the budget.
 pub struct BudgetView<'a> {
     /// The selected pods.
     pub pods: &'a [Arc<Pod>],
     /// True if `pods` is at least as new as the budget, so that no pod is missing.
     pub knows_all: bool,
-    /// Returns UID and size of a pod's controller, if it has one with a size.
-    pub scale: &'a dyn Fn(&Pod) -> Option<(String, i32)>,
+    /// Returns UID and size of a pod's controller, or the reason why they are unknown.
+    pub scale: &'a dyn Fn(&Pod) -> expected::Size,
 }
 
 /// Plans the status update of a budget.
@@ -119,6 +153,14 @@ pub fn plan(budget: &PodDisruptionBudget, view: &BudgetView<'_>, now: Timestamp)
             failed(budget, &error, now)
         }
     };
+    if let Some(bare) = view.pods.iter().find(|pod| expected::needs_sizes(budget) && pod.controller().is_none()) {
+        let advice = "set minAvailable to a number to count such pods";
+        plan.warn(
+            budget,
+            "UnmanagedPods",
+            format!("Pod {} has no controller, so it is not expected; {advice}", bare.name()),
+        );
+    }
     if normal(&status) == normal(&old) {
         return plan;
     }

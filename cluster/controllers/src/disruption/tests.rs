@@ -71,6 +71,10 @@ fn now(second: i64) -> Now {
     Now { wall: at(second), monotonic: Duration::ZERO }
 }
 
+fn reconcile(caches: &Caches, key: &Key, now: Now) -> Plan {
+    Budgets::default().reconcile(caches, key, now)
+}
+
 fn written(plan: &Plan) -> Option<PodDisruptionBudget> {
     let write = plan.writes.first()?;
     let client::write::Verb::Update { body, .. } = &write.verb else { panic!("{write} is no update") };
@@ -224,4 +228,33 @@ fn an_owner_queues_the_budgets_of_its_pods_whatever_its_template_says() {
     caches.store_mut::<Pod>().put(Arc::new(pod("r1")));
     assert_eq!(of_owner(&caches, &deployment(1)), [Key::new("default", "budget")]);
     assert_eq!(of_owner(&caches, &set(1, true)), [Key::new("default", "budget")]);
+}
+
+#[test]
+fn the_size_of_another_controller_is_read_from_its_scale() {
+    let mut member = pod("r1");
+    member.metadata.owner_references = Some(vec![deployment(0).controller_ref()]);
+    let caches = caches(budget("max 2"), "", 0).with(deployment(0)).with(member);
+    let (mut controller, key) = (Budgets::default(), Key::new("default", "budget"));
+    let scale =
+        |uid: &str| Ok(serde_json::json!({"metadata": {"uid": uid}, "spec": {"replicas": 2}}).to_string().into());
+    for (answer, expected) in [
+        (scale("deployment"), "of 2, allowed 1"),
+        (scale("namesake"), "found no controllers"),
+        (Err("timeout".to_owned()), "SyncFailed \"timeout\""),
+    ] {
+        let reads = controller.reconcile(&caches, &key, now(0)).reads;
+        assert_eq!(reads, ["/apis/apps/v1/namespaces/default/deployments/deployment/scale"]);
+        controller.answered(&key, Answers::from([(reads[0].clone(), answer)]));
+        let plan = controller.reconcile(&caches, &key, now(0));
+        assert!(show(&written(&plan).unwrap()).contains(expected) && plan.requeue_after.is_some(), "{plan:?}");
+    }
+}
+
+#[test]
+fn bare_pods_get_a_warning_where_they_do_not_count() {
+    for (rule, warns) in [("max 1", true), ("min 50%", true), ("min 1", false)] {
+        let plan = reconcile(&caches(budget(rule), "o1", 0), &Key::new("default", "budget"), now(0));
+        assert_eq!(plan.notes.iter().any(|note| note.reason == "UnmanagedPods"), warns, "{rule}");
+    }
 }

@@ -118,6 +118,10 @@ fn bind(claim: &Claim, volume: &PersistentVolume) -> Plan {
             annotate(&mut bound.metadata, BOUND_BY_CONTROLLER, "yes");
         }
         annotate(&mut bound.metadata, BIND_COMPLETED, "yes");
+        // Upstream selects a node only for a volume that has to be provisioned.
+        if claim_ref(volume).is_none() || volume.annotations().contains_key(BOUND_BY_CONTROLLER) {
+            bound.metadata.annotations.get_or_insert_default().remove(SELECTED_NODE);
+        }
         plan.writes.push(Write::update(&bound));
     } else if let (status, Some(spec)) = (bound.status.get_or_insert_default(), &volume.spec)
         && status.phase.as_deref() != Some("Bound")

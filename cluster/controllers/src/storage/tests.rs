@@ -145,3 +145,15 @@ fn a_folder_on_nfs_is_deleted_by_whichever_node_is_ready() {
     assert_eq!(settle(&mut fake), "");
     assert!(["n1", "n2"].iter().all(|node| fake.read::<Node>(node)["metadata"]["annotations"][key].is_null()));
 }
+
+#[test]
+fn only_a_provisioned_claim_keeps_its_selected_node() {
+    let node = |fake: &Fake| fake.read::<Claim>("a")["metadata"]["annotations"][SELECTED_NODE].take();
+    assert_eq!(node(&provisioned(&json!({}))), "n1");
+    let mut fake = Fake::new();
+    fake.create::<Node>("n1", json!({}));
+    add_volume(&mut fake, "v", "2Gi");
+    add_claim(&mut fake, "a", &json!({}));
+    fake.patch::<Claim>("a", &json!({"metadata": {"annotations": {SELECTED_NODE: "n1"}}}));
+    assert_eq!((settle(&mut fake), node(&fake)), ("v:Bound".to_owned(), Value::Null));
+}
