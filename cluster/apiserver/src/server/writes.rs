@@ -15,7 +15,7 @@ use crate::request::query::invalid_options;
 use crate::request::route::Target;
 use crate::storage::store::status;
 use crate::txn::fence::Fence;
-use crate::write::delete::{self, DeleteOptions, Deleted, Propagation};
+use crate::write::delete::{self, DeleteOptions, Deleted};
 use crate::write::token_request;
 use crate::write::update::{Edit, Edited};
 use admission::Operation;
@@ -167,8 +167,7 @@ impl Call<'_> {
             }
             Deleted::Gone(stored) => Ok(Reply::value(200, &delete::gone(&stored)?)),
             Deleted::Later(stored) => {
-                let accepted =
-                    options.orphan_dependents == Some(false) || options.propagation == Some(Propagation::Foreground);
+                let accepted = options.orphan_dependents == Some(false);
                 core.reply(if accepted { 202 } else { 200 }, target, stored, form).await
             }
         }

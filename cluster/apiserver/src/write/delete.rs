@@ -16,11 +16,12 @@ use crate::core::{Core, Decision};
 use crate::model;
 use crate::request::query::{ListOptions, Query, check_dry_run, invalid_options};
 use crate::request::route::Target;
-use crate::storage::keys;
 use crate::storage::stored::{Stored, map_at, meta, meta_text, seconds, set_meta, texts, with_ownership};
+use crate::storage::{keys, lookup};
 use crate::txn::pending::PendingTxn;
 use crate::write::create::is_service;
 use ::admission::Operation;
+use api::core::v1::Endpoints;
 use api::definition::CustomResourceDefinition;
 use api::status::FieldError;
 use api::{Resource, SignedDuration, Status, Timestamp};
@@ -399,8 +400,24 @@ impl Core {
     ) {
         if is_service(resource) {
             self.allocator(tree, &mut self.random()).remove(object, change);
+            self.delete_endpoints(tree, object, change);
         }
         change.remove(key);
+    }
+
+    /// Deletes the Endpoints of a Service, whoever wrote them. A controller could not tell them from those of a future Service.
+    pub(super) fn delete_endpoints(&self, tree: &Tree, service: &Value, change: &mut PendingTxn) {
+        let resource = api::resource::of::<Endpoints>();
+        let (namespace, name) = (meta_text(service, "namespace"), meta_text(service, "name"));
+        let (key, stored) = (keys::object(resource, namespace, name), lookup::object(tree, resource, namespace, name));
+        change.expect(key.clone(), stored.as_ref().map_or(0, |stored| stored.revision));
+        let Some(stored) = stored else { return };
+        match stored.decode().and_then(|object| decide(resource, &object, &DeleteOptions::default(), self.now())) {
+            Ok(Deletion::Remove) => change.remove(key),
+            Ok(Deletion::Mark(marked)) => change.put(key, stored.replaced(&marked)),
+            // Unreadable Endpoints must not keep their Service.
+            Ok(Deletion::Pending) | Err(_) => {}
+        }
     }
 
     /// Deletes the selected objects of a collection. Returns their last states.

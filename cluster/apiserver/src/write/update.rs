@@ -242,6 +242,7 @@ impl Attempt<'_> {
         }
         if is_released {
             allocator.remove(old, txn);
+            self.core.delete_endpoints(self.tree, old, txn);
         }
         Ok(())
     }

@@ -221,3 +221,25 @@ fn the_range_of_services_is_an_object() {
         assert_eq!(range.body["spec"]["cidrs"], json!(["10.96.0.0/16"]));
     });
 }
+
+#[test]
+fn endpoints_are_deleted_when_their_service_is_gone() {
+    const ENDPOINTS: &str = "/api/v1/namespaces/a/endpoints";
+    rt::task::block_on(async {
+        let api = Api::new().await;
+        for (name, finalizers) in [("plain", json!([])), ("held", json!(["example.com/keep"]))] {
+            api.call("POST", SERVICES, &service(name, "ClusterIP").to_string()).await;
+            api.call("POST", ENDPOINTS, &json!({"metadata": {"name": name, "finalizers": finalizers}}).to_string())
+                .await;
+        }
+        let endpoints = async |name: &str| api.call("GET", &format!("{ENDPOINTS}/{name}"), "").await;
+        for query in ["dryRun=All", "propagationPolicy=Foreground"] {
+            assert_eq!(api.call("DELETE", &format!("{SERVICES}/plain?{query}"), "").await.code, 200);
+            assert_eq!(endpoints("plain").await.code, 200);
+        }
+        api.call("PATCH", &format!("{SERVICES}/plain"), r#"{"metadata": {"finalizers": null}}"#).await;
+        assert_eq!(endpoints("plain").await.code, 404);
+        api.call("DELETE", &format!("{SERVICES}/held"), "").await;
+        assert!(endpoints("held").await.body["metadata"]["deletionTimestamp"].is_string());
+    });
+}
