@@ -10,8 +10,9 @@ use std::ffi::OsString;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
+use std::time::Duration;
 
-/// Run Kubernetes' conformance tests against a cluster
+/// Run Seaworthy's own versions of Kubernetes' conformance tests against a cluster
 #[derive(Debug, Parser)]
 #[command(name = "cargo conformance", bin_name = "cargo conformance", after_help = AFTER)]
 struct Arguments {
@@ -24,6 +25,9 @@ struct Arguments {
     /// What runs the containers of a fresh cluster: `hollow`, or `containerd`, which needs root
     #[arg(long, value_name = "NAME", default_value = "hollow", value_parser = runtime, conflicts_with = "kubeconfig")]
     runtime: Runtime,
+    /// Leave out the tests that need real containers, for a cluster whose nodes only imitate them
+    #[arg(long, requires = "kubeconfig")]
+    no_containers: bool,
     /// Number of tests that run at the same time
     #[arg(long, value_name = "N", default_value_t = 16, value_parser = clap::value_parser!(u16).range(1..=256))]
     parallel: u16,
@@ -46,6 +50,9 @@ Examples:
 
 /// Number of hollow nodes of a fresh cluster: some tests need two, and spread pods over more.
 const NODES: u32 = 3;
+
+/// The API server's own limit. A busy Kubernetes takes longer to build its OpenAPI document than our components would wait.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// First argument with which this program replaces itself by another that ends with its parent.
 const TETHER: &str = "--tether";
@@ -78,7 +85,7 @@ fn main() -> ExitCode {
 fn run(arguments: &Arguments) -> anyhow::Result<bool> {
     // Hollow nodes do not run what containers contain. Whose containers do is not known of other clusters.
     let is_hollow = arguments.kubeconfig.is_none() && arguments.runtime == Runtime::Hollow;
-    let most = if is_hollow { Needs::Pods } else { Needs::Containers };
+    let most = if is_hollow || arguments.no_containers { Needs::Pods } else { Needs::Containers };
     let chosen: Vec<&'static Behaviour> =
         conformance::all().iter().filter(|behaviour| is_in_focus(behaviour, &arguments.focus)).collect();
     if chosen.is_empty() {
@@ -99,7 +106,7 @@ fn run(arguments: &Arguments) -> anyhow::Result<bool> {
         // Another cluster may have had the same address, and another API.
         (cluster.kubeconfig(), vec![("KUBECACHEDIR", cluster.kubeconfig().with_extension("cache"))])
     };
-    let api = real::client_config(&kubeconfig)?;
+    let api = ClientConfig { request_timeout: REQUEST_TIMEOUT, ..real::client_config(&kubeconfig)? };
     variables.push(("KUBECONFIG", kubeconfig));
     let reports = rt::task::block_on(test(api, programs(variables), &chosen, arguments.parallel.into()));
     Ok(summary(&reports, beyond.len(), if has_one_node { "two nodes" } else { "real containers" }))

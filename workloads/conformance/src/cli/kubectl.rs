@@ -261,11 +261,7 @@ async fn a_difference_is_shown(context: &Context) -> Outcome {
 
 async fn services_are_made_for_others(context: &Context) -> Outcome {
     create(context, &primary()).await?;
-    let pod = wait_primary(context).await?;
-    let mut wait = context.wait("the container has logged something", POD_START);
-    while context.kubectl(&["logs", &pod, "primary"], "").await?.is_empty() {
-        wait.again().await?;
-    }
+    wait_primary(context).await?;
     for (kind, name, new, port) in [("rc", "primary", "first", 1234), ("service", "first", "second", 2345)] {
         let (named, at) = (format!("--name={new}"), format!("--port={port}"));
         context.kubectl(&["expose", kind, name, &named, &at, "--target-port=6379"], "").await?;

@@ -152,14 +152,14 @@ async fn make_unready(context: &Context, pods: &Objects<'_>, name: &str) -> Outc
         };
         conditions.filter(has).count()
     };
+    let mut wait = context.wait("the pod is ready", POD_START);
     loop {
         let mut pod = pods.read(&format!("/{name}/status")).await?;
-        // In a storm, the new container may not have started yet.
-        if context.is_stormy() && number(&pod, "True") < 2 {
-            pods.wait_for(name, "is ready", POD_START, is_ready).await?;
+        // The new image restarts the container, and the pod is not ready meanwhile.
+        if number(&pod, "True") < 2 {
+            wait.again_after(&pod["status"]["conditions"]).await?;
             continue;
         }
-        ensure(number(&pod, "True") == 2, format!("the pod is not ready: {}", pod["status"]["conditions"]))?;
         for condition in pod["status"]["conditions"].as_array_mut().into_iter().flatten() {
             if READINESS.iter().any(|kind| condition["type"] == *kind) {
                 condition["status"] = "False".into();
