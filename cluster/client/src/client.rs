@@ -13,6 +13,7 @@ use crate::error::{Error, is_refusal, status_of};
 use crate::fence::{Belief, Fence};
 use crate::held::{Erased, take};
 use crate::options::{DeleteOptions, ListOptions, WatchOptions};
+use crate::refusals::Refusals;
 use crate::request::{ApiRequest, JSON, MERGE_PATCH, call_of, delete_body};
 use crate::servers::{GENERATION_HEADER, Servers};
 use crate::transport::{Answer, Failed, Pool, number, whole};
@@ -122,6 +123,7 @@ struct Connections {
     servers: Servers,
     endpoints: Mutex<Endpoints>,
     random: Mutex<Random>,
+    refusals: Refusals,
 }
 
 /// The epoch that a leader's writes carry.
@@ -160,6 +162,7 @@ impl Client {
             endpoints: Mutex::new(Endpoints::new(tls)),
             servers: servers.clone(),
             random: Mutex::new(rt::random::stream("client")),
+            refusals: Refusals::default(),
         };
         Self {
             shared: Arc::new(shared),
@@ -414,7 +417,13 @@ impl Client {
 
     /// Sends a request and returns the body of the answer, if it succeeds.
     fn change(&self, call: ApiRequest) -> BoxFuture<'_, Result<Bytes, Error>> {
-        Box::pin(async move { self.send(&call).await?.success() })
+        Box::pin(async move {
+            self.send(&call).await?.success().inspect_err(|error| {
+                if call.method != Method::GET {
+                    self.shared.refusals.report(self.user_agent(), &call, error);
+                }
+            })
+        })
     }
 
     /// Sends a request and returns the answer, whatever its status code.

@@ -75,7 +75,7 @@ impl Error {
         self.has_cause("StaleRound")
     }
 
-    fn has_cause(&self, reason: &str) -> bool {
+    pub(crate) fn has_cause(&self, reason: &str) -> bool {
         let causes = self.status().and_then(|status| status.details.causes.as_deref()).unwrap_or_default();
         causes.iter().any(|cause| cause.reason.as_deref() == Some(reason))
     }

@@ -267,7 +267,13 @@ impl Observed {
                 (Host::Node(_) | Host::Client(_), LogEvent::Mark(_) | LogEvent::Leads { .. })
                 | (Host::Member(_), LogEvent::Leads { leads: false, .. })
                 | (Host::Member(_) | Host::Client(_), LogEvent::Container { .. })
-                | (_, LogEvent::Commits { .. } | LogEvent::Elected { .. } | LogEvent::Effect { .. }) => {}
+                | (
+                    _,
+                    LogEvent::Commits { .. }
+                    | LogEvent::Elected { .. }
+                    | LogEvent::Effect { .. }
+                    | LogEvent::InvalidWrite(_),
+                ) => {}
             }
             self.happenings.push(ProcessEvent { at_ns, host, what: Happened::Logged(said.what) });
         }

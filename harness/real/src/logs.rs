@@ -36,6 +36,8 @@ pub(crate) enum LogEvent {
     Elected { lease: String, epoch: i64, leads: bool },
     /// A controller is about to perform a write of a plan.
     Effect { controller: String, key: String },
+    /// The API server refused a component's write as invalid.
+    InvalidWrite(String),
     /// A container started, was adopted, was signalled or exited.
     Container { event: Event, pod_uid: String, name: String, id: String },
 }
@@ -58,6 +60,7 @@ pub(crate) enum Event {
 struct Line {
     timestamp: String,
     target: String,
+    message: String,
     mark: String,
     lead: String,
     term: u64,
@@ -82,6 +85,7 @@ impl Default for Line {
         Self {
             timestamp: text(),
             target: text(),
+            message: text(),
             mark: text(),
             lead: text(),
             term: 0,
@@ -102,12 +106,13 @@ impl Default for Line {
     }
 }
 
-/// Parses a line of a log. Returns `None` for other lines, such as warnings.
+/// Parses a line of a log. Returns `None` for other lines, such as most warnings.
 pub(crate) fn parse(line: &str) -> Option<LogEntry> {
     // A panic's message is not JSON, and a warning may have fields of other types.
     let line: Line = serde_json::from_str(line).ok()?;
     let what = match line.target.as_str() {
         "mark" => LogEvent::Mark(line.mark),
+        client::INVALID_WRITE => LogEvent::InvalidWrite(line.message),
         "lead" => match line.lead.as_str() {
             "leads" => LogEvent::Leads { term: line.term, leads: true },
             "steps down" => LogEvent::Leads { term: line.term, leads: false },

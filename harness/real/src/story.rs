@@ -68,6 +68,9 @@ impl Teller {
                 self.told.sights.push(ClusterEvent::Agent { at_ns, node, up: false })
             }
             (_, Happened::Logged(LogEvent::Mark(text))) => *self.told.marks.entry(text).or_default() += 1,
+            (_, Happened::Logged(LogEvent::InvalidWrite(warning))) => {
+                self.told.sights.push(ClusterEvent::InvalidWrite { at_ns, warning });
+            }
             (Host::Member(member), Happened::Logged(what)) => self.member_said(at_ns, member, what),
             (Host::Node(node), Happened::Logged(LogEvent::Container { event, pod_uid, name, id })) => {
                 self.container(event, Container { at_ns, node, pod_uid, name, id });
@@ -115,8 +118,8 @@ impl Teller {
             LogEvent::Effect { controller, key } => {
                 self.told.sights.push(ClusterEvent::Effect { at_ns, member, controller, key });
             }
-            // Marks are already counted, and servers run no containers.
-            LogEvent::Mark(_) | LogEvent::Container { .. } => {}
+            // Marks and warnings are already counted, and servers run no containers.
+            LogEvent::Mark(_) | LogEvent::InvalidWrite(_) | LogEvent::Container { .. } => {}
         }
     }
 

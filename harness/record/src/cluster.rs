@@ -210,6 +210,8 @@ pub enum ClusterEvent {
         /// First revision that remains after the compaction.
         revision: i64,
     },
+    /// A component warned that the API server refused its write as invalid.
+    InvalidWrite { at_ns: Ns, warning: String },
 }
 
 impl ClusterEvent {
@@ -223,6 +225,7 @@ impl ClusterEvent {
             | ClusterEvent::Agent { at_ns, .. }
             | ClusterEvent::Elected { at_ns, .. }
             | ClusterEvent::Effect { at_ns, .. }
+            | ClusterEvent::InvalidWrite { at_ns, .. }
             | ClusterEvent::Compacts { at_ns, .. } => *at_ns,
         }
     }

@@ -112,6 +112,7 @@ guarantees! {
     C78 Nodes Safety "A node grants the resizes that fit, and no others.";
     C79 Nodes Safety "A full node evicts only the pods that fill it.";
     C80 Api Safety "Secrets are stored encrypted.";
+    C81 Api Safety "No write of a component is refused as invalid.";
 }
 
 /// Longest election timeout of the store's members.

@@ -103,6 +103,9 @@ impl Listener {
                 let mut warning = Warning(format!("{target}:"));
                 event.record(&mut warning);
                 observer.warned(at_ns, member, &warning.0);
+                if target == client::INVALID_WRITE && member.or(number(&self.nodes)).is_some() {
+                    observer.saw(ClusterEvent::InvalidWrite { at_ns, warning: warning.0 });
+                }
             }
         }
     }

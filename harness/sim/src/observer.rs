@@ -196,6 +196,7 @@ impl Observer {
             ClusterEvent::Signalled { .. }
             | ClusterEvent::Agent { .. }
             | ClusterEvent::Effect { .. }
+            | ClusterEvent::InvalidWrite { .. }
             | ClusterEvent::Compacts { .. } => {}
         }
         self.log.line(sight.at_ns(), |line| {

@@ -98,6 +98,7 @@ fn runs(record: &Record, node: u32) -> Vec<Ran<'_>> {
             | ClusterEvent::Agent { .. }
             | ClusterEvent::Elected { .. }
             | ClusterEvent::Effect { .. }
+            | ClusterEvent::InvalidWrite { .. }
             | ClusterEvent::Compacts { .. } => {}
         }
     }

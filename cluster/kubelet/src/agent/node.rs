@@ -221,11 +221,7 @@ impl NodeStatusLoop {
                         earliest = now.monotonic + self.config.status_interval;
                     }
                     Err(error) => {
-                        if super::writer::is_invalid(&error) {
-                            tracing::warn!(%error, "the API server refuses the node's status as invalid");
-                        } else {
-                            tracing::debug!(%error, "cannot update the node's status");
-                        }
+                        tracing::debug!(%error, "cannot update the node's status");
                         let wait = backoff.next(&mut random);
                         earliest = now.monotonic + wait;
                         report_at = report_at.max(earliest);

@@ -197,12 +197,6 @@ async fn write(client: &Client, mut base: Arc<Pod>, job: &Job) -> Outcome {
                     }
                     continue;
                 }
-                // Unlike an outage, this does not end by itself, and the pod's status in the API stays stale.
-                Err(error) if is_invalid(&error) => {
-                    let (namespace, pod) = (job.pod.namespace(), job.pod.name());
-                    tracing::warn!(%error, namespace, pod, "the API server refuses a pod's status as invalid");
-                    return Outcome::Failed;
-                }
                 Err(error) => {
                     tracing::debug!(%error, pod = job.pod.name(), "cannot update a pod's status");
                     return Outcome::Failed;
@@ -212,11 +206,6 @@ async fn write(client: &Client, mut base: Arc<Pod>, job: &Job) -> Outcome {
         return if job.delete { confirm(client, base).await } else { Outcome::Done(base) };
     }
     Outcome::Failed
-}
-
-/// Returns whether the API server could not parse or validate an object.
-pub(super) fn is_invalid(error: &Error) -> bool {
-    matches!(error.code(), 400 | 422)
 }
 
 /// Reads the pod again. Returns `None` if it is gone, even if another pod has its name now.

@@ -86,6 +86,7 @@ fn effects(world: &World<'_>, findings: &mut Findings) {
             | ClusterEvent::Exited { .. }
             | ClusterEvent::NodeDown { .. }
             | ClusterEvent::Agent { .. }
+            | ClusterEvent::InvalidWrite { .. }
             | ClusterEvent::Compacts { .. } => {}
         }
     }

@@ -149,6 +149,7 @@ fn running<'a>(world: &World<'a>, outage: &Outage) -> BTreeMap<&'a str, &'a Cont
             | ClusterEvent::Agent { .. }
             | ClusterEvent::Elected { .. }
             | ClusterEvent::Effect { .. }
+            | ClusterEvent::InvalidWrite { .. }
             | ClusterEvent::Compacts { .. } => {}
         }
     }
@@ -186,6 +187,7 @@ fn containers(
             | ClusterEvent::Agent { .. }
             | ClusterEvent::Elected { .. }
             | ClusterEvent::Effect { .. }
+            | ClusterEvent::InvalidWrite { .. }
             | ClusterEvent::Compacts { .. } => continue,
         };
         let Some(life) = lives.get(container.pod_uid.as_str()) else { continue };

@@ -79,6 +79,7 @@ impl<'a> Running<'a> {
                 | ClusterEvent::Agent { .. }
                 | ClusterEvent::Elected { .. }
                 | ClusterEvent::Effect { .. }
+                | ClusterEvent::InvalidWrite { .. }
                 | ClusterEvent::Compacts { .. } => {}
             }
         }

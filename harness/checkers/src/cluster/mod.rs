@@ -83,6 +83,7 @@ mod c77_admission_rules;
 mod c78_resizes;
 mod c79_memory_pressure;
 mod c80_encrypted_secrets;
+mod c81_valid_writes;
 mod c8_caches_converge;
 mod constraints;
 mod documents;
@@ -181,7 +182,7 @@ pub(crate) fn judge(record: &Record, log: &Log<'_>) -> (Vec<Verdict>, Vec<Outage
 /// clients and nodes saw, which a restore may have undone.
 const JUDGED_ACROSS_RESTORES: &[Guarantee] = {
     use Guarantee::*;
-    &[C8, C15, C16, C18, C19, C21, C30, C32, C36, C40, C41, C45, C48, C49, C51, C55, C63, C67, C76, C80]
+    &[C8, C15, C16, C18, C19, C21, C30, C32, C36, C40, C41, C45, C48, C49, C51, C55, C63, C67, C76, C80, C81]
 };
 
 /// Judges the record of a restored cluster. Guarantees that cannot be judged there are vacuous.
@@ -265,6 +266,7 @@ fn verdicts(world: &World<'_>) -> Vec<Verdict> {
         c78_resizes::check,
         c79_memory_pressure::check,
         c80_encrypted_secrets::check,
+        c81_valid_writes::check,
     ];
     let verdicts = checks.iter().map(|check| check(world));
     if world.record.config.tests.is_none() {

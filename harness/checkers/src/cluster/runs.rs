@@ -41,6 +41,7 @@ pub(crate) fn runs<'a>(record: &'a Record) -> Runs<'a> {
             | ClusterEvent::Agent { .. }
             | ClusterEvent::Elected { .. }
             | ClusterEvent::Effect { .. }
+            | ClusterEvent::InvalidWrite { .. }
             | ClusterEvent::Compacts { .. } => {}
         }
     }
