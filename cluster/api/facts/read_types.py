@@ -74,18 +74,18 @@ class Member:
 
     name: str
     type: GoType
-    tags: dict
-    markers: dict
+    tags: dict[str, str]
+    markers: dict[str, list[str]]
 
 
 @dataclass
 class Declaration:
     """A named type: a struct with members, or another name for `type`."""
 
-    markers: dict
-    members: list = None
+    markers: dict[str, list[str]]
+    members: list[Member] | None = None
     is_empty: bool = False
-    type: GoType = None
+    type: GoType | None = None
 
 
 @dataclass
@@ -93,16 +93,16 @@ class Package:
     """The declarations of a folder of Go sources."""
 
     name: str  # As in OpenAPI, such as `io.k8s.api.core.v1`.
-    imports: dict = field(default_factory=dict)
-    types: dict = field(default_factory=dict)
-    constants: list = field(default_factory=list)  # Name, type or "", and text of each string constant.
+    imports: dict[str, str] = field(default_factory=dict)
+    types: dict[str, Declaration] = field(default_factory=dict)
+    constants: list[tuple[str, str, str]] = field(default_factory=list)  # Name, type or "", and text of each string constant.
 
 
 # ---------------------------------------------------------------------------------------------------------- Go sources
 
 def markers(comment):
     """Returns the markers in a comment: `+listMapKey=ip` becomes {"listMapKey": ["ip"]}."""
-    found = {}
+    found: dict[str, list[str]] = {}
     for name, value in re.findall(r"^\s*//\s*\+([\w.:-]+)=?(.*)$", comment, re.M):
         found.setdefault(name, []).append(value.strip())
     return found
@@ -135,9 +135,9 @@ class Release:
 
     def __init__(self, folders):
         self.folders = folders  # Of each module, by its name without `k8s.io/`.
+        self.package = functools.cache(self.read_package)
 
-    @functools.cache
-    def package(self, path):
+    def read_package(self, path):
         """Returns a package by its import path, or None if it is outside the modules."""
         _, _, inside = path.partition("k8s.io/")
         module, _, folder = inside.partition("/")
@@ -191,7 +191,10 @@ def kind(release, go_type):
         return "bytes"
     if end.text in BASIC:
         return BASIC[end.text][0]
-    container, element = re.fullmatch(r"(\*|\[\]|map\[[\w.]+\])(.*)", end.text).groups()
+    match = re.fullmatch(r"(\*|\[\]|map\[[\w.]+\])(.*)", end.text)
+    if not match:
+        raise Unreadable(f"{end.package.name} uses {end.text}, which is not a pointer, a list or a map")
+    container, element = match.groups()
     prefix = {"*": "", "[]": "list:"}.get(container, "map:")
     return prefix + kind(release, end.inside(element))
 
@@ -315,7 +318,7 @@ def download(version):
     if done.returncode:
         reasons = re.findall(r'"Error": "(.*)"', done.stdout) or [done.stderr]
         raise Unreadable(f"Go cannot download the modules; is there a release {version}? {reasons[0]}")
-    return dict(zip(PACKAGES, map(pathlib.Path, re.findall(r'"Dir": "(.*)"', done.stdout))))
+    return dict(zip(PACKAGES, map(pathlib.Path, re.findall(r'"Dir": "(.*)"', done.stdout)), strict=True))
 
 
 def main():

@@ -7,28 +7,29 @@ import re
 import subprocess
 import tempfile
 from pathlib import Path
+from typing import Any
 
 HERE = Path(__file__).resolve().parent
 MODULES = ["k8s.io/apiextensions-apiserver@v0.35.12", "k8s.io/apiserver@v0.35.12", "github.com/google/cel-go@v0.26.0"]
 GROUP_MAX_BYTES = 20_000
 
 
-def go(work, *arguments, **environment):
+def go(work: Path, *arguments: str, **environment: str) -> str:
     return subprocess.check_output(["go", *arguments], cwd=work, env={**os.environ, **environment}, text=True)
 
 
-def hooked(source):
+def hooked(source: str) -> str:
     """Makes upstream's tests record each rule before they run it."""
     estimates = source.find("func TestCelEstimatedCostStability")
 
-    def hook(call):
+    def hook(call: re.Match[str]) -> str:
         value = "nil" if 0 <= estimates < call.start() else "tt.obj"
         return f"record(tt.schema, {value}, {call[1]}); {call[0]}"
 
     return re.sub(r"s := withRule\(\*tt.schema, (\w+)\)", hook, source).replace("t.Parallel()", "")
 
 
-def answers(work):
+def answers(work: Path) -> list[dict[str, Any]]:
     go(work, "mod", "init", "record")
     go(work, "get", *MODULES)
     cache = Path(go(work, "env", "GOMODCACHE").strip())
@@ -43,12 +44,12 @@ def answers(work):
     return [json.loads(line) for line in (work / "answers.jsonl").open()]
 
 
-def compact(value):
+def compact(value: object) -> str:
     return json.dumps(value, separators=(",", ":"), ensure_ascii=False)
 
 
-def main():
-    groups = {}
+def main() -> None:
+    groups: dict[str, dict[str, Any]] = {}
     with tempfile.TemporaryDirectory() as work:
         for row in answers(Path(work)):
             head = compact({key: row.pop(key) for key in ("schema", "self") if key in row})

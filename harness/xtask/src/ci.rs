@@ -75,6 +75,8 @@ enum Runner {
     IdleCargo,
     /// The testbed itself: `cargo trial` would wait for the lock of a build in the other lane.
     Seatrial,
+    /// A script of the workspace.
+    Bash,
 }
 
 impl Step {
@@ -90,7 +92,11 @@ impl Step {
     }
 
     fn command_line(&self) -> String {
-        let program = if self.runner == Runner::Seatrial { "cargo trial" } else { "cargo" };
+        let program = match self.runner {
+            Runner::Cargo | Runner::IdleCargo => "cargo",
+            Runner::Seatrial => "cargo trial",
+            Runner::Bash => "bash",
+        };
         format!("{program} {}", self.arguments.join(" "))
     }
 }
@@ -167,7 +173,7 @@ fn stages(once: bool) -> Vec<Stage> {
                 Step { on_request: once, ..cargo("clippy", "clippy --all-targets -- -D warnings") },
                 cargo(PROGRAMS, "build --bins"),
             ],
-            logged: Vec::new(),
+            logged: vec![Step::new(Runner::Bash, "python", "harness/xtask/lint-python.sh")],
         },
         Stage {
             shown: vec![Step { runner: Runner::IdleCargo, ..cargo("build, tests", "build --all-targets") }],
@@ -196,7 +202,7 @@ fn stages(once: bool) -> Vec<Stage> {
 }
 
 /// Returns the path of a program of the workspace. Cargo puts all of them beside this one.
-fn program(name: &str) -> PathBuf {
+pub fn program(name: &str) -> PathBuf {
     std::env::current_exe().unwrap_or_default().with_file_name(name)
 }
 
@@ -292,6 +298,7 @@ fn outcome(root: &Path, step: &Step, log: Option<&Path>) -> std::io::Result<Outc
         Runner::Cargo => cargo(root),
         Runner::IdleCargo => idle_cargo(root),
         Runner::Seatrial => in_workspace(Command::new(program("seatrial")), root),
+        Runner::Bash => in_workspace(Command::new("bash"), root),
     };
     command.envs(step.environment.iter().copied());
     if let Some(log) = log {

@@ -181,7 +181,8 @@ def watches(core, apps):
 
 def informer(core, apps):
     """A list and a watch from it on, in a thread, as controllers have it: in the end its cache is what there is."""
-    cache, stopped = {}, threading.Event()
+    cache: dict[str, object] = {}
+    stopped = threading.Event()
     listed = core.list_namespaced_config_map(NAMESPACE)
     cache.update((it.metadata.name, it.data) for it in listed.items)
 

@@ -14,7 +14,7 @@ from wire import entries, serve
 NODE = sys.argv[1]
 SOCKET = "/run/csi.sock"
 STAGE_UNSTAGE_VOLUME, EXPAND_VOLUME, SINGLE_NODE_WRITER = 1, 3, 1
-answered = set()
+answered: set[object] = set()
 
 
 def note(file, text):

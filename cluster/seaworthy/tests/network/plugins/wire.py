@@ -1,6 +1,7 @@
 """gRPC and protobuf for the plug-ins of the tests. Messages are dictionaries by field number, as the specifications give them."""
 
 from concurrent.futures import ThreadPoolExecutor
+from typing import Any
 
 import grpc
 
@@ -31,7 +32,8 @@ class Message:
     """A decoded message. Absent fields read as empty."""
 
     def __init__(self, data):
-        self.fields, self.data = {}, data
+        self.fields: dict[int, list[Any]] = {}
+        self.data = data
         while self.data:
             key, value = self.take_number(), self.take_number()
             if key & 7 == 2:
