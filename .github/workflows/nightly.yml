@@ -113,19 +113,31 @@ jobs:
       - name: Operators on controller-runtime and kube-rs
         run: cargo test -p seaworthy --test kubectl -- --ignored
 
-  python:
+  compare:
     runs-on: ubuntu-latest
-    timeout-minutes: 10
-    env:
-      SCRIPTS: cluster/apiserver/tests/api/audit
+    timeout-minutes: 120
+    container:
+      image: rust:1-bookworm
+      options: --privileged
     steps:
       - uses: actions/checkout@v4
-      - name: Lints and types
+      - uses: mamba-org/setup-micromamba@v2
+      - name: Packages and Kubernetes
         run: |
-          python3 -m venv "$RUNNER_TEMP/lint" && . "$RUNNER_TEMP/lint/bin/activate"
-          pip install ruff mypy types-PyYAML
-          ruff check "$SCRIPTS"
-          mypy --strict "$SCRIPTS"
+          apt-get update -qq
+          apt-get install -qq --no-install-recommends containerd runc containernetworking-plugins iproute2 iptables nftables \
+            busybox-static python3-yaml
+          harness/compare/kubernetes.sh install
+      - name: Seaworthy beside Kubernetes
+        env:
+          SEED: ${{ inputs.seed }}
+        run: cargo compare --seed "${SEED:-$(date -u +%Y%m%d)}"
+      - uses: actions/upload-artifact@v4
+        if: failure()
+        with:
+          name: compare
+          path: target/compare/**/*.log
+          retention-days: 30
 
   upgrade:
     runs-on: ubuntu-latest

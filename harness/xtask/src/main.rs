@@ -2,6 +2,7 @@
 //! emulated machine with systemd.
 
 mod ci;
+mod compare;
 mod dist;
 mod first_boot;
 mod guest;
@@ -37,6 +38,9 @@ enum Task {
         #[arg(long)]
         once: bool,
     },
+    /// Compare Seaworthy with real Kubernetes, in a network of their own
+    #[command(after_help = compare::HELP, override_usage = "cargo compare [OPTIONS] [PART]...")]
+    Compare(compare::Arguments),
     /// Build a release archive: a static binary, systemd units, manual pages and shell completions
     #[command(after_help = "Example:\n  cargo run -p xtask -- dist    # target/dist/seaworthy-VERSION-ARCH.tar.gz")]
     Dist,
@@ -88,6 +92,7 @@ const PACKAGE: [&str; 2] = ["CARGO_PKG_", "CARGO_MANIFEST_"];
 fn main() -> ExitCode {
     let done = match Arguments::parse().task {
         Task::Ci { only, list, once } => ci::check(&only, list, once),
+        Task::Compare(arguments) => return compare::run(&arguments),
         Task::Dist => root().and_then(|root| dist::make(&root, false)).map(|_| true),
         Task::Guest { power_cut, archive, quickly } => {
             root().and_then(|root| guest::test(&root, archive, quickly, power_cut))

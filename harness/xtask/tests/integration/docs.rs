@@ -74,7 +74,9 @@ fn the_readme_fits_on_two_screens() {
 fn commands_of_this_project_are_understood() {
     let mut wrong = Vec::new();
     let tasks = commands::of("cargo run -p xtask --").into_iter();
-    let checks = commands::of("cargo ci").into_iter().map(|words| [vec!["ci".to_owned()], words].concat());
+    let checks = ["ci", "compare"].into_iter().flat_map(|alias| {
+        commands::of(&format!("cargo {alias}")).into_iter().map(move |words| [vec![alias.to_owned()], words].concat())
+    });
     for words in tasks.chain(checks) {
         let output = Command::new(env!("CARGO_BIN_EXE_xtask")).args(&words).arg("--help").output().unwrap();
         if !output.status.success() {

@@ -1,5 +1,6 @@
 //! Checks of the repository as a whole: its architecture, documentation, scripts and tests.
 
+mod compare;
 mod docs;
 mod invariants;
 mod layering;
