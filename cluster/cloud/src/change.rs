@@ -1,0 +1,123 @@
+//! Requests that change a cloud, as values.
+
+use crate::{NewBalancer, NewTargetGroup, NewVolume, Protocol, Rule, Tags};
+
+/// One request to a cloud. Auto Scaling groups are identified by name, and all other resources by ID.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Change {
+    /// Sets a group's size. If that shrinks it, the cloud chooses the instances to terminate.
+    SetDesiredCapacity {
+        group: String,
+        desired: u32,
+    },
+    /// Terminates a member of a group. The group replaces it unless `decrement` is set.
+    TerminateInstance {
+        instance: String,
+        decrement: bool,
+    },
+    CreateVolume(NewVolume),
+    AttachVolume {
+        volume: String,
+        instance: String,
+        device: String,
+    },
+    /// Detaches a volume if it is attached to this instance. It is never forced.
+    DetachVolume {
+        volume: String,
+        instance: String,
+    },
+    /// Grows a volume, which is allowed four times in 24 hours.
+    GrowVolume {
+        volume: String,
+        size_gib: u64,
+    },
+    DeleteVolume {
+        volume: String,
+    },
+    /// Fails with [`Exists`](crate::ErrorKind::Exists) if it is repeated.
+    CreateSecurityGroup {
+        name: String,
+        tags: Tags,
+    },
+    /// Fails as a whole if one of the rules exists.
+    AuthorizeIngress {
+        security_group: String,
+        rules: Vec<Rule>,
+    },
+    /// Fails as a whole if one of the rules is missing.
+    RevokeIngress {
+        security_group: String,
+        rules: Vec<Rule>,
+    },
+    /// Fails with [`Conflict`](crate::ErrorKind::Conflict) until some time after its balancer is deleted.
+    DeleteSecurityGroup {
+        security_group: String,
+    },
+    /// Returns the existing balancer if it is repeated with equal settings.
+    CreateBalancer(NewBalancer),
+    EnableCrossZone {
+        balancer: String,
+    },
+    /// Deletes its listeners too, but not their target groups.
+    DeleteBalancer {
+        balancer: String,
+    },
+    /// Returns the existing group if it is repeated with equal settings.
+    CreateTargetGroup(NewTargetGroup),
+    SetPreserveClientIp {
+        target_group: String,
+        enabled: bool,
+    },
+    /// Fails as a whole if one of the instances is not running.
+    RegisterTargets {
+        target_group: String,
+        instances: Vec<String>,
+    },
+    DeregisterTargets {
+        target_group: String,
+        instances: Vec<String>,
+    },
+    /// Fails with [`Conflict`](crate::ErrorKind::Conflict) while a listener forwards to it.
+    DeleteTargetGroup {
+        target_group: String,
+    },
+    /// Returns the existing listener if it is repeated with equal settings.
+    CreateListener {
+        balancer: String,
+        protocol: Protocol,
+        port: u16,
+        target_group: String,
+    },
+    DeleteListener {
+        listener: String,
+    },
+}
+
+impl Change {
+    /// Returns the action's name in IAM policies.
+    pub fn action(&self) -> &'static str {
+        match self {
+            Self::SetDesiredCapacity { .. } => "autoscaling:SetDesiredCapacity",
+            Self::TerminateInstance { .. } => "autoscaling:TerminateInstanceInAutoScalingGroup",
+            Self::CreateVolume(_) => "ec2:CreateVolume",
+            Self::AttachVolume { .. } => "ec2:AttachVolume",
+            Self::DetachVolume { .. } => "ec2:DetachVolume",
+            Self::GrowVolume { .. } => "ec2:ModifyVolume",
+            Self::DeleteVolume { .. } => "ec2:DeleteVolume",
+            Self::CreateSecurityGroup { .. } => "ec2:CreateSecurityGroup",
+            Self::AuthorizeIngress { .. } => "ec2:AuthorizeSecurityGroupIngress",
+            Self::RevokeIngress { .. } => "ec2:RevokeSecurityGroupIngress",
+            Self::DeleteSecurityGroup { .. } => "ec2:DeleteSecurityGroup",
+            Self::CreateBalancer(_) => "elasticloadbalancing:CreateLoadBalancer",
+            Self::EnableCrossZone { .. } => "elasticloadbalancing:ModifyLoadBalancerAttributes",
+            Self::DeleteBalancer { .. } => "elasticloadbalancing:DeleteLoadBalancer",
+            Self::CreateTargetGroup(_) => "elasticloadbalancing:CreateTargetGroup",
+            Self::SetPreserveClientIp { .. } => "elasticloadbalancing:ModifyTargetGroupAttributes",
+            Self::RegisterTargets { .. } => "elasticloadbalancing:RegisterTargets",
+            Self::DeregisterTargets { .. } => "elasticloadbalancing:DeregisterTargets",
+            Self::DeleteTargetGroup { .. } => "elasticloadbalancing:DeleteTargetGroup",
+            Self::CreateListener { .. } => "elasticloadbalancing:CreateListener",
+            Self::DeleteListener { .. } => "elasticloadbalancing:DeleteListener",
+        }
+    }
+}
