@@ -1,0 +1,173 @@
+# Servers and nodes. A server is a group of one, whose network interface and volume outlive its instances.
+
+locals {
+  server_zones = zipmap(["s1", "s2", "s3"], var.zones)
+
+  server_groups = { for name, zone in local.server_zones : name => {
+    role          = "server"
+    name          = name
+    zone          = zone
+    instance_type = var.server_instance_type
+    min_per_zone  = 1
+    max_per_zone  = 1
+    spot          = false
+    disk_gib      = 20
+    node_template = {}
+  } }
+
+  node_labels = { for name, group in var.node_groups : name => merge(group.labels, { "seaworthy.dev/node-group" = name }) }
+
+  # A group that spans zones could not be asked for a node in the zone of a volume.
+  node_groups = merge([for name, group in var.node_groups : {
+    for zone in coalesce(group.zones, var.zones) : "${name}-${zone}" => merge(group, {
+      role = "node"
+      name = name
+      zone = zone
+      node_template = merge(
+        { for key, value in local.node_labels[name] : "label/${key}" => value },
+        { for key, value in group.taints : "taint/${key}" => value },
+        # The file system and the eviction threshold take their share of the disk.
+        { "resources/ephemeral-storage" = "${floor(group.disk_gib * 0.8)}Gi" },
+      )
+    })
+  }]...)
+
+  groups = merge(local.server_groups, local.node_groups)
+  group_tags = { for key, group in local.groups :
+    key => merge(local.tags, { Name = "${local.id}-${key}", "seaworthy.dev/role" = group.role })
+  }
+}
+
+resource "aws_network_interface" "server" {
+  for_each        = local.server_zones
+  subnet_id       = local.private_subnet_ids[each.value]
+  security_groups = [aws_security_group.this["server"].id]
+  tags            = local.group_tags[each.key]
+}
+
+# A server finds its volume by zone and tags, so a new volume needs no new user data.
+resource "aws_ebs_volume" "server" {
+  for_each          = local.server_zones
+  availability_zone = each.value
+  type              = "gp3"
+  size              = var.server_volume_gib
+  encrypted         = true
+  tags              = local.group_tags[each.key]
+}
+
+resource "aws_launch_template" "this" {
+  for_each      = local.groups
+  name          = "${local.id}-${each.key}"
+  image_id      = terraform_data.image.output
+  instance_type = each.value.instance_type
+  key_name      = var.ssh.key_name
+  user_data     = base64encode(local.user_data[each.key])
+  tags          = var.tags
+
+  # AWS refuses security groups beside an existing interface.
+  vpc_security_group_ids = each.value.role == "node" ? [aws_security_group.this["node"].id] : null
+
+  dynamic "network_interfaces" {
+    for_each = each.value.role == "server" ? [each.key] : []
+    content {
+      device_index          = 0
+      network_interface_id  = aws_network_interface.server[each.key].id
+      delete_on_termination = false
+    }
+  }
+
+  dynamic "instance_market_options" {
+    for_each = each.value.spot ? ["spot"] : []
+    content {
+      market_type = "spot"
+    }
+  }
+
+  iam_instance_profile {
+    arn = aws_iam_instance_profile.this[each.value.role].arn
+  }
+
+  # One hop keeps the machine's credentials from pods, except those with hostNetwork.
+  metadata_options {
+    http_endpoint               = "enabled"
+    http_tokens                 = "required"
+    http_put_response_hop_limit = 1
+  }
+
+  block_device_mappings {
+    device_name = "/dev/xvda"
+    ebs {
+      volume_type           = "gp3"
+      volume_size           = each.value.disk_gib
+      encrypted             = true
+      delete_on_termination = true
+    }
+  }
+
+  lifecycle {
+    precondition {
+      condition     = contains(try(data.aws_ec2_instance_type_offerings.zone[each.value.zone].instance_types, []), each.value.instance_type)
+      error_message = "${each.value.zone} does not offer ${each.value.instance_type}, or is not one of the cluster's zones. Choose another type or zone for ${each.value.name}."
+    }
+    precondition {
+      condition     = length(base64encode(local.user_data[each.key])) * 3 / 4 <= 16384
+      error_message = "The user data of ${each.value.name} exceeds EC2's limit of 16 KiB. Move large files into an image."
+    }
+  }
+}
+
+# The cluster owns desired_capacity. It also replaces outdated instances: an instance refresh would stop all servers at once.
+resource "aws_autoscaling_group" "this" {
+  for_each = local.groups
+  name     = "${local.id}-${each.key}"
+  min_size = each.value.min_per_zone
+  max_size = each.value.max_per_zone
+
+  # AWS refuses a subnet beside an existing interface.
+  availability_zones  = each.value.role == "server" ? [each.value.zone] : null
+  vpc_zone_identifier = each.value.role == "node" ? [local.private_subnet_ids[each.value.zone]] : null
+  target_group_arns   = [for name, port in local.listeners : aws_lb_target_group.this[name].arn if port.role == each.value.role]
+
+  # The balancer's health check would terminate every server when the quorum is lost.
+  health_check_type = "EC2"
+
+  # Only the cluster knows which node is drained.
+  protect_from_scale_in = each.value.role == "node"
+  force_delete          = true
+
+  # A first launch can fail until IAM knows the new profile everywhere, and the group retries it.
+  ignore_failed_scaling_activities = true
+
+  launch_template {
+    id      = aws_launch_template.this[each.key].id
+    version = aws_launch_template.this[each.key].latest_version
+  }
+
+  dynamic "tag" {
+    for_each = local.group_tags[each.key]
+    content {
+      key                 = tag.key
+      value               = tag.value
+      propagate_at_launch = true
+    }
+  }
+
+  dynamic "tag" {
+    for_each = each.value.node_template
+    content {
+      key                 = "k8s.io/cluster-autoscaler/node-template/${tag.key}"
+      value               = tag.value
+      propagate_at_launch = false
+    }
+  }
+
+  depends_on = [
+    aws_ebs_volume.server,
+    aws_iam_role_policy.this,
+    aws_route_table_association.private,
+    aws_s3_bucket_versioning.cluster,
+    aws_vpc_endpoint.s3,
+    aws_vpc_security_group_egress_rule.all,
+    aws_vpc_security_group_ingress_rule.group,
+  ]
+}

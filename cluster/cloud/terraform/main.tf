@@ -1,0 +1,76 @@
+# A Seaworthy cluster on AWS; docs/aws.md is the guide. This module creates everything that is static. The cluster itself
+# creates the volumes of claims and the load balancers of Services, and sets the sizes of the node groups.
+
+terraform {
+  required_version = ">= 1.6"
+  required_providers {
+    aws = { source = "hashicorp/aws", version = "~> 6.0" }
+  }
+}
+
+data "aws_caller_identity" "current" {}
+data "aws_partition" "current" {}
+data "aws_region" "current" {}
+
+locals {
+  # The suffix keeps a later cluster of the same name away from the volumes that this one leaves behind.
+  id     = "${var.name}-${substr(terraform_data.cluster.id, 0, 8)}"
+  region = data.aws_region.current.region
+  tags   = merge(var.tags, { "seaworthy.dev/cluster" = local.id })
+
+  immutable = jsonencode({
+    name         = var.name
+    zones        = var.zones
+    network      = var.existing_network == null ? [var.vpc_cidr] : var.existing_network.private_subnet_ids
+    pod_cidr     = var.pod_cidr
+    service_cidr = var.service_cidr
+  })
+}
+
+# Stops a plan that would replace the servers' volumes or addresses. prevent_destroy would also forbid `destroy`.
+resource "terraform_data" "cluster" {
+  input = local.immutable
+
+  lifecycle {
+    ignore_changes = [input]
+    postcondition {
+      condition     = self.input == local.immutable
+      error_message = "A cluster's name, zones and address ranges cannot change. Set them back to ${self.input}."
+    }
+  }
+}
+
+data "aws_ami" "debian" {
+  count       = var.image_id == null ? 1 : 0
+  owners      = ["136693071363"] # Debian
+  most_recent = true
+
+  filter {
+    name   = "name"
+    values = ["debian-12-${var.architecture}-*"]
+  }
+}
+
+# A new image replaces every machine, so the default follows Debian's only when the release changes too.
+resource "terraform_data" "image" {
+  input            = coalesce(var.image_id, one(data.aws_ami.debian[*].id))
+  triggers_replace = [var.image_id, var.architecture, local.release_sha256]
+
+  lifecycle {
+    ignore_changes = [input]
+  }
+}
+
+data "aws_ec2_instance_type_offerings" "zone" {
+  for_each      = toset(var.zones)
+  location_type = "availability-zone"
+
+  filter {
+    name   = "location"
+    values = [each.key]
+  }
+  filter {
+    name   = "instance-type"
+    values = distinct([for group in local.groups : group.instance_type])
+  }
+}
