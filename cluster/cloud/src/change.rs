@@ -5,7 +5,7 @@ use crate::{NewBalancer, NewTargetGroup, NewVolume, Protocol, Rule, Tags};
 /// One request to a cloud. Auto Scaling groups are identified by name, and all other resources by ID.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// Sets a group's size. If that shrinks it, the cloud chooses the instances to terminate.
+    /// Sets a group's size. A smaller one terminates no instance that is protected from scale-in.
     SetDesiredCapacity {
         group: String,
         desired: u32,

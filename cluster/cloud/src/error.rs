@@ -82,7 +82,7 @@ impl Error {
             }
             ErrorKind::Unavailable => "If this lasts, check the machine's DNS and its route to AWS",
             ErrorKind::Throttled => "If this lasts, look in CloudTrail for other busy clients of the account",
-            ErrorKind::Credentials => "Check that the instance has an IAM instance profile and that IMDSv2 is enabled",
+            ErrorKind::Credentials => "Check that the machine is an EC2 instance with an instance profile and IMDSv2",
             ErrorKind::Clock => "Synchronize the machine's clock; `timedatectl` shows its state",
             ErrorKind::Quota => match &*self.code {
                 "VolumeModificationRateExceeded" => "Wait: a volume can be modified four times in 24 hours",
@@ -119,14 +119,14 @@ fn classify(code: &str, message: &str) -> ErrorKind {
         "NoResponse" | "InternalError" | "InternalFailure" | "ServiceUnavailable" | "Unavailable" => {
             ErrorKind::Unavailable
         }
-        "RequestTimeout" => ErrorKind::Unavailable,
+        "RequestTimeout" | "ConditionalRequestConflict" => ErrorKind::Unavailable,
         "RequestLimitExceeded" | "Throttling" | "ThrottlingException" | "RequestThrottled" | "SlowDown" => {
             ErrorKind::Throttled
         }
         "UnauthorizedOperation" | "AccessDenied" | "AccessDeniedException" => ErrorKind::Denied,
         "RequestExpired" | "RequestTimeTooSkewed" | "RequestInTheFuture" => ErrorKind::Clock,
         _ if says("Signature expired") || says("Signature not yet current") => ErrorKind::Clock,
-        "NoCredentials" | "AuthFailure" | "ExpiredToken" | "ExpiredTokenException" | "InvalidClientTokenId" => {
+        "NoMetadata" | "AuthFailure" | "ExpiredToken" | "ExpiredTokenException" | "InvalidClientTokenId" => {
             ErrorKind::Credentials
         }
         "InvalidAccessKeyId" | "InvalidToken" | "UnrecognizedClientException" => ErrorKind::Credentials,
@@ -138,7 +138,6 @@ fn classify(code: &str, message: &str) -> ErrorKind {
         "DependencyViolation" | "ScalingActivityInProgress" | "ResourceContention" | "InvalidTarget" => {
             ErrorKind::Conflict
         }
-        "ConditionalRequestConflict" => ErrorKind::Conflict,
         "PreconditionFailed" => ErrorKind::Exists,
         "Unsupported" | "VolumeTypeNotAvailableInZone" => ErrorKind::Capacity,
         _ if code.starts_with("Insufficient") => ErrorKind::Capacity,

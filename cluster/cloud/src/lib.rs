@@ -7,6 +7,7 @@
 //!
 //! The types follow AWS, and each [`Change`] is one request, so that trials can interrupt a controller between any two.
 
+pub mod aws;
 mod balancer;
 mod change;
 mod error;

@@ -32,7 +32,7 @@ pub(crate) fn provider_id(zone: &str, id: &str) -> String {
 
 /// Returns the instance that a Node's `spec.providerID` names, unless it is of another provider.
 pub fn instance_id(provider_id: &str) -> Option<&str> {
-    provider_id.strip_prefix("aws://")?.rsplit('/').next().filter(|id| id.starts_with("i-"))
+    provider_id.strip_prefix("aws://")?.rsplit('/').next().filter(|id| !id.is_empty())
 }
 
 /// The state of an instance. Only `Terminated` is final.

@@ -30,3 +30,10 @@ pub const NODE_TAINT: &str = "k8s.io/cluster-autoscaler/node-template/taint/";
 pub fn belong_to(tags: &Tags, cluster: &str) -> bool {
     tags.get(CLUSTER).is_some_and(|owner| owner == cluster)
 }
+
+/// Returns the tags of a new resource of `cluster`.
+pub fn with_cluster(tags: &Tags, cluster: &str) -> Tags {
+    let mut tags = tags.clone();
+    tags.insert(CLUSTER.to_owned(), cluster.to_owned());
+    tags
+}

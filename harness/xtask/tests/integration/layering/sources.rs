@@ -49,6 +49,9 @@ pub fn violations(file: &str, text: &str) -> Vec<String> {
         LINUX_TOO
     } else if file == "cluster/seaworthy/src/main.rs" {
         &[&["std", "fs"]]
+    } else if file == "cluster/cloud/src/aws/call.rs" {
+        // aws-sigv4 takes rt's time in the standard library's type.
+        &[&["std", "time", "UNIX_EPOCH"]]
     } else {
         &[]
     };

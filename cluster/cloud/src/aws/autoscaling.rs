@@ -1,0 +1,89 @@
+//! Listings of Auto Scaling groups, with their launch templates resolved.
+
+use super::Aws;
+use super::query::{Query, cluster_filter, ordered};
+use super::xml::Element;
+use crate::{Cloud, Error, Group, GroupMember, LaunchFailure, Lifecycle};
+use rt::lock;
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+
+const TEMPLATE_ID: &str = "LaunchTemplate/LaunchTemplateId";
+const TEMPLATE_VERSION: &str = "LaunchTemplate/Version";
+
+/// The last version that was read of each launch template. Versions are immutable.
+pub(super) type Templates = Mutex<BTreeMap<String, Template>>;
+
+#[derive(Clone)]
+pub(super) struct Template {
+    version: u64,
+    instance_type: Option<String>,
+}
+
+pub(super) async fn groups(aws: &Aws) -> Result<Vec<Group>, Error> {
+    let query = Query::new("autoscaling:DescribeAutoScalingGroups")
+        .with("Filters.member.1.Name", cluster_filter())
+        .with("Filters.member.1.Values.member.1", aws.cluster());
+    let mut groups = Vec::new();
+    for item in aws.list(query, "AutoScalingGroups").await? {
+        let (Some(id), [zone]) = (item.text(TEMPLATE_ID), item.items("AvailabilityZones").as_slice()) else { continue };
+        let template = template(aws, id, item.text(TEMPLATE_VERSION).unwrap_or("$Default")).await?;
+        let Template { version, instance_type: Some(instance_type) } = template else { continue };
+        let members = item.items("Instances").map(|instance| member(instance, id, version));
+        groups.push(Group {
+            name: item.get("AutoScalingGroupName")?,
+            zone: zone.text.clone(),
+            instance_type,
+            min: item.get("MinSize")?,
+            max: item.get("MaxSize")?,
+            desired: item.get("DesiredCapacity")?,
+            template_version: version,
+            members: ordered(members.collect::<Result<_, _>>()?, |member| &member.id),
+            tags: item.pairs("Tags"),
+        });
+    }
+    Ok(ordered(groups, |group| &group.name))
+}
+
+/// Resolves a version, which is a number, `$Latest` or `$Default`.
+async fn template(aws: &Aws, id: &str, version: &str) -> Result<Template, Error> {
+    if let Some(known) = lock(&aws.0.templates).get(id).filter(|known| version.parse() == Ok(known.version)) {
+        return Ok(known.clone());
+    }
+    let query = Query::new("ec2:DescribeLaunchTemplateVersions");
+    let output = aws.query(&query.with("LaunchTemplateId", id).with("LaunchTemplateVersion.1", version)).await?;
+    let template = Template {
+        version: output.get("launchTemplateVersionSet/item/versionNumber")?,
+        instance_type: output.get("launchTemplateVersionSet/item/launchTemplateData/instanceType").ok(),
+    };
+    lock(&aws.0.templates).insert(id.to_owned(), template.clone());
+    Ok(template)
+}
+
+fn member(item: &Element, template: &str, current: u64) -> Result<GroupMember, Error> {
+    let lifecycle = item.convert("LifecycleState", |state| {
+        Some(match state {
+            "InService" => Lifecycle::InService,
+            _ if state.starts_with("Pending") => Lifecycle::Pending,
+            _ => Lifecycle::Leaving,
+        })
+    })?;
+    // A version that is not a number counts as current. Otherwise each replacement would be replaced again.
+    let version = item.get(TEMPLATE_VERSION).unwrap_or(current);
+    let template_version = (item.text(TEMPLATE_ID) == Some(template)).then_some(version);
+    Ok(GroupMember { id: item.get("InstanceId")?, lifecycle, template_version })
+}
+
+pub(super) async fn launch_failure(aws: &Aws, group: &str) -> Result<Option<LaunchFailure>, Error> {
+    let query = Query::new("autoscaling:DescribeScalingActivities");
+    let output = aws.query(&query.with("AutoScalingGroupName", group).with("MaxRecords", 1)).await?;
+    // An instance that dies while it launches, for example for lack of a KMS key, leaves a cancelled activity. So does a
+    // refusal to scale in, which is no launch.
+    let has_failed = |activity: &&Element| match activity.text("StatusCode") {
+        Some("Cancelled") => activity.text("Description").is_some_and(|text| text.starts_with("Launching")),
+        status => status == Some("Failed"),
+    };
+    let Some(activity) = output.items("Activities").next().filter(has_failed) else { return Ok(None) };
+    let error = Error::of_activity(activity.text("StatusMessage").unwrap_or_default(), activity.get("ActivityId")?);
+    Ok(Some(LaunchFailure { at: activity.time("StartTime")?, error }))
+}

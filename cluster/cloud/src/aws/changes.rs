@@ -1,0 +1,146 @@
+//! The request for each [`Change`]. Tags are part of every creation, so that no resource ever lacks them.
+
+use super::Config;
+use super::elb::{CROSS_ZONE, PRESERVE_CLIENT_IP, protocol_name};
+use super::query::Query;
+use crate::{Change, Error, NewBalancer, NewTargetGroup, NewVolume, Rule, Tags, tags};
+
+/// With these, a balancer notices a change of a node's health within 20 seconds. The defaults take up to 150.
+const CHECK_INTERVAL_SECONDS: u32 = 10;
+const CHECK_TIMEOUT_SECONDS: u32 = 6;
+const CHECK_THRESHOLD: u32 = 2;
+
+pub(super) fn query(change: &Change, config: &Config) -> Result<Query, Error> {
+    let query = Query::new(change.action());
+    let vpc = || config.network.vpc.as_ref().ok_or_else(|| unset(change.action(), "--aws-vpc"));
+    Ok(match change {
+        Change::SetDesiredCapacity { group, desired } => {
+            query.with("AutoScalingGroupName", group).with("DesiredCapacity", desired).with("HonorCooldown", false)
+        }
+        Change::TerminateInstance { instance, decrement } => {
+            query.with("InstanceId", instance).with("ShouldDecrementDesiredCapacity", decrement)
+        }
+        Change::CreateVolume(new) => ec2_tags(volume(query, new), "volume", &new.tags, config),
+        Change::AttachVolume { volume, instance, device } => {
+            query.with("VolumeId", volume).with("InstanceId", instance).with("Device", device)
+        }
+        Change::DetachVolume { volume, instance } => query.with("VolumeId", volume).with("InstanceId", instance),
+        Change::GrowVolume { volume, size_gib } => query.with("VolumeId", volume).with("Size", size_gib),
+        Change::DeleteVolume { volume } => query.with("VolumeId", volume),
+        Change::CreateSecurityGroup { name, tags } => {
+            let query = query.with("GroupName", name).with("GroupDescription", "Clients of a load balancer");
+            ec2_tags(query.with("VpcId", vpc()?), "security-group", tags, config)
+        }
+        Change::AuthorizeIngress { security_group, rules } | Change::RevokeIngress { security_group, rules } => {
+            (1..).zip(rules).fold(query.with("GroupId", security_group), permission)
+        }
+        Change::DeleteSecurityGroup { security_group } => query.with("GroupId", security_group),
+        Change::CreateBalancer(new) => elb_tags(balancer(query, new, config)?, &new.tags, config),
+        Change::EnableCrossZone { balancer } => attribute(query.with("LoadBalancerArn", balancer), CROSS_ZONE, true),
+        Change::DeleteBalancer { balancer } => query.with("LoadBalancerArn", balancer),
+        Change::CreateTargetGroup(new) => elb_tags(target_group(query, new).with("VpcId", vpc()?), &new.tags, config),
+        Change::SetPreserveClientIp { target_group, enabled } => {
+            attribute(query.with("TargetGroupArn", target_group), PRESERVE_CLIENT_IP, *enabled)
+        }
+        Change::RegisterTargets { target_group, instances } | Change::DeregisterTargets { target_group, instances } => {
+            query.with("TargetGroupArn", target_group).each("Targets.member.#.Id", instances)
+        }
+        Change::DeleteTargetGroup { target_group } => query.with("TargetGroupArn", target_group),
+        Change::CreateListener { balancer, protocol, port, target_group } => elb_tags(query, &Tags::new(), config)
+            .with("LoadBalancerArn", balancer)
+            .with("Protocol", protocol_name(*protocol))
+            .with("Port", port)
+            .with("DefaultActions.member.1.Type", "forward")
+            .with("DefaultActions.member.1.TargetGroupArn", target_group),
+        Change::DeleteListener { listener } => query.with("ListenerArn", listener),
+    })
+}
+
+/// Returns the path of the new resource's ID in the response, if the change creates one.
+pub(super) fn created_id(change: &Change) -> Option<&'static str> {
+    match change {
+        Change::CreateVolume(_) => Some("volumeId"),
+        Change::CreateSecurityGroup { .. } => Some("groupId"),
+        Change::CreateBalancer(_) => Some("LoadBalancers/member/LoadBalancerArn"),
+        Change::CreateTargetGroup(_) => Some("TargetGroups/member/TargetGroupArn"),
+        Change::CreateListener { .. } => Some("Listeners/member/ListenerArn"),
+        _ => None,
+    }
+}
+
+fn volume(query: Query, new: &NewVolume) -> Query {
+    query
+        .with("ClientToken", &new.token)
+        .with("AvailabilityZone", &new.zone)
+        .with("Size", new.size_gib)
+        .with("VolumeType", &new.volume_type)
+        .with("Encrypted", true)
+        .each("Iops", new.iops)
+        .each("Throughput", new.throughput)
+        .each("KmsKeyId", &new.kms_key)
+}
+
+fn permission(query: Query, (position, rule): (u32, &Rule)) -> Query {
+    let field = |name| format!("IpPermissions.{position}.{name}");
+    let source = if rule.source.is_ipv4() { "IpRanges.1.CidrIp" } else { "Ipv6Ranges.1.CidrIpv6" };
+    query
+        .with(&field("IpProtocol"), protocol_name(rule.protocol).to_lowercase())
+        .with(&field("FromPort"), rule.port)
+        .with(&field("ToPort"), rule.port)
+        .with(&field(source), rule.source.canonical())
+}
+
+fn balancer(query: Query, new: &NewBalancer, Config { network, .. }: &Config) -> Result<Query, Error> {
+    let (scheme, subnets, flag) = if new.internal {
+        ("internal", &network.private_subnets, "--aws-private-subnets")
+    } else {
+        ("internet-facing", &network.public_subnets, "--aws-public-subnets")
+    };
+    if subnets.is_empty() {
+        return Err(unset(query.action, flag));
+    }
+    let shared = network.balancer_security_group.as_ref();
+    let shared = shared.ok_or_else(|| unset(query.action, "--aws-balancer-security-group"))?;
+    Ok(query
+        .with("Name", &new.name)
+        .with("Type", "network")
+        .with("Scheme", scheme)
+        .each("Subnets.member.#", subnets)
+        .each("SecurityGroups.member.#", [&new.security_group, shared]))
+}
+
+fn target_group(query: Query, new: &NewTargetGroup) -> Query {
+    query
+        .with("Name", &new.name)
+        .with("TargetType", "instance")
+        .with("Protocol", protocol_name(new.protocol))
+        .with("Port", new.port)
+        .with("HealthCheckProtocol", if new.health_check.path.is_some() { "HTTP" } else { "TCP" })
+        .with("HealthCheckPort", new.health_check.port)
+        .each("HealthCheckPath", &new.health_check.path)
+        .with("HealthCheckIntervalSeconds", CHECK_INTERVAL_SECONDS)
+        .with("HealthCheckTimeoutSeconds", CHECK_TIMEOUT_SECONDS)
+        .with("HealthyThresholdCount", CHECK_THRESHOLD)
+        .with("UnhealthyThresholdCount", CHECK_THRESHOLD)
+}
+
+fn attribute(query: Query, key: &str, value: bool) -> Query {
+    query.with("Attributes.member.1.Key", key).with("Attributes.member.1.Value", value)
+}
+
+fn ec2_tags(query: Query, resource_type: &str, tags: &Tags, config: &Config) -> Query {
+    let tags = tags::with_cluster(tags, &config.cluster);
+    query
+        .with("TagSpecification.1.ResourceType", resource_type)
+        .each("TagSpecification.1.Tag.#.Key", tags.keys())
+        .each("TagSpecification.1.Tag.#.Value", tags.values())
+}
+
+fn elb_tags(query: Query, tags: &Tags, config: &Config) -> Query {
+    let tags = tags::with_cluster(tags, &config.cluster);
+    query.each("Tags.member.#.Key", tags.keys()).each("Tags.member.#.Value", tags.values())
+}
+
+fn unset(action: &'static str, flag: &str) -> Error {
+    Error::new(action, "NotConfigured", format!("this load balancer needs servers that run with {flag}"), None)
+}
