@@ -1,0 +1,69 @@
+//! The record of what really happened in the cloud, whatever its responses said.
+
+use cloud::{Change, Tags};
+use rt::time::Timestamp;
+
+/// An event with its true time.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Entry {
+    pub at: Timestamp,
+    pub event: Event,
+}
+
+/// Something that happened in the cloud.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Event {
+    /// A request for a change was carried out, or refused with this code. It follows its immediate effects.
+    Call {
+        change: Change,
+        refused: Option<&'static str>,
+    },
+    /// A request named a resource without the cluster's tag.
+    ForeignChange {
+        action: &'static str,
+        resource: String,
+    },
+    Created {
+        kind: Kind,
+        id: String,
+        tags: Tags,
+    },
+    Deleted {
+        kind: Kind,
+        id: String,
+    },
+    /// The machine is powered on.
+    InstanceRunning {
+        instance: String,
+        group: String,
+    },
+    /// The machine is powered off for good. Its volumes are detached next.
+    InstanceTerminated {
+        instance: String,
+    },
+    /// The disk appears in the machine.
+    Attached {
+        volume: String,
+        instance: String,
+    },
+    /// The disk disappears from the machine, mounted or not.
+    Detached {
+        volume: String,
+        instance: String,
+    },
+    /// The disk has a new size.
+    Grown {
+        volume: String,
+        size_gib: u64,
+    },
+}
+
+/// The kinds of resources that cost money or count towards a quota.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Kind {
+    Instance,
+    Volume,
+    Balancer,
+    TargetGroup,
+    SecurityGroup,
+}

@@ -1,0 +1,234 @@
+//! The model refuses what AWS refuses, and each fault shows.
+#![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
+
+use cloud::{AttachmentState, Change, ErrorKind, Group, HealthCheck, InstanceState, InstanceType, NewBalancer};
+use cloud::{NewTargetGroup, NewVolume, Protocol, Rule, Tags, tags};
+use rt::time::Timestamp;
+use simcloud::{Event, Fault, Model};
+use std::time::Duration;
+
+/// Returns an account with the groups `a` and `b` in zones of those names, and the instances `a1`, `a2` and `b1`.
+fn account() -> Model {
+    let mut model = Model::new("shop", 1, Timestamp { unix_ns: 0 });
+    model.add_instance_type(InstanceType { name: "t".into(), cpus: 2, memory_mib: 4096, architecture: "amd64".into() });
+    for zone in ["a", "b"] {
+        model.add_group(Group {
+            name: zone.into(),
+            zone: zone.into(),
+            instance_type: "t".into(),
+            min: 1,
+            max: 3,
+            desired: 1,
+            template_version: 1,
+            members: Vec::new(),
+            tags: Tags::new(),
+        });
+    }
+    ["a1", "a2", "b1"].iter().for_each(|id| model.add_instance(&id[..1], id));
+    model.add_strangers("a");
+    wait(&mut model, 600);
+    model
+}
+
+fn wait(model: &mut Model, seconds: i64) {
+    model.advance(Timestamp { unix_ns: model.now().unix_ns + seconds * 1_000_000_000 });
+}
+
+/// Makes a change, and waits until it is complete.
+#[track_caller]
+fn done(model: &mut Model, change: &Change) -> String {
+    let id = model.apply(change).unwrap();
+    wait(model, 60);
+    id.unwrap_or_default()
+}
+
+#[track_caller]
+fn refused(model: &mut Model, change: &Change, kind: ErrorKind) {
+    let before = model.truth().clone();
+    assert_eq!(model.apply(change).unwrap_err().kind, kind);
+    assert_eq!(*model.truth(), before);
+}
+
+fn create(token: &str, size_gib: u64) -> Change {
+    let (token, zone, volume_type, tags) = (token.into(), "a".into(), "gp3".into(), Tags::new());
+    let (iops, throughput, kms_key) = (None, None, None);
+    Change::CreateVolume(NewVolume { token, zone, size_gib, volume_type, iops, throughput, kms_key, tags })
+}
+
+fn attach(volume: &str, instance: &str, device: &str) -> Change {
+    Change::AttachVolume { volume: volume.into(), instance: instance.into(), device: format!("/dev/xvd{device}") }
+}
+
+fn scale(group: &str, desired: u32) -> Change {
+    Change::SetDesiredCapacity { group: group.into(), desired }
+}
+
+#[test]
+fn a_volume_has_one_token_one_zone_and_one_instance_and_only_grows() {
+    let m = &mut account();
+    let volume = done(m, &create("t", 2));
+    assert_eq!(done(m, &create("t", 2)), volume);
+    refused(m, &create("t", 3), ErrorKind::TokenUsed);
+    refused(m, &attach(&volume, "b1", "aa"), ErrorKind::Invalid);
+    refused(m, &attach(&volume, "a1", "zz"), ErrorKind::Invalid);
+    refused(m, &attach(&volume, "a1", "a"), ErrorKind::DeviceInUse);
+    done(m, &attach(&volume, "a1", "aa"));
+    refused(m, &attach(&volume, "a2", "aa"), ErrorKind::Conflict);
+
+    let grow = |size_gib| Change::GrowVolume { volume: volume.clone(), size_gib };
+    refused(m, &grow(1), ErrorKind::Invalid);
+    (3..7).for_each(|size| drop(done(m, &grow(size))));
+    refused(m, &grow(7), ErrorKind::Quota);
+
+    let delete = Change::DeleteVolume { volume: volume.clone() };
+    refused(m, &delete, ErrorKind::Conflict);
+    m.terminate("a1");
+    wait(m, 30);
+    done(m, &delete);
+    refused(m, &delete, ErrorKind::NotFound);
+    refused(m, &create("t", 2), ErrorKind::TokenUsed);
+}
+
+#[test]
+fn an_instance_runs_out_of_slots() {
+    let m = &mut account();
+    for device in ('a'..='z').map(|letter| format!("a{letter}")) {
+        let volume = done(m, &create(&device, 1));
+        done(m, &attach(&volume, "a1", &device));
+    }
+    let volume = done(m, &create("last", 1));
+    refused(m, &attach(&volume, "a1", "ba"), ErrorKind::Quota);
+}
+
+#[test]
+fn a_stuck_attachment_and_a_failed_creation_outlast_their_faults() {
+    let m = &mut account();
+    let volume = done(m, &create("t", 1));
+    let faults = [(Fault::StuckAttachments, attach(&volume, "a1", "aa")), (Fault::FailedCreations, create("u", 1))];
+    for (fault, change) in faults {
+        m.begin(fault.clone());
+        done(m, &change);
+        m.end(&fault);
+    }
+    assert_eq!(m.volumes().unwrap().len(), 1);
+    refused(m, &create("u", 1), ErrorKind::TokenUsed);
+    assert_eq!(m.truth().volumes[&volume].attachment.as_ref().unwrap().state, AttachmentState::Attaching);
+    done(m, &Change::DetachVolume { volume: volume.clone(), instance: "a1".into() });
+    refused(m, &attach(&volume, "a1", "aa"), ErrorKind::DeviceInUse);
+    done(m, &attach(&volume, "a1", "ab"));
+    assert_eq!(m.ledger().last().unwrap().event, Event::Attached { volume, instance: "a1".into() });
+}
+
+#[test]
+fn a_group_replaces_a_reclaimed_instance_once_its_zone_has_capacity() {
+    let m = &mut account();
+    refused(m, &scale("b", 4), ErrorKind::Invalid);
+    refused(m, &Change::TerminateInstance { instance: "b1".into(), decrement: true }, ErrorKind::Invalid);
+    let [lost, full] = [Fault::LostZone { zone: "b".into() }, Fault::NoCapacity { zone: "b".into() }];
+    m.begin(lost.clone());
+    m.begin(full.clone());
+    m.new_template_version("b");
+    m.reclaim("b1");
+    wait(m, 119);
+    assert!(m.spot_notice("b1").is_some() && m.truth().instances["b1"].state == InstanceState::Running);
+    wait(m, 100);
+    assert_eq!(m.truth().instances["b1"].state, InstanceState::ShuttingDown);
+    m.end(&lost);
+    wait(m, 60);
+    assert_eq!(m.launch_failure("b").unwrap().unwrap().error.kind, ErrorKind::Capacity);
+    m.end(&full);
+    wait(m, 3600);
+    let versions: Vec<_> = m.truth().groups["b"].members.iter().map(|member| member.template_version).collect();
+    assert_eq!((versions, m.instance("b1"), m.launch_failure("b")), (vec![Some(2)], Ok(None), Ok(None)));
+}
+
+#[test]
+fn the_parts_of_a_balancer_depend_on_each_other() {
+    let m = &mut account();
+    let (protocol, port, tags) = (Protocol::Udp, 53, || Tags::from([(tags::SERVICE.into(), "a/b".into())]));
+    let new_group = Change::CreateSecurityGroup { name: "n".into(), tags: tags() };
+    let group = done(m, &new_group);
+    refused(m, &new_group, ErrorKind::Exists);
+    let rules = (1..=61).map(|port| Rule { protocol, port, source: "0.0.0.0/0".parse().unwrap() }).collect();
+    refused(m, &Change::AuthorizeIngress { security_group: group.clone(), rules }, ErrorKind::Quota);
+
+    let new = |name: &str, internal| {
+        Change::CreateBalancer(NewBalancer { name: name.into(), internal, security_group: group.clone(), tags: tags() })
+    };
+    let balancer = done(m, &new("n", true));
+    assert_eq!(done(m, &new("n", true)), balancer);
+    refused(m, &new("n", false), ErrorKind::Exists);
+    refused(m, &new(&"n".repeat(33), true), ErrorKind::Invalid);
+
+    let health_check = HealthCheck { port, path: None };
+    let targets = NewTargetGroup { name: "n".into(), protocol, port, health_check, tags: tags() };
+    let targets = done(m, &Change::CreateTargetGroup(targets));
+    let instances = vec!["a1".into(), "gone".into()];
+    refused(m, &Change::RegisterTargets { target_group: targets.clone(), instances }, ErrorKind::Conflict);
+    refused(m, &Change::SetPreserveClientIp { target_group: targets.clone(), enabled: false }, ErrorKind::Invalid);
+    done(m, &Change::CreateListener { balancer: balancer.clone(), protocol, port, target_group: targets.clone() });
+
+    let delete_targets = Change::DeleteTargetGroup { target_group: targets };
+    let delete_group = Change::DeleteSecurityGroup { security_group: group };
+    refused(m, &delete_targets, ErrorKind::Conflict);
+    m.apply(&Change::DeleteBalancer { balancer }).unwrap();
+    refused(m, &delete_group, ErrorKind::Conflict);
+    done(m, &delete_targets);
+    done(m, &delete_group);
+    assert_eq!(m.truth(), account().truth());
+}
+
+#[test]
+fn stale_listings_go_back_in_time_but_no_further_than_the_lag() {
+    let m = &mut account();
+    m.begin(Fault::Stale { lag: Duration::from_secs(120) });
+    done(m, &create("t", 1));
+    let counts = |m: &mut Model| (0..40).map(|_| m.volumes().unwrap().len()).collect::<Vec<_>>();
+    assert!(counts(m).windows(2).any(|pair| pair == [1, 0]));
+    wait(m, 60);
+    assert_eq!(counts(m), [1; 40]);
+}
+
+#[test]
+fn a_change_without_a_response_may_happen() {
+    for (fault, is_late) in [(Fault::LostResponses, false), (Fault::LateRequests, true)] {
+        let m = &mut account();
+        m.begin(fault);
+        let before = m.truth().volumes.len();
+        let confirmed = before + (0..30).filter(|token| m.apply(&create(&token.to_string(), 1)).is_ok()).count();
+        assert_eq!(m.truth().volumes.len() == confirmed, is_late);
+        wait(m, 20);
+        assert!(m.truth().volumes.len() > confirmed);
+    }
+}
+
+#[test]
+fn requests_are_limited_and_faults_refuse_them() {
+    let listings = |fault: Option<Fault>| {
+        let mut m = account();
+        fault.into_iter().for_each(|fault| m.begin(fault));
+        (0..110).filter(|_| m.volumes().is_ok()).count()
+    };
+    assert_eq!(listings(None), 100);
+    for fault in [Fault::Throttling, Fault::EmptyPages, Fault::BrokenListings] {
+        assert!((1..80).contains(&listings(Some(fault))));
+    }
+    let m = &mut account();
+    for (fault, kind) in [
+        (Fault::Quota, ErrorKind::Quota),
+        (Fault::Denied, ErrorKind::Denied),
+        (Fault::ExpiredCredentials, ErrorKind::Credentials),
+    ] {
+        m.begin(fault);
+        refused(m, &create("t", 1), kind);
+    }
+}
+
+#[test]
+fn strangers_are_not_listed_and_their_changes_are_recorded() {
+    let m = &mut account();
+    assert_eq!([m.instances().unwrap().len(), m.groups().unwrap().len(), m.balancers().unwrap().len()], [3, 2, 0]);
+    done(m, &scale("a", 3));
+    done(m, &scale("stranger", 0));
+    assert_eq!(m.ledger().iter().filter(|entry| matches!(entry.event, Event::ForeignChange { .. })).count(), 1);
+}
