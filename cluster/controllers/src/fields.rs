@@ -24,23 +24,25 @@ pub(crate) fn label(metadata: &mut ObjectMeta, key: &str, value: impl ToString) 
     metadata.labels.get_or_insert_default().insert(key.to_owned(), value.to_string());
 }
 
-pub(crate) fn annotate(metadata: &mut ObjectMeta, key: &str, value: impl ToString) {
+/// Sets an annotation.
+pub fn annotate(metadata: &mut ObjectMeta, key: &str, value: impl ToString) {
     metadata.annotations.get_or_insert_default().insert(key.to_owned(), value.to_string());
 }
 
-pub(crate) fn has_finalizer<T: Object>(object: &T, finalizer: &str) -> bool {
+/// Returns true if the object has this finalizer.
+pub fn has_finalizer<T: Object>(object: &T, finalizer: &str) -> bool {
     object.metadata().finalizers.iter().flatten().any(|other| other == finalizer)
 }
 
 /// Adds or removes a finalizer, if the object still has this version.
-pub(crate) fn set_finalizer<T: Object>(object: &T, finalizer: &str, is_present: bool) -> Write {
+pub fn set_finalizer<T: Object>(object: &T, finalizer: &str, is_present: bool) -> Write {
     let others = object.metadata().finalizers.iter().flatten().filter(|other| *other != finalizer).cloned();
     let finalizers = Some(others.chain(is_present.then(|| finalizer.to_owned())).collect());
     patch_metadata(object, ObjectMeta { finalizers, ..ObjectMeta::default() })
 }
 
 /// Merges `patch` into an object's metadata, if the object still has this version.
-pub(crate) fn patch_metadata<T: Object>(object: &T, patch: ObjectMeta) -> Write {
+pub fn patch_metadata<T: Object>(object: &T, patch: ObjectMeta) -> Write {
     let ObjectMeta { uid, resource_version, .. } = object.metadata();
     let patch = ObjectMeta { uid: uid.clone(), resource_version: resource_version.clone(), ..patch };
     Write::patch_metadata(T::resource(), object.metadata(), &patch)

@@ -23,7 +23,7 @@ mod disruption_target;
 pub mod endpointslice;
 #[cfg(test)]
 mod fake;
-mod fields;
+pub mod fields;
 pub mod garbage;
 mod history;
 pub mod issuer;
@@ -48,7 +48,7 @@ pub mod serviceaccount;
 pub mod statefulset;
 pub mod storage;
 pub mod tainteviction;
-mod taints;
+pub mod taints;
 pub mod tokens;
 mod wall;
 

@@ -5,31 +5,31 @@ use api::{ObjectExt, ObjectMeta};
 use client::Write;
 
 /// Effect: no new pods are scheduled.
-pub(crate) const NO_SCHEDULE: &str = "NoSchedule";
+pub const NO_SCHEDULE: &str = "NoSchedule";
 /// Effect: running pods are evicted.
-pub(crate) const NO_EXECUTE: &str = "NoExecute";
+pub const NO_EXECUTE: &str = "NoExecute";
 
 /// The node reports that it is not ready.
-pub(crate) const NOT_READY: &str = "node.kubernetes.io/not-ready";
+pub const NOT_READY: &str = "node.kubernetes.io/not-ready";
 /// The node does not report anything.
-pub(crate) const UNREACHABLE: &str = "node.kubernetes.io/unreachable";
+pub const UNREACHABLE: &str = "node.kubernetes.io/unreachable";
 /// An administrator cordoned the node.
-pub(crate) const UNSCHEDULABLE: &str = "node.kubernetes.io/unschedulable";
+pub const UNSCHEDULABLE: &str = "node.kubernetes.io/unschedulable";
 /// An administrator says that the machine is shut down.
-pub(crate) const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
+pub const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 
 /// Returns the taints of a node.
-pub(crate) fn of(node: &Node) -> &[Taint] {
+pub fn of(node: &Node) -> &[Taint] {
     node.spec.as_ref().and_then(|spec| spec.taints.as_deref()).unwrap_or_default()
 }
 
 /// Returns whether the node has a taint with this key and effect.
-pub(crate) fn has(node: &Node, key: &str, effect: &str) -> bool {
+pub fn has(node: &Node, key: &str, effect: &str) -> bool {
     of(node).iter().any(|taint| taint.key == key && taint.effect == effect)
 }
 
 /// Creates the write that replaces the taints of a node, if the node still has this version.
-pub(crate) fn replace(node: &Node, taints: Vec<Taint>) -> Write {
+pub fn replace(node: &Node, taints: Vec<Taint>) -> Write {
     let patch = Node {
         metadata: ObjectMeta {
             uid: Some(node.uid().to_owned()),

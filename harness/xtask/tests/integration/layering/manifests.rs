@@ -20,6 +20,7 @@ pub const LAYERS: &[Layer] = &[
     Layer { folder: "cluster/store", may_use: &["mark", "rt", "raft"] },
     Layer { folder: "cluster/api", may_use: &["mark"] },
     Layer { folder: "cluster/client", may_use: &["mark", "rt", "api"] },
+    Layer { folder: "cluster/cloud", may_use: &["rt"] },
     Layer { folder: "cluster/rbac", may_use: &[] },
     Layer { folder: "cluster/cel", may_use: &["api"] },
     Layer { folder: "cluster/apply", may_use: &["api"] },
@@ -31,6 +32,10 @@ pub const LAYERS: &[Layer] = &[
     },
     Layer { folder: "cluster/controllers", may_use: &["mark", "rt", "api", "client"] },
     Layer { folder: "cluster/scheduler", may_use: &["mark", "rt", "api", "client"] },
+    Layer {
+        folder: "cluster/cloudcontrol",
+        may_use: &["mark", "rt", "linux", "api", "client", "cloud", "controllers", "kubelet", "scheduler"],
+    },
     Layer { folder: "cluster/dns", may_use: &["mark", "rt", "api", "client"] },
     Layer { folder: "cluster/proxy", may_use: &["mark", "rt", "linux", "api", "client", "dns"] },
     Layer { folder: "cluster/networkpolicy", may_use: &["mark", "rt", "linux", "api", "client"] },
@@ -50,6 +55,8 @@ pub const LAYERS: &[Layer] = &[
             "store",
             "api",
             "client",
+            "cloud",
+            "cloudcontrol",
             "rbac",
             "apiserver",
             "controllers",
@@ -67,6 +74,7 @@ pub const LAYERS: &[Layer] = &[
         ],
     },
     Layer { folder: "harness/simulator", may_use: &["rt", "linux"] },
+    Layer { folder: "harness/simcloud", may_use: &["rt", "cloud"] },
     Layer { folder: "faults", may_use: &[] },
     Layer { folder: "harness/record", may_use: &["faults"] },
     Layer { folder: "harness/checkers", may_use: &["api", "mark", "faults", "record"] },
@@ -99,6 +107,9 @@ pub const LAYERS: &[Layer] = &[
             "workloads",
             "conformance",
             "simulator",
+            "simcloud",
+            "cloud",
+            "cloudcontrol",
         ],
     },
     Layer {
@@ -133,7 +144,7 @@ pub const LAYERS: &[Layer] = &[
 ];
 
 /// Crates outside cluster/ that the tests of the product may use.
-const TEST_SUPPORT: &[&str] = &["features", "mockapi", "simulator"];
+const TEST_SUPPORT: &[&str] = &["features", "mockapi", "simcloud", "simulator"];
 
 /// External crates that only `rt` may depend on. They bring their own sockets, clocks, threads or randomness, or an
 /// order that differs between runs.

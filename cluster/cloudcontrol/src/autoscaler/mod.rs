@@ -1,0 +1,308 @@
+//! Adds nodes for unschedulable pods, and removes those that are not needed.
+//!
+//! Only this controller changes the sizes of groups. It sets absolute sizes and terminates instances by ID, and groups
+//! protect their instances from scale-in, so a repeated request adds or removes no further machine.
+
+mod down;
+mod simulation;
+#[cfg(test)]
+mod tests;
+
+use crate::Timing;
+use crate::nodes::{self, Nodes, members, unlaunched};
+use crate::plan::{Controller, Demand, Plan, cluster};
+use api::apps::v1::DaemonSet;
+use api::core::v1::{Namespace, Node, ObjectReference, PersistentVolume, PersistentVolumeClaim, Pod};
+use api::policy::v1::PodDisruptionBudget;
+use api::storage::v1::{CSINode, StorageClass};
+use api::{ObjectExt, Resource, is_node_ready};
+use client::Caches;
+use client::plan::reference;
+use cloud::{Change, Cloud, Error, ErrorKind, Group, InstanceType, Lifecycle};
+use controllers::{pod, taints};
+use mark::sometimes;
+use scheduler::Profiles;
+use simulation::{Simulation, template};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Pods of lower priority get no node of their own, as with the stock autoscaler.
+const LOWEST_PRIORITY: i32 = -10;
+/// Number of pending pods that one round places, oldest first. It bounds the round's CPU time.
+const PODS_PER_ROUND: usize = 1000;
+const FAILED: &str = "FailedScaleUp";
+
+pub(crate) struct Autoscaler {
+    timing: Timing,
+    profiles: Profiles,
+    /// True if outdated machines are replaced, for which groups get a spare one.
+    surges: bool,
+    types: BTreeMap<String, InstanceType>,
+    /// The groups as the last plan saw them.
+    groups: Vec<Group>,
+    /// Sizes by group and terminated instances that listings may not show yet, with the times of the changes.
+    resized: BTreeMap<String, (u32, Duration)>,
+    terminated: BTreeMap<String, Duration>,
+    /// The cause and time of each group's last failure.
+    failed: BTreeMap<String, (String, Duration)>,
+}
+
+#[derive(Default)]
+pub(crate) struct Listing {
+    groups: Vec<Group>,
+    types: BTreeMap<String, InstanceType>,
+    /// By group, for those that lack instances or have an unknown type.
+    failures: BTreeMap<String, Error>,
+}
+
+/// A group during the placement of pods.
+struct Offer<'a> {
+    group: &'a Group,
+    size: &'a InstanceType,
+    template: Node,
+    desired: u32,
+    /// The first pod that needs a new node of it.
+    cause: Option<ObjectReference>,
+}
+
+impl Controller for Autoscaler {
+    const NAME: &'static str = "cloud-autoscaler";
+    type Listing = Listing;
+
+    fn kinds() -> Vec<&'static Arc<Resource>> {
+        vec![
+            Pod::resource(),
+            Node::resource(),
+            Namespace::resource(),
+            DaemonSet::resource(),
+            PodDisruptionBudget::resource(),
+            PersistentVolumeClaim::resource(),
+            PersistentVolume::resource(),
+            StorageClass::resource(),
+            CSINode::resource(),
+        ]
+    }
+
+    fn demand(&self, caches: &Caches) -> Demand {
+        // The oldest pod stands for all, so that a burst of them does not cause a round each second.
+        let oldest = self.pending(caches).first().map(|pod| reference(&***pod));
+        Demand { waiting: oldest.into_iter().collect(), inputs: Vec::new() }
+    }
+
+    async fn list(&self, cloud: &dyn Cloud, _: &Caches) -> Result<Listing, Error> {
+        let mut listing = Listing { groups: cloud.groups().await?, types: self.types.clone(), ..Listing::default() };
+        listing.groups.retain(|group| nodes::has_role(group, "node"));
+        for group in &listing.groups {
+            if !listing.types.contains_key(&group.instance_type) {
+                match cloud.instance_type(&group.instance_type).await {
+                    Ok(size) => drop(listing.types.insert(group.instance_type.clone(), size)),
+                    Err(error) if matches!(error.kind, ErrorKind::Invalid | ErrorKind::NotFound) => {
+                        listing.failures.insert(group.name.clone(), error);
+                    }
+                    Err(error) => return Err(error),
+                }
+            }
+            if unlaunched(group) > 0 {
+                let failure = cloud.launch_failure(&group.name).await?;
+                listing.failures.extend(failure.map(|failure| (group.name.clone(), failure.error)));
+            }
+        }
+        Ok(listing)
+    }
+
+    fn plan(&mut self, caches: &Caches, listing: &Listing, plan: &mut Plan) {
+        plan.polls = true;
+        self.absorb(listing, plan.now.monotonic);
+        let nodes = nodes::by_instance(caches);
+        for group in &self.groups {
+            if let Some(why) = self.failure(group, listing, &nodes, plan) {
+                sometimes!("a group delivers no nodes");
+                let desired = (group.desired - unlaunched(group)).max(group.min);
+                if desired < group.desired {
+                    resize(&cluster(), group, desired, plan);
+                }
+                plan.warn(&cluster(), FAILED, format!("The group {} delivers no nodes: {why}", group.name));
+                self.failed.insert(group.name.clone(), (why, plan.now.monotonic));
+            }
+        }
+        let mut simulation = Simulation::new(caches, &self.profiles);
+        self.scale_up(caches, &nodes, &mut simulation.clone(), plan);
+        for pod in self.pending(caches).into_iter().take(PODS_PER_ROUND) {
+            simulation.place(&simulation.info(Arc::clone(pod)));
+        }
+        self.scale_down(caches, &nodes, &simulation, plan);
+    }
+
+    fn answered(&mut self, change: &Change, error: Option<&Error>, now: Duration) {
+        match (change, error) {
+            (Change::SetDesiredCapacity { group, desired }, None) => {
+                self.resized.insert(group.clone(), (*desired, now));
+            }
+            (Change::TerminateInstance { instance, decrement }, None) => {
+                self.terminated.insert(instance.clone(), now);
+                if let Some(group) = self.groups.iter().find(|group| members(group).any(|it| it.id == *instance)) {
+                    self.resized.insert(group.name.clone(), (group.desired.saturating_sub((*decrement).into()), now));
+                }
+            }
+            // The remembered sizes may be wrong now.
+            (_, Some(error)) if error.kind == ErrorKind::Unavailable => self.resized.clear(),
+            _ => {}
+        }
+    }
+}
+
+impl Autoscaler {
+    pub(crate) fn new(timing: Timing, profiles: Profiles, surges: bool) -> Self {
+        let (types, groups, resized, terminated, failed) = Default::default();
+        Self { timing, profiles, surges, types, groups, resized, terminated, failed }
+    }
+
+    /// Takes in a listing, corrected by this controller's recent changes.
+    fn absorb(&mut self, listing: &Listing, now: Duration) {
+        self.resized.retain(|_, (_, at)| now < *at + self.timing.settle);
+        self.terminated.retain(|_, at| now < *at + self.timing.settle);
+        self.failed.retain(|_, (_, at)| now < *at + self.timing.group_backoff + self.timing.lost);
+        self.types.clone_from(&listing.types);
+        self.groups.clone_from(&listing.groups);
+        for group in &mut self.groups {
+            group.desired = self.resized.get(&group.name).map_or(group.desired, |(desired, _)| *desired);
+            for member in group.members.iter_mut().filter(|member| self.terminated.contains_key(&member.id)) {
+                member.lifecycle = Lifecycle::Leaving;
+            }
+        }
+    }
+
+    /// Returns the pods for which the scheduler has found no node, oldest first.
+    fn pending<'a>(&self, caches: &'a Caches) -> Vec<&'a Arc<Pod>> {
+        let waits = |pod: &Pod| {
+            pod::node(pod).is_empty()
+                && pod::is_active(pod)
+                && pod::condition(pod, "PodScheduled").is_some_and(|it| it.reason.as_deref() == Some("Unschedulable"))
+                && pod.status.as_ref().and_then(|it| it.nominated_node_name.as_deref()).is_none_or(str::is_empty)
+                && pod.spec.as_ref().and_then(|spec| spec.priority).unwrap_or(0) >= LOWEST_PRIORITY
+                && !nodes::is_daemon(pod)
+                && self.profiles.of(pod).is_some()
+        };
+        let mut pending: Vec<_> = caches.all::<Pod>().filter(|pod| waits(pod)).collect();
+        pending.sort_by_key(|pod| pod.created());
+        pending
+    }
+
+    /// Returns the number of nodes that a group has yet to deliver.
+    fn upcoming(&self, group: &Group, nodes: &Nodes<'_>, plan: &Plan) -> u32 {
+        let has_arrived = |node: &Node| {
+            let is_starting = !is_node_ready(node) || taints::has(node, taints::NOT_READY, taints::NO_SCHEDULE);
+            let is_new = plan.now.wall.duration_since(node.created()).unsigned_abs() < self.timing.join;
+            !(nodes::is_terminated(node) || (is_starting && is_new))
+        };
+        let arrived = members(group).filter(|member| nodes.get(&*member.id).is_some_and(|node| has_arrived(node)));
+        arrived.fold(group_size(group), |left, _| left.saturating_sub(1))
+    }
+
+    /// Returns the reason to stop waiting for a group's new nodes, if there is one.
+    fn failure(&self, group: &Group, listing: &Listing, nodes: &Nodes<'_>, plan: &mut Plan) -> Option<String> {
+        let error = listing.failures.get(&group.name).map(Error::to_string);
+        if !self.types.contains_key(&group.instance_type) {
+            return error;
+        }
+        let join = self.timing.join;
+        let unjoined = members(group).filter(|member| !nodes.contains_key(&*member.id));
+        let late: Vec<&str> = unjoined.map(|it| &*it.id).filter(|id| plan.lasted("unjoined", id) >= join).collect();
+        let progress = format!("{} {}", group.name, members(group).count());
+        let short = if unlaunched(group) > 0 { plan.lasted("short", &progress) } else { Duration::ZERO };
+        match error {
+            // Until the group has tried again, the error is that of an earlier request.
+            Some(error) if short >= 3 * self.timing.poll => Some(error),
+            _ if short >= join => Some("it launches no instance; see its activity history".to_owned()),
+            _ => late.first().map(|id| format!("{id} has not joined; run `aws ec2 get-console-output` for it")),
+        }
+    }
+
+    /// Returns the cause of a group's failure while the group is passed over.
+    fn backoff(&self, group: &Group, plan: &Plan) -> Option<&str> {
+        let (why, at) = self.failed.get(&group.name)?;
+        (plan.now.monotonic < *at + self.timing.group_backoff).then_some(why)
+    }
+
+    fn scale_up(&self, caches: &Caches, nodes: &Nodes<'_>, simulation: &mut Simulation<'_>, plan: &mut Plan) {
+        let mut offers = Vec::new();
+        for (group, size) in self.groups.iter().filter_map(|it| Some((it, self.types.get(&it.instance_type)?))) {
+            let (template, mut desired) = (template(group, size, nodes), group_size(group));
+            if self.backoff(group, plan).is_none() {
+                let upcoming = self.upcoming(group, nodes, plan);
+                // A spare machine proves a new template, and takes the pods of the first drain.
+                let surge =
+                    u32::from(upcoming == 0 && nodes::can_surge(group) && self.is_upgrading(caches, group, nodes));
+                desired += surge;
+                (0..upcoming + surge).for_each(|_| drop(simulation.add(&template)));
+            }
+            offers.push(Offer { group, size, template, desired, cause: None });
+        }
+        let (mut hopeless, mut examined) = (BTreeSet::new(), 0);
+        for pod in self.pending(caches) {
+            // Pods of one controller differ only in their claims.
+            let owner = pod.controller().filter(|_| api::volume::claims_of(pod).next().is_none()).map(|it| &it.uid);
+            if examined < PODS_PER_ROUND && owner.is_none_or(|owner| !hopeless.contains(owner)) {
+                examined += 1;
+                if !self.place(pod, &mut offers, simulation, plan) {
+                    hopeless.extend(owner);
+                }
+            }
+        }
+        offers.retain(|offer| offer.desired > group_size(offer.group));
+        for offer in &offers {
+            sometimes!("a group is enlarged");
+            resize(&offer.cause.clone().unwrap_or_else(cluster), offer.group, offer.desired, plan);
+        }
+    }
+
+    /// Finds room for a pod, on a new node if necessary. Returns false, with a warning, if there is none.
+    fn place(
+        &self,
+        pod: &Arc<Pod>,
+        offers: &mut [Offer<'_>],
+        simulation: &mut Simulation<'_>,
+        plan: &mut Plan,
+    ) -> bool {
+        let (info, regarding, mut reasons) = (simulation.info(Arc::clone(pod)), reference(&**pod), Vec::new());
+        if simulation.place(&info) {
+            return true;
+        }
+        let failed_at = |group: &Group| self.failed.get(&group.name).map(|(_, at)| *at);
+        offers.sort_by_key(|it| (failed_at(it.group), it.size.cpus, it.size.memory_mib, it.desired, &it.group.name));
+        for offer in offers {
+            let placed = match self.backoff(offer.group, plan) {
+                Some(why) => Err(why.to_owned()),
+                None if offer.desired >= offer.group.max => Err("it has its maximum size".to_owned()),
+                None => simulation.place_on_new(&info, &offer.template),
+            };
+            let Err(why) = placed else {
+                offer.desired += 1;
+                offer.cause.get_or_insert(regarding);
+                return true;
+            };
+            reasons.push(format!("; {}: {why}", offer.group.name));
+        }
+        // Failed groups come first, since long messages are cut.
+        reasons.reverse();
+        plan.warn(&regarding, "NotTriggerScaleUp", format!("No group can add a node for the pod{}", reasons.concat()));
+        false
+    }
+
+    fn is_upgrading(&self, caches: &Caches, group: &Group, nodes: &Nodes<'_>) -> bool {
+        self.surges && nodes::outdated(group, nodes).any(|node| nodes::local_volume(caches, node).is_none())
+    }
+}
+
+/// Returns the size of a group, which keeps protected instances beyond its desired capacity.
+fn group_size(group: &Group) -> u32 {
+    u32::try_from(members(group).count()).unwrap_or(u32::MAX).max(group.desired)
+}
+
+fn resize(regarding: &ObjectReference, group: &Group, desired: u32, plan: &mut Plan) {
+    let message = format!("Changed the size of the group {} from {} to {desired}", group.name, group.desired);
+    let reason = if desired > group.desired { "TriggeredScaleUp" } else { "CanceledScaleUp" };
+    let change = Change::SetDesiredCapacity { group: group.name.clone(), desired };
+    plan.change(regarding, FAILED, change).announce(reason, message);
+}

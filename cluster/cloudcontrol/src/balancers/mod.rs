@@ -1,0 +1,258 @@
+//! Gives each Service of type LoadBalancer a Network Load Balancer.
+//!
+//! ```text
+//! finalizer ─┬─▶ security group ─▶ rules, balancer ─┬─▶ listeners ─▶ host name in the status
+//!            └─▶ target groups ─▶ targets ──────────┘
+//! ```
+//!
+//! Names follow from the Service, so a repeated creation makes nothing twice. Parts whose Service is gone are deleted, since
+//! a stale listing can hide them until after the finalizer.
+
+mod spec;
+#[cfg(test)]
+mod tests;
+
+use crate::nodes;
+use crate::plan::{Controller, Demand, Plan, cluster};
+use api::core::v1::{LoadBalancerIngress, LoadBalancerStatus, Node, Service};
+use api::{ObjectExt, Resource};
+use client::plan::reference;
+use client::{Caches, Write};
+use cloud::{
+    Balancer, BalancerState, Change, Cloud, Error, Instance, NewBalancer, Protocol, SecurityGroup, TargetGroup, tags,
+};
+use controllers::fields::{has_finalizer, set_finalizer};
+use spec::{Spec, is_wanted};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+const FINALIZER: &str = "seaworthy.dev/load-balancer";
+/// Label of nodes that are no targets.
+const EXCLUDED: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
+const FAILED: &str = "SyncLoadBalancerFailed";
+
+pub(crate) struct Balancers {
+    pub cluster: String,
+}
+
+#[derive(Default)]
+pub(crate) struct Listing {
+    /// By the UID of their Service.
+    parts: BTreeMap<String, Parts>,
+    instances: Vec<Instance>,
+}
+
+/// The resources of one Service.
+#[derive(Default)]
+struct Parts {
+    balancers: Vec<Balancer>,
+    target_groups: Vec<TargetGroup>,
+    security_groups: Vec<SecurityGroup>,
+}
+
+impl Controller for Balancers {
+    const NAME: &'static str = "cloud-balancers";
+    type Listing = Listing;
+
+    fn kinds() -> Vec<&'static Arc<Resource>> {
+        vec![Service::resource(), Node::resource()]
+    }
+
+    fn demand(&self, caches: &Caches) -> Demand {
+        let waiting = services(caches).filter(|it| !is_wanted(it) || host_name(it).is_none()).map(reference).collect();
+        let mut inputs: Vec<String> = services(caches).map(|it| it.resource_version().to_owned()).collect();
+        if !inputs.is_empty() {
+            inputs.extend([false, true].into_iter().flat_map(|is_local| targets(caches, is_local)).map(str::to_owned));
+        }
+        Demand { waiting, inputs }
+    }
+
+    async fn list(&self, cloud: &dyn Cloud, _: &Caches) -> Result<Listing, Error> {
+        let mut parts: BTreeMap<Option<String>, Parts> = BTreeMap::new();
+        for it in cloud.balancers().await? {
+            parts.entry(it.tags.get(tags::UID).cloned()).or_default().balancers.push(it);
+        }
+        for it in cloud.target_groups().await? {
+            parts.entry(it.tags.get(tags::UID).cloned()).or_default().target_groups.push(it);
+        }
+        for it in cloud.security_groups().await? {
+            parts.entry(it.tags.get(tags::UID).cloned()).or_default().security_groups.push(it);
+        }
+        let parts = parts.into_iter().filter_map(|(uid, parts)| Some((uid?, parts))).collect();
+        Ok(Listing { parts, instances: cloud.instances().await? })
+    }
+
+    fn plan(&mut self, caches: &Caches, listing: &Listing, plan: &mut Plan) {
+        for service in services(caches) {
+            if is_wanted(service) {
+                match Spec::of(&self.cluster, service) {
+                    Ok(spec) => ensure(caches, listing, service, &spec, plan),
+                    Err(why) => plan.warn(&reference(service), FAILED, why),
+                }
+            } else if !listing.parts.contains_key(service.uid()) {
+                let release = set_finalizer(service, FINALIZER, false);
+                plan.write(service, release).announce("DeletedLoadBalancer", "Deleted the load balancer");
+            }
+        }
+        let by_uid: BTreeMap<&str, &Service> = services(caches).map(|service| (service.uid(), service)).collect();
+        for (uid, parts) in &listing.parts {
+            let service = by_uid.get(uid.as_str()).copied();
+            if !service.is_some_and(is_wanted) {
+                mark::sometimes!("a cloud load balancer is deleted");
+                for change in parts.surplus(None) {
+                    plan.change(&service.map_or_else(cluster, reference), FAILED, change);
+                }
+            }
+        }
+    }
+}
+
+fn ensure(caches: &Caches, listing: &Listing, service: &Service, spec: &Spec, plan: &mut Plan) {
+    if !has_finalizer(service, FINALIZER) {
+        let hold = set_finalizer(service, FINALIZER, true);
+        return plan.write(service, hold).announce("EnsuringLoadBalancer", "Creating a Network Load Balancer");
+    }
+    let (regarding, none) = (reference(service), Parts::default());
+    let parts = listing.parts.get(service.uid()).unwrap_or(&none);
+    if !spec.ignored.is_empty() {
+        plan.warn(&regarding, "UnsupportedAnnotation", format!("Ignoring {}", spec.ignored.join(", ")));
+    }
+    let (mut changes, targets) = (parts.surplus(Some(spec)), targets(caches, spec.is_local));
+    let balancer = parts.balancer(spec, &mut changes);
+    for (port, new) in &spec.target_groups {
+        let Some(group) = parts.target_groups.iter().find(|it| it.name == new.name) else {
+            changes.push(Change::CreateTargetGroup(new.clone()));
+            continue;
+        };
+        // With client addresses, a node that is routed to itself drops the connection.
+        if spec.internal && group.protocol == Protocol::Tcp && group.preserve_client_ip {
+            changes.push(Change::SetPreserveClientIp { target_group: group.id.clone(), enabled: false });
+        }
+        plan.polls |= register(group, &targets, &listing.instances, &mut changes);
+        changes.extend(balancer.and_then(|balancer| listen(balancer, *port, group)));
+    }
+    for change in changes {
+        plan.change(&regarding, FAILED, change);
+    }
+    let Some(balancer) = balancer else { return };
+    match balancer.state {
+        BalancerState::Provisioning => plan.polls = true,
+        BalancerState::Failed => plan.warn(&regarding, FAILED, "AWS could not set up the load balancer; replacing it"),
+        BalancerState::Active if balancer.listeners.is_empty() || host_name(service) == Some(&balancer.host_name) => {}
+        BalancerState::Active => {
+            let ingress = LoadBalancerIngress { hostname: Some(balancer.host_name.clone()), ..Default::default() };
+            let mut served = service.clone();
+            served.status.get_or_insert_default().load_balancer =
+                Some(LoadBalancerStatus { ingress: Some(vec![ingress]) });
+            let message = format!("The load balancer is at {}", balancer.host_name);
+            plan.write(service, Write::update_status(&served)).announce("EnsuredLoadBalancer", message);
+        }
+    }
+}
+
+impl Parts {
+    /// Returns the deletions of the parts that `spec` does not have, as far as nothing depends on them.
+    fn surplus(&self, spec: Option<&Spec>) -> Vec<Change> {
+        let mut changes = Vec::new();
+        for balancer in &self.balancers {
+            match spec.filter(|spec| spec.name == balancer.name && balancer.state != BalancerState::Failed) {
+                Some(spec) => {
+                    let closed = balancer.listeners.iter().filter(|it| !spec.target_groups.contains_key(&it.port));
+                    changes.extend(closed.map(|it| Change::DeleteListener { listener: it.id.clone() }));
+                }
+                None => changes.push(Change::DeleteBalancer { balancer: balancer.id.clone() }),
+            }
+        }
+        for group in &self.target_groups {
+            let is_used = self.balancers.iter().flat_map(|it| &it.listeners).any(|it| it.target_group == group.id);
+            if !is_used && spec.is_none_or(|spec| spec.target_groups.values().all(|it| it.name != group.name)) {
+                changes.push(Change::DeleteTargetGroup { target_group: group.id.clone() });
+            }
+        }
+        if spec.is_none() && self.balancers.is_empty() {
+            let groups = self.security_groups.iter();
+            changes.extend(groups.map(|it| Change::DeleteSecurityGroup { security_group: it.id.clone() }));
+        }
+        changes
+    }
+
+    /// Adds the changes for the security group and the balancer. Returns the balancer if both exist.
+    fn balancer(&self, spec: &Spec, changes: &mut Vec<Change>) -> Option<&Balancer> {
+        let tags = spec.tags.clone();
+        let Some(group) = self.security_groups.iter().find(|it| it.name == spec.security_group) else {
+            changes.push(Change::CreateSecurityGroup { name: spec.security_group.clone(), tags });
+            return None;
+        };
+        let rules: Vec<_> = spec.rules.difference(&group.rules).copied().collect();
+        // An internal balancer's rules must not open its public predecessor.
+        if !rules.is_empty() && self.balancers.iter().all(|it| it.name == spec.name) {
+            changes.push(Change::AuthorizeIngress { security_group: group.id.clone(), rules });
+        }
+        let rules: Vec<_> = group.rules.difference(&spec.rules).copied().collect();
+        if !rules.is_empty() {
+            changes.push(Change::RevokeIngress { security_group: group.id.clone(), rules });
+        }
+        let found = self.balancers.iter().find(|it| it.name == spec.name);
+        match found {
+            Some(balancer) if balancer.cross_zone => {}
+            Some(balancer) => changes.push(Change::EnableCrossZone { balancer: balancer.id.clone() }),
+            // The same holds the other way round.
+            None if !group.rules.is_subset(&spec.rules) => {}
+            None => {
+                let (name, security_group) = (spec.name.clone(), group.id.clone());
+                changes.push(Change::CreateBalancer(NewBalancer {
+                    name,
+                    internal: spec.internal,
+                    security_group,
+                    tags,
+                }));
+            }
+        }
+        found
+    }
+}
+
+fn listen(balancer: &Balancer, port: u16, group: &TargetGroup) -> Option<Change> {
+    match balancer.listeners.iter().find(|listener| listener.port == port) {
+        Some(listener) if listener.target_group == group.id => None,
+        Some(listener) => Some(Change::DeleteListener { listener: listener.id.clone() }),
+        None => {
+            let (balancer, target_group) = (balancer.id.clone(), group.id.clone());
+            Some(Change::CreateListener { balancer, protocol: group.protocol, port, target_group })
+        }
+    }
+}
+
+/// Adds the changes for a group's targets. Returns true if some are missing.
+fn register(group: &TargetGroup, wanted: &BTreeSet<&str>, listed: &[Instance], changes: &mut Vec<Change>) -> bool {
+    let present: BTreeSet<&str> = group.targets.iter().filter(|it| !it.draining).map(|it| &*it.instance).collect();
+    let running = wanted.difference(&present).filter_map(|id| nodes::running(listed, id));
+    let instances: Vec<String> = running.map(|instance| instance.id.clone()).collect();
+    if !instances.is_empty() {
+        changes.push(Change::RegisterTargets { target_group: group.id.clone(), instances });
+    }
+    let instances: Vec<String> = present.difference(wanted).map(|id| (*id).to_owned()).collect();
+    if !instances.is_empty() {
+        changes.push(Change::DeregisterTargets { target_group: group.id.clone(), instances });
+    }
+    !wanted.is_subset(&present)
+}
+
+/// Returns the instances to forward to. Unready nodes stay, because the health check judges them without the control plane.
+fn targets(caches: &Caches, is_local: bool) -> BTreeSet<&str> {
+    let mut all = nodes::by_instance(caches);
+    all.retain(|_, node| !nodes::is_terminated(node) && !node.labels().contains_key(EXCLUDED));
+    // With the policy Local, the pods of a draining node are reached only through it.
+    if !is_local && all.values().any(|node| nodes::drain_reason(node).is_none()) {
+        all.retain(|_, node| nodes::drain_reason(node).is_none());
+    }
+    all.into_keys().collect()
+}
+
+fn services(caches: &Caches) -> impl Iterator<Item = &Service> {
+    caches.all::<Service>().map(|it| &**it).filter(|it| is_wanted(it) || has_finalizer(*it, FINALIZER))
+}
+
+fn host_name(service: &Service) -> Option<&String> {
+    service.status.as_ref()?.load_balancer.as_ref()?.ingress.as_ref()?.first()?.hostname.as_ref()
+}

@@ -1,0 +1,140 @@
+//! The block device of an attached volume: finding, formatting, mounting and growing it.
+//!
+//! **Invariant:** a disk is formatted only if it can be read and shows no trace of a file system
+//! (`only_a_readable_disk_without_any_signature_is_formatted`).
+
+use linux::Linux;
+use linux::processes::{Exit, Output, Program};
+use std::io;
+use std::time::Duration;
+
+/// The only file system that volumes get.
+pub(crate) const FILE_SYSTEM: &str = "ext4";
+
+/// Time limit of a program. Formatting or growing the largest volume takes minutes.
+const TIME_LIMIT: Duration = Duration::from_secs(600);
+/// Size of a block of the file system.
+const BLOCK_BYTES: u64 = 4096;
+/// Block and offset of ext4's superblock, and of its first backup.
+const SUPERBLOCKS: [(u64, usize); 2] = [(0, 1024), (32_768, 0)];
+
+/// A volume's device on this machine.
+pub struct Disk<'a> {
+    linux: &'a Linux,
+    volume: String,
+    path: String,
+    pub(crate) bytes: u64,
+}
+
+impl<'a> Disk<'a> {
+    /// Finds a volume by its serial number, which is its ID without the hyphen. Device names follow the order of attachment.
+    ///
+    /// # Errors
+    /// `NotFound` until the kernel has seen the volume.
+    pub async fn find(linux: &'a Linux, volume: &str) -> io::Result<Self> {
+        let listed = succeed(linux, "lsblk", &["-dnbr", "-o", "PATH,SIZE,SERIAL"]).await?;
+        let serial = volume.replace('-', "");
+        let found = String::from_utf8_lossy(&listed).lines().find_map(|line| {
+            // Serial numbers are padded with spaces, which lsblk escapes.
+            let [path, bytes, own] = line.split_whitespace().collect::<Vec<_>>()[..] else { return None };
+            (own.trim_end_matches("\\x20") == serial).then_some((path.to_owned(), bytes.parse().ok()?))
+        });
+        let missing = || format!("no disk has the serial number {serial}; if this lasts, use a Nitro instance type");
+        let (path, bytes) = found.ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, missing()))?;
+        Ok(Self { linux, volume: volume.to_owned(), path, bytes })
+    }
+
+    /// Creates an ext4 file system if the disk is surely empty. Returns false if it has one already.
+    ///
+    /// # Errors
+    /// The disk cannot be read, or holds anything else. It is then left as it is.
+    pub async fn format_if_empty(&self) -> io::Result<bool> {
+        if self.has_file_system().await? {
+            return Ok(false);
+        }
+        self.confirm_empty().await?;
+        succeed(self.linux, "mkfs.ext4", &["-q", "-m", "0", "-b", &BLOCK_BYTES.to_string(), &self.path]).await?;
+        Ok(true)
+    }
+
+    async fn has_file_system(&self) -> io::Result<bool> {
+        let probe = run(self.linux, "blkid", &["-p", "-s", "TYPE", "-s", "PTTYPE", "-o", "value", &self.path]).await?;
+        if probe.exit == Exit::Code(2) && probe.output.is_empty() && probe.errors.is_empty() {
+            return Ok(false);
+        }
+        match String::from_utf8_lossy(&probe.success("blkid")?).trim() {
+            FILE_SYSTEM => Ok(true),
+            other => Err(self.refusal(&format!("holds {other:?} instead of {FILE_SYSTEM}; use another volume"))),
+        }
+    }
+
+    /// blkid reports an unreadable disk like an empty one. A new encrypted volume may read as noise, so zeros cannot be required.
+    async fn confirm_empty(&self) -> io::Result<()> {
+        for (block, offset) in
+            SUPERBLOCKS.into_iter().filter(|(block, _)| *block == 0 || block * BLOCK_BYTES < self.bytes)
+        {
+            let [input, size, skip] =
+                [format!("if={}", self.path), format!("bs={BLOCK_BYTES}"), format!("skip={block}")];
+            let bytes = succeed(self.linux, "dd", &[&input, &size, &skip, "count=1", "status=none"]).await?;
+            if bytes.len() as u64 != BLOCK_BYTES {
+                return Err(self.refusal("cannot be read"));
+            }
+            if is_superblock(&bytes[offset..]) {
+                return Err(self.refusal("has traces of a file system; if this lasts, take a snapshot and run e2fsck"));
+            }
+        }
+        if self.has_file_system().await? || Self::find(self.linux, &self.volume).await?.path != self.path {
+            return Err(self.refusal("changed while it was examined"));
+        }
+        Ok(())
+    }
+
+    /// Mounts the file system at the folder `target`, unless something is mounted there.
+    ///
+    /// # Errors
+    /// The folder cannot be created, or `mount` fails.
+    pub async fn mount(&self, target: &str, options: &[String]) -> io::Result<()> {
+        if !prepare_mount_point(self.linux, target).await? {
+            let options = if options.is_empty() { "defaults".to_owned() } else { options.join(",") };
+            succeed(self.linux, "mount", &["-t", FILE_SYSTEM, "-o", &options, &self.path, target]).await?;
+        }
+        Ok(())
+    }
+
+    /// Grows the mounted file system to the size of the disk.
+    ///
+    /// # Errors
+    /// `resize2fs` fails.
+    pub async fn grow(&self) -> io::Result<()> {
+        succeed(self.linux, "resize2fs", &[&self.path]).await.map(drop)
+    }
+
+    fn refusal(&self, why: &str) -> io::Error {
+        io::Error::other(format!("the volume {} at {} {why}", self.volume, self.path))
+    }
+}
+
+/// Checks `s_magic`, and that `s_log_block_size` is possible. The magic alone would match one in 65,536 noisy disks.
+fn is_superblock(bytes: &[u8]) -> bool {
+    matches!((&bytes[0x38..0x3a], &bytes[0x18..0x1c]), ([0x53, 0xef], [0..=6, 0, 0, 0]))
+}
+
+/// Creates a folder. Returns true if something is mounted there.
+pub(crate) async fn prepare_mount_point(linux: &Linux, target: &str) -> io::Result<bool> {
+    rt::fs::create_dir_all(target, 0o750).await?;
+    linux.mounts.is_mounted(target).await
+}
+
+async fn run(linux: &Linux, name: &str, arguments: &[&str]) -> io::Result<Output> {
+    let arguments = arguments.iter().map(|argument| (*argument).to_owned()).collect();
+    let program = Program { name: name.to_owned(), arguments, ..Program::default() };
+    // A missing program must not look like a missing disk.
+    linux.processes.run(&program, &[], TIME_LIMIT).await.map_err(io::Error::other)
+}
+
+async fn succeed(linux: &Linux, name: &str, arguments: &[&str]) -> io::Result<Vec<u8>> {
+    run(linux, name, arguments).await?.success(name)
+}
+
+#[cfg(test)]
+mod tests;

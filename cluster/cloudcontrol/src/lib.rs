@@ -1,0 +1,110 @@
+//! Controllers of a cloud's machines, volumes and load balancers, and their part on a [`node`].
+//!
+//! ```text
+//! cloud ──listings──┐                       ┌─▶ changes of the cloud
+//!                   ├─▶ Controller::plan ───┼─▶ writes to the API
+//! API ────caches────┘                       └─▶ events
+//! ```
+//!
+//! A cloud has no watches, preconditions or fencing. So these controllers do not run under [`client::driver`]: one shell
+//! polls for them in rounds, under a Lease of their own. A listing may be stale and a request may arrive late, so every
+//! change is safe to repeat, and absence counts only after [`Timing::settle`].
+
+mod autoscaler;
+mod balancers;
+pub mod disk;
+#[cfg(test)]
+mod fixtures;
+mod machines;
+pub mod node;
+mod nodes;
+mod plan;
+mod retries;
+mod shell;
+mod volumes;
+
+pub use shell::run;
+
+use cloud::Cloud;
+use plan::Controller;
+use rt::task::BoxFuture;
+use scheduler::Profiles;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Name of the controllers' Lease.
+pub const LEASE: &str = "seaworthy-cloud-controllers";
+
+/// Names of the controllers, for `--disable` and as the source of events.
+pub const NAMES: [&str; 4] =
+    [machines::Machines::NAME, volumes::Volumes::NAME, balancers::Balancers::NAME, autoscaler::Autoscaler::NAME];
+
+/// Name of the provisioner and of the node's driver.
+const DRIVER: &str = "ebs.seaworthy.dev";
+
+/// A cloud, and the patience to have with it.
+#[derive(Clone, Debug)]
+pub struct Config {
+    pub cloud: Arc<dyn Cloud>,
+    pub timing: Timing,
+}
+
+impl Config {
+    /// Returns a configuration with the default timing.
+    pub fn new(cloud: Arc<dyn Cloud>) -> Self {
+        Self { cloud, timing: Timing::default() }
+    }
+}
+
+/// The server that runs the controllers.
+#[derive(Clone)]
+pub struct Host {
+    /// The controllers to run, from [`NAMES`].
+    pub enabled: Vec<&'static str>,
+    /// The scheduler's profiles, by which the autoscaler places pods.
+    pub profiles: Profiles,
+    pub ready_servers: Arc<ReadyServers>,
+}
+
+/// A check that returns the number of servers if all of them vote and are ready.
+pub type ReadyServers = dyn Fn() -> BoxFuture<'static, Option<usize>> + Send + Sync;
+
+/// The waiting times of the controllers. Trials shorten them.
+#[derive(Clone, Copy, Debug)]
+pub struct Timing {
+    /// Interval between listings of machines, and of other resources while an object waits for them.
+    pub poll: Duration,
+    /// Interval between listings while nothing waits, and longest backoff.
+    pub idle: Duration,
+    /// Time within which listings are assumed to show a change, and requests to arrive.
+    pub settle: Duration,
+    /// Time that an attachment may take.
+    pub attach: Duration,
+    /// Time that a new machine may take to become a ready node.
+    pub join: Duration,
+    /// Time after which an instance that the cloud does not know, or that has no ready node, is given up.
+    pub lost: Duration,
+    /// Time for which a node must be unneeded before it is drained, and that this drain may take.
+    pub unneeded: Duration,
+    /// Shortest drain, in which load balancers stop sending new connections to the node.
+    pub deregister: Duration,
+    /// Time for which a group that delivered nothing is passed over.
+    pub group_backoff: Duration,
+}
+
+impl Default for Timing {
+    fn default() -> Self {
+        let seconds = Duration::from_secs;
+        Self {
+            poll: seconds(10),
+            idle: seconds(120),
+            settle: seconds(120),
+            attach: seconds(90),
+            join: seconds(300),
+            lost: seconds(900),
+            unneeded: seconds(600),
+            deregister: seconds(60),
+            group_backoff: seconds(300),
+        }
+    }
+}

@@ -1,0 +1,133 @@
+//! The interface between the controllers and their shell.
+
+use api::core::v1::ObjectReference;
+use api::{Object, Resource};
+use client::plan::reference;
+use client::{Caches, Now, Write};
+use cloud::{Change, Cloud, Error};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// A cloud controller. Losing its state, as at a change of leader, only delays it.
+pub(crate) trait Controller: Send + Sync {
+    const NAME: &'static str;
+
+    /// The cloud's resources that its plans depend on.
+    type Listing: Send + Sync;
+
+    /// Returns the kinds that its plans read.
+    fn kinds() -> Vec<&'static Arc<Resource>>;
+
+    /// Returns the reasons to list the cloud soon.
+    fn demand(&self, caches: &Caches) -> Demand;
+
+    /// Reads the cloud.
+    fn list(&self, cloud: &dyn Cloud, caches: &Caches) -> impl Future<Output = Result<Self::Listing, Error>> + Send;
+
+    /// Adds the next steps to `plan`. They are independent, and any of them may be skipped.
+    fn plan(&mut self, caches: &Caches, listing: &Self::Listing, plan: &mut Plan);
+
+    /// Takes the outcome of a change.
+    fn answered(&mut self, _change: &Change, _error: Option<&Error>, _now: Duration) {}
+}
+
+/// The cluster's need for a round. Any change of it starts one.
+#[derive(Default, PartialEq)]
+pub(crate) struct Demand {
+    /// The objects that wait for the cloud. They get an event if it cannot be listed.
+    pub waiting: Vec<ObjectReference>,
+    /// Other inputs of the plan.
+    pub inputs: Vec<String>,
+}
+
+/// The steps of one round, and the conditions that it found.
+pub(crate) struct Plan {
+    /// The monotonic time counts only while listings succeed, so an outage or a pause makes no condition last.
+    pub now: Now,
+    pub steps: Vec<Step>,
+    /// True if the next round is due after [`Timing::poll`](crate::Timing::poll) at the latest.
+    pub polls: bool,
+    /// The start of each condition of the previous round.
+    earlier: BTreeMap<String, Duration>,
+    conditions: BTreeMap<String, Duration>,
+}
+
+/// An action, with the object that gets its events.
+pub(crate) struct Step {
+    pub regarding: ObjectReference,
+    pub action: Action,
+    /// Reason of the warning if it fails.
+    pub failure: &'static str,
+    /// Reason and message of the event if it succeeds.
+    pub success: Option<(&'static str, String)>,
+}
+
+pub(crate) enum Action {
+    Write(Write),
+    Change(Change),
+    Warn(String),
+}
+
+impl Plan {
+    pub(crate) fn new(now: Now) -> Self {
+        Self { now, steps: Vec::new(), polls: false, earlier: BTreeMap::new(), conditions: BTreeMap::new() }
+    }
+
+    /// Begins the next round.
+    pub(crate) fn restart(&mut self, now: Now) {
+        *self = Self { earlier: std::mem::take(&mut self.conditions), ..Self::new(now) };
+    }
+
+    /// Notes that a condition holds, and returns the time for which every round has found it.
+    pub(crate) fn lasted(&mut self, condition: &str, subject: &str) -> Duration {
+        let key = format!("{condition} {subject}");
+        let since = self.earlier.get(&key).copied().unwrap_or(self.now.monotonic);
+        self.conditions.insert(key, since);
+        self.polls = true;
+        self.now.monotonic.saturating_sub(since)
+    }
+
+    pub(crate) fn write<T: Object>(&mut self, object: &T, write: Write) -> &mut Step {
+        self.push(reference(object), "FailedUpdate", Action::Write(write))
+    }
+
+    pub(crate) fn change(&mut self, regarding: &ObjectReference, failure: &'static str, change: Change) -> &mut Step {
+        self.push(regarding.clone(), failure, Action::Change(change))
+    }
+
+    pub(crate) fn warn(&mut self, regarding: &ObjectReference, reason: &'static str, message: impl Into<String>) {
+        self.push(regarding.clone(), reason, Action::Warn(message.into()));
+    }
+
+    fn push(&mut self, regarding: ObjectReference, failure: &'static str, action: Action) -> &mut Step {
+        let index = self.steps.len();
+        self.steps.push(Step { regarding, action, failure, success: None });
+        &mut self.steps[index]
+    }
+}
+
+impl Step {
+    /// Sets the event for its success.
+    pub(crate) fn announce(&mut self, reason: &'static str, message: impl Into<String>) {
+        self.success = Some((reason, message.into()));
+    }
+
+    /// Returns a text that identifies the step from round to round.
+    pub(crate) fn key(&self) -> String {
+        match &self.action {
+            Action::Write(write) => write.to_string(),
+            Action::Change(change) => format!("{change:?}"),
+            Action::Warn(message) => {
+                format!("{} {}: {message}", self.failure, self.regarding.uid.as_deref().unwrap_or_default())
+            }
+        }
+    }
+}
+
+/// Returns the subject of events that concern no single object: the controllers' Lease.
+pub(crate) fn cluster() -> ObjectReference {
+    let [api_version, kind, namespace, name] =
+        ["coordination.k8s.io/v1", "Lease", "kube-system", crate::LEASE].map(|text| Some(text.to_owned()));
+    ObjectReference { api_version, kind, namespace, name, ..ObjectReference::default() }
+}
