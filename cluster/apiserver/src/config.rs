@@ -65,6 +65,8 @@ pub struct Config {
     pub max_requests_in_flight: usize,
     /// Admission plugins that are off by default.
     pub admission_plugins: AdmissionPlugins,
+    /// The AWS region, if pods get the IAM roles that their service accounts name.
+    pub pod_roles_region: Option<String>,
     /// Build information for `/version`.
     pub build: Build,
 }
@@ -172,6 +174,7 @@ impl Config {
             advertise: None,
             max_requests_in_flight: 600,
             admission_plugins: AdmissionPlugins::default(),
+            pod_roles_region: None,
             build: Build::default(),
         }
     }

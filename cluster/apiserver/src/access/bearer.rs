@@ -28,6 +28,9 @@ impl Core {
         if let Some(token) = token.filter(|token| self.is_of_account(token)) {
             return self.known(token, connection.path).await;
         }
+        if let Some(verified) = token.and_then(|token| self.authenticator.verify_remotely(token, connection)) {
+            return verified.await;
+        }
         if token.is_some_and(|token| self.authenticator.needs_current_state(token, connection.path)) {
             self.catch_up().await?;
         }

@@ -22,6 +22,7 @@ mod limit_ranger;
 mod mountable_secrets;
 mod node_restriction;
 mod owner_references;
+mod pod_roles;
 mod pod_security;
 mod priority;
 mod quota;
@@ -180,7 +181,7 @@ pub fn concerns(resource: &Resource) -> bool {
 ///
 /// # Errors
 /// 403 if the object is refused.
-pub fn on_create(tree: &Tree, resource: &Arc<Resource>, object: &mut Value) -> Result<(), Status> {
+pub fn on_create(core: &Core, tree: &Tree, resource: &Arc<Resource>, object: &mut Value) -> Result<(), Status> {
     match resource.names() {
         ("", "Pod") => {
             // The order is upstream's, since a later plugin sees what an earlier one added.
@@ -188,6 +189,9 @@ pub fn on_create(tree: &Tree, resource: &Arc<Resource>, object: &mut Value) -> R
             service_account::admit(tree, resource, object)?;
             priority::admit(tree, resource, object)?;
             default_tolerations(object);
+            if let Some(region) = &core.config.pod_roles_region {
+                pod_roles::admit(tree, region, object);
+            }
             runtime_class::admit(tree, resource, object)
         }
         ("", "Node") => {

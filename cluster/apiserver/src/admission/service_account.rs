@@ -130,6 +130,12 @@ pub fn admit(tree: &Tree, pods: &Arc<Resource>, pod: &mut Value) -> Result<(), S
     Ok(())
 }
 
+/// Returns the annotations of the account that [`admit`] has given a pod.
+pub(super) fn annotations_for(tree: &Tree, pod: &Value) -> Option<BTreeMap<String, String>> {
+    let name = pod["spec"]["serviceAccountName"].as_str()?;
+    Account::find(tree, meta_text(pod, "namespace"), name).ok()?.metadata.annotations
+}
+
 /// Checks the Secrets of a pod's ephemeral containers.
 ///
 /// # Errors
@@ -242,7 +248,7 @@ fn items<'a>(spec: &'a Map<String, Value>, field: &str) -> impl Iterator<Item = 
 
 /// Returns a list within an object, and creates it if it is absent or null. Returns `None` for any other value, which
 /// validation refuses later.
-fn list_at<'a>(object: Option<&'a mut Map<String, Value>>, field: &str) -> Option<&'a mut Vec<Value>> {
+pub(super) fn list_at<'a>(object: Option<&'a mut Map<String, Value>>, field: &str) -> Option<&'a mut Vec<Value>> {
     let slot = object?.entry(field).or_insert(Value::Null);
     if slot.is_null() {
         *slot = Value::Array(Vec::new());

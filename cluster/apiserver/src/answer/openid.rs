@@ -42,7 +42,11 @@ pub fn keys(config: &Config) -> Result<Reply, Status> {
     Ok(document("application/jwk-set+json", &json!({"keys": public_keys(config)?})))
 }
 
-fn public_keys(config: &Config) -> Result<Vec<Value>, Status> {
+/// Returns the keys that verify tokens, as JSON Web Keys.
+///
+/// # Errors
+/// 404 if this server has no key.
+pub fn public_keys(config: &Config) -> Result<Vec<Value>, Status> {
     let jwk = |key: &TokenKey| {
         let public = key.public()?;
         Some(json!({

@@ -4,6 +4,7 @@ use api::Status;
 use http::HeaderMap;
 use rbac::PolicyRule;
 pub use rbac::{Attributes, Grant, User};
+use rt::task::BoxFuture;
 use rt::tls::Subject;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -53,6 +54,15 @@ pub trait Authenticator: Send + Sync + 'static {
     /// replaced the token.
     fn needs_current_state(&self, _token: &str, _path: &str) -> bool {
         false
+    }
+
+    /// Verifies a token that only another service can judge. Returns `None` for all other tokens.
+    fn verify_remotely<'a>(
+        &'a self,
+        _token: &'a str,
+        _connection: &ConnectionInfo<'_>,
+    ) -> Option<BoxFuture<'a, Result<User, Status>>> {
+        None
     }
 }
 

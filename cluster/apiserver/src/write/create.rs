@@ -142,7 +142,7 @@ impl Attempt<'_> {
         }
         let mut admitted = Cow::Borrowed(&*sent);
         if admission::concerns(resource) {
-            admission::on_create(tree, resource, admitted.to_mut())?;
+            admission::on_create(core, tree, resource, admitted.to_mut())?;
         }
         if let Some(review) = &review {
             admitted = Cow::Owned(Box::pin(self.mutate_new(review, admitted.into_owned(), creation.name)).await?);
@@ -196,7 +196,7 @@ impl Attempt<'_> {
             remove_meta(&mut object, "name");
         }
         let name = meta_text(&object, "name").to_owned();
-        let built_in = |object: &mut Value| admission::on_create(self.tree, resource, object);
+        let built_in = |object: &mut Value| admission::on_create(self.core, self.tree, resource, object);
         let mut object = review.mutate(&name, Some(object), None, &built_in).await?.unwrap_or_default();
         for (field, value) in hidden {
             set_meta(&mut object, field, value.unwrap_or_default());
