@@ -69,6 +69,8 @@ pub struct AgentConfig {
     pub drivers: Option<Drivers>,
     /// A kernel on which hollow pods get volumes and cgroups, for trials.
     pub kernel: Option<Linux>,
+    /// The cloud of this machine, for its volumes and spot notices.
+    pub cloud: Option<cloudcontrol::node::Config>,
     /// Certificate for the processes that run beside this one; without it, the node has no gateway.
     pub(crate) keys: Option<NetworkKeys>,
     /// True if a node with hollow containers runs a service proxy and enforces NetworkPolicies, whose tables its simulated
@@ -99,6 +101,7 @@ impl AgentConfig {
             faults: HollowFaults::new(),
             drivers: None,
             kernel: None,
+            cloud: None,
             keys: None,
             serves_services: true,
             proxy: Arc::default(),
@@ -247,6 +250,9 @@ impl Base {
         }
         let linux = config.kernel.clone().or_else(|| runtime.has_filesystem().then(Linux::real));
         let client = Client::with_servers(client_config(&config.tls, "kubelet"), servers);
+        if let Some(cloud) = &config.cloud {
+            plugins.push(cloud.start(&config.node, kubelet.drivers.get_or_insert_default(), client.clone()));
+        }
         let kubelet = kubelet::Agent::start(linux, kubelet, client, runtime.clone()).await?;
         Ok(Components { kubelet, _proxy: proxy, _network: network, _plugins: plugins })
     }

@@ -13,8 +13,9 @@ use crate::join::{Caller, JoinError, JoinRequest, JoinResponse, JoinToken, Keys,
 use crate::nodes::{CheckIn, Checked};
 use crate::process_error::ProcessError;
 use crate::processes::AgentProcessConfig;
-use crate::{files, known_servers};
+use crate::{aws, files, known_servers};
 use client::Servers;
+use cloud::aws::Aws;
 use rt::disk::Dir;
 use rt::time::{Instant, Timestamp, sleep};
 use rt::tls::{self, ClientTls, Pair, ServerTls, TlsError, public_key_hash};
@@ -37,8 +38,7 @@ const PAUSE: Duration = Duration::from_secs(60);
 pub(crate) struct AgentKeys {
     request: JoinRequest,
     servers: Servers,
-    /// The token to join with, if there is one.
-    token: Option<JoinToken>,
+    credential: Option<Credential>,
     dir: Dir,
     kept: Kept,
     caller: Caller,
@@ -48,6 +48,29 @@ pub(crate) struct AgentKeys {
     network: ClientTls,
     server: Option<ServerTls>,
     shared: NetworkKeys,
+}
+
+/// The means by which an agent without a valid certificate joins.
+enum Credential {
+    Token(JoinToken),
+    Instance { aws: Aws, authority: String },
+}
+
+impl Credential {
+    fn of(config: &AgentProcessConfig, aws: Option<&Aws>) -> Option<Self> {
+        config
+            .token
+            .clone()
+            .map(Self::Token)
+            .or_else(|| Some(Self::Instance { aws: aws?.clone(), authority: config.aws.as_ref()?.authority.clone()? }))
+    }
+
+    async fn token(&self) -> Result<JoinToken, ProcessError> {
+        match self {
+            Self::Token(token) => Ok(token.clone()),
+            Self::Instance { aws, authority } => aws::node::join_token(aws, authority).await,
+        }
+    }
 }
 
 /// The contents of [`FILE`].
@@ -67,6 +90,7 @@ impl AgentKeys {
     /// Fails if there are neither certificates nor a token, or if joining fails.
     pub(crate) async fn open(
         config: &AgentProcessConfig,
+        aws: Option<&Aws>,
         ip: IpAddr,
         data: &DataDir,
         node_dir: &str,
@@ -83,17 +107,21 @@ impl AgentKeys {
         let machine = machine_secret(&dir).await?;
         let request = JoinRequest { name: config.node.clone(), ip: Some(ip), machine, ..JoinRequest::default() };
         let io = |error| ProcessError::Io { file: node_dir.to_owned(), error };
-        let (kept, servers) = match (kept, &config.token) {
-            (Some(kept), token) if kept.has.agent_server.is_some() || token.is_none() => {
+        let credential = Credential::of(config, aws);
+        let (kept, servers) = match (kept, &credential) {
+            (Some(kept), _) if kept.has.agent_server.is_some() || credential.is_none() => {
                 (kept, known_servers::load(node_dir, config.servers.clone()).await.map_err(io)?)
             }
-            (kept, Some(token)) => {
-                let servers = Servers::new(config.servers.clone());
+            (kept, Some(credential)) => {
+                let (servers, token) = (Servers::new(config.servers.clone()), &credential.token().await?);
                 let request = JoinRequest { past: kept.and_then(|kept| kept.has.agent), ..request.clone() };
                 let has = Caller::with_token(&servers, token, Role::Agent)?.join(Role::Agent, &request).await?;
                 // Replaces what the node knew of another cluster.
                 known_servers::save(node_dir, &servers.learned()).await.map_err(io)?;
                 (keep(&dir, Kept { has, retired: BTreeSet::new() }).await?, servers)
+            }
+            (_, None) if aws.is_some() => {
+                return Err(ProcessError::Config("joining needs --aws-authority or a token".to_owned()));
             }
             (_, None) => {
                 return Err(ProcessError::Config(
@@ -112,11 +140,11 @@ impl AgentKeys {
             );
         }
         let shared = NetworkKeys::new(&kept.has.authority, network_keys(&kept.has)?.clone());
-        let (token, caller) = (config.token.clone(), Caller::with_certificate(&servers, &client));
+        let caller = Caller::with_certificate(&servers, &client);
         Ok(Self {
             request,
             servers,
-            token,
+            credential,
             dir,
             kept,
             caller,
@@ -168,10 +196,13 @@ impl AgentKeys {
             Ok(true) => self.caller.post(Role::Agent.name(), &self.request).await,
             Err(error) => Err(error),
         };
-        let token = self.token.as_ref().filter(|token| !self.kept.retired.contains(&token.hash));
-        let has = match (answer, token) {
+        let has = match (answer, &self.credential) {
             // The certificate expired, or its authority was retired, while the machine was off.
-            (Err(JoinError::Expired | JoinError::Untrusted(_)), Some(token)) => {
+            (Err(error @ (JoinError::Expired | JoinError::Untrusted(_))), Some(credential)) => {
+                let token = &credential.token().await?;
+                if self.kept.retired.contains(&token.hash) {
+                    return Err(error.into());
+                }
                 let request = JoinRequest { past: self.kept.has.agent.clone(), ..self.request.clone() };
                 Caller::with_token(&self.servers, token, Role::Agent)?.post(Role::Agent.name(), &request).await?
             }

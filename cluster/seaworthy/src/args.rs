@@ -1,5 +1,6 @@
 //! The command line.
 
+use crate::aws_args::{AwsAgentArgs, AwsServerArgs};
 use crate::commands::AdminCommand;
 use crate::node_args::NodeArgs;
 use crate::option_args::OptionArgs;
@@ -278,6 +279,8 @@ pub struct ServerArgs {
     #[arg(long, value_name = "N")]
     pub store_format: Option<String>,
     #[command(flatten)]
+    pub aws: AwsServerArgs,
+    #[command(flatten)]
     pub options: OptionArgs,
 }
 
@@ -302,7 +305,7 @@ pub struct AgentArgs {
     /// Configuration file in TOML. Command-line flags override it.
     #[arg(long, value_name = "FILE")]
     pub config: Option<String>,
-    /// Name of the node.
+    /// Name of the node. [default with --cloud: the instance's ID]
     #[arg(long, value_name = "NAME")]
     pub node: Option<String>,
     /// Directory for all data; created if absent. [default: $XDG_DATA_HOME/seaworthy-agent]
@@ -336,6 +339,8 @@ pub struct AgentArgs {
     /// not be running.
     #[arg(long)]
     pub uninstall: bool,
+    #[command(flatten)]
+    pub aws: AwsAgentArgs,
 }
 
 const USER_DATA_EXAMPLES: &str = "\

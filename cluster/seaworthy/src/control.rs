@@ -44,6 +44,8 @@ pub struct ControlConfig {
     pub(crate) reload: rt::Live<()>,
     pub scheduler: Profiles,
     pub disabled: Disabled,
+    /// The cloud whose machines, volumes and load balancers the cluster manages.
+    pub cloud: Option<cloudcontrol::Config>,
     /// The way in which clients authenticate.
     pub access: Access,
     /// The handlers of the paths under `/seaworthy/`.
@@ -102,6 +104,7 @@ impl ComponentView {
 pub(crate) struct Control {
     pub(crate) api: ApiServer,
     components: Components,
+    cloud: Arc<client::leader::LeaderHandle<()>>,
     _tasks: Vec<AbortOnDrop<()>>,
 }
 
@@ -123,6 +126,7 @@ impl ControlConfig {
             reload: rt::Live::default(),
             scheduler: Profiles::default(),
             disabled: Disabled::default(),
+            cloud: None,
             access: Access::Vouched(Arc::new(AllowAll)),
             areas: Areas::default(),
             view: Arc::new(|local| Arc::new(local)),
@@ -136,7 +140,7 @@ impl ControlConfig {
         }
     }
 
-    fn client(&self, component: &str, servers: &Servers) -> Client {
+    pub(crate) fn client(&self, component: &str, servers: &Servers) -> Client {
         let tls = match &self.access {
             Access::Vouched(_) => ClientTls::default(),
             Access::Shown { components, .. } => components.get(component).cloned().unwrap_or_default(),
@@ -144,7 +148,7 @@ impl ControlConfig {
         Client::with_servers(ClientConfig { tls, ..ClientConfig::new(Vec::new(), component) }, servers)
     }
 
-    fn lease(&self, component: &str) -> LeaseConfig {
+    pub(crate) fn lease(&self, component: &str) -> LeaseConfig {
         LeaseConfig { sole: self.sole, ..LeaseConfig::new(SYSTEM_NAMESPACE, component, &self.name) }
     }
 }
@@ -204,8 +208,10 @@ impl Control {
         let local = store.local();
         let purging = rt::task::supervise("purge", move || crate::reencryption::purge_on_request(local.clone()));
 
-        let _tasks = [purging, controllers].into_iter().chain(scheduling).chain([publishing]).collect();
-        Ok(Self { api, components, _tasks })
+        let cloud = Arc::default();
+        let managing = crate::cloud_controllers::start(&config, store.local(), &servers, Arc::clone(&cloud));
+        let _tasks = [purging, controllers].into_iter().chain(scheduling).chain([publishing]).chain(managing).collect();
+        Ok(Self { api, components, cloud, _tasks })
     }
 
     pub(crate) fn components(&self) -> BTreeMap<&'static str, ComponentView> {
@@ -230,6 +236,7 @@ impl Control {
     pub(crate) async fn shutdown(&self) {
         self.components.controllers.stop();
         self.components.scheduler.stop();
+        self.cloud.stop();
         self.api.shutdown().await;
     }
 }

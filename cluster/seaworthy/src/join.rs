@@ -250,6 +250,9 @@ pub enum JoinError {
         "the certificate authority of the server at {0} does not match the token; copy the token from this cluster again"
     )]
     Foreign(String),
+    /// A server does not have the authority that an instance was given.
+    #[error("the server at {0} does not have the authority in --aws-authority; use this cluster's CA certificate")]
+    OtherAuthority(String),
     /// A server's certificate is not yet or no longer valid.
     #[error(
         "by this machine's clock, the certificate of the server at {server} is not valid ({error}); correct the clock here or there"
@@ -311,6 +314,8 @@ pub(crate) struct Caller {
     tls: ClientTls,
     /// The authority's hash in the token; `None` for an agent that shows its certificate.
     pinned: Option<String>,
+    /// True if the token's secret is the proof of an EC2 instance.
+    is_instance: bool,
 }
 
 impl Caller {
@@ -330,9 +335,10 @@ impl Caller {
     }
 
     fn new(servers: &Servers, tls: ClientTls, token: Option<&JoinToken>) -> Self {
+        let is_instance = token.is_some_and(|token| cloud::aws::Proof::parse(&token.secret).is_some());
         let (token, pinned) = token.map(|token| (Token(token.secret.clone()), token.hash.clone())).unzip();
         let config = ClientConfig { tls: tls.clone(), token, ..ClientConfig::new(Vec::new(), "seaworthy-join") };
-        Self { client: Client::with_servers(config, servers), servers: servers.clone(), tls, pinned }
+        Self { client: Client::with_servers(config, servers), servers: servers.clone(), tls, pinned, is_instance }
     }
 
     /// Sends a request to join until a server decides it, for [`TIMEOUT`] at most.
@@ -368,6 +374,9 @@ impl Caller {
         let message = error.to_string();
         Err(match error.code() {
             0 => self.unverified().await.unwrap_or(JoinError::Unreachable(message)),
+            401 if self.is_instance => JoinError::Refused(
+                "it does not admit instances by their role; start the servers with --cloud aws".to_owned(),
+            ),
             401 if self.pinned.is_some() => JoinError::Refused(
                 "the token is not valid for this cluster, or was rotated; copy it from a server again".to_owned(),
             ),
@@ -388,6 +397,7 @@ impl Caller {
             }
             if error.kind() == ErrorKind::InvalidData {
                 return Some(match self.pinned {
+                    Some(_) if self.is_instance => JoinError::OtherAuthority(server),
                     Some(_) => JoinError::Foreign(server),
                     None => JoinError::Untrusted(format!("{server} ({error})")),
                 });

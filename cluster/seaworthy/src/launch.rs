@@ -21,6 +21,7 @@ use crate::renewal;
 use crate::server::{Server, ServerError};
 use crate::status::StatusEndpoint;
 use crate::up::NoJoining;
+use cloud::aws::Aws;
 use rt::task::AbortOnDrop;
 use rt::time::Timestamp;
 use std::net::{IpAddr, SocketAddr};
@@ -70,6 +71,10 @@ impl Launch<'_> {
         if self.stage == Stage::StoreLost && self.known.others.is_empty() {
             return Err(ClusterError::StoreMissing(data.dir.path().to_owned()).into());
         }
+        let aws = match &self.options.aws {
+            Some(settings) => Some((settings, Aws::connect(settings.client.clone()).await?)),
+            None => None,
+        };
         let now = Timestamp::now();
         let others: Vec<String> = self.known.others.iter().map(|server| server.api.clone()).collect();
         let shared = ClusterSecrets::open(&data.dir, self.options.encryption_key_file.as_deref(), &others, now).await?;
@@ -98,10 +103,16 @@ impl Launch<'_> {
         let encryption = control.api.encryption.clone();
 
         let mut tasks = vec![rt::task::spawn("certificates", renewal::run(shared.authority.clone())).abort_on_drop()];
+        tasks.extend(aws.as_ref().and_then(|(settings, aws)| settings.equip(aws, &mut control, member.local())));
+        let bucket = aws.as_ref().and_then(|(settings, aws)| Some((settings.bucket.as_ref()?, aws)));
+        tasks.extend(
+            bucket.map(|(bucket, aws)| bucket.publish(aws, member.local(), shared.clone(), &mut control.areas)),
+        );
+        let bucket = bucket.map(|(bucket, aws)| aws.bucket(&bucket.name));
 
         let origin = Origin { is_up: self.purpose == Purpose::Up, server: self.known.own, ranges: self.known.ranges };
         let snapshots = Snapshots::new(Source { store: member.local(), shared: shared.clone(), origin });
-        tasks.extend(self.options.snapshots.clone().map(|schedule| snapshots.schedule(schedule)));
+        tasks.extend(self.options.snapshots.clone().map(|schedule| snapshots.schedule(schedule, bucket)));
         control.areas.add("snapshot", snapshots);
 
         // Added last, because it reports on the other areas.

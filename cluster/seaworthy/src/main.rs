@@ -10,6 +10,7 @@ use store::server::{MemberConfig, StopReason};
 
 mod args;
 mod audit_args;
+mod aws_args;
 mod commands;
 mod config_file;
 mod containers;

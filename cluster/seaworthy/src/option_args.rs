@@ -72,6 +72,7 @@ impl OptionArgs {
             max_requests_in_flight: in_flight.map(|setting| setting.read(requests)).transpose()?,
             admission_plugins: plugins.map(|setting| setting.read(str::parse)).transpose()?.unwrap_or_default(),
             encryption_key_file: one(self.encryption_key_file, file.encryption_key_file.take()).map(|file| file.value),
+            aws: None,
             scheduler: scheduler.transpose()?.unwrap_or_default(),
             snapshots: self.snapshots.schedule(file, source)?,
             audit: self.audit.config(file, source, &read)?,

@@ -19,6 +19,8 @@ pub struct ServerOptions {
     pub disabled: Disabled,
     /// The issuer of service account tokens, the same for all servers.
     pub issuer: IssuerConfig,
+    /// The settings of `--cloud aws`, which `up` does not have.
+    pub aws: Option<crate::aws::ServerSettings>,
     /// Profiles of the scheduler.
     pub scheduler: scheduler::Profiles,
     /// Scheduled snapshots, if there are any.

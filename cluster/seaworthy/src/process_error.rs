@@ -34,6 +34,9 @@ pub enum ProcessError {
     /// The server cannot be part of its cluster.
     #[error(transparent)]
     Cluster(#[from] ClusterError),
+    /// The cloud cannot be used.
+    #[error(transparent)]
+    Cloud(#[from] cloud::Error),
     /// A certificate cannot be issued.
     #[error(transparent)]
     Tls(#[from] TlsError),

@@ -9,6 +9,7 @@
 use crate::addresses::PodRange;
 use crate::agent::{Agent, AgentConfig};
 use crate::agent_keys::AgentKeys;
+use crate::aws::{self, NodeSettings};
 use crate::data_dir::{DataDir, Purpose};
 use crate::join::JoinToken;
 use crate::process_error::ProcessError;
@@ -21,7 +22,9 @@ use std::net::IpAddr;
 /// Configuration of an agent process.
 #[derive(Clone, Debug)]
 pub struct AgentProcessConfig {
+    /// May be empty on AWS, where it is the instance's ID.
     pub node: String,
+    pub aws: Option<NodeSettings>,
     /// The node's address. By default that of this machine, or for hollow containers one derived from the node's name.
     pub ip: Option<IpAddr>,
     pub runtime: RuntimeConfig,
@@ -45,9 +48,10 @@ impl AgentProcess {
     ///
     /// # Errors
     /// Nothing runs if this fails.
-    pub fn start(config: AgentProcessConfig) -> BoxFuture<'static, Result<Self, ProcessError>> {
+    pub fn start(mut config: AgentProcessConfig) -> BoxFuture<'static, Result<Self, ProcessError>> {
         Box::pin(async move {
             config.runtime.check().await?;
+            let aws = aws::node::connect(&mut config).await?;
             let ip = match config.ip {
                 Some(ip) => ip,
                 None if config.runtime.is_real() => Machine::examine().await?.ip,
@@ -55,11 +59,14 @@ impl AgentProcess {
             };
             let data = DataDir::open(&config.data_dir, Purpose::Agent).await?;
             let dir = format!("{}/nodes/{}", data.dir.path(), config.node);
-            let keys = AgentKeys::open(&config, ip, &data, &dir).await?;
+            let keys = AgentKeys::open(&config, aws.as_ref(), ip, &data, &dir).await?;
             let mut agent = AgentConfig::new(&config.node, ip, &dir, config.servers.clone());
             agent.runtime = config.runtime.clone();
             agent.registration = config.registration.clone();
             keys.equip(&mut agent);
+            if let Some(aws) = aws {
+                aws::node::equip(aws, &mut agent);
+            }
             // Hollow containers have no network of their own, and this machine's is left alone.
             agent.serves_services = false;
             let agent = Agent::start(agent).await?;

@@ -44,7 +44,8 @@ pub fn server_config(
 ) -> Result<ServerProcessConfig, String> {
     let source = &given.source;
     let mut file: ServerFile = source.parse()?;
-    let options = args.options.options(&mut file, source, &read)?;
+    let mut options = args.options.options(&mut file, source, &read)?;
+    options.aws = args.aws.settings(&mut file, source)?;
     let one = |flag, file| Setting::of(flag, file, source);
     let scalar = |flag, file| Setting::of(flag, file, source);
     let servers = Setting::all(args.servers, file.server, source);
@@ -101,9 +102,10 @@ pub fn agent_config(
     let source = &given.source;
     let mut file: AgentFile = source.parse()?;
     let registration = args.registration.registration(&mut file, source)?;
+    let aws = args.aws.settings(&mut file, source)?;
     let one = |flag, file| Setting::of(flag, file, source);
-    let node =
-        one(args.node, file.node).ok_or("the node's name is missing: set --node, or node in the configuration file")?;
+    let node = one(args.node, file.node).map(|setting| setting.value).or(aws.is_some().then(String::new));
+    let node = node.ok_or("the node's name is missing: set --node, or node in the configuration file")?;
     let servers = Setting::all(args.servers, file.server, source);
     let servers: Vec<String> = servers.iter().map(|setting| setting.read(address)).collect::<Result<_, _>>()?;
     if servers.is_empty() {
@@ -132,7 +134,8 @@ pub fn agent_config(
         data_dir: data_dir(one(args.data_dir, file.data_dir), given, "agent")?,
         ip,
         runtime: RuntimeConfig { pods: pods.unwrap_or(PodRange::real()), services, ..containers.config()? },
-        node: node.value,
+        node,
+        aws,
         servers,
         token: token(one(args.token_file, file.token_file), given, read)?,
         registration,

@@ -47,6 +47,7 @@ impl Area for Join {
 impl Join {
     async fn welcome(&self, role: Role, user: &User, hello: &JoinRequest) -> Result<JoinResponse, Status> {
         check_name(&hello.name)?;
+        crate::aws::instances::check_request(user, hello)?;
         let is_itself = role == Role::Agent && user.name == node_user(&hello.name);
         if user.name != role.user() && !user.is_in(MASTERS) && !is_itself {
             let why = format!("{} may not join as {} {}", user.name, role.name(), hello.name);

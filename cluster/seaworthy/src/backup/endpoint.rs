@@ -11,6 +11,7 @@ use crate::admin::{self, AdminClient, AdminError, Area, LastSnapshot, Report};
 use crate::files;
 use api::Status;
 use apiserver::{ExtensionBody, ExtensionRequest, ExtensionResponse};
+use cloud::aws::Bucket;
 use rt::Live;
 use rt::task::{AbortOnDrop, BoxFuture};
 use rt::time::timeout;
@@ -37,11 +38,11 @@ impl Snapshots {
         Self { source, downloads: Arc::new(Semaphore::new(MAX_DOWNLOADS)), failure: Live::new(None) }
     }
 
-    /// Starts the task that takes scheduled snapshots.
-    pub(crate) fn schedule(&self, schedule: Schedule) -> AbortOnDrop<()> {
+    /// Starts the task that takes scheduled snapshots, and uploads them if there is a bucket.
+    pub(crate) fn schedule(&self, schedule: Schedule, bucket: Option<Bucket>) -> AbortOnDrop<()> {
         let (source, failure) = (self.source.clone(), self.failure.clone());
         rt::task::supervise("snapshot-schedule", move || {
-            schedule::run(schedule.clone(), source.clone(), failure.clone())
+            schedule::run(schedule.clone(), source.clone(), bucket.clone(), failure.clone())
         })
     }
 

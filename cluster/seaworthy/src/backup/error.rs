@@ -27,6 +27,9 @@ pub enum BackupError {
     /// A request to a server has failed.
     #[error(transparent)]
     Admin(#[from] AdminError),
+    /// A request to the bucket has failed.
+    #[error(transparent)]
+    Bucket(#[from] cloud::Error),
     /// The data directory cannot be used.
     #[error(transparent)]
     DataDir(#[from] DataDirError),

@@ -15,6 +15,7 @@
 //! (`a_snapshot_of_the_first_version_is_restored_also_after_interruptions`,
 //! `a_survivor_continues_and_the_old_servers_stop`).
 
+mod bucket;
 mod endpoint;
 mod error;
 mod file;
@@ -25,6 +26,7 @@ mod schedule;
 mod source;
 mod successor;
 
+pub(crate) use bucket::restore_from_bucket;
 pub(crate) use endpoint::Snapshots;
 pub use endpoint::save;
 pub use error::BackupError;

@@ -1,16 +1,21 @@
 //! Scheduled snapshots in a directory, named `CLUSTER-SERVER-TIME-REVISION.snapshot`.
 //!
-//! Each server follows its own schedule, so that the snapshots do not all end up on the leader's disk.
+//! Each server follows its own schedule, so that the snapshots do not all end up on the leader's disk. With a bucket, the
+//! retention applies there, and the directory keeps only the newest file.
 //!
 //! **Invariant:** a server removes only its own snapshots of its present cluster, and only after a newer one was verified
 //! (`only_own_files_are_pruned`, `up_takes_scheduled_snapshots_and_is_restored_from_one`).
 
+use super::bucket;
 use super::error::{BackupError, at};
 use super::file::{NewFile, Verified, absolute, names_in, verify};
 use super::format::{Header, fingerprint};
 use super::source::Source;
-use crate::join::Role;
+use crate::IdentityError;
+use crate::admin::LastSnapshot;
+use crate::join::{JoinToken, Role};
 use client::clock::wall;
+use cloud::aws::Bucket;
 use rt::Live;
 use rt::time::{sleep, timeout};
 use std::io::ErrorKind;
@@ -38,7 +43,7 @@ pub struct Schedule {
 }
 
 /// Takes snapshots for ever, and keeps `failure` up to date.
-pub(super) async fn run(schedule: Schedule, source: Source, failure: Live<Option<String>>) {
+pub(super) async fn run(schedule: Schedule, source: Source, bucket: Option<Bucket>, failure: Live<Option<String>>) {
     let mut last = None;
     loop {
         sleep(CHECK_INTERVAL).await;
@@ -46,7 +51,7 @@ pub(super) async fn run(schedule: Schedule, source: Source, failure: Live<Option
         if source.store.joining().is_some() || !source.store.has_leader() {
             continue;
         }
-        let attempt = timeout(TIMEOUT, schedule.take_if_due(&source, &mut last)).await;
+        let attempt = timeout(TIMEOUT, schedule.take_if_due(&source, bucket.as_ref(), &mut last)).await;
         match attempt.unwrap_or_else(|_| Err(at(&schedule.dir)(ErrorKind::TimedOut.into()))) {
             Ok(()) => failure.set(None),
             Err(error) => {
@@ -63,37 +68,67 @@ pub(super) async fn run(schedule: Schedule, source: Source, failure: Live<Option
 /// The newest intact snapshot of this server.
 struct Last {
     snapshot: Verified,
-    /// True once it is recorded and the surplus files are removed. These steps are retried without another snapshot.
+    token: JoinToken,
+    /// True once it is uploaded and recorded, and the surplus files are removed. A retry takes no further snapshot.
     is_settled: bool,
 }
 
 impl Schedule {
-    async fn take_if_due(&self, source: &Source, last: &mut Option<Last>) -> Result<(), BackupError> {
+    async fn take_if_due(
+        &self,
+        source: &Source,
+        bucket: Option<&Bucket>,
+        last: &mut Option<Last>,
+    ) -> Result<(), BackupError> {
         let stem = format!("{}-{}", source.cluster_id(), source.origin.server.name.replace('/', "_"));
+        let token = source.shared.token(Role::Server).map_err(IdentityError::from)?;
         // Continues the schedule after a restart, so that a crash loop does not displace the older snapshots.
         if last.is_none()
             && let Some(newest) = own_files(&names_in(&self.dir).await?, &stem).first()
         {
             let intact = verify(&format!("{}/{newest}", self.dir), &[]).await.ok();
-            *last = intact.map(|snapshot| Last { snapshot, is_settled: true });
+            // The restart may have interrupted its upload.
+            *last = intact.map(|snapshot| Last { snapshot, token: token.clone(), is_settled: bucket.is_none() });
         }
-        let token = source.shared.token(Role::Server).map(|token| fingerprint(&token)).unwrap_or_default();
         let now_s = wall().as_second();
-        if last.as_ref().is_none_or(|last| is_due(&last.snapshot.header, self.interval, &token, now_s)) {
-            *last = Some(Last { snapshot: self.take(source, &stem).await?, is_settled: false });
+        if last.as_ref().is_none_or(|last| is_due(&last.snapshot.header, self.interval, &fingerprint(&token), now_s)) {
+            *last = Some(self.take(source, &stem).await?);
         }
-        if let Some(Last { snapshot, is_settled: is_settled @ false }) = last {
-            for name in surplus(&names_in(&self.dir).await?, &stem, &snapshot.header, self.retention) {
-                let path = format!("{}/{name}", self.dir);
-                rt::fs::remove_file(&absolute(&path)?).await.map_err(at(&path))?;
-            }
-            source.record(&(&*snapshot).into()).await.map_err(|error| BackupError::Unavailable(error.to_string()))?;
-            *is_settled = true;
+        if let Some(last) = last.as_mut().filter(|last| !last.is_settled) {
+            self.settle(source, bucket, &stem, last).await?;
+            last.is_settled = true;
         }
         Ok(())
     }
 
-    async fn take(&self, source: &Source, stem: &str) -> Result<Verified, BackupError> {
+    async fn settle(
+        &self,
+        source: &Source,
+        bucket: Option<&Bucket>,
+        stem: &str,
+        last: &Last,
+    ) -> Result<(), BackupError> {
+        let Last { snapshot, token, .. } = last;
+        let on_disk = if bucket.is_some() { NonZeroUsize::MIN } else { self.retention };
+        for name in surplus(&names_in(&self.dir).await?, stem, &snapshot.header, on_disk) {
+            let path = format!("{}/{name}", self.dir);
+            rt::fs::remove_file(&absolute(&path)?).await.map_err(at(&path))?;
+        }
+        let mut record = LastSnapshot::from(snapshot);
+        if let Some(bucket) = bucket {
+            let others = bucket::upload(bucket, snapshot, token).await?;
+            for name in surplus(&others, stem, &snapshot.header, self.retention) {
+                bucket::remove(bucket, name).await?;
+            }
+            record.file = bucket::url(bucket, snapshot);
+        }
+        if source.last_recorded().is_some_and(|recorded| recorded.revision > record.revision) {
+            return Ok(());
+        }
+        source.record(&record).await.map_err(|error| BackupError::Unavailable(error.to_string()))
+    }
+
+    async fn take(&self, source: &Source, stem: &str) -> Result<Last, BackupError> {
         let capture = source.capture().await?;
         let mut file = NewFile::create(&self.dir, &file_name(stem, &capture.header), stem).await?;
         let writing = async {
@@ -105,7 +140,7 @@ impl Schedule {
         .await;
         let saved = file.finish(writing, std::slice::from_ref(&capture.token)).await?;
         tracing::info!(file = saved.file, bytes = saved.bytes, "saved and verified a snapshot");
-        Ok(saved)
+        Ok(Last { snapshot: saved, token: capture.token, is_settled: false })
     }
 }
 

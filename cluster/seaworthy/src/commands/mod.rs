@@ -1,5 +1,6 @@
 //! The commands with which an administrator operates a cluster, each in its own file with its arguments.
 
+mod boot;
 mod cluster_args;
 mod member;
 mod node;
@@ -31,6 +32,8 @@ pub enum AdminCommand {
     Snapshot(snapshot::SnapshotArgs),
     /// Continue a cluster from one surviving server, after its majority is lost.
     Recover(recover::RecoverArgs),
+    /// Prepare the volume and the data directory of a server on AWS.
+    Boot(boot::BootArgs),
 }
 
 /// Runs a command, prints its error if it fails, and returns the exit code.
@@ -49,6 +52,7 @@ async fn dispatch(command: AdminCommand) -> Result<(), Failure> {
         AdminCommand::Member(args) => member::run(args).await,
         AdminCommand::Snapshot(args) => snapshot::run(args).await,
         AdminCommand::Recover(args) => recover::run(args).await,
+        AdminCommand::Boot(args) => boot::run(args).await,
     }
 }
 

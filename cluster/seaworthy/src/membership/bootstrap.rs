@@ -97,16 +97,15 @@ impl Bootstrap<'_> {
     }
 
     async fn fetch_keys(&self, apis: &[String], token: &JoinToken) -> Result<(), ProcessError> {
-        let welcome = loop {
-            match join::ask(apis, token, Role::Server, &self.own.name, None).await {
+        let keyring = loop {
+            match ask_for_keys(apis, token, &self.own.name).await {
                 Err(error @ JoinError::Unreachable(_)) => tracing::warn!("this server is waiting to join: {error}"),
                 answer => break answer?,
             }
             sleep(RETRY).await;
         };
-        let given = welcome.server.ok_or_else(|| JoinError::NotUnderstood("it contains no keys".to_owned()))?;
         let key_file = self.config.options.encryption_key_file.as_deref();
-        Ok(given.keyring(&welcome.authority).write(self.dir, key_file).await?)
+        Ok(keyring.write(self.dir, key_file).await?)
     }
 
     async fn invitation(&self, apis: Vec<String>) -> Result<Invitation, ProcessError> {
@@ -132,6 +131,13 @@ impl Bootstrap<'_> {
             self.config.data_dir
         )
     }
+}
+
+/// Asks the API servers once for the cluster's keys, on behalf of the server `name`.
+pub(crate) async fn ask_for_keys(apis: &[String], token: &JoinToken, name: &str) -> Result<Keyring, JoinError> {
+    let welcome = join::ask(apis, token, Role::Server, name, None).await?;
+    let given = welcome.server.ok_or_else(|| JoinError::NotUnderstood("it contains no keys".to_owned()))?;
+    Ok(given.keyring(&welcome.authority))
 }
 
 fn token_missing() -> ProcessError {

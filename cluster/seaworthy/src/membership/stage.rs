@@ -2,6 +2,7 @@
 //!
 //! Keys without the mark therefore prove that a directory has been part of a cluster, also one of an older release.
 
+use crate::data_dir::UNFINISHED;
 use crate::files;
 use crate::keys::Keyring;
 use crate::process_error::ProcessError;
@@ -29,8 +30,7 @@ impl Stage {
     /// Returns the stage of a directory, and marks a new one. Call it before any key is written.
     pub(crate) async fn enter(dir: &Dir, joins: bool) -> Result<Self, ProcessError> {
         let failed = |error| failed(dir, error);
-        let store = format!("{}/store/VERSION", dir.path());
-        if files::peek(&store).await.map_err(|error| ProcessError::Io { file: store, error })?.is_some() {
+        if has_store(dir).await? {
             return Ok(Self::Member);
         }
         let joins = match (Keyring::is_in(dir).await?, files::read(dir, FILE).await.map_err(failed)?) {
@@ -41,6 +41,14 @@ impl Stage {
         let (stage, mark) = if joins { (Self::Joining, JOINING) } else { (Self::Founding, FOUNDING) };
         files::replace(dir, FILE, mark).await.map_err(failed)?;
         Ok(stage)
+    }
+
+    /// Returns whether a directory has been part of a cluster, or is completely restored. Writes no file.
+    pub(crate) async fn has_been_member(path: &str) -> Result<bool, ProcessError> {
+        let failed = |error| ProcessError::Io { file: path.to_owned(), error };
+        let dir = Dir::open(path).await.map_err(failed)?;
+        let has_final_keys = Keyring::is_in(&dir).await? && !dir.exists(FILE).await.map_err(failed)?;
+        Ok((has_final_keys || has_store(&dir).await?) && !dir.exists(UNFINISHED).await.map_err(failed)?)
     }
 
     /// Removes the mark, which makes the directory's keys final.
@@ -56,6 +64,11 @@ impl Stage {
     pub(crate) fn is_provisional(self) -> bool {
         matches!(self, Self::Founding | Self::Joining)
     }
+}
+
+async fn has_store(dir: &Dir) -> Result<bool, ProcessError> {
+    let file = format!("{}/store/VERSION", dir.path());
+    Ok(files::peek(&file).await.map_err(|error| ProcessError::Io { file, error })?.is_some())
 }
 
 fn failed(dir: &Dir, error: io::Error) -> ProcessError {

@@ -112,6 +112,7 @@ fn a_server_and_an_agent_of_12580ff_go_on() {
         });
         let server = server.await.unwrap();
         let agent = AgentProcess::start(AgentProcessConfig {
+            aws: None,
             node: "n1".to_owned(),
             ip: None,
             runtime: RuntimeConfig::default(),

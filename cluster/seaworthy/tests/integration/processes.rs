@@ -17,33 +17,34 @@ use std::time::Duration;
 use tokio::io::AsyncReadExt;
 
 /// A directory of one test, removed at the end, and addresses that no other test has.
-struct Place {
+pub struct Place {
     dir: PathBuf,
     pods: PodRange,
 }
 
 impl Place {
-    fn new(name: &str) -> Self {
+    pub fn new(name: &str) -> Self {
         Self {
             dir: PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("apart-{name}-{}", std::process::id())),
             pods: crate::pod_range(),
         }
     }
 
-    fn path(&self, name: &str) -> String {
+    pub fn path(&self, name: &str) -> String {
         self.dir.join(name).to_str().unwrap().to_owned()
     }
 
     /// Returns the configuration of a server that is the whole control plane.
-    fn server(&self) -> ServerProcessConfig {
+    pub fn server(&self) -> ServerProcessConfig {
         ServerProcessConfig {
             pods: Some(self.pods),
             ..ServerProcessConfig::new("s1", &self.path("s1"), vec![named("s1")])
         }
     }
 
-    fn agent(&self, server: &ServerProcessConfig, token: Option<JoinToken>) -> AgentProcessConfig {
+    pub fn agent(&self, server: &ServerProcessConfig, token: Option<JoinToken>) -> AgentProcessConfig {
         AgentProcessConfig {
+            aws: None,
             node: "n1".to_owned(),
             ip: None,
             runtime: RuntimeConfig::default(),
@@ -55,7 +56,7 @@ impl Place {
     }
 
     /// Returns the token in a file of the server.
-    fn token(&self, role: &str) -> JoinToken {
+    pub fn token(&self, role: &str) -> JoinToken {
         fs::read_to_string(self.dir.join(format!("s1/{role}-token"))).unwrap().parse().unwrap()
     }
 }
@@ -67,7 +68,7 @@ impl Drop for Place {
 }
 
 /// Returns a client that authenticates as this user.
-async fn client(place: &Place, server: &ServerProcessConfig, user: &str, group: &str) -> Client {
+pub async fn client(place: &Place, server: &ServerProcessConfig, user: &str, group: &str) -> Client {
     let authority = Authority::existing(&place.path("s1")).await.unwrap();
     let tls = authority.client(user, Some(group), Timestamp::now()).unwrap();
     Client::new(ClientConfig { tls, ..ClientConfig::new(vec![server.servers[0].api.clone()], user) })
@@ -80,7 +81,7 @@ fn named(name: &str) -> Named {
 }
 
 /// Waits until the node is ready.
-async fn ready(client: &Client) {
+pub async fn ready(client: &Client) {
     let look = async {
         loop {
             let nodes = client.list::<Node>("", &ListOptions::default()).await;

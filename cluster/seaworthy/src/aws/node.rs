@@ -1,0 +1,73 @@
+//! An agent on EC2: its name, its proof of identity, its Node's facts and its logins to ECR.
+
+use crate::agent::AgentConfig;
+use crate::join::{JoinToken, Role};
+use crate::process_error::ProcessError;
+use crate::processes::AgentProcessConfig;
+use bytes::Bytes;
+use client::Backoff;
+use cloud::aws::{Aws, Bucket, Config, Machine, parse_s3_url};
+use rt::time::{Instant, sleep};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Limit of the wait for the authority in a bucket. The nodes of a new cluster boot before its servers publish it.
+const AUTHORITY_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// Limit for the file with the authority, which holds one or two certificates.
+const MAX_AUTHORITY_BYTES: usize = 1 << 20;
+
+/// The settings of an agent on AWS.
+#[derive(Clone, Debug)]
+pub struct NodeSettings {
+    pub client: Config,
+    /// Absolute path or `s3://` URL of the cluster's CA certificate. With it, the agent joins without a token.
+    pub authority: Option<String>,
+}
+
+/// Connects to AWS if the agent is to run there, and gives the node the ID and address of its instance.
+pub(crate) async fn connect(config: &mut AgentProcessConfig) -> Result<Option<Aws>, ProcessError> {
+    let Some(settings) = &config.aws else { return Ok(None) };
+    let aws = Aws::connect(settings.client.clone()).await?;
+    let Machine { id, address, .. } = aws.machine();
+    if (!config.node.is_empty() && config.node != *id) || config.ip.is_some_and(|ip| ip != *address) {
+        return Err(ProcessError::Config(format!(
+            "with --cloud aws, this node is named {id} and has the address {address}; remove --node and --ip"
+        )));
+    }
+    (config.node, config.ip) = (id.clone(), Some(*address));
+    Ok(Some(aws))
+}
+
+/// Gives an agent the facts of its instance, logins to ECR, volumes and spot notices.
+pub(crate) fn equip(aws: Aws, agent: &mut AgentConfig) {
+    agent.cloud = Some(cloudcontrol::node::Config::new(Arc::new(aws)));
+}
+
+/// Returns a token that pins the authority, and whose secret is a new proof of this instance's identity.
+pub(crate) async fn join_token(aws: &Aws, authority: &str) -> Result<JoinToken, ProcessError> {
+    let invalid = |error: &dyn std::error::Error| {
+        ProcessError::Config(format!("--aws-authority {authority}: {error}; it must be the cluster's CA certificate"))
+    };
+    let pem = match parse_s3_url(authority) {
+        Some((bucket, key)) => download(&aws.bucket(bucket), key).await?,
+        None => rt::fs::read(authority, MAX_AUTHORITY_BYTES).await.map_err(|error| invalid(&error))?.into(),
+    };
+    let hash = rt::tls::public_key_hash(&String::from_utf8_lossy(&pem)).map_err(|error| invalid(&error))?;
+    Ok(JoinToken { role: Role::Agent, hash, secret: aws.prove().await? })
+}
+
+/// Waits for an object. Every error is retried, because S3 denies a missing object to roles that may not list.
+async fn download(bucket: &Bucket, key: &str) -> Result<Bytes, cloud::Error> {
+    let missing = || cloud::Error::new("s3:GetObject", "NoSuchKey", format!("no server has published {key}"), None);
+    let (began, mut backoff) = (Instant::now(), Backoff::new(Duration::from_secs(1), Duration::from_secs(15)));
+    loop {
+        match bucket.get(key).await.and_then(|object| object.ok_or_else(missing)) {
+            Err(error) if began.elapsed() < AUTHORITY_TIMEOUT => {
+                tracing::info!(%error, "waiting for the servers to publish the cluster's authority");
+                sleep(backoff.next(&mut rt::random::stream("aws-authority"))).await;
+            }
+            result => return result,
+        }
+    }
+}
