@@ -71,6 +71,9 @@ jobs:
         run: |
           cargo trial determinism --scenario store --seeds 5
           cargo trial determinism --scenario squall --seeds 3
+          cargo trial determinism --scenario cloud --seeds 2
+      - name: Trials in the simulated cloud
+        run: cargo trial run --scenario cloud --seeds 200
 
   properties:
     runs-on: ubuntu-latest
@@ -191,4 +194,32 @@ jobs:
           name: nodes
           path: target/nightly
           if-no-files-found: ignore
+          retention-days: 30
+
+  aws:
+    runs-on: ubuntu-latest
+    timeout-minutes: 90
+    container:
+      image: rust:1-bookworm
+      options: --privileged
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 20
+      - uses: mamba-org/setup-micromamba@v2
+      - name: Tools
+        run: |
+          apt-get update -qq
+          apt-get install -qq --no-install-recommends debootstrap e2fsprogs iproute2 python3-venv qemu-system-x86
+          curl -fsSLo /usr/local/bin/kubectl https://dl.k8s.io/release/v1.35.0/bin/linux/amd64/kubectl
+          chmod +x /usr/local/bin/kubectl
+          harness/aws/install.sh target/aws-tools
+      - name: The module and the program against a mock of AWS
+        run: cargo run -p xtask -- aws --machines
+      - uses: actions/upload-artifact@v4
+        if: failure()
+        with:
+          name: aws
+          path: target/aws/*.log
           retention-days: 30

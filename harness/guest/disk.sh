@@ -17,6 +17,8 @@ trap 'umount "$root"; rm -rf "$root" "$work"' EXIT
 packages=systemd,systemd-sysv,dbus,udev,kmod,iproute2,busybox-static,containerd,runc,containernetworking-plugins,iptables,nftables
 # The second provides what cloud-init needs, under a name that debootstrap does not resolve.
 packages+=,cloud-init,python3-cffi-backend,curl
+# As in Debian's images for EC2.
+packages+=,awscli
 debootstrap --variant=minbase --include=$packages $suite "$root" "$mirror" >"$folder/disk.log" 2>&1 || {
   tail "$folder/disk.log" >&2
   exit 1

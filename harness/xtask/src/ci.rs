@@ -193,6 +193,7 @@ fn stages(once: bool) -> Vec<Stage> {
             logged: vec![
                 trial("trials of the store", "run --scenario store --seeds 30"),
                 trial("trials, orchestrator", "run --scenario squall --seeds 13"),
+                trial("trials, cloud", "run --scenario cloud --seeds 4"),
                 trial("conformance, simulated", "run --scenario conformance --seeds 1"),
                 trial("determinism", "determinism --same-build --scenario store --seeds 2"),
                 trial("determinism, orch.", "determinism --same-build --scenario squall --seeds 1"),

@@ -34,17 +34,24 @@ pub fn make(root: &Path, quickly: bool) -> anyhow::Result<PathBuf> {
     if needs_libraries(&fs::read(&program)?)? {
         bail!("{} is not statically linked", program.display());
     }
-    let name = format!("seaworthy-{}-{arch}", env!("CARGO_PKG_VERSION"));
-    let dist = root.join("target/dist");
+    archive(root, &program, &root.join("target/dist"), quickly)
+}
+
+/// Packs a program into an archive in the folder `dist`, and returns the archive's path.
+///
+/// # Errors
+/// Fails if the program does not run, or cannot be packed.
+pub fn archive(root: &Path, program: &Path, dist: &Path, quickly: bool) -> anyhow::Result<PathBuf> {
+    let name = format!("seaworthy-{}-{}", env!("CARGO_PKG_VERSION"), std::env::consts::ARCH);
     let tree = dist.join(&name);
     match fs::remove_dir_all(&tree) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(error.into()),
-        Ok(()) | Err(_) => fill(root, &tree, &program)?,
+        Ok(()) | Err(_) => fill(root, &tree, program)?,
     }
     let archive = dist.join(format!("{name}.tar.gz"));
     pack(root, &tree, &archive, if quickly { 1 } else { 9 })?;
     println!("{}: {:.1} MB", archive.display(), megabytes(&archive)?);
-    println!("{}: {:.1} MB", tree.join("bin/seaworthy").display(), megabytes(&program)?);
+    println!("{}: {:.1} MB", tree.join("bin/seaworthy").display(), megabytes(program)?);
     Ok(archive)
 }
 
@@ -79,7 +86,10 @@ fn build(root: &Path, target: &str) -> anyhow::Result<PathBuf> {
 }
 
 /// Builds the program with the profile `dev`. Only its own crate has to know that it is static.
-fn build_quickly(root: &Path) -> anyhow::Result<PathBuf> {
+///
+/// # Errors
+/// Fails if the program cannot be built.
+pub fn build_quickly(root: &Path) -> anyhow::Result<PathBuf> {
     // Not in cargo's usual place, where tests may be using a program that can load libraries.
     let program = root.join("target/dist/seaworthy-quick");
     fs::create_dir_all(root.join("target/dist"))?;

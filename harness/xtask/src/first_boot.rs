@@ -111,7 +111,7 @@ fn boot(folder: &Path, files: &Path, seeds: &Path) -> anyhow::Result<bool> {
     let mut machines = Vec::new();
     for (number, port) in (1..=MACHINES).zip(&ports) {
         let console = folder.join(format!("console-{number}.log"));
-        let mut command = guest::emulator(folder, files, &console, "", SIZE);
+        let mut command = guest::emulator(folder, Some(files), &console, "", SIZE);
         let seed = seeds.join(format!("s{number}"));
         command
             .arg("-blockdev")

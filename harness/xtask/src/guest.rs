@@ -131,7 +131,7 @@ pub fn pack(root: &Path, parts: &Parts, script: &str) -> anyhow::Result<PathBuf>
 
 /// Returns the command that emulates a machine, which has no network yet. Its standard output is that of the test, and
 /// `console` gets what the kernel and systemd print. The machine ends with this process, even if this process is killed.
-pub fn emulator(folder: &Path, files: &Path, console: &Path, kernel: &str, size: Size) -> Command {
+pub fn emulator(folder: &Path, files: Option<&Path>, console: &Path, kernel: &str, size: Size) -> Command {
     // All writes of the machine go to a temporary file without a name, so flushes need not reach a real disk.
     let drive = |file: &Path| format!("file={},format=raw,if=virtio,snapshot=on,cache=unsafe", file.display());
     let mut command = Command::new("setpriv");
@@ -142,7 +142,8 @@ pub fn emulator(folder: &Path, files: &Path, console: &Path, kernel: &str, size:
     command.args(["-display", "none", "-serial"]).arg(format!("file:{}", console.display())).args(["-serial", "stdio"]);
     command.arg("-kernel").arg(folder.join("kernel")).arg("-initrd").arg(folder.join("initrd"));
     command.args(["-append", &format!("{KERNEL}{} {kernel}", frequency())]);
-    command.args(["-drive", &drive(&folder.join("disk")), "-drive", &drive(files)]);
+    command.args(["-drive", &drive(&folder.join("disk"))]);
+    command.args(files.into_iter().flat_map(|files| ["-drive".to_owned(), drive(files)]));
     command.stdin(Stdio::null()).stdout(Stdio::piped());
     command
 }
@@ -188,7 +189,7 @@ enum End {
 fn boot(folder: &Path, files: &Path, power_cut: bool) -> anyhow::Result<End> {
     let console = folder.join("console.log");
     let kernel = if power_cut { "cloud-init=disabled guest.power-cut" } else { "cloud-init=disabled" };
-    let mut command = emulator(folder, files, &console, kernel, SIZE);
+    let mut command = emulator(folder, Some(files), &console, kernel, SIZE);
     command.args(["-netdev", "user,id=net,restrict=on", "-device", "virtio-net-pci,netdev=net"]);
     let mut machine = command.spawn().context("cannot run setpriv")?;
     let end = follow(machine.stdout.take().context("the machine's output is not piped")?, SILENCE)?;

@@ -1,6 +1,7 @@
 //! The project's own tasks: `cargo ci` runs all checks, `dist` builds a release archive, and `guest` tests it on an
 //! emulated machine with systemd.
 
+mod aws;
 mod ci;
 mod compare;
 mod dist;
@@ -67,6 +68,11 @@ enum Task {
         #[arg(long, conflicts_with = "archive")]
         quickly: bool,
     },
+    /// Test the OpenTofu module and the program against a mock of AWS, in a network namespace without a way out
+    #[command(
+        after_help = "Needs root.\n\nExample:\n  harness/aws/install.sh target/aws-tools\n  cargo run -p xtask -- aws --machines"
+    )]
+    Aws(aws::Options),
 }
 
 const FIRST_BOOT_HELP: &str = "Needs the same as `guest`, and shares its disk image.
@@ -98,6 +104,7 @@ fn main() -> ExitCode {
             root().and_then(|root| guest::test(&root, archive, quickly, power_cut))
         }
         Task::FirstBoot { archive, quickly } => root().and_then(|root| first_boot::test(&root, archive, quickly)),
+        Task::Aws(options) => root().and_then(|root| aws::test(&root, options)),
     };
     match done {
         Ok(true) => ExitCode::SUCCESS,

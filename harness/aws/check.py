@@ -1,0 +1,92 @@
+"""Tests the OpenTofu module and the real program against a mock of AWS. Run it with `cargo run -p xtask -- aws`.
+
+module ── tofu ──▶ mock ◀── servers, agent (story) and emulated machines (machines)
+                    └─ their requests ─▶ models, policies
+"""
+
+import argparse
+import os
+import shutil
+import socket
+import sys
+from contextlib import ExitStack
+from pathlib import Path
+
+import machines
+import models
+import policies
+import story
+from cluster import Cluster
+from commands import run, step
+from mock_aws import ACCOUNT, ADDRESS, PORT, REGION, URL, Mock
+from module import Module
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    for name in ("--tools", "--work", "--archive"):
+        parser.add_argument(name, type=Path, required=True)
+    parser.add_argument("emulator", nargs="*", help="command that emulates a machine")
+    args = parser.parse_args()
+    isolate(args.work, args.tools)
+    run("tar", "-xzf", args.archive, "--strip-components=2", "--wildcards", "*/bin/seaworthy")
+    mock = Mock()
+    before = mock.inventory()
+    module = Module(args.tools, args.archive)
+
+    step("the example is applied, and a second plan is empty")
+    cluster_id = module.apply()
+    with ExitStack() as processes:
+        cluster = Cluster(mock, cluster_id, processes)
+        story.tell(cluster)
+        if args.emulator:
+            machines.tell(cluster, args.emulator)
+    step("neither the state nor the user data has a secret")
+    module.check_secrets(cluster.secrets())
+    step("plans refuse mistakes, and an upgrade changes only the release, templates and groups")
+    module.check_plans()
+
+    step("every request is valid by botocore's models and allowed by the module's policies")
+    problems = models.check(mock.requests) + policies.check(mock, cluster_id, args.tools)
+    assert not problems, "\n".join(problems)
+    actions = sorted({request.action for request in mock.requests})
+    print(f"{len(mock.requests)} requests of {len(actions)} actions: {' '.join(actions)}")
+
+    step("clean-up and destroy leave nothing, and spare another cluster's resources")
+    before |= mock.add_strangers()
+    assert "vol-" in cluster.script("clean-up") and cluster.snapshots()
+    cluster.script("clean-up", "--delete-data")
+    module.destroy()
+    assert mock.inventory() == before, mock.inventory() ^ before
+    step("passed")
+
+
+def isolate(work: Path, tools: Path) -> None:
+    """Sets up the namespaces that xtask has created, and drops the user's credentials and proxies."""
+    if [name for _, name in socket.if_nameindex()] != ["lo"] or run("ip", "link", "show", "up"):
+        sys.exit("this needs new network and mount namespaces; run `cargo run -p xtask -- aws`")
+    shutil.rmtree(work, ignore_errors=True)
+    work.mkdir(parents=True)
+    os.chdir(work)
+    run("ip", "link", "set", "lo", "up")
+    run("ip", "address", "add", ADDRESS, "dev", "lo")
+    # The provider puts the account before the host name of S3 Control.
+    Path("hosts").write_text(f"127.0.0.1 localhost\n{ADDRESS} {ACCOUNT}.mock.test\n")
+    run("mount", "--bind", "hosts", "/etc/hosts")
+    path = f"{work}:{tools}/venv/bin:{tools}/conda/bin:{os.environ['PATH']}"
+    os.environ.clear()
+    os.environ.update(
+        PATH=path,
+        HOME=str(work),
+        AWS_ACCESS_KEY_ID="administrator",
+        AWS_SECRET_ACCESS_KEY="unchecked",
+        AWS_DEFAULT_REGION=REGION,
+        AWS_EC2_METADATA_DISABLED="true",
+        AWS_ENDPOINT_URL=URL,
+        AWS_ENDPOINT_URL_S3_CONTROL=f"http://mock.test:{PORT}",
+        MOTO_EC2_LOAD_DEFAULT_AMIS="false",
+    )
+
+
+if __name__ == "__main__":
+    main()

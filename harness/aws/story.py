@@ -1,0 +1,130 @@
+"""The life of a cluster of real processes on the mock."""
+
+import json
+import shutil
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from cluster import BATCH, GENERAL, SERVERS, Cluster
+from commands import MODULE, step, until
+
+APP = str(MODULE / "example/app.yaml")
+BATCH_POD = {"spec": {"nodeSelector": {"work": "batch"}, "tolerations": [{"key": "work", "value": "batch"}]}}
+
+
+def tell(cluster: Cluster) -> None:
+    found(cluster)
+    lose_one_volume(cluster)
+    restore(cluster, take_snapshots(cluster))
+    run_application(cluster)
+
+
+def found(cluster: Cluster) -> None:
+    step("three servers found one cluster, and one command fetches its kubeconfig")
+    for name in SERVERS:
+        cluster.boot(name)
+    cluster.script("kubeconfig")
+    assert Path("kubeconfig").stat().st_mode & 0o077 == 0
+    assert json.loads(cluster.read("servers/marker.json")) == {"state": "founded"}
+
+
+def rotate_token(cluster: Cluster) -> None:
+    token = cluster.read("servers/token")
+    cluster.admin("rotate", "server-token")
+    until("the new token in the bucket", lambda: cluster.read("servers/token") != token)
+
+
+def lose_one_volume(cluster: Cluster) -> None:
+    step("a server without its volume rejoins as a new member, also after a rotation")
+    before = cluster.await_members()
+    rotate_token(cluster)
+    cluster.servers["s1"].stop()
+    shutil.rmtree("s1")
+    cluster.boot("s1").await_log("as a new member")
+    until("a new member", lambda: cluster.await_members()["s1"] != before["s1"])
+
+
+def take_snapshots(cluster: Cluster) -> str:
+    """Returns a snapshot with the ConfigMap `kept`, whose token is no longer the current one."""
+    step("a server resumes, and keeps its newest snapshots in the bucket")
+    before, old, others = cluster.await_members(), set(cluster.snapshots("s3")), set(cluster.snapshots("s2"))
+    cluster.kubectl("create", "configmap", "kept")
+    # A snapshot above 8 MiB is uploaded and downloaded in parts.
+    large = [{"metadata": {"generateName": "large-"}, "data": {"text": "x" * 1_000_000}}] * 9
+    cluster.kubectl(
+        "create",
+        "--validate=false",
+        "-f-",
+        stdin=json.dumps({"apiVersion": "v1", "kind": "ConfigMapList", "items": large}),
+    )
+    cluster.servers["s3"].stop()
+    cluster.boot("s3", "--snapshot-interval=2s", "--snapshot-retention=2").await_log("resumes")
+    until("old snapshots to be removed", lambda: not old & set(cluster.snapshots("s3")))
+    cluster.servers["s3"].stop()
+    cluster.boot("s3")
+    assert old and others <= set(cluster.snapshots()) and cluster.await_members() == before
+    snapshot = cluster.snapshots("s3")[-1]
+    assert snapshot in cluster.script("snapshots")
+    cluster.kubectl("create", "configmap", "undone")
+    rotate_token(cluster)
+    return snapshot
+
+
+def restore(cluster: Cluster, snapshot: str) -> None:
+    step("three servers without their volumes do not found the cluster again")
+    for name in SERVERS:
+        cluster.servers[name].stop()
+        Path(name).rename(f"{name}.lost")
+    for server in [cluster.boot(name) for name in SERVERS]:
+        server.await_log("never founded again")
+        server.stop()
+
+    step("a snapshot is restored from the bucket, beside the old data of two servers")
+    for name in ("s1", "s2"):
+        shutil.rmtree(name)
+        Path(f"{name}.lost").rename(name)
+    old = cluster.instance("s3")["InstanceId"]
+    with ThreadPoolExecutor() as pool:
+        script = pool.submit(cluster.script, "restore", snapshot)
+        until("new machines", lambda: (cluster.instance("s3") or {}).get("InstanceId", old) != old)
+        cluster.boot("s2").await_log("waiting for s1 to restore")
+        cluster.boot("s1")
+        cluster.boot("s3")
+        script.result()
+    cluster.await_members()
+    names = cluster.kubectl("get", "configmaps")
+    assert "kept" in names and "undone" not in names and Path("s1/data-0/store").exists()
+
+
+def run_application(cluster: Cluster) -> None:
+    def await_calls(*operations: str) -> None:
+        until(f"{operations}", lambda: set(operations) <= {request.operation for request in cluster.mock.requests})
+
+    def deploy() -> None:
+        cluster.kubectl("apply", "-f", APP)
+        until("a volume", lambda: "Bound" in cluster.kubectl("get", "pvc", "web"))
+        until("a balancer", lambda: "amazonaws.com" in cluster.kubectl("get", "service", "web"))
+
+    step("a node joins by its role")
+    agent = cluster.start_agent(GENERAL)
+    assert cluster.await_node(GENERAL)["spec"]["providerID"].startswith("aws:///")
+
+    step("the example application gets a volume and a balancer, changes them, and gives them back")
+    before = cluster.mock.inventory()
+    deploy()
+    await_calls("AttachVolume", "RegisterTargets")
+    cluster.kubectl("patch", "pvc", "web", "--patch", "spec: {resources: {requests: {storage: 2Gi}}}")
+    cluster.kubectl("patch", "service", "web", "--type=merge", "--patch", "spec: {ports: [{port: 81}]}")
+    await_calls("ModifyVolume", "DeleteListener", "RevokeSecurityGroupIngress")
+    cluster.kubectl("delete", "--wait=false", "-f", APP)
+    until("their deletion", lambda: cluster.mock.inventory() == before)
+    until("the objects' deletion", lambda: not cluster.kubectl("get", "--ignore-not-found", "-f", APP))
+    # These are left for the clean-up.
+    deploy()
+
+    step("a pending pod raises the size of a group from zero")
+    assert not cluster.instance(BATCH)
+    cluster.kubectl("run", "batch", "--image=busybox", f"--overrides={json.dumps(BATCH_POD)}")
+    until("a new instance", lambda: cluster.instance(BATCH))
+    cluster.kubectl("delete", "pod/batch", "deployment/web")
+    agent.stop()

@@ -1,0 +1,66 @@
+//! Tests the OpenTofu module and the real program against a mock of AWS: `cargo run -p xtask -- aws`.
+//!
+//! The test itself is harness/aws/check.py, because moto and botocore are Python libraries. It runs in namespaces of its own,
+//! so it reaches no network and leaves no process behind.
+
+use crate::machine::{self, Program};
+use crate::{dist, guest};
+use anyhow::{Context, bail};
+use clap::Args;
+use std::path::{Path, PathBuf, absolute};
+use std::process::Command;
+
+const PROGRAMS: [Program; 4] =
+    [("unshare", "util-linux"), ("ip", "iproute2"), ("node", "nodejs"), ("kubectl", "kubectl")];
+const PYTHON: &str = "venv/bin/python";
+/// Files that harness/aws/install.sh creates.
+const TOOLS: [&str; 3] = ["conda/bin/tofu", PYTHON, "node_modules/@cloud-copilot/iam-simulate"];
+/// Each emulated machine; one runs at a time.
+const SIZE: guest::Size = guest::Size { processors: 1, memory_mib: 1024, limit_s: 1800 };
+
+#[derive(Args)]
+pub struct Options {
+    /// Also boot the module's user data in emulated machines, which needs the same as `guest`
+    #[arg(long)]
+    machines: bool,
+    /// Use this `seaworthy` instead of building one
+    #[arg(long, value_name = "FILE")]
+    program: Option<PathBuf>,
+    /// Folder into which harness/aws/install.sh has installed the tools [default: target/aws-tools]
+    #[arg(long, value_name = "DIR")]
+    tools: Option<PathBuf>,
+}
+
+/// Runs the test, and returns whether it passed. Its logs stay in target/aws.
+///
+/// # Errors
+/// Fails if this machine lacks something, or if something cannot be created.
+pub fn test(root: &Path, options: Options) -> anyhow::Result<bool> {
+    let tools = absolute(options.tools.unwrap_or_else(|| root.join("target/aws-tools")))?;
+    if TOOLS.iter().any(|tool| !tools.join(tool).exists()) {
+        bail!(
+            "this needs OpenTofu and its AWS provider from conda-forge, moto[server] from PyPI and an IAM simulator from npm; \
+             install them with: harness/aws/install.sh {}",
+            tools.display()
+        );
+    }
+    if let Some(why) = machine::lacks(&PROGRAMS) {
+        bail!("cannot run the mock of AWS here: {why}");
+    }
+    let program = match options.program {
+        Some(program) => absolute(program)?,
+        None => dist::build_quickly(root)?,
+    };
+    let archive = dist::archive(root, &program, &root.join("target/aws-release"), true)?;
+    let work = root.join("target/aws");
+    let mut command = Command::new("unshare");
+    command.args(["--net", "--mount-proc", "--pid", "--kill-child"]).arg(tools.join(PYTHON));
+    command.env("PYTHONPYCACHEPREFIX", tools.join("pycache")).arg(root.join("harness/aws/check.py"));
+    command.arg("--tools").arg(&tools).arg("--work").arg(&work).arg("--archive").arg(&archive);
+    if options.machines {
+        let folder = guest::prepare(root, Some(archive), true)?.folder;
+        let emulator = guest::emulator(&folder, None, &work.join("console.log"), "systemd.mask=guest.service", SIZE);
+        command.arg("--").arg(emulator.get_program()).args(emulator.get_args());
+    }
+    Ok(command.status().context("cannot run unshare")?.success())
+}
