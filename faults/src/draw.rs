@@ -69,7 +69,7 @@ impl Swarm {
         self.kinds.retain(|kind| {
             let (family, permille) = match kind.row().needs {
                 Needs::Members => ("family of the store".to_owned(), STORE_FAMILY_PERMILLE),
-                Needs::Nodes => (format!("family {:?}", kind.row().scope), FAMILY_PERMILLE),
+                Needs::Nodes | Needs::Cloud => (format!("family {:?}", kind.row().scope), FAMILY_PERMILLE),
             };
             stream_seed(seed, &family) % 1000 < permille
         });

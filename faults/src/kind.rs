@@ -8,7 +8,7 @@
 //! the order of draws depend on them (`no_two_kinds_share_a_stream_and_none_depends_on_build_or_machine`).
 
 use crate::draw::Draw;
-use crate::{Component, ContainerFault, Cut, DiskFault, FailingWrites, MembershipFault, Ns, Target};
+use crate::{CloudFault, Component, ContainerFault, Cut, DiskFault, FailingWrites, MembershipFault, Ns, Target};
 use serde::{Deserialize, Serialize};
 
 /// The facts about a kind of fault.
@@ -51,6 +51,8 @@ pub enum Needs {
     Members,
     /// Nodes, and so an orchestrator on the store.
     Nodes,
+    /// Nodes that are instances of a cloud.
+    Cloud,
 }
 
 /// The simulators that can produce a kind of fault.
@@ -307,6 +309,36 @@ kinds! {
         Draw::address_change, FaultAction::Membership { fault: MembershipFault::Move, .. },
     Restore = 77: "restore", Host, Members, Both, Never, false,
         Draw::restore, FaultAction::Membership { fault: MembershipFault::Restore { .. }, .. },
+    CloudStale = 90: "cloud-stale", Api, Cloud, OnlyA, Never, false,
+        Draw::cloud_stale,
+        FaultAction::Cloud(CloudFault::Stale { .. }),
+    CloudResponse = 91: "cloud-response", Api, Cloud, OnlyA, Never, false,
+        |draw| draw.cloud(&[CloudFault::LostResponses, CloudFault::LateRequests]),
+        FaultAction::Cloud(CloudFault::LostResponses | CloudFault::LateRequests),
+    CloudThrottling = 92: "cloud-throttling", Api, Cloud, OnlyA, Never, false,
+        |draw| draw.cloud(&[CloudFault::Throttling, CloudFault::EmptyPages, CloudFault::BrokenListings]),
+        FaultAction::Cloud(CloudFault::Throttling | CloudFault::EmptyPages | CloudFault::BrokenListings),
+    CloudRefusal = 93: "cloud-refusal", Api, Cloud, OnlyA, Never, false,
+        |draw| draw.cloud(&[CloudFault::Denied, CloudFault::Quota, CloudFault::ExpiredCredentials]),
+        FaultAction::Cloud(CloudFault::Denied | CloudFault::Quota | CloudFault::ExpiredCredentials),
+    CloudVolume = 94: "cloud-volume", Disk, Cloud, OnlyA, Never, false,
+        |draw| draw.cloud(&[CloudFault::StuckAttachments, CloudFault::FailedCreations, CloudFault::UnreadableDisks]),
+        FaultAction::Cloud(CloudFault::StuckAttachments | CloudFault::FailedCreations | CloudFault::UnreadableDisks),
+    CloudCapacity = 95: "cloud-capacity", Host, Cloud, OnlyA, Never, false,
+        |draw| draw.cloud_zone(|zone| CloudFault::NoCapacity { zone }),
+        FaultAction::Cloud(CloudFault::NoCapacity { .. }),
+    CloudZone = 96: "cloud-zone", Host, Cloud, OnlyA, Never, false,
+        |draw| draw.cloud_zone(|zone| CloudFault::LostZone { zone }),
+        FaultAction::Cloud(CloudFault::LostZone { .. }),
+    CloudTermination = 97: "cloud-termination", Host, Cloud, OnlyA, Never, false,
+        |draw| draw.cloud_instance(|nth| CloudFault::Terminate { nth }),
+        FaultAction::Cloud(CloudFault::Terminate { .. }),
+    CloudSpot = 98: "cloud-spot", Host, Cloud, OnlyA, Never, false,
+        |draw| draw.cloud_instance(|nth| CloudFault::Reclaim { nth }),
+        FaultAction::Cloud(CloudFault::Reclaim { .. }),
+    CloudUpgrade = 99: "cloud-upgrade", Host, Cloud, OnlyA, Never, false,
+        |draw| draw.cloud_zone(|zone| CloudFault::NewTemplate { zone }),
+        FaultAction::Cloud(CloudFault::NewTemplate { .. }),
     Restart = 35: "restart", Process, Members, Neither, Signals, false,
         Draw::restart, FaultAction::Restart { .. },
     NodeRestart = 36: "node-restart", Process, Nodes, Neither, Signals, false,
@@ -320,11 +352,16 @@ kinds! {
 }
 
 impl Kind {
-    /// Returns all kinds that the simulators support and that a schedule chooses from, in order. [`Kind::Frozen`] is
-    /// drawn separately.
+    /// Returns all kinds that the simulators support and that a schedule chooses from, in order. [`Kind::Frozen`] and
+    /// [`Kind::of_cloud`] are drawn separately.
     pub fn all() -> impl Iterator<Item = Kind> {
         let simulated = |kind: &Kind| kind.row().simulators != Simulators::Neither && !kind.outlasts();
-        Kind::TABLE.iter().copied().filter(simulated)
+        Kind::TABLE.iter().copied().filter(simulated).filter(|kind| kind.row().needs != Needs::Cloud)
+    }
+
+    /// Returns the kinds that strike a cloud, in order.
+    pub fn of_cloud() -> impl Iterator<Item = Kind> {
+        Kind::TABLE.iter().copied().filter(|kind| kind.row().needs == Needs::Cloud)
     }
 
     /// Returns those of [`Kind::all`] that strike a store, its clients and their links, in order.
@@ -475,12 +512,16 @@ pub enum FaultAction {
     Flood { target: Target, callers: u32 },
     /// A member loses its data or its place in the cluster.
     Membership { target: Target, fault: MembershipFault },
+    /// The cloud misbehaves. This has no target, because its machines come and go.
+    Cloud(CloudFault),
 }
 
 impl FaultAction {
     /// Returns the target of this action.
     pub fn target(&self) -> &Target {
+        static NONE: Target = Target::Nodes(Vec::new());
         match self {
+            FaultAction::Cloud(_) => &NONE,
             FaultAction::Partition { side: target, .. }
             | FaultAction::Loss { target, .. }
             | FaultAction::Delay { target, .. }

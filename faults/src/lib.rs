@@ -14,6 +14,7 @@
 use serde::{Deserialize, Serialize};
 
 pub mod aim;
+mod cloud;
 mod component;
 mod draw;
 mod kind;
@@ -24,6 +25,7 @@ mod nodes;
 mod parts;
 pub mod storm;
 mod writes;
+pub use cloud::CloudFault;
 pub use component::{Component, Informer};
 pub use draw::{Hosts, MOMENTS, Swarm, draw};
 pub use kind::{FaultAction, Kind, Needs, Real, Row, Scope, Simulators};

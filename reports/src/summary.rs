@@ -259,14 +259,22 @@ impl Summary {
     /// Returns the guarantees that these trials should test, in order.
     pub fn promised(&self) -> impl Iterator<Item = &'static GuaranteeRow> {
         let tests = self.guarantees.contains_key(&Guarantee::C50);
+        let clouds = self.guarantees.get(&Guarantee::C90).map(|tally| tally.held + tally.failed + tally.vacuous);
+        let only_clouds = clouds == Some(self.trials);
         let judged = GUARANTEES.iter().filter(|g| !self.not_judged.contains_key(&g.id));
         judged.filter(move |g| match g.scope {
             Scope::Tests => tests,
-            // Conformance tests use only a part of an orchestrator, and its store by way of that alone.
-            _ if tests => self.guarantees.get(&g.id).is_some_and(|tally| tally.tested > 0),
+            Scope::Cloud => self.has_cloud(),
+            // Conformance tests use only a part of an orchestrator, and its store by way of that alone. So do the users
+            // of a cloud.
+            _ if tests || only_clouds => self.guarantees.get(&g.id).is_some_and(|tally| tally.tested > 0),
             Scope::Store => true,
             Scope::Cluster => self.clusters.is_some(),
         })
+    }
+
+    pub(crate) fn has_cloud(&self) -> bool {
+        self.guarantees.contains_key(&Guarantee::C90)
     }
 
     /// Returns the guarantees that no trial tested, in order.
@@ -289,7 +297,8 @@ impl Summary {
                 row.simulators != Simulators::Neither && (row.needs == Needs::Members || self.clusters.is_some())
             }
         };
-        let kinds = Kind::all().chain(Kind::only_real()).filter(could);
+        let kinds =
+            Kind::all().chain(Kind::only_real()).chain(Kind::of_cloud().filter(|_| self.has_cloud())).filter(could);
         let never = |name: &&str| !self.faults.contains_key(*name) && !self.lacking.contains(*name);
         kinds.map(Kind::name).filter(never).collect()
     }

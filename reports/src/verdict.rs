@@ -119,7 +119,7 @@ impl Summary {
         let applicable = GUARANTEES.iter().filter(|row| match row.scope {
             Scope::Store => true,
             Scope::Cluster => self.clusters.is_some(),
-            Scope::Tests => self.guarantees.contains_key(&row.id),
+            Scope::Tests | Scope::Cloud => self.guarantees.contains_key(&row.id),
         });
         let mut subjects: BTreeMap<Subject, Results> = BTreeMap::new();
         for row in applicable {
@@ -237,7 +237,7 @@ mod tests {
             summary.add(&trial, 1);
         }
         let text = text(&summary);
-        assert!(text.lines().count() <= 31 && text.lines().all(|line| line.chars().count() <= COLUMNS), "{text}");
+        assert!(text.lines().count() <= 32 && text.lines().all(|line| line.chars().count() <= COLUMNS), "{text}");
         assert!(!text.split_once("Guarantees").unwrap().1.contains('…'), "no result is cut: {text}");
     }
 }

@@ -95,7 +95,7 @@ impl<'a> Habits<'a> {
             Habit::MemoryPressure => ("habit memory pressure", 100),
             Habit::Meddling => ("habit meddling", 200),
             Habit::AssortedObjects => ("habit assorted objects", 300),
-            Habit::SteadyDeployment => return None,
+            Habit::SteadyDeployment | Habit::Cloud => return None,
         })
     }
 

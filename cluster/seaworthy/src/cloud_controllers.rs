@@ -19,7 +19,7 @@ pub(crate) fn start(
     servers: &Servers,
     handle: Arc<LeaderHandle<()>>,
 ) -> Option<AbortOnDrop<()>> {
-    let enabled: Vec<_> = NAMES.into_iter().collect();
+    let enabled: Vec<_> = NAMES.into_iter().filter(|name| !config.disabled.contains(name)).collect();
     let cloud = config.cloud.clone().filter(|_| !enabled.is_empty())?;
     let (lease, client, own) = (config.lease(LEASE), config.client(CONTROLLERS, servers), Arc::new(config.clone()));
     let host = Host {

@@ -155,6 +155,7 @@ impl ControlConfig {
 
 impl Control {
     pub(crate) async fn start(mut config: ControlConfig, store: &Member) -> Result<Self, StartError> {
+        config.controllers.load_balancers &= config.cloud.is_none();
         config.api.ingress = !config.disabled.contains(disabled::INGRESS);
         config.api.local_storage = !config.disabled.contains(disabled::LOCAL_STORAGE);
         let authenticator = config.authenticator();

@@ -50,7 +50,10 @@ impl Disabled {
 
     /// Creates the controllers that run. That of load balancers always does, to withdraw its addresses.
     pub(crate) fn controllers(&self, config: &controllers::Config) -> Vec<Box<dyn Controller>> {
-        let config = controllers::Config { load_balancers: !self.contains(LOAD_BALANCERS), ..config.clone() };
+        let config = controllers::Config {
+            load_balancers: config.load_balancers && !self.contains(LOAD_BALANCERS),
+            ..config.clone()
+        };
         controllers::all(&config).into_iter().filter(|controller| !self.contains(controller.name())).collect()
     }
 }
@@ -58,7 +61,11 @@ impl Disabled {
 fn names() -> Vec<&'static str> {
     let controllers: BTreeSet<_> =
         controllers::all(&controllers::Config::default()).iter().map(|it| it.name()).collect();
-    [INGRESS, LOAD_BALANCERS, LOCAL_STORAGE, SCHEDULER].into_iter().chain(controllers).collect()
+    [INGRESS, LOAD_BALANCERS, LOCAL_STORAGE, SCHEDULER]
+        .into_iter()
+        .chain(cloudcontrol::NAMES)
+        .chain(controllers)
+        .collect()
 }
 
 fn normalized(name: &str) -> String {

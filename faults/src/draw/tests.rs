@@ -157,7 +157,7 @@ fn faults_are_of_the_kind_that_they_are_counted_as() {
 
 #[test]
 fn no_two_kinds_share_a_stream_and_none_depends_on_build_or_machine() {
-    let kinds = || Kind::all().chain(Kind::only_real()).chain([Kind::Frozen]);
+    let kinds = || Kind::all().chain(Kind::of_cloud()).chain(Kind::only_real()).chain([Kind::Frozen]);
     let seeds: BTreeSet<u64> = kinds().map(|kind| stream_seed(7, kind.name())).collect();
     assert_eq!(seeds.len(), kinds().count());
     assert_eq!(stream_seed(7, "kill"), 11_737_647_223_879_278_953);

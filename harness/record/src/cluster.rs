@@ -4,7 +4,7 @@
 //! API objects are not here. Every change of an object is a change of a key below `/registry/` in
 //! [`Observation::Applied`](crate::Observation::Applied), whose value is the object as stored.
 
-use crate::{Exchange, Reading, Twin};
+use crate::{CloudHistory, Exchange, Reading, Twin};
 use faults::Ns;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -66,6 +66,8 @@ pub struct ClusterHistory {
     /// Writes of Secrets whose stored form can be judged, in order of time.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub secrets: Vec<StoredSecret>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cloud: Option<CloudHistory>,
 }
 
 /// The form in which a Secret was stored.

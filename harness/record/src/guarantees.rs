@@ -113,6 +113,13 @@ guarantees! {
     C79 Nodes Safety "A full node evicts only the pods that fill it.";
     C80 Api Safety "Secrets are stored encrypted.";
     C81 Api Safety "No write of a component is refused as invalid.";
+    C90 Cloud Safety "No volume's data is formatted, or deleted while wanted.";
+    C91 Cloud Liveness(CLOUD_NS) "Nothing that costs money is leaked or made twice.";
+    C92 Cloud Safety "Nothing without the cluster's tag is changed.";
+    C93 Cloud Safety "The Node of a living instance is not removed.";
+    C94 Cloud Liveness(CLOUD_NS) "A pod that a group could hold runs in time.";
+    C95 Cloud Liveness(CLOUD_NS) "Load balancers and volumes come to match their objects.";
+    C96 Cloud Safety "A ready node is terminated only after its drain.";
 }
 
 /// Longest election timeout of the store's members.
@@ -131,6 +138,10 @@ pub const REFRESH_NS: Ns = 90_000_000_000;
 /// Time until the pods of a lost node run elsewhere: 50 s to detect that the node is lost, 300 s until the pods'
 /// tolerations end, and [`CONVERGE_NS`] to replace them.
 pub const FAILOVER_NS: Ns = 50_000_000_000 + 300_000_000_000 + CONVERGE_NS;
+
+/// Time that a cluster in a cloud may take to recover, with the trials' shortened waits: one [`CONVERGE_NS`] each for the
+/// control plane and the backoff, for a new machine, and for a volume to follow its pod.
+pub const CLOUD_NS: Ns = 3 * CONVERGE_NS;
 
 /// Longest time that a key may wait in a queue: the longest backoff, 300 s, and [`CONVERGE_NS`] for its turn.
 pub const QUEUE_NS: Ns = 300_000_000_000 + CONVERGE_NS;
@@ -176,6 +187,7 @@ pub enum Subject {
     Nodes,
     Network,
     Volumes,
+    Cloud,
     Conformance,
 }
 
@@ -191,6 +203,7 @@ impl Subject {
             Self::Nodes => "nodes and pods",
             Self::Network => "network",
             Self::Volumes => "volumes",
+            Self::Cloud => "cloud",
             Self::Conformance => "conformance",
         }
     }
@@ -205,6 +218,7 @@ impl Subject {
             | Self::Nodes
             | Self::Network
             | Self::Volumes => Scope::Cluster,
+            Self::Cloud => Scope::Cloud,
             Self::Conformance => Scope::Tests,
         }
     }
@@ -219,6 +233,8 @@ pub enum Scope {
     Cluster,
     /// Whatever conformance tests expect. Judged in trials that run them.
     Tests,
+    /// The cloud controllers. Judged in trials that have a cloud.
+    Cloud,
 }
 
 /// The meaning of a guarantee's failure.

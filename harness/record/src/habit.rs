@@ -88,6 +88,8 @@ pub enum Habit {
     MemoryPressure,
     /// A Deployment has a pod on every node, and nobody changes it.
     SteadyDeployment,
+    /// The cluster runs in a cloud, and users ask for its machines, volumes and load balancers.
+    Cloud,
 }
 
 /// The namespace of [`Habit::AssortedObjects`], and the prefix of the names of its ClusterRoles.

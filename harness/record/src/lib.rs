@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 mod case;
+mod cloud;
 mod cluster;
 mod configuration;
 mod extensions;
@@ -31,14 +32,15 @@ mod twin;
 mod value;
 // `Kind` and `Ns` are re-exported because the types of a record use them.
 pub use case::{CASE_FORMAT, Case, CaseError};
+pub use cloud::*;
 pub use cluster::*;
 pub use configuration::*;
 pub use extensions::*;
 pub use faults::{Kind, Ns, Strike};
 pub use file::{ReadError, read, write, write_whole};
 pub use guarantees::{
-    CONVERGE_NS, ELECTION_NS, FAILOVER_NS, GUARANTEES, Guarantee, GuaranteeRow, PROGRESS_NS, QUEUE_NS, REFRESH_NS,
-    Scope, Side, Subject,
+    CLOUD_NS, CONVERGE_NS, ELECTION_NS, FAILOVER_NS, GUARANTEES, Guarantee, GuaranteeRow, PROGRESS_NS, QUEUE_NS,
+    REFRESH_NS, Scope, Side, Subject,
 };
 pub use habit::{ASSORTED, AdmissionRule, ENFORCE_LABEL, EXCLUSIVE_CLAIM, GUARDED, Habit};
 pub use history::*;
@@ -155,6 +157,13 @@ pub struct Config {
     /// True if each trial concentrates its habits and faults on one part of the product, unless `habits` names them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub themed: bool,
+}
+
+impl Config {
+    /// Returns true if the nodes are instances of a simulated cloud.
+    pub fn has_cloud(&self) -> bool {
+        self.habits.as_ref().is_some_and(|habits| habits.contains(&Habit::Cloud))
+    }
 }
 
 /// The simulator that runs a trial's hosts.

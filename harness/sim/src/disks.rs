@@ -207,7 +207,7 @@ fn new_volume(claim: &PersistentVolumeClaim) -> Option<PersistentVolume> {
 }
 
 /// Returns the pod's UID and the volume in a path that ends with `UID/volumes/kubernetes.io~csi/VOLUME/mount`.
-fn parts(target: &str) -> (String, String) {
+pub(crate) fn parts(target: &str) -> (String, String) {
     let part = |from_end| target.rsplit('/').nth(from_end).unwrap_or_default().to_owned();
     (part(4), part(1))
 }

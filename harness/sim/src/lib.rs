@@ -21,6 +21,7 @@
 mod administrator;
 mod archive;
 mod audits;
+mod cloud;
 mod component;
 mod credentials;
 mod crowd;
@@ -148,6 +149,8 @@ pub fn trial(config: Config, seed: u64) -> Trial {
     let twin = config.faults && config.cluster.is_some() && config.tests.is_none() && seed.is_multiple_of(TWIN_EVERY);
     // A twin would keep the writes that a restore undoes.
     let twin = twin && schedule.faults.iter().all(|fault| fault.kind != Kind::Restore);
+    // In a cloud, faults change which nodes there are.
+    let twin = twin && !config.has_cloud();
     Trial {
         config,
         seed,
@@ -209,6 +212,7 @@ pub fn twin(trial: &Trial, script: Vec<EffectiveWrite>) -> Trial {
 /// Returns the numbers of hosts that faults can strike.
 pub fn hosts(config: &Config) -> Hosts {
     let (nodes, zones) = config.cluster.as_ref().map_or((0, 0), |cluster| (cluster.nodes, cluster.zones));
+    let nodes = if config.has_cloud() { nodes.min(cloud::STRUCK_NODES) } else { nodes };
     Hosts { members: config.members, client_hosts: config.client_hosts, nodes, zones }
 }
 
@@ -219,6 +223,9 @@ const TWIN_EVERY: u64 = 6;
 pub fn swarm(config: &Config) -> Swarm {
     if config.cluster.is_none() {
         return Swarm::default();
+    }
+    if config.has_cloud() {
+        return cloud::swarm();
     }
     let kinds = Kind::all().filter(|kind| config.tests.is_none() || suite::allows(*kind)).collect();
     let (on_permille, quiet_on_permille) = (CLUSTER_ON_PERMILLE, CLUSTER_QUIET_ON_PERMILLE);
@@ -232,7 +239,7 @@ pub fn swarm(config: &Config) -> Swarm {
 
 /// Returns whether a trial of an orchestrator is too short for the cluster to recover between faults of all kinds.
 fn is_short(config: &Config) -> bool {
-    config.cluster.is_some() && config.faults_ns <= 120 * SECOND
+    config.cluster.is_some() && !config.has_cloud() && config.faults_ns <= 120 * SECOND
 }
 
 /// Probability that a trial of an orchestrator enables a kind of faults, in thousandths. There are more than twice as
@@ -242,7 +249,7 @@ const CLUSTER_ON_PERMILLE: u32 = 300;
 const CLUSTER_QUIET_ON_PERMILLE: u32 = 50;
 
 /// Names and descriptions of all scenarios.
-pub const SCENARIOS: [(&str, &str); 10] = [
+pub const SCENARIOS: [(&str, &str); 11] = [
     ("store", "a store of 3 (now and then 4) members under all kinds of faults, 30 operations per second"),
     ("store-5", "the same with 5 members, so that two may be lost"),
     ("busy", "a store of 3 members under all kinds of faults, 300 operations per second"),
@@ -254,6 +261,7 @@ pub const SCENARIOS: [(&str, &str); 10] = [
     ("harbour", "the same, to which nothing happens"),
     ("squall", "a small one of 3 + 4 hosts, in three minutes; each seed concentrates on one part of the product"),
     ("self-healing", "a small one that suffers one fault of each family, and then loses a node"),
+    ("cloud", "a small one whose nodes, volumes and load balancers come from a cloud that has faults of its own"),
     ("conformance", "a small one to which nothing happens: all of Kubernetes' conformance tests that it can run"),
     ("conformance-storm", "the same under faults that spare containers: some of the tests, others for each seed"),
 ];
@@ -286,6 +294,7 @@ pub fn scenario(name: &str) -> Option<Config> {
         "deployments" => Some(deployments(store)),
         "squall" => Some(squall(store)),
         "self-healing" => Some(self_healing(name, store)),
+        "cloud" => Some(cloud::scenario(store)),
         "conformance" => Some(Config { faults: false, calm_ns: SUITE_NS, ..suite(store, 0) }),
         "conformance-storm" => Some(suite(store, TESTS_PER_STORM)),
         "harbour" => Some(Config { faults: false, ..deployments(store) }),

@@ -6,6 +6,7 @@
 //! c1..cC  proxy for the host's callers, users, callers    (workloads::deployments)
 //! ```
 
+use crate::cloud::Cloud;
 use crate::credentials::{Credentials, control_plane, node_agent, tenant};
 use crate::disks::Disks;
 use crate::effects::{ContainerTrouble, Host};
@@ -48,6 +49,7 @@ pub(crate) struct Nodes {
     pub(crate) crowd: Option<HostId>,
     /// The storage system, in trials whose users have that habit.
     pub(crate) disks: Option<Arc<Disks>>,
+    pub(crate) cloud: Option<Cloud>,
     /// The files of the nodes, in trials whose pods read configuration or fill the memory.
     pub(crate) files: Option<Arc<Files>>,
     /// The running agent of each node, once it has started.
@@ -88,6 +90,7 @@ impl Nodes {
         Self {
             crowd,
             disks: has(Habit::Disks).then(|| Disks::new(world, config.faults_ns)),
+            cloud: config.cluster.as_ref().filter(|_| has(Habit::Cloud)).map(|it| Cloud::new(world, it.zones, seed)),
             files: (has(Habit::Configuration) || has(Habit::MemoryPressure)).then(|| Files::new(world, &ids)),
             agents: ids.iter().map(|_| Mutex::default()).collect(),
             faults: ids.iter().map(|_| faults_of_a_node()).collect(),
@@ -112,6 +115,14 @@ impl Nodes {
                 restarted.notify_waiters();
             }
         })
+    }
+
+    /// Returns the events of both storage systems, in order of time.
+    pub(crate) fn volume_events(&self) -> Vec<record::VolumeEvent> {
+        let mut events = self.disks.as_ref().map(|disks| disks.events()).unwrap_or_default();
+        events.extend(self.cloud.iter().flat_map(|cloud| cloud.devices.events()));
+        events.sort_by_key(|event| event.at_ns);
+        events
     }
 
     pub(crate) fn count(&self) -> u32 {
@@ -158,6 +169,7 @@ impl Stage {
         api_servers.rotate_left(member as usize);
         let mut config = ControlConfig::new(&format!("s{}", member + 1), &format!("0.0.0.0:{API_PORT}"), api_servers);
         POD_CIDR.clone_into(&mut config.controllers.cluster_cidr);
+        config.cloud = self.nodes.cloud.as_ref().map(|cloud| cloud.for_server(&config.name));
         config.api.encryption = crate::encryption::keys();
         config.access = Access::Vouched(Arc::new(self.nodes.credentials.clone()));
         if self.config.tests.is_some() {
@@ -196,6 +208,9 @@ impl Stage {
             let api = client::ClientConfig::new(self.api_servers(), deployments::ADMINISTRATOR);
             self.world.spawn_on(host, "disks", async move { disks.serve(client::Client::new(api)).await });
         }
+        if self.nodes.cloud.is_some() {
+            self.world.spawn("cloud", Arc::clone(self).run_cloud());
+        }
         for node in 0..self.nodes.count() {
             let stage = Arc::clone(self);
             let process = move || -> Process { Box::pin(Arc::clone(&stage).agent(node)) };
@@ -205,6 +220,9 @@ impl Stage {
 
     /// Runs a node's agent until it stops, or until somebody restarts it.
     async fn agent(self: Arc<Self>, node: u32) {
+        if let Some(cloud) = &self.nodes.cloud {
+            cloud.booted(node).await;
+        }
         let early_ns = self.nodes.joins_ns[node as usize].saturating_sub(self.world.now_ns());
         if early_ns > 0 {
             rt::time::sleep(Duration::from_nanos(early_ns)).await;
@@ -224,6 +242,9 @@ impl Stage {
         }
         if let Some(files) = &self.nodes.files {
             files.equip(node as usize, &mut config);
+        }
+        if let Some(cloud) = &self.nodes.cloud {
+            cloud.equip(node, &mut config);
         }
         config.faults = self.nodes.faults[node as usize].clone();
         config.proxy = self.nodes.proxies[node as usize].clone();

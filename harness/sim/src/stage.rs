@@ -180,6 +180,8 @@ impl Stage {
                 }
                 let store = workloads::store::run_host(setting.clone(), host);
                 match users.clone() {
+                    // The store's own clients would take much of a long trial's CPU time.
+                    Some(users) if users.config.has_cloud() => workloads::deployments::run_host(users, host),
                     Some(users) => Box::pin(run_client_host(store, users, host, api_servers.clone())),
                     None => Box::pin(store),
                 }
@@ -264,10 +266,11 @@ impl Stage {
         let (actions, turns) = take(&mut lock(&self.storm), &senses);
         turns.iter().for_each(|turn| lock(&self.observer).turned(now_ns, turn));
         turns.iter().for_each(|turn| self.administer(now_ns, turn));
+        turns.iter().for_each(|turn| self.turn_cloud(turn));
         actions.iter().for_each(|action| self.act(*action));
     }
 
-    fn act(&self, action: Action) {
+    pub(crate) fn act(&self, action: Action) {
         let (world, id) = (&self.world, |host| self.id(host));
         match action {
             Action::Cut(from, to) => world.cut(id(from), id(to)),
@@ -336,6 +339,7 @@ impl Stage {
             Action::PowerOff(host) => {
                 if let Some(node) = host.node() {
                     lock(&self.nodes.rules).forget(node);
+                    self.nodes.cloud.iter().for_each(|cloud| cloud.devices.power_off(node));
                     if world.is_powered(id(host)) {
                         let at_ns = world.now_ns();
                         lock(&self.observer).saw(ClusterEvent::NodeDown { at_ns, node, wiped: false });
@@ -347,6 +351,7 @@ impl Stage {
                 world.restart(id(host));
                 self.note_start(host);
             }
+            Action::PowerOn(Host::Node(node)) if self.nodes.cloud.as_ref().is_some_and(|it| it.keeps_off(node)) => {}
             Action::PowerOn(host) => {
                 world.power_on(id(host));
                 self.note_start(host);
@@ -448,7 +453,8 @@ impl Stage {
                 removed_rules: std::mem::take(&mut lock(&self.nodes.rules).removed),
                 audits: std::mem::take(&mut lock(&self.nodes.audits)),
                 readings: self.nodes.files.as_ref().map(|files| files.readings()).unwrap_or_default(),
-                volumes: self.nodes.disks.as_ref().map(|disks| disks.events()).unwrap_or_default(),
+                volumes: self.nodes.volume_events(),
+                cloud: self.nodes.cloud.as_ref().map(|cloud| cloud.history()),
             },
             membership,
             marks: seen.marks,

@@ -109,7 +109,10 @@ impl Cluster for Senses<'_> {
     }
 
     fn end(&self, active: &Active<u64>, strike: &mut Strike) -> bool {
-        if let Some(felt) = self.total(&active.fault.what, &active.hosts) {
+        // The controllers poll the cloud all the time.
+        if matches!(active.fault.what, FaultAction::Cloud(_)) {
+            strike.busy = true;
+        } else if let Some(felt) = self.total(&active.fault.what, &active.hosts) {
             strike.busy = felt > active.effect;
         }
         true

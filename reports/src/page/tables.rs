@@ -78,7 +78,9 @@ pub(super) fn coverage(out: &mut String, summary: &Summary) {
     out.push_str("</tr></thead>\n<tbody>\n");
     // Frozen minorities are only listed if they occurred, because only some scenarios have them.
     let frozen = Some(Kind::Frozen).filter(|kind| summary.faults.contains_key(kind.name()));
-    for kind in Kind::all().filter(|kind| orchestrates || kind.row().needs == Needs::Members).chain(frozen) {
+    let cloud = Kind::of_cloud().filter(|_| summary.has_cloud());
+    for kind in Kind::all().filter(|kind| orchestrates || kind.row().needs == Needs::Members).chain(cloud).chain(frozen)
+    {
         let struck = summary.faults.get(kind.name()).copied().unwrap_or_default();
         let tone = if struck.busy == 0 { " class=\"warn\"" } else { "" };
         let (name, places) = (kind.name(), summary.coverage.get(kind.name()));

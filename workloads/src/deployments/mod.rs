@@ -116,6 +116,10 @@ impl Setting {
 
 /// Starts the users of a client host, and on the first host also the operators.
 fn choosers(setting: &Setting, host: u32) -> Vec<JoinHandle<()>> {
+    if setting.has(Habit::Cloud) {
+        // The usual users and operators expect a fixed set of nodes.
+        return if host == 0 { people_with_habits(setting) } else { Vec::new() };
+    }
     let here = (0..setting.users()).filter(|user| user % setting.config.client_hosts.max(1) == host);
     let mut tasks: Vec<_> =
         here.map(|user| rt::task::spawn("user", user::user(setting.clone(), user, setting.client(host)))).collect();

@@ -73,7 +73,11 @@ fn effects(world: &World<'_>, findings: &mut Findings) {
                 leads.insert((*member, lease), if *begins { Ns::MAX } else { at_ns + last_step_ns });
             }
             ClusterEvent::Effect { at_ns, member, controller, key } => {
-                let lease = if controller == OF_SCHEDULER { SCHEDULER } else { CONTROLLERS };
+                let lease = match controller.as_str() {
+                    OF_SCHEDULER => SCHEDULER,
+                    name if name.starts_with("cloud-") => "kube-system/seaworthy-cloud-controllers",
+                    _ => CONTROLLERS,
+                };
                 findings.tested(1);
                 if leads.get(&(*member, lease)).is_none_or(|until_ns| until_ns < at_ns) {
                     let text =

@@ -66,6 +66,9 @@ pub(crate) struct Spec {
     pub(crate) behavior: HorizontalPodAutoscalerBehavior,
     pub(crate) volume_name: String,
     pub(crate) claim_ref: ObjectReference,
+    pub(crate) csi: Box<api::core::v1::CSIPersistentVolumeSource>,
+    pub(crate) persistent_volume_reclaim_policy: String,
+    pub(crate) resources: api::core::v1::VolumeResourceRequirements,
     pub(crate) ordinals: api::apps::v1::StatefulSetOrdinals,
     success_policy: Option<api::batch::v1::SuccessPolicy>,
 }

@@ -85,6 +85,7 @@ mod c79_memory_pressure;
 mod c80_encrypted_secrets;
 mod c81_valid_writes;
 mod c8_caches_converge;
+mod cloud;
 mod constraints;
 mod documents;
 mod excerpts;
@@ -269,6 +270,9 @@ fn verdicts(world: &World<'_>) -> Vec<Verdict> {
         c81_valid_writes::check,
     ];
     let verdicts = checks.iter().map(|check| check(world));
+    if let Some(history) = &world.record.cluster.cloud {
+        return verdicts.filter(|it| cloud::keeps(it.guarantee)).chain(cloud::verdicts(world, history)).collect();
+    }
     if world.record.config.tests.is_none() {
         return verdicts.collect();
     }

@@ -374,7 +374,9 @@ pub(crate) fn is_foreign(finalizer: &str) -> bool {
     !matches!(
         finalizer,
         FOREGROUND | ORPHAN | JOB_TRACKING | CLEANUP | "kubernetes.io/pvc-protection" | "kubernetes.io/pv-protection"
-    ) && !finalizer.starts_with("external-attacher/")
+    ) && !["external-attacher/", "ebs.seaworthy.dev/", "seaworthy.dev/load-balancer"]
+        .iter()
+        .any(|it| finalizer.starts_with(it))
 }
 
 /// Returns whether a user has to lift a finalizer of the object.

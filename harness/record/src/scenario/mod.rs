@@ -326,7 +326,7 @@ impl Rules {
             (Some(kinds), None) => {
                 // Each kind once, in the order in which they are drawn.
                 let named = |kind: &Kind| kinds.iter().any(|it| it.get_ref() == kind);
-                swarm.kinds = Kind::all().filter(named).collect();
+                swarm.kinds = Kind::all().chain(Kind::of_cloud()).filter(named).collect();
             }
             (None, Some(without)) => swarm.kinds.retain(|kind| without.iter().all(|it| it.get_ref() != kind)),
             (None, None) => {}
@@ -354,6 +354,13 @@ impl Rules {
 
 /// Refuses kinds that strike an orchestrator if the scenario has none.
 fn strikes_something(kind: &Spanned<Kind>, config: &Config) -> Result<(), InvalidSetting> {
+    if !config.has_cloud() && Kind::of_cloud().any(|it| it == *kind.get_ref()) {
+        let name = kind.get_ref().name();
+        return Err(wrong(
+            kind,
+            format!("{name} strikes a cloud; allowed is `base = \"cloud\"` with the habit `cloud`"),
+        ));
+    }
     if config.cluster.is_some() || Kind::of_store().any(|it| it == *kind.get_ref()) || kind.get_ref().outlasts() {
         return Ok(());
     }

@@ -82,6 +82,8 @@ impl Wanted {
                 self.power(host, Power::Killed);
                 self.host(host).setting = Some(*setting);
             }),
+            // `Stage::turn_cloud` applies it.
+            FaultAction::Cloud(_) => {}
             // The administrator does the rest.
             FaultAction::Membership { fault, .. } => {
                 hosts.filter(|_| fault.keeps_down()).for_each(|host| self.power(host, Power::Killed));
@@ -218,6 +220,7 @@ pub(crate) fn consequences(what: &FaultAction, hosts: &[Host], topology: Topolog
         | FaultAction::StandStill { .. }
         | FaultAction::FailWrites { .. }
         | FaultAction::Flood { .. }
+        | FaultAction::Cloud(_)
         | FaultAction::Membership { .. }
         | FaultAction::ClockDrift { .. } => Impact::default(),
     }

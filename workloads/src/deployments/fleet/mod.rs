@@ -4,6 +4,7 @@ mod absent_nodes;
 mod affinities;
 mod assorted;
 mod batch;
+mod cloud;
 mod configuration;
 mod edits;
 mod fronts;
@@ -69,11 +70,16 @@ pub(super) fn owners(setting: &Setting) -> Vec<JoinHandle<()>> {
         (Habit::ScarceResources, scarcity::resizes(random)),
         (Habit::ScarceResources, scarcity::rivals()),
         (Habit::MemoryPressure, scarcity::hogs()),
+        (Habit::Cloud, cloud::scaling()),
+        (Habit::Cloud, cloud::database()),
+        (Habit::Cloud, cloud::claims()),
+        (Habit::Cloud, cloud::balancers()),
     ];
     let is_on = |habit: Habit| setting.has(habit) && (habit != Habit::Disks || setting.has_disks);
     let chosen = (1..).zip(routines).filter(|(_, (habit, _))| is_on(*habit));
     let owners =
         chosen.map(|(number, (_, routine))| rt::task::spawn("fleet", follow(setting.clone(), number, routine)));
+    let owners = owners.chain(is_on(Habit::Cloud).then(|| rt::task::spawn("fleet", cloud::grow(setting.clone()))));
     owners.chain(is_on(Habit::Disks).then(|| rt::task::spawn("fleet", volumes::restore(setting.clone())))).collect()
 }
 

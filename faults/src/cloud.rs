@@ -1,0 +1,75 @@
+//! Faults of a cloud's API and of its machines.
+
+use crate::draw::{Draw, SECOND};
+use crate::{FaultAction, Ns};
+use serde::{Deserialize, Serialize};
+
+/// A fault of the cloud. Zones count from 0. `nth` selects one of the running instances, modulo their number.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub enum CloudFault {
+    /// Each read shows a state of up to this age.
+    Stale {
+        lag_ns: Ns,
+    },
+    /// Changes get no response, although most are carried out.
+    LostResponses,
+    /// Changes get no response, and are carried out later.
+    LateRequests,
+    Throttling,
+    EmptyPages,
+    /// Listings fail after some pages.
+    BrokenListings,
+    /// The servers' role may change nothing.
+    Denied,
+    Quota,
+    ExpiredCredentials,
+    /// New attachments never complete.
+    StuckAttachments,
+    /// New volumes fail and disappear.
+    FailedCreations,
+    /// Attached disks cannot be read, and look empty to `blkid`.
+    UnreadableDisks,
+    NoCapacity {
+        zone: u32,
+    },
+    /// The zone's machines lose their power while the cloud lists them as running, and nothing there changes state.
+    LostZone {
+        zone: u32,
+    },
+    /// An instance is terminated without notice.
+    Terminate {
+        nth: u32,
+    },
+    /// An instance gets a spot notice, and is terminated when the fault ends.
+    Reclaim {
+        nth: u32,
+    },
+    /// The launch template of the zone's group gets a new version.
+    NewTemplate {
+        zone: u32,
+    },
+}
+
+impl Draw {
+    pub(crate) fn cloud_stale(&mut self) {
+        let lag_ns = self.between(3 * SECOND, 15 * SECOND);
+        self.cloud(&[CloudFault::Stale { lag_ns }]);
+    }
+
+    pub(crate) fn cloud_zone(&mut self, fault: fn(u32) -> CloudFault) {
+        let zone = self.between(0, self.hosts.zones.saturating_sub(1).into()) as u32;
+        self.cloud(&[fault(zone)]);
+    }
+
+    pub(crate) fn cloud_instance(&mut self, fault: fn(u32) -> CloudFault) {
+        let nth = self.between(0, 59) as u32;
+        self.cloud(&[fault(nth)]);
+    }
+
+    /// Draws one of these faults. They last long, because the controllers call the cloud only every few seconds.
+    pub(crate) fn cloud(&mut self, faults: &[CloudFault]) {
+        let (fault, for_ns) = (self.take(&mut faults.to_vec()), self.between(10 * SECOND, 60 * SECOND));
+        self.at_any_time(for_ns, FaultAction::Cloud(fault));
+    }
+}

@@ -1,0 +1,77 @@
+use super::super::history_builder::ClusterHistoryBuilder;
+use super::*;
+use crate::history_builder::seconds;
+use record::{CloudBalancer, ELASTIC_LABEL, VolumeChange};
+use serde_json::json;
+
+fn add(cloud: &mut CloudHistory, id: &str, kind: CloudKind, owner: &str, deleted_s: Option<u64>) {
+    let resource = CloudResource { kind, owner: owner.to_owned(), created_ns: 0, deleted_ns: deleted_s.map(seconds) };
+    cloud.resources.insert(id.to_owned(), resource);
+}
+
+/// Returns the violations after a change of a legal history: a node with a pod, the volume `v`, and a load balancer.
+fn violations(change: impl FnOnce(&mut ClusterHistoryBuilder, &mut CloudHistory)) -> String {
+    let (mut history, mut cloud) = (ClusterHistoryBuilder::new(), CloudHistory::default());
+    let pod = json!({"metadata": {"labels": {ELASTIC_LABEL: ""}}, "spec": {"nodeName": "n1", "containers": []}});
+    let claim = json!({
+        "metadata": {"annotations": {"provisioner": "ebs.seaworthy.dev"}},
+        "spec": {"volumeName": "default/p", "resources": {"requests": {"storage": "2Gi"}}},
+    });
+    let volume = json!({"spec": {"claimRef": {"uid": "db"}, "csi": {"driver": "", "volumeHandle": "v"}}});
+    let service = json!({
+        "spec": {"type": "LoadBalancer", "ports": [{"port": 80, "nodePort": 30_080}]},
+        "status": {"loadBalancer": {"ingress": [{"hostname": "host"}]}},
+    });
+    history.ready_node("1Gi").object("core/pods", "a", None, pod).starts(0, "a", "main", "1");
+    history.object("core/persistentvolumeclaims", "db", None, claim).object(
+        "core/persistentvolumes",
+        "p",
+        None,
+        volume,
+    );
+    history.object("core/services", "web", None, service);
+    history.volume(0, VolumeChange::Written { pod_uid: "a".to_owned(), found: 0, wrote: 1 }).at(50);
+    add(&mut cloud, "i-1", CloudKind::Instance, "n1", None);
+    add(&mut cloud, "v", CloudKind::Volume, "db", None);
+    add(&mut cloud, "b", CloudKind::Balancer, "web", None);
+    let (admitted, listeners) = ([(80, "0.0.0.0/0".to_owned())].into(), [(80, (30_080, [0].into()))].into());
+    cloud.balancers.insert("host".to_owned(), CloudBalancer { internal: false, admitted, listeners });
+    (cloud.formats, cloud.removable) = (vec![(0, "v".to_owned())], [0].into());
+    change(&mut history, &mut cloud);
+    let all = history.read(|world| verdicts(world, &cloud));
+    all.iter().flat_map(|it| it.violations.iter().map(|found| format!("{}: {}\n", it.guarantee, found.text))).collect()
+}
+
+#[track_caller]
+fn flags(words: &str, change: impl FnOnce(&mut ClusterHistoryBuilder, &mut CloudHistory)) {
+    let found = violations(change);
+    assert!(found.contains(words), "{found}");
+}
+
+#[test]
+fn a_legal_history_passes() {
+    assert_eq!(violations(|_, _| {}), "");
+}
+
+#[test]
+fn lost_leaked_and_wrong_resources_are_flagged() {
+    flags("C90: v was formatted", |_, cloud| cloud.formats[0].0 = seconds(9));
+    flags("C90: v was deleted while", |_, cloud| add(cloud, "v", CloudKind::Volume, "db", Some(9)));
+    flags("C91: w was created for a claim that had v", |_, cloud| add(cloud, "w", CloudKind::Volume, "db", Some(9)));
+    flags("C91: nothing needs b", |history, _| _ = history.delete("core/services/default/web"));
+    flags("C91: nothing needs c", |_, cloud| add(cloud, "c", CloudKind::Balancer, "web", None));
+    flags("C92: a deletion", |_, cloud| cloud.foreign_changes.push((0, "a deletion".to_owned())));
+    flags("C95: /registry/core/services", |_, cloud| cloud.balancers.values_mut().for_each(|it| it.admitted.clear()));
+    let held = json!({"metadata": {"deletionTimestamp": "2025-01-01T00:00:00Z"}});
+    flags("is still being deleted", |history, _| _ = history.object("core/services", "old", None, held));
+    flags("its file system has 1 GiB", |_, cloud| cloud.mounted_gib = [("v".to_owned(), 1)].into());
+}
+
+#[test]
+fn machines_that_go_too_early_or_too_late_are_flagged() {
+    flags("C91: n1 has had no pod", |history, _| _ = history.delete("core/pods/default/a"));
+    flags("C93: n1 was taken out of service", |history, _| _ = history.delete("core/nodes/n1"));
+    flags("C94: /registry/core/pods/default/a did not run", |history, _| _ = history.exits(0, "a", "main", "1", 0));
+    flags("C94: i-1 is terminated", |_, cloud| add(cloud, "i-1", CloudKind::Instance, "n1", Some(9)));
+    flags("C96: n1 was terminated", |_, cloud| cloud.terminations.push((seconds(50), 0)));
+}

@@ -1,0 +1,62 @@
+//! The true history and final state of a simulated cloud, whatever its responses said.
+
+use faults::Ns;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Label of the pods of [`Habit::Cloud`](crate::Habit::Cloud). The group of any one zone could hold all of them.
+pub const ELASTIC_LABEL: &str = "elastic";
+
+/// ID of a volume of another cluster, which users name in a PersistentVolume.
+pub const FOREIGN_VOLUME: &str = "vol-stranger";
+
+/// Observations of a cloud.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CloudHistory {
+    /// Everything that the cluster has had, by ID.
+    pub resources: BTreeMap<String, CloudResource>,
+    /// Number of requests for changes.
+    pub changes: u64,
+    /// Time and description of the requests that named a resource without the cluster's tag.
+    pub foreign_changes: Vec<(Ns, String)>,
+    /// Time and volume of each formatting.
+    pub formats: Vec<(Ns, String)>,
+    /// Time and node of each termination that the cluster requested.
+    pub terminations: Vec<(Ns, u32)>,
+    /// The nodes at the end whose groups are above their minimum and have had no upgrade.
+    pub removable: BTreeSet<u32>,
+    /// The load balancers at the end, by host name.
+    pub balancers: BTreeMap<String, CloudBalancer>,
+    /// Size of each file system at the end in GiB, by volume, if it is mounted.
+    pub mounted_gib: BTreeMap<String, u64>,
+}
+
+/// A resource that costs money or counts towards a quota.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CloudResource {
+    pub kind: CloudKind,
+    /// The UID of its claim or Service, or the name of its Node.
+    pub owner: String,
+    pub created_ns: Ns,
+    pub deleted_ns: Option<Ns>,
+}
+
+/// The kind of a [`CloudResource`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum CloudKind {
+    Instance,
+    Volume,
+    Balancer,
+    TargetGroup,
+    SecurityGroup,
+}
+
+/// The traffic that a load balancer passes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CloudBalancer {
+    pub internal: bool,
+    /// The ports and source ranges that its security group admits.
+    pub admitted: BTreeSet<(i32, String)>,
+    /// The node port and the nodes behind each port.
+    pub listeners: BTreeMap<i32, (i32, BTreeSet<u32>)>,
+}

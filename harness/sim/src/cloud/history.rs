@@ -1,0 +1,73 @@
+//! Converts the model's ledger and final state for the record.
+
+use super::{Cloud, node_of};
+use cloud::{Balancer, Change, Lifecycle, Listener, tags};
+use record::{CloudBalancer, CloudHistory, CloudKind, CloudResource};
+use simcloud::{Entry, Event, Kind, Resources};
+
+impl Cloud {
+    pub(crate) fn history(&self) -> CloudHistory {
+        let (model, mut history) = (rt::lock(&self.model), self.devices.history());
+        for Entry { at, event } in model.ledger() {
+            let at_ns = at.unix_ns.abs_diff(self.epoch.unix_ns);
+            match event {
+                Event::Call { change, refused } => {
+                    history.changes += 1;
+                    if let (Change::TerminateInstance { instance, .. }, None) = (change, refused) {
+                        history.terminations.extend(node_of(instance).map(|node| (at_ns, node)));
+                    }
+                }
+                Event::ForeignChange { action, resource } => {
+                    history.foreign_changes.push((at_ns, format!("{action} on {resource}")));
+                }
+                Event::Created { kind, id, tags } if tags::belong_to(tags, super::CLUSTER) => {
+                    let owner = tags.get(tags::UID).map_or(id.trim_start_matches("i-"), String::as_str).to_owned();
+                    let resource = CloudResource { kind: kind_of(*kind), owner, created_ns: at_ns, deleted_ns: None };
+                    history.resources.insert(id.clone(), resource);
+                }
+                Event::Deleted { id, .. } => {
+                    history.resources.entry(id.clone()).and_modify(|resource| resource.deleted_ns = Some(at_ns));
+                }
+                Event::Created { .. }
+                | Event::InstanceRunning { .. }
+                | Event::InstanceTerminated { .. }
+                | Event::Attached { .. }
+                | Event::Detached { .. }
+                | Event::Grown { .. } => {}
+            }
+        }
+        let truth = model.truth();
+        for group in truth.groups.values() {
+            let members: Vec<_> = group.members.iter().filter(|it| it.lifecycle != Lifecycle::Leaving).collect();
+            if members.len() > group.min as usize && group.template_version == 1 {
+                history.removable.extend(members.iter().filter_map(|member| node_of(&member.id)));
+            }
+        }
+        history.balancers = truth.balancers.values().map(|it| (it.host_name.clone(), traffic(truth, it))).collect();
+        history
+    }
+}
+
+fn kind_of(kind: Kind) -> CloudKind {
+    match kind {
+        Kind::Instance => CloudKind::Instance,
+        Kind::Volume => CloudKind::Volume,
+        Kind::Balancer => CloudKind::Balancer,
+        Kind::TargetGroup => CloudKind::TargetGroup,
+        Kind::SecurityGroup => CloudKind::SecurityGroup,
+    }
+}
+
+fn traffic(truth: &Resources, balancer: &Balancer) -> CloudBalancer {
+    let rules = truth.security_groups.values().filter(|group| group.tags == balancer.tags).flat_map(|it| &it.rules);
+    let forwarding = |listener: &Listener| {
+        let group = truth.target_groups.get(&listener.target_group)?;
+        let nodes = group.targets.iter().filter(|it| !it.draining).filter_map(|it| node_of(&it.instance));
+        Some((listener.port.into(), (group.port.into(), nodes.collect())))
+    };
+    CloudBalancer {
+        internal: balancer.internal,
+        admitted: rules.map(|rule| (rule.port.into(), rule.source.to_string())).collect(),
+        listeners: balancer.listeners.iter().filter_map(forwarding).collect(),
+    }
+}

@@ -1,0 +1,286 @@
+//! Connects a trial to the simulated cloud.
+//!
+//! ```text
+//! controllers, faults ─▶ simcloud::Model ─ledger─▶ hosts boot and die, disks appear and vanish ─▶ CloudHistory
+//! ```
+//!
+//! The trial's nodes are a pool of hosts. The instance `i-n3` runs on the host `n3`, which no other instance gets.
+
+mod devices;
+mod history;
+
+use crate::effects::{Action, Host};
+use crate::nodes::node_number;
+use crate::stage::{SECOND, Stage};
+use cloud::{Group, InstanceState, InstanceType, tags};
+use cloudcontrol::Timing;
+use devices::Devices;
+use faults::storm::Turn;
+use faults::{CloudFault, FaultAction, Kind, Ns, Swarm};
+use record::{Cluster, Config, Habit};
+use rt::lock;
+use rt::time::Timestamp;
+use seaworthy::AgentConfig;
+use simcloud::{Event, Fault, Model};
+use simulator::World;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::sync::watch;
+
+/// Number of hosts that faults of nodes aim at. Later ones seldom get an instance while faults last.
+pub(crate) const STRUCK_NODES: u32 = 4;
+const CLUSTER: &str = "trial";
+/// Interval at which the model advances.
+const STEP_NS: Ns = 200_000_000;
+/// Largest size of a group.
+const GROUP_MAX: u32 = 4;
+
+/// Short enough for a trial of minutes. `settle` exceeds the latest request (20 s) and the stalest listing (15 s) together.
+const TIMING: Timing = Timing {
+    poll: Duration::from_secs(4),
+    idle: Duration::from_secs(15),
+    settle: Duration::from_secs(36),
+    attach: Duration::from_secs(25),
+    join: Duration::from_secs(50),
+    lost: Duration::from_secs(80),
+    unneeded: Duration::from_secs(25),
+    deregister: Duration::from_secs(4),
+    group_backoff: Duration::from_secs(20),
+};
+
+/// Returns the built-in scenario. Its hosts are enough for all instances that a trial launches.
+pub(crate) fn scenario(store: Config) -> Config {
+    let cluster =
+        Cluster { nodes: 20, zones: 2, apps: 1, pods: 8, writes_per_ks: 0, calls_per_s: 0, extensions_permille: 0 };
+    Config {
+        one_more_permille: 0,
+        client_hosts: 1,
+        faults_ns: 120 * SECOND,
+        calm_ns: record::CLOUD_NS + 10 * SECOND,
+        rate: 1,
+        keys: 20,
+        cluster: Some(cluster),
+        habits: Some([Habit::Cloud].into()),
+        ..store
+    }
+}
+
+/// Returns a swarm with about four of the cloud's kinds of faults in a trial, and as many of the usual ones.
+pub(crate) fn swarm() -> Swarm {
+    // A restore leaves volumes behind on purpose, and the cloud has its own ways to lose a machine or a zone.
+    let usual = Kind::all().filter(|kind| !matches!(kind, Kind::Restore | Kind::NodeLost | Kind::ZoneLost));
+    let mut own_permille: BTreeMap<Kind, u32> = Kind::of_cloud().map(|kind| (kind, 250)).collect();
+    own_permille
+        .extend([Kind::CloudStale, Kind::CloudResponse, Kind::CloudVolume, Kind::CrashPoint].map(|it| (it, 550)));
+    let kinds = usual.chain(Kind::of_cloud()).collect();
+    Swarm { kinds, on_permille: 60, quiet_on_permille: 10, most: 2, own_permille, ..Swarm::default() }
+}
+
+/// The cloud of a trial.
+pub(crate) struct Cloud {
+    model: Arc<Mutex<Model>>,
+    /// The trial's start by the model's clock.
+    epoch: Timestamp,
+    pub(crate) devices: Arc<Devices>,
+    /// The zone of each node whose instance has booted.
+    booted: watch::Sender<BTreeMap<u32, String>>,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    terminated: BTreeSet<u32>,
+    /// By the ID of the fault: lost zones, and instances with a spot notice.
+    lost_zones: BTreeMap<u32, String>,
+    reclaimed: BTreeMap<u32, String>,
+}
+
+impl Cloud {
+    /// Creates a group for each zone. The first has a node, and the others start with one or from zero.
+    pub(crate) fn new(world: &World, zones: u32, seed: u64) -> Self {
+        let now = Timestamp::now();
+        let (mut model, mut launched) = (Model::new(CLUSTER, seed, now), 0);
+        let mut next_id = move || {
+            launched += 1;
+            format!("i-n{launched}")
+        };
+        for zone in 0..zones {
+            add_group(&mut model, zone, 4);
+            if zone == 0 || seed.is_multiple_of(2) {
+                model.add_instance(&zone_name(zone), &next_id());
+            }
+        }
+        if seed.is_multiple_of(3) {
+            // The autoscaler prefers this group for its small machines, and never gets one.
+            add_group(&mut model, zones, 2);
+            model.begin(Fault::NoCapacity { zone: zone_name(zones) });
+        }
+        model.add_strangers(&zone_name(0));
+        assert!(model.truth().volumes.contains_key(record::FOREIGN_VOLUME), "users name the stranger's volume");
+        model.name_instances(move |_| next_id());
+        Self {
+            model: Arc::new(Mutex::new(model)),
+            epoch: Timestamp { unix_ns: now.unix_ns.saturating_sub_unsigned(world.now_ns()) },
+            devices: Devices::new(world),
+            booted: watch::Sender::default(),
+            state: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn for_server(&self, name: &str) -> cloudcontrol::Config {
+        cloudcontrol::Config { cloud: Arc::new(simcloud::Client::new(self.model.clone(), name)), timing: TIMING }
+    }
+
+    /// Waits until an instance runs on this host.
+    pub(crate) async fn booted(&self, node: u32) {
+        drop(self.booted.subscribe().wait_for(|booted| booted.contains_key(&node)).await);
+    }
+
+    /// Changes the configuration of an agent whose instance has booted.
+    pub(crate) fn equip(&self, node: u32, config: &mut AgentConfig) {
+        let id = format!("i-{}", config.node);
+        config.zone.clone_from(&self.booted.borrow()[&node]);
+        config.registration.provider_id = Some(format!("aws:///{}/{id}", config.zone));
+        // Nobody calls a Service, so proxies would only cost time.
+        config.serves_services = false;
+        let (linux, programs) = self.devices.on_node(node, config.programs.clone());
+        let cloud = Arc::new(simcloud::Client::new(self.model.clone(), &id));
+        (config.cloud, config.programs) = (Some(cloudcontrol::node::Config { cloud, linux }), programs);
+    }
+
+    /// Returns true if a node's machine has no power, whatever the other faults do.
+    pub(crate) fn keeps_off(&self, node: u32) -> bool {
+        let (state, booted) = (lock(&self.state), self.booted.borrow());
+        state.terminated.contains(&node) || state.lost_zones.values().any(|zone| booted.get(&node) == Some(zone))
+    }
+
+    /// Begins or ends a fault.
+    fn turn(&self, id: u32, fault: CloudFault, begins: bool) {
+        let (mut model, mut state) = (lock(&self.model), lock(&self.state));
+        let lasting = match fault {
+            CloudFault::Stale { lag_ns } => Fault::Stale { lag: Duration::from_nanos(lag_ns) },
+            CloudFault::LostResponses => Fault::LostResponses,
+            CloudFault::LateRequests => Fault::LateRequests,
+            CloudFault::Throttling => Fault::Throttling,
+            CloudFault::EmptyPages => Fault::EmptyPages,
+            CloudFault::BrokenListings => Fault::BrokenListings,
+            CloudFault::Denied => Fault::Denied,
+            CloudFault::Quota => Fault::Quota,
+            CloudFault::ExpiredCredentials => Fault::ExpiredCredentials,
+            CloudFault::StuckAttachments => Fault::StuckAttachments,
+            CloudFault::FailedCreations => Fault::FailedCreations,
+            CloudFault::NoCapacity { zone } => Fault::NoCapacity { zone: zone_name(zone) },
+            CloudFault::LostZone { zone } => {
+                state.lost_zones.remove(&id);
+                state.lost_zones.extend(begins.then(|| (id, zone_name(zone))));
+                Fault::LostZone { zone: zone_name(zone) }
+            }
+            CloudFault::UnreadableDisks => return self.devices.set_unreadable(begins),
+            CloudFault::Terminate { .. } | CloudFault::Reclaim { .. } | CloudFault::NewTemplate { .. } if !begins => {
+                return state.reclaimed.remove(&id).into_iter().for_each(|instance| model.terminate(&instance));
+            }
+            CloudFault::Terminate { nth } => {
+                return running(&model, nth).into_iter().for_each(|it| model.terminate(&it));
+            }
+            CloudFault::Reclaim { nth } => {
+                let instance = running(&model, nth).inspect(|instance| model.reclaim(instance));
+                return state.reclaimed.extend(instance.map(|instance| (id, instance)));
+            }
+            CloudFault::NewTemplate { zone } => return model.new_template_version(&zone_name(zone)),
+        };
+        if begins { model.begin(lasting) } else { model.end(&lasting) }
+    }
+}
+
+impl Stage {
+    /// Advances the cloud and applies its events to hosts and disks, forever.
+    pub(crate) async fn run_cloud(self: Arc<Self>) {
+        let Some(cloud) = &self.nodes.cloud else { return };
+        let (mut seen, mut off) = (0, BTreeSet::new());
+        loop {
+            let now = Timestamp { unix_ns: cloud.epoch.unix_ns.saturating_add_unsigned(self.world.now_ns()) };
+            lock(&cloud.model).advance(now);
+            let entries = lock(&cloud.model).ledger()[seen..].to_vec();
+            seen += entries.len();
+            entries.into_iter().for_each(|entry| self.follow_cloud(cloud, entry.event));
+            let now_off: BTreeSet<u32> = (0..self.nodes.count()).filter(|node| cloud.keeps_off(*node)).collect();
+            now_off.difference(&off).for_each(|node| self.act(Action::PowerOff(Host::Node(*node))));
+            off.extend(&now_off);
+            for node in &off - &now_off {
+                if !lock(&self.storm).is().keeps_down(Host::Node(node)) {
+                    off.remove(&node);
+                    self.act(Action::PowerOn(Host::Node(node)));
+                }
+            }
+            self.world.sleep_ns(STEP_NS).await;
+        }
+    }
+
+    fn follow_cloud(&self, cloud: &Cloud, event: Event) {
+        lock(&self.observer).warned(self.world.now_ns(), None, &format!("cloud: {event:?}"));
+        let host = |instance: &str| node_of(instance).filter(|node| *node < self.nodes.count());
+        match event {
+            Event::InstanceRunning { instance, group } => {
+                cloud.booted.send_modify(|booted| booted.extend(host(&instance).map(|node| (node, group))));
+            }
+            Event::InstanceTerminated { instance } => {
+                if let Some(node) = host(&instance) {
+                    lock(&cloud.state).terminated.insert(node);
+                    self.act(Action::PowerOff(Host::Node(node)));
+                }
+            }
+            Event::Attached { volume, instance } => {
+                let size_gib = lock(&cloud.model).truth().volumes[&volume].size_gib;
+                cloud.devices.resize(&volume, size_gib);
+                cloud.devices.connect(&volume, host(&instance));
+            }
+            Event::Detached { volume, .. } => cloud.devices.connect(&volume, None),
+            Event::Grown { volume, size_gib } => cloud.devices.resize(&volume, size_gib),
+            Event::Call { .. } | Event::ForeignChange { .. } | Event::Created { .. } | Event::Deleted { .. } => {}
+        }
+    }
+
+    /// Does the cloud's part of the start or the end of a fault.
+    pub(crate) fn turn_cloud(&self, turn: &Turn) {
+        let Some(cloud) = &self.nodes.cloud else { return };
+        let (id, begins) = match turn {
+            Turn::Struck(strike) => (strike.fault, true),
+            Turn::Healed(id) => (*id, false),
+        };
+        if let Some(FaultAction::Cloud(fault)) = self.schedule.faults.iter().find(|it| it.id == id).map(|it| &it.what) {
+            cloud.turn(id, *fault, begins);
+        }
+    }
+}
+
+/// Adds a group that has its zone's name. A hollow node has 4 CPUs.
+fn add_group(model: &mut Model, zone: u32, cpus: u32) {
+    let (name, memory_mib) = (format!("hollow.{cpus}"), u64::from(cpus) * 4096);
+    model.add_instance_type(InstanceType { name: name.clone(), cpus, memory_mib, architecture: "amd64".to_owned() });
+    model.add_group(Group {
+        name: zone_name(zone),
+        zone: zone_name(zone),
+        instance_type: name,
+        min: u32::from(zone == 0),
+        max: GROUP_MAX,
+        desired: 0,
+        template_version: 1,
+        members: Vec::new(),
+        tags: [(tags::ROLE.to_owned(), "node".to_owned())].into(),
+    });
+}
+
+fn running(model: &Model, nth: u32) -> Option<String> {
+    let own = model.truth().instances.values().filter(|instance| node_of(&instance.id).is_some());
+    let all: Vec<_> = own.filter(|instance| instance.state == InstanceState::Running).collect();
+    Some(all[(nth as usize).checked_rem(all.len())?].id.clone())
+}
+
+fn zone_name(zone: u32) -> String {
+    format!("z{}", u64::from(zone) + 1)
+}
+
+fn node_of(instance: &str) -> Option<u32> {
+    node_number(instance.strip_prefix("i-")?)
+}
