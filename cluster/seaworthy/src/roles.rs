@@ -46,6 +46,9 @@ pub fn server_config(
     let mut file: ServerFile = source.parse()?;
     let mut options = args.options.options(&mut file, source, &read)?;
     options.aws = args.aws.settings(&mut file, source)?;
+    if options.aws.as_ref().is_some_and(|aws| aws.discovery_bucket.is_some()) && options.issuer.issuers.is_empty() {
+        return Err("--aws-discovery-bucket needs the bucket's public URL as --service-account-issuer".to_owned());
+    }
     let one = |flag, file| Setting::of(flag, file, source);
     let scalar = |flag, file| Setting::of(flag, file, source);
     let servers = Setting::all(args.servers, file.server, source);

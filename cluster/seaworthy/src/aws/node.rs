@@ -4,9 +4,13 @@ use crate::agent::AgentConfig;
 use crate::join::{JoinToken, Role};
 use crate::process_error::ProcessError;
 use crate::processes::AgentProcessConfig;
+use api::core::v1::NodeAddress;
 use bytes::Bytes;
 use client::Backoff;
-use cloud::aws::{Aws, Bucket, Config, Machine, parse_s3_url};
+use cloud::aws::{Aws, Bucket, Config, Machine, RegistryLogin, parse_s3_url};
+use kubelet::images::CredentialProvider;
+use kubelet::runtime::Credentials;
+use rt::task::BoxFuture;
 use rt::time::{Instant, sleep};
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,6 +32,9 @@ pub struct NodeSettings {
 /// Connects to AWS if the agent is to run there, and gives the node the ID and address of its instance.
 pub(crate) async fn connect(config: &mut AgentProcessConfig) -> Result<Option<Aws>, ProcessError> {
     let Some(settings) = &config.aws else { return Ok(None) };
+    if config.registration.provider_id.is_some() {
+        return Err(ProcessError::Config("--cloud aws sets the provider ID; remove --provider-id".to_owned()));
+    }
     let aws = Aws::connect(settings.client.clone()).await?;
     let Machine { id, address, .. } = aws.machine();
     if (!config.node.is_empty() && config.node != *id) || config.ip.is_some_and(|ip| ip != *address) {
@@ -41,7 +48,37 @@ pub(crate) async fn connect(config: &mut AgentProcessConfig) -> Result<Option<Aw
 
 /// Gives an agent the facts of its instance, logins to ECR, volumes and spot notices.
 pub(crate) fn equip(aws: Aws, agent: &mut AgentConfig) {
+    let (machine, registration) = (aws.machine(), &mut agent.registration);
+    let labels = [
+        ("topology.kubernetes.io/region", &machine.region),
+        ("topology.kubernetes.io/zone", &machine.zone),
+        ("node.kubernetes.io/instance-type", &machine.instance_type),
+    ];
+    registration.labels.extend(labels.map(|(key, value)| (key.to_owned(), value.clone())));
+    registration.provider_id = Some(machine.provider_id());
+    let public = machine.public_address.map(|ip| ip.to_string());
+    for (kind, address) in [("ExternalIP", public), ("InternalDNS", machine.host_name.clone())] {
+        if registration.addresses.iter().all(|given| given.type_ != kind) {
+            registration.addresses.extend(address.map(|address| NodeAddress { type_: kind.to_owned(), address }));
+        }
+    }
+    agent.credential_providers.push(Arc::new(Ecr(aws.clone())));
     agent.cloud = Some(cloudcontrol::node::Config::new(Arc::new(aws)));
+}
+
+#[derive(Debug)]
+struct Ecr(Aws);
+
+impl CredentialProvider for Ecr {
+    fn credentials<'a>(&'a self, repository: &'a str) -> BoxFuture<'a, Result<Vec<Credentials>, String>> {
+        Box::pin(async move {
+            let host = repository.split('/').next().unwrap_or_default();
+            let login = self.0.registry_login(host).await.map_err(|error| error.to_string())?;
+            let convert =
+                |RegistryLogin { username, password }| Credentials { username, password, ..Default::default() };
+            Ok(login.map(convert).into_iter().collect())
+        })
+    }
 }
 
 /// Returns a token that pins the authority, and whose secret is a new proof of this instance's identity.

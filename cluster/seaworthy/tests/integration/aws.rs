@@ -31,6 +31,9 @@ fn account(place: &Place) -> (Mock, ServerProcessConfig) {
         if request.line == "GET /data/ca.crt" {
             return Some(reply(200, &std::fs::read_to_string(&authority).unwrap()));
         }
+        if request.headers.contains_key("x-amz-target") {
+            return Some(reply(400, r#"{"__type": "AccessDeniedException"}"#));
+        }
         lookups += usize::from(request.body.contains("instance-id"));
         let action = request.body.split(['=', '&']).nth(1).unwrap_or_default();
         let output = match action {
@@ -43,6 +46,7 @@ fn account(place: &Place) -> (Mock, ServerProcessConfig) {
     let (mut server, settings) = (place.server(), ServerSettings::new(mock.config()));
     let (node_roles, discovery_bucket) = (vec!["node".to_owned()], Some("keys".to_owned()));
     server.options.aws = Some(ServerSettings { node_roles, discovery_bucket, ..settings });
+    server.options.issuer.issuers = vec!["https://keys.example".to_owned()];
     (mock, server)
 }
 
@@ -76,7 +80,16 @@ fn an_instance_joins_by_its_role_and_only_as_itself() {
         let admin = client(&place, &config, "ann", "system:masters").await;
         ready(&admin).await;
         let node = send(&admin, Method::GET, "/api/v1/nodes/i-1", Value::Null).await;
-        assert_eq!(node["metadata"]["name"], "i-1");
+        assert_eq!(node["spec"]["providerID"], "aws:///eu-west-1a/i-1");
+        assert_eq!(node["metadata"]["labels"]["topology.kubernetes.io/zone"], "eu-west-1a");
+        assert_eq!(node["metadata"]["labels"]["node.kubernetes.io/instance-type"], "m7g.large");
+        let addresses = node["status"]["addresses"].as_array().unwrap();
+        for (kind, address) in
+            [("InternalIP", "127.0.0.1"), ("ExternalIP", "192.0.2.1"), ("InternalDNS", "i-1.internal")]
+        {
+            assert!(addresses.contains(&json!({"type": kind, "address": address})), "{addresses:?}");
+        }
+        a_refused_login_to_ecr_is_an_event(&admin).await;
 
         let token = Some(Token(Aws::connect(mock.config()).await.unwrap().prove().await.unwrap()));
         let (tls, servers) =
@@ -92,6 +105,15 @@ fn an_instance_joins_by_its_role_and_only_as_itself() {
     });
 }
 
+/// The node is hollow, so it never contacts the registry.
+async fn a_refused_login_to_ecr_is_an_event(admin: &Client) {
+    let spec = json!({"containers": [{"name": "a", "image": "123456789012.dkr.ecr.eu-west-1.amazonaws.com/app:1"}]});
+    let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "a"}, "spec": spec});
+    send(admin, Method::POST, "/api/v1/namespaces/default/pods", pod).await;
+    let events = async || send(admin, Method::GET, "/api/v1/events", Value::Null).await.to_string();
+    eventually(async || events().await.find("Allow ecr:GetAuthorizationToken")).await;
+}
+
 #[test]
 fn a_pod_gets_the_role_of_its_account_and_the_keys_are_published() {
     let place = Place::new("aws-roles");
@@ -104,7 +126,8 @@ fn a_pod_gets_the_role_of_its_account_and_the_keys_are_published() {
         let server = ServerProcess::start(config.clone()).await.unwrap();
         let admin = client(&place, &config, "ann", "system:masters").await;
         let (document, keys) = (published(".well-known/openid-configuration").await, published("openid/v1/jwks").await);
-        assert_eq!(document["jwks_uri"], format!("{}/openid/v1/jwks", document["issuer"].as_str().unwrap()));
+        assert_eq!(document["jwks_uri"], "https://keys.example/openid/v1/jwks");
+        assert_eq!(document["issuer"], "https://keys.example");
         assert_eq!(keys, send(&admin, Method::GET, "/openid/v1/jwks", Value::Null).await);
 
         let create = async |plural: &str, object: Value| {
