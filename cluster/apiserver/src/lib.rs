@@ -77,7 +77,7 @@ pub use identity::authorizer::ClusterAuthorizer;
 pub use identity::before_roles::CERTIFICATES_BACKDATED;
 pub use identity::credentials::Credentials;
 pub use identity::machines;
-pub use identity::oidc::{HttpsProxy, OidcConfig};
+pub use identity::oidc::{HttpsProxy, KeySet as OidcKeys, OidcConfig};
 pub use identity::token::{IssuerConfig, TokenConfig};
 pub use reply::Body;
 pub use request::extension::{Extension, ExtensionBody, ExtensionRequest, ExtensionResponse};

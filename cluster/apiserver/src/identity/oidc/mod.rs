@@ -18,4 +18,5 @@ mod provider;
 
 pub use claims::OidcConfig;
 pub use fetch::HttpsProxy;
+pub use keys::KeySet;
 pub use provider::Provider;

@@ -118,6 +118,7 @@ pub const LAYERS: &[Layer] = &[
     },
     Layer { folder: "reports", may_use: &["faults", "record"] },
     Layer { folder: "harness/mockapi", may_use: &["rt", "client"] },
+    Layer { folder: "harness/fuzz", may_use: &["rt", "streams", "api", "cel", "dns", "apiserver"] },
     Layer { folder: "harness/mutants", may_use: &["record"] },
     Layer {
         folder: "harness/seatrial",
