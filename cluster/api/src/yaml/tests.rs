@@ -164,6 +164,7 @@ fn values() -> impl Strategy<Value = Value> {
         Just("0x1".to_owned()),
         Just("<<".to_owned()),
         Just("1:30".to_owned()),
+        (1020..1030_usize).prop_map(|length| "k".repeat(length)),
     ];
     let scalar = prop_oneof![
         Just(Value::Null),

@@ -6,6 +6,8 @@ use std::fmt::Write;
 
 /// Additional indentation of each level.
 const STEP: usize = 2;
+/// YAML's limit of a key without the indicator `?`.
+const MAX_IMPLICIT_KEY_BYTES: usize = 1024;
 
 /// Returns the document, which ends with a newline.
 pub fn write(value: &Value) -> String {
@@ -27,12 +29,18 @@ fn mapping(map: &Map<String, Value>, indent: usize, out: &mut String) {
         if place > 0 {
             pad(indent, out);
         }
+        let start = out.len();
         // A key has to be on a single line.
         if key.contains('\n') {
             quoted(key, out)
         } else {
             text(key, indent, out)
         };
+        if out.len() - start >= MAX_IMPLICIT_KEY_BYTES {
+            out.insert_str(start, "? ");
+            out.push('\n');
+            pad(indent, out);
+        }
         out.push(':');
         match value {
             Value::Object(map) if !map.is_empty() => {
