@@ -1,10 +1,9 @@
 //! OpenAPI v3, generated from the table of resources and the facts in `api::schema`.
 //!
 //! `kubectl` reads three things in it: whether a patch supports `fieldValidation` and strategic merge, the kind that
-//! each path belongs to, and the types with their merge keys. The facts have no descriptions, so only the
-//! metadata that every object has is described here.
+//! each path belongs to, and the types with their merge keys.
 
-mod metadata;
+mod descriptions;
 pub mod v2;
 
 use crate::answer::discovery::{VERSION, groups_and_versions, has_deletecollection, kind_of, of, tagged};
@@ -199,7 +198,7 @@ fn object_schema(kinds: &Kinds, ty: &Type) -> Value {
     let mut properties = Map::new();
     for field in &ty.fields {
         let mut schema = field_schema(field);
-        if let Some(description) = metadata::describe(ty, field) {
+        if let Some(description) = descriptions::find(ty.name, field.name) {
             // A reference cannot have other fields beside it.
             schema = if schema.get("$ref").is_some() { json!({"allOf": [schema]}) } else { schema };
             schema["description"] = description.into();
@@ -218,7 +217,9 @@ fn object_schema(kinds: &Kinds, ty: &Type) -> Value {
         schema.insert("x-kubernetes-map-type".to_owned(), "atomic".into());
     }
     let stored_only = kinds.served().find(|resource| resource.type_name == ty.name).and_then(|kind| stored_only(kind));
-    schema.extend(stored_only.map(|text| ("description".to_owned(), text.into())));
+    let texts = stored_only.into_iter().chain(descriptions::find(ty.name, "").map(str::to_owned));
+    let description = texts.reduce(|warning, text| format!("{warning}\n\n{text}"));
+    schema.extend(description.map(|text| ("description".to_owned(), text.into())));
     let own = group_version_kinds(kinds, ty.name);
     if !own.is_empty() {
         schema.insert("x-kubernetes-group-version-kind".to_owned(), own.into());
@@ -549,7 +550,10 @@ mod tests {
         let containers = &schemas["io.k8s.api.core.v1.PodSpec"]["properties"]["containers"];
         assert_eq!(containers["x-kubernetes-patch-merge-key"], "name");
         let surge = &schemas["io.k8s.api.apps.v1.RollingUpdateDeployment"]["properties"]["maxSurge"];
-        assert_eq!(surge["$ref"], reference(INT_OR_STRING));
+        assert_eq!(surge["allOf"][0]["$ref"], reference(INT_OR_STRING));
+        for described in [surge, containers, &schemas["io.k8s.api.apps.v1.Deployment"]] {
+            assert!(described["description"].is_string(), "{described}");
+        }
         let deployment = &schemas["io.k8s.api.apps.v1.Deployment"]["x-kubernetes-group-version-kind"][0];
         assert_eq!((&deployment["group"], &deployment["kind"]), (&json!("apps"), &json!("Deployment")));
     }
