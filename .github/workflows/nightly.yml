@@ -91,6 +91,24 @@ jobs:
           # Without CI, tests that need root are skipped.
           env -u CI cargo test --no-fail-fast
 
+  fuzz:
+    runs-on: ubuntu-latest
+    timeout-minutes: 100
+    steps:
+      - uses: actions/checkout@v4
+      - name: Toolchain
+        run: rustup toolchain install stable --profile minimal && rustup default stable
+      - name: Mutated inputs for each parser
+        env:
+          SEED: ${{ inputs.seed }}
+        run: cargo fuzz-parsers --seconds 600 --seed "${SEED:-$(date -u +%Y%m%d)}"
+      - uses: actions/upload-artifact@v4
+        if: failure()
+        with:
+          name: fuzz
+          path: target/fuzz
+          retention-days: 30
+
   operators:
     runs-on: ubuntu-latest
     timeout-minutes: 60
