@@ -82,7 +82,7 @@ pub use identity::token::{IssuerConfig, TokenConfig};
 pub use reply::Body;
 pub use request::extension::{Extension, ExtensionBody, ExtensionRequest, ExtensionResponse};
 pub use request::fairness::{Flow, Level, LevelView};
-pub use request::request_metrics::{BUCKETS_MS, Durations, RequestKind};
+pub use request::request_metrics::{Durations, RequestKind};
 pub use server::handler::handle;
 pub use server::{ApiServer, StartError, background};
 pub use storage::encryption::Encryption;

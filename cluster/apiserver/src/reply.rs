@@ -141,14 +141,17 @@ impl Reply {
         self
     }
 
-    /// Converts a JSON document to this format. Other bodies stay as they are.
-    pub fn encoded(self, encoding: Encoding) -> Self {
+    /// Converts a JSON document to this format, or indents it. Other bodies stay as they are.
+    pub fn encoded(mut self, encoding: Encoding, is_pretty: bool) -> Self {
         let is_json = self.headers.get(header::CONTENT_TYPE).is_some_and(|it| it.as_bytes() == b"application/json");
-        let (Encoding::Yaml, true, Body::Whole(Some(json))) = (encoding, is_json, &self.body) else { return self };
-        let Ok(value) = serde_json::from_slice(json) else { return self };
-        let mut headers = self.headers;
-        headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(YAML));
-        Self { code: self.code, headers, body: Body::Whole(Some(yaml::write(&value).into())) }
+        let is_yaml = matches!(encoding, Encoding::Yaml);
+        let (true, Body::Whole(Some(json))) = (is_json && (is_yaml || is_pretty), &mut self.body) else { return self };
+        let Ok(value) = serde_json::from_slice::<serde_json::Value>(json) else { return self };
+        if is_yaml {
+            self.headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(YAML));
+        }
+        *json = if is_yaml { yaml::write(&value) } else { format!("{value:#}") }.into();
+        self
     }
 
     /// Compresses a large body. The client must accept gzip.

@@ -2,12 +2,15 @@
 
 use crate::audit::AuditCounts;
 use crate::request::fairness::LevelView;
-use crate::request::request_metrics::{Durations, RequestKind};
+use crate::request::request_metrics::{BUCKETS, Durations, RequestKind, SLI_BUCKETS};
 use rt::lock;
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
+
+/// Limit of the combinations of kind and code. Custom kinds come and go, and each leaves its counters behind.
+const MAX_COUNTERS: usize = 10_000;
 
 /// State of an API server at one instant.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -16,6 +19,8 @@ pub struct ApiServerView {
     pub requests: BTreeMap<(RequestKind, u16), u64>,
     /// Durations of requests, except long-running ones.
     pub durations: BTreeMap<RequestKind, Durations>,
+    /// Number of requests that got no seat.
+    pub terminations: BTreeMap<RequestKind, u64>,
     /// Number of open watches.
     pub open_watches: u64,
     /// Number of events sent to watches.
@@ -45,17 +50,28 @@ pub struct Counters {
 #[derive(Clone, Debug, Default)]
 struct Requests {
     answered: BTreeMap<(RequestKind, u16), u64>,
+    terminations: BTreeMap<RequestKind, u64>,
     durations: BTreeMap<RequestKind, Durations>,
 }
 
 impl Counters {
-    /// Counts an answered request and its duration.
-    pub fn answered(&self, kind: RequestKind, code: u16, duration: Duration) {
+    /// Counts an answered request and its duration, of which it has `waited` for queues and webhooks.
+    pub fn answered(&self, kind: RequestKind, code: u16, duration: Duration, waited: Duration) {
         let mut requests = lock(&self.requests);
+        if requests.answered.len() >= MAX_COUNTERS {
+            *requests = Requests::default();
+        }
         *requests.answered.entry((kind.clone(), code)).or_default() += 1;
         if !kind.is_long_running() {
-            requests.durations.entry(kind).or_default().add(duration);
+            let durations = requests.durations.entry(kind).or_default();
+            durations.total.observe(BUCKETS, duration);
+            durations.sli.observe(SLI_BUCKETS, duration.saturating_sub(waited));
         }
+    }
+
+    /// Counts a request that got no seat.
+    pub fn terminated(&self, kind: &RequestKind) {
+        *lock(&self.requests).terminations.entry(kind.clone()).or_default() += 1;
     }
 
     /// Returns the number of all answered requests.
@@ -65,10 +81,11 @@ impl Counters {
 
     /// Returns the current values of all counters.
     pub fn view(&self, revision: i64, levels: BTreeMap<&'static str, LevelView>, audit: AuditCounts) -> ApiServerView {
-        let Requests { answered, durations } = lock(&self.requests).clone();
+        let Requests { answered, durations, terminations } = lock(&self.requests).clone();
         ApiServerView {
             requests: answered,
             durations,
+            terminations,
             open_watches: self.open_watches.load(Ordering::Relaxed),
             events: self.events.load(Ordering::Relaxed),
             connections: self.connections.load(Ordering::Relaxed),

@@ -12,6 +12,7 @@ use crate::endpoints::Endpoints;
 use crate::error::{Error, is_refusal, status_of};
 use crate::fence::{Belief, Fence};
 use crate::held::{Erased, take};
+use crate::metrics;
 use crate::options::{DeleteOptions, ListOptions, WatchOptions};
 use crate::refusals::Refusals;
 use crate::request::{ApiRequest, JSON, MERGE_PATCH, call_of, delete_body};
@@ -39,6 +40,7 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
+use telemetry::Registry;
 
 /// Header with which a leader sends the epoch of its writes.
 pub const FENCE_HEADER: &str = "Seaworthy-Fence";
@@ -114,6 +116,7 @@ pub struct Client {
     max_attempts: u32,
     fence: Option<Fenced>,
     accept: &'static str,
+    metrics: Registry,
 }
 
 struct Connections {
@@ -170,7 +173,18 @@ impl Client {
             max_attempts: max_attempts.max(1),
             fence: None,
             accept: WITHOUT_MANAGED_FIELDS,
+            metrics: Registry::default(),
         }
+    }
+
+    /// Returns a clone that records its requests in `metrics`.
+    pub fn with_metrics(&self, metrics: &Registry) -> Self {
+        Self { metrics: metrics.clone(), ..self.clone() }
+    }
+
+    /// Returns the metrics of the component that uses this client. They are disabled by default.
+    pub fn metrics(&self) -> &Registry {
+        &self.metrics
     }
 
     /// Returns a clone whose answers contain `metadata.managedFields`.
@@ -441,7 +455,10 @@ impl Client {
             }
             let Some((endpoint, pool)) = self.pool() else { return Err(no_endpoint()) };
             let request = self.http(call, pool.address())?;
+            let (component, began) = (self.shared.user_agent.to_str().unwrap_or_default(), Instant::now());
             let answer = pool.exchange(request, self.request_timeout).await;
+            let code = answer.as_ref().ok().map(|answer| answer.code);
+            metrics::attempted(&self.metrics, component, pool.address(), &call.method, code, began);
             match answer.and_then(|it| self.check_generation(&pool, it.code, &it.headers).map(|()| it)) {
                 Ok(answer) => match judge(&answer, call) {
                     Judged::Answered => return retry.conclude(answer),

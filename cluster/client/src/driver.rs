@@ -297,7 +297,9 @@ impl Worker {
             if work.queue.running() >= IN_FLIGHT {
                 return None;
             }
+            let waited = now.monotonic.saturating_sub(work.queue.next_due().unwrap_or_default());
             let Some(key) = work.queue.pop(now.monotonic) else { break };
+            crate::metrics::dequeued(self.client.metrics(), self.name, waited);
             drop(work);
             let caches = self.following.caches();
             let plan = lock(&self.controller).reconcile(&caches, &key, now);

@@ -28,6 +28,7 @@ pub mod informer;
 mod known;
 pub mod kubeconfig;
 pub mod leader;
+mod metrics;
 pub mod options;
 pub mod plan;
 mod queue;

@@ -18,6 +18,7 @@ use std::fmt;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
+use telemetry::Registry;
 
 /// Time limit of most calls, as in upstream.
 pub(crate) const CALL: Duration = Duration::from_secs(120);
@@ -65,6 +66,7 @@ pub(crate) struct CriState {
     pub(crate) network: Option<PodNetwork>,
     pub(crate) cgroups: Arc<dyn Cgroups>,
     pub(crate) changes: Changes,
+    pub(crate) metrics: Registry,
     known: Mutex<Known>,
 }
 
@@ -103,6 +105,7 @@ impl Cri {
                 network: config.network,
                 cgroups: linux.cgroups.clone(),
                 changes: Changes::default(),
+                metrics: Registry::enabled(),
                 known: Mutex::default(),
             });
             let began = Instant::now();
@@ -164,8 +167,10 @@ impl CriState {
         A: Message + Default,
     {
         let service = if method.contains("Image") { "ImageService" } else { "RuntimeService" };
-        let method = format!("runtime.v1.{service}/{method}");
-        self.client.call(&method, request, limit).await.map_err(|error| subject.error(error))
+        let began = Instant::now();
+        let answer = self.client.call(&format!("runtime.v1.{service}/{method}"), request, limit).await;
+        crate::metrics::called(&self.metrics, method, answer.is_err(), began.elapsed());
+        answer.map_err(|error| subject.error(error))
     }
 
     /// Queries the runtime's cgroup driver. Versions before containerd 2 and CRI-O 1.28 only report it as a part of

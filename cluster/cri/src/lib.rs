@@ -24,6 +24,7 @@ mod files;
 mod health;
 mod labels;
 mod listing;
+mod metrics;
 mod oom;
 mod proto;
 mod removal;

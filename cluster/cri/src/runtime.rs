@@ -206,6 +206,10 @@ impl ContainerRuntime for Cri {
         })
     }
 
+    fn metrics(&self) -> telemetry::Registry {
+        self.shared.metrics.clone()
+    }
+
     fn filesystem(&self) -> BoxFuture<'_, Result<FilesystemUsage, RuntimeError>> {
         Box::pin(async move {
             let answer: proto::ImageFsInfoResponse =
@@ -358,7 +362,8 @@ fn image_of(image: proto::Image, cri: &CriState) -> Image {
     }
 }
 
-/// Returns a container's statistics, or `None` if no kubelet created the container.
+/// Returns a container's statistics, or `None` if no kubelet created the container or it does not run. Runtimes list
+/// exited containers too, without CPU time.
 fn stats_of(stats: proto::ContainerStats) -> Option<ContainerStats> {
     let attributes = stats.attributes?;
     let (cpu, memory) = (stats.cpu.unwrap_or_default(), stats.memory.unwrap_or_default());
@@ -367,7 +372,7 @@ fn stats_of(stats: proto::ContainerStats) -> Option<ContainerStats> {
         pod: labels::pod_of(&attributes.labels)?,
         name: attributes.labels.get(labels::CONTAINER_NAME)?.clone(),
         id: attributes.id,
-        cpu_ns: cpu.usage_core_nano_seconds.unwrap_or_default(),
+        cpu_ns: cpu.usage_core_nano_seconds.filter(|used| *used > 0)?,
         working_set_bytes: memory.working_set_bytes.unwrap_or_default(),
         usage_bytes: memory.usage_bytes.unwrap_or_default(),
         rss_bytes: memory.rss_bytes.unwrap_or_default(),

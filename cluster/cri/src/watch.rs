@@ -6,6 +6,7 @@
 
 use crate::client::{CALL, CriState};
 use crate::errors::Subject;
+use crate::metrics::{RELIST_DURATION, RELIST_INTERVAL};
 use crate::proto::{
     ContainerEventResponse, ContainerEventType, ContainerState, ContainerStates, Empty, Envelope,
     ListContainersRequest, ListPodSandboxRequest, PodSandboxState, SandboxStates, SubscribeRequest, TaskExit,
@@ -76,6 +77,8 @@ pub(crate) async fn run(shared: Arc<CriState>) {
         if ends.subscribe(&shared).await {
             pause = SOON;
         }
+        let _interval = shared.metrics.time(RELIST_INTERVAL, []);
+        let listing = shared.metrics.time(RELIST_DURATION, []);
         match states(&shared).await {
             Ok(now) => {
                 shared.changes.add(ended(&before, &now));
@@ -83,6 +86,7 @@ pub(crate) async fn run(shared: Arc<CriState>) {
             }
             Err(error) => tracing::debug!(%error, "cannot list the containers of the runtime"),
         }
+        drop(listing);
         let longest = if ends.answers.is_some() { EVERY_WHEN_TOLD } else { EVERY };
         tokio::select! {
             biased;

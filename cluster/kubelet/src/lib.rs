@@ -18,6 +18,7 @@ pub mod agent;
 pub mod csi;
 pub mod devices;
 pub mod images;
+mod metrics;
 pub mod pod;
 mod probe;
 mod resources;

@@ -121,6 +121,11 @@ pub trait ContainerRuntime: Send + Sync + 'static {
     /// Returns the resource usage of the running containers, in order of id.
     fn stats(&self) -> BoxFuture<'_, Result<Vec<ContainerStats>, RuntimeError>>;
 
+    /// Returns the metrics of the calls to the runtime, if it is another process.
+    fn metrics(&self) -> telemetry::Registry {
+        telemetry::Registry::default()
+    }
+
     /// Returns the disk usage of images and writable layers.
     fn filesystem(&self) -> BoxFuture<'_, Result<FilesystemUsage, RuntimeError>>;
 }

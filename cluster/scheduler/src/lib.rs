@@ -35,6 +35,7 @@ pub mod domains;
 pub mod events;
 pub mod filter;
 pub mod message;
+pub mod metrics;
 pub mod node;
 pub mod nominated;
 mod perform;

@@ -69,6 +69,8 @@ struct Entry {
     place: Place,
     /// Number of times that the pod was popped.
     attempts: u32,
+    /// Time at which it was first popped.
+    first_attempt: Option<Duration>,
     /// Number of consecutive failures, from which the backoff is computed.
     failures: u32,
     /// Time of the last failure.
@@ -130,6 +132,7 @@ impl Queue {
                 pod,
                 place,
                 attempts: 0,
+                first_attempt: None,
                 failures: 0,
                 failed_at: now,
                 since: now,
@@ -171,6 +174,7 @@ impl Queue {
         self.update(&uid, |entry| {
             entry.place = Place::InFlight(seen);
             entry.attempts = entry.attempts.saturating_add(1);
+            entry.first_attempt.get_or_insert(now);
         });
         self.entries.get(&uid).map(|entry| entry.pod.clone())
     }
@@ -246,6 +250,12 @@ impl Queue {
     /// Returns the place of a pod; `None` if it is not in the queue.
     pub fn place(&self, uid: &str) -> Option<Place> {
         self.entries.get(uid).map(|entry| entry.place)
+    }
+
+    /// Returns the number of times that a pod was popped, and the time since the first.
+    pub fn attempts(&self, uid: &str, now: Duration) -> Option<(u32, Duration)> {
+        let entry = self.entries.get(uid)?;
+        Some((entry.attempts, now.saturating_sub(entry.first_attempt?)))
     }
 
     /// Returns a waiting pod in its latest version.

@@ -6,6 +6,7 @@
 //! leadership lost ──▶ everything is dropped at once
 //! ```
 
+use crate::metrics;
 use crate::perform::{Deposed, Performer};
 use crate::profile::{DEFAULT_SCHEDULER, Profiles};
 use crate::scheduler::{Job, Outcome, Scheduler, Summary};
@@ -184,12 +185,17 @@ impl Loop {
             }
             let now = self.clock.now().monotonic;
             let Some(job) = lock(&self.core).next(now, self.random.next_u64()) else { return };
+            let (began, attempts) = (self.clock.instant(now), lock(&self.core).attempts(&job.pod.uid, now));
+            metrics::decided(self.performer.client.metrics(), &job, began.elapsed());
             let number = self.next_number;
             self.next_number += 1;
             let (performer, sender, random) = (self.performer.clone(), self.sender.clone(), self.fork());
             let done = job.clone();
             let task = async move {
                 let outcome = performer.perform(&done, random).await;
+                if let Ok(outcome) = &outcome {
+                    metrics::finished(performer.client.metrics(), &done, outcome, attempts, began.elapsed());
+                }
                 // If the scheduler is gone, nobody needs the result.
                 let _ = sender.send(Finished { number, outcome }).await;
             };

@@ -236,6 +236,11 @@ impl Scheduler {
         self.queue.next_deadline()
     }
 
+    /// Returns the number of a waiting pod's attempts, and the time since the first.
+    pub fn attempts(&self, uid: &str, now: Duration) -> (u32, Duration) {
+        self.queue.attempts(uid, now).unwrap_or_default()
+    }
+
     /// Returns statistics of the scheduler.
     pub fn summary(&self, now: Duration) -> Summary {
         let assumed = self

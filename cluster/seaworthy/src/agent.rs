@@ -22,6 +22,7 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
+use telemetry::Registry;
 
 /// Port of the Service `kubernetes`, through which pods reach the API servers.
 const API_PORT: u16 = 443;
@@ -78,6 +79,8 @@ pub struct AgentConfig {
     pub serves_services: bool,
     /// View through which trials observe the service proxy.
     pub proxy: Arc<ProxyView>,
+    /// The metrics that the agent's own server shows.
+    pub(crate) metrics: Registry,
 }
 
 impl AgentConfig {
@@ -105,6 +108,7 @@ impl AgentConfig {
             keys: None,
             serves_services: true,
             proxy: Arc::default(),
+            metrics: Registry::enabled(),
         }
     }
 }
@@ -253,6 +257,7 @@ impl Base {
         if let Some(cloud) = &config.cloud {
             plugins.push(cloud.start(&config.node, kubelet.drivers.get_or_insert_default(), client.clone()));
         }
+        let client = if kubelet.listen.is_some() { client.with_metrics(&config.metrics) } else { client };
         let kubelet = kubelet::Agent::start(linux, kubelet, client, runtime.clone()).await?;
         Ok(Components { kubelet, _proxy: proxy, _network: network, _plugins: plugins })
     }

@@ -23,6 +23,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
+use telemetry::{Metric, Registry};
 
 /// File in the data directory that holds what the agent received.
 const FILE: &str = "agent.json";
@@ -33,6 +34,16 @@ const SECRET_FILE: &str = "machine-secret";
 const CHECK_EVERY: Duration = Duration::from_secs(3);
 /// Pause after a renewal that did not help, and between warnings.
 const PAUSE: Duration = Duration::from_secs(60);
+
+const CLIENT_TTL: Metric<0> =
+    Metric::gauge("kubelet_certificate_manager_client_ttl_seconds", &[], "Time until the client certificate expires.");
+const SERVER_TTL: Metric<0> =
+    Metric::gauge("kubelet_certificate_manager_server_ttl_seconds", &[], "Time until the serving certificate expires.");
+/// One request renews both certificates.
+const RENEW_ERRORS: [Metric<0>; 2] = [
+    Metric::counter("kubelet_certificate_manager_client_expiration_renew_errors", &[], "Failed renewals."),
+    Metric::counter("kubelet_server_expiration_renew_errors", &[], "Failed renewals."),
+];
 
 /// The certificates of a node's agent.
 pub(crate) struct AgentKeys {
@@ -48,6 +59,7 @@ pub(crate) struct AgentKeys {
     network: ClientTls,
     server: Option<ServerTls>,
     shared: NetworkKeys,
+    metrics: Registry,
 }
 
 /// The means by which an agent without a valid certificate joins.
@@ -153,6 +165,7 @@ impl AgentKeys {
             network,
             server,
             shared,
+            metrics: Registry::enabled(),
         })
     }
 
@@ -163,13 +176,16 @@ impl AgentKeys {
         agent.network_tls = self.network.clone();
         agent.server_tls = self.server.clone();
         agent.keys = Some(self.shared.clone());
+        agent.metrics = self.metrics.clone();
     }
 
     /// Renews the certificates whenever they are due.
     pub(crate) async fn renew(mut self) {
         let mut warned: Option<(Instant, bool)> = None;
         loop {
-            match self.renew_if_due().await {
+            let outcome = self.renew_if_due().await;
+            self.record_metrics(outcome.is_err() && is_aged(&self.kept.has));
+            match outcome {
                 Ok(()) => warned = None,
                 Err(error) => {
                     let is_outage = matches!(error, ProcessError::Join(JoinError::Unreachable(_)));
@@ -186,6 +202,16 @@ impl AgentKeys {
                 }
             }
             sleep(CHECK_EVERY).await;
+        }
+    }
+
+    fn record_metrics(&self, renewal_failed: bool) {
+        RENEW_ERRORS.into_iter().for_each(|metric| self.metrics.add(metric, [], renewal_failed.into()));
+        for (metric, keys) in [(CLIENT_TTL, &self.kept.has.agent), (SERVER_TTL, &self.kept.has.agent_server)] {
+            if let Some(certificate) = keys.as_ref().and_then(|keys| tls::read(&keys.certificate).ok()) {
+                let left_ns = certificate.validity.until.unix_ns.saturating_sub(Timestamp::now().unix_ns);
+                self.metrics.set(metric, [], left_ns / 1_000_000_000);
+            }
         }
     }
 

@@ -19,6 +19,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use store::server::{Local, Member};
+use telemetry::{Kind, Registry, Text};
 
 /// Namespace of the Leases by which controllers and schedulers elect their leaders.
 const SYSTEM_NAMESPACE: &str = "kube-system";
@@ -113,6 +114,7 @@ pub(crate) struct Control {
 pub(crate) struct Components {
     controllers: Arc<DriverHandle>,
     scheduler: Arc<SchedulerHandle>,
+    metrics: Registry,
 }
 
 impl ControlConfig {
@@ -173,7 +175,12 @@ impl Control {
 
         let mut driver = DriverConfig::new(config.lease(CONTROLLERS), &config.name);
         let mut scheduler_config = SchedulerConfig::new(&config.name, &config.name);
-        let components = Components { controllers: driver.view.clone(), scheduler: scheduler_config.handle.clone() };
+        let metrics = match config.access {
+            Access::Shown { .. } => Registry::enabled(),
+            Access::Vouched(_) => Registry::default(),
+        };
+        let components =
+            Components { controllers: driver.view.clone(), scheduler: scheduler_config.handle.clone(), metrics };
         if let Access::Shown { .. } = config.access {
             api.extend(Arc::new(DebugEndpoints {
                 store: store.local(),
@@ -194,14 +201,14 @@ impl Control {
         let disabled = config.disabled.clone();
         let enabled = Arc::new(move || disabled.controllers(&settings));
         driver.auditors = enabled.clone();
-        let client = config.client(CONTROLLERS, &servers);
+        let client = config.client(CONTROLLERS, &servers).with_metrics(&components.metrics);
         let controllers = rt::task::supervise("controllers", move || {
             client::run_controllers(driver.clone(), client.clone(), enabled())
         });
 
         scheduler_config.profiles = config.scheduler.clone();
         scheduler_config.lease.sole = config.sole;
-        let client = config.client(SCHEDULER, &servers);
+        let client = config.client(SCHEDULER, &servers).with_metrics(&components.metrics);
         let scheduling = (!config.disabled.contains(disabled::SCHEDULER)).then(|| {
             rt::task::supervise("scheduler", move || scheduler::run(scheduler_config.clone(), client.clone()))
         });
@@ -220,7 +227,7 @@ impl Control {
     }
 
     pub(crate) fn audit(&self) -> Option<Vec<Overlooked>> {
-        let Components { controllers, scheduler } = &self.components;
+        let Components { controllers, scheduler, .. } = &self.components;
         [controllers.audit(), scheduler.audit()].into_iter().flatten().reduce(|all, more| [all, more].concat())
     }
 
@@ -271,6 +278,19 @@ fn may_create(authorizer: Arc<ClusterAuthorizer>) -> Arc<MayCreate> {
 }
 
 impl Components {
+    /// Adds the metrics of the controllers and the scheduler to the response to a scrape.
+    pub(crate) fn write_metrics(&self, text: &mut Text) {
+        let (driver, scheduling) = (self.controllers.view(), self.scheduler.view());
+        let mut family = text.family("leader_election_master_status", Kind::Gauge, "1 if this server holds the Lease.");
+        family.sample(&[("name", CONTROLLERS)], u8::from(driver.leading.is_some()));
+        family.sample(&[("name", SCHEDULER)], u8::from(scheduling.leading.is_some()));
+        let mut family = text.family("workqueue_depth", Kind::Gauge, "Keys that are due; only the leader has any.");
+        driver.controllers.iter().for_each(|queue| family.sample(&[("name", queue.controller)], queue.ready));
+        family.sample(&[("name", "pods")], scheduling.summary.queue.active);
+        scheduler::metrics::write_pending(text, scheduling.summary.queue);
+        self.metrics.write(text);
+    }
+
     /// Returns the state of the components that lead.
     pub(crate) fn view(&self) -> BTreeMap<&'static str, ComponentView> {
         let mut components = BTreeMap::new();

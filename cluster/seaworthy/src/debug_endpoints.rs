@@ -10,7 +10,6 @@
 
 use crate::admin::{Areas, json};
 use crate::control::{ComponentView, Components};
-use crate::metrics::{self, Facts};
 use crate::status;
 use api::Status;
 use apiserver::{BoxFuture, Extension, ExtensionBody, ExtensionRequest, ExtensionResponse};
@@ -167,26 +166,16 @@ impl DebugEndpoints {
     }
 
     async fn metrics(&self) -> ExtensionResponse {
-        let text = metrics::text(&self.facts()) + &status::metrics::text(&self.store, self.areas.report()).await;
-        ExtensionResponse { content_type: metrics::CONTENT_TYPE, body: ExtensionBody::Whole(text.into_bytes()) }
-    }
-
-    fn facts(&self) -> Facts {
-        let (store, api) = (self.store.view(), self.api());
-        let queues = self.components.view().into_values().flat_map(|component| component.queues);
-        Facts {
-            requests: api.requests,
-            durations: api.durations,
-            audit: api.audit,
-            watches: api.open_watches,
-            watch_events: api.events,
-            connections: api.connections,
-            levels: api.levels,
-            leader: (store.leader != 0, store.leader != 0 && store.leader == store.member),
-            proposals: (store.commit, store.applied),
-            keys: (store.keys, store.bytes),
-            revisions: (store.revision, store.compacted_revision),
-            queues: queues.map(|(queue, (length, _))| (queue, length)).collect(),
+        let mut text = telemetry::Text::default();
+        if let Some(api) = self.api.upgrade() {
+            api.write_metrics(&mut text);
+        }
+        self.components.write_metrics(&mut text);
+        status::metrics::write(&mut text, &self.store, self.areas.report());
+        telemetry::process::write(&mut text).await;
+        ExtensionResponse {
+            content_type: telemetry::CONTENT_TYPE,
+            body: ExtensionBody::Whole(text.finish().into_bytes()),
         }
     }
 

@@ -36,7 +36,6 @@ pub mod kubeconfig;
 mod launch;
 mod machine_check;
 mod membership;
-mod metrics;
 mod network;
 mod nodes;
 mod options;

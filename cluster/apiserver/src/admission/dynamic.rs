@@ -29,10 +29,12 @@ use futures::future::join_all;
 use rt::hash::fnv64;
 use rt::lock;
 use rt::random::Random;
+use rt::time::Instant;
 use serde_json::{Value, json};
 use std::collections::VecDeque;
 use std::fmt::Display;
 use std::sync::{Arc, Mutex, OnceLock};
+use std::time::Duration;
 
 /// Number of answers that a request remembers: those of one attempt, unless it matches very many webhooks.
 const MAX_REMEMBERED: usize = 32;
@@ -44,6 +46,8 @@ pub struct Reviews {
     salt: OnceLock<u64>,
     answers: Mutex<VecDeque<Answer>>,
     remarks: Mutex<Remarks>,
+    /// Time spent waiting for webhooks, and the end of the latest call.
+    waited: Mutex<(Duration, Option<Instant>)>,
 }
 
 /// The outcome of a call, with its question.
@@ -58,6 +62,17 @@ impl Reviews {
     /// Returns the warnings of webhooks and policies for the client.
     pub fn warnings(&self) -> Vec<String> {
         lock(&self.remarks).warnings.texts().to_vec()
+    }
+
+    /// Returns the time for which the request has waited for webhooks.
+    pub fn waited(&self) -> Duration {
+        lock(&self.waited).0
+    }
+
+    /// Records a call that has just ended. Time that it shares with concurrent calls counts once.
+    fn record_call(&self, began: Instant) {
+        let (total, ended) = &mut *lock(&self.waited);
+        *total += ended.replace(Instant::now()).map_or(began, |ended| ended.max(began)).elapsed();
     }
 
     /// Begins to collect audit annotations.
@@ -224,7 +239,9 @@ impl<'a> Review<'a> {
         let outcome = match remembered {
             Some(outcome) => outcome,
             None => {
+                let began = Instant::now();
                 let outcome = webhook::post(self.attempt.core, call.client, question.clone(), call.timeout).await;
+                self.reviews.record_call(began);
                 let mut answers = lock(&self.reviews.answers);
                 answers.truncate(MAX_REMEMBERED - 1);
                 answers.push_front(Answer { client: call.client.clone(), question, outcome: outcome.clone() });

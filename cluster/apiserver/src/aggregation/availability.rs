@@ -21,6 +21,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use telemetry::Metric;
 
 /// Time between checks of a server that is available, the same as upstream's, and of one that is not.
 const CHECK_EVERY: Duration = Duration::from_secs(30);
@@ -31,6 +32,12 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Maximum size of a discovery document. An adapter for custom metrics lists a resource for each metric.
 const MAX_DOCUMENT_BYTES: usize = 16 << 20;
+
+const OUTAGES: Metric<2> = Metric::counter(
+    "aggregator_unavailable_apiservice_total",
+    &["name", "reason"],
+    "Times that an APIService became unavailable.",
+);
 
 /// The reason and message of the condition.
 type Finding = (&'static str, String);
@@ -55,6 +62,7 @@ pub async fn run(core: &Arc<Core>) {
 }
 
 async fn keep_checking(core: Arc<Core>, service: Arc<ApiService>) {
+    let mut was_available = true;
     loop {
         let found = if service.is_remote() {
             let listed = check(&core, &service).await.map(Arc::new);
@@ -64,6 +72,10 @@ async fn keep_checking(core: Arc<Core>, service: Arc<ApiService>) {
             Ok(("Local", "Local APIServices are always available".to_owned()))
         };
         let is_available = found.is_ok();
+        if let (true, Err((reason, _))) = (was_available, &found) {
+            core.metrics.add(OUTAGES, [&service.name, reason], 1);
+        }
+        was_available = is_available;
         let reported = report(&core, &service, is_available, found.unwrap_or_else(|finding| finding)).await;
         sleep(if is_available && reported.is_ok() { CHECK_EVERY } else { RETRY_EVERY }).await;
     }

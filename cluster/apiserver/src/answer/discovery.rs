@@ -5,6 +5,7 @@ use crate::catalog::Catalog;
 use crate::config::Build;
 use crate::reply::{Body, Reply};
 use crate::request::accept::media_types;
+use crate::request::route::BINDINGS;
 use crate::request::route::Target;
 use crate::storage::stored::write;
 use api::Status;
@@ -18,6 +19,8 @@ use std::sync::Arc;
 
 /// Version of Kubernetes whose API this is: major, minor and full.
 pub const VERSION: (&str, &str, &str) = ("1", "35", "v1.35.0+seaworthy");
+/// As in upstream, the previous minor version.
+const MIN_COMPATIBILITY_MINOR: &str = "34";
 
 /// The form of discovery that a client requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,6 +79,10 @@ pub fn version(build: &Build) -> Reply {
     let body = json!({
         "major": major,
         "minor": minor,
+        "emulationMajor": major,
+        "emulationMinor": minor,
+        "minCompatibilityMajor": major,
+        "minCompatibilityMinor": MIN_COMPATIBILITY_MINOR,
         "gitVersion": version,
         "gitCommit": commit,
         "gitTreeState": if commit.is_empty() { "archive" } else { "" },
@@ -305,7 +312,7 @@ pub fn groups_and_versions(kinds: &Kinds) -> impl Iterator<Item = (&str, &str)> 
 
 /// Returns the resources of a group.
 pub fn of<'a>(kinds: &'a Kinds, group: &'a str, version: &'a str) -> impl Iterator<Item = &'a Arc<Resource>> {
-    kinds.served().filter(move |resource| resource.group == group && resource.version == version)
+    kinds.served().chain([&*BINDINGS]).filter(move |resource| resource.group == group && resource.version == version)
 }
 
 /// Returns the group, version and kind of a subresource.

@@ -4,6 +4,7 @@ pub mod discovery;
 mod foreign_discovery;
 pub mod health;
 pub mod list;
+mod metrics;
 pub mod openapi;
 pub mod openid;
 pub mod table;

@@ -14,13 +14,14 @@ use crate::core::Core;
 use crate::reply::Reply;
 use crate::request::query::{ListOptions, Query};
 use crate::request::route::Target;
-use crate::usage::readings::{History, Key, Readings, Used};
+use crate::usage::readings::{History, Readings, Used};
 use crate::usage::{Known, Usage};
 use api::codec::Encode;
 use api::core::v1::Node;
 use api::{ObjectExt, ObjectMeta, PartialObjectMetadata, Quantity, Status, Time, Timestamp, resource};
 use rt::task::AbortOnDrop;
 use rt::time::{Instant, sleep, timeout};
+use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -132,11 +133,12 @@ pub async fn answer(core: &Arc<Core>, target: &Target, query: &Query) -> Result<
     let of = of.ok_or_else(|| Status::internal("unknown kind"))?;
     let selected = core.selected(&Target::collection(of, &target.namespace), &options).await?;
     core.usage.wanted(core).await;
-    let used = Measured::of(&core.usage.lock());
     let mut items = Vec::new();
     for stored in selected {
         let PartialObjectMetadata { metadata } = stored.parse()?;
-        items.extend(if is_nodes { used.node(metadata) } else { used.pod(metadata) });
+        let Placed { spec } = stored.read()?;
+        let known = core.usage.lock();
+        items.extend(if is_nodes { known.node(metadata) } else { known.pod(&spec.node_name, metadata) });
     }
     let kind = &*target.resource.kind;
     let api_version = target.resource.api_version();
@@ -150,40 +152,34 @@ pub async fn answer(core: &Arc<Core>, target: &Target, query: &Query) -> Result<
     Ok(Reply::value(200, &item))
 }
 
-/// The latest usage of nodes and pods.
-struct Measured {
-    nodes: BTreeMap<String, Used>,
-    /// Usage of each container, by namespace and name of the pod.
-    pods: BTreeMap<(String, String), Vec<(String, Used)>>,
+/// The part of a pod that names its node.
+#[derive(Deserialize)]
+struct Placed {
+    #[serde(default)]
+    spec: Placement,
 }
 
-impl Measured {
-    fn of(known: &Known) -> Self {
-        let mut measured = Self { nodes: BTreeMap::new(), pods: BTreeMap::new() };
-        for (node, history) in &known.nodes {
-            measured.nodes.extend(history.node.used().map(|used| (node.clone(), used)));
-            for (key, pair) in &history.containers {
-                let Some(used) = pair.used() else { continue };
-                let (namespace, pod, container): Key = key.clone();
-                measured.pods.entry((namespace, pod)).or_default().push((container, used));
-            }
-        }
-        measured
-    }
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Placement {
+    node_name: String,
+}
 
+impl Known {
     fn node(&self, metadata: ObjectMeta) -> Option<Value> {
-        let used = self.nodes.get(metadata.name.as_deref()?)?;
+        let used = &self.nodes.get(metadata.name.as_deref()?)?.node.used()?;
         let mut item = item(metadata, used);
         item["usage"] = usage(used);
         Some(item)
     }
 
-    fn pod(&self, metadata: ObjectMeta) -> Option<Value> {
-        let containers = self.pods.get(&(metadata.namespace.clone()?, metadata.name.clone()?))?;
+    /// Uses only the readings of the pod's own node. Another one may have had a pod of the same name.
+    fn pod(&self, node: &str, metadata: ObjectMeta) -> Option<Value> {
+        let containers = self.nodes.get(node)?.pod(metadata.namespace.as_deref()?, metadata.name.as_deref()?)?;
         // As in metrics-server, the pod has the time of its oldest container reading.
         let (_, oldest) = containers.iter().min_by_key(|(_, used)| used.at_ms)?;
         let mut item = item(metadata, oldest);
-        let container = |(name, used): &(String, Used)| json!({"name": name, "usage": usage(used)});
+        let container = |(name, used): &(&str, Used)| json!({"name": name, "usage": usage(used)});
         item["containers"] = containers.iter().map(container).collect();
         Some(item)
     }

@@ -8,7 +8,10 @@ use crate::admission::caller::Caller;
 use crate::aggregation::front_proxy;
 use crate::core::Core;
 use crate::request::route::{Target, find};
+use crate::storage::stored::seconds;
+use crate::write::update::Edit;
 use api::Status;
+use api::resource::Subresource;
 use rt::time::sleep;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -29,6 +32,7 @@ pub async fn run(core: &Core, port: u16) {
     keep_trying(core, "the switches of --disable", || disabled::apply(core, true)).await;
     keep_trying(core, "the default roles of namespaces", || policy::reconcile(core)).await;
     keep_trying(core, "the settings for aggregated API servers", || front_proxy::publish(core)).await;
+    keep_trying(core, "the status of the ServiceCIDR", || mark_range_ready(core)).await;
     tracing::info!("all built-in objects exist");
 }
 
@@ -65,9 +69,35 @@ pub async fn keep(core: &Core, port: u16) {
         if let Err(status) = disabled::apply(core, false).await {
             tracing::debug!(%status, "cannot remove the objects of disabled components");
         }
+        if let Err(status) = mark_range_ready(core).await {
+            tracing::debug!(%status, "cannot mark the ServiceCIDR as ready");
+        }
         if let Err(status) = front_proxy::publish(core).await {
             tracing::debug!(%status, "cannot restore the settings for aggregated API servers");
         }
+    }
+}
+
+/// Adds the condition `Ready` to the default ServiceCIDR, the only one from which addresses are allocated.
+async fn mark_range_ready(core: &Core) -> Result<(), Status> {
+    let target = Target::built_in("networking.k8s.io", "ServiceCIDR", "", "kubernetes");
+    let Some(stored) = find(&core.store.latest(), &target) else { return Ok(()) };
+    let mut range = stored.decode()?;
+    if !range["status"]["conditions"][0].is_null() {
+        return Ok(());
+    }
+    range["status"] = json!({"conditions": [{
+        "type": "Ready",
+        "status": "True",
+        "reason": "InUse",
+        "message": "Services get their addresses from this range",
+        "lastTransitionTime": seconds(core.now()),
+    }]});
+    let target = Target { subresource: Some(Subresource::Status), ..target };
+    match core.edit(&target, Edit::Replace(range), false, &Caller::server()).await {
+        // A conflict means that another server was faster.
+        Err(status) if status.code != 409 => Err(status),
+        Ok(_) | Err(_) => Ok(()),
     }
 }
 

@@ -82,6 +82,8 @@ pub struct Core {
     pub fairness: Fairness,
     /// Counters of requests and responses.
     pub counters: Counters,
+    /// Metrics of client certificates and APIServices.
+    pub(crate) metrics: telemetry::Registry,
     /// Resource usage of nodes and pods.
     pub(crate) usage: Usage,
     /// Set when the server stops, so that long-running responses end.
@@ -144,6 +146,7 @@ impl Core {
         let catalogs = Arc::<Catalogs>::default();
         let hub = Arc::new(Hub::new(&store.latest(), Arc::clone(&catalogs), config.encryption.clone()));
         Self {
+            metrics: telemetry::Registry::enabled(),
             fairness: Fairness::new(config.max_requests_in_flight),
             oidc: config.oidc.clone().map(Provider::new),
             audit: config.audit.clone().map(AuditLog::new).map(Arc::new),

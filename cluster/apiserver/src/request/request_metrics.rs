@@ -3,14 +3,15 @@
 use crate::request::query::Query;
 use crate::request::route::{Route, Target};
 use api::resource::{Name, Subresource};
-use std::time::Duration;
+use telemetry::Histogram;
 
-/// Upper limits of the buckets of [`Durations`] in milliseconds, the same as those of
-/// `apiserver_request_duration_seconds`.
-pub const BUCKETS_MS: [u64; 23] = [
-    5, 25, 50, 100, 200, 400, 600, 800, 1_000, 1_250, 1_500, 2_000, 3_000, 4_000, 5_000, 6_000, 8_000, 10_000, 15_000,
-    20_000, 30_000, 45_000, 60_000,
+/// Upstream's buckets of `apiserver_request_duration_seconds`.
+pub const BUCKETS: &[f64] = &[
+    0.005, 0.025, 0.05, 0.1, 0.2, 0.4, 0.6, 0.8, 1.0, 1.25, 1.5, 2.0, 3.0, 4.0, 5.0, 6.0, 8.0, 10.0, 15.0, 20.0, 30.0,
+    45.0, 60.0,
 ];
+/// Upstream's buckets of `apiserver_request_sli_duration_seconds`.
+pub const SLI_BUCKETS: &[f64] = BUCKETS.split_at(2).1;
 
 /// The kind of a request in metrics. The verbs and resources limit the number of kinds, whatever clients request.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -60,6 +61,16 @@ impl RequestKind {
         [&*self.resource, dot, &*self.group, slash, self.subresource].concat()
     }
 
+    /// Returns the verb as upstream's metrics label it, which is mostly an HTTP method.
+    pub fn method(&self) -> String {
+        match self.verb {
+            "create" => "POST".to_owned(),
+            "update" => "PUT".to_owned(),
+            "deletecollection" => "DELETE".to_owned(),
+            other => other.to_uppercase(),
+        }
+    }
+
     /// Returns whether the client decides how long the request lasts, so that its duration means nothing.
     pub fn is_long_running(&self) -> bool {
         self.verb == "watch" || ["attach", "exec", "log", "portforward", "proxy"].contains(&self.subresource)
@@ -74,28 +85,12 @@ fn scope(target: &Target, verb: &str) -> &'static str {
     }
 }
 
-/// Durations of requests, as a histogram.
+/// The durations of one kind of request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Durations {
-    /// Number of requests in each bucket: longer than the bucket's predecessor in [`BUCKETS_MS`] allows, and no longer
-    /// than its own limit.
-    pub buckets: [u64; BUCKETS_MS.len()],
-    /// Number of all requests, including those above the last bucket.
-    pub count: u64,
-    /// Sum of all durations.
-    pub sum: Duration,
-}
-
-impl Durations {
-    /// Adds a request.
-    pub fn add(&mut self, duration: Duration) {
-        let at_most = BUCKETS_MS.partition_point(|&bucket| Duration::from_millis(bucket) < duration);
-        if let Some(bucket) = self.buckets.get_mut(at_most) {
-            *bucket += 1;
-        }
-        self.count += 1;
-        self.sum += duration;
-    }
+    pub total: Histogram,
+    /// Without the time in queues and admission webhooks.
+    pub sli: Histogram,
 }
 
 #[cfg(test)]
@@ -120,13 +115,5 @@ mod tests {
         let status = of("/apis/apps/v1/namespaces/a/deployments/b/status", "update");
         assert_eq!(status, named("deployments.apps/status", "v1", "resource"));
         assert_eq!(of("/livez", "get").0, "/livez");
-    }
-
-    #[test]
-    fn durations_fall_into_their_buckets() {
-        let mut durations = Durations::default();
-        [5, 6, 60_000, 60_001].into_iter().for_each(|ms| durations.add(Duration::from_millis(ms)));
-        assert_eq!((durations.count, durations.sum), (4, Duration::from_millis(120_012)));
-        assert_eq!((durations.buckets[0], durations.buckets[1], durations.buckets[22]), (1, 1, 1));
     }
 }

@@ -8,12 +8,17 @@
 use crate::catalog::Catalog;
 use crate::catalog::api_service::ApiService;
 use crate::catalog::custom::CustomVersion;
+use crate::request::body::BINDING;
 use crate::storage::lookup;
 use crate::storage::stored::Stored;
 use api::go::url::unescape_text;
 use api::kinds::versions::{self, Version};
 use api::resource::{Resource, Source, Subresource};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
+
+/// The collection `bindings`, an older way to `pods/binding`. Like a review, it is only created and never stored.
+pub static BINDINGS: LazyLock<Arc<Resource>> =
+    LazyLock::new(|| Arc::new(Resource { singular: "binding".into(), ..BINDING.clone() }));
 use store::mvcc::Tree;
 
 /// The target of a path.
@@ -50,6 +55,8 @@ pub enum Route {
         /// A single check; empty for all.
         check: String,
     },
+    /// `/metrics/slis`.
+    Slis,
     /// `/openapi/v2`.
     OpenApiV2,
     /// `/openapi/v3`.
@@ -159,6 +166,10 @@ pub fn parse(catalog: &Catalog, path: &str) -> Route {
         ["api"] => Route::CoreVersions,
         ["apis"] => Route::Groups,
         ["version"] => Route::Version,
+        ["metrics", "slis"] => Route::Slis,
+        ["api", "v1", "namespaces", namespace, "bindings"] if !namespace.is_empty() => {
+            Route::Review { review: Arc::clone(&BINDINGS), namespace: namespace.to_owned() }
+        }
         ["openapi", "v2"] => Route::OpenApiV2,
         ["openapi", "v3"] => Route::OpenApiIndex,
         ["openapi", "v3", "api", version] => Route::OpenApiGroup { group: String::new(), version: version.to_owned() },

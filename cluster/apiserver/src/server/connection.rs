@@ -50,7 +50,12 @@ pub(crate) async fn serve(front: Listener, stream: TcpStream, address: SocketAdd
     let answer = move |request: http::Request<_>| {
         let (core, peer) = (Arc::clone(&serving), peer.clone());
         async move {
-            let (response, upgraded) = answer(&core, started, &peer, request.map(BodyExt::boxed_unsync)).await;
+            let (mut response, upgraded) = answer(&core, started, &peer, request.map(BodyExt::boxed_unsync)).await;
+            // hyper's own header would show the machine's time in a trial.
+            if let Ok(date) = http::HeaderValue::try_from(core.now().strftime("%a, %d %b %Y %H:%M:%S GMT").to_string())
+            {
+                response.headers_mut().entry(http::header::DATE).or_insert(date);
+            }
             Answer { ends_by: response.body().ends_by(), response, upgraded }
         }
     };

@@ -7,12 +7,27 @@ use crate::core::Core;
 use crate::identity::auth::{Attributes, ConnectionInfo, Peer, User};
 use crate::reply::Reply;
 use crate::request::fairness::{self, Flow, Level, Seat};
+use crate::request::request_metrics::RequestKind;
 use crate::request::route::Route;
 use crate::request::unknown;
 use crate::storage::store::still_joining;
 use api::Status;
 use api::resource::Subresource;
 use api::selector::Fields;
+use rt::time::{Instant, Timestamp};
+use std::time::Duration;
+use telemetry::Metric;
+
+/// The buckets are upstream's, from half an hour to twelve months.
+const CERTIFICATE_EXPIRATION: Metric<0> = Metric::histogram(
+    "apiserver_client_certificate_expiration_seconds",
+    &[],
+    &[
+        0.0, 1800.0, 3600.0, 7200.0, 21600.0, 43200.0, 86400.0, 172800.0, 345600.0, 604800.0, 2592000.0, 7776000.0,
+        15552000.0, 31104000.0,
+    ],
+    "Remaining validity of the client certificate of each request.",
+);
 
 /// The user of an authorized request, and its place in the queues.
 #[derive(Default)]
@@ -21,15 +36,18 @@ pub(super) struct Turn {
     /// `None` for requests that are exempt from waiting.
     queue: Option<(Level, Flow)>,
     is_known: bool,
+    /// Time for which it has waited for a seat.
+    pub(super) waited: Duration,
 }
 
 impl Turn {
     /// Waits for a seat. The request may be answered as long as the seat is held.
-    pub(super) async fn begins(&mut self, core: &Core) -> Result<Option<Seat>, Status> {
-        match &self.queue {
-            None => Ok(None),
-            Some((level, flow)) => Ok(Some(core.fairness.enter(*level, flow.clone()).await?)),
-        }
+    pub(super) async fn begins(&mut self, core: &Core, kind: &RequestKind) -> Result<Option<Seat>, Status> {
+        let Some((level, flow)) = &self.queue else { return Ok(None) };
+        let began = Instant::now();
+        let seat = core.fairness.enter(*level, flow.clone()).await;
+        self.waited = began.elapsed();
+        seat.map(Some).inspect_err(|_| core.counters.terminated(kind))
     }
 
     /// Adds headers to a response that name the FlowSchema and the level, as upstream does.
@@ -65,7 +83,7 @@ pub(super) async fn admit(
     let user = impersonated.inspect(|user| call.audit.impersonated(user)).unwrap_or(sender);
     authorize(core, &user, call, &attributes).await?;
     let queue = fairness::classify(&user, &attributes);
-    Ok(Turn { user, queue, is_known: true })
+    Ok(Turn { user, queue, is_known: true, waited: Duration::ZERO })
 }
 
 /// Authorizes an admitted request for another route.
@@ -81,13 +99,17 @@ pub(super) async fn readmit(
 
 /// Returns false for the paths by which a server is observed and joined. Even discovery depends on stored definitions.
 fn needs_store(route: &Route, path: &str) -> bool {
-    !(matches!(route, Route::Health { .. } | Route::Version)
+    !(matches!(route, Route::Health { .. } | Route::Slis | Route::Version)
         || matches!(path, "/metrics" | "/debug/view")
         || path.starts_with(OWN_PATHS))
 }
 
 async fn authenticate(core: &Core, peer: &Peer, call: &Call<'_>) -> Result<User, Status> {
     let Peer { address, subject, is_refused } = peer;
+    if let Some(until) = subject.as_ref().and_then(|subject| subject.valid_until) {
+        let left_ns = u64::try_from(until.unix_ns.saturating_sub(Timestamp::now().unix_ns)).unwrap_or(0);
+        core.metrics.observe(CERTIFICATE_EXPIRATION, [], Duration::from_nanos(left_ns));
+    }
     let connection =
         ConnectionInfo { peer: *address, headers: call.headers, path: call.path, subject: subject.as_deref() };
     let user = core.authenticate(&connection).await?;

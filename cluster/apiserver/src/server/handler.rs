@@ -24,7 +24,7 @@ use crate::request::body::{Expected, MAX_BODY_BYTES, Upload, too_large};
 use crate::request::extension::ExtensionRequest;
 use crate::request::query::{ListOptions, Query};
 use crate::request::request_metrics::RequestKind;
-use crate::request::route::{self, Route, Target, find};
+use crate::request::route::{self, BINDINGS, Route, Target, find};
 use api::resource::{Connect, Source, Subresource};
 use api::{Resource, Status, kinds};
 use bytes::Bytes;
@@ -91,6 +91,7 @@ pub async fn serve(core: &Arc<Core>, peer: &Peer, request: Request<Upload>) -> (
     let (kind, began) = (RequestKind::of(&route, verb, &call.query), Instant::now());
     let encoding = accept::encoding(&call.header(header::ACCEPT));
     let compresses = accept::takes_gzip(&call.header(header::ACCEPT_ENCODING));
+    let is_pretty = matches!(call.query.text("pretty"), "1" | "t" | "T" | "true" | "True" | "TRUE");
     let mut turn = Turn::default();
     let answered = async {
         turn = admit(core, peer, &call, &route, verb).await?;
@@ -102,14 +103,14 @@ pub async fn serve(core: &Arc<Core>, peer: &Peer, request: Request<Upload>) -> (
             Route::Aggregated(_) | Route::Target(Target { subresource: Some(Subresource::Connect(_)), .. })
         ) {
             // A connection may last long, so it holds its seat only until it has begun.
-            let _seat = turn.begins(core).await?;
+            let _seat = turn.begins(core, &kind).await?;
             let asked = ForwardedRequest { head: &parts, query: &call.query, body, client };
             return Box::pin(forward(core, &turn.user, &call, &route, verb, asked)).await;
         }
         let is_read = !["system:kube-", "system:node:"].iter().any(|prefix| turn.user.name.starts_with(prefix));
         let call = Call { body: read(body, call.headers).await?, is_read, ..call };
         // Held until the response is made. For a watch, that is only its beginning.
-        let _seat = turn.begins(core).await?;
+        let _seat = turn.begins(core, &kind).await?;
         let reply = match answer(core, &turn.user, &call, &route, verb).await {
             Err(status) if may_be_outdated(&route, &status) => {
                 Box::pin(again(core, &turn.user, call, &route, status)).await?
@@ -120,8 +121,8 @@ pub async fn serve(core: &Arc<Core>, peer: &Peer, request: Request<Upload>) -> (
     };
     let answered = audit.observe(pin!(answered)).await.unwrap_or_else(|status| Reply::from(status).into());
     let Connected { reply, upgraded } = audit.finish(answered).await;
-    let reply = reply.encoded(encoding);
-    core.counters.answered(kind, reply.code, began.elapsed());
+    let reply = reply.encoded(encoding, is_pretty);
+    core.counters.answered(kind, reply.code, began.elapsed(), turn.waited + reviews.waited());
     let deprecation = match &route {
         Route::Target(Target { custom: Some(custom), .. }) => custom.rules().deprecation_warning.as_slice(),
         _ => &[],
@@ -313,6 +314,7 @@ async fn answer(
         Route::Resources { group, version } => discovery::resources(&call.catalog, group, version),
         Route::Version => Ok(discovery::version(&core.config.build)),
         Route::Health { endpoint, check } => Ok(health::answer(core, endpoint, check, &call.query)),
+        Route::Slis => Ok(health::slis(core)),
         Route::OpenApiV2 => Ok(openapi::v2::reply(&call.catalog, &accept, &none_match)),
         Route::OpenApiIndex => Ok(openapi::index(&call.catalog)),
         Route::OpenApiGroup { group, version } => openapi::group(&call.catalog, group, version, &none_match),
@@ -326,6 +328,7 @@ async fn answer(
                 None => reply,
             })
         }
+        Route::Review { review, namespace } if *review == *BINDINGS => Box::pin(call.bind(core, user, namespace)).await,
         Route::Review { review, namespace } => call.review(core, user, review, namespace).await,
         Route::Nowhere | Route::Aggregated(_) | Route::Disabled(_) => Err(Status::internal("no resource at this path")),
     }

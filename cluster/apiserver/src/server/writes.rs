@@ -44,6 +44,15 @@ impl Call<'_> {
         }
     }
 
+    /// Answers a POST to `bindings` like one to the subresource of the pod that its body names.
+    pub(super) async fn bind(&self, core: &Core, user: &User, namespace: &str) -> Result<Reply, Status> {
+        let (binding, _) = self.decode(&Expected::object(&BINDING), "CreateOptions")?;
+        let name = binding["metadata"]["name"].as_str().filter(|name| !name.is_empty());
+        let name = name.ok_or_else(|| Status::bad_request("metadata.name of a Binding must name a pod"))?;
+        let target = Target { subresource: Some(Subresource::Binding), ..Target::built_in("", "Pod", namespace, name) };
+        self.write(core, user, &target, "create").await
+    }
+
     /// Returns the sender of this request.
     pub(super) fn caller<'a>(&'a self, user: &'a User, fence: Option<&'a Fence>) -> Caller<'a> {
         let user_agent = self.headers.get(header::USER_AGENT).and_then(|agent| agent.to_str().ok()).unwrap_or_default();

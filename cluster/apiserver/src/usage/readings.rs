@@ -118,9 +118,10 @@ impl Pair {
     /// Adds a new reading to `pair`, unless it is from the same moment: agents measure at their own pace.
     fn after(pair: Option<&Pair>, latest: Reading) -> Self {
         match pair {
-            Some(pair) if latest.at_ms <= pair.latest.at_ms => *pair,
-            Some(pair) => Self { latest, before: Some(pair.latest) },
-            None => Self { latest, before: None },
+            Some(pair) if latest.at_ms == pair.latest.at_ms => *pair,
+            Some(pair) if latest.at_ms > pair.latest.at_ms => Self { latest, before: Some(pair.latest) },
+            // An earlier time means that the node's clock was set back.
+            Some(_) | None => Self { latest, before: None },
         }
     }
 
@@ -148,6 +149,13 @@ impl History {
             (key, pair)
         });
         Self { node: Pair::after(history.map(|history| &history.node), latest.node), containers: containers.collect() }
+    }
+
+    /// Returns the usage of a pod's containers, or `None` if one has none yet: a part would mislead an autoscaler.
+    pub fn pod(&self, namespace: &str, pod: &str) -> Option<Vec<(&str, Used)>> {
+        let following = self.containers.range((namespace.to_owned(), pod.to_owned(), String::new())..);
+        let own = following.take_while(|(key, _)| key.0 == namespace && key.1 == pod);
+        own.map(|(key, pair)| Some((key.2.as_str(), pair.used()?))).collect()
     }
 }
 
@@ -219,6 +227,7 @@ mod tests {
             next.node.used().map(|used| used.window_ms)
         };
         assert_eq!([0, 0, 9, 9, 24].map(&mut window), [None, None, Some(9), Some(9), Some(15)]);
+        assert_eq!([3, 8].map(&mut window), [None, Some(5)], "the clock was set back");
     }
 
     #[test]

@@ -10,6 +10,7 @@ mod common;
 mod connect;
 mod custom;
 mod encryption;
+mod endpoints;
 mod http;
 mod identities;
 mod lagging;

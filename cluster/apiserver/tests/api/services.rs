@@ -219,6 +219,7 @@ fn the_range_of_services_is_an_object() {
         server.expect("a free port").bootstrapped().await;
         let range = Api::over(store).call("GET", "/apis/networking.k8s.io/v1/servicecidrs/kubernetes", "").await;
         assert_eq!(range.body["spec"]["cidrs"], json!(["10.96.0.0/16"]));
+        assert_eq!(range.body["status"]["conditions"][0]["status"], "True");
     });
 }
 

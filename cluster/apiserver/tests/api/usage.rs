@@ -76,6 +76,9 @@ fn what_nodes_and_pods_use_is_read_when_somebody_asks() {
         );
         assert_eq!(nodes["items"][0]["usage"], json!({"cpu": "500000000n", "memory": "2Mi"}));
         assert_eq!(get("/nodes?labelSelector=zone%3Dy").await.1["items"], json!([]));
+        assert_eq!(get("/namespaces/a/pods/b").await.0, 404, "the readings are of an earlier pod of this name");
+        made("/api/v1/namespaces/a/pods/b/binding", &json!({"metadata": {"name": "b"}, "target": {"name": "n1"}}))
+            .await;
         let (_, pod) = get("/namespaces/a/pods/b").await;
         assert_eq!(pod["containers"], json!([{"name": "c", "usage": {"cpu": "250000000n", "memory": "1Mi"}}]));
         assert_eq!((&pod["kind"], &pod["window"]), (&json!("PodMetrics"), &json!("1s")));

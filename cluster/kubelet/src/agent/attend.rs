@@ -55,6 +55,9 @@ impl Core {
         self.wake(uid, entry, decision.wake);
         self.queue_status(uid, entry, &decision);
         self.probe(entry, &decision);
+        if let Some(since) = entry.pending_since.take_if(|_| entry.status.phase.as_deref() == Some("Running")) {
+            self.tools.client.metrics().observe(crate::metrics::POD_START, [], now.monotonic.saturating_sub(since));
+        }
         if let Some(step) = decision.step
             && entry.step.is_none()
         {

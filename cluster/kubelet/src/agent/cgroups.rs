@@ -1,6 +1,7 @@
 //! Creates and removes the cgroups of pods and QoS classes, in the way that the container runtime expects.
 
 use super::AgentConfig;
+use crate::metrics::CGROUP_MANAGER;
 use crate::runtime::Resources;
 use crate::upkeep::cgroups::{self, CgroupDriver};
 use crate::upkeep::systemd;
@@ -10,6 +11,7 @@ use linux::cgroups::{Bound, Limits, Quota};
 use linux::processes::Program;
 use std::io;
 use std::time::Duration;
+use telemetry::Registry;
 
 /// Time limit of one systemd command.
 const SYSTEMD_LIMIT: Duration = Duration::from_secs(10);
@@ -18,12 +20,13 @@ const SYSTEMD_LIMIT: Duration = Duration::from_secs(10);
 #[derive(Clone)]
 pub(super) struct Groups {
     linux: Linux,
+    metrics: Registry,
     pub(super) driver: CgroupDriver,
 }
 
 impl Groups {
-    pub(super) fn new(linux: &Linux, config: &AgentConfig) -> Option<Self> {
-        config.containers.cgroup_driver.map(|driver| Self { linux: linux.clone(), driver })
+    pub(super) fn new(linux: &Linux, config: &AgentConfig, metrics: &Registry) -> Option<Self> {
+        config.containers.cgroup_driver.map(|driver| Self { linux: linux.clone(), metrics: metrics.clone(), driver })
     }
 
     /// Creates a pod's cgroup, with the limits that follow from the pod's spec.
@@ -33,6 +36,7 @@ impl Groups {
 
     /// Creates a cgroup, or changes the limits of an existing one.
     pub(super) async fn make(&self, names: &[String], resources: &Resources) -> io::Result<()> {
+        let _timer = self.metrics.time(CGROUP_MANAGER, ["update"]);
         let path = cgroups::path(names, self.driver);
         match self.driver {
             CgroupDriver::Cgroupfs => {
@@ -45,6 +49,7 @@ impl Groups {
 
     /// Removes a cgroup that has no processes. If it has any, it may belong to another agent on this machine.
     pub(super) async fn remove(&self, path: &str) -> io::Result<()> {
+        let _timer = self.metrics.time(CGROUP_MANAGER, ["destroy"]);
         if !self.linux.cgroups.processes(path).await?.is_empty() {
             return Err(io::ErrorKind::ResourceBusy.into());
         }

@@ -124,6 +124,7 @@ pub(super) async fn broken_off(tools: &Tools, uid: &str, step: &Step, error: &Jo
 
 /// Runs one step. Ends when the runtime has listed the pod again.
 pub(super) async fn step(tools: &Tools, work: &Work, step: &Step, cancel: &Notify) -> Outcome {
+    let _timer = tools.client.metrics().time(crate::metrics::POD_WORKER, ["sync"]);
     mark_effect(&work.pod, place_of(step), true);
     let outcome = perform(tools, work, step, cancel).await;
     mark_effect(&work.pod, place_of(step), false);

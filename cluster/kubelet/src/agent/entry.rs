@@ -25,6 +25,8 @@ pub(super) struct Entry {
     pub(super) pod: Arc<Pod>,
     /// True if the pod is gone from the API.
     pub(super) gone: bool,
+    /// Time at which this agent first saw the pod, as long as it has not run.
+    pub(super) pending_since: Option<Duration>,
     pub(super) listing: Listing,
     /// Sequence number of the request for `listing`; later requests have higher numbers.
     asked: u64,
@@ -71,6 +73,7 @@ impl Entry {
         Entry {
             pod,
             gone: false,
+            pending_since: matches!(status.phase.as_deref(), None | Some("Pending")).then_some(now.monotonic),
             listing,
             asked,
             question: None,

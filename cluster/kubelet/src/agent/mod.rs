@@ -34,6 +34,7 @@ mod view;
 mod writer;
 
 pub use guard::PodGuard;
+pub(crate) use node::VERSION;
 pub use registration::Registration;
 pub use upkeep::MachineInfo;
 pub use view::{AgentView, ContainerView, PodView};
@@ -294,7 +295,7 @@ impl Agent {
                 rt::task::supervise("kubelet-node", beat),
                 rt::task::supervise("kubelet-lease", move || leases.clone().run()),
             ]);
-            if let Some(linux) = linux {
+            if let Some(linux) = linux.clone() {
                 let keeper = upkeep::UpkeepLoop {
                     config: config.clone(),
                     runtime: tools.runtime.clone(),
@@ -304,12 +305,14 @@ impl Agent {
                     clock,
                     linux,
                     groups: tools.groups.clone(),
+                    metrics: tools.client.metrics().clone(),
                 };
                 tasks.extend(keeper.start());
             }
             if let Some(listener) = listener {
                 let reviews = Arc::new(tools.client.clone());
                 let server = Server::new(config.clone(), shared.clone(), tools.runtime.clone(), reviews);
+                let server = server.with_statistics(tools.client.metrics(), linux, tools.volumes.clone());
                 tasks.push(spawn("kubelet-server", server.run(listener)).abort_on_drop());
             }
             let core = core::Core::new(config, tools, shared.clone(), writer, sender, clock);
@@ -383,7 +386,7 @@ async fn open_tools(
         pulls: Kept::open(&config.data_dir, "image-pulls").await?,
         questions: Questions::default(),
         volumes: linux.map(|linux| Volumes::new(config, client.clone(), recorder.clone(), linux, mounter.clone())),
-        groups: linux.and_then(|linux| cgroups::Groups::new(linux, config)),
+        groups: linux.and_then(|linux| cgroups::Groups::new(linux, config, client.metrics())),
         client,
         runtime,
         recorder,

@@ -39,7 +39,7 @@ const NETWORK_WITHIN: Duration = Duration::from_secs(10);
 /// Attempts at an update that conflicts with others, before the next heartbeat; as in Kubernetes.
 const CONFLICTS: u32 = 5;
 /// The Kubernetes version that this agent is compatible with.
-const VERSION: &str = "v1.35.0";
+pub(crate) const VERSION: &str = "v1.35.0";
 
 /// The facts that the Node's status depends on.
 pub(super) struct Known {

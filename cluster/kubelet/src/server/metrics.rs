@@ -1,195 +1,154 @@
-//! `/metrics`, `/metrics/resource`, `/metrics/cadvisor`: Kubernetes' metrics, as far as they are known here.
+//! `/metrics`, `/metrics/resource` and `/metrics/probes`, with the kubelet's names and labels.
 
 use super::pods::KnownPod;
-use super::prometheus::{Kind, Text};
-use super::usage::{ContainerUsage, Measured, PodUsage, Usage};
+use super::usage::{ContainerUsage, Measured, Usage};
 use crate::runtime::ContainerState;
-use crate::upkeep::cgroups::{CgroupDriver, cgroup_parent};
+use crate::volumes::ClaimUsage;
 use api::ObjectExt;
+use rt::fs::{Room, Space};
+use std::collections::BTreeMap;
+use telemetry::{Kind, Text};
 
 /// Returns `/metrics/resource`: CPU and memory for `kubectl top` and autoscalers. `None` means that measuring failed.
 pub(super) fn resource(measured: Option<&Measured>) -> String {
     let mut text = Text::default();
     if let Some(measured) = measured {
-        resources(&mut text, measured);
+        let (mut pods, mut containers) = (Vec::new(), Vec::new());
+        let mut starts = text.family("container_start_time_seconds", Kind::Gauge, "Start, in seconds since 1970.");
+        for pod in &measured.pods {
+            let (namespace, name) = (("namespace", pod.known.pod.namespace()), ("pod", pod.known.pod.name()));
+            pods.push((vec![namespace, name], pod.usage));
+            for container in &pod.containers {
+                let labels = vec![("container", container.name.as_str()), namespace, name];
+                starts.sample(&labels, started(container));
+                containers.push((labels, container.usage));
+            }
+        }
+        cpu_and_memory(&mut text, "container", &containers);
+        cpu_and_memory(&mut text, "node", &[(Vec::new(), measured.node.usage)]);
+        cpu_and_memory(&mut text, "pod", &pods);
     }
-    let failed = [([], f64::from(u8::from(measured.is_none())), None)];
-    let help = "[STABLE] 1 if there was an error while getting container metrics, 0 otherwise";
-    text.family("resource_scrape_error", Kind::Gauge, help, failed);
-    text.into_text()
+    text.gauge("resource_scrape_error", "1 if the runtime gave no statistics.", u8::from(measured.is_none()));
+    text.finish()
 }
 
-fn resources(text: &mut Text, measured: &Measured) {
-    let of_container = |pod: &PodUsage, name: &str| {
-        [
-            ("container", name.to_owned()),
-            ("namespace", pod.known.pod.namespace().to_owned()),
-            ("pod", pod.known.pod.name().to_owned()),
-        ]
-    };
-    let containers = || measured.pods.iter().flat_map(|pod| pod.containers.iter().map(move |it| (pod, it)));
-    let of_pod = |pod: &PodUsage| {
-        [("namespace", pod.known.pod.namespace().to_owned()), ("pod", pod.known.pod.name().to_owned())]
-    };
-    let help = "[STABLE] Cumulative cpu time consumed by the container in core-seconds";
-    let samples = containers().map(|(pod, it)| sample(of_container(pod, &it.name), cpu(&it.usage), &it.usage));
-    text.family("container_cpu_usage_seconds_total", Kind::Counter, help, samples);
-    let help = "[STABLE] Current working set of the container in bytes";
-    let samples = containers().map(|(pod, it)| sample(of_container(pod, &it.name), memory(&it.usage), &it.usage));
-    text.family("container_memory_working_set_bytes", Kind::Gauge, help, samples);
-    let help = "[STABLE] Start time of the container since unix epoch in seconds";
-    let samples = containers().filter_map(|(pod, it)| Some((of_container(pod, &it.name), started(it)?, None)));
-    text.family("container_start_time_seconds", Kind::Gauge, help, samples);
-    let node = &measured.node.usage;
-    let help = "[STABLE] Cumulative cpu time consumed by the node in core-seconds";
-    text.family("node_cpu_usage_seconds_total", Kind::Counter, help, [sample([], cpu(node), node)]);
-    let help = "[STABLE] Current working set of the node in bytes";
-    text.family("node_memory_working_set_bytes", Kind::Gauge, help, [sample([], memory(node), node)]);
-    let help = "[STABLE] Cumulative cpu time consumed by the pod in core-seconds";
-    let samples = measured.pods.iter().map(|pod| sample(of_pod(pod), cpu(&pod.usage), &pod.usage));
-    text.family("pod_cpu_usage_seconds_total", Kind::Counter, help, samples);
-    let help = "[STABLE] Current working set of the pod in bytes";
-    let samples = measured.pods.iter().map(|pod| sample(of_pod(pod), memory(&pod.usage), &pod.usage));
-    text.family("pod_memory_working_set_bytes", Kind::Gauge, help, samples);
+fn cpu_and_memory(text: &mut Text, prefix: &str, series: &[(Vec<(&str, &str)>, Usage)]) {
+    let name = format!("{prefix}_cpu_usage_seconds_total");
+    let mut family = text.family(&name, Kind::Counter, "CPU time used.");
+    series.iter().for_each(|(labels, usage)| family.sample_at(labels, seconds(usage.cpu_ns), usage.at_unix_ns));
+    let name = format!("{prefix}_memory_working_set_bytes");
+    let mut family = text.family(&name, Kind::Gauge, "Memory in active use.");
+    series.iter().for_each(|(labels, usage)| family.sample_at(labels, usage.working_set_bytes, usage.at_unix_ns));
 }
 
-/// Returns `/metrics/cadvisor`: more metrics of containers, with the labels that dashboards expect.
-pub(super) fn cadvisor(measured: &Measured) -> String {
-    let mut text = Text::default();
-    let mut family = |name, kind, help, value: fn(&ContainerUsage) -> Option<f64>| {
-        let containers = measured.pods.iter().flat_map(|pod| pod.containers.iter().map(move |it| (pod, it)));
-        let samples = containers.filter_map(|(pod, it)| Some(sample(labels(pod, it), value(it)?, &it.usage)));
-        text.family(name, kind, help, samples);
-    };
-    let help = "Cumulative cpu time consumed in seconds.";
-    family("container_cpu_usage_seconds_total", Kind::Counter, help, |it| Some(cpu(&it.usage)));
-    let help = "Number of bytes that are consumed by the container on this filesystem.";
-    family("container_fs_usage_bytes", Kind::Gauge, help, |it| Some(it.layer_bytes as f64));
-    let help = "Size of RSS in bytes.";
-    family("container_memory_rss", Kind::Gauge, help, |it| Some(it.usage.rss_bytes as f64));
-    let help = "Current memory usage in bytes, including all memory regardless of when it was accessed";
-    family("container_memory_usage_bytes", Kind::Gauge, help, |it| Some(it.usage.usage_bytes as f64));
-    let help = "Current working set in bytes.";
-    family("container_memory_working_set_bytes", Kind::Gauge, help, |it| Some(memory(&it.usage)));
-    let help = "Start time of the container since unix epoch in seconds.";
-    family("container_start_time_seconds", Kind::Gauge, help, started);
-    text.into_text()
+/// Adds the state of the agent to `/metrics`.
+pub(super) fn agent(text: &mut Text, node: &str, pods: &[KnownPod]) {
+    telemetry::process::write_version(text, crate::agent::VERSION);
+    text.family("kubelet_node_name", Kind::Gauge, "The node's name.").sample(&[("node", node)], 1);
+    let states = pods.iter().flat_map(|pod| &pod.listing.containers).map(|it| match it.state {
+        ContainerState::Created => "created",
+        ContainerState::Running { .. } => "running",
+        ContainerState::Exited(_) => "exited",
+    });
+    let mut family = text.family("kubelet_running_containers", Kind::Gauge, "Containers by state.");
+    for state in ["created", "exited", "running"] {
+        family.sample(&[("container_state", state)], states.clone().filter(|it| *it == state).count());
+    }
+    let running = pods.iter().filter(|pod| pod.listing.sandboxes.iter().any(|it| it.ready));
+    text.gauge("kubelet_running_pods", "Pods with a ready sandbox.", running.count());
 }
 
-/// Returns the labels of a container. `id` is the path of its cgroup, as runtimes name it without systemd.
-fn labels(pod: &PodUsage, container: &ContainerUsage) -> [(&'static str, String); 6] {
-    [
-        ("container", container.name.clone()),
-        ("id", format!("{}/{}", cgroup_parent(&pod.known.pod, CgroupDriver::Cgroupfs), container.id)),
-        ("image", container.image.clone()),
-        ("name", container.id.clone()),
-        ("namespace", pod.known.pod.namespace().to_owned()),
-        ("pod", pod.known.pod.name().to_owned()),
-    ]
-}
-
-/// Returns `/metrics`: the state of the agent itself.
-pub(super) fn agent(node: &str, pods: &[KnownPod]) -> String {
-    let mut text = Text::default();
-    let state = |wanted: &str| {
-        let all = pods.iter().flat_map(|pod| &pod.listing.containers);
-        let of = all.filter(|it| {
-            wanted
-                == match it.state {
-                    ContainerState::Created => "created",
-                    ContainerState::Running { .. } => "running",
-                    ContainerState::Exited(_) => "exited",
-                }
-        });
-        of.count() as f64
+/// Adds the file systems of claims to `/metrics`, once for all pods that share a claim.
+pub(super) fn claims(text: &mut Text, claims: &[ClaimUsage]) {
+    let spaces: BTreeMap<_, _> = claims.iter().map(|it| ((it.pod.namespace(), it.claim.as_str()), it.space)).collect();
+    let mut each = |name: &str, help: &str, value: fn(&Space) -> u64| {
+        let name = format!("kubelet_volume_stats_{name}");
+        let mut family = text.family(&name, Kind::Gauge, help);
+        for (&(namespace, claim), space) in &spaces {
+            family.sample(&[("namespace", namespace), ("persistentvolumeclaim", claim)], value(space));
+        }
     };
-    let name = [([("node", node.to_owned())], 1.0, None)];
-    text.family("kubelet_node_name", Kind::Gauge, "[ALPHA] The node's name. The count is always 1.", name);
-    let states = ["created", "exited", "running"].map(|it| ([("container_state", it.to_owned())], state(it), None));
-    let help = "[ALPHA] Number of containers currently running";
-    text.family("kubelet_running_containers", Kind::Gauge, help, states);
-    let running = pods.iter().filter(|pod| pod.listing.sandboxes.iter().any(|it| it.ready)).count() as f64;
-    let help = "[ALPHA] Number of pods that have a running pod sandbox";
-    text.family("kubelet_running_pods", Kind::Gauge, help, [([], running, None)]);
-    text.into_text()
+    each("available_bytes", "Bytes that pods can still write.", |it| it.bytes.available);
+    each("capacity_bytes", "Size of the volume's file system.", |it| it.bytes.total);
+    each("used_bytes", "Bytes in use.", |it| used(it.bytes));
+    each("inodes", "Inodes of the volume's file system.", |it| it.inodes.total);
+    each("inodes_free", "Free inodes.", |it| it.inodes.free);
+    each("inodes_used", "Inodes in use.", |it| used(it.inodes));
 }
 
 /// Returns `/metrics/probes`: the numbers of successful and failed probes.
 pub(super) fn probes(pods: &[KnownPod]) -> String {
     let mut text = Text::default();
-    let samples = pods.iter().flat_map(|known| {
-        let counts = known.probed.counts().into_iter();
-        counts.flat_map(move |((container, kind), counts)| {
-            let sample = move |(result, count): (&str, u64)| {
+    let mut family = text.family("prober_probe_total", Kind::Counter, "Probes of a container, by type and result.");
+    for KnownPod { pod, probed, .. } in pods {
+        for ((container, kind), counts) in probed.counts() {
+            for (result, count) in ["successful", "failed"].into_iter().zip(counts).filter(|(_, count)| *count > 0) {
                 let labels = [
-                    ("container", container.clone()),
-                    ("namespace", known.pod.namespace().to_owned()),
-                    ("pod", known.pod.name().to_owned()),
-                    ("pod_uid", known.pod.uid().to_owned()),
-                    ("probe_type", kind.title().to_owned()),
-                    ("result", result.to_owned()),
+                    ("container", container.as_str()),
+                    ("namespace", pod.namespace()),
+                    ("pod", pod.name()),
+                    ("pod_uid", pod.uid()),
+                    ("probe_type", kind.title()),
+                    ("result", result),
                 ];
-                (labels, count as f64, None)
-            };
-            ["successful", "failed"].into_iter().zip(counts).filter(|(_, count)| *count > 0).map(sample)
-        })
-    });
-    let help = "[BETA] Cumulative number of a liveness, readiness or startup probe for a container by result.";
-    text.family("prober_probe_total", Kind::Counter, help, samples);
-    text.into_text()
+                family.sample(&labels, count);
+            }
+        }
+    }
+    text.finish()
 }
 
-fn sample<const N: usize>(
-    labels: [(&'static str, String); N],
-    value: f64,
-    usage: &Usage,
-) -> ([(&'static str, String); N], f64, Option<u64>) {
-    (labels, value, Some(usage.at_unix_ns))
+pub(super) fn seconds(nanoseconds: u64) -> f64 {
+    nanoseconds as f64 / 1e9
 }
 
-fn cpu(usage: &Usage) -> f64 {
-    usage.cpu_ns as f64 / 1e9
+pub(super) fn started(container: &ContainerUsage) -> f64 {
+    container.started_at.as_millisecond() as f64 / 1e3
 }
 
-fn memory(usage: &Usage) -> f64 {
-    usage.working_set_bytes as f64
-}
-
-fn started(container: &ContainerUsage) -> Option<f64> {
-    container.started_at.map(|at| at.as_millisecond() as f64 / 1e3)
+pub(super) fn used(room: Room) -> u64 {
+    room.total.saturating_sub(room.free)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::server::usage::NodeUsage;
+    use crate::runtime::{Container, ContainerStats, PodId};
+    use crate::server::usage::{NodeUsage, by_pod};
     use api::ObjectMeta;
     use api::core::v1::Pod;
     use expect_test::expect;
+    use linux::cgroups::Statistics;
     use std::sync::Arc;
 
+    /// Returns a pod whose container has restarted. The runtime still reports the first attempt.
     fn measured() -> Measured {
         let text = |text: &str| Some(text.to_owned());
         let metadata = ObjectMeta { uid: text("u"), namespace: text("a"), name: text("p"), ..ObjectMeta::default() };
-        let known = KnownPod { pod: Arc::new(Pod { metadata, ..Pod::default() }), ..KnownPod::default() };
-        let usage = Usage {
+        let mut known = KnownPod { pod: Arc::new(Pod { metadata, ..Pod::default() }), ..KnownPod::default() };
+        known.listing.containers.push(Container {
+            id: "1".to_owned(),
+            sandbox_id: String::new(),
+            pod_uid: "u".to_owned(),
+            name: "c".to_owned(),
+            attempt: 1,
+            image_id: String::new(),
+            state: ContainerState::Running { started_at: "1970-01-01T00:00:01Z".parse().unwrap() },
+        });
+        let pod = PodId { uid: "u".to_owned(), ..PodId::default() };
+        let dead = ContainerStats { id: "2".to_owned(), name: "c".to_owned(), pod, ..ContainerStats::default() };
+        let running = ContainerStats {
+            id: "1".to_owned(),
             at_unix_ns: 2_000_000_000,
             cpu_ns: 1_500_000_000,
             working_set_bytes: 7,
             usage_bytes: 9,
             rss_bytes: 5,
-        };
-        let container = ContainerUsage {
-            id: "1".to_owned(),
-            name: "c".to_owned(),
-            image: "i".to_owned(),
-            started_at: Some("1970-01-01T00:00:01Z".parse().unwrap()),
-            usage,
             layer_bytes: 3,
-            layer_inodes: 1,
+            ..dead.clone()
         };
-        let pods = vec![PodUsage { known, usage, containers: vec![container] }];
-        Measured { node: NodeUsage { usage, ..NodeUsage::default() }, pods }
+        let pods = by_pod(vec![known], vec![running, dead]);
+        Measured { node: NodeUsage { usage: pods[0].usage, ..NodeUsage::default() }, pods }
     }
 
     /// Returns the metrics without the lines that describe families.
@@ -200,9 +159,9 @@ mod tests {
     #[test]
     fn resources_are_upstreams() {
         expect![[r#"
+            container_start_time_seconds{container="c",namespace="a",pod="p"} 1
             container_cpu_usage_seconds_total{container="c",namespace="a",pod="p"} 1.5 2000
             container_memory_working_set_bytes{container="c",namespace="a",pod="p"} 7 2000
-            container_start_time_seconds{container="c",namespace="a",pod="p"} 1
             node_cpu_usage_seconds_total 1.5 2000
             node_memory_working_set_bytes 7 2000
             pod_cpu_usage_seconds_total{namespace="a",pod="p"} 1.5 2000
@@ -215,16 +174,27 @@ mod tests {
 
     #[test]
     fn containers_have_cadvisors_labels() {
-        let text = samples(&cadvisor(&measured()));
-        let labels = r#"container="c",id="/kubepods/besteffort/podu/1",image="i",name="1",namespace="a",pod="p""#;
-        expect![[r"
-            container_cpu_usage_seconds_total{} 1.5 2000
+        let mut measured = measured();
+        let cgroups = [("/p.slice/crio-1.scope", 4), ("/p.slice/crio-conmon-1.scope", 0)];
+        let cached = |bytes| Statistics { cache_bytes: Some(bytes), ..Statistics::default() };
+        measured.pods[0].assign(cgroups.map(|(path, bytes)| (path.to_owned(), cached(bytes))).into());
+        let text = samples(&crate::server::cadvisor::text(&measured, &crate::Capacity::default()));
+        let labels = r#"container="c",id="/p.slice/crio-1.scope",image="",name="1",namespace="a",pod="p""#;
+        expect![[r#"
+            container_cpu_usage_seconds_total{,cpu="total"} 1.5 2000
             container_fs_usage_bytes{} 3 2000
+            container_last_seen{} 2 2000
             container_memory_rss{} 5 2000
             container_memory_usage_bytes{} 9 2000
             container_memory_working_set_bytes{} 7 2000
             container_start_time_seconds{} 1 2000
-        "]]
+            container_memory_cache{} 4 2000
+            container_oom_events_total{} 0 2000
+            container_spec_memory_limit_bytes{} 0 2000
+            container_threads{} 0 2000
+            machine_cpu_cores 4
+            machine_memory_bytes 17179869184
+        "#]]
         .assert_eq(&text.replace(labels, ""));
     }
 }

@@ -14,12 +14,12 @@
 //! **Invariant:** only authenticated and authorized clients get an answer (`nobody_is_answered_unknown` in tests.rs).
 
 mod access;
+mod cadvisor;
 mod documents;
 mod idle;
 mod logs;
 mod metrics;
 mod pods;
-mod prometheus;
 mod query;
 mod reply;
 mod route;
@@ -32,7 +32,8 @@ pub use pods::{KnownPod, Pods};
 pub use usage::{NodeUsage, Usage};
 
 use crate::AgentConfig;
-use crate::runtime::ContainerRuntime;
+use crate::runtime::{ContainerRuntime, RuntimeError};
+use crate::volumes::{ClaimUsage, Volumes};
 use access::Access;
 use api::Timestamp;
 use http::{Request, Response};
@@ -40,6 +41,7 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use idle::Watched;
+use linux::Linux;
 use query::Query;
 use reply::{Body, Reply};
 use route::{Metrics, Route};
@@ -52,7 +54,8 @@ use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use usage::{Measured, Rates};
+use telemetry::{Registry, Text};
+use usage::{Detail, Measured, Rates};
 
 /// Limit of open connections: several for each container of a full node.
 const MAX_CONNECTIONS: usize = 1024;
@@ -94,6 +97,9 @@ pub struct Server {
     access: Access,
     rates: Rates,
     started_at: Timestamp,
+    metrics: Registry,
+    linux: Option<Linux>,
+    volumes: Option<Arc<Volumes>>,
 }
 
 impl Server {
@@ -105,7 +111,27 @@ impl Server {
         reviews: Arc<dyn Reviews>,
     ) -> Self {
         let access = Access::new(&config.node, reviews);
-        Self { config, pods, runtime, access, rates: Rates::default(), started_at: client::clock::wall() }
+        Self {
+            config,
+            pods,
+            runtime,
+            access,
+            rates: Rates::default(),
+            started_at: client::clock::wall(),
+            metrics: Registry::default(),
+            linux: None,
+            volumes: None,
+        }
+    }
+
+    /// Adds the sources of statistics besides the runtime.
+    pub(crate) fn with_statistics(
+        self,
+        metrics: &Registry,
+        linux: Option<Linux>,
+        volumes: Option<Arc<Volumes>>,
+    ) -> Self {
+        Self { metrics: metrics.clone(), linux, volumes, ..self }
     }
 
     /// Accepts connections forever. Dropping the future closes them all.
@@ -213,36 +239,67 @@ impl Server {
             Route::Run(target) => {
                 sessions::run(&self.pods, &self.runtime, &target, query).await.unwrap_or_else(|refusal| *refusal)
             }
-            Route::Summary => match self.measure().await {
-                Ok(measured) => {
-                    let rates = self.rates.take(&measured);
-                    Reply::json(&summary::summary(&self.config.node, self.started_at, &measured, &rates))
-                }
-                Err(reply) => reply,
-            },
-            Route::Metrics(which) => {
-                let text = match which {
-                    Metrics::Agent => metrics::agent(&self.config.node, &self.pods.all()),
-                    Metrics::Resource => metrics::resource(self.measure().await.ok().as_ref()),
-                    Metrics::Cadvisor => match self.measure().await {
-                        Ok(measured) => metrics::cadvisor(&measured),
-                        Err(reply) => return reply,
-                    },
-                    Metrics::Probes => metrics::probes(&self.pods.all()),
-                };
-                Reply::document(200, prometheus::CONTENT_TYPE, text)
-            }
+            Route::Summary => self.summary().await.unwrap_or_else(unmeasured),
+            Route::Metrics(which) => self
+                .scrape(which)
+                .await
+                .map_or_else(unmeasured, |text| Reply::document(200, telemetry::CONTENT_TYPE, text)),
             Route::Exec(_) | Route::Attach(_) | Route::PortForward(_) | Route::Connect(..) => {
                 Reply::text(400, "an upgrade is required")
             }
         }
     }
 
-    async fn measure(&self) -> Result<Measured, Reply> {
-        let memory = u64::try_from(self.config.capacity.memory_bytes).unwrap_or(0);
-        let measured = usage::measure(&*self.pods, &*self.runtime, memory).await;
-        measured.map_err(|error| Reply::text(500, format!("cannot read container statistics: {error}")))
+    async fn summary(&self) -> Result<Reply, RuntimeError> {
+        let mut measured = self.measure(Detail::Full).await?;
+        measured.node.images = self.runtime.filesystem().await?;
+        let (rates, claims) = (self.rates.take(&measured), self.claims().await);
+        Ok(Reply::json(&summary::summary(&self.config.node, self.started_at, &measured, &rates, &claims)))
     }
+
+    async fn scrape(&self, which: Metrics) -> Result<String, RuntimeError> {
+        Ok(match which {
+            Metrics::Agent => {
+                let mut text = Text::default();
+                let claims = self.claims().await;
+                metrics::agent(&mut text, &self.config.node, &self.pods.all());
+                metrics::claims(&mut text, &claims);
+                if let Some(volumes) = &self.volumes {
+                    volumes.write_totals(&mut text);
+                }
+                self.metrics.write(&mut text);
+                self.runtime.metrics().write(&mut text);
+                telemetry::process::write(&mut text).await;
+                text.finish()
+            }
+            Metrics::Resource => metrics::resource(self.measure(Detail::CpuAndMemory).await.ok().as_ref()),
+            Metrics::Cadvisor => cadvisor::text(&self.measure(Detail::Full).await?, &self.config.capacity),
+            Metrics::Probes => metrics::probes(&self.pods.all()),
+            Metrics::Slis => telemetry::process::health(&[("healthz", "ping", true)]),
+        })
+    }
+
+    async fn measure(&self, detail: Detail) -> Result<Measured, RuntimeError> {
+        let memory = u64::try_from(self.config.capacity.memory_bytes).unwrap_or(0);
+        let mut measured = usage::measure(&*self.pods, &*self.runtime, memory).await?;
+        if let (Some(linux), Some(driver)) = (&self.linux, self.config.containers.cgroup_driver) {
+            for pod in &mut measured.pods {
+                pod.read_cgroups(&*linux.cgroups, driver, detail).await;
+            }
+        }
+        Ok(measured)
+    }
+
+    async fn claims(&self) -> Vec<ClaimUsage> {
+        match &self.volumes {
+            Some(volumes) => volumes.claim_usage().await,
+            None => Vec::new(),
+        }
+    }
+}
+
+fn unmeasured(error: RuntimeError) -> Reply {
+    Reply::text(500, format!("cannot read container statistics: {error}"))
 }
 
 #[cfg(test)]

@@ -43,6 +43,8 @@ pub(super) enum Metrics {
     Cadvisor,
     /// Results of probes.
     Probes,
+    /// Results of health checks.
+    Slis,
 }
 
 /// A container, or a pod if `container` is empty.
@@ -78,6 +80,7 @@ impl<'a> Route<'a> {
             ["metrics"] => Route::Metrics(Metrics::Agent),
             ["metrics", "resource"] => Route::Metrics(Metrics::Resource),
             ["metrics", "cadvisor"] => Route::Metrics(Metrics::Cadvisor),
+            ["metrics", "slis"] => Route::Metrics(Metrics::Slis),
             ["metrics", "probes"] => Route::Metrics(Metrics::Probes),
             ["containerLogs", namespace, pod, container] => Route::Log(Target { namespace, pod, uid: "", container }),
             ["run", ref rest @ ..] => Route::Run(container(rest)?),

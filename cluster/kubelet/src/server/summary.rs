@@ -1,6 +1,8 @@
 //! `/stats/summary`: the resource usage of the node and its pods, as JSON (`stats/v1alpha1` of the kubelet).
 
+use super::metrics::used;
 use super::usage::{ContainerUsage, Measured, NodeUsage, PodUsage, Usage};
+use crate::volumes::ClaimUsage;
 use api::{ObjectExt, Time, Timestamp};
 use rt::fs::Space;
 use serde::Serialize;
@@ -39,6 +41,43 @@ struct Pod {
     containers: Vec<Container>,
     cpu: Cpu,
     memory: Memory,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    network: Option<Network>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    volume: Vec<Volume>,
+}
+
+#[derive(Serialize)]
+struct Network {
+    time: Time,
+    #[serde(flatten)]
+    eth0: Option<Interface>,
+    interfaces: Vec<Interface>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Interface {
+    name: String,
+    rx_bytes: u64,
+    rx_errors: u64,
+    tx_bytes: u64,
+    tx_errors: u64,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Volume {
+    #[serde(flatten)]
+    filesystem: Filesystem,
+    name: String,
+    pvc_ref: ClaimRef,
+}
+
+#[derive(Serialize)]
+struct ClaimRef {
+    name: String,
+    namespace: String,
 }
 
 #[derive(Serialize)]
@@ -114,18 +153,14 @@ pub(super) fn summary(
     started_at: Timestamp,
     measured: &Measured,
     nanocores: &BTreeMap<String, u64>,
+    claims: &[ClaimUsage],
 ) -> Summary {
     let usage = &measured.node.usage;
     let NodeUsage { images, image_fs, node_fs, .. } = &measured.node;
     let room = image_fs.as_ref().map(FilesystemRoom::from);
     let (used_bytes, inodes_used) = (images.used_bytes, images.used_inodes);
     let image_fs = Filesystem { time: at(usage), room, used_bytes, inodes_used };
-    let fs = node_fs.as_ref().map(|space| Filesystem {
-        time: at(usage),
-        room: Some(space.into()),
-        used_bytes: space.bytes.total - space.bytes.free,
-        inodes_used: space.inodes.total - space.inodes.free,
-    });
+    let fs = node_fs.as_ref().map(|space| filesystem(space, usage));
     Summary {
         node: Node {
             node_name: node.to_owned(),
@@ -135,11 +170,17 @@ pub(super) fn summary(
             fs,
             runtime: Runtime { image_fs },
         },
-        pods: measured.pods.iter().map(|pod| of_pod(pod, nanocores)).collect(),
+        pods: measured.pods.iter().map(|pod| of_pod(pod, nanocores, claims)).collect(),
     }
 }
 
-fn of_pod(PodUsage { known, usage, containers }: &PodUsage, nanocores: &BTreeMap<String, u64>) -> Pod {
+fn of_pod(pod: &PodUsage, nanocores: &BTreeMap<String, u64>, claims: &[ClaimUsage]) -> Pod {
+    let PodUsage { known, usage, containers, sandbox } = pod;
+    let volume = |it: &ClaimUsage| Volume {
+        filesystem: filesystem(&it.space, usage),
+        name: it.volume.clone(),
+        pvc_ref: ClaimRef { name: it.claim.clone(), namespace: it.pod.namespace().to_owned() },
+    };
     let rates = containers.iter().map(|it| nanocores.get(&it.id).copied());
     let text = str::to_owned;
     Pod {
@@ -150,6 +191,12 @@ fn of_pod(PodUsage { known, usage, containers }: &PodUsage, nanocores: &BTreeMap
         },
         start_time: known.status.start_time.clone().unwrap_or_else(|| at(usage)),
         cpu: cpu(usage, rates.sum()),
+        network: sandbox.as_ref().map(|it| Network {
+            time: at(usage),
+            eth0: it.interfaces.get_key_value("eth0").map(interface),
+            interfaces: it.interfaces.iter().map(interface).collect(),
+        }),
+        volume: claims.iter().filter(|it| it.pod.uid() == known.pod.uid()).map(volume).collect(),
         memory: memory(usage),
         containers: containers.iter().map(|it| of_container(it, nanocores.get(&it.id).copied())).collect(),
     }
@@ -157,12 +204,27 @@ fn of_pod(PodUsage { known, usage, containers }: &PodUsage, nanocores: &BTreeMap
 
 fn of_container(container: &ContainerUsage, nanocores: Option<u64>) -> Container {
     let ContainerUsage { name, usage, started_at, layer_bytes, layer_inodes, .. } = container;
+    let limit = container.statistics.as_ref().and_then(|it| it.memory_limit_bytes);
     Container {
         name: name.clone(),
-        start_time: started_at.map_or_else(|| at(usage), Time),
+        start_time: Time(*started_at),
         cpu: cpu(usage, nanocores),
-        memory: memory(usage),
+        memory: Memory { available_bytes: limit.map(|it| it.saturating_sub(usage.working_set_bytes)), ..memory(usage) },
         rootfs: Filesystem { time: at(usage), room: None, used_bytes: *layer_bytes, inodes_used: *layer_inodes },
+    }
+}
+
+fn interface((name, counters): (&String, &linux::cgroups::Interface)) -> Interface {
+    let (rx, tx) = (counters.received, counters.transmitted);
+    Interface { name: name.clone(), rx_bytes: rx.bytes, rx_errors: rx.errors, tx_bytes: tx.bytes, tx_errors: tx.errors }
+}
+
+fn filesystem(space: &Space, usage: &Usage) -> Filesystem {
+    Filesystem {
+        time: at(usage),
+        room: Some(space.into()),
+        used_bytes: used(space.bytes),
+        inodes_used: used(space.inodes),
     }
 }
 

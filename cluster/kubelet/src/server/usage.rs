@@ -2,7 +2,9 @@
 
 use super::pods::{KnownPod, Pods};
 use crate::runtime::{ContainerRuntime, ContainerState, ContainerStats, FilesystemUsage, RuntimeError};
+use crate::upkeep::cgroups::{CgroupDriver, cgroup_parent};
 use api::{ObjectExt, Timestamp};
+use linux::cgroups::{Cgroups, Interface, Statistics};
 use rt::fs::Space;
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -59,10 +61,56 @@ pub(super) struct Measured {
 #[derive(Clone, Debug, Default)]
 pub(super) struct PodUsage {
     pub(super) known: KnownPod,
-    /// Sum of its containers' usage.
+    /// The usage of its cgroup, or the sum of its containers without one.
     pub(super) usage: Usage,
     /// Containers in order of name.
     pub(super) containers: Vec<ContainerUsage>,
+    pub(super) sandbox: Option<SandboxUsage>,
+}
+
+/// The traffic of a pod's sandbox.
+#[derive(Clone, Debug)]
+pub(super) struct SandboxUsage {
+    pub(super) id: String,
+    pub(super) cgroup: String,
+    pub(super) interfaces: BTreeMap<String, Interface>,
+}
+
+/// The extent of a measurement.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Detail {
+    CpuAndMemory,
+    Full,
+}
+
+impl PodUsage {
+    /// Adds the kernel's counters, unless the pod's cgroup is gone.
+    pub(super) async fn read_cgroups(&mut self, cgroups: &dyn Cgroups, driver: CgroupDriver, detail: Detail) {
+        let path = cgroup_parent(&self.known.pod, driver);
+        // Unlike a sum of containers, this CPU time does not fall when one restarts.
+        if let Ok(linux::cgroups::Usage { cpu_ns, memory_bytes, working_set_bytes, rss_bytes, .. }) =
+            cgroups.usage(&path).await
+        {
+            self.usage =
+                Usage { at_unix_ns: now_unix_ns(), cpu_ns, working_set_bytes, usage_bytes: memory_bytes, rss_bytes };
+        }
+        if detail == Detail::Full {
+            self.assign(cgroups.statistics_below(&path).await.unwrap_or_default());
+        }
+    }
+
+    /// Matches cgroups with containers. Each runtime decorates the id in its own way, and CRI-O has a second cgroup
+    /// with the id for its monitor.
+    pub(super) fn assign(&mut self, cgroups: BTreeMap<String, Statistics>) {
+        for (cgroup, statistics) in cgroups.into_iter().filter(|(path, _)| !path.contains("conmon")) {
+            let is_of = |id: &str| cgroup.trim_end_matches(".scope").ends_with(id);
+            if let Some(container) = self.containers.iter_mut().find(|it| is_of(&it.id)) {
+                (container.cgroup, container.statistics) = (cgroup, Some(statistics));
+            } else if let Some(sandbox) = self.known.listing.sandboxes.iter().find(|it| it.ready && is_of(&it.id)) {
+                self.sandbox = Some(SandboxUsage { id: sandbox.id.clone(), cgroup, interfaces: statistics.interfaces });
+            }
+        }
+    }
 }
 
 /// The usage of a container.
@@ -72,13 +120,16 @@ pub(super) struct ContainerUsage {
     pub(super) name: String,
     /// Name of the image in the spec.
     pub(super) image: String,
-    pub(super) started_at: Option<Timestamp>,
+    /// Path of its cgroup.
+    pub(super) cgroup: String,
+    pub(super) statistics: Option<Statistics>,
+    pub(super) started_at: Timestamp,
     pub(super) usage: Usage,
     pub(super) layer_bytes: u64,
     pub(super) layer_inodes: u64,
 }
 
-/// Measures the usage of everything. `memory_bytes` is the total memory of the node.
+/// Measures the node and its running containers. `memory_bytes` is the total memory of the node.
 ///
 /// # Errors
 /// Any error of the runtime.
@@ -88,46 +139,47 @@ pub(super) async fn measure(
     memory_bytes: u64,
 ) -> Result<Measured, RuntimeError> {
     let stats = runtime.stats().await?;
-    let images = runtime.filesystem().await?;
     let machine = pods.node();
     let pods = by_pod(pods.all(), stats);
-    let mut usage =
-        Usage { at_unix_ns: u64::try_from(rt::time::Timestamp::now().unix_ns).unwrap_or(0), ..Usage::default() };
+    let mut usage = Usage { at_unix_ns: now_unix_ns(), ..Usage::default() };
     pods.iter().for_each(|pod| usage.add(&pod.usage));
     let available_bytes = Some(memory_bytes.saturating_sub(usage.working_set_bytes));
-    let node = match machine {
-        Some(machine) => NodeUsage { images, ..machine },
-        None => NodeUsage { usage, available_bytes, images, ..NodeUsage::default() },
-    };
+    let node = machine.unwrap_or(NodeUsage { usage, available_bytes, ..NodeUsage::default() });
     Ok(Measured { node, pods })
 }
 
+fn now_unix_ns() -> u64 {
+    u64::try_from(rt::time::Timestamp::now().unix_ns).unwrap_or(0)
+}
+
 /// Joins the runtime's measurements with the agent's pods. Leaves out pods of which nothing runs.
-fn by_pod(pods: Vec<KnownPod>, stats: Vec<ContainerStats>) -> Vec<PodUsage> {
+pub(super) fn by_pod(pods: Vec<KnownPod>, stats: Vec<ContainerStats>) -> Vec<PodUsage> {
     let mut of: BTreeMap<String, Vec<ContainerStats>> = BTreeMap::new();
     for container in stats {
         of.entry(container.pod.uid.clone()).or_default().push(container);
     }
     let pods = pods.into_iter().filter_map(|known| {
         let stats = of.remove(known.pod.uid())?;
-        let mut containers: Vec<ContainerUsage> = stats.into_iter().map(|stats| container(&known, stats)).collect();
+        let mut containers: Vec<ContainerUsage> =
+            stats.into_iter().filter_map(|stats| container(&known, stats)).collect();
         containers.sort_by(|one, other| one.name.cmp(&other.name));
         let mut usage = Usage::default();
         containers.iter().for_each(|container| usage.add(&container.usage));
-        Some(PodUsage { known, usage, containers })
+        (!containers.is_empty()).then_some(PodUsage { known, usage, containers, sandbox: None })
     });
     pods.collect()
 }
 
-fn container(known: &KnownPod, stats: ContainerStats) -> ContainerUsage {
-    let listed = known.listing.containers.iter().find(|it| it.id == stats.id);
+/// Returns `None` unless the container is listed as running. Readers detect a restart by the start time.
+fn container(known: &KnownPod, stats: ContainerStats) -> Option<ContainerUsage> {
+    let listed = known.listing.containers.iter().find(|it| it.id == stats.id)?;
+    let ContainerState::Running { started_at } = listed.state else { return None };
     let named = crate::pod::containers(&known.pod).into_iter().find(|it| it.name() == stats.name);
-    ContainerUsage {
+    Some(ContainerUsage {
         image: named.and_then(|it| it.container.image.clone()).unwrap_or_default(),
-        started_at: listed.and_then(|it| match it.state {
-            ContainerState::Running { started_at } => Some(started_at),
-            ContainerState::Created | ContainerState::Exited(_) => None,
-        }),
+        cgroup: format!("{}/{}", cgroup_parent(&known.pod, CgroupDriver::Cgroupfs), stats.id),
+        statistics: None,
+        started_at,
         usage: Usage {
             at_unix_ns: stats.at_unix_ns,
             cpu_ns: stats.cpu_ns,
@@ -139,7 +191,7 @@ fn container(known: &KnownPod, stats: ContainerStats) -> ContainerUsage {
         layer_inodes: stats.layer_inodes,
         id: stats.id,
         name: stats.name,
-    }
+    })
 }
 
 /// Shortest period for a rate, because shorter ones say little about CPU usage. Kubernetes measures every 10 s.
@@ -163,7 +215,10 @@ impl Rates {
         let containers = measured.pods.iter().flat_map(|pod| &pod.containers).map(|it| (it.id.clone(), it.usage));
         let now: BTreeMap<String, Usage> = containers.chain([(String::new(), measured.node.usage)]).collect();
         let mut rates = rt::lock(&self.0);
-        rates.retain(|id, _| now.contains_key(id));
+        // A counter or a clock that went back begins a new rate.
+        rates.retain(|id, rate| {
+            now.get(id).is_some_and(|it| it.at_unix_ns >= rate.at_unix_ns && it.cpu_ns >= rate.cpu_ns)
+        });
         for (id, Usage { at_unix_ns, cpu_ns, .. }) in now {
             let rate = rates.entry(id).or_insert(Rate { at_unix_ns, cpu_ns, nanocores: None });
             let period = at_unix_ns.saturating_sub(rate.at_unix_ns);
@@ -193,5 +248,6 @@ mod tests {
             [take(10, 5_000), take(12, 9_000), take(20, 5_000)],
             [Some(500_000_000), Some(500_000_000), Some(0)]
         );
+        assert_eq!([take(1, 5_000), take(11, 6_000), take(30, 0)], [None, Some(100_000_000), None]);
     }
 }

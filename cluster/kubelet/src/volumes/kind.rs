@@ -49,7 +49,7 @@ impl Kind {
     }
 
     /// Returns the folder for this kind among a pod's volumes, with Kubernetes' name; `None` for a kind used in place.
-    fn folder(self) -> Option<&'static str> {
+    pub(super) fn folder(self) -> Option<&'static str> {
         match self {
             Kind::EmptyDir => Some("kubernetes.io~empty-dir"),
             Kind::HostPath => None,

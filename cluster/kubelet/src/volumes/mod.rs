@@ -28,6 +28,7 @@ mod payload;
 mod plan;
 mod refresh;
 mod sources;
+mod statistics;
 #[cfg(test)]
 mod tests;
 mod tokens;
@@ -35,6 +36,7 @@ mod update;
 
 pub(crate) use kind::used;
 pub(crate) use plan::group;
+pub(crate) use statistics::ClaimUsage;
 pub(crate) use tokens::token_request;
 
 use crate::agent::{AgentConfig, Folders};
@@ -53,7 +55,7 @@ use mark::sometimes;
 use plan::Found;
 use rt::fs;
 use rt::task::BoxFuture;
-use rt::time::sleep;
+use rt::time::{Instant, sleep};
 use sources::Round;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -86,6 +88,8 @@ struct PodVolumes {
     pod: Arc<Pod>,
     /// Lock for changes of the pod's files.
     turn: Arc<tokio::sync::Mutex<()>>,
+    /// Lock for measurements of its claims.
+    measuring: Arc<tokio::sync::Mutex<()>>,
     /// True once all volumes are set up.
     is_ready: bool,
     /// True if the pod's labels or annotations changed after its files were written.
@@ -183,6 +187,7 @@ impl Volumes {
         let new = || PodVolumes {
             pod: pod.clone(),
             turn: Arc::default(),
+            measuring: Arc::default(),
             is_ready: false,
             is_stale: false,
             immutable: Found::new(),
@@ -195,6 +200,7 @@ impl Volumes {
         let layout = Layout::new(&self.folders, pod.uid());
         let mut failures = Vec::new();
         for volume in volumes {
+            let began = Instant::now();
             let folder = Kind::of(volume).ok().and_then(|kind| layout.volume(kind, &volume.name));
             let written = match (plan::plan(pod, volume, found, self.node), folder.as_deref()) {
                 (Ok(plan::Plan::Claim), Some(link)) => self.link_claim(pod, volume, link).await,
@@ -205,6 +211,7 @@ impl Volumes {
                 (Ok(plan), folder) => apply::set_up(&*self.linux.mounts, &plan, folder, client::clock::wall()).await,
                 (Err(why), _) => Err(why),
             };
+            self.record_mount(pod, volume, written.is_ok(), began.elapsed());
             if let Err(why) = written {
                 sometimes!("volume of a pod cannot be set up");
                 self.say(pod, format!("MountVolume.SetUp failed for volume \"{}\" : {why}", volume.name));

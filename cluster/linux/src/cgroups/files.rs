@@ -111,8 +111,12 @@ pub(super) fn usage(layout: &Layout, read: impl Fn(&str, &str) -> String) -> Usa
 
 /// Returns the value of `name` in a text with a name and a number on each line, or 0 if the name is missing.
 fn value(text: &str, name: &str) -> u64 {
-    let found = text.lines().filter_map(|line| line.split_once(' ')).find(|(found, _)| *found == name);
-    found.and_then(|(_, value)| value.trim().parse().ok()).unwrap_or(0)
+    entry(text, name).unwrap_or(0)
+}
+
+/// Returns the number that follows `name` on a line.
+pub(super) fn entry(text: &str, name: &str) -> Option<u64> {
+    text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '))?.trim().parse().ok()
 }
 
 #[cfg(test)]

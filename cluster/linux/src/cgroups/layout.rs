@@ -11,6 +11,9 @@ pub(super) const CONTROLLERS: [&str; 3] = ["cpu", "memory", "pids"];
 /// Controller that measures processor time in version 1.
 pub(super) const ACCOUNTING: &str = "cpuacct";
 
+/// Controller that measures disks in version 1. The runtime creates its groups.
+pub(super) const BLOCK_IO: &str = "blkio";
+
 /// The version of cgroups that limits pods.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Version {
@@ -43,7 +46,7 @@ impl Layout {
                 "cgroup2" if layout.unified.is_none() => layout.unified = Some(mount.target.clone()),
                 "cgroup" => {
                     for option in &mount.super_options {
-                        if option == ACCOUNTING || CONTROLLERS.contains(&option.as_str()) {
+                        if option == ACCOUNTING || option == BLOCK_IO || CONTROLLERS.contains(&option.as_str()) {
                             layout.separate.entry(option.clone()).or_insert_with(|| mount.target.clone());
                         }
                     }

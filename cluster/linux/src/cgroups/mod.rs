@@ -7,12 +7,15 @@
 mod files;
 mod layout;
 mod real;
+mod statistics;
 
 pub use files::{shares_of_weight, weight_of_shares};
 pub use layout::{Layout, Version};
 pub use real::Real;
+pub use statistics::{DiskIo, Interface, Statistics, Throttling, Traffic};
 
 use crate::BoxFuture;
+use std::collections::BTreeMap;
 use std::io;
 
 /// The machine's control groups.
@@ -48,6 +51,14 @@ pub trait Cgroups: Send + Sync {
     /// # Errors
     /// `NotFound` if there is no such group.
     fn usage<'a>(&'a self, path: &'a str) -> BoxFuture<'a, io::Result<Usage>>;
+
+    /// Reads the detailed counters of the groups directly below a group, by their paths.
+    ///
+    /// # Errors
+    /// `NotFound` if there is no such group; `Unsupported` if the kernel keeps no such counters, like a simulated one.
+    fn statistics_below<'a>(&'a self, _path: &'a str) -> BoxFuture<'a, io::Result<BTreeMap<String, Statistics>>> {
+        Box::pin(async { Err(io::ErrorKind::Unsupported.into()) })
+    }
 
     /// Lists the processes in a group and those below it, in order.
     ///

@@ -2,9 +2,11 @@
 
 use super::files::{usage, writes};
 use super::layout::CONTROLLERS;
+use super::statistics::{self, Statistics};
 use super::{Cgroups, Layout, Limits, Usage};
 use crate::mounts::parse;
 use crate::{BoxFuture, blocking};
+use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::sync::OnceLock;
@@ -64,6 +66,22 @@ impl Cgroups for Real {
                 let folder = at(controller).unwrap_or_default();
                 fs::read_to_string(format!("{folder}/{file}")).unwrap_or_default()
             }))
+        })
+    }
+
+    fn statistics_below<'a>(&'a self, path: &'a str) -> BoxFuture<'a, io::Result<BTreeMap<String, Statistics>>> {
+        let path = path.to_owned();
+        blocking("cgroup statistics", move || {
+            let layout = layout()?;
+            let read = |file: String| fs::read_to_string(file).unwrap_or_default();
+            let (root, mut groups) = (layout.place("memory").1, BTreeMap::new());
+            for folder in below(&format!("{root}{}", plain(&path)?))? {
+                let group = &folder[root.len()..];
+                let own = |controller: &str, file: &str| read(format!("{}{group}/{file}", layout.place(controller).1));
+                groups
+                    .insert(group.to_owned(), statistics::parse(&layout, &own, &|file| read(format!("/proc/{file}"))));
+            }
+            Ok(groups)
         })
     }
 

@@ -42,6 +42,7 @@ sessions!(
     the_environment_is_made_of_every_source,
     containers_start_in_order_and_end_in_order,
     limits_are_those_of_cgroups,
+    a_restarted_container_is_measured,
     a_container_has_the_rights_that_its_spec_gives,
     a_pod_has_its_names_and_resolver,
     volumes_of_every_kind_are_there,

@@ -56,6 +56,7 @@ pub(super) struct UpkeepLoop {
     pub(super) clock: Clock,
     pub(super) linux: Linux,
     pub(super) groups: Option<Groups>,
+    pub(super) metrics: telemetry::Registry,
 }
 
 /// State that is kept from one round to the next.

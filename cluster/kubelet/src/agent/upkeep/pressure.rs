@@ -3,6 +3,7 @@
 
 use super::super::health::{UpkeepPod, UpkeepRequest};
 use super::{Memory, PERIOD, UpkeepLoop};
+use crate::metrics::EVICTIONS;
 use crate::pod::Eviction;
 use crate::upkeep::evict::{self, Candidate};
 use crate::upkeep::measure::Measured;
@@ -35,6 +36,7 @@ impl UpkeepLoop {
         let now = self.clock.now().monotonic;
         let observed = measured.observations();
         let thresholds = upkeep.all_thresholds();
+        thresholds.iter().for_each(|threshold| self.metrics.add(EVICTIONS, [threshold.signal.name()], 0));
         let pressure = memory.watch.look(&thresholds, upkeep.pressure_transition, &observed, now);
         if pressure.starved.as_ref().is_some_and(|threshold| threshold.signal == Signal::Pids) {
             self.count_processes(&pods, &mut measured).await;
@@ -59,6 +61,7 @@ impl UpkeepLoop {
         let next = evict::next(&candidates, threshold.signal, measured.one_disk);
         if let (Some(next), Some(observed)) = (next, observed.get(&threshold.signal)) {
             mark::sometimes!("pod evicted under pressure");
+            self.metrics.add(EVICTIONS, [threshold.signal.name()], 1);
             let grace_s = if threshold.is_hard() { HARD_GRACE_S } else { upkeep.soft_grace_s };
             let message = evict::message(&next, &threshold, *observed);
             self.evict(next.pod, message, Eviction { grace_s, disruption: true }).await;

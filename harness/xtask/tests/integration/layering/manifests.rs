@@ -14,12 +14,13 @@ pub struct Layer {
 pub const LAYERS: &[Layer] = &[
     Layer { folder: "cluster/mark", may_use: &[] },
     Layer { folder: "cluster/rt", may_use: &["mark"] },
+    Layer { folder: "cluster/telemetry", may_use: &["rt"] },
     Layer { folder: "cluster/linux", may_use: &["mark", "rt"] },
     Layer { folder: "cluster/streams", may_use: &["rt"] },
     Layer { folder: "cluster/raft", may_use: &["mark"] },
     Layer { folder: "cluster/store", may_use: &["mark", "rt", "raft"] },
     Layer { folder: "cluster/api", may_use: &["mark"] },
-    Layer { folder: "cluster/client", may_use: &["mark", "rt", "api"] },
+    Layer { folder: "cluster/client", may_use: &["mark", "rt", "telemetry", "api"] },
     Layer { folder: "cluster/cloud", may_use: &["rt"] },
     Layer { folder: "cluster/rbac", may_use: &[] },
     Layer { folder: "cluster/cel", may_use: &["api"] },
@@ -28,10 +29,10 @@ pub const LAYERS: &[Layer] = &[
     Layer { folder: "cluster/admission", may_use: &["api", "cel", "rbac"] },
     Layer {
         folder: "cluster/apiserver",
-        may_use: &["mark", "rt", "streams", "rbac", "api", "store", "apply", "crd", "admission"],
+        may_use: &["mark", "rt", "telemetry", "streams", "rbac", "api", "store", "apply", "crd", "admission"],
     },
     Layer { folder: "cluster/controllers", may_use: &["mark", "rt", "api", "client"] },
-    Layer { folder: "cluster/scheduler", may_use: &["mark", "rt", "api", "client"] },
+    Layer { folder: "cluster/scheduler", may_use: &["mark", "rt", "telemetry", "api", "client"] },
     Layer {
         folder: "cluster/cloudcontrol",
         may_use: &["mark", "rt", "linux", "api", "client", "cloud", "controllers", "kubelet", "scheduler"],
@@ -41,9 +42,15 @@ pub const LAYERS: &[Layer] = &[
     Layer { folder: "cluster/networkpolicy", may_use: &["mark", "rt", "linux", "api", "client"] },
     Layer { folder: "cluster/podnet", may_use: &["mark", "rt", "linux", "api", "client"] },
     Layer { folder: "cluster/ingress", may_use: &["mark", "rt", "api", "client"] },
-    Layer { folder: "cluster/kubelet", may_use: &["mark", "rt", "linux", "streams", "api", "client", "grpc"] },
+    Layer {
+        folder: "cluster/kubelet",
+        may_use: &["mark", "rt", "telemetry", "linux", "streams", "api", "client", "grpc"],
+    },
     Layer { folder: "cluster/grpc", may_use: &["rt"] },
-    Layer { folder: "cluster/cri", may_use: &["mark", "rt", "linux", "streams", "api", "grpc", "kubelet"] },
+    Layer {
+        folder: "cluster/cri",
+        may_use: &["mark", "rt", "telemetry", "linux", "streams", "api", "grpc", "kubelet"],
+    },
     Layer { folder: "cluster/hollow", may_use: &["mark", "rt", "streams", "api", "client", "grpc", "kubelet"] },
     Layer { folder: "cluster/plugins", may_use: &["rt", "api", "grpc", "kubelet"] },
     Layer {
@@ -51,6 +58,7 @@ pub const LAYERS: &[Layer] = &[
         may_use: &[
             "mark",
             "rt",
+            "telemetry",
             "raft",
             "store",
             "api",

@@ -1,0 +1,20 @@
+//! Metrics for Prometheus.
+//!
+//! ```text
+//! events ─▶ Registry ─────────┬─▶ Text ─▶ /metrics
+//! state, read at each scrape ─┘
+//! ```
+//!
+//! There is no global registry, because one process can run many components. A component that nobody can scrape, as
+//! in a trial, has a disabled one. No decision depends on a metric.
+//!
+//! **Invariant:** a metric in a registry has a bounded number of series (`a_metric_has_a_bounded_number_of_series`).
+
+mod histogram;
+pub mod process;
+mod registry;
+mod text;
+
+pub use histogram::{DEFAULT_BUCKETS, Histogram, exponential};
+pub use registry::{Metric, Registry, Timer};
+pub use text::{CONTENT_TYPE, Family, Kind, Text};
