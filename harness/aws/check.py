@@ -17,7 +17,7 @@ import models
 import policies
 import story
 from cluster import Cluster
-from commands import run, step
+from commands import CALLS, run, step
 from mock_aws import ACCOUNT, ADDRESS, PORT, REGION, URL, Mock
 from module import Module
 
@@ -34,6 +34,8 @@ def main() -> None:
     before = mock.inventory()
     module = Module(args.tools, args.archive)
 
+    step("the requests that the client's own tests expect are botocore's")
+    assert run(sys.executable, CALLS.parent.parent / "calls.py") == CALLS.read_text(), f"generate {CALLS} again"
     step("the example is applied, and a second plan is empty")
     cluster_id = module.apply()
     with ExitStack() as processes:

@@ -8,7 +8,6 @@ from pathlib import Path
 from typing import Any
 
 import yaml
-
 from commands import MODULE, Process, run, until
 from mock_aws import ADDRESS, REGION, Mock
 

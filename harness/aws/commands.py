@@ -11,6 +11,8 @@ T = TypeVar("T")
 BEGUN = time.monotonic()
 HERE = Path(__file__).resolve().parent
 MODULE = HERE.parent.parent / "cluster/cloud/terraform"
+# Every request of the query protocol that the client can send.
+CALLS = MODULE.parent / "tests/integration/calls.txt"
 
 
 class CommandError(Exception):

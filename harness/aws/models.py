@@ -7,7 +7,6 @@ from functools import cache
 from typing import Any
 
 import botocore.session
-
 from mock_aws import Request
 
 SIGNATURE_HEADERS = {"x-amz-content-sha256", "x-amz-date", "x-amz-security-token"}

@@ -7,7 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
-from commands import HERE, run
+from commands import CALLS, HERE, run
 from mock_aws import ACCOUNT, REGION, Mock, Request
 
 CLUSTER_TAG = "seaworthy.dev/cluster"
@@ -45,6 +45,8 @@ def check(mock: Mock, cluster: str, tools: Path) -> list[str]:
         role: mock.call("iam", "get_role_policy", "PolicyDocument", RoleName=role, PolicyName="seaworthy")
         for role in {question.role for question in asked}
     }
+    for operation in re.findall(r"> Action=(\w+)", CALLS.read_text()):
+        assert f':{operation}"' in json.dumps(policies), f"no policy names {operation}"
     task = json.dumps({"account": ACCOUNT, "policies": policies, "questions": asked})
     verdicts = dict(zip(asked, run("node", HERE / "simulate.cjs", tools, stdin=task).splitlines(), strict=True))
     print(f"{len(allowed)} permissions are needed, and {len(forbidden)} other requests must be denied")

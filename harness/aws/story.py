@@ -16,7 +16,11 @@ def tell(cluster: Cluster) -> None:
     found(cluster)
     lose_one_volume(cluster)
     restore(cluster, take_snapshots(cluster))
+    # The controller watches the servers for two minutes before it replaces one, so the application runs meanwhile.
+    outdated = change_template(cluster, "s3")
     run_application(cluster)
+    step("a server with an outdated launch template is replaced")
+    until("a new instance", lambda: cluster.instance("s3")["InstanceId"] != outdated)
 
 
 def found(cluster: Cluster) -> None:
@@ -94,6 +98,16 @@ def restore(cluster: Cluster, snapshot: str) -> None:
     cluster.await_members()
     names = cluster.kubectl("get", "configmaps")
     assert "kept" in names and "undone" not in names and Path("s1/data-0/store").exists()
+
+
+def change_template(cluster: Cluster, group: str) -> str:
+    """Gives a group a new version of its launch template, and returns its present instance."""
+    call, name = cluster.mock.call, f"{cluster.id}-{group}"
+    old = call("ec2", "describe_launch_template_versions", "LaunchTemplateVersions[0]", LaunchTemplateName=name)
+    call("ec2", "create_launch_template_version", LaunchTemplateName=name, LaunchTemplateData=old["LaunchTemplateData"])
+    template = {"LaunchTemplateId": old["LaunchTemplateId"], "Version": "2"}
+    call("autoscaling", "update_auto_scaling_group", AutoScalingGroupName=name, LaunchTemplate=template)
+    return str(cluster.instance(group)["InstanceId"])
 
 
 def run_application(cluster: Cluster) -> None:

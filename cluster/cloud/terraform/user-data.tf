@@ -43,7 +43,7 @@ locals {
     RELEASE_SHA256                    = local.release_sha256
     AWS_DEFAULT_REGION                = local.region
     AWS_ENDPOINT_URL                  = var.endpoints.services
-    AWS_EC2_METADATA_SERVICE_ENDPOINT = var.endpoints.metadata
+    AWS_EC2_METADATA_SERVICE_ENDPOINT = var.endpoints.metadata == null ? null : "${var.endpoints.metadata}/"
   }
 
   # JSON's strings, numbers and lists are valid TOML.

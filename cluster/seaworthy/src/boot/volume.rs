@@ -73,7 +73,6 @@ async fn mount_disk(volume: &str, target: &str) -> io::Result<()> {
     if disk.format_if_empty().await? {
         tracing::info!("formatted {volume}, which was empty");
     }
-    rt::fs::create_dir_all(target, 0o700).await?;
     disk.mount(target, &[]).await?;
     // systemd may give the server's user ID to another unit, which must not reach the data by this path.
     rt::fs::chmod(target, 0o700).await?;
