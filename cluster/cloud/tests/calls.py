@@ -7,8 +7,8 @@ from typing import Any
 from urllib.parse import urlencode
 from xml.sax.saxutils import escape
 
-import botocore.serialize  # type: ignore
-import botocore.session  # type: ignore
+import botocore.serialize
+import botocore.session
 
 SESSION = botocore.session.get_session()
 TIME = "2026-01-02T03:04:05.000Z"

@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
-import grpc  # type: ignore
+import grpc
 
 CERTIFICATE = Path("grpc.pem").read_bytes()
 
