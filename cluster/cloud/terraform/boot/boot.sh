@@ -35,8 +35,8 @@ install_release() {
 
 mount_data() {
   volume=/var/lib/seaworthy-volume
-  seaworthy boot mount --log info --config /etc/seaworthy/server.toml $volume
-  data=$(seaworthy boot prepare --log info --config /etc/seaworthy/server.toml $volume)
+  seaworthy boot mount --log warn,seaworthy::boot=info --config /etc/seaworthy/server.toml $volume
+  data=$(seaworthy boot prepare --log warn,seaworthy::boot=info --config /etc/seaworthy/server.toml $volume)
   # systemd gives the files to the server's user only if the directory has another owner.
   chown root:root "$data"
   install -d -m 700 /var/lib/private "$state"

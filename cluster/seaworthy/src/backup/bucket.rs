@@ -3,10 +3,11 @@
 use super::error::{BackupError, at};
 use super::file::{Verified, absolute, verify};
 use super::format::fingerprint;
-use super::restore::restore;
+use super::restore::restore_as;
 use crate::boot::records::{SNAPSHOT_TOKENS, SNAPSHOTS};
 use crate::files;
 use crate::join::JoinToken;
+use crate::membership::Named;
 use cloud::aws::Bucket;
 
 /// Size of the ranges in which a snapshot is downloaded, which bounds memory.
@@ -35,10 +36,11 @@ pub(super) async fn remove(bucket: &Bucket, name: &str) -> Result<(), BackupErro
     Ok(bucket.delete(&format!("{SNAPSHOTS}{name}")).await?)
 }
 
-/// Restores the snapshot `name` into `data_dir`, through a temporary file in `scratch_dir`. The call can be repeated.
+/// Restores the snapshot `name` as the `data_dir` of `server`, through a file in `scratch_dir`. The call can be repeated.
 pub(crate) async fn restore_from_bucket(
     bucket: &Bucket,
     name: &str,
+    server: &Named,
     scratch_dir: &str,
     data_dir: &str,
 ) -> Result<(), BackupError> {
@@ -47,7 +49,7 @@ pub(crate) async fn restore_from_bucket(
     let key = format!("{SNAPSHOT_TOKENS}{}", verify(&path, &[]).await?.header.token_fingerprint);
     let token = bucket.get(&key).await?.and_then(|text| String::from_utf8_lossy(&text).parse().ok());
     let missing = || BackupError::Refused(format!("the bucket lacks the server token of {name}; upload it as {key}"));
-    restore(&path, &[token.ok_or_else(missing)?], data_dir, None).await?;
+    restore_as(Some(server), &path, &[token.ok_or_else(missing)?], data_dir, None).await?;
     rt::fs::remove_file(&path).await.map_err(at(&path))
 }
 

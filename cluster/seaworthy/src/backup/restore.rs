@@ -7,7 +7,7 @@ use super::{Header, Successor, successor};
 use crate::data_dir::{DataDir, OF_A_NEW_DIRECTORY, Purpose, UNFINISHED, VERSION};
 use crate::files;
 use crate::join::JoinToken;
-use crate::membership::KnownCluster;
+use crate::membership::{KnownCluster, Named};
 use crate::{PodRange, ServiceCidr};
 use rt::disk::Dir;
 use rt::task::BoxFuture;
@@ -41,30 +41,38 @@ pub fn restore<'a>(
     data_dir: &'a str,
     key_file: Option<&'a str>,
 ) -> BoxFuture<'a, Result<Restored, BackupError>> {
-    Box::pin(async move {
-        assert!(!tokens.is_empty(), "a restore needs a token");
-        require_unused(data_dir).await?;
-        let mut pieces = Vec::new();
-        let snapshot = file::read(path, tokens, |piece| pieces.push(piece)).await?.header;
-        let (Preamble { origin, keyring, family, generation }, state) =
-            source::parse(pieces).map_err(|error| BackupError::Format { file: path.to_owned(), error })?;
+    Box::pin(restore_as(None, path, tokens, data_dir, key_file))
+}
 
-        let _lock = DataDir::lock(data_dir).await?;
-        // A server may have used the directory while the file was read.
-        require_unused(data_dir).await?;
-        let dir = Dir::open(data_dir).await.map_err(at(data_dir))?;
-        files::replace(&dir, UNFINISHED, MARKER).await.map_err(at(data_dir))?;
-        keyring.write(&dir, key_file.map(file::absolute).transpose()?.as_deref()).await?;
-        let (is_up, ranges) = (origin.is_up, origin.ranges);
-        let known = KnownCluster::new(origin.server, Vec::new(), ranges, None);
-        let cluster =
-            successor::create(&dir, known, state, &Roster { family, generation, ..Roster::default() }).await?;
-        // Written last, so that versions which do not know the marker refuse the directory too.
-        let purpose = if is_up { Purpose::Up } else { Purpose::Server };
-        files::replace(&dir, VERSION, purpose.format()).await.map_err(at(data_dir))?;
-        successor::finish(&dir).await?;
-        Ok(Restored { snapshot, cluster, is_up, pods: ranges.pods, services: ranges.services })
-    })
+/// Restores like [`restore`]. The directory belongs to `server`, by default to the one that took the snapshot.
+pub(super) async fn restore_as(
+    server: Option<&Named>,
+    path: &str,
+    tokens: &[JoinToken],
+    data_dir: &str,
+    key_file: Option<&str>,
+) -> Result<Restored, BackupError> {
+    assert!(!tokens.is_empty(), "a restore needs a token");
+    require_unused(data_dir).await?;
+    let mut pieces = Vec::new();
+    let snapshot = file::read(path, tokens, |piece| pieces.push(piece)).await?.header;
+    let (Preamble { origin, keyring, family, generation }, state) =
+        source::parse(pieces).map_err(|error| BackupError::Format { file: path.to_owned(), error })?;
+
+    let _lock = DataDir::lock(data_dir).await?;
+    // A server may have used the directory while the file was read.
+    require_unused(data_dir).await?;
+    let dir = Dir::open(data_dir).await.map_err(at(data_dir))?;
+    files::replace(&dir, UNFINISHED, MARKER).await.map_err(at(data_dir))?;
+    keyring.write(&dir, key_file.map(file::absolute).transpose()?.as_deref()).await?;
+    let (is_up, ranges) = (origin.is_up, origin.ranges);
+    let known = KnownCluster::new(server.cloned().unwrap_or(origin.server), Vec::new(), ranges, None);
+    let cluster = successor::create(&dir, known, state, &Roster { family, generation, ..Roster::default() }).await?;
+    // Written last, so that versions which do not know the marker refuse the directory too.
+    let purpose = if is_up { Purpose::Up } else { Purpose::Server };
+    files::replace(&dir, VERSION, purpose.format()).await.map_err(at(data_dir))?;
+    successor::finish(&dir).await?;
+    Ok(Restored { snapshot, cluster, is_up, pods: ranges.pods, services: ranges.services })
 }
 
 async fn require_unused(data_dir: &str) -> Result<(), BackupError> {

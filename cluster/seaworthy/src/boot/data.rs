@@ -8,7 +8,11 @@ use crate::membership::{Stage, bootstrap};
 use crate::{Named, PreparedCluster, ProcessError, backup};
 use cloud::aws::Bucket;
 use rt::task::BoxFuture;
-use rt::time::Timestamp;
+use rt::time::{Timestamp, timeout};
+use std::time::Duration;
+
+/// Time limit of an attempt to join. It outlasts an election and the handshakes with servers that are off.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The next step towards a data directory that a server can start from.
 enum Step<'a> {
@@ -38,14 +42,14 @@ fn plan<'a>(records: &'a Records, name: &str, is_used: bool) -> Step<'a> {
     }
 }
 
-/// Prepares a data directory below `volume` for the server `name`, one of `servers`, and returns its path. Waits as long as
+/// Prepares a data directory below `volume` for the server `own`, one of `servers`, and returns its path. Waits as long as
 /// necessary, and logs why.
-pub fn prepare<'a>(bucket: &'a Bucket, name: &'a str, servers: &'a [Named], volume: &'a str) -> BoxFuture<'a, String> {
-    Box::pin(repeat(move || step(bucket, name, servers, volume)))
+pub fn prepare<'a>(bucket: &'a Bucket, own: &'a Named, servers: &'a [Named], volume: &'a str) -> BoxFuture<'a, String> {
+    Box::pin(repeat(move || step(bucket, own, servers, volume)))
 }
 
-async fn step(bucket: &Bucket, name: &str, servers: &[Named], volume: &str) -> Result<Option<String>, BootError> {
-    let records = Records::read(bucket).await?;
+async fn step(bucket: &Bucket, own: &Named, servers: &[Named], volume: &str) -> Result<Option<String>, BootError> {
+    let (name, records) = (&own.name, Records::read(bucket).await?);
     let path = format!("{volume}/{}", records.directory());
     match plan(&records, name, Stage::has_been_member(&path).await?) {
         Step::Resume => {
@@ -68,7 +72,9 @@ async fn step(bucket: &Bucket, name: &str, servers: &[Named], volume: &str) -> R
             Ok(Some(path))
         }
         Step::Restore(request) => {
-            backup::restore_from_bucket(bucket, &request.snapshot, volume, &path).await.map_err(BootError::Restore)?;
+            backup::restore_from_bucket(bucket, &request.snapshot, own, volume, &path)
+                .await
+                .map_err(BootError::Restore)?;
             tracing::info!("{name} has restored {}", request.snapshot);
             Ok(None)
         }
@@ -89,7 +95,8 @@ async fn fetch_keys(bucket: &Bucket, name: &str, servers: &[Named]) -> Result<Ke
     let token = String::from_utf8_lossy(&token).parse().map_err(|_| BootError::Damaged(TOKEN))?;
     let others = servers.iter().filter(|server| server.name != name);
     let apis: Vec<String> = others.map(|server| server.api.clone()).collect();
-    Ok(bootstrap::ask_for_keys(&apis, &token, name).await?)
+    let answer = timeout(JOIN_TIMEOUT, bootstrap::ask_for_keys(&apis, &token, name)).await;
+    Ok(answer.map_err(|_| BootError::NoMajority(apis.join(" or ")))??)
 }
 
 async fn place_to_join(keyring: &Keyring, path: &str) -> Result<(), ProcessError> {

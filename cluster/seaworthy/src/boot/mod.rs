@@ -37,9 +37,11 @@ enum BootError {
     #[error("{0} in the cluster's bucket is damaged; put back its previous version")]
     Damaged(&'static str),
     #[error(
-        "cannot rejoin the cluster: {0}. It is never founded again: if most servers have lost their volumes, restore a \
-         snapshot with cluster.sh"
+        "cannot rejoin through {0}, which needs a running majority. The cluster is never founded again: if most \
+         servers have lost their volumes, restore a snapshot with cluster.sh"
     )]
+    NoMajority(String),
+    #[error("cannot rejoin the cluster: {0}")]
     Join(#[from] JoinError),
     #[error(
         "cannot restore: {0}. Request another snapshot, or delete restore.json from the bucket to return to the old data"

@@ -50,8 +50,8 @@ pub async fn run(args: BootArgs) -> Result<(), Failure> {
     let missing = |what| Failure::Usage(format!("{file} must set {what}"));
     let settings = config.options.aws.ok_or_else(|| missing("cloud"))?;
     let bucket = settings.bucket.ok_or_else(|| missing("aws-bucket"))?.name;
-    let name = config.name.filter(|name| config.servers.iter().any(|server| server.name == *name));
-    let name = name.ok_or_else(|| missing("name to that of an entry in server"))?;
+    let own = config.servers.iter().find(|server| Some(&server.name) == config.name.as_ref());
+    let own = own.ok_or_else(|| missing("name to that of an entry in server"))?;
     if config.options.encryption_key_file.is_some() {
         return Err(Failure::Usage(format!(
             "remove encryption-key-file from {file}: only the volume outlives a machine"
@@ -60,7 +60,7 @@ pub async fn run(args: BootArgs) -> Result<(), Failure> {
     let aws = Aws::connect(settings.client).await.map_err(ProcessError::from)?;
     match args.step {
         Step::Mount(_) => boot::mount(&aws, dir).await,
-        Step::Prepare(_) => say(&boot::prepare(&aws.bucket(&bucket), &name, &config.servers, dir).await)?,
+        Step::Prepare(_) => say(&boot::prepare(&aws.bucket(&bucket), own, &config.servers, dir).await)?,
     }
     Ok(())
 }

@@ -133,7 +133,7 @@ impl Bootstrap<'_> {
     }
 }
 
-/// Asks the API servers once for the cluster's keys, on behalf of the server `name`.
+/// Asks the API servers for the cluster's keys, on behalf of the server `name`.
 pub(crate) async fn ask_for_keys(apis: &[String], token: &JoinToken, name: &str) -> Result<Keyring, JoinError> {
     let welcome = join::ask(apis, token, Role::Server, name, None).await?;
     let given = welcome.server.ok_or_else(|| JoinError::NotUnderstood("it contains no keys".to_owned()))?;
