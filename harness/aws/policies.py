@@ -67,8 +67,10 @@ def questions(request: Request) -> Iterator[Question]:
         # A listener is authorized on its balancer alone.
         if operation != "CreateListener":
             yield Question(role, request.action, new, requested)
-        tagging = "ec2:CreateTags" if service == "ec2" else f"{service}:AddTags"
-        yield Question(role, tagging, new, (*requested, (f"{service}:CreateAction", operation)))
+        # The simulator knows AddTags only for balancers. The module's statement covers all types of resources alike.
+        balancer = f"arn:aws:{service}:{REGION}:{ACCOUNT}:{NEW_RESOURCES['CreateLoadBalancer']}"
+        tagging = ("ec2:CreateTags", new) if service == "ec2" else (f"{service}:AddTags", balancer)
+        yield Question(role, *tagging, (*requested, (f"{service}:CreateAction", operation)))
     elif not request.resources and operation != "GetCallerIdentity":
         yield Question(role, request.action, "*")
     for arn, tags in request.resources.items():

@@ -104,6 +104,8 @@ def change_template(cluster: Cluster, group: str) -> str:
     """Gives a group a new version of its launch template, and returns its present instance."""
     call, name = cluster.mock.call, f"{cluster.id}-{group}"
     old = call("ec2", "describe_launch_template_versions", "LaunchTemplateVersions[0]", LaunchTemplateName=name)
+    # moto cannot launch a later version that has user data.
+    del old["LaunchTemplateData"]["UserData"]
     call("ec2", "create_launch_template_version", LaunchTemplateName=name, LaunchTemplateData=old["LaunchTemplateData"])
     template = {"LaunchTemplateId": old["LaunchTemplateId"], "Version": "2"}
     call("autoscaling", "update_auto_scaling_group", AutoScalingGroupName=name, LaunchTemplate=template)
