@@ -30,7 +30,11 @@ fn watches() -> Vec<Watch> {
         }),
         Watch::map::<StorageClass>(|caches, _| keys(caches, |claim| bound_volume(claim).is_none())),
         Watch::map::<Pod>(|_, pod| volume::claims_of(pod).map(|(_, name)| Key::new(pod.namespace(), &name)).collect()),
-        Watch::lookup::<Node>(),
+        Watch::map::<Node>(|caches, node| {
+            let selects = |claim: &Claim| claim.annotations().get(SELECTED_NODE).is_some_and(|it| it == node.name());
+            keys(caches, |claim| bound_volume(claim).is_none() && selects(claim))
+        })
+        .if_changed::<Node>(|old, new| old.labels() != new.labels()),
     ]
 }
 
