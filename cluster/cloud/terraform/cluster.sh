@@ -89,6 +89,7 @@ clean-up() {
     --query "AutoScalingGroups[?!Status && Tags[?Key == 'seaworthy.dev/cluster' && Value == '$cluster']].AutoScalingGroupName")
   for id in $ids; do aws autoscaling delete-auto-scaling-group --force-delete --auto-scaling-group-name "$id"; done
   # Covers instances that are protected from scale-in or detached from their group.
+  # shellcheck disable=SC2119 # the filters are optional
   ids=$(instances)
   for id in $ids; do aws ec2 terminate-instances --instance-ids "$id" >/dev/null; done
   wait_until "the machines are terminated" is_empty instances
