@@ -7,12 +7,12 @@
 //!
 //! [`crate::nodes`] is the servers' side.
 
+use crate::agent_process::AgentProcessConfig;
 use crate::data_dir::DataDir;
 use crate::identity::{NetworkKeys, is_old, secret};
 use crate::join::{Caller, JoinError, JoinRequest, JoinResponse, JoinToken, Keys, Role, node_user};
 use crate::nodes::{CheckIn, Checked};
 use crate::process_error::ProcessError;
-use crate::processes::AgentProcessConfig;
 use crate::{aws, files, known_servers};
 use client::Servers;
 use cloud::aws::Aws;

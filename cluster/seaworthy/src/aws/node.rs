@@ -1,9 +1,9 @@
 //! An agent on EC2: its name, its proof of identity, its Node's facts and its logins to ECR.
 
 use crate::agent::AgentConfig;
+use crate::agent_process::AgentProcessConfig;
 use crate::join::{JoinToken, Role};
 use crate::process_error::ProcessError;
-use crate::processes::AgentProcessConfig;
 use api::core::v1::NodeAddress;
 use bytes::Bytes;
 use client::Backoff;
