@@ -1,0 +1,91 @@
+//! The timing of an application's containers, and the user's expectations. [`crate::input`] reads them from a file.
+
+use serde::{Deserialize, Serialize};
+
+/// The settings of the drills, with all names resolved.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Settings {
+    /// The timing of workloads that have none of their own.
+    pub timing: Timing,
+    pub timings: Vec<(Target, Timing)>,
+    /// In the order of the file.
+    pub expectations: Vec<Expectation>,
+}
+
+impl Settings {
+    /// Returns the timing of a workload's containers.
+    pub fn timing_of(&self, kind: &str, namespace: &str, name: &str) -> Timing {
+        let own = self.timings.iter().find(|(target, _)| target.is(kind, namespace, name));
+        own.map_or(self.timing, |(_, timing)| *timing)
+    }
+
+    /// Returns the limits for a workload or Service in a drill, such as `node-loss`. Later expectations override
+    /// earlier ones.
+    pub fn limits(&self, drill: &str, kind: &str, namespace: &str, name: &str) -> Limits {
+        let mut limits = Limits::default();
+        for Expectation { target, drills, limits: set } in &self.expectations {
+            let in_drill = drills.is_empty() || drills.iter().any(|other| other == drill);
+            if in_drill && target.as_ref().is_none_or(|target| target.is(kind, namespace, name)) {
+                limits = Limits {
+                    ignore: set.ignore,
+                    max_outage_seconds: set.max_outage_seconds.or(limits.max_outage_seconds),
+                    min_ready: set.min_ready.or(limits.min_ready),
+                    max_heal_seconds: set.max_heal_seconds.or(limits.max_heal_seconds),
+                };
+            }
+        }
+        limits
+    }
+}
+
+/// The times that a container takes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Timing {
+    /// From its start until it serves and its probes pass.
+    pub start_seconds: u32,
+    /// From SIGTERM until it exits.
+    pub shutdown_seconds: u32,
+}
+
+impl Default for Timing {
+    fn default() -> Self {
+        Self { start_seconds: 5, shutdown_seconds: 1 }
+    }
+}
+
+/// A workload or Service of the application.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Target {
+    pub kind: String,
+    pub namespace: String,
+    pub name: String,
+}
+
+impl Target {
+    fn is(&self, kind: &str, namespace: &str, name: &str) -> bool {
+        self.kind == kind && self.namespace == namespace && self.name == name
+    }
+}
+
+/// Limits that the user has set.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Expectation {
+    /// `None` for all workloads and Services.
+    pub target: Option<Target>,
+    /// Names of drills; empty for all.
+    pub drills: Vec<String>,
+    pub limits: Limits,
+}
+
+/// The conditions under which a workload or Service passes a drill.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Limits {
+    /// True if it passes whatever happens to it.
+    pub ignore: bool,
+    /// The longest time that a Service may be without ready endpoints. `None` allows no outage.
+    pub max_outage_seconds: Option<u32>,
+    /// The fewest ready replicas of a workload.
+    pub min_ready: Option<u32>,
+    /// The longest time until all replicas of a workload are ready again.
+    pub max_heal_seconds: Option<u32>,
+}
