@@ -1,0 +1,206 @@
+//! The result of drills, as plain data. Times are simulated milliseconds.
+
+use serde::Serialize;
+use serde_json::Value;
+use std::fmt;
+use std::str::FromStr;
+
+/// The result of all drills of an application.
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
+pub struct Outcome {
+    pub nodes: usize,
+    pub zones: usize,
+    /// Number of pods before the first fault.
+    pub pods: usize,
+    /// Number of runs, without those that tried remedies.
+    pub runs: usize,
+    /// The drills that ran. There are none if the application does not come up.
+    pub drills: Vec<Drill>,
+    /// The expectations that do not hold, the most serious first. The application passes if there are none.
+    pub findings: Vec<Finding>,
+    /// One answer for each subject and drill, in that order.
+    pub answers: Vec<Answer>,
+    /// Sentences about what the simulated cluster assumed or left out.
+    pub assumptions: Vec<String>,
+}
+
+/// A kind of disruption.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Drill {
+    /// A node loses power and does not return.
+    NodeLoss,
+    /// All nodes of a zone lose power and do not return.
+    ZoneLoss,
+    /// Each node in turn is cordoned, drained and uncordoned.
+    Drain,
+    /// Every workload gets a new version.
+    Rollout,
+    /// Every workload gets a version that never serves, and is then rolled back.
+    BadRollout,
+    /// The control plane is down for a while.
+    ControlPlaneLoss,
+    /// Reboots, partitions and restarts strike one after the other.
+    Storm,
+}
+
+/// A workload, a Service, or another object that a finding is about.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub struct Subject {
+    pub namespace: String,
+    pub name: String,
+    pub kind: String,
+}
+
+/// One run. The same input and case give the same run.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub struct Case {
+    /// `None` for the start of the application, before any fault.
+    pub drill: Option<Drill>,
+    pub seed: u64,
+    /// The node or zone that is lost.
+    pub target: Option<String>,
+}
+
+/// The worst that happened to a subject in the runs of one drill.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct Answer {
+    pub subject: Subject,
+    pub drill: Drill,
+    /// Ready replicas, or endpoints of a Service, before the fault.
+    pub replicas: u32,
+    /// The fewest that were ready and able to serve.
+    pub fewest_ready: u32,
+    /// The longest time of one run without any.
+    pub outage_ms: u64,
+    /// True if there was still none at the end of a run, so that `outage_ms` is only a lower bound.
+    pub outage_lasts: bool,
+    /// The longest time from the first loss until all replicas were back; `None` for never.
+    pub heal_ms: Option<u64>,
+    /// Sentences that explain an outage or a failure to heal.
+    pub causes: Vec<String>,
+}
+
+/// An expectation that does not hold, for one cause.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct Finding {
+    pub subject: Subject,
+    pub violation: Violation,
+    /// One sentence with the subject, what happened and why.
+    pub summary: String,
+    /// Further sentences, such as the messages of the scheduler.
+    pub details: Vec<String>,
+    /// All drills in which it happened.
+    pub drills: Vec<Drill>,
+    /// The run that the summary and the timeline describe.
+    pub case: Case,
+    pub timeline: Timeline,
+    pub remedy: Option<Remedy>,
+}
+
+/// The ways in which an application fails, the most serious first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Violation {
+    /// It does not come up even without faults.
+    NotUp,
+    DrainStuck,
+    RolloutStuck,
+    /// A Service is without endpoints for longer than expected.
+    Outage,
+    /// Fewer replicas are ready than expected.
+    TooFewReady,
+    /// Healing takes longer than expected.
+    SlowHealing,
+}
+
+/// The course of one run for one subject. Times count from the start of the drill.
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
+pub struct Timeline {
+    pub duration_ms: u64,
+    /// Number of replicas that the subject should have.
+    pub replicas: u32,
+    /// Pairs of a time and the number of ready replicas from then on, beginning at 0.
+    pub ready: Vec<(u64, u32)>,
+    pub events: Vec<Event>,
+}
+
+/// An entry of a timeline.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct Event {
+    pub at_ms: u64,
+    /// True for an action of the drill, false for a reaction of the cluster.
+    pub is_fault: bool,
+    pub text: String,
+}
+
+/// A change that removed a finding on the same seeds, and caused no other.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct Remedy {
+    /// An imperative sentence.
+    pub summary: String,
+    pub changes: Vec<Change>,
+    /// Number of runs in which it was tried.
+    pub runs: usize,
+}
+
+/// A part of a remedy.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+#[serde(rename_all = "kebab-case", tag = "action")]
+pub enum Change {
+    /// A strategic merge patch, the default type of `kubectl patch`.
+    Patch { subject: Subject, patch: Value },
+    /// A new object, for `kubectl apply`.
+    Create { object: Value },
+    /// One more node like each of these.
+    AddNodes { like: Vec<String> },
+}
+
+impl Drill {
+    pub const ALL: [Self; 7] = [
+        Self::NodeLoss,
+        Self::ZoneLoss,
+        Self::Drain,
+        Self::Rollout,
+        Self::BadRollout,
+        Self::ControlPlaneLoss,
+        Self::Storm,
+    ];
+
+    /// Returns the name on the command line.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::NodeLoss => "node-loss",
+            Self::ZoneLoss => "zone-loss",
+            Self::Drain => "drain",
+            Self::Rollout => "rollout",
+            Self::BadRollout => "bad-rollout",
+            Self::ControlPlaneLoss => "control-plane-loss",
+            Self::Storm => "storm",
+        }
+    }
+}
+
+impl FromStr for Drill {
+    type Err = String;
+
+    fn from_str(name: &str) -> Result<Self, String> {
+        let unknown = || format!("no drill is named {name:?}; drills are: {}", Self::ALL.map(Self::name).join(", "));
+        Self::ALL.into_iter().find(|drill| drill.name() == name).ok_or_else(unknown)
+    }
+}
+
+impl fmt::Display for Drill {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+impl fmt::Display for Subject {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.namespace.as_str() {
+            "" | "default" => write!(f, "{} {}", self.kind, self.name),
+            namespace => write!(f, "{} {namespace}/{}", self.kind, self.name),
+        }
+    }
+}
