@@ -261,7 +261,7 @@ impl Scheduler {
         self.compare_with_assumed(&pod, now);
         self.queue.remove(&pod.uid);
         self.gated_unreported.remove(&pod.uid);
-        self.release(&pod.uid, Some(pod.node_name()), now);
+        self.release(&pod.uid, Some((&pod, pod.node_name())), now);
         match self.cache.put_pod(pod.clone()) {
             None => self.observe(ClusterEvent::PodAdded(pod), now),
             Some(old) => self.observe_update(old, pod, now),
@@ -318,12 +318,12 @@ impl Scheduler {
         let before = self.queue.get(&pod.uid).map(|old| old.nominated_node_name().to_owned()).unwrap_or_default();
         let (held, named) = (self.nominated.node_of(&pod.uid).map(str::to_owned), pod.nominated_node_name());
         if !named.is_empty() && named != before {
-            self.nominated.set(pod.clone(), named);
+            self.reserve(pod, named, now);
         } else if let Some(held) = held {
             if named.is_empty() && !before.is_empty() {
                 self.release(&pod.uid, None, now);
             } else {
-                self.nominated.set(pod.clone(), &held);
+                self.reserve(pod, &held, now);
             }
         }
     }
@@ -336,18 +336,25 @@ impl Scheduler {
     }
 
     /// Removes a pod's nomination. Unless the pod is now on that node, other pods may take the place.
-    fn release(&mut self, uid: &str, now_on: Option<&str>, now: Duration) {
-        if let Some((pod, node)) = self.nominated.remove(uid)
-            && now_on != Some(node.as_str())
-        {
+    fn release(&mut self, uid: &str, now_on: Option<(&Arc<PodInfo>, &str)>, now: Duration) {
+        let Some((old, held)) = self.nominated.remove(uid) else { return };
+        if let Some((new, _)) = now_on.filter(|(_, node)| *node == held) {
+            self.observe_update(old, new.clone(), now);
+        } else {
             sometimes!("node that was held for a pod is free again");
-            self.observe(ClusterEvent::PodRemoved(pod), now);
+            self.observe(ClusterEvent::PodRemoved(old), now);
         }
+    }
+
+    /// Nominates a pod, and wakes the pods that only its earlier nomination kept out.
+    fn reserve(&mut self, pod: &Arc<PodInfo>, node: &str, now: Duration) {
+        self.release(&pod.uid, Some((pod, node)), now);
+        self.nominated.set(pod.clone(), node);
     }
 
     fn assume(&mut self, pod: &Arc<PodInfo>, node: &str, now: Duration) {
         self.cache.assume(pod.clone(), node);
-        self.release(&pod.uid, Some(node), now);
+        self.release(&pod.uid, Some((pod, node)), now);
     }
 
     fn forget(&mut self, uid: &str, now: Duration) {
@@ -361,8 +368,7 @@ impl Scheduler {
             Nomination::Keep => {}
             Nomination::Clear => self.release(&pod.uid, None, now),
             Nomination::Preempt(preemption) => {
-                self.release(&pod.uid, Some(&preemption.node), now);
-                self.nominated.set(pod.clone(), &preemption.node);
+                self.reserve(pod, &preemption.node, now);
                 for other in &preemption.no_longer_nominated {
                     sometimes!("nomination of a less important pod was cleared");
                     // It may have reserved more than this pod needs.

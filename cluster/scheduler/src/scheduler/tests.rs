@@ -215,6 +215,29 @@ fn a_pod_that_is_bound_otherwise_than_assumed_wakes_the_pods_that_it_kept_out() 
 }
 
 #[test]
+fn a_nominated_pod_that_changes_wakes_the_pods_that_it_kept_out() {
+    for (waiting, changed, parked) in [
+        ("b anti:host:team=red", "a nominated=n1 cpu=2 label:team=red", true),
+        ("b anti:host:team=red", "a nominated=n1 cpu=2 label:team=green", false),
+        ("b anti:host:team=red", "a on=n1 cpu=2 label:team=green", false),
+        ("b cpu=1", "a nominated=n1 cpu=2 label:team=green", true),
+        ("b cpu=1", "a nominated=n1 cpu=1 label:team=red", false),
+        ("b cpu=1", "a nominated=n2 cpu=2 label:team=red", false),
+        ("b cpu=1", "a on=n1 cpu=1 label:team=red", false),
+    ] {
+        let (mut scheduler, now) = (Scheduler::new(Profiles::default()), seconds(1));
+        scheduler.put_node(node("n1 cpu=2"), Duration::ZERO);
+        scheduler.put_pod(pod_object(waiting), Duration::ZERO);
+        scheduler.put_pod(pod_object("a nominated=n1 cpu=2 label:team=red"), now);
+        let job = scheduler.next(now, 0).unwrap();
+        scheduler.finish(&job, &Outcome::Done, now);
+        assert_eq!(scheduler.summary(now).queue.unschedulable, 1);
+        scheduler.put_pod(pod_object(changed), now);
+        assert_eq!(scheduler.summary(now).queue.unschedulable == 1, parked, "{waiting} after {changed}");
+    }
+}
+
+#[test]
 fn a_pod_is_the_first_of_its_set_once_the_node_of_the_others_is_removed() {
     let mut cluster = Cluster::new();
     cluster.node("n1 cpu=1 zone=a");
