@@ -494,6 +494,7 @@ pub(crate) mod tests {
                 Observation::Leads { at_ns: 2, member: 0, term: 2 },
             ],
             cluster: <_>::default(),
+            knobs: Vec::new(),
             marks: BTreeMap::from([("vote granted".to_owned(), 3)]),
             healed_ns: 0,
             ended_ns: 100_000_000_000,

@@ -95,7 +95,7 @@ impl ClientConfig {
     /// Creates a configuration with the default limits.
     pub fn new(endpoints: Vec<String>, user_agent: &str) -> Self {
         let user_agent = user_agent.to_owned();
-        let (request_timeout, max_attempts) = (REQUEST_TIMEOUT, MAX_ATTEMPTS);
+        let (request_timeout, max_attempts) = (REQUEST_TIMEOUT, rt::knob("request attempts", MAX_ATTEMPTS, 2));
         Self {
             endpoints,
             user_agent,

@@ -332,7 +332,7 @@ impl Following {
 
     async fn wait(&self, resource: &Resource, wait: Option<oneshot::Receiver<()>>) {
         let Some(mut wait) = wait else { return };
-        while timeout(LAG_LIMIT, &mut wait).await.is_err() {
+        while timeout(rt::knob("cache lag limit", LAG_LIMIT, Duration::from_secs(3)), &mut wait).await.is_err() {
             sometimes!("watch lags behind an own write");
             if let Some(requests) = self.requests(resource) {
                 requests.nudge.notify_one();
@@ -485,8 +485,11 @@ impl Informer {
     /// Returns all pages of a list. The first list is consistent; later ones only need to be as new as the cache.
     async fn list(&self) -> Result<List<Erased>, Error> {
         let floor = self.shared.known().revision(&self.codec.resource);
-        let mut options =
-            ListOptions { field_selector: self.field_selector.clone(), limit: PAGE, ..ListOptions::default() };
+        let mut options = ListOptions {
+            field_selector: self.field_selector.clone(),
+            limit: rt::knob("list page size", PAGE, 7),
+            ..ListOptions::default()
+        };
         if floor > 0 && !self.is_ahead {
             options.resource_version = floor.to_string();
             options.resource_version_match = "NotOlderThan".to_owned();
@@ -529,7 +532,8 @@ impl Informer {
         let options = WatchOptions {
             field_selector: self.field_selector.clone(),
             resource_version: self.shared.known().resume(&self.codec.resource).to_string(),
-            timeout_s: u32::try_from(WATCH_S + self.random.below(WATCH_S)).unwrap_or(u32::MAX),
+            timeout_s: u32::try_from(self.random.range(rt::knob("watch timeout", WATCH_S..2 * WATCH_S, 15..30)))
+                .unwrap_or(u32::MAX),
             ..WatchOptions::default()
         };
         let mut stream = match self.client.watch_held(&self.codec, "", &options).await {

@@ -222,7 +222,10 @@ impl Pool {
     /// Takes the most recently used connection, so that surplus ones become idle and are closed.
     fn take(&self) -> Option<Connection> {
         let mut idle = self.lock();
-        idle.retain(|connection| !connection.sender.is_closed() && connection.used.elapsed() < IDLE_LIMIT);
+        idle.retain(|connection| {
+            !connection.sender.is_closed()
+                && connection.used.elapsed() < rt::knob("idle connection timeout", IDLE_LIMIT, Duration::from_secs(1))
+        });
         idle.pop()
     }
 

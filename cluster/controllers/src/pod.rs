@@ -10,7 +10,9 @@ use std::time::Duration;
 
 /// Limit on creates or deletes per plan, upstream's `burstReplicas`: a wrong number must not flood the cluster before
 /// somebody can correct it.
-pub(crate) const BURST: usize = 500;
+pub(crate) fn burst() -> usize {
+    rt::knob("pods per plan", 500, 2)
+}
 
 /// Returns the node that a pod is bound to, or an empty text if there is none yet.
 pub fn node(pod: &Pod) -> &str {

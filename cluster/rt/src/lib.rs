@@ -20,6 +20,7 @@ pub mod disk;
 pub mod fs;
 pub mod hash;
 pub mod http;
+pub mod knobs;
 mod live;
 pub mod net;
 pub mod random;
@@ -28,6 +29,7 @@ pub mod task;
 pub mod time;
 pub mod tls;
 
+pub use knobs::knob;
 pub use live::Live;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -292,7 +292,7 @@ impl Queue {
     }
 
     fn record(&mut self, event: ClusterEvent) {
-        if self.recorded.len() >= MAX_RECORDED {
+        if self.recorded.len() >= rt::knob("recorded scheduler events", MAX_RECORDED, 1) {
             sometimes!("more events than are kept arrived while pods were in flight");
             self.first += self.recorded.len() as u64 + 1;
             self.recorded.clear();

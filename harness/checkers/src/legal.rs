@@ -87,6 +87,7 @@ pub fn empty() -> Record {
         watches: vec![],
         observations: vec![],
         cluster: <_>::default(),
+        knobs: Vec::new(),
         marks: BTreeMap::new(),
         healed_ns: 0,
         ended_ns: 0,

@@ -313,6 +313,7 @@ fn record(order: &Order, struck: Struck, heard: Observed, seen: Samples, asked: 
             exchanges: asked.exchanges,
             ..ClusterHistory::default()
         },
+        knobs: Vec::new(),
         marks,
         healed_ns: order.config.faults_ns,
         ended_ns,

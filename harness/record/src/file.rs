@@ -171,6 +171,7 @@ mod tests {
             watches: vec![],
             observations: vec![],
             cluster: <_>::default(),
+            knobs: Vec::new(),
             marks: BTreeMap::from([("vote granted".to_owned(), 3)]),
             healed_ns: 1,
             ended_ns: 3,

@@ -83,6 +83,9 @@ pub struct Record {
     pub cluster: ClusterHistory,
     /// Number of times that each mark (`sometimes!`) was reached.
     pub marks: BTreeMap<String, u64>,
+    /// The timeouts, batch sizes and limits that the seed set to an extreme.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub knobs: Vec<String>,
     /// End of the fault phase.
     pub healed_ns: Ns,
     /// End of the trial.

@@ -153,6 +153,7 @@ async fn trial(arguments: &Real, program: Program, folder: &Path) -> anyhow::Res
         watches,
         observations,
         cluster: ClusterHistory { sights: compactions, ..ClusterHistory::default() },
+        knobs: Vec::new(),
         marks: BTreeMap::new(),
         healed_ns: config.faults_ns,
         ended_ns,

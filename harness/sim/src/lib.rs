@@ -397,6 +397,7 @@ fn empty_record(trial: &Trial) -> Record {
         watches: vec![],
         observations: vec![],
         cluster: <_>::default(),
+        knobs: Vec::new(),
         marks: BTreeMap::new(),
         healed_ns: trial.config.faults_ns,
         ended_ns: 0,

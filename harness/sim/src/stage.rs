@@ -43,6 +43,9 @@ pub(crate) const SECOND: Ns = 1_000_000_000;
 
 /// Runs a trial in `world`. Returns the archived observations separately from the record.
 pub(crate) async fn run(world: World, trial: Trial, foreign: Vec<Files>) -> (Outcome, Archives) {
+    if crate::settings::draws_knobs(&trial) {
+        rt::knobs::draw(trial.seed);
+    }
     let stage = Arc::new(Stage::new(world, &trial, foreign));
     let listener = Listener {
         world: stage.world.clone(),
@@ -457,6 +460,7 @@ impl Stage {
                 cloud: self.nodes.cloud.as_ref().map(|cloud| cloud.history()),
             },
             membership,
+            knobs: rt::knobs::extremes(),
             marks: seen.marks,
             ended_ns: self.world.now_ns(),
             log_hash: seen.log_hash,

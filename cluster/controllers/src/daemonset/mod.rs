@@ -18,7 +18,7 @@ use crate::fields::{count, label, set_count};
 use crate::history::{History, REVISION_LABEL, Templated, revision_of};
 use crate::name::Names;
 use crate::owner;
-use crate::pod::{self, BURST};
+use crate::pod::{self, burst};
 use api::apps::v1::{ControllerRevision, DaemonSet, DaemonSetSpec, DaemonSetStatus};
 use api::core::v1::{Node, Pod};
 use api::{Object, ObjectExt, Timestamp, selector};
@@ -176,7 +176,7 @@ impl View<'_> {
     fn take(&self, caches: &Caches, steps: &[Step<'_>], plan: &mut Plan) {
         let set = self.set;
         let mut names = Names::new(set.name(), set.uid(), caches.revision(Pod::resource()));
-        for step in steps.iter().take(BURST) {
+        for step in steps.iter().take(burst()) {
             match step {
                 Step::Delete(pod) => {
                     plan.writes.push(Write::delete(*pod));

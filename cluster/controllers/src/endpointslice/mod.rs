@@ -107,7 +107,7 @@ fn reconcile_slices(caches: &Caches, key: &Key, _now: Now) -> Plan {
         zones: &|| hints::zones(caches.all::<Node>().map(|node| &**node)),
         taken: &|name| caches.get::<EndpointSlice>(&key.namespace, name).is_some(),
         revision: caches.revision(EndpointSlice::resource()),
-        max_endpoints: pack::MAX_ENDPOINTS,
+        max_endpoints: rt::knob("endpoints per slice", pack::MAX_ENDPOINTS, 2),
     };
     slices::plan(&view)
 }

@@ -105,7 +105,7 @@ fn plan(caches: &Caches, item: Item<'_>) -> Plan {
 /// Removes an object from the owners of its dependents.
 fn orphan(caches: &Caches, item: Item<'_>) -> Plan {
     let mut plan = Plan::nothing();
-    for dependent in graph::dependents(caches, item).take(ORPHANS_PER_PLAN) {
+    for dependent in graph::dependents(caches, item).take(rt::knob("orphans per plan", ORPHANS_PER_PLAN, 1)) {
         let rest = dependent.owners().iter().filter(|reference| reference.uid != item.uid());
         plan.writes.push(set_owners(dependent, rest.cloned().collect()));
     }

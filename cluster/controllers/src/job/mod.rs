@@ -99,7 +99,7 @@ fn plan(view: &View<'_>) -> Plan {
     status.terminating = Some(count(view.terminating().count()));
     plan.writes.extend(tally.recorded.iter().map(|pod| set_finalizer(*pod, TRACKING, false)));
     if let Some(outcome) = decided {
-        view.active().take(pod::BURST).for_each(|pod| pods::delete(view, pod, &mut plan));
+        view.active().take(pod::burst()).for_each(|pod| pods::delete(view, pod, &mut plan));
         if tally.is_settled() && view.pods.iter().all(|pod| pod::is_terminal(pod)) {
             outcome.finish(view, &mut status, &mut plan);
         }

@@ -5,7 +5,7 @@ use super::tally::Tally;
 use super::{INDEX, TRACKING, View, is_tracked};
 use crate::fields::{annotate, label, set_finalizer, size};
 use crate::name::{BASE_LENGTH, Names};
-use crate::pod::{self, BURST};
+use crate::pod::{self, burst};
 use api::ObjectExt;
 use api::core::v1::{EnvVar, EnvVarSource, ObjectFieldSelector, Pod};
 use client::{Plan, Write};
@@ -19,17 +19,17 @@ const INDEX_VARIABLE: &str = "JOB_COMPLETION_INDEX";
 pub(super) fn plan(view: &View<'_>, tally: &Tally<'_>, plan: &mut Plan) {
     let wanted = wanted(view, tally);
     let (kept, surplus) = split_active(view, tally, wanted);
-    for pod in surplus.iter().take(BURST) {
+    for pod in surplus.iter().take(burst()) {
         // Without its finalizer, the pod does not count as a failure.
         plan.writes.extend(is_tracked(pod).then(|| set_finalizer(*pod, TRACKING, false)));
         delete(view, pod, plan);
     }
     // These were adopted, or were about to be deleted.
     let untracked = kept.iter().filter(|pod| !is_tracked(pod));
-    plan.writes.extend(untracked.take(BURST).map(|pod| set_finalizer(*pod, TRACKING, true)));
+    plan.writes.extend(untracked.take(burst()).map(|pod| set_finalizer(*pod, TRACKING, true)));
     let present: Vec<&Pod> =
         kept.into_iter().chain(view.terminating().filter(|_| view.waits_for_terminating())).collect();
-    let missing = wanted.saturating_sub(present.len()).min(BURST);
+    let missing = wanted.saturating_sub(present.len()).min(burst());
     if missing == 0 || !surplus.is_empty() || tally.is_partial {
         return;
     }

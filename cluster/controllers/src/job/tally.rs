@@ -5,7 +5,7 @@ use super::indexes::Indexes;
 use super::outcome::Outcome;
 use super::{View, is_tracked};
 use crate::fields::{set_count, size};
-use crate::pod::{self, BURST};
+use crate::pod::{self, burst};
 use api::ObjectExt;
 use api::batch::v1::{JobStatus, UncountedTerminatedPods};
 use api::core::v1::Pod;
@@ -73,7 +73,7 @@ impl<'a> Tally<'a> {
         }
         let waiting: BTreeSet<&str> = tally.to_replace.values().copied().map(ObjectExt::uid).collect();
         let mut ended = ended.into_iter().filter(|pod| !waiting.contains(pod.uid()));
-        ended.by_ref().take(BURST).for_each(|pod| tally.record(view, pod, outcome));
+        ended.by_ref().take(burst()).for_each(|pod| tally.record(view, pod, outcome));
         tally.is_partial = ended.next().is_some();
         tally
     }

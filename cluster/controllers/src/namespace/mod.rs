@@ -107,7 +107,7 @@ fn empty(
         any = true;
         if metadata.deletion_timestamp.is_some() {
             remaining.note(resource, metadata);
-        } else if plan.writes.len() < DELETES_PER_PLAN {
+        } else if plan.writes.len() < rt::knob("deletes per plan", DELETES_PER_PLAN, 1) {
             plan.writes.push(Write::delete_metadata(resource, metadata));
         }
     }

@@ -23,7 +23,7 @@ pub use kind::{Counts, Replicated};
 pub use rank::OnNode;
 
 use crate::name::Names;
-use crate::pod::BURST;
+use crate::pod::burst;
 use crate::refusal::Failure;
 use crate::{owner, pod};
 use api::apps::v1::ReplicaSet;
@@ -150,10 +150,10 @@ fn scale<S: Replicated>(set: &S, view: &ReplicaSetView<'_>, now: Timestamp, plan
     let wanted = usize::try_from(set.replicas()).unwrap_or(0);
     let have = view.active.len();
     if have < wanted {
-        create(set, view, (wanted - have).min(BURST), plan);
+        create(set, view, (wanted - have).min(burst()), plan);
     }
     if have > wanted {
-        for pod in rank::first(&view.active, &(view.on_node)(), now, (have - wanted).min(BURST)) {
+        for pod in rank::first(&view.active, &(view.on_node)(), now, (have - wanted).min(burst())) {
             plan.writes.push(Write::delete(&*pod));
             plan.note(set, "SuccessfulDelete", format!("Deleted pod: {}", pod.name()));
         }

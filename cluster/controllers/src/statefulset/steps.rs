@@ -4,7 +4,7 @@ use super::{View, claims};
 use crate::fields::{count, patch_metadata, size};
 use crate::history::revision_of;
 use crate::percent::scaled;
-use crate::pod::{self, BURST};
+use crate::pod::{self, burst};
 use api::core::v1::Pod;
 use api::{ObjectExt, ObjectMeta};
 use client::{Plan, Write};
@@ -14,7 +14,7 @@ pub(super) fn plan(view: &View<'_>, plan: &mut Plan) {
     let is_ordered = view.is_ordered();
     for ordinal in view.ordinals() {
         let is_available = fill(view, ordinal, plan);
-        if (is_ordered && !is_available) || plan.writes.len() >= BURST {
+        if (is_ordered && !is_available) || plan.writes.len() >= burst() {
             return;
         }
     }
@@ -23,7 +23,7 @@ pub(super) fn plan(view: &View<'_>, plan: &mut Plan) {
     match surplus.split_first() {
         Some((last, lower)) if is_ordered => remove_in_order(view, last, lower, plan),
         Some(_) | None => {
-            surplus.iter().filter(|pod| !pod.is_terminating()).take(BURST).for_each(|pod| delete(view, pod, plan));
+            surplus.iter().filter(|pod| !pod.is_terminating()).take(burst()).for_each(|pod| delete(view, pod, plan));
             roll(view, plan);
         }
     }
@@ -99,7 +99,7 @@ fn roll(view: &View<'_>, plan: &mut Plan) {
     let limit = rolling.and_then(|rolling| scaled(rolling.max_unavailable.as_ref()?, replicas, false).ok());
     let available = count(view.pods.range(view.ordinals()).filter(|(_, pod)| view.is_available(pod)).count());
     let mut spare = limit.map_or(1, |limit| limit.max(1) - (replicas - available));
-    let mut turns = size(limit.unwrap_or(1)).clamp(1, BURST);
+    let mut turns = size(limit.unwrap_or(1)).clamp(1, burst());
     for ordinal in view.ordinals().rev() {
         if let Some(pod) = view.pods.get(&ordinal).filter(|pod| pod::is_active(pod)) {
             let (is_outdated, is_available) = (is_outdated(view, ordinal, pod), view.is_available(pod));

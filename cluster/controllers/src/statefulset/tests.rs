@@ -107,7 +107,7 @@ fn the_retention_policy_decides_who_owns_a_claim() {
 fn a_huge_set_is_planned_in_bursts() {
     let mut fake = Fake::new();
     fake.create::<StatefulSet>("db", workload("v1", &json!({"replicas": i32::MAX, "podManagementPolicy": "Parallel"})));
-    assert_eq!(fake.plan::<StatefulSet>(&mut { ROW }, "db").writes.len(), pod::BURST);
+    assert_eq!(fake.plan::<StatefulSet>(&mut { ROW }, "db").writes.len(), pod::burst());
 }
 
 fn set_ready(fake: &mut Fake, pod: &str, ready: &str, waiting: Option<&str>) {

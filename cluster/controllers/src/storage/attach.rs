@@ -23,7 +23,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Time after which a volume that no pod wants is taken from a node that is not ready, as in Kubernetes.
-const UNMOUNT_WITHIN: Duration = Duration::from_secs(360);
+fn unmount_within() -> Duration {
+    Duration::from_secs(rt::knob("unmount timeout", 360, 20))
+}
+
 /// Interval between checks whether the node of a pod has registered.
 const NODE_CHECK: Duration = Duration::from_secs(5);
 
@@ -174,11 +177,11 @@ impl<'a> View<'a> {
         let is_fenced = node.is_some_and(|node| taints::of(node).iter().any(|taint| taint.key == OUT_OF_SERVICE));
         if is_used && !is_fenced {
             let is_healthy = node.is_some_and(|node| is_node_ready(node));
-            if is_healthy || unwanted < UNMOUNT_WITHIN {
+            if is_healthy || unwanted < unmount_within() {
                 mark::sometimes!("a volume stays attached for a node that may use it");
                 plan.wait(format!("node {} may still use it", attachment.spec.node_name));
                 if !is_healthy {
-                    plan.requeue(UNMOUNT_WITHIN - unwanted);
+                    plan.requeue(unmount_within() - unwanted);
                 }
                 return;
             }

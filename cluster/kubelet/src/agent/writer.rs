@@ -177,7 +177,7 @@ pub(super) fn revision<T: Object>(object: &T) -> i64 {
 }
 
 async fn write(client: &Client, mut base: Arc<Pod>, job: &Job) -> Outcome {
-    for _ in 0..CONFLICTS {
+    for _ in 0..rt::knob("pod status attempts", CONFLICTS, 2) {
         let theirs = base.status.clone().unwrap_or_default();
         let status = guarded(merged(&job.status, &theirs), &theirs);
         if !same(&status, &theirs) {

@@ -187,7 +187,7 @@ impl MemberLoop {
                     let Some(input) = input else { return StopReason::Shutdown };
                     let now = Instant::now();
                     self.take(input, now);
-                    for _ in 1..BATCH {
+                    for _ in 1..rt::knob("inputs per batch", BATCH, 2) {
                         let Ok(input) = inbox.try_recv() else { break };
                         self.take(input, now);
                     }
@@ -444,7 +444,8 @@ impl MemberLoop {
 
     /// Proposes `action`. `proposal` is answered when the entry is applied, or given up at its deadline.
     pub(super) fn propose(&mut self, action: Action, proposal: Proposal, now: Instant) {
-        let id = self.pending.admit(now + REQUEST_TIMEOUT, proposal);
+        let id =
+            self.pending.admit(now + rt::knob("proposal timeout", REQUEST_TIMEOUT, Duration::from_secs(1)), proposal);
         let command = Command { origin: self.id, request: id, term: self.raft.term(), action };
         if let Err(error) = self.raft.propose(self.encoded(&command)) {
             self.not_proposed(id, &error.to_string());

@@ -32,7 +32,7 @@ impl<T> Pending<T> {
 
     /// Returns whether another proposal can be admitted.
     pub fn has_room(&self) -> bool {
-        self.waiting.len() < MAX_PENDING
+        self.waiting.len() < rt::knob("pending proposals", MAX_PENDING, 16)
     }
 
     /// Adds a proposal until `deadline`, which must not be before that of an earlier one. Returns the id for its

@@ -177,7 +177,7 @@ impl MemberLoop {
     /// Answers a read from the current state.
     fn answer_read(&mut self, request: Request, to: ReplyTo) {
         let state = self.shared.state();
-        if state.tree().len() > INLINE_KEYS && reads_many(&request) {
+        if state.tree().len() > rt::knob("inline read limit", INLINE_KEYS, 0) && reads_many(&request) {
             let pinned = state.pin();
             drop(state);
             return self.answer_aside(request, to, pinned);

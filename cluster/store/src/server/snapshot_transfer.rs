@@ -124,7 +124,9 @@ async fn deliver(mut writer: OwnedWriteHalf, hello: Hello, offer: Offer, state: 
 }
 
 fn split(mut data: Bytes) -> impl Iterator<Item = Bytes> {
-    std::iter::from_fn(move || (!data.is_empty()).then(|| data.split_to(data.len().min(MAX_CHUNK))))
+    std::iter::from_fn(move || {
+        (!data.is_empty()).then(|| data.split_to(data.len().min(rt::knob("snapshot chunk size", MAX_CHUNK, 1 << 10))))
+    })
 }
 
 async fn await_verdict(reader: &mut OwnedReadHalf) -> io::Result<()> {

@@ -71,7 +71,15 @@ pub async fn open(data: &DataDir, owner: Owner, config: &MemberConfig) -> Result
     let snapshot_index = meta.index;
     let restored = Restored { hard_state, snapshot: meta, entries: recovered.entries, applied: snapshot_index };
     let voters_in = |data: &[u8]| Command::roster_in(data).map(|roster| roster.voters());
-    let raft = Raft::new(raft::Config { voters_in, ..raft::Config::new(owner.identity.member, voters) }, restored);
+    let usual = raft::Config::new(owner.identity.member, voters);
+    let limits = raft::Config {
+        voters_in,
+        max_append_bytes: rt::knob("append size", usual.max_append_bytes, 1),
+        max_inflight_appends: rt::knob("appends in flight", usual.max_inflight_appends, 8),
+        max_committed_bytes: rt::knob("apply batch size", usual.max_committed_bytes, 1),
+        ..usual
+    };
+    let raft = Raft::new(limits, restored);
     Ok(Opened { owner, wal, snapshot_dir, raft, state, snapshot_index, roster })
 }
 

@@ -10,6 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Time for which a volume must have been unwanted before it is taken from a node that is not ready, less what fast clocks gain.
 const FORCED_AFTER_NS: Ns = 180 * SECOND_NS;
+/// The same with the knob `unmount timeout` at its extreme.
+const FORCED_EARLY_NS: Ns = 10 * SECOND_NS;
 
 /// Checks the events of the storage system, whose volumes are all ReadWriteOnce, against the containers that really ran.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
@@ -71,9 +73,11 @@ fn is_running(runs: &Runs<'_>, pod_uid: &str, at_ns: Ns) -> bool {
 fn may_force(world: &World<'_>, event: &VolumeEvent) -> bool {
     let history = world.timeline.history(&format!("{NODES}{}", node_name(event.node)));
     let mut before = history.iter().filter(|commit| commit.at_ns <= event.at_ns + world.sample_ns());
+    let is_early = world.record.knobs.iter().any(|knob| knob == "unmount timeout");
+    let after_ns = if is_early { FORCED_EARLY_NS } else { FORCED_AFTER_NS };
     before.any(|commit| match commit.nodes().1 {
         Some(node) if taints(node).iter().any(|taint| taint.key == "node.kubernetes.io/out-of-service") => true,
-        node => event.at_ns >= FORCED_AFTER_NS && node.is_none_or(|node| !node_is_ready(node)),
+        node => event.at_ns >= after_ns && node.is_none_or(|node| !node_is_ready(node)),
     })
 }
 
