@@ -14,6 +14,12 @@ const CALL_LIMIT: Duration = Duration::from_secs(5);
 /// Longest delay of a flaky call: enough for other calls to overtake it.
 const LONGEST_DELAY: Duration = Duration::from_secs(2);
 
+/// A function of a call's name, such as `stop_container`. Returns the phases that run before and after the call's effect.
+pub type CallHook = dyn Fn(&'static str) -> [CallPhase; 2] + Send + Sync;
+
+/// Work that a [`CallHook`] adds to a call. Its error becomes that of the call.
+pub type CallPhase = BoxFuture<'static, Result<(), RuntimeError>>;
+
 /// The outcome of one call under faults.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Outcome {
@@ -87,9 +93,10 @@ impl Hollow {
     /// Makes a call under the present faults of the runtime.
     pub(crate) fn call<'a, T: Send + 'a>(
         &'a self,
+        name: &'static str,
         call: impl Future<Output = Result<T, RuntimeError>> + Send + 'a,
     ) -> BoxFuture<'a, Result<T, RuntimeError>> {
-        Box::pin(Outcome::draw(self.0.faults.runtime()).apply(self, call))
+        self.hooked(name, Box::pin(Outcome::draw(self.0.faults.runtime()).apply(self, call)))
     }
 
     /// Starts a container under the present faults. A start that is stuck goes on after its client has given up, as in containerd.
@@ -102,6 +109,20 @@ impl Hollow {
                 state.upgrade()?.start(&id).await.ok()
             }));
         }
-        Box::pin(outcome.apply(self, self.0.start(id)))
+        self.hooked("start_container", Box::pin(outcome.apply(self, self.0.start(id))))
+    }
+
+    fn hooked<'a, T: Send + 'a>(
+        &self,
+        name: &'static str,
+        call: BoxFuture<'a, Result<T, RuntimeError>>,
+    ) -> BoxFuture<'a, Result<T, RuntimeError>> {
+        let Some(hook) = self.0.faults.hook() else { return call };
+        Box::pin(async move {
+            let [before, after] = hook(name);
+            before.await?;
+            let answer = call.await?;
+            after.await.map(|()| answer)
+        })
     }
 }

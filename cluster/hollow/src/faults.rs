@@ -1,5 +1,6 @@
 //! [`HollowFaults`]: injects faults into the running containers of one node.
 
+use crate::CallHook;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -26,6 +27,7 @@ struct Inner {
     /// True while there is no registry to pull from.
     registry_is_gone: bool,
     runtime: RuntimeTrouble,
+    hook: Option<Arc<CallHook>>,
 }
 
 /// Faults of the runtime itself, as the clients of a real one would see them. Containers keep running.
@@ -160,6 +162,15 @@ impl HollowFaults {
     /// Sets the faults of the runtime itself.
     pub fn set_runtime(&self, trouble: RuntimeTrouble) {
         self.lock().runtime = trouble;
+    }
+
+    /// Sets a function that sees each call of the runtime, and may delay or fail it.
+    pub fn set_hook(&self, hook: Arc<CallHook>) {
+        self.lock().hook = Some(hook);
+    }
+
+    pub(crate) fn hook(&self) -> Option<Arc<CallHook>> {
+        self.lock().hook.clone()
     }
 
     pub(crate) fn runtime(&self) -> RuntimeTrouble {

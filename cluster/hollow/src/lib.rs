@@ -66,6 +66,7 @@ mod server;
 mod state;
 mod terminal;
 
+pub use calls::{CallHook, CallPhase};
 pub use faults::{Fault, HollowFaults, Running, RuntimeTrouble, Target};
 pub use programs::{End, Program, Programs, StandardPrograms};
 pub use state::ContainerSpec;

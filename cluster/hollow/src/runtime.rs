@@ -65,7 +65,7 @@ impl ContainerRuntime for Hollow {
         _: Option<&'a Credentials>,
         _: &'a SandboxConfig,
     ) -> BoxFuture<'a, Result<Image, RuntimeError>> {
-        self.call(self.0.pull(image))
+        self.call("pull_image", self.0.pull(image))
     }
 
     fn images(&self) -> BoxFuture<'_, Result<Vec<Image>, RuntimeError>> {
@@ -80,15 +80,15 @@ impl ContainerRuntime for Hollow {
     }
 
     fn run_sandbox<'a>(&'a self, config: &'a SandboxConfig) -> BoxFuture<'a, Result<String, RuntimeError>> {
-        self.call(self.0.run_sandbox(config))
+        self.call("run_sandbox", self.0.run_sandbox(config))
     }
 
     fn stop_sandbox<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<(), RuntimeError>> {
-        self.call(self.0.stop_sandbox(id))
+        self.call("stop_sandbox", self.0.stop_sandbox(id))
     }
 
     fn remove_sandbox<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<(), RuntimeError>> {
-        self.call(self.0.remove_sandbox(id))
+        self.call("remove_sandbox", self.0.remove_sandbox(id))
     }
 
     fn create_container<'a>(
@@ -96,7 +96,7 @@ impl ContainerRuntime for Hollow {
         config: &'a ContainerConfig,
         _: &'a SandboxConfig,
     ) -> BoxFuture<'a, Result<String, RuntimeError>> {
-        self.call(self.0.create(config))
+        self.call("create_container", self.0.create(config))
     }
 
     fn start_container<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<(), RuntimeError>> {
@@ -104,11 +104,11 @@ impl ContainerRuntime for Hollow {
     }
 
     fn stop_container<'a>(&'a self, id: &'a str, grace: Duration) -> BoxFuture<'a, Result<(), RuntimeError>> {
-        self.call(self.0.stop(id, grace))
+        self.call("stop_container", self.0.stop(id, grace))
     }
 
     fn remove_container<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<(), RuntimeError>> {
-        self.call(self.0.remove_container(id))
+        self.call("remove_container", self.0.remove_container(id))
     }
 
     fn update_container<'a>(&'a self, _: &'a str, _: &'a Resources) -> BoxFuture<'a, Result<(), RuntimeError>> {
@@ -116,7 +116,7 @@ impl ContainerRuntime for Hollow {
     }
 
     fn list<'a>(&'a self, pod_uid: Option<&'a str>) -> BoxFuture<'a, Result<Listing, RuntimeError>> {
-        self.call(async move {
+        self.call("list", async move {
             let listing = self.0.listing(pod_uid);
             let late = self.0.faults.runtime().late;
             if !late.is_zero() {
@@ -145,7 +145,7 @@ impl ContainerRuntime for Hollow {
         command: &'a [String],
         limit: Duration,
     ) -> BoxFuture<'a, Result<ExecOutput, RuntimeError>> {
-        let call = self.call(async move { Ok(timeout(limit, self.0.exec(id, command)).await) });
+        let call = self.call("exec", async move { Ok(timeout(limit, self.0.exec(id, command)).await) });
         Box::pin(async move {
             let answer = call.await.map_err(|error| RuntimeError::Unanswered(error.to_string()))?;
             answer.unwrap_or(Err(RuntimeError::TimedOut))
