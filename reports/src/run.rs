@@ -6,6 +6,9 @@ use serde::{Deserialize, Serialize};
 /// A run of many trials.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Run {
+    /// The words that run the testbed; `cargo trial` by default.
+    #[serde(skip)]
+    pub program: Option<String>,
     pub scenario: String,
     /// Arguments for `cargo trial` that repeat the run's configuration without its seeds, such as ` --scenario squall
     /// --nodes 5`. Empty, or with a leading space.
@@ -35,17 +38,21 @@ impl Run {
 
     /// Returns the command that repeats a trial.
     pub fn replay(&self, seed: u64) -> String {
-        format!("cargo trial replay --seed {seed}{}", self.setting)
+        format!("{} replay --seed {seed}{}", self.program(), self.setting)
     }
 
     /// Returns the command that shrinks a failing trial.
     pub fn shrink(&self, seed: u64) -> String {
-        format!("cargo trial shrink {}", self.file(seed, "json"))
+        format!("{} shrink {}", self.program(), self.file(seed, "json"))
     }
 
     /// Returns the command that repeats a shrunk trial.
     pub fn replay_shrunk(&self, seed: u64) -> String {
-        format!("cargo trial replay {}", self.file(seed, "toml"))
+        format!("{} replay {}", self.program(), self.file(seed, "toml"))
+    }
+
+    fn program(&self) -> &str {
+        self.program.as_deref().unwrap_or("cargo trial")
     }
 
     fn file(&self, seed: u64, extension: &str) -> String {
@@ -59,7 +66,7 @@ impl Run {
 }
 
 /// Quotes a path for a shell, if necessary.
-fn quoted(path: &str) -> String {
+pub fn quoted(path: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || "/._-+=:@%".contains(c);
     if path.chars().all(plain) { path.to_owned() } else { format!("'{}'", path.replace('\'', r"'\''")) }
 }

@@ -38,7 +38,7 @@ pub struct Case {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CaseError {
     /// The file does not exist or is not readable.
-    #[error("cannot read {path}: {error}; give the path of a file that `cargo trial shrink` wrote")]
+    #[error("cannot read {path}: {error}; give the path of a file that the command `shrink` wrote")]
     Unreadable {
         path: PathBuf,
         /// Error from the file system.
@@ -75,7 +75,7 @@ impl Case {
         let head = if self.fails.is_empty() {
             String::new()
         } else {
-            format!("# {} fails in this trial. Repeat it with: cargo trial replay FILE\n\n", self.fails)
+            format!("# {} fails in this trial. The command `replay FILE` repeats it.\n\n", self.fails)
         };
         crate::file::write_whole(path, format!("{head}{text}").as_bytes())
     }

@@ -47,17 +47,17 @@ pub fn read(path: &Path, build: &str) -> Result<Record, ReadError> {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
     /// The file does not exist or is not readable.
-    #[error("cannot read {path}: {error}; give the path of a record that `cargo trial run --out DIR` wrote")]
+    #[error("cannot read {path}: {error}; give the path of a record that the command `run --out DIR` wrote")]
     Unreadable {
         path: PathBuf,
         /// Error from the file system.
         error: String,
     },
     /// The file is not a record.
-    #[error("{path} is not a trial's record; give the path of one that `cargo trial run --out DIR` wrote")]
+    #[error("{path} is not a trial's record; give the path of one that the command `run --out DIR` wrote")]
     Foreign { path: PathBuf },
     /// The record is truncated, or an edit made it invalid.
-    #[error("{path} is damaged ({error}); write it anew with `cargo trial run --seed S --out DIR`")]
+    #[error("{path} is damaged ({error}); write it anew with the command `run --seed S --out DIR`")]
     Corrupt {
         path: PathBuf,
         /// Error from the parser, with line and column.

@@ -22,7 +22,7 @@ pub fn determinism(arguments: &Determinism) -> anyhow::Result<Exit> {
         eprintln!("error: {why}");
         return Ok(Exit::USAGE);
     }
-    let root = cargo::root()?;
+    let root = if arguments.same_build { cargo::root().unwrap_or_default() } else { cargo::root()? };
     let (builds, [first, second]) = if arguments.same_build {
         let program = machine::this_program()?;
         ([program.clone(), program], ["first", "second"])
@@ -82,7 +82,10 @@ fn run_both(builds: &[PathBuf; 2], seed: u64, setting: &Setting, logs: &[PathBuf
     let (mut first, mut second) = (start(0)?, start(1)?);
     let statuses = [first.wait()?, second.wait()?];
     if let Some(status) = statuses.iter().find(|status| !status.success()) {
-        bail!("seed {seed} ended without a log ({status}); `cargo trial replay --seed {seed}` shows why");
+        bail!(
+            "seed {seed} ended without a log ({status}); `{} replay --seed {seed}` shows why",
+            crate::invocation::command()
+        );
     }
     let read = |at: usize| fs::read(&logs[at]).with_context(|| format!("cannot read {}", logs[at].display()));
     Ok([read(0)?, read(1)?])

@@ -83,8 +83,13 @@ pub fn real(arguments: &Real) -> anyhow::Result<Exit> {
         std::fs::remove_dir_all(&folder).with_context(|| format!("cannot remove {}", folder.display()))?;
         bail!("interrupted");
     };
-    let repeat =
-        format!("cargo trial real --kills {} --rate {} --seed {}", arguments.kills, arguments.rate, arguments.seed);
+    let repeat = format!(
+        "{} real --kills {} --rate {} --seed {}",
+        crate::invocation::command(),
+        arguments.kills,
+        arguments.rate,
+        arguments.seed
+    );
     let output = Output::of(arguments.json, arguments.verbose);
     if let Some(line) = reports::failure_line(&record, &repeat) {
         output.line(&line);

@@ -89,7 +89,8 @@ pub fn warn_if_unoptimised() {
 /// Returns a command that runs a program with one argument.
 pub fn command(program: &Path, word: &str) -> Command {
     let mut command = Command::new(program);
-    command.arg(word);
+    // Its hints name the program as ours do.
+    command.arg0(std::env::args_os().next().unwrap_or_default()).arg(word);
     command
 }
 

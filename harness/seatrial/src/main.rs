@@ -16,6 +16,7 @@ mod diff;
 mod difference;
 mod exit;
 mod interrupt;
+mod invocation;
 mod live;
 mod machine;
 mod nightly;
@@ -35,7 +36,6 @@ mod trial;
 mod why;
 
 use anstream::println;
-use clap::Parser;
 use cli::{Cli, Command};
 use exit::Exit;
 use mutants::cargo;
@@ -51,7 +51,7 @@ const MARKS: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/marks.rs"));
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    match dispatch(Cli::parse().command) {
+    match dispatch(invocation::parse::<Cli>().command) {
         Ok(exit) => exit.into(),
         Err(error) => {
             eprintln!("error: {error:#}");

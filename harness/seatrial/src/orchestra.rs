@@ -76,7 +76,7 @@ pub fn real(arguments: &Real, minutes: u32, program: PathBuf) -> anyhow::Result<
         Runtime::Hollow => String::new(),
         Runtime::Containerd => format!(" --runtime {}", runtime.name()),
     };
-    let repeat = format!("cargo trial real --minutes {minutes}{with} --seed {}", arguments.seed);
+    let repeat = format!("{} real --minutes {minutes}{with} --seed {}", crate::invocation::command(), arguments.seed);
     output.summary(&summary, &summary.headline(), &|_| repeat.clone());
     if record.slack_ns > real::SLACK_NS {
         let seconds = Duration::from_nanos(record.slack_ns).as_secs_f64();

@@ -27,7 +27,7 @@ pub fn replay(arguments: &Replay) -> anyhow::Result<Exit> {
     let path = arguments.log.clone().unwrap_or_else(|| PathBuf::from(format!("target/trials/{seed}.log")));
     write_log(&path, &log.unwrap_or_default())?;
     let repeat = match &arguments.record {
-        Some(path) => format!("cargo trial replay {}", path.display()),
+        Some(path) => format!("{} replay {}", crate::invocation::command(), reports::quoted(&path.to_string_lossy())),
         None => trial::repeat(&config, seed),
     };
     if let Some(line) = reports::failure_line(&record, &repeat) {

@@ -181,6 +181,7 @@ impl RunStart {
             scenario: config.scenario.clone(),
             setting: trial::setting_words(config),
             build: BUILD.to_owned(),
+            program: Some(crate::invocation::command().to_owned()),
             folder: out.display().to_string(),
             begun_unix_s: self.unix_s,
             took_s: trial::seconds(self.clock.now_ns()),

@@ -70,7 +70,7 @@ fn backend(asked: cli::Backend, config: &Config) -> Result<Backend, String> {
                 stores.collect::<Vec<_>>().join(", ")
             ))
         }
-        cli::Backend::Both => Err("--backend both is for `cargo trial run`".to_owned()),
+        cli::Backend::Both => Err(format!("--backend both is for `{} run`", crate::invocation::command())),
     }
 }
 
@@ -170,7 +170,7 @@ pub fn failed_ns(record: &Record, what: &str) -> Option<Ns> {
 
 /// Returns the command that repeats a trial.
 pub fn repeat(config: &Config, seed: u64) -> String {
-    format!("cargo trial replay --seed {seed}{}", setting_words(config))
+    format!("{} replay --seed {seed}{}", crate::invocation::command(), setting_words(config))
 }
 
 /// Returns the arguments by which a trial differs from the default one: empty, or with a space in front.

@@ -16,6 +16,7 @@ pub(super) const HOSTILE: &str = "</svg></title><script>window.hacked = 1</scrip
 
 pub(super) fn run() -> Run {
     Run {
+        program: None,
         scenario: "store".into(),
         setting: " --rate 40".into(),
         build: "0123abc".into(),

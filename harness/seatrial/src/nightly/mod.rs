@@ -88,7 +88,11 @@ pub fn nightly(arguments: &Nightly) -> anyhow::Result<Exit> {
         None => drawn()?,
     };
     machine::warn_if_unoptimised();
-    println!("seed {night}; repeat this run with: cargo trial nightly --seed {night} --minutes {}", arguments.minutes);
+    println!(
+        "seed {night}; repeat this run with: {} nightly --seed {night} --minutes {}",
+        crate::invocation::command(),
+        arguments.minutes
+    );
     let whole = Duration::from_secs(arguments.minutes * 60);
     let for_mutants = whole * u32::from(arguments.mutants) / 100;
     fs::create_dir_all(&arguments.out).with_context(|| format!("cannot create {}", arguments.out.display()))?;

@@ -66,7 +66,7 @@ pub fn shrink(arguments: &Shrink) -> anyhow::Result<Exit> {
     };
     print!("{}", comparison(&begun, &best));
     println!("{} tries; {ended}", arguments.tries - shrinking.tries_left);
-    println!("repeat it with: cargo trial replay {}", out.display());
+    println!("repeat it with: {} replay {}", crate::invocation::command(), reports::quoted(&out.to_string_lossy()));
     Ok(Exit::HELD)
 }
 

@@ -101,6 +101,24 @@ fn wrong_usage_is_one_sentence_and_code_2_and_changes_nothing() {
 }
 
 #[test]
+fn an_installed_program_needs_no_cargo_and_names_itself() {
+    let folder = Folder::new("installed");
+    std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_seatrial"), folder.0.join("seatrial")).unwrap();
+    let run = |line: &str| {
+        let mut command = Command::new("seatrial");
+        command.env_clear().env("PATH", &folder.0).args(line.split(' ')).current_dir(&folder.0);
+        let ended = Ended::from(&command.output().unwrap());
+        assert!(ended.code == Some(0) && !format!("{ended:?}").contains("cargo trial "), "{ended:?}");
+        ended.out
+    };
+    assert!(run("shrink --help").contains("\n  seatrial shrink target/trials/17.json\n"));
+    run("run --scenario calm --seed 5 --out report");
+    let page = fs::read_to_string(folder.0.join("report/index.html")).unwrap();
+    assert!(page.contains("seatrial replay --seed 5") && !page.contains("cargo trial"));
+    run("replay --scenario calm --seed 5");
+}
+
+#[test]
 fn a_record_of_another_build_is_refused() {
     let folder = Folder::new("foreign");
     let path = written(&folder, |record| record.build = "another".into());

@@ -1,0 +1,32 @@
+//! The name by which the user called this program, for help texts and hints.
+
+use std::sync::LazyLock;
+
+/// The name in a checkout. The help texts are written with it.
+const ALIAS: &str = "cargo trial";
+
+/// Returns the words that run this program in the user's shell.
+pub fn command() -> &'static str {
+    static COMMAND: LazyLock<String> = LazyLock::new(|| {
+        // Cargo describes the package to the program that it runs.
+        if std::env::var("CARGO_PKG_NAME").is_ok_and(|name| name == env!("CARGO_PKG_NAME")) {
+            return ALIAS.to_owned();
+        }
+        reports::quoted(&std::env::args_os().next().unwrap_or_default().to_string_lossy())
+    });
+    &COMMAND
+}
+
+/// Parses the command line. Usage lines and examples name the program as it was called.
+pub fn parse<Cli: clap::Parser>() -> Cli {
+    let parser = with_examples(Cli::command()).mut_subcommands(with_examples);
+    let matches = parser.name(command()).bin_name(command()).get_matches();
+    Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())
+}
+
+fn with_examples(parser: clap::Command) -> clap::Command {
+    match parser.get_after_help().map(ToString::to_string) {
+        Some(examples) => parser.after_help(examples.replace(&format!("{ALIAS} "), &format!("{} ", command()))),
+        None => parser,
+    }
+}
