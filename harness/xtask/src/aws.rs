@@ -51,7 +51,7 @@ pub fn test(root: &Path, options: Options) -> anyhow::Result<bool> {
         Some(program) => absolute(program)?,
         None => dist::build_quickly(root)?,
     };
-    let archive = dist::archive(root, &program, &root.join("target/aws-release"), true)?;
+    let archive = dist::archive(root, &program, None, &root.join("target/aws-release"), true)?;
     let work = root.join("target/aws");
     let mut command = Command::new("unshare");
     command.args(["--net", "--mount-proc", "--pid", "--kill-child"]).arg(tools.join(PYTHON));

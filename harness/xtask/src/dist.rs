@@ -23,30 +23,44 @@ const COMPLETIONS: [(&str, &str); 3] = [
     ("fish", "share/fish/vendor_completions.d/seaworthy.fish"),
 ];
 
-/// Builds and packs the program, and returns the path of the archive. With `quickly`, the program is built faster but
-/// runs slower than a release.
+/// Builds and packs the programs, and returns the path of the archive. With `quickly`, the program is built faster but
+/// runs slower than a release, and the testbed is left out.
 ///
 /// # Errors
 /// Fails if the program cannot be built, depends on libraries, or cannot be packed.
 pub fn make(root: &Path, quickly: bool) -> anyhow::Result<PathBuf> {
     let arch = std::env::consts::ARCH;
-    let program = if quickly { build_quickly(root)? } else { build(root, &target(arch))? };
+    let program = if quickly {
+        build_quickly(root)?
+    } else {
+        build(root, "seaworthy", "release", &target(arch), "-Ctarget-feature=+crt-static")?
+    };
     if needs_libraries(&fs::read(&program)?)? {
         bail!("{} is not statically linked", program.display());
     }
-    archive(root, &program, &root.join("target/dist"), quickly)
+    let testbed = (!quickly).then(|| build_testbed(root, arch)).transpose()?;
+    archive(root, &program, testbed.as_deref(), &root.join("target/dist"), quickly)
 }
 
-/// Packs a program into an archive in the folder `dist`, and returns the archive's path.
+/// Packs the programs into an archive in the folder `dist`, and returns the archive's path.
 ///
 /// # Errors
 /// Fails if the program does not run, or cannot be packed.
-pub fn archive(root: &Path, program: &Path, dist: &Path, quickly: bool) -> anyhow::Result<PathBuf> {
+pub fn archive(
+    root: &Path,
+    program: &Path,
+    testbed: Option<&Path>,
+    dist: &Path,
+    quickly: bool,
+) -> anyhow::Result<PathBuf> {
     let name = format!("seaworthy-{}-{}", env!("CARGO_PKG_VERSION"), std::env::consts::ARCH);
     let tree = dist.join(&name);
     match fs::remove_dir_all(&tree) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(error.into()),
         Ok(()) | Err(_) => fill(root, &tree, program)?,
+    }
+    if let Some(testbed) = testbed {
+        copy(testbed, &tree.join("bin/seatrial"))?;
     }
     let archive = dist.join(format!("{name}.tar.gz"));
     pack(root, &tree, &archive, if quickly { 1 } else { 9 })?;
@@ -66,23 +80,27 @@ fn target(arch: &str) -> String {
     if installed && compiles { musl } else { format!("{arch}-unknown-linux-gnu") }
 }
 
-fn build(root: &Path, target: &str) -> anyhow::Result<PathBuf> {
-    println!("building for {target}");
-    let mut flags = vec!["-C".to_owned(), "target-feature=+crt-static".to_owned()];
-    flags.push(format!("--remap-path-prefix={}=.", root.display()));
+/// The testbed cannot be static: its simulator replaces functions of glibc, and finds the originals with `dlsym`.
+fn build_testbed(root: &Path, arch: &str) -> anyhow::Result<PathBuf> {
+    build(root, "seatrial", "trial", &format!("{arch}-unknown-linux-gnu"), "--cfg=madsim")
+}
+
+fn build(root: &Path, package: &str, profile: &str, target: &str, flag: &str) -> anyhow::Result<PathBuf> {
+    println!("building {package} for {target}");
+    let mut flags = vec![flag.to_owned(), format!("--remap-path-prefix={}=.", root.display())];
     if let Some(home) =
         std::env::var_os("CARGO_HOME").map(PathBuf::from).or_else(|| Some(std::env::home_dir()?.join(".cargo")))
     {
         flags.push(format!("--remap-path-prefix={}=cargo", home.display()));
     }
     let mut command = cargo(root);
-    command.args(["build", "--release", "--locked", "--package", "seaworthy", "--target", target]);
+    command.args(["build", "--profile", profile, "--locked", "--package", package, "--target", target]);
     // Set for the target alone, so that build scripts and procedural macros are built as usual. Function names stay,
     // for backtraces; line numbers would be three quarters of the archive.
     command.args(["--config", &format!("target.{target}.rustflags={flags:?}")]);
     command.args(["--config", "profile.release.strip=\"debuginfo\""]);
     run(&mut command)?;
-    Ok(root.join("target").join(target).join("release/seaworthy"))
+    Ok(root.join("target").join(target).join(profile).join(package))
 }
 
 /// Builds the program with the profile `dev`. Only its own crate has to know that it is static.
@@ -199,6 +217,17 @@ fn needs_libraries(program: &[u8]) -> anyhow::Result<bool> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_archive_has_both_programs() {
+        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+        let dist = std::env::temp_dir().join(format!("xtask-dist-{}", std::process::id()));
+        let packed = archive(&root, Path::new("/bin/true"), Some(Path::new("/bin/false")), &dist, true).unwrap();
+        run(Command::new("tar").args(["--strip-components=1", "-xf"]).arg(packed).current_dir(&dist)).unwrap();
+        let succeeds = |name| Command::new(dist.join("bin").join(name)).status().unwrap().success();
+        assert_eq!(["seaworthy", "seatrial"].map(succeeds), [true, false]);
+        fs::remove_dir_all(dist).unwrap();
+    }
 
     #[test]
     fn a_program_that_needs_libraries_is_told_from_one_that_does_not() {
