@@ -263,6 +263,7 @@ impl Summary {
         let only_clouds = clouds == Some(self.trials);
         let judged = GUARANTEES.iter().filter(|g| !self.not_judged.contains_key(&g.id));
         judged.filter(move |g| match g.scope {
+            Scope::Scripts => false,
             Scope::Tests => tests,
             Scope::Cloud => self.has_cloud(),
             // Conformance tests use only a part of an orchestrator, and its store by way of that alone. So do the users

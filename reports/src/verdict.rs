@@ -118,6 +118,7 @@ impl Summary {
     pub(crate) fn subjects(&self) -> Vec<(Subject, Results)> {
         let applicable = GUARANTEES.iter().filter(|row| match row.scope {
             Scope::Store => true,
+            Scope::Scripts => false,
             Scope::Cluster => self.clusters.is_some(),
             Scope::Tests | Scope::Cloud => self.guarantees.contains_key(&row.id),
         });

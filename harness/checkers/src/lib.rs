@@ -16,32 +16,19 @@
 
 use faults::Ns;
 use record::{ClusterEvent, Outage, Record, Verdict};
+use store::{elections, leases, timeline, transactions};
+use table::{CHECKERS, Checker};
 
-mod c10_leases_expire;
-mod c12_preconditions_hold;
-mod c1_strict_serializability;
-mod c2_acknowledged_writes_stay;
-mod c3_replicas_agree;
-mod c4_revisions_count;
-mod c5_one_leader_per_term;
-mod c6_majorities_progress;
-mod c7_watches_miss_nothing;
-mod c9_leases_last;
 mod cluster;
-mod elections;
 mod findings;
 #[cfg(test)]
 mod history_builder;
-mod identities;
-mod leases;
 #[cfg(test)]
 mod legal;
 mod log;
-mod order;
 mod restores;
-mod second_opinion;
-mod timeline;
-mod transactions;
+mod store;
+mod table;
 #[cfg(test)]
 mod wrong;
 
@@ -70,69 +57,57 @@ fn verdicts_and_outages(record: &Record) -> (Vec<Verdict>, Vec<Outage>) {
 }
 
 fn store_verdicts(h: &History<'_>) -> Vec<Verdict> {
-    let checks = [
-        c1_strict_serializability::check,
-        c2_acknowledged_writes_stay::check,
-        c3_replicas_agree::check,
-        c4_revisions_count::check,
-        c5_one_leader_per_term::check,
-        c6_majorities_progress::check,
-        c7_watches_miss_nothing::check,
-        c9_leases_last::check,
-        c10_leases_expire::check,
-        c12_preconditions_hold::check,
-    ];
-    checks.iter().map(|check| check(h)).collect()
+    CHECKERS.iter().filter_map(|(_, it)| if let Checker::Store(check) = it { Some(check(h)) } else { None }).collect()
 }
 
 /// Judges the record by C1 only: writes and consistent reads are strictly serializable.
 pub fn c1(record: &Record) -> Verdict {
-    c1_strict_serializability::check(&History::new(record))
+    store::c1_strict_serializability::check(&History::new(record))
 }
 
 /// Judges the record by C2 only: acknowledged writes persist.
 pub fn c2(record: &Record) -> Verdict {
-    c2_acknowledged_writes_stay::check(&History::new(record))
+    store::c2_acknowledged_writes_stay::check(&History::new(record))
 }
 
 /// Judges the record by C3 only: replicas agree.
 pub fn c3(record: &Record) -> Verdict {
-    c3_replicas_agree::check(&History::new(record))
+    store::c3_replicas_agree::check(&History::new(record))
 }
 
 /// Judges the record by C4 only: the revision counts the transactions that change something.
 pub fn c4(record: &Record) -> Verdict {
-    c4_revisions_count::check(&History::new(record))
+    store::c4_revisions_count::check(&History::new(record))
 }
 
 /// Judges the record by C5 only: a term has at most one leader.
 pub fn c5(record: &Record) -> Verdict {
-    c5_one_leader_per_term::check(&History::new(record))
+    store::c5_one_leader_per_term::check(&History::new(record))
 }
 
 /// Judges the record by C6 only: a working majority makes progress.
 pub fn c6(record: &Record) -> Verdict {
-    c6_majorities_progress::check(&History::new(record))
+    store::c6_majorities_progress::check(&History::new(record))
 }
 
 /// Judges the record by C7 only: watches deliver every change once and in order.
 pub fn c7(record: &Record) -> Verdict {
-    c7_watches_miss_nothing::check(&History::new(record))
+    store::c7_watches_miss_nothing::check(&History::new(record))
 }
 
 /// Judges the record by C9 only: leases live as long as promised.
 pub fn c9(record: &Record) -> Verdict {
-    c9_leases_last::check(&History::new(record))
+    store::c9_leases_last::check(&History::new(record))
 }
 
 /// Judges the record by C10 only: leases end when nobody keeps them alive.
 pub fn c10(record: &Record) -> Verdict {
-    c10_leases_expire::check(&History::new(record))
+    store::c10_leases_expire::check(&History::new(record))
 }
 
 /// Judges the record by C12 only: a transaction whose precondition fails never applies.
 pub fn c12(record: &Record) -> Verdict {
-    c12_preconditions_hold::check(&History::new(record))
+    store::c12_preconditions_hold::check(&History::new(record))
 }
 
 /// The record of one cluster, with the indexes that several checkers share.

@@ -1,7 +1,7 @@
 //! Errors that a store might make. Each one changes a single place in a legal history.
 
-use crate::leases;
 use crate::legal::Draw;
+use crate::store::leases;
 use faults::Ns;
 use record::{
     Change, Expect, Guarantee, Observation, Operation, Outcome, PROGRESS_NS, Record, Reply, Request, SAMPLE_NS, Watch,

@@ -1,126 +1,35 @@
-//! The table of guarantees: the promise of each, and whether breaking it is a safety or a liveness failure.
-//!
-//! Checkers judge by these ids, reports print these texts, and records name the ids. A guarantee enters the table when
-//! it has a checker.
+//! The types of the [table of guarantees](crate::guarantee_table), and the time bounds of liveness.
 
 use faults::Ns;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// Defines [`Guarantee`] and [`GUARANTEES`] from rows of id, subject, side with its bound, and promise.
+/// Defines [`Guarantee`] and [`GUARANTEES`].
 macro_rules! guarantees {
     (@bound) => { None };
     (@bound $bound:ident) => { Some($bound) };
-    ($($id:ident $subject:ident $side:ident $(($bound:ident))? $text:literal;)*) => {
+    ($($(#[doc = $doc:literal])* $id:ident $subject:ident $side:ident $(($bound:ident))? $text:literal
+        => $scope:ident $(($check:expr))?;)*) => {
         /// The id of a guarantee in code, records and reports.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
         pub enum Guarantee {
             $(#[doc = $text] $id,)*
         }
 
-        /// All guarantees that have a checker, in order of [`Guarantee`].
+        /// All guarantees, in order of [`Guarantee`].
         pub const GUARANTEES: &[GuaranteeRow] = &[$(GuaranteeRow {
             id: Guarantee::$id,
             text: $text,
+            details: concat!($($doc),*).trim_ascii(),
             side: Side::$side,
             subject: Subject::$subject,
-            scope: Subject::$subject.scope(),
+            scope: Scope::$scope,
             bound_ns: guarantees!(@bound $($bound)?),
         },)*];
     };
 }
 
-guarantees! {
-    C1 Store Safety "Reads and writes happen one after the other, in real time.";
-    C2 Store Safety "Later reads have each acknowledged write, or a newer one.";
-    C3 Store Safety "Members that applied the same log hold the same state.";
-    C4 Store Safety "What changes something raises the revision by exactly one.";
-    C5 Store Safety "A term has at most one leader.";
-    C6 Store Liveness(PROGRESS_NS) "While a majority is able and connected, writes commit.";
-    C7 Store Safety "A watch brings every change once and in order.";
-    C8 Controllers Liveness(CONVERGE_NS) "Every cache comes to equal the store.";
-    C9 Store Safety "A lease outlives each acknowledged keep-alive by its TTL.";
-    C10 Store Liveness(PROGRESS_NS) "A lease that nobody keeps alive ends in time.";
-    C11 Controllers Safety "What a deposed leader writes is refused.";
-    C11B Controllers Safety "No two processes believe that they lead at once.";
-    C12 Store Safety "A transaction whose precondition fails never applies.";
-    C13 Workloads Safety "At most one pod of a StatefulSet's identity runs.";
-    C14 Nodes Safety "A container that is not restarted starts at most once.";
-    C15 Nodes Safety "Succeeded and Failed are final.";
-    C16 Scheduling Safety "A pod's node is written once.";
-    C17 Scheduling Safety "Bindings never exceed what a node can allocate.";
-    C18 Scheduling Liveness(CONVERGE_NS) "A pod that fits a ready node is bound in time.";
-    C19 Workloads Liveness(CONVERGE_NS) "Replicas come to be ready, and are never too many.";
-    C20 Workloads Safety "A rolling update keeps enough pods, and not too many.";
-    C21 Workloads Liveness(CONVERGE_NS) "A rollout completes, or says that it cannot.";
-    C22 Workloads Safety "A Job counts each of its successes once.";
-    C23 Workloads Safety "A tick starts at most one Job, and a finished Job no pod.";
-    C24 Workloads Safety "A node has at most one pod of a DaemonSet, surge aside.";
-    C25 Workloads Safety "Evictions never exceed what their budget allows.";
-    C26 Volumes Safety "A volume has one node, and stays while it is used.";
-    C27 Volumes Safety "A bound claim keeps its volume, and shares it with none.";
-    C28 Network Safety "Addresses are unique among the living.";
-    C29 Controllers Safety "What has a living owner is not collected.";
-    C30 Controllers Liveness(CONVERGE_NS) "Dependents of a missing owner go away in time.";
-    C31 Api Safety "Finalizers hold, and a namespace that goes is empty.";
-    C32 Network Liveness(CONVERGE_NS) "Endpoints and proxies come to equal the ready pods.";
-    C33 Nodes Safety "Nodes are tainted no faster than their zone allows.";
-    C34 Nodes Safety "A taint evicts once it is tolerated no more, not before.";
-    C35 Nodes Safety "A restart of an agent or its runtime changes no container.";
-    C36 Nodes Liveness(CONVERGE_NS) "A deleted pod is gone in time.";
-    C37 Workloads Safety "An ordered StatefulSet waits for its lower ordinals.";
-    C38 Nodes Liveness(FAILOVER_NS) "Pods of a lost node come to run elsewhere.";
-    C39 Nodes Safety "A container is asked to end before it is made to.";
-    C40 Controllers Liveness(CONVERGE_NS) "After the faults requests settle: no retry storm.";
-    C41 Controllers Liveness(QUEUE_NS) "Queues stay short, and no key waits without end.";
-    C42 Controllers Safety "Creations stay within what was asked for and lost.";
-    C43 Network Safety "A Service leads only to its present endpoints.";
-    C44 Network Safety "No connection comes about that policies forbid.";
-    C45 Network Liveness(CONVERGE_NS) "One load balancer per port lists the ready nodes.";
-    C46 Api Safety "Rights count once given, and soon end once taken.";
-    C47 Api Safety "No pod is created beyond a quota.";
-    C48 Nodes Liveness(CONVERGE_NS) "What really runs comes to be what the API says.";
-    C49 Controllers Liveness(CONVERGE_NS) "What is being deleted goes away in time.";
-    C50 Conformance Safety "Conformance tests pass, whatever strikes meanwhile.";
-    C51 Nodes Liveness(CONVERGE_NS) "A node comes to be ready if and only if its agent runs.";
-    C52 Api Safety "Tokens count until they end, and no longer.";
-    C53 Nodes Safety "A pod succeeds or goes only after its containers did.";
-    C54 Workloads Safety "An autoscaler keeps its bounds and does not flap.";
-    C55 Workloads Liveness(CONVERGE_NS) "StatefulSets, DaemonSets and Jobs never stand still.";
-    C56 Volumes Safety "A volume keeps its data wherever its pod goes.";
-    C57 Api Safety "A field has the owners that managedFields names.";
-    C58 Api Safety "A conversion loses nothing.";
-    C59 Api Safety "Only what webhooks and schemas admitted is stored.";
-    C60 Api Safety "Custom objects go first, and a name has one definition.";
-    C61 Api Safety "The pages of a list show one revision, or end in 410.";
-    C62 Network Safety "A node keeps the rules of a Service while it exists.";
-    C63 Network Liveness(CONVERGE_NS) "Filters between pods come to equal the policies.";
-    C64 Volumes Safety "Containers see whole, recent ConfigMaps and Secrets.";
-    C65 Volumes Liveness(REFRESH_NS) "The files of pods come to match the API.";
-    C66 Controllers Safety "No controller or scheduler overlooks work.";
-    C67 Workloads Liveness(CONVERGE_NS) "The status of a workload comes to count its pods.";
-    C68 Nodes Liveness(CONVERGE_NS) "The status of a pod comes to show its containers.";
-    C69 Nodes Safety "Containers start in order, and are stopped for a reason.";
-    C70 Scheduling Safety "Pods are bound and preempted as their rules allow.";
-    C71 Workloads Safety "A Job keeps its limits, and ends for a reason.";
-    C72 Api Safety "Only users change specs, and no counter goes back.";
-    C73 Api Safety "The answer to a write is not older than the request.";
-    C74 Api Safety "Reads and watches of the API show the store's history.";
-    C75 Api Safety "Preconditions hold, and no patch is lost.";
-    C76 Controllers Liveness(CONVERGE_NS) "Derived objects come to match their sources.";
-    C77 Api Safety "A pod is admitted or refused by the rules in force.";
-    C78 Nodes Safety "A node grants the resizes that fit, and no others.";
-    C79 Nodes Safety "A full node evicts only the pods that fill it.";
-    C80 Api Safety "Secrets are stored encrypted.";
-    C81 Api Safety "No write of a component is refused as invalid.";
-    C90 Cloud Safety "No volume's data is formatted, or deleted while wanted.";
-    C91 Cloud Liveness(CLOUD_NS) "Nothing that costs money is leaked or made twice.";
-    C92 Cloud Safety "Nothing without the cluster's tag is changed.";
-    C93 Cloud Safety "The Node of a living instance is not removed.";
-    C94 Cloud Liveness(CLOUD_NS) "A pod that a group could hold runs in time.";
-    C95 Cloud Liveness(CLOUD_NS) "Load balancers and volumes come to match their objects.";
-    C96 Cloud Safety "A ready node is terminated only after its drain.";
-}
+crate::guarantee_table!(guarantees);
 
 /// Longest election timeout of the store's members.
 pub const ELECTION_NS: Ns = 2_000_000_000;
@@ -169,6 +78,8 @@ pub struct GuaranteeRow {
     pub id: Guarantee,
     /// The promise, in one sentence.
     pub text: &'static str,
+    /// The full promise, in Markdown.
+    pub details: &'static str,
     pub side: Side,
     pub subject: Subject,
     pub scope: Scope,
@@ -189,6 +100,7 @@ pub enum Subject {
     Volumes,
     Cloud,
     Conformance,
+    Scripts,
 }
 
 impl Subject {
@@ -205,21 +117,7 @@ impl Subject {
             Self::Volumes => "volumes",
             Self::Cloud => "cloud",
             Self::Conformance => "conformance",
-        }
-    }
-
-    const fn scope(self) -> Scope {
-        match self {
-            Self::Store => Scope::Store,
-            Self::Api
-            | Self::Controllers
-            | Self::Workloads
-            | Self::Scheduling
-            | Self::Nodes
-            | Self::Network
-            | Self::Volumes => Scope::Cluster,
-            Self::Cloud => Scope::Cloud,
-            Self::Conformance => Scope::Tests,
+            Self::Scripts => "scripts",
         }
     }
 }
@@ -235,6 +133,8 @@ pub enum Scope {
     Tests,
     /// The cloud controllers. Judged in trials that have a cloud.
     Cloud,
+    /// Judged by scripts, and in no trial.
+    Scripts,
 }
 
 /// The meaning of a guarantee's failure.

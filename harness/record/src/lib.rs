@@ -20,6 +20,7 @@ mod cluster;
 mod configuration;
 mod extensions;
 mod file;
+mod guarantee_table;
 mod guarantees;
 mod habit;
 mod history;

@@ -3,7 +3,7 @@
 
 use super::facts::{Timeline, pod_node};
 use super::objects::Parts;
-use super::workloads::{owner_key, owners_of};
+use super::workload_facts::{owner_key, owners_of};
 use super::{Commit, Object, Pod};
 use api::ObjectMeta;
 use api::apps::v1::DaemonSetUpdateStrategy;

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! Record -> World { commits: typed objects changed by each revision; sights, calls, writes, faults, quiet_ns }
-//!        -> c8 .. c79 -> Verdict
+//!        -> a checker for each guarantee -> Verdict
 //! ```
 //!
 //! Objects are taken from the store, revision by revision, and containers from the harness's own observations. The
@@ -11,103 +11,34 @@
 //! The quiet phase of a trial starts when all faults but frozen members are over and users have stopped writing. Most
 //! liveness guarantees allow [`CONVERGE_NS`](record::CONVERGE_NS) from then on.
 
-mod budget_specs;
-mod c11_deposed_leaders_are_refused;
-mod c11b_one_believed_leader;
-mod c13_one_pod_per_identity;
-mod c14_at_most_one_start;
-mod c15_final_phases;
-mod c16_one_binding;
-mod c17_node_capacity;
-mod c18_pods_are_scheduled;
-mod c19_replicas_settle;
-mod c20_daemons;
-mod c20_rolling_updates;
-mod c21_rollouts_end;
-mod c22_jobs_count_once;
-mod c23_starts_of_jobs;
-mod c24_one_daemon_per_node;
-mod c25_disruption_budgets;
-mod c26_attachments;
-mod c27_bindings_of_volumes;
-mod c28_unique_addresses;
-mod c29_living_owners;
-mod c30_orphans_are_collected;
-mod c31_finalizers_hold;
-mod c32_endpoints_converge;
-mod c33_taint_rate;
-mod c34_tolerations;
-mod c35_restarts_change_nothing;
-mod c36_deleted_pods_go;
-mod c37_ordered_starts;
-mod c38_failover;
-mod c39_graceful_termination;
-mod c40_requests_settle;
-mod c41_queues_stay_short;
-mod c42_bounded_creations;
-mod c43_present_endpoints;
-mod c44_network_policies;
-mod c45_balancer_addresses;
-mod c46_rights;
-mod c47_quotas;
-mod c48_what_runs;
-mod c49_deletions_end;
-mod c50_conformance;
-mod c51_node_readiness;
-mod c52_tokens;
-mod c53_ends_of_pods;
-mod c54_autoscalers;
-mod c55_workloads_progress;
-mod c56_data_of_volumes;
-mod c57_owners_of_fields;
-mod c58_conversions;
-mod c59_admitted_objects;
-mod c60_definitions;
-mod c61_pages;
-mod c62_rules_of_services;
-mod c63_filters_converge;
-mod c64_configuration;
-mod c65_files_of_pods;
-mod c66_overlooked_work;
-mod c67_statuses_of_workloads;
-mod c68_statuses_of_pods;
-mod c69_order_of_containers;
-mod c70_placement;
-mod c71_limits_of_jobs;
-mod c72_changes_of_objects;
-mod c73_answers_to_writes;
-mod c74_reads_and_watches;
-mod c75_conditional_writes;
-mod c76_derived_objects;
-mod c77_admission_rules;
-mod c78_resizes;
-mod c79_memory_pressure;
-mod c80_encrypted_secrets;
-mod c81_valid_writes;
-mod c8_caches_converge;
-mod cloud;
-mod constraints;
+pub(crate) mod apiserver;
+pub(crate) mod c50_conformance;
+pub(crate) mod cloud;
+pub(crate) mod controllers;
 mod documents;
 mod excerpts;
 mod facts;
 #[cfg(test)]
 mod history_builder;
 mod knowledge;
-mod mirrors;
+pub(crate) mod network;
+pub(crate) mod nodes;
 mod objects;
-mod places;
 mod pod_outages;
-mod policies;
 mod runs;
+pub(crate) mod scheduling;
 mod troubles;
 mod twin;
-mod workloads;
+pub(crate) mod volumes;
+mod workload_facts;
+pub(crate) mod workloads;
 
 pub(crate) use objects::{Budget, Commit, Deployment, Lease, NetworkPolicy, Node, Object, Pod, ReplicaSet, Service};
 pub use twin::{effective_writes_of, twin_of};
 
 use crate::findings::Findings;
 use crate::log::Log;
+use crate::table::{CHECKERS, Checker};
 use facts::{PodLife, Timeline};
 use faults::Ns;
 use record::{Cluster, Guarantee, Outage, Record, SAMPLE_NS, Verdict};
@@ -196,86 +127,13 @@ pub(crate) fn judge_restored(record: &Record, log: &Log<'_>) -> Vec<Verdict> {
 }
 
 fn verdicts(world: &World<'_>) -> Vec<Verdict> {
-    let checks = [
-        c8_caches_converge::check,
-        c11_deposed_leaders_are_refused::check,
-        c11b_one_believed_leader::check,
-        c13_one_pod_per_identity::check,
-        c14_at_most_one_start::check,
-        c15_final_phases::check,
-        c16_one_binding::check,
-        c17_node_capacity::check,
-        c18_pods_are_scheduled::check,
-        c19_replicas_settle::check,
-        c20_rolling_updates::check,
-        c21_rollouts_end::check,
-        c22_jobs_count_once::check,
-        c23_starts_of_jobs::check,
-        c24_one_daemon_per_node::check,
-        c25_disruption_budgets::check,
-        c26_attachments::check,
-        c27_bindings_of_volumes::check,
-        c28_unique_addresses::check,
-        c29_living_owners::check,
-        c30_orphans_are_collected::check,
-        c31_finalizers_hold::check,
-        c32_endpoints_converge::check,
-        c33_taint_rate::check,
-        c34_tolerations::check,
-        c35_restarts_change_nothing::check,
-        c36_deleted_pods_go::check,
-        c37_ordered_starts::check,
-        c38_failover::check,
-        c39_graceful_termination::check,
-        c40_requests_settle::check,
-        c41_queues_stay_short::check,
-        c42_bounded_creations::check,
-        c43_present_endpoints::check,
-        c44_network_policies::check,
-        c45_balancer_addresses::check,
-        c46_rights::check,
-        c47_quotas::check,
-        c48_what_runs::check,
-        c49_deletions_end::check,
-        c51_node_readiness::check,
-        c52_tokens::check,
-        c53_ends_of_pods::check,
-        c54_autoscalers::check,
-        c55_workloads_progress::check,
-        c56_data_of_volumes::check,
-        c57_owners_of_fields::check,
-        c58_conversions::check,
-        c59_admitted_objects::check,
-        c60_definitions::check,
-        c61_pages::check,
-        c62_rules_of_services::check,
-        c63_filters_converge::check,
-        c64_configuration::check,
-        c65_files_of_pods::check,
-        c66_overlooked_work::check,
-        c67_statuses_of_workloads::check,
-        c68_statuses_of_pods::check,
-        c69_order_of_containers::check,
-        c70_placement::check,
-        c71_limits_of_jobs::check,
-        c72_changes_of_objects::check,
-        c73_answers_to_writes::check,
-        c74_reads_and_watches::check,
-        c75_conditional_writes::check,
-        c76_derived_objects::check,
-        c77_admission_rules::check,
-        c78_resizes::check,
-        c79_memory_pressure::check,
-        c80_encrypted_secrets::check,
-        c81_valid_writes::check,
-    ];
-    let verdicts = checks.iter().map(|check| check(world));
-    if let Some(history) = &world.record.cluster.cloud {
-        return verdicts.filter(|it| cloud::keeps(it.guarantee)).chain(cloud::verdicts(world, history)).collect();
-    }
-    if world.record.config.tests.is_none() {
-        return verdicts.collect();
-    }
-    let verdicts = verdicts.filter(|verdict| !EXCUSED_BY_USERS.contains(&verdict.guarantee));
-    verdicts.chain([c50_conformance::check(world)]).collect()
+    let (history, has_tests) = (world.record.cluster.cloud.as_ref(), world.record.config.tests.is_some());
+    let applies = |id| (history.is_none() || cloud::keeps(id)) && !(has_tests && EXCUSED_BY_USERS.contains(&id));
+    let verdict = |(id, checker): &(Guarantee, Checker)| match checker {
+        Checker::Cluster(check) => applies(*id).then(|| check(world)),
+        Checker::Tests(check) => has_tests.then(|| check(world)),
+        Checker::Cloud(checks) => history.map(|history| cloud::verdict(*id, checks, world, history)),
+        Checker::Store(_) | Checker::Scripts => None,
+    };
+    CHECKERS.iter().filter_map(verdict).collect()
 }

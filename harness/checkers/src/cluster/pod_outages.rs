@@ -3,8 +3,8 @@
 //! A pod serves while the API calls it ready and its containers really run. The API alone would not do: it calls the pods of a
 //! dead node ready for another 50 s.
 
-use super::c38_failover::{at, loses_nodes, replica_set_key, wants};
 use super::facts::{PodLife, controller_uid, is_active, is_ready};
+use super::nodes::c38_failover::{at, loses_nodes, replica_set_key, wants};
 use super::runs::instances;
 use super::{Object, Pod, World};
 use faults::Ns;

@@ -6,10 +6,10 @@
 //!                             -> arrival -------------------------------+-> compared, by C19 and by C32
 //! ```
 
-use super::c32_endpoints_converge::{SERVICE_NAME, is_ready_endpoint};
 use super::facts::{PODS, Timeline, is_active, is_cordoned, is_ready};
+use super::network::c32_endpoints_converge::{SERVICE_NAME, is_ready_endpoint};
 use super::objects::{Parted, Parts, REGISTRY};
-use super::workloads::{
+use super::workload_facts::{
     Bounds, FOREGROUND, NAMESPACES, SERVICES, can_run, controller_of, has_finalizer, is_going, namespace_of, owners_of,
     users_name,
 };
@@ -295,7 +295,8 @@ pub fn twin_of(record: &Record) -> Twin {
 mod tests {
     use super::*;
     use crate::cluster::history_builder::ClusterHistoryBuilder;
-    use crate::cluster::{c19_replicas_settle, c32_endpoints_converge};
+    use crate::cluster::network::c32_endpoints_converge;
+    use crate::cluster::workloads::c19_replicas_settle;
     use record::Guarantee;
 
     const WEB: &str = "apps/deployments/default/web";

@@ -1,9 +1,9 @@
 //! Checks of instances, their Nodes and their pods.
 
-use super::super::World;
-use super::super::facts::{NODES, PodLife, SECOND_NS, is_active, node_is_ready, node_name, pod_node, taints};
-use super::super::runs::{Run, instances};
 use super::of_kind;
+use crate::cluster::World;
+use crate::cluster::facts::{NODES, PodLife, SECOND_NS, is_active, node_is_ready, node_name, pod_node, taints};
+use crate::cluster::runs::{Run, instances};
 use crate::findings::Findings;
 use faults::Ns;
 use record::{CLOUD_NS, CONVERGE_NS, CloudHistory, CloudKind, ELASTIC_LABEL, VolumeChange};
@@ -12,7 +12,7 @@ use record::{CLOUD_NS, CONVERGE_NS, CloudHistory, CloudKind, ELASTIC_LABEL, Volu
 const LATE_NS: Ns = 30 * SECOND_NS;
 
 /// C93: a Node is deleted or declared out of service only after its instance has ended.
-pub(super) fn living_nodes_stay(world: &World<'_>, cloud: &CloudHistory, findings: &mut Findings) {
+pub(crate) fn living_nodes_stay(world: &World<'_>, cloud: &CloudHistory, findings: &mut Findings) {
     for (id, instance) in of_kind(cloud, CloudKind::Instance) {
         let removal = world.timeline.history(&format!("{NODES}{}", instance.owner)).iter().find(|commit| {
             commit
@@ -29,7 +29,7 @@ pub(super) fn living_nodes_stay(world: &World<'_>, cloud: &CloudHistory, finding
 }
 
 /// C94: each pod really runs, with its volume, within the bound.
-pub(super) fn pods_run(world: &World<'_>, _: &CloudHistory, findings: &mut Findings) {
+pub(crate) fn pods_run(world: &World<'_>, _: &CloudHistory, findings: &mut Findings) {
     for (life, runs) in elastic(world) {
         let withdrawn_ns = life.first(|pod| !is_active(pod)).map_or(life.until_ns(world), |version| version.at_ns);
         let since_ns = life.born().at_ns.max(world.quiet_ns);
@@ -53,7 +53,7 @@ pub(super) fn pods_run(world: &World<'_>, _: &CloudHistory, findings: &mut Findi
 }
 
 /// C94: the Node of a terminated instance does not keep its pods.
-pub(super) fn dead_nodes_go(world: &World<'_>, cloud: &CloudHistory, findings: &mut Findings) {
+pub(crate) fn dead_nodes_go(world: &World<'_>, cloud: &CloudHistory, findings: &mut Findings) {
     for (id, instance) in of_kind(cloud, CloudKind::Instance) {
         let is_due = instance.deleted_ns.is_some_and(|at_ns| world.calm_since(at_ns) > 2 * CONVERGE_NS);
         if is_due && world.timeline.at_end(&format!("{NODES}{}", instance.owner)).is_some() {
@@ -63,7 +63,7 @@ pub(super) fn dead_nodes_go(world: &World<'_>, cloud: &CloudHistory, findings: &
 }
 
 /// C91: no group keeps a machine without pods.
-pub(super) fn idle_nodes_go(world: &World<'_>, cloud: &CloudHistory, findings: &mut Findings) {
+pub(crate) fn idle_nodes_go(world: &World<'_>, cloud: &CloudHistory, findings: &mut Findings) {
     for name in cloud.removable.iter().map(|node| node_name(*node)) {
         let tenants = world.lives.iter().filter(|life| pod_node(life.last().pod) == name);
         let launch = cloud.resources.values().filter(|it| it.owner == name).map(|it| it.created_ns);
@@ -76,7 +76,7 @@ pub(super) fn idle_nodes_go(world: &World<'_>, cloud: &CloudHistory, findings: &
 }
 
 /// C96: the cluster terminates a ready node only when no pod runs there.
-pub(super) fn drains_come_first(world: &World<'_>, cloud: &CloudHistory, findings: &mut Findings) {
+pub(crate) fn drains_come_first(world: &World<'_>, cloud: &CloudHistory, findings: &mut Findings) {
     for &(at_ns, node) in &cloud.terminations {
         let key = format!("{NODES}{}", node_name(node));
         let was_ready = |at_ns| world.timeline.at_time(&key, at_ns).and_then(|it| it.node()).is_some_and(node_is_ready);

@@ -1,7 +1,7 @@
 //! C90 to C96: compares the cloud's own ledger with the store's history and with the containers that really ran.
 
-mod machines;
-mod resources;
+pub(crate) mod machines;
+pub(crate) mod resources;
 #[cfg(test)]
 mod tests;
 
@@ -10,29 +10,17 @@ use crate::findings::Findings;
 use faults::Ns;
 use record::{CLOUD_NS, CloudHistory, CloudKind, CloudResource, Guarantee, Side, Verdict};
 
-type Check = fn(&World<'_>, &CloudHistory, &mut Findings);
+pub(crate) type Check = fn(&World<'_>, &CloudHistory, &mut Findings);
 
-const CHECKS: [(Guarantee, &[Check]); 7] = [
-    (Guarantee::C90, &[resources::data_is_kept]),
-    (Guarantee::C91, &[resources::volumes_are_unique, resources::nothing_leaks, machines::idle_nodes_go]),
-    (Guarantee::C92, &[resources::strangers_are_spared]),
-    (Guarantee::C93, &[machines::living_nodes_stay]),
-    (Guarantee::C94, &[machines::pods_run, machines::dead_nodes_go]),
-    (Guarantee::C95, &[resources::balancers_match, resources::claims_match, resources::deletions_end]),
-    (Guarantee::C96, &[machines::drains_come_first]),
-];
-
-pub(super) fn verdicts(world: &World<'_>, cloud: &CloudHistory) -> [Verdict; 7] {
-    CHECKS.map(|(guarantee, checks)| {
-        let mut findings = Findings::of(guarantee);
-        checks.iter().for_each(|check| check(world, cloud, &mut findings));
-        findings.verdict()
-    })
+pub(crate) fn verdict(guarantee: Guarantee, checks: &[Check], world: &World<'_>, cloud: &CloudHistory) -> Verdict {
+    let mut findings = Findings::of(guarantee);
+    checks.iter().for_each(|check| check(world, cloud, &mut findings));
+    findings.verdict()
 }
 
 /// Returns true if one of the orchestrator's other guarantees is judged in a cloud. Those of liveness assume that nodes stay
 /// once the faults are over, and C35 that a fault names each node that loses its power.
-pub(super) fn keeps(guarantee: Guarantee) -> bool {
+pub(crate) fn keeps(guarantee: Guarantee) -> bool {
     guarantee.guaranteed().side == Side::Safety && guarantee != Guarantee::C35
 }
 

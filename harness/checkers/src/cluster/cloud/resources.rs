@@ -1,9 +1,9 @@
 //! Checks of volumes and load balancers.
 
-use super::super::excerpts::{CLAIMS, Spec, VOLUMES};
-use super::super::facts::{NODES, node_number, taints};
-use super::super::{Object, Service, World};
 use super::of_kind;
+use crate::cluster::excerpts::{CLAIMS, Spec, VOLUMES};
+use crate::cluster::facts::{NODES, node_number, taints};
+use crate::cluster::{Object, Service, World};
 use crate::findings::Findings;
 use api::core::v1::ServiceSpec;
 use faults::Ns;
@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 const SERVICES: &str = "/registry/core/services/";
 
 /// C90: a volume is not formatted after a write, and is deleted only when its claim is gone and its policy says so.
-pub(super) fn data_is_kept(world: &World<'_>, cloud: &CloudHistory, findings: &mut Findings) {
+pub(crate) fn data_is_kept(world: &World<'_>, cloud: &CloudHistory, findings: &mut Findings) {
     for (at_ns, id) in &cloud.formats {
         findings.tested(1);
         let mut earlier = world.record.cluster.volumes.iter().filter(|it| it.volume == *id && it.at_ns < *at_ns);
@@ -35,7 +35,7 @@ pub(super) fn data_is_kept(world: &World<'_>, cloud: &CloudHistory, findings: &m
 }
 
 /// C91: a claim never has two volumes at once.
-pub(super) fn volumes_are_unique(_: &World<'_>, cloud: &CloudHistory, findings: &mut Findings) {
+pub(crate) fn volumes_are_unique(_: &World<'_>, cloud: &CloudHistory, findings: &mut Findings) {
     for (id, volume) in of_kind(cloud, CloudKind::Volume) {
         findings.tested(1);
         for (other, first) in
@@ -49,7 +49,7 @@ pub(super) fn volumes_are_unique(_: &World<'_>, cloud: &CloudHistory, findings: 
 }
 
 /// C91: in the end, each resource has an object that needs it.
-pub(super) fn nothing_leaks(world: &World<'_>, cloud: &CloudHistory, findings: &mut Findings) {
+pub(crate) fn nothing_leaks(world: &World<'_>, cloud: &CloudHistory, findings: &mut Findings) {
     let mut needed = BTreeMap::new();
     for (_, claim) in world.final_objects(CLAIMS).filter(|(_, it)| it.metadata().deletion_timestamp.is_none()) {
         needed.insert((CloudKind::Volume, claim.metadata().uid.as_ref()), 1);
@@ -75,7 +75,7 @@ pub(super) fn nothing_leaks(world: &World<'_>, cloud: &CloudHistory, findings: &
 }
 
 /// C92: no request names a resource of another cluster, even if the cloud would refuse it.
-pub(super) fn strangers_are_spared(_: &World<'_>, cloud: &CloudHistory, findings: &mut Findings) {
+pub(crate) fn strangers_are_spared(_: &World<'_>, cloud: &CloudHistory, findings: &mut Findings) {
     findings.tested(cloud.changes);
     for (at_ns, request) in &cloud.foreign_changes {
         findings.violated(*at_ns, format!("{request} was requested, which lacks the cluster's tag"));
@@ -83,7 +83,7 @@ pub(super) fn strangers_are_spared(_: &World<'_>, cloud: &CloudHistory, findings
 }
 
 /// C95: the host name of a Service leads from its sources and ports to the nodes.
-pub(super) fn balancers_match(world: &World<'_>, cloud: &CloudHistory, findings: &mut Findings) {
+pub(crate) fn balancers_match(world: &World<'_>, cloud: &CloudHistory, findings: &mut Findings) {
     let ended_ns = world.record.ended_ns;
     let is_untainted = |key: &str, at_ns| {
         world.timeline.at_time(key, at_ns).and_then(Object::node).is_some_and(|it| taints(it).is_empty())
@@ -115,7 +115,7 @@ pub(super) fn balancers_match(world: &World<'_>, cloud: &CloudHistory, findings:
 }
 
 /// C95: a claim of the cloud's driver gets a volume, and a file system in use gets the requested size.
-pub(super) fn claims_match(world: &World<'_>, cloud: &CloudHistory, findings: &mut Findings) {
+pub(crate) fn claims_match(world: &World<'_>, cloud: &CloudHistory, findings: &mut Findings) {
     let ended_ns = world.record.ended_ns;
     for (key, claim) in world.final_objects(CLAIMS).filter(|_| world.cloud_has_settled()) {
         let is_ours = claim.metadata().annotations.iter().flatten().any(|(_, value)| value == "ebs.seaworthy.dev");
@@ -135,7 +135,7 @@ pub(super) fn claims_match(world: &World<'_>, cloud: &CloudHistory, findings: &m
 }
 
 /// C95: no finalizer keeps a Service, claim or volume.
-pub(super) fn deletions_end(world: &World<'_>, _: &CloudHistory, findings: &mut Findings) {
+pub(crate) fn deletions_end(world: &World<'_>, _: &CloudHistory, findings: &mut Findings) {
     for (key, object) in [SERVICES, CLAIMS, VOLUMES].into_iter().flat_map(|prefix| world.final_objects(prefix)) {
         if object.metadata().deletion_timestamp.is_some() && world.cloud_has_settled() {
             findings.violated(world.record.ended_ns, format!("{key} is still being deleted"));

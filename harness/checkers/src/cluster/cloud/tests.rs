@@ -1,5 +1,5 @@
-use super::super::history_builder::ClusterHistoryBuilder;
 use super::*;
+use crate::cluster::history_builder::ClusterHistoryBuilder;
 use crate::history_builder::seconds;
 use record::{CloudBalancer, ELASTIC_LABEL, VolumeChange};
 use serde_json::json;
@@ -38,7 +38,9 @@ fn violations(change: impl FnOnce(&mut ClusterHistoryBuilder, &mut CloudHistory)
     cloud.balancers.insert("host".to_owned(), CloudBalancer { internal: false, admitted, listeners });
     (cloud.formats, cloud.removable) = (vec![(0, "v".to_owned())], [0].into());
     change(&mut history, &mut cloud);
-    let all = history.read(|world| verdicts(world, &cloud));
+    history.record.cluster.cloud = Some(cloud);
+    let mut all = history.read(crate::cluster::verdicts);
+    all.retain(|it| it.guarantee.guaranteed().scope == record::Scope::Cloud);
     all.iter().flat_map(|it| it.violations.iter().map(|found| format!("{}: {}\n", it.guarantee, found.text))).collect()
 }
 

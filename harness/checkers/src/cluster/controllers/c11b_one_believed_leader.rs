@@ -1,0 +1,282 @@
+//! C11b: the intervals in which processes believe that they lead never overlap if clock rates are within 10 %, and a
+//! process that lost its leadership starts no writes.
+
+use crate::cluster::World;
+use crate::cluster::facts::{CONTROLLERS, SCHEDULER, SECOND_NS};
+use crate::findings::Findings;
+use faults::{Component, FaultAction, Kind, Ns};
+use record::{ClusterEvent, Guarantee, Strike, Verdict};
+use std::collections::BTreeMap;
+
+/// Controller name of the scheduler's writes.
+const OF_SCHEDULER: &str = "scheduler";
+
+/// Largest deviation of a clock's rate, in thousandths.
+const RATES_PERMILLE: u32 = 100;
+
+/// Time in which tasks of a former leader may take a last step before they stop. The step has no effect, because only a
+/// process that believes to lead sends anything. On a busy machine, the record's slack is added.
+const LAST_STEP_NS: Ns = 10_000_000;
+
+/// Time after which a past fault no longer affects a belief. An election takes a quarter of it.
+const AFTERMATH_NS: Ns = 60 * SECOND_NS;
+
+/// Checks for each Lease that each belief starts after all others have ended, and that a member only starts writes of a
+/// controller while it believes that it leads the controller's group.
+///
+/// Overlaps are excused if one of the members could not know better: up to a minute before the overlap its clock ran
+/// too fast or too slow, stood still or jumped, its process was paused, or its election hung. A paused process does not
+/// act on its belief, and the writes that it sent before are refused by then, which C11 checks. If an election hangs,
+/// the belief still expires and nothing more is sent, but the process cannot report it.
+pub(crate) fn check(world: &World<'_>) -> Verdict {
+    let mut findings = Findings::of(Guarantee::C11B);
+    for (lease, beliefs) in beliefs(world) {
+        // The belief so far that ends last.
+        let mut longest: Option<&Belief> = None;
+        for belief in &beliefs {
+            if let Some(before) = longest {
+                let overlap_ns = before.until_ns.saturating_sub(belief.from_ns);
+                let excused = [before.member, belief.member]
+                    .iter()
+                    .any(|member| misled(world, *member, belief.from_ns.saturating_sub(AFTERMATH_NS), belief.from_ns));
+                findings.tested(u64::from(!excused || overlap_ns == 0));
+                if overlap_ns > 0 && !excused {
+                    let text = format!(
+                        "member {} became leader of {lease} in epoch {}, while member {} led it in epoch {} for another {} ms",
+                        belief.member,
+                        belief.epoch,
+                        before.member,
+                        before.epoch,
+                        overlap_ns / 1_000_000
+                    );
+                    findings.violated(belief.from_ns, text);
+                }
+            }
+            if longest.is_none_or(|longest| longest.until_ns <= belief.until_ns) {
+                longest = Some(belief);
+            }
+        }
+    }
+    effects(world, &mut findings);
+    findings.verdict()
+}
+
+/// Checks that leaders start all writes. Beliefs and writes are observed exactly and in order, so clocks do not matter
+/// here.
+fn effects(world: &World<'_>, findings: &mut Findings) {
+    // End of each member's leadership, by Lease.
+    let mut leads: BTreeMap<(u32, &str), Ns> = BTreeMap::new();
+    let last_step_ns = LAST_STEP_NS + world.record.slack_ns;
+    for sight in &world.record.cluster.sights {
+        match sight {
+            ClusterEvent::Elected { at_ns, member, lease, leads: begins, .. } => {
+                leads.insert((*member, lease), if *begins { Ns::MAX } else { at_ns + last_step_ns });
+            }
+            ClusterEvent::Effect { at_ns, member, controller, key } => {
+                let lease = match controller.as_str() {
+                    OF_SCHEDULER => SCHEDULER,
+                    name if name.starts_with("cloud-") => "kube-system/seaworthy-cloud-controllers",
+                    _ => CONTROLLERS,
+                };
+                findings.tested(1);
+                if leads.get(&(*member, lease)).is_none_or(|until_ns| until_ns < at_ns) {
+                    let text =
+                        format!("member {member} started a write of {controller} for {key} without leading {lease}");
+                    findings.violated(*at_ns, text);
+                }
+            }
+            ClusterEvent::Started(_)
+            | ClusterEvent::Signalled { .. }
+            | ClusterEvent::Exited { .. }
+            | ClusterEvent::NodeDown { .. }
+            | ClusterEvent::Agent { .. }
+            | ClusterEvent::InvalidWrite { .. }
+            | ClusterEvent::Compacts { .. } => {}
+        }
+    }
+}
+
+/// An interval in which a process believed that it led.
+struct Belief {
+    member: u32,
+    epoch: i64,
+    from_ns: Ns,
+    until_ns: Ns,
+}
+
+/// Returns all beliefs by Lease, in order of their start.
+fn beliefs<'a>(world: &World<'a>) -> BTreeMap<&'a str, Vec<Belief>> {
+    let mut beliefs: BTreeMap<&str, Vec<Belief>> = BTreeMap::new();
+    for sight in &world.record.cluster.sights {
+        let ClusterEvent::Elected { at_ns, member, lease, epoch, leads } = sight else { continue };
+        let of_lease = beliefs.entry(lease).or_default();
+        if *leads {
+            let (from_ns, until_ns) = (*at_ns, Ns::MAX);
+            of_lease.push(Belief { member: *member, epoch: *epoch, from_ns, until_ns });
+        } else {
+            let same = |belief: &&mut Belief| (belief.member, belief.epoch) == (*member, *epoch);
+            if let Some(belief) = of_lease.iter_mut().rev().find(same) {
+                belief.until_ns = *at_ns;
+            }
+        }
+    }
+    for of_lease in beliefs.values_mut() {
+        of_lease.iter_mut().for_each(|belief| belief.until_ns = belief.until_ns.min(world.record.ended_ns));
+        of_lease.sort_by_key(|belief| (belief.from_ns, belief.epoch, belief.member));
+    }
+    beliefs
+}
+
+/// Returns whether a fault kept a member from knowing better in this interval.
+fn misled(world: &World<'_>, member: u32, from_ns: Ns, until_ns: Ns) -> bool {
+    let misleads = |strike: &Strike| match strike.kind {
+        Kind::Pause | Kind::ClockFreeze | Kind::ClockJump => true,
+        Kind::ClockDrift | Kind::ComponentHang | Kind::Election | Kind::Scheduler | Kind::Frozen => {
+            let fault = world.record.schedule.faults.iter().find(|fault| fault.id == strike.fault);
+            match fault.map(|fault| &fault.what) {
+                Some(FaultAction::ClockDrift { permille, .. }) => permille.abs_diff(1000) > RATES_PERMILLE,
+                Some(FaultAction::Hang { component, .. }) => {
+                    matches!(component, Component::Election | Component::Scheduler)
+                }
+                // The process runs but is cut off, or it does not run.
+                Some(FaultAction::Partition { .. } | FaultAction::Kill { .. } | FaultAction::PowerLoss { .. }) => false,
+                // The process is stopped, or the deviation of its clock is unknown.
+                _ => true,
+            }
+        }
+        _ => false,
+    };
+    world.strikes_between(from_ns, until_ns).any(|strike| strike.members.contains(&member) && misleads(strike))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::history_builder::ClusterHistoryBuilder;
+    use faults::{Fault, Target, Trigger};
+
+    const LEASE: &str = "kube-system/kube-scheduler";
+
+    fn history() -> ClusterHistoryBuilder {
+        let mut history = ClusterHistoryBuilder::new();
+        history.at(10).elected(0, LEASE, 0, true).elected(1, "kube-system/kube-controller-manager", 0, true);
+        history.at(20).elected(0, LEASE, 0, false).elected(1, LEASE, 1, true);
+        history.at(30).elected(1, LEASE, 1, false).at(40).elected(0, LEASE, 2, true);
+        history
+    }
+
+    /// Member 2 believes that it leads while member 0 still does.
+    fn overlap() -> ClusterHistoryBuilder {
+        let mut history = history();
+        history.at(50).elected(2, LEASE, 3, true).at(52).elected(0, LEASE, 2, false);
+        history
+    }
+
+    #[test]
+    fn one_after_the_other_passes() {
+        history().passes(check, Guarantee::C11B, 2);
+    }
+
+    #[test]
+    fn two_at_once_are_flagged() {
+        overlap().flags(
+            check,
+            "member 2 became leader of kube-system/kube-scheduler in epoch 3, while member 0 led it in epoch 2 for another 2000 ms",
+        );
+    }
+
+    #[test]
+    fn a_belief_that_spans_several_others_is_flagged() {
+        let mut history = history();
+        history.at(50).elected(2, LEASE, 3, true).at(51).elected(2, LEASE, 3, false).at(55).elected(1, LEASE, 4, true);
+        history.flags(check, "member 1 became leader of kube-system/kube-scheduler in epoch 4, while member 0");
+    }
+
+    fn effect(history: &mut ClusterHistoryBuilder, member: u32, controller: &str) {
+        let at_ns = crate::history_builder::seconds(history.now_s);
+        history.saw(ClusterEvent::Effect {
+            at_ns,
+            member,
+            controller: controller.to_owned(),
+            key: "default/a".to_owned(),
+        });
+    }
+
+    #[test]
+    fn each_writes_for_the_group_that_it_leads() {
+        let mut history = history();
+        effect(&mut history, 0, "scheduler");
+        effect(&mut history, 1, "replicaset-controller");
+        history.passes(check, Guarantee::C11B, 4);
+        // The last step of a former leader.
+        history.elected(0, LEASE, 2, false);
+        effect(&mut history, 0, "scheduler");
+        history.passes(check, Guarantee::C11B, 5);
+    }
+
+    #[test]
+    fn whoever_leads_another_group_or_none_writes_nothing() {
+        for (member, controller, lease) in [
+            // Ten seconds after its leadership ended.
+            (1, "scheduler", "kube-system/kube-scheduler"),
+            (0, "replicaset-controller", "kube-system/kube-controller-manager"),
+            (2, "replicaset-controller", "kube-system/kube-controller-manager"),
+        ] {
+            let mut history = history();
+            effect(&mut history, member, controller);
+            let text = format!("member {member} started a write of {controller} for default/a without leading {lease}");
+            history.flags(check, &text);
+        }
+    }
+
+    #[test]
+    fn on_a_busy_machine_the_last_step_may_be_later() {
+        let mut history = history();
+        history.elected(0, LEASE, 2, false).at(41);
+        effect(&mut history, 0, "scheduler");
+        history.record.slack_ns = SECOND_NS;
+        history.passes(check, Guarantee::C11B, 3);
+        history.record.slack_ns = SECOND_NS / 2;
+        history.flags(check, "member 0 started a write of scheduler");
+    }
+
+    #[test]
+    fn who_was_paused_or_frozen_is_not_judged() {
+        for kind in [Kind::Pause, Kind::ClockFreeze, Kind::ClockJump] {
+            let mut history = overlap();
+            history.strike(kind, 45, 52).members = vec![0];
+            history.passes(check, Guarantee::C11B, 2);
+        }
+        let mut other = overlap();
+        other.strike(Kind::Pause, 45, 52).members = vec![1];
+        other.flags(check, "member 2");
+    }
+
+    /// Judges the overlap with a fault of this kind on a member from 45 s until `until_s`.
+    fn judge(kind: Kind, member: u32, until_s: u64, what: FaultAction, excused: bool) {
+        let mut history = overlap();
+        history.strike(kind, 45, until_s).members = vec![member];
+        history.record.schedule.faults = vec![Fault { id: 0, kind, when: Trigger::At(0), for_ns: 0, what }];
+        if excused {
+            history.passes(check, Guarantee::C11B, 2);
+        } else {
+            history.flags(check, "member 2");
+        }
+    }
+
+    #[test]
+    fn an_election_that_hangs_cannot_say_that_it_is_over() {
+        for (component, excused) in [(Component::Election, true), (Component::Informers, false)] {
+            let what = FaultAction::Hang { target: Target::Member(0), component };
+            judge(Kind::ComponentHang, 0, 52, what, excused);
+        }
+    }
+
+    #[test]
+    fn a_clock_that_drifts_within_bounds_excuses_nobody() {
+        for (permille, excused) in [(1_100, false), (1_101, true), (700, true)] {
+            let what = FaultAction::ClockDrift { target: Target::Member(2), permille };
+            judge(Kind::ClockDrift, 2, 48, what, excused);
+        }
+    }
+}

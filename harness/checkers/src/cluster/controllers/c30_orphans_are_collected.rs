@@ -1,0 +1,179 @@
+//! C30: dependents of a missing owner are deleted in time unless they are orphaned, have another owner, or are held by
+//! a finalizer.
+
+use crate::cluster::World;
+use crate::cluster::documents::boats_definition_key;
+use crate::cluster::workload_facts::{BOAT, is_going, owner_key, owners_of};
+use crate::findings::Findings;
+use api::ObjectMeta;
+use faults::Ns;
+use record::{CONVERGE_NS, Guarantee, Verdict};
+use std::collections::BTreeMap;
+
+/// Judges each object whose owners are all gone: the time in the quiet phase until it is deleted.
+///
+/// The time ends when the object is gone or marked for deletion. From then on a finalizer holds it or, if it is a pod,
+/// its node (see C36). The time also ends when its owners change, because somebody adopted or released it. An owner of
+/// a kind that is not served may exist elsewhere, and a namespaced owner of a cluster-scoped object is a user's
+/// mistake. Neither counts as missing.
+pub(crate) fn check(world: &World<'_>) -> Verdict {
+    let mut findings = Findings::of(Guarantee::C30);
+    let timeline = &world.timeline;
+    let (ends, boats_served_ns) = (ends(world), boats_served_since(world));
+    for (key, history) in timeline.below(crate::cluster::objects::REGISTRY) {
+        // Time since when the object has these owners.
+        let mut since_ns: Ns = 0;
+        for (place, commit) in history.iter().enumerate() {
+            let Some(new) = commit.new.as_deref() else { continue };
+            let (uid, owners) = (new.uid(), owners_of(new.metadata()));
+            let before = commit.old.as_deref().filter(|old| old.uid() == uid);
+            if before.is_none_or(|old| owners_of(old.metadata()) != owners) {
+                since_ns = commit.at_ns;
+            }
+            let missing_ns = missing_since(key, new.metadata(), &ends, boats_served_ns);
+            let Some(missing_ns) = missing_ns.filter(|_| !is_going(new.metadata())) else { continue };
+            let next = history.get(place + 1);
+            let after = next.map(|next| next.new.as_deref().filter(|after| after.uid() == uid));
+            let (over, until_ns) = match (next, after) {
+                // The next version of the object is judged instead.
+                (_, Some(Some(after))) if !is_going(after.metadata()) && owners_of(after.metadata()) == owners => {
+                    continue;
+                }
+                (Some(next), _) => (true, next.at_ns),
+                (None, _) => (false, world.record.ended_ns),
+            };
+            let from_ns = since_ns.max(missing_ns).max(world.quiet_ns);
+            // If the owners change while one of them is alive, there is nothing to judge.
+            if over && until_ns < since_ns.max(missing_ns) {
+                continue;
+            }
+            let late_ns = until_ns.saturating_sub(from_ns);
+            if !over && late_ns <= CONVERGE_NS {
+                continue;
+            }
+            findings.tested(1);
+            findings.took(late_ns);
+            if late_ns > CONVERGE_NS {
+                let how = if over { "was deleted only at" } else { "is still not deleted at" };
+                let text = format!(
+                    "{key} ({uid}), without owners since {} ns, {how} {until_ns} ns (version {})",
+                    since_ns.max(missing_ns),
+                    commit.revision
+                );
+                findings.violated(until_ns, text);
+            }
+        }
+    }
+    findings.verdict()
+}
+
+/// Returns the time at which each UID was gone, or `None` while it exists.
+fn ends<'a>(world: &'a World<'_>) -> BTreeMap<&'a str, Option<Ns>> {
+    let mut ends = BTreeMap::new();
+    for commit in world.commits {
+        if let Some(old) = commit.old.as_deref().filter(|_| commit.removes()) {
+            ends.insert(old.uid(), Some(commit.at_ns));
+        }
+        if let Some(new) = commit.new.as_deref().filter(|_| commit.creates()) {
+            ends.insert(new.uid(), None);
+        }
+    }
+    ends
+}
+
+/// Returns the time of the last change of the definition of boats, unless that is deleted in the end.
+fn boats_served_since(world: &World<'_>) -> Option<Ns> {
+    let last = world.timeline.history(&boats_definition_key()).last()?;
+    (!is_going(last.new.as_deref()?.metadata())).then_some(last.at_ns)
+}
+
+/// Returns the time since when all owners of an object are missing, or 0 if none of them ever existed. `None` if one
+/// may exist.
+fn missing_since(
+    key: &str,
+    metadata: &ObjectMeta,
+    ends: &BTreeMap<&str, Option<Ns>>,
+    boats_served_ns: Option<Ns>,
+) -> Option<Ns> {
+    let mut since_ns = None;
+    for owner in owners_of(metadata) {
+        owner_key(key, owner)?;
+        let served_ns = if owner.kind == BOAT { boats_served_ns? } else { 0 };
+        let gone_ns = ends.get(owner.uid.as_str()).copied().unwrap_or(Some(0))?;
+        since_ns = since_ns.max(Some(gone_ns.max(served_ns)));
+    }
+    since_ns
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::history_builder::ClusterHistoryBuilder;
+
+    const OWNER: &str = "apps/replicasets/default/r";
+    const POD: &str = "core/pods/default/a";
+    const GOING: &str = r#","deletionTimestamp":"2025-01-01T00:00:00Z""#;
+
+    fn pod(owner: &str, more: &str) -> String {
+        format!(
+            r#"{{"metadata":{{"name":"a","namespace":"default","uid":"uid-a","ownerReferences":[{{"apiVersion":"apps/v1","kind":"ReplicaSet","name":"r","uid":"{owner}"}}]{more}}}}}"#
+        )
+    }
+
+    /// A pod whose owner is deleted at 200 s, 100 s into the quiet phase.
+    fn builder() -> ClusterHistoryBuilder {
+        let mut builder = ClusterHistoryBuilder::new();
+        builder.put(OWNER, r#"{"metadata":{"name":"r","namespace":"default","uid":"uid-r"}}"#);
+        builder.put(POD, &pod("uid-r", "")).at(200).delete(OWNER).put(POD, &pod("uid-r", r#","labels":{}"#));
+        builder
+    }
+
+    #[test]
+    fn what_goes_is_adopted_or_let_go_in_time_passes() {
+        for next in [pod("uid-r", GOING), pod("uid-other", ""), r#"{"metadata":{"uid":"uid-a"}}"#.to_owned()] {
+            let mut builder = builder();
+            builder.put("apps/replicasets/default/o", r#"{"metadata":{"name":"o","uid":"uid-other"}}"#);
+            builder.at(260).put(POD, &next);
+            builder.passes(check, Guarantee::C30, 1);
+        }
+        let mut gone = builder();
+        gone.at(260).delete(POD);
+        gone.passes(check, Guarantee::C30, 1);
+    }
+
+    #[test]
+    fn what_has_an_owner_or_may_yet_go_is_not_judged() {
+        let mut builder = builder();
+        builder.record.ended_ns = crate::history_builder::seconds(260);
+        builder.passes(check, Guarantee::C30, 0);
+        let mut owned = ClusterHistoryBuilder::new();
+        owned.put(OWNER, r#"{"metadata":{"name":"r","namespace":"default","uid":"uid-r"}}"#);
+        owned.put(POD, &pod("uid-r", ""));
+        owned.passes(check, Guarantee::C30, 0);
+    }
+
+    #[test]
+    fn what_stays_or_goes_late_is_flagged() {
+        builder()
+            .flags(check, "core/pods/default/a (uid-a), without owners since 200000000000 ns, is still not deleted");
+        let mut late = builder();
+        late.at(261).delete(POD);
+        late.flags(check, "was deleted only at 261000000000 ns (version 5)");
+        let mut never = ClusterHistoryBuilder::new();
+        never.put(POD, &pod("uid-never", ""));
+        never.flags(check, "without owners since 1000000000 ns, is still not deleted at 600000000000 ns");
+    }
+
+    #[test]
+    fn a_custom_owner_is_missing_only_while_its_kind_is_served() {
+        const DEFINITION: &str = "apiextensions.k8s.io/customresourcedefinitions/boats.sea.example.com";
+        let defined = || {
+            let mut builder = ClusterHistoryBuilder::new();
+            builder.put(DEFINITION, r#"{"metadata":{"uid":"uid-d"}}"#);
+            builder.put(POD, &pod("uid-never", "").replace("ReplicaSet", BOAT).replace("apps", record::CUSTOM_GROUP));
+            builder
+        };
+        defined().flags(check, "is still not deleted");
+        defined().delete(DEFINITION).passes(check, Guarantee::C30, 0);
+    }
+}

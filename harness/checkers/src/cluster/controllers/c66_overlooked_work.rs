@@ -1,0 +1,78 @@
+//! C66: a controller or scheduler has queued everything that a newly elected one would do at once.
+//!
+//! Other guarantees see a missed wake-up only if no later change makes up for it. An audit sees it as long as it lasts.
+
+use crate::cluster::World;
+use crate::cluster::facts::{SECOND_NS, is_of_clocks};
+use crate::findings::Findings;
+use faults::Ns;
+use record::{Guarantee, Overlooked, Verdict};
+
+/// Longest time by which a timer may be late for its work. Periodic controllers look this often.
+const LATE_NS: Ns = 15 * SECOND_NS;
+
+/// Checks that audits found no work, except for work that a timer brings up soon. Audits after a wrong clock are left out,
+/// because a step of the wall clock changes what is due and wakes nobody.
+pub(crate) fn check(world: &World<'_>) -> Verdict {
+    let mut findings = Findings::of(Guarantee::C66);
+    let has_true_clocks =
+        |at_ns| world.strikes_between(0, at_ns).all(|it| it.members.is_empty() || !is_of_clocks(it.kind));
+    for audit in world.record.cluster.audits.iter().filter(|audit| has_true_clocks(audit.at_ns)) {
+        findings.tested(1);
+        for found in audit.overlooked.iter().filter(|found| !is_outdated(world, found, audit.at_ns)) {
+            let timer = match found.due_in_ns {
+                None => "has not queued it".to_owned(),
+                Some(ns) if ns <= LATE_NS => continue,
+                Some(ns) => format!("looks at it only in {} s", ns / SECOND_NS),
+            };
+            let (component, member, key, work) = (&found.component, audit.member + 1, &found.key, &found.work);
+            findings.violated(audit.at_ns, format!("{component} on s{member} has work for {key}, but {timer}: {work}"));
+        }
+    }
+    findings.verdict()
+}
+
+/// Returns whether the object to write has a change that the leader does not know yet. The write would conflict, and the change
+/// may still wake the leader. A pod and its quota's charge, for example, reach the caches separately.
+fn is_outdated(world: &World<'_>, found: &Overlooked, at_ns: Ns) -> bool {
+    let Some((key, known)) = &found.target else { return false };
+    world.timeline.history(key).iter().any(|commit| commit.revision > *known && commit.since_ns <= at_ns)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::history_builder::ClusterHistoryBuilder;
+    use record::Audit;
+
+    fn found(due_in_s: Option<u64>) -> ClusterHistoryBuilder {
+        let (component, key, work) = ("job-controller".into(), "default/j".into(), "create pods default/j-1".into());
+        let due_in_ns = due_in_s.map(|s| s * SECOND_NS);
+        let overlooked = vec![Overlooked { component, key, work, target: None, due_in_ns }];
+        let mut history = ClusterHistoryBuilder::new();
+        history.record.cluster.audits.push(Audit { at_ns: SECOND_NS, overlooked, ..Audit::default() });
+        history
+    }
+
+    #[test]
+    fn work_must_be_queued_or_due_soon() {
+        found(Some(3)).passes(check, Guarantee::C66, 1);
+        found(Some(50)).flags(check, "looks at it only in 50 s");
+        found(None).flags(check, "job-controller on s1 has work for default/j, but has not queued it");
+    }
+
+    #[test]
+    fn a_write_that_would_conflict_is_no_work() {
+        let audited = |at_s, known| {
+            let mut history = found(None);
+            let audit = &mut history.record.cluster.audits[0];
+            audit.at_ns = at_s * SECOND_NS;
+            audit.overlooked[0].target = Some(("/registry/core/resourcequotas/default/q".into(), known));
+            history.at(20).put("core/resourcequotas/default/q", r#"{"metadata":{"name":"q"}}"#);
+            history
+        };
+        audited(30, 0).passes(check, Guarantee::C66, 1);
+        audited(30, i64::MAX).flags(check, "has not queued it");
+        audited(10, 0).flags(check, "has not queued it");
+    }
+}

@@ -1,0 +1,480 @@
+//! C35: a short restart of an agent or its container runtime changes no running container, and a restart of the agent
+//! alone changes no readiness either.
+
+use crate::cluster::facts::{
+    DETECTION_NS, NODES, PodLife, SECOND_NS, Timeline, condition, fails_hook, hogged_mib, is_active, is_ready,
+    is_terminating, node_is_ready, node_name, pod_node,
+};
+use crate::cluster::{Commit, Pod, World};
+use crate::findings::Findings;
+use faults::{Kind, Ns};
+use record::{CONVERGE_NS, ClusterEvent, Container, Guarantee, Verdict};
+use std::collections::BTreeMap;
+
+/// Largest age of a node's last heartbeat when its agent goes down, and largest delay of the first one when it is back.
+const WORD_NS: Ns = 20 * SECOND_NS;
+
+/// Images of hollow nodes whose programs fail without a fault.
+const FAULTY_IMAGES: [&str; 3] = ["hollow/crash", "hollow/fail", "hollow/hang"];
+
+/// Judges each time that an agent is down or its runtime does not answer, for less than [`DETECTION_NS`]. From
+/// [`CONVERGE_NS`] before until [`CONVERGE_NS`] after, the node must have no fault that ends containers. Then:
+/// - The node's running containers continue: none ends, and no second instance starts, until [`CONVERGE_NS`] after.
+///   Pods that are being deleted or were changed, or are made to end, are excluded. An init container may complete.
+/// - No pod on the node ceases to be ready, if only the agent was down, the Node is the same all the time, the node has
+///   no other fault, and the agent is back in time for the node's next heartbeat. As long as the node stays ready, only
+///   its agent can change this, so faults elsewhere do not matter.
+/// - The node does not cease to be ready, if all other faults in this time strike only other nodes.
+///
+/// Each container that ran is a test of the first point. For the others, each outage is at most one test.
+pub(crate) fn check(world: &World<'_>) -> Verdict {
+    let mut findings = Findings::of(Guarantee::C35);
+    let timeline = &world.timeline;
+    let lives = &world.lives;
+    let by_uid: BTreeMap<&str, &PodLife<'_>> = lives.iter().map(|life| (life.uid, life)).collect();
+    for outage in outages(world) {
+        let (from_ns, until_ns) = (outage.down_ns.saturating_sub(CONVERGE_NS), outage.judged_until_ns());
+        let here: Vec<Kind> = world.strikes_on_node(outage.node, from_ns, until_ns).map(|strike| strike.kind).collect();
+        let is_killed = |kind: &Kind| matches!(kind, Kind::NodeKill | Kind::NodeRestart);
+        if !here.iter().all(|kind| is_killed(kind) || leaves_containers(*kind)) || until_ns > world.record.ended_ns {
+            continue;
+        }
+        let running = running(world, &outage);
+        if running.is_empty() {
+            continue;
+        }
+        findings.tested(running.len() as u64);
+        containers(world, &outage, running, &by_uid, &mut findings);
+        let is_agent_alone = outage.of == Part::Agent && here.iter().all(is_killed);
+        if !is_agent_alone || outage.up_ns - outage.down_ns + WORD_NS > DETECTION_NS {
+            continue;
+        }
+        if is_registered_anew(timeline, outage.node, from_ns, until_ns) {
+            continue;
+        }
+        let spares_servers = |strike: &record::Strike| strike.members.is_empty() && !strike.nodes.is_empty();
+        let alone = here.len() <= 1 && world.strikes_between(from_ns, until_ns).all(spares_servers);
+        if alone {
+            findings.tested(1);
+            node_readiness(&outage, timeline, &mut findings);
+        }
+        if alone || stays_ready(timeline, outage.node, from_ns, until_ns) {
+            findings.tested(1);
+            pod_readiness(&outage, lives, world.sample_ns(), &mut findings);
+        }
+    }
+    findings.verdict()
+}
+
+/// Returns whether somebody removed the node in this interval, or its agent registered it again.
+fn is_registered_anew(timeline: &Timeline<'_>, node: u32, from_ns: Ns, until_ns: Ns) -> bool {
+    let history = timeline.history(&format!("{NODES}{}", node_name(node)));
+    let mut near = history.iter().skip(1).filter(|commit| (from_ns..=until_ns).contains(&commit.at_ns));
+    near.any(|commit| commit.removes() || commit.creates())
+}
+
+/// Returns whether a fault of a node, other than the death of its agent, gives a running container no reason to end.
+/// Pods that are evicted from a node that was cut off are deleted, and so excluded anyway.
+fn leaves_containers(kind: Kind) -> bool {
+    matches!(
+        kind,
+        Kind::ContainerRuntime | Kind::ImagePull | Kind::NodeLink | Kind::NodePartition | Kind::NodeClock | Kind::Reset
+    )
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Part {
+    Agent,
+    Runtime,
+}
+
+/// A time in which an agent was down, or its runtime did not answer.
+struct Outage {
+    node: u32,
+    of: Part,
+    down_ns: Ns,
+    up_ns: Ns,
+}
+
+impl Outage {
+    fn judged_until_ns(&self) -> Ns {
+        self.up_ns + CONVERGE_NS
+    }
+
+    fn says(&self) -> String {
+        let ms = (self.up_ns - self.down_ns) / 1_000_000;
+        let (part, was) = match self.of {
+            Part::Agent => ("agent", "down"),
+            Part::Runtime => ("container runtime", "struck"),
+        };
+        format!("the {part} of {} was {was} at {} s for {ms} ms", node_name(self.node), self.down_ns / SECOND_NS)
+    }
+}
+
+fn outages(world: &World<'_>) -> Vec<Outage> {
+    let mut down: BTreeMap<u32, Ns> = BTreeMap::new();
+    let mut outages = Vec::new();
+    for sight in &world.record.cluster.sights {
+        let ClusterEvent::Agent { at_ns, node, up } = sight else { continue };
+        if !up {
+            down.insert(*node, *at_ns);
+        } else if let Some(down_ns) = down.remove(node) {
+            outages.push(Outage { node: *node, of: Part::Agent, down_ns, up_ns: *at_ns });
+        }
+    }
+    for strike in world.record.strikes.iter().filter(|strike| strike.kind == Kind::ContainerRuntime) {
+        let (down_ns, up_ns) = (strike.from_ns, strike.until_ns);
+        outages.extend(strike.nodes.iter().map(|node| Outage { node: *node, of: Part::Runtime, down_ns, up_ns }));
+    }
+    outages.retain(|outage| outage.up_ns.saturating_sub(outage.down_ns) < DETECTION_NS);
+    outages
+}
+
+/// Returns the containers that ran on the node when the outage started, by id. A real runtime starts a program before it answers
+/// the agent, and kills it again if the agent dies in between. So starts within the trial's slack do not count.
+fn running<'a>(world: &World<'a>, outage: &Outage) -> BTreeMap<&'a str, &'a Container> {
+    let mut running: BTreeMap<&str, &Container> = BTreeMap::new();
+    for sight in world.record.cluster.sights.iter().filter(|sight| sight.at_ns() < outage.down_ns) {
+        match sight {
+            ClusterEvent::Started(container)
+                if container.node == outage.node && container.at_ns + world.record.slack_ns < outage.down_ns =>
+            {
+                running.insert(&container.id, container);
+            }
+            ClusterEvent::Exited { container, .. } => drop(running.remove(container.id.as_str())),
+            ClusterEvent::NodeDown { node, .. } if *node == outage.node => running.clear(),
+            ClusterEvent::Started(_)
+            | ClusterEvent::NodeDown { .. }
+            | ClusterEvent::Signalled { .. }
+            | ClusterEvent::Agent { .. }
+            | ClusterEvent::Elected { .. }
+            | ClusterEvent::Effect { .. }
+            | ClusterEvent::InvalidWrite { .. }
+            | ClusterEvent::Compacts { .. } => {}
+        }
+    }
+    running
+}
+
+fn containers(
+    world: &World<'_>,
+    outage: &Outage,
+    mut running: BTreeMap<&str, &Container>,
+    lives: &BTreeMap<&str, &PodLife<'_>>,
+    findings: &mut Findings,
+) {
+    let times = outage.down_ns..=outage.judged_until_ns();
+    for sight in world.record.cluster.sights.iter().filter(|sight| times.contains(&sight.at_ns())) {
+        let (container, what) = match sight {
+            ClusterEvent::Exited { container, code } => {
+                let life = lives.get(container.pod_uid.as_str());
+                let has_completed = *code == 0 && life.is_some_and(|life| ends_by_itself(world, life, container));
+                if running.remove(container.id.as_str()).is_none() || has_completed {
+                    continue;
+                }
+                (container, format!("ended with {code}"))
+            }
+            ClusterEvent::Started(container) if container.node == outage.node => {
+                let same = |it: &&&Container| (&it.pod_uid, &it.name) == (&container.pod_uid, &container.name);
+                let Some(before) = running.values().find(same).filter(|before| before.id != container.id) else {
+                    continue;
+                };
+                (container, format!("was started in addition to {}", before.id))
+            }
+            ClusterEvent::Started(_)
+            | ClusterEvent::NodeDown { .. }
+            | ClusterEvent::Signalled { .. }
+            | ClusterEvent::Agent { .. }
+            | ClusterEvent::Elected { .. }
+            | ClusterEvent::Effect { .. }
+            | ClusterEvent::InvalidWrite { .. }
+            | ClusterEvent::Compacts { .. } => continue,
+        };
+        let Some(life) = lives.get(container.pod_uid.as_str()) else { continue };
+        if !stays(life, outage, container.at_ns + 2 * world.sample_ns()) {
+            continue;
+        }
+        let Container { name, id, pod_uid, at_ns, .. } = container;
+        let text = format!("{}, and container {name} ({id}) of {}, pod {pod_uid}, {what}", outage.says(), life.key);
+        findings.violated(*at_ns, text);
+    }
+}
+
+/// Returns whether a container is an ephemeral one, or an init container other than a sidecar, and was sent no signal.
+fn ends_by_itself(world: &World<'_>, life: &PodLife<'_>, ended: &Container) -> bool {
+    let Some(spec) = life.born().pod.spec.as_deref() else { return false };
+    let sidecars = spec.init_containers.iter().flatten().filter(|it| it.restart_policy.is_some());
+    let signals =
+        |sight: &ClusterEvent| matches!(sight, ClusterEvent::Signalled { container, .. } if container.id == ended.id);
+    spec.containers.iter().chain(sidecars).all(|it| it.name != ended.name)
+        && !world.record.cluster.sights.iter().any(signals)
+}
+
+/// Returns whether a pod is made to run for ever, and to stay ready.
+fn is_steady(pod: &Pod) -> bool {
+    let Some(spec) = pod.spec.as_deref() else { return true };
+    let all = spec.containers.iter().chain(spec.init_containers.iter().flatten());
+    let mut images = all.filter_map(|it| it.image.as_deref());
+    spec.restart_policy.as_deref().is_none_or(|policy| policy == "Always")
+        && spec.active_deadline_seconds.is_none()
+        && spec.readiness_gates.is_none()
+        && hogged_mib(pod).is_none()
+        && !spec.containers.iter().any(fails_hook)
+        && !images.any(|image| FAULTY_IMAGES.iter().any(|faulty| image.starts_with(faulty)))
+}
+
+/// Returns whether a pod has to continue unchanged: it is not being deleted and has the same containers as before the
+/// outage, as far as observed until `known_ns`. That is slightly later than the event, because the agent may know of a
+/// change before the harness observes it.
+fn stays(life: &PodLife<'_>, outage: &Outage, known_ns: Ns) -> bool {
+    let versions = || life.versions.iter().filter(|version| version.at_ns <= known_ns);
+    let before = versions().take_while(|version| version.at_ns <= outage.down_ns).last();
+    let containers = |pod: &Pod| pod.spec.as_ref().map(|spec| spec.containers.clone());
+    // A final phase alone is no excuse, because the agent that ends the containers reports it too.
+    let is_disrupted =
+        |pod: &Pod| is_terminating(pod) || (!is_active(pod) && condition(pod, "DisruptionTarget").is_some());
+    life.gone.is_none_or(|(gone_ns, _)| gone_ns > known_ns)
+        && versions().all(|version| !is_disrupted(version.pod) && is_steady(version.pod))
+        && before.is_some_and(|before| {
+            is_active(before.pod) && versions().all(|version| containers(version.pod) == containers(before.pod))
+        })
+}
+
+fn node_readiness(outage: &Outage, timeline: &Timeline<'_>, findings: &mut Findings) {
+    let times = outage.down_ns..=outage.judged_until_ns();
+    let key = format!("{NODES}{}", node_name(outage.node));
+    for commit in timeline.history(&key).iter().filter(|commit| times.contains(&commit.at_ns)) {
+        if let (Some(old), Some(new)) = commit.nodes()
+            && node_is_ready(old)
+            && !node_is_ready(new)
+        {
+            let text = format!("{}, and the node became unready at revision {}", outage.says(), commit.revision);
+            findings.violated(commit.at_ns, text);
+        }
+    }
+}
+
+/// Returns whether the stored node is ready during the whole interval, ignoring the time before it was first ready.
+fn stays_ready(timeline: &Timeline<'_>, node: u32, from_ns: Ns, until_ns: Ns) -> bool {
+    let history = timeline.history(&format!("{NODES}{}", node_name(node)));
+    let is_ready = |commit: &Commit| commit.nodes().1.is_some_and(node_is_ready);
+    let Some(first) = history.iter().position(|commit| is_ready(commit)) else { return false };
+    let history = &history[first..];
+    // Start with the version that was current at the start of the interval.
+    let begin = history.partition_point(|commit| commit.at_ns <= from_ns).saturating_sub(1);
+    history[begin..].iter().take_while(|commit| commit.at_ns <= until_ns).all(|commit| is_ready(commit))
+}
+
+fn pod_readiness(outage: &Outage, lives: &[PodLife<'_>], sample_ns: Ns, findings: &mut Findings) {
+    let times = outage.down_ns..=outage.judged_until_ns();
+    let name = node_name(outage.node);
+    for life in lives {
+        for pair in life.versions.windows(2) {
+            let (old, new) = (pair[0], pair[1]);
+            if times.contains(&new.at_ns)
+                && pod_node(new.pod) == name
+                && is_ready(old.pod)
+                && !is_ready(new.pod)
+                && stays(life, outage, new.at_ns + 2 * sample_ns)
+            {
+                let text = format!("{}, and {} became unready at revision {}", outage.says(), life.key, new.revision);
+                findings.violated(new.at_ns, text);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::history_builder::{ClusterHistoryBuilder, pod};
+
+    fn condition(ready: bool) -> String {
+        format!(r#""conditions":[{{"type":"Ready","status":"{}"}}]"#, if ready { "True" } else { "False" })
+    }
+
+    fn put_pod(builder: &mut ClusterHistoryBuilder, ready: bool) {
+        let status = format!(r#""phase":"Running",{}"#, condition(ready));
+        builder.put("core/pods/default/a", &pod("a", "ua", r#""nodeName":"n1""#, &status));
+    }
+
+    fn put_node(builder: &mut ClusterHistoryBuilder, ready: bool) {
+        builder.put("core/nodes/n1", &format!(r#"{{"metadata":{{"name":"n1"}},"status":{{{}}}}}"#, condition(ready)));
+    }
+
+    /// The agent of the first node is killed at 200 s, and back at 203 s.
+    fn builder() -> ClusterHistoryBuilder {
+        let mut builder = ClusterHistoryBuilder::new();
+        put_node(&mut builder, true);
+        put_pod(&mut builder, true);
+        builder.agent(0, true).starts(0, "ua", "web", "c1").starts(1, "ub", "web", "c2");
+        builder.at(200).agent(0, false).at(203).agent(0, true);
+        builder.strike(Kind::NodeKill, 200, 203).nodes = vec![0];
+        builder
+    }
+
+    #[test]
+    fn a_restart_that_nobody_notices_passes() {
+        let mut builder = builder();
+        builder.at(210).exits(1, "ub", "web", "c2", 1);
+        // Later events have other reasons.
+        builder.at(270).exits(0, "ua", "web", "c1", 1);
+        put_pod(&mut builder, false);
+        builder.passes(check, Guarantee::C35, 3);
+    }
+
+    #[test]
+    fn a_real_runtime_may_undo_a_start_that_the_agent_did_not_see_to_its_end() {
+        let mut builder = ClusterHistoryBuilder::new();
+        put_pod(&mut builder, false);
+        builder.agent(0, true).starts(0, "ub", "web", "c0").at(199).starts(0, "ua", "web", "c1");
+        builder.at(200).agent(0, false).exits(0, "ua", "web", "c1", 137).at(203).agent(0, true);
+        builder.flags(check, "ended with 137");
+        builder.record.slack_ns = SECOND_NS;
+        builder.passes(check, Guarantee::C35, 3);
+    }
+
+    #[test]
+    fn faults_elsewhere_leave_the_containers_to_be_judged_and_readiness_while_the_node_has_it() {
+        let mut struck = builder();
+        struck.strike(Kind::PartitionOne, 180, 190).members = vec![0];
+        struck.passes(check, Guarantee::C35, 2);
+        put_pod(&mut struck, false);
+        struck.flags(check, "/registry/core/pods/default/a became unready at revision 4");
+        // If the node is marked unready, its pods are too.
+        let mut lost = builder();
+        lost.strike(Kind::PartitionOne, 180, 190).members = vec![0];
+        put_node(&mut lost, false);
+        put_pod(&mut lost, false);
+        lost.passes(check, Guarantee::C35, 1);
+    }
+
+    #[test]
+    fn a_pod_that_the_agent_calls_failed_must_keep_running_unless_it_was_disrupted() {
+        let failed = |conditions: &str| {
+            let mut builder = builder();
+            let status = format!(r#""phase":"Failed","conditions":[{{"type":"Ready","status":"True"}}{conditions}]"#);
+            builder.at(204).put("core/pods/default/a", &pod("a", "ua", r#""nodeName":"n1""#, &status));
+            builder.exits(0, "ua", "web", "c1", 143);
+            builder
+        };
+        failed("").flags(check, "ended with 143");
+        failed(r#",{"type":"DisruptionTarget","status":"True"}"#).passes(check, Guarantee::C35, 3);
+    }
+
+    #[test]
+    fn an_init_container_may_complete_but_not_be_stopped() {
+        let restarted = || {
+            let mut builder = ClusterHistoryBuilder::new();
+            let spec = r#""nodeName":"n1","initContainers":[{"name":"init"},{"name":"side","restartPolicy":"Always"}]"#;
+            builder.put("core/pods/default/a", &pod("a", "ua", spec, r#""phase":"Pending""#));
+            builder.agent(0, true).starts(0, "ua", "init", "c1").starts(0, "ua", "side", "c2");
+            builder.at(200).agent(0, false).at(203).agent(0, true);
+            builder.strike(Kind::NodeKill, 200, 203).nodes = vec![0];
+            builder
+        };
+        restarted().exits(0, "ua", "init", "c1", 0).passes(check, Guarantee::C35, 4);
+        restarted().exits(0, "ua", "init", "c1", 1).flags(check, "ended with 1");
+        restarted().signals(0, "ua", "init", "c1", false).exits(0, "ua", "init", "c1", 0).flags(check, "ended with 0");
+        restarted().exits(0, "ua", "side", "c2", 0).flags(check, "ended with 0");
+    }
+
+    #[test]
+    fn readiness_is_judged_in_the_first_minute_of_a_node() {
+        let mut builder = ClusterHistoryBuilder::new();
+        put_node(builder.at(1), true);
+        put_pod(&mut builder, true);
+        builder.agent(0, true).starts(0, "ua", "web", "c1").at(20).agent(0, false).at(23).agent(0, true);
+        builder.strike(Kind::NodeKill, 20, 23).nodes = vec![0];
+        put_pod(&mut builder, false);
+        builder.flags(check, "became unready");
+    }
+
+    #[test]
+    fn a_node_that_was_found_lost_shortly_before_may_have_its_pods_marked_yet() {
+        let mut builder = ClusterHistoryBuilder::new();
+        put_node(&mut builder, true);
+        builder.at(130);
+        put_node(&mut builder, false);
+        builder.at(150);
+        put_node(&mut builder, true);
+        put_pod(&mut builder, true);
+        builder.agent(0, true).starts(0, "ua", "web", "c1");
+        builder.at(200).agent(0, false).at(203).agent(0, true);
+        builder.strike(Kind::NodeKill, 200, 203).nodes = vec![0];
+        builder.strike(Kind::PartitionOne, 180, 190).members = vec![0];
+        put_pod(&mut builder, false);
+        builder.passes(check, Guarantee::C35, 1);
+    }
+
+    #[test]
+    fn other_faults_of_the_node_and_long_outages_are_not_judged() {
+        let mut sick = builder();
+        sick.strike(Kind::ContainerCrash, 205, 206).nodes = vec![0];
+        sick.at(205).exits(0, "ua", "web", "c1", 1);
+        sick.passes(check, Guarantee::C35, 0);
+        let mut long = builder();
+        long.at(300).agent(0, false).at(351).agent(0, true).exits(0, "ua", "web", "c1", 1);
+        long.passes(check, Guarantee::C35, 3);
+    }
+
+    #[test]
+    fn a_container_that_ends_is_flagged_unless_its_pod_goes() {
+        let mut ended = builder();
+        ended.at(204).exits(0, "ua", "web", "c1", 137);
+        ended.flags(check, "the agent of n1 was down at 200 s for 3000 ms, and container web (c1) of /registry/core/pods/default/a, pod ua, ended with 137");
+        let mut deleted = builder();
+        let json = pod("a", "ua", r#""nodeName":"n1""#, &condition(false));
+        deleted.put(
+            "core/pods/default/a",
+            &json.replace(r#""uid""#, r#""deletionTimestamp":"2023-11-14T22:13:25Z","uid""#),
+        );
+        deleted.at(204).exits(0, "ua", "web", "c1", 0);
+        deleted.passes(check, Guarantee::C35, 3);
+    }
+
+    #[test]
+    fn a_runtime_that_does_not_answer_leaves_containers_and_not_readiness() {
+        let mut builder = ClusterHistoryBuilder::new();
+        put_node(&mut builder, true);
+        put_pod(&mut builder, true);
+        builder.agent(0, true).starts(0, "ua", "web", "c1").at(204);
+        builder.strike(Kind::ContainerRuntime, 200, 220).nodes = vec![0];
+        put_pod(&mut builder, false);
+        builder.at(300).passes(check, Guarantee::C35, 1);
+        let mut both = self::builder();
+        both.strike(Kind::ContainerRuntime, 190, 220).nodes = vec![0];
+        both.at(210).passes(check, Guarantee::C35, 2);
+        both.starts(0, "ua", "web", "c9");
+        both.flags(check, "the container runtime of n1 was struck at 190 s for 30000 ms, and container web (c9) of /registry/core/pods/default/a, pod ua, was started in addition to c1");
+    }
+
+    #[test]
+    fn a_container_that_starts_beside_itself_is_flagged() {
+        let mut builder = builder();
+        builder.starts(0, "ua", "web", "c9");
+        builder
+            .flags(check, "container web (c9) of /registry/core/pods/default/a, pod ua, was started in addition to c1");
+    }
+
+    #[test]
+    fn a_program_that_ends_by_itself_ceases_to_be_ready_and_passes() {
+        let once = |ready| pod("a", "ua", r#""nodeName":"n1","restartPolicy":"Never""#, &condition(ready));
+        let mut builder = ClusterHistoryBuilder::new();
+        put_node(&mut builder, true);
+        builder.put("core/pods/default/a", &once(true)).agent(0, true).starts(0, "ua", "web", "c1");
+        builder.at(200).agent(0, false).at(203).agent(0, true).put("core/pods/default/a", &once(false));
+        builder.strike(Kind::NodeKill, 200, 203).nodes = vec![0];
+        builder.passes(check, Guarantee::C35, 3);
+    }
+
+    #[test]
+    fn a_node_or_a_pod_that_ceases_to_be_ready_is_flagged() {
+        let mut node = builder();
+        put_node(&mut node, false);
+        node.flags(check, "the node became unready at revision 4");
+        let mut pods = builder();
+        put_pod(&mut pods, false);
+        pods.flags(check, "/registry/core/pods/default/a became unready at revision 4");
+    }
+}

@@ -1,0 +1,203 @@
+//! C55: a StatefulSet, DaemonSet, Job or CronJob does not stand still short of its goal.
+
+use crate::cluster::excerpts::{CRON_JOBS, DAEMON_SETS, Excerpt, JOBS, STATEFUL_SETS, Spec, daemon_node};
+use crate::cluster::facts::{
+    NODES, PODS, SECOND_NS, controller_uid, is_active, is_cordoned, is_ready, largest_skew_ns, node_is_ready,
+    pod_phase, skew_ns, taints,
+};
+use crate::cluster::objects::Parts;
+use crate::cluster::workload_facts::{can_run, controller_of, images, images_exist, is_going, min_ready_ns};
+use crate::cluster::{Node, Pod, World};
+use crate::findings::Findings;
+use faults::Ns;
+use record::{CONVERGE_NS, Guarantee, Verdict};
+use std::collections::BTreeSet;
+
+/// Number of failed pods from which a Job's back-off is longer than [`CONVERGE_NS`].
+const LONG_BACKOFF: usize = 4;
+
+/// Time in which a CronJob of a trial has a tick and starts its Job.
+const TICK_NS: Ns = 65 * SECOND_NS;
+
+/// Time after the faults until a controller leads and has its caches. An earlier tick may miss its starting deadline.
+const ELECTED_NS: Ns = 40 * SECOND_NS;
+
+/// Checks at the end of a trial that each workload has reached its goal, or has gained or lost a pod within the last
+/// [`CONVERGE_NS`]. Nothing is judged unless all nodes are ready and untainted, because another one rightly holds up its pods and volumes.
+/// Workloads that wait for a back-off are not judged either.
+pub(crate) fn check(world: &World<'_>) -> Verdict {
+    let mut findings = Findings::of(Guarantee::C55);
+    let (timeline, ended_ns) = (&world.timeline, world.record.ended_ns);
+    if ended_ns >= world.quiet_ns + CONVERGE_NS && largest_skew_ns(world.record) == 0 {
+        judge_timers(world, &mut findings);
+    }
+    let last = |prefix| timeline.below(prefix).filter_map(|(key, _)| timeline.at_end(key));
+    let nodes: Vec<&Node> = last(NODES)
+        .filter_map(|it| it.node())
+        .filter(|it| node_is_ready(it) && !is_cordoned(it) && taints(it).is_empty())
+        .collect();
+    if nodes.len() < last(NODES).count().max(world.cluster.nodes as usize) || ended_ns < world.quiet_ns + CONVERGE_NS {
+        return findings.verdict();
+    }
+    let recent = world.commits.iter().filter(|it| it.at_ns + CONVERGE_NS > ended_ns && (it.creates() || it.removes()));
+    let moving: BTreeSet<&str> = recent.filter_map(|it| controller_uid(it.pods().1.or(it.pods().0)?)).collect();
+    for prefix in [STATEFUL_SETS, DAEMON_SETS, JOBS] {
+        for workload in last(prefix).filter_map(|it| it.excerpt()).filter(|it| !moving.contains(it.uid())) {
+            let Some(spec) = workload.spec.as_ref().filter(|spec| !spec.suspend && can_run(Some(&spec.template)))
+            else {
+                continue;
+            };
+            let pods: Vec<&Pod> =
+                last(PODS).filter_map(|it| it.pod()).filter(|it| controller_uid(it) == Some(workload.uid())).collect();
+            let failed = pods.iter().filter(|pod| pod_phase(pod) == "Failed").count();
+            let is_late = failed >= LONG_BACKOFF || (failed > 0 && skew_ns(world.record, ended_ns) > 0);
+            // A pod that became ready by a clock that was ahead becomes available that much later.
+            let awaits_clock = min_ready_ns(world, Some(spec.min_ready_seconds)) > CONVERGE_NS / 2;
+            if is_late || awaits_clock || pods.iter().any(|pod| is_backing_off(pod)) {
+                continue;
+            }
+            findings.tested(1);
+            if !has_arrived(prefix, workload, spec, &pods, &nodes) {
+                let states: Vec<String> = pods.iter().map(|pod| format!("{} {}", pod.name(), pod_phase(pod))).collect();
+                findings.violated(
+                    ended_ns,
+                    format!(
+                        "{prefix}{}/{} stands still with the pods {states:?}",
+                        workload.namespace(),
+                        workload.name()
+                    ),
+                );
+            }
+        }
+    }
+    findings.verdict()
+}
+
+/// Checks that no Job has outlived its time to live, and that each CronJob that is not suspended has had an unfinished Job
+/// since its last tick.
+fn judge_timers(world: &World<'_>, findings: &mut Findings) {
+    let ended_ns = world.record.ended_ns;
+    let last = |prefix| {
+        let commits = world.timeline.below(prefix).filter_map(|(_, history)| history.last());
+        commits.filter_map(move |commit| Some((commit, commit.excerpt(prefix).filter(|it| !is_going(&it.metadata))?)))
+    };
+    for (commit, job) in last(JOBS).filter(|(_, job)| job.is_finished()) {
+        let ttl_seconds = job.spec.as_ref().and_then(|spec| spec.ttl_seconds_after_finished);
+        if ttl_seconds.is_some_and(|seconds| commit.at_ns + seconds * SECOND_NS + CONVERGE_NS < ended_ns) {
+            findings.violated(ended_ns, format!("{} has outlived its time to live", commit.key));
+        }
+    }
+    let is_busy = |cron: &str| {
+        let is_running = |job: &Parts<Excerpt>| controller_of(&job.metadata) == Some(cron) && !job.is_finished();
+        let recent = world.commits.iter().rev().take_while(|commit| commit.at_ns + TICK_NS > ended_ns);
+        let before = recent.filter_map(|commit| commit.old.as_deref()?.excerpt());
+        before.chain(last(JOBS).map(|(_, job)| job)).any(is_running)
+    };
+    if world.quiet_ns + TICK_NS + ELECTED_NS > ended_ns {
+        return;
+    }
+    for (commit, cron) in last(CRON_JOBS).filter(|(_, cron)| cron.spec.as_ref().is_some_and(|spec| !spec.suspend)) {
+        findings.tested(1);
+        if !is_busy(cron.uid()) {
+            findings.violated(ended_ns, format!("{} has missed its last tick", commit.key));
+        }
+    }
+}
+
+fn is_backing_off(pod: &Pod) -> bool {
+    let mut reasons = pod.status.iter().flat_map(|status| &status.waiting);
+    images_exist(pod.spec.as_deref()) && reasons.any(|reason| reason.ends_with("BackOff") || reason == "ErrImagePull")
+}
+
+fn has_arrived(prefix: &str, workload: &Parts<Excerpt>, spec: &Spec, pods: &[&Pod], nodes: &[&Node]) -> bool {
+    let template = spec.template.spec.as_ref();
+    let (mut wanted, mut found): (Vec<String>, Vec<&str>) = match prefix {
+        STATEFUL_SETS => {
+            let start = i64::from(spec.ordinals.start.unwrap_or(0));
+            let names = (start..start + spec.replicas).map(|ordinal| format!("{}-{ordinal}", workload.name()));
+            (names.collect(), pods.iter().map(|pod| pod.name()).collect())
+        }
+        DAEMON_SETS => {
+            let selector = || template.iter().flat_map(|spec| spec.node_selector.iter().flatten());
+            let selected =
+                nodes.iter().filter(|node| selector().all(|(key, value)| node.labels().get(key) == Some(value)));
+            (selected.map(|node| node.name().to_owned()).collect(), pods.iter().map(|pod| daemon_node(pod)).collect())
+        }
+        _ => return workload.is_finished(),
+    };
+    wanted.sort();
+    found.sort_unstable();
+    let is_manual = spec.update_strategy.type_.as_deref() == Some("OnDelete");
+    let is_current = |pod: &Pod| is_manual || images(pod.spec.as_deref()) == images(template);
+    wanted == found && pods.iter().all(|pod| is_active(pod) && is_ready(pod) && is_current(pod))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::history_builder::ClusterHistoryBuilder;
+    use faults::{Fault, FaultAction, Kind, Target, Trigger};
+    use serde_json::json;
+
+    /// Returns a cluster with one node, on which a workload of the image `v2` has a ready pod.
+    fn ends(kind: &str, replicas: u32, image: &str, created_s: u64) -> ClusterHistoryBuilder {
+        let mut history = ClusterHistoryBuilder::new();
+        history.record.config.cluster.as_mut().unwrap().nodes = 1;
+        let ready = json!({"conditions": [{"type": "Ready", "status": "True"}]});
+        let spec = |image: &str| json!({"nodeName": "n1", "containers": [{"name": "c", "image": image}]});
+        history.put("core/nodes/n1", &json!({"metadata": {"name": "n1"}, "status": ready}).to_string());
+        let workload = json!({"spec": {"replicas": replicas, "template": {"spec": spec("v2")}}});
+        history.object(&format!("{}s", kind.to_lowercase()), "w", None, workload).at(created_s);
+        history.object("core/pods", "w-0", Some(&format!("{kind}/w")), json!({"spec": spec(image), "status": ready}));
+        history
+    }
+
+    #[test]
+    fn a_workload_has_arrived_or_is_still_moving() {
+        ends("apps/StatefulSet", 1, "v2", 5).passes(check, Guarantee::C55, 1);
+        ends("apps/DaemonSet", 0, "v2", 5).passes(check, Guarantee::C55, 1);
+        ends("apps/StatefulSet", 2, "v2", 590).passes(check, Guarantee::C55, 0);
+        ends("apps/StatefulSet", 2, "v2", 5).flags(check, "stands still");
+        ends("apps/DaemonSet", 0, "v1", 5).flags(check, "stands still");
+        ends("batch/Job", 0, "v2", 5).flags(check, "stands still");
+    }
+
+    #[test]
+    fn a_cron_job_keeps_ticking_and_a_finished_job_expires() {
+        let finishes = |at_s, ttl_seconds: Option<u32>| {
+            let mut history = ClusterHistoryBuilder::new();
+            let (owner, mut job) = (Some("batch/CronJob/c"), json!({"spec": {"ttlSecondsAfterFinished": ttl_seconds}}));
+            history.object("batch/cronjobs", "c", None, json!({"spec": {}})).object(
+                "batch/jobs",
+                "j",
+                owner,
+                job.clone(),
+            );
+            job["status"] = json!({"conditions": [{"type": "Complete", "status": "True"}]});
+            history.at(at_s).object("batch/jobs", "j", owner, job);
+            history
+        };
+        finishes(550, Some(2)).passes(check, Guarantee::C55, 1);
+        finishes(500, None).flags(check, "has missed its last tick");
+        let mut short = finishes(500, None);
+        short.record.healed_ns = 530 * SECOND_NS;
+        short.passes(check, Guarantee::C55, 0);
+        finishes(500, Some(2)).flags(check, "has outlived its time to live");
+    }
+
+    #[test]
+    fn only_a_clock_that_was_far_ahead_excuses_a_wait_for_availability() {
+        let skewed = |ahead_s: i64| {
+            let mut history = ends("apps/StatefulSet", 2, "v2", 5);
+            let template = json!({"spec": {"containers": [{"name": "c", "image": "v2"}]}});
+            let set = json!({"spec": {"replicas": 2, "minReadySeconds": 2, "template": template}});
+            let id = history.object("apps/statefulsets", "w", None, set).strike(Kind::NodeClock, 1, 9).fault;
+            let what = FaultAction::ClockOffset { target: Target::Node(0), offset_ns: ahead_s * 1_000_000_000 };
+            let (when, for_ns) = (Trigger::At(SECOND_NS), 8 * SECOND_NS);
+            history.record.schedule.faults.push(Fault { id, kind: Kind::NodeClock, when, for_ns, what });
+            history
+        };
+        skewed(600).passes(check, Guarantee::C55, 0);
+        skewed(1).flags(check, "stands still");
+    }
+}

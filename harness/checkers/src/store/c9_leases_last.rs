@@ -1,0 +1,261 @@
+//! C9: no lease is revoked before its last acknowledged keep-alive plus TTL, and a keep-alive answered with OK means
+//! that the lease exists.
+//!
+//! A leader may measure the TTL with a clock that is a tenth too fast, so a lease lives for at least `TTL / 1.1`. A
+//! clock that is slow, frozen or moves in steps only prolongs it.
+
+use super::leases::seconds_ns;
+use crate::History;
+use crate::findings::Findings;
+use faults::{FaultAction, Kind, Ns};
+use record::{Guarantee, Operation, Outcome, Record, Reply, Request, Strike, Verdict};
+
+/// Fastest clock rate, in thousandths, for which the guarantee holds.
+const FASTEST_PERMILLE: u64 = 1100;
+/// Rate of a correct clock, in thousandths.
+const TRUE_PERMILLE: u64 = 1000;
+
+pub(crate) fn check(h: &History<'_>) -> Verdict {
+    let mut findings = Findings::of(Guarantee::C9);
+    let too_fast = too_fast(h.record);
+    for (id, lease) in &h.leases {
+        for (op, ttl_s) in &lease.promises {
+            let Some(gone_ns) = lease.gone_ns else {
+                findings.tested(1);
+                continue;
+            };
+            if gone_ns < op.invoked_ns {
+                findings.tested(1);
+                findings.violated(
+                    op.completed_ns,
+                    format!("{} of lease {id} succeeded, but the lease had expired by {gone_ns} ns", named(op)),
+                );
+                continue;
+            }
+            // The end is observed slightly late. So this may miss a lease that ended slightly early, but never flags a
+            // correct one.
+            let lives_ns = seconds_ns(*ttl_s) / FASTEST_PERMILLE * 1000;
+            let revoked = lease.revoked_ns.is_some_and(|revoked_ns| revoked_ns <= gone_ns);
+            let fast = too_fast.iter().any(|(from_ns, until_ns)| *from_ns < gone_ns && op.invoked_ns < *until_ns);
+            if revoked || fast {
+                continue;
+            }
+            findings.tested(1);
+            if gone_ns < op.invoked_ns + lives_ns {
+                findings.violated(
+                    gone_ns,
+                    format!(
+                        "lease {id} had expired by {gone_ns} ns, although {} at {} ns was acknowledged with a TTL of {ttl_s} s",
+                        named(op),
+                        op.invoked_ns
+                    ),
+                );
+            }
+        }
+    }
+    h.record.operations.iter().for_each(|op| time_left(h, op, &too_fast, &mut findings));
+    findings.verdict()
+}
+
+/// Checks that the answer to a query leaves a lease the time that was promised before.
+fn time_left(h: &History<'_>, query: &Operation, too_fast: &[(Ns, Ns)], findings: &mut Findings) {
+    let Request::LeaseTimeToLive { lease } = query.request else { return };
+    let Outcome::Ok { reply: Reply::Lease { ttl_s: left_s }, .. } = query.outcome else { return };
+    let mut promises = h.leases.get(&lease).into_iter().flat_map(|lease| &lease.promises);
+    let Some((promise, ttl_s)) = promises.rfind(|(op, _)| op.completed_ns < query.invoked_ns) else { return };
+    if too_fast.iter().any(|(from_ns, until_ns)| *from_ns < query.completed_ns && promise.invoked_ns < *until_ns) {
+        return;
+    }
+    findings.tested(1);
+    let used_ns = (query.completed_ns - promise.invoked_ns) * FASTEST_PERMILLE / TRUE_PERMILLE;
+    // The answer is rounded down.
+    if used_ns + seconds_ns(left_s + 1) < seconds_ns(*ttl_s) {
+        let text = format!("{} left lease {lease} only {left_s} s, too soon after {}", named(query), named(promise));
+        findings.violated(query.completed_ns, text);
+    }
+}
+
+fn named(op: &Operation) -> String {
+    let what = match op.request {
+        Request::LeaseKeepAlive { .. } => "keep-alive",
+        Request::LeaseGrant { .. } => "grant",
+        Request::LeaseTimeToLive { .. } => "query",
+        Request::Read { .. } | Request::Txn { .. } | Request::LeaseRevoke { .. } | Request::Compact { .. } => {
+            "operation"
+        }
+    };
+    format!("{what} {} of client {}", op.id, op.client)
+}
+
+/// Returns the times at which a member's clock ran too fast for the guarantee. Several drifts of one member multiply,
+/// and a jump happens in an instant.
+fn too_fast(record: &Record) -> Vec<(Ns, Ns)> {
+    let drifts: Vec<(&Strike, u64)> = record
+        .strikes
+        .iter()
+        .filter(|strike| strike.kind == Kind::ClockDrift)
+        .map(|strike| (strike, rate_permille(record, strike)))
+        .collect();
+    let jumps = |strike: &&Strike| strike.kind == Kind::ClockJump && !strike.members.is_empty();
+    let mut fast: Vec<(Ns, Ns)> =
+        record.strikes.iter().filter(jumps).map(|strike| (strike.from_ns, strike.from_ns + 1)).collect();
+    for (begins, _) in &drifts {
+        for member in &begins.members {
+            let active = drifts.iter().filter(|(drift, _)| {
+                drift.members.contains(member) && drift.from_ns <= begins.from_ns && begins.from_ns < drift.until_ns
+            });
+            let (rate, until_ns) = active
+                .fold((TRUE_PERMILLE, begins.until_ns), |(rate, until_ns), (drift, drifts)| {
+                    (rate * drifts / TRUE_PERMILLE, until_ns.max(drift.until_ns))
+                });
+            if rate > FASTEST_PERMILLE {
+                fast.push((begins.from_ns, until_ns));
+            }
+        }
+    }
+    fast
+}
+
+/// Returns the clock rate of a drift. If the schedule no longer has the fault, assumes one that is too fast.
+fn rate_permille(record: &Record, strike: &Strike) -> u64 {
+    let fault = record.schedule.faults.iter().find(|fault| fault.id == strike.fault);
+    match fault.map(|fault| &fault.what) {
+        Some(FaultAction::ClockDrift { permille, .. }) => u64::from(*permille),
+        Some(_) | None => FASTEST_PERMILLE + 1,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::history_builder::{HistoryBuilder, seconds};
+    use faults::{Fault, Kind, Target, Trigger};
+
+    /// A lease of 11 s that is kept alive at 6 s and gone at 21 s.
+    fn good() -> HistoryBuilder {
+        let mut history = HistoryBuilder::new();
+        history.grant(7, 11);
+        history.end(seconds(6));
+        history.keep_alive(7, 11);
+        history.end(seconds(21));
+        history.gone(7);
+        history
+    }
+
+    fn gone_at(history: &mut HistoryBuilder, at: Ns) {
+        for observation in &mut history.record.observations {
+            if let record::Observation::LeaseGone { at_ns, .. } = observation {
+                *at_ns = at;
+            }
+        }
+    }
+
+    #[test]
+    fn a_lease_that_lives_long_enough_passes() {
+        good().passes(Guarantee::C9, 2);
+        HistoryBuilder::new().passes(Guarantee::C9, 0);
+    }
+
+    #[test]
+    fn a_clock_within_bound_may_end_it_a_tenth_early() {
+        let mut history = good();
+        gone_at(&mut history, seconds(16));
+        history.passes(Guarantee::C9, 2);
+        gone_at(&mut history, seconds(16) - 1);
+        history.flags(Guarantee::C9, "lease 7 had expired by 15999999999 ns, although keep-alive 1 of client 1 at 6000000000 ns was acknowledged with a TTL of 11 s");
+    }
+
+    #[test]
+    fn a_lease_gone_before_its_first_time_to_live_is_flagged() {
+        let mut history = HistoryBuilder::new();
+        history.grant(7, 11);
+        history.end(seconds(9));
+        history.gone(7);
+        history.flags(Guarantee::C9, "although grant 0 of client 1");
+    }
+
+    #[test]
+    fn a_keep_alive_that_was_not_acknowledged_promises_nothing() {
+        let mut history = good();
+        gone_at(&mut history, seconds(13));
+        history.unanswered(1);
+        history.passes(Guarantee::C9, 1);
+    }
+
+    #[test]
+    fn a_lease_may_be_revoked_at_any_time_but_then_only_by_who_asked() {
+        let mut history = HistoryBuilder::new();
+        history.grant(7, 11);
+        let revoke = history.revoke(7);
+        history.unanswered(revoke);
+        history.record.operations[revoke].invoked_ns = 0;
+        history.passes(Guarantee::C9, 0);
+        history.op(revoke).outcome = record::Outcome::Refused { why: record::Refusal::Unavailable("no leader".into()) };
+        history.flags(Guarantee::C9, "although grant 0");
+    }
+
+    #[test]
+    fn a_keep_alive_answered_after_the_end_is_flagged() {
+        let mut history = good();
+        history.wait(1);
+        history.keep_alive(7, 11);
+        history.flags(Guarantee::C9, "keep-alive 2 of client 1 of lease 7 succeeded, but the lease had expired by");
+    }
+
+    #[test]
+    fn a_clock_out_of_bound_leaves_nothing_to_judge() {
+        let mut history = good();
+        gone_at(&mut history, seconds(13));
+        let drift = |permille| FaultAction::ClockDrift { target: Target::Leader, permille };
+        let fault = |what| Fault { id: 0, kind: Kind::ClockDrift, when: Trigger::At(0), for_ns: seconds(60), what };
+        history.strike(Kind::ClockDrift, 0, seconds(60)).members = vec![0];
+        history.record.schedule.faults = vec![fault(drift(1100))];
+        history.flags(Guarantee::C9, "lease 7 had expired");
+        history.record.schedule.faults = vec![fault(drift(1101))];
+        history.passes(Guarantee::C9, 0);
+        history.record.strikes[0].until_ns = seconds(5);
+        history.flags(Guarantee::C9, "lease 7 had expired");
+    }
+
+    #[test]
+    fn a_clock_that_jumps_takes_the_time_from_the_leases_that_it_finds() {
+        let mut history = good();
+        gone_at(&mut history, seconds(13));
+        history.strike(Kind::ClockJump, seconds(8), seconds(13)).members = vec![0];
+        history.passes(Guarantee::C9, 0);
+        history.record.strikes[0].from_ns = seconds(2);
+        history.flags(Guarantee::C9, "lease 7 had expired");
+    }
+
+    #[test]
+    fn two_drifts_within_bound_may_be_out_of_bound_together() {
+        let mut history = good();
+        gone_at(&mut history, seconds(13));
+        let what = FaultAction::ClockDrift { target: Target::Leader, permille: 1060 };
+        for id in 0..2 {
+            history.strike(Kind::ClockDrift, seconds(5 + u64::from(id)), seconds(60)).members = vec![id];
+            let (when, for_ns, what) = (Trigger::At(0), seconds(60), what.clone());
+            let kind = Kind::ClockDrift;
+            history.record.schedule.faults.push(Fault { id, kind, when, for_ns, what });
+        }
+        history.flags(Guarantee::C9, "lease 7 had expired");
+        history.record.strikes[1].members = vec![0];
+        history.passes(Guarantee::C9, 0);
+        history.record.strikes[0].until_ns = seconds(6);
+        history.flags(Guarantee::C9, "lease 7 had expired");
+    }
+
+    #[test]
+    fn a_query_leaves_a_lease_the_time_that_was_promised() {
+        let answered = |ttl_s| {
+            let mut history = HistoryBuilder::new();
+            history.grant(7, 11);
+            history.end(seconds(4));
+            let outcome = Outcome::Ok { revision: 1, member: 0, reply: Reply::Lease { ttl_s } };
+            history.asks(Request::LeaseTimeToLive { lease: 7 }, outcome);
+            history
+        };
+        answered(7).passes(Guarantee::C9, 2);
+        answered(6).flags(Guarantee::C9, "left lease 7 only 6 s");
+    }
+}

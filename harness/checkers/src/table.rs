@@ -1,0 +1,26 @@
+//! The checker of each guarantee, from the rows of [`record::guarantee_table`].
+
+use crate::cluster::cloud::{self, machines, resources};
+use crate::cluster::{World, apiserver, c50_conformance, controllers, network, nodes, scheduling, volumes, workloads};
+use crate::{History, store};
+use record::{Guarantee, Verdict};
+
+/// A checker, by its [`record::Scope`].
+pub(crate) enum Checker {
+    Store(fn(&History<'_>) -> Verdict),
+    Cluster(fn(&World<'_>) -> Verdict),
+    Tests(fn(&World<'_>) -> Verdict),
+    Cloud(&'static [cloud::Check]),
+    /// Scripts compare several runs, so a single record shows nothing.
+    Scripts,
+}
+
+macro_rules! checkers {
+    ($($(#[$doc:meta])* $id:ident $subject:ident $side:ident $(($bound:ident))? $text:literal
+        => $scope:ident $(($check:expr))?;)*) => {
+        /// All checkers, in order of [`Guarantee`].
+        pub(crate) const CHECKERS: &[(Guarantee, Checker)] = &[$((Guarantee::$id, Checker::$scope $(($check))?),)*];
+    };
+}
+
+record::guarantee_table!(checkers);
