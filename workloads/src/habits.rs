@@ -5,7 +5,7 @@
 
 use crate::random::stream;
 use crate::themes::Theme;
-use record::{Config, Habit};
+use record::{Config, Habit, Odds};
 
 /// The habits of a trial.
 #[derive(Clone, Copy, Debug)]
@@ -33,70 +33,19 @@ impl<'a> Habits<'a> {
         if let Some(named) = &self.config.habits {
             return named.contains(&habit);
         }
-        let Some((name, permille)) = self.odds(habit) else { return false };
-        if let Some(theme) = Theme::of(self.config, self.seed).filter(|_| !habit.is_of_store()) {
+        let row = habit.row();
+        let (permille, is_busy) = match row.odds {
+            Odds::Light(permille) => (permille, false),
+            Odds::Busy(permille) => (permille, true),
+            Odds::Extension => (self.config.cluster.as_ref().map_or(0, |it| it.extensions_permille), true),
+            Odds::Named => return false,
+        };
+        let mut random = stream(self.seed, &format!("habit {}", row.name.replace('-', " ")), 0);
+        if let Some(theme) = Theme::of(self.config, self.seed).filter(|_| Theme::any_has(habit)) {
             let permille = if theme.often.contains(&habit) { OFTEN_PERMILLE } else { OFF_THEME_PERMILLE };
-            return theme.always.contains(&habit) || stream(self.seed, name, 0).chance(permille);
+            return theme.always.contains(&habit) || random.chance(permille);
         }
-        let is_busy = !matches!(
-            habit,
-            Habit::IdleCluster
-                | Habit::Maintenance
-                | Habit::LateNodes
-                | Habit::SharedConnections
-                | Habit::NetworkPolicies
-        );
-        permille >= 1000 || (stream(self.seed, name, 0).chance(permille) && !(is_busy && self.has(Habit::IdleCluster)))
-    }
-
-    /// Returns the name of a habit's random stream, and its probability in thousandths. Habits that take room or time from
-    /// others are rarer. Returns `None` for a habit that only scenarios ask for.
-    fn odds(self, habit: Habit) -> Option<(&'static str, u32)> {
-        let extensions = self.config.cluster.as_ref().map_or(0, |cluster| cluster.extensions_permille);
-        Some(match habit {
-            Habit::Maintenance => ("habit maintenance", 800),
-            Habit::Patience => ("habit patience", 400),
-            Habit::ReservedNode => ("habit reserved node", 120),
-            Habit::Evictions => ("habit evictions", 250),
-            Habit::ChangingServices => ("habit changing services", 300),
-            Habit::ReusedNames => ("habit reused names", 500),
-            Habit::Rescaling => ("habit rescaling", 400),
-            Habit::ChangingNodes => ("habit changing nodes", 400),
-            Habit::LateNodes => ("habit late nodes", 300),
-            Habit::FullNamespaces => ("habit full namespaces", 300),
-            Habit::EditedBudgets => ("habit edited budgets", 400),
-            Habit::OwnedObjects => ("habit owned objects", 400),
-            Habit::Orphans => ("habit orphans", 300),
-            Habit::CrowdedNodes => ("habit crowded nodes", 300),
-            Habit::StatefulSets => ("habit stateful sets", 300),
-            Habit::Disks => ("habit disks", 250),
-            Habit::DaemonSets => ("habit daemon sets", 300),
-            Habit::BatchJobs => ("habit batch jobs", 300),
-            Habit::Autoscaling => ("habit autoscaling", 300),
-            Habit::Configuration => ("habit configuration", 250),
-            Habit::Affinities => ("habit affinities", 200),
-            Habit::EditedPods => ("habit edited pods", 200),
-            Habit::IdleCluster => ("habit idle cluster", 120),
-            Habit::SharedLeases => ("habit shared leases", 500),
-            Habit::RepeatedWrites => ("habit repeated writes", 500),
-            Habit::SharedConnections => ("habit shared connections", 500),
-            // With any policy, every node follows all pods, which costs a tenth of a large trial.
-            Habit::NetworkPolicies => ("habit network policies", 500),
-            Habit::ChangingRights => ("habit changing rights", 500),
-            Habit::Quotas => ("habit quotas", 400),
-            Habit::CompetingAppliers => ("habit competing appliers", extensions),
-            Habit::CustomKinds => ("habit custom kinds", extensions),
-            Habit::Webhooks => ("habit webhooks", extensions),
-            Habit::AdmissionRules => ("habit admission rules", extensions),
-            Habit::PagedLists => ("habit paged lists", extensions),
-            Habit::Watchers => ("habit watchers", extensions),
-            Habit::ConditionalWrites => ("habit conditional writes", extensions),
-            Habit::ScarceResources => ("habit scarce resources", 200),
-            Habit::MemoryPressure => ("habit memory pressure", 100),
-            Habit::Meddling => ("habit meddling", 200),
-            Habit::AssortedObjects => ("habit assorted objects", 300),
-            Habit::SteadyDeployment | Habit::Cloud => return None,
-        })
+        permille >= 1000 || (random.chance(permille) && !(is_busy && self.has(Habit::IdleCluster)))
     }
 
     /// Returns whether users keep changing their Deployments.

@@ -8,7 +8,7 @@
 //! seed -> plan -> record::Request -> store::client -> record::Outcome -> Recorder -> record
 //! ```
 
-pub mod deployments;
+pub mod cluster;
 pub mod habits;
 mod random;
 mod recorder;

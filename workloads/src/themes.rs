@@ -27,6 +27,11 @@ impl Theme {
         (config.themed && config.habits.is_none()).then(|| Self::of_seed(seed))
     }
 
+    /// Returns whether a habit belongs to some theme. Other habits have their own odds in every trial.
+    pub(crate) fn any_has(habit: Habit) -> bool {
+        THEMES.iter().any(|theme| theme.always.contains(&habit) || theme.often.contains(&habit))
+    }
+
     fn of_seed(seed: u64) -> &'static Self {
         &THEMES[(seed % THEMES.len() as u64) as usize]
     }

@@ -3,7 +3,7 @@
 //! ```text
 //! Order ──▶ run ─┬─ Field: processes, faults      ──▶ happenings ── story ──▶ sights, leaders, marks ─┐
 //!                ├─ Sampler: servers' histories   ──▶ observations                                   ├─▶ Record
-//!                └─ workloads::deployments: users ──▶ writes                                         ─┘
+//!                └─ workloads::cluster: users ──▶ writes                                         ─┘
 //! ```
 //!
 //! The record contains what really happened: objects as the stores have them, revision by revision, and leaders and
@@ -35,7 +35,7 @@ use rt::task::AbortOnDrop;
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 use std::time::Duration;
-use workloads::{RecordedHistory, Recorder, deployments};
+use workloads::{RecordedHistory, Recorder, cluster};
 
 /// The description of a trial for the program that runs it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -381,7 +381,7 @@ fn follow(sampler: &Sampler, servers: &[Server]) -> Vec<AbortOnDrop<()>> {
 
 /// Starts the users of all client hosts. They run until they have cleaned up or the result is dropped.
 fn users(order: &Order, cluster: &Cluster, recorder: &Recorder, api: ClientConfig) -> Vec<AbortOnDrop<()>> {
-    let setting = deployments::Setting {
+    let setting = cluster::Setting {
         recorder: recorder.clone(),
         api,
         config: order.config.clone(),
@@ -394,9 +394,7 @@ fn users(order: &Order, cluster: &Cluster, recorder: &Recorder, api: ClientConfi
         has_disks: false,
     };
     let hosts = 0..order.config.client_hosts;
-    hosts
-        .map(|host| rt::task::spawn("client host", deployments::run_host(setting.clone(), host)).abort_on_drop())
-        .collect()
+    hosts.map(|host| rt::task::spawn("client host", cluster::run_host(setting.clone(), host)).abort_on_drop()).collect()
 }
 
 #[cfg(test)]

@@ -2,94 +2,157 @@
 
 use serde::{Deserialize, Serialize};
 
-/// A habit of the clients of a trial. `workloads::habits` says which of them a trial has.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Habit {
-    /// Operators drain nodes, evict and delete pods, and run some once.
-    Maintenance,
-    /// Users wait for the result of a change before they make the next, so that what got stuck stays so.
-    Patience,
-    /// Pods and Deployments are created again as soon as they are deleted, under the same names.
-    ReusedNames,
-    /// Deployments are scaled several times within a second.
-    Rescaling,
-    /// Nodes are labelled and tainted, removed, and registered again.
-    ChangingNodes,
-    /// A node is reserved by a taint, which the pods on it tolerate for some seconds.
-    ReservedNode,
-    /// Some nodes join the cluster late.
-    LateNodes,
-    /// Namespaces are deleted while they are full.
-    FullNamespaces,
-    /// Disruption budgets are edited.
-    EditedBudgets,
-    /// The pods of a disruption budget are evicted as fast as it allows.
-    Evictions,
-    /// Clients create objects together with their owners, and lift finalizers late.
-    OwnedObjects,
-    /// A ReplicaSet is deleted without its pods, and another one adopts them.
-    Orphans,
-    /// Pods ask for more than the nodes have, and wait for each other.
-    CrowdedNodes,
-    /// StatefulSets with claims are scaled, updated, broken and deleted, and claims compete for volumes.
-    StatefulSets,
-    /// The pods of a StatefulSet move between nodes with the disks of a CSI driver.
-    Disks,
-    /// A DaemonSet is updated and moved between nodes.
-    DaemonSets,
-    /// Jobs are run, suspended and deleted, and a CronJob starts more.
-    BatchJobs,
-    /// The target of an autoscaler swings.
-    Autoscaling,
-    /// Hardly anybody does anything, so that nothing else wakes who forgot something.
-    IdleCluster,
-    /// Clients of the store use the leases of others.
-    SharedLeases,
-    /// Clients of the store repeat writes of unknown outcome.
-    RepeatedWrites,
-    /// Watchers of the store have several watches on one connection.
-    SharedConnections,
-    /// Several Services are created and changed at the same time.
-    ChangingServices,
-    /// NetworkPolicies are written, changed and deleted.
-    NetworkPolicies,
-    /// Rights are given and taken away, and tokens of service accounts expire.
-    ChangingRights,
-    /// Clients create pods beyond a quota.
-    Quotas,
-    /// Managers apply and patch the same fields.
-    CompetingAppliers,
-    /// Definitions come, change and go, and a webhook converts their objects.
-    CustomKinds,
-    /// Admission webhooks come, change and go, and fail.
-    Webhooks,
-    /// Lists are read slowly, page by page.
-    PagedLists,
-    /// Pods read ConfigMaps and Secrets that change, go and come late. The nodes have files, mounts and cgroups.
-    Configuration,
-    /// Pods attract and repel each other, spread over zones, and compete for host ports, while their labels change.
-    Affinities,
-    /// Running pods get new images, sizes, deadlines and ephemeral containers. Some crash, start slowly or fail their probes.
-    EditedPods,
-    /// Clients get, list and watch objects by labels and fields, and resume each watch at another server.
-    Watchers,
-    /// Clients update and delete the same objects on the condition that they are still as they were read.
-    ConditionalWrites,
-    /// Users delete what controllers have made, some of it by force or while a finalizer holds it.
-    Meddling,
-    /// Objects that other habits leave out are created, edited, deleted and replaced, in [`ASSORTED`].
-    AssortedObjects,
-    /// Rules of admission come and go in [`GUARDED`], while users create pods that each break one of them.
-    AdmissionRules,
-    /// Pods compete for a node's memory by resizes, for an extended resource, and for [`EXCLUSIVE_CLAIM`].
-    ScarceResources,
-    /// Pods use far more memory than they request, until their nodes evict them.
-    MemoryPressure,
-    /// A Deployment has a pod on every node, and nobody changes it.
-    SteadyDeployment,
-    /// The cluster runs in a cloud, and users ask for its machines, volumes and load balancers.
-    Cloud,
+/// Calls a macro with the rows of all habits. [`Habit`], the tasks of a trial and the table of `docs/trials.md` come from them.
+///
+/// A row has the description, the variant, the name in scenarios with its aliases, the [`Odds`], and the function in
+/// `workloads::cluster` that starts the habit's tasks. A habit without one changes what other users do.
+#[macro_export]
+macro_rules! habit_table {
+    ($with:ident) => {
+        $with! {
+            /// Nodes are drained; pods are evicted, deleted and run once.
+            Maintenance "maintenance" Light(800) => nodes::maintenance::start;
+            /// Users wait for the result of each change before they make the next.
+            Patience "patience" Busy(400) => workloads::patience::start;
+            /// Names are used again as soon as their pods and Deployments are deleted.
+            ReusedNames "reused-names" Busy(500) => nodes::reused_names::start;
+            /// Deployments are scaled several times within a second.
+            Rescaling "rescaling" Busy(400);
+            /// Nodes are labelled and tainted, removed, and registered again.
+            ChangingNodes "changing-nodes" Busy(400) => nodes::changing_nodes::start;
+            /// Pods tolerate the taint of a node for some seconds, and the taint comes and goes.
+            ReservedNode "reserved-node" Busy(120) => nodes::reserved_node::start;
+            /// Some nodes join late, and some are registered for machines that never come.
+            LateNodes "late-nodes" Light(300) => nodes::late_nodes::start;
+            /// Namespaces are deleted while they are full, written to, or held by a finalizer, and wanted again at once.
+            FullNamespaces "full-namespaces" Busy(300) => controllers::full_namespaces::start;
+            /// Disruption budgets are edited.
+            EditedBudgets "edited-budgets" Busy(400) => workloads::budgets::start_edits;
+            /// The pods of a disruption budget are evicted as fast as it allows.
+            Evictions "evictions" Busy(250) => workloads::budgets::start_evictions;
+            /// Objects are created with one or two owners, some in another namespace; finalizers are added during deletions;
+            /// they and scheduling gates are lifted late.
+            OwnedObjects "owned-objects" Busy(400) => controllers::owned_objects::start;
+            /// A ReplicaSet is deleted without its pods, and the next one adopts them.
+            Orphans "orphans" Busy(300) => controllers::orphans::start;
+            /// Pods ask for more than the nodes have, and preempt each other, also under a budget.
+            CrowdedNodes "crowded-nodes" Busy(300) => scheduling::crowded_nodes::start;
+            /// A StatefulSet with claims is scaled, updated, broken and deleted, and replicas lose their claims; another waits
+            /// for its storage class; claims compete for volumes.
+            StatefulSets "stateful-sets" Busy(300) => workloads::stateful_sets::start;
+            /// Pods move between nodes with the disks of a CSI driver, and some stay after their end; a volume is reserved for
+            /// a new claim.
+            Disks "disks" Busy(250) => volumes::disks::start;
+            /// A DaemonSet is updated, broken and moved between nodes.
+            DaemonSets "daemon-sets" Busy(300) => workloads::daemon_sets::start;
+            /// Jobs are run and suspended, and they or their pods deleted; a CronJob starts more.
+            BatchJobs "batch-jobs" Busy(300) => workloads::batch_jobs::start;
+            /// The target of an autoscaler swings.
+            Autoscaling "autoscaling" Busy(300) => workloads::autoscaling::start;
+            /// Hardly anybody does anything.
+            IdleCluster "idle-cluster" Light(120);
+            /// Clients of the store use the leases of others.
+            SharedLeases "shared-leases" Busy(500);
+            /// Clients of the store repeat writes of unknown outcome.
+            RepeatedWrites "repeated-writes" Busy(500);
+            /// Watchers of the store have several watches on one connection.
+            SharedConnections "shared-connections" Light(500);
+            /// Several Services are created and changed at once, compete for a node port or address, change selectors and
+            /// traffic policies, and lose their slices or Endpoints; a user writes slices that overlap.
+            ChangingServices "changing-services" Busy(300) => network::changing_services::start;
+            /// Policies select pods and namespaces whose labels change.
+            NetworkPolicies "network-policies" Light(500);
+            /// Rights are given and taken away, and tokens of service accounts expire.
+            ChangingRights "changing-rights" Busy(500) => apiserver::changing_rights::start;
+            /// Clients create pods beyond a quota.
+            Quotas "quotas" Busy(400) => apiserver::quotas::start;
+            /// Two managers apply the same fields, with and without force, and a third patches them; a chart and an autoscaler
+            /// compete for replicas.
+            CompetingAppliers "competing-appliers" Extension => apiserver::competing_appliers::start;
+            /// Definitions come, change and go, two want the same kind, and a webhook converts objects.
+            CustomKinds "custom-kinds" Extension => apiserver::custom_kinds::start;
+            /// Admission webhooks come, change and go; they are slow, hang, fail and answer nonsense.
+            Webhooks "webhooks" Extension => apiserver::webhooks::start;
+            /// Lists are read slowly, each page from a random server.
+            PagedLists "paged-lists" Extension => apiserver::paged_lists::start;
+            /// Pods mount ConfigMaps and a Secret that are edited, deleted and created late; the nodes have files.
+            Configuration "configuration" Busy(250) => volumes::configuration::start;
+            /// Pods attract, repel and preempt each other, wait at gates, spread over zones and compete for a host port, while
+            /// their labels change.
+            Affinities "affinities" Busy(200) => scheduling::affinities::start;
+            /// Running pods get new images, sizes, deadlines and ephemeral containers; some crash, start slowly or fail their
+            /// probes or hooks.
+            EditedPods "edited-pods" Busy(200) => nodes::edited_pods::start;
+            /// Objects are listed and watched by labels and fields, from old and just compacted versions too, each time at
+            /// another server.
+            Watchers "watchers" Extension => apiserver::watchers::start;
+            /// Three clients update, patch and delete the same objects at the same moment, with preconditions.
+            ConditionalWrites "conditional-writes" Extension => apiserver::conditional_writes::start;
+            /// Pods, ReplicaSets, Jobs, revisions and slices that controllers made are deleted, some by force or while a
+            /// finalizer holds them; pods are made to fail.
+            Meddling "meddling" Busy(200) => controllers::meddling::start;
+            /// Aggregated roles, accounts, tokens, ReplicationControllers, quotas, budgets, a Service of any type and a
+            /// StatefulSet with moving ordinals are created, edited and replaced in any order.
+            AssortedObjects "assorted-objects" Busy(300) => controllers::assorted_objects::start;
+            /// A Pod Security level, a LimitRange and an admission policy are set and lifted, and tried at once at another
+            /// server.
+            AdmissionRules "admission-rules" Extension => apiserver::admission_rules::start;
+            /// Pods are resized at once beyond their node's memory; others compete for an extended resource and a
+            /// `ReadWriteOncePod` claim.
+            ScarceResources "scarce-resources" Busy(200) => scheduling::scarce_resources::start;
+            /// Pods use more memory than their node has, also while they terminate.
+            MemoryPressure "memory-pressure" Busy(100) => scheduling::scarce_resources::start_memory_pressure;
+            /// A Deployment has a pod on every node, and nobody changes it.
+            SteadyDeployment "steady-deployment" Named => workloads::steady_deployment::start;
+            /// The nodes are instances of a simulated cloud; instead of the usual users, pods need more or fewer nodes, and
+            /// claims and load balancers come, change and go.
+            Cloud "cloud" Named => cloud::start;
+        }
+    };
+}
+
+macro_rules! habits {
+    ($($(#[doc = $doc:literal])* $id:ident $name:literal $(| $alias:literal)* $odds:ident $(($permille:literal))?
+        $(=> $start:path)?;)*) => {
+        /// A habit of the clients of a trial. `workloads::habits` says which of them a trial has.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+        pub enum Habit {
+            $($(#[doc = $doc])* #[serde(rename = $name $(, alias = $alias)*)] $id,)*
+        }
+
+        /// All habits, in order of [`Habit`].
+        pub const HABITS: &[HabitRow] = &[$(HabitRow {
+            name: $name,
+            aliases: &[$($alias),*],
+            text: concat!($($doc),*).trim_ascii(),
+            odds: Odds::$odds $(($permille))?,
+        },)*];
+    };
+}
+
+habit_table!(habits);
+
+/// One row of the table of habits.
+#[derive(Debug)]
+pub struct HabitRow {
+    pub name: &'static str,
+    /// Names of former habits on the same subject.
+    pub aliases: &'static [&'static str],
+    pub text: &'static str,
+    pub odds: Odds,
+}
+
+/// The share of trials without a theme that have a habit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Odds {
+    /// So many of a thousand.
+    Light(u32),
+    /// So many of a thousand, but no idle cluster.
+    Busy(u32),
+    /// As `Busy`, with the scenario's `extensions_permille`.
+    Extension,
+    /// Only those whose scenario names it.
+    Named,
 }
 
 /// The namespace of [`Habit::AssortedObjects`], and the prefix of the names of its ClusterRoles.
@@ -128,6 +191,11 @@ impl AdmissionRule {
 }
 
 impl Habit {
+    /// Returns the habit's row in [`HABITS`].
+    pub fn row(self) -> &'static HabitRow {
+        &HABITS[self as usize]
+    }
+
     /// Returns whether it is a habit of the store's own clients, which needs no orchestrator.
     pub fn is_of_store(self) -> bool {
         matches!(self, Self::SharedLeases | Self::RepeatedWrites | Self::SharedConnections)

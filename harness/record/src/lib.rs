@@ -43,7 +43,7 @@ pub use guarantees::{
     CLOUD_NS, CONVERGE_NS, ELECTION_NS, FAILOVER_NS, GUARANTEES, Guarantee, GuaranteeRow, PROGRESS_NS, QUEUE_NS,
     REFRESH_NS, Scope, Side, Subject,
 };
-pub use habit::{ASSORTED, AdmissionRule, ENFORCE_LABEL, EXCLUSIVE_CLAIM, GUARDED, Habit};
+pub use habit::{ASSORTED, AdmissionRule, ENFORCE_LABEL, EXCLUSIVE_CLAIM, GUARDED, HABITS, Habit, HabitRow, Odds};
 pub use history::*;
 pub use membership::*;
 pub use operator::{OperatorOrders, StrikeKind};

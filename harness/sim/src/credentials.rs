@@ -9,7 +9,7 @@ use rt::time::Timestamp;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
-use workloads::deployments;
+use workloads::cluster;
 
 /// The credentials of all hosts. Clones share their state.
 #[derive(Clone, Debug)]
@@ -29,7 +29,7 @@ struct Ending {
 impl Credentials {
     /// Returns credentials that identify users by address. Requests from other addresses come from the tenant `nobody`.
     pub(crate) fn of(users: impl Iterator<Item = (IpAddr, User)>) -> Self {
-        let users = PeerAuthenticator::new(users.collect(), Some(known("nobody", &[deployments::TENANTS])));
+        let users = PeerAuthenticator::new(users.collect(), Some(known("nobody", &[cluster::TENANTS])));
         Self { users: Arc::new(users), ending: Arc::default() }
     }
 
@@ -60,14 +60,14 @@ pub(crate) fn control_plane() -> User {
 
 /// Returns the user of everyone who uses the cluster.
 pub(crate) fn tenant() -> User {
-    known("tenant", &[deployments::TENANTS])
+    known("tenant", &[cluster::TENANTS])
 }
 
 /// Returns the user of one component of a host, from that of the host.
 fn component(host: User, component: &str) -> User {
     match component {
         "kube-scheduler" => known("system:kube-scheduler", &[]),
-        deployments::ADMINISTRATOR => known(deployments::ADMINISTRATOR, &["system:masters"]),
+        cluster::ADMINISTRATOR => known(cluster::ADMINISTRATOR, &["system:masters"]),
         "kubelet" => host,
         _ => match host.name.strip_prefix("system:node:") {
             Some(node) => known(&format!("seaworthy:node-network:{node}"), &["seaworthy:node-networks"]),

@@ -24,7 +24,7 @@ use simulator::World;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use workloads::deployments::DISK_DRIVER;
+use workloads::cluster::DISK_DRIVER;
 
 /// Finalizer by which the attacher keeps a VolumeAttachment until the disk is detached.
 const FINALIZER: &str = "external-attacher/disks";

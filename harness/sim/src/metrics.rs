@@ -3,7 +3,7 @@
 use api::Status;
 use apiserver::{Extension, ExtensionBody, ExtensionRequest, ExtensionResponse};
 use rt::task::BoxFuture;
-use workloads::deployments::QUEUE_LENGTH;
+use workloads::cluster::QUEUE_LENGTH;
 
 /// Answers every request for an external metric with [`QUEUE_LENGTH`].
 pub(crate) struct ExternalMetrics;

@@ -3,7 +3,7 @@
 //! ```text
 //! s1..sM  store + API server + controllers + scheduler   (seaworthy::Server)
 //! n1..nN  node agent with hollow containers + proxy       (seaworthy::Agent)
-//! c1..cC  proxy for the host's callers, users, callers    (workloads::deployments)
+//! c1..cC  proxy for the host's callers, users, callers    (workloads::cluster)
 //! ```
 
 use crate::cloud::Cloud;
@@ -28,7 +28,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::Notify;
-use workloads::deployments;
+use workloads::cluster;
 use workloads::habits::Habits;
 
 /// Port of the API servers.
@@ -108,7 +108,7 @@ impl Nodes {
     }
 
     /// Returns what restarts an agent. An agent that does not run registers its node anyway when it starts.
-    fn restarter(&self) -> Arc<deployments::RestartAgent> {
+    fn restarter(&self) -> Arc<cluster::RestartAgent> {
         let restarted = self.restarted.clone();
         Arc::new(move |node| {
             if let Some(restarted) = restarted.get(node) {
@@ -132,7 +132,7 @@ impl Nodes {
 
 fn faults_of_a_node() -> HollowFaults {
     let faults = HollowFaults::new();
-    faults.fail_pulls(deployments::MISSING_IMAGE);
+    faults.fail_pulls(cluster::MISSING_IMAGE);
     faults
 }
 
@@ -183,13 +183,9 @@ impl Stage {
     }
 
     /// Returns the setup of users and callers, or `None` in trials of a store alone.
-    pub(crate) fn users_setting(
-        &self,
-        seed: u64,
-        script: Option<Arc<[EffectiveWrite]>>,
-    ) -> Option<deployments::Setting> {
+    pub(crate) fn users_setting(&self, seed: u64, script: Option<Arc<[EffectiveWrite]>>) -> Option<cluster::Setting> {
         let cluster = self.config.cluster.clone()?;
-        Some(deployments::Setting {
+        Some(cluster::Setting {
             recorder: self.recorder.clone(),
             api: client::ClientConfig::new(self.api_servers(), "kubectl"),
             config: self.config.clone(),
@@ -205,7 +201,7 @@ impl Stage {
 
     pub(crate) fn start_nodes(self: &Arc<Self>) {
         if let (Some(disks), Some(host)) = (self.nodes.disks.clone(), self.nodes.crowd) {
-            let api = client::ClientConfig::new(self.api_servers(), deployments::ADMINISTRATOR);
+            let api = client::ClientConfig::new(self.api_servers(), cluster::ADMINISTRATOR);
             self.world.spawn_on(host, "disks", async move { disks.serve(client::Client::new(api)).await });
         }
         if self.nodes.cloud.is_some() {
@@ -286,7 +282,7 @@ impl Stage {
             flaky: runtime_flaky,
             late: Duration::from_millis(runtime_late_ms),
         });
-        faults.fail_pulls(deployments::MISSING_IMAGE);
+        faults.fail_pulls(cluster::MISSING_IMAGE);
         if no_pulls {
             faults.take_registry();
         }
@@ -398,7 +394,7 @@ const FLAP_EVERY: Duration = Duration::from_secs(7);
 /// for the callers' connections.
 pub(crate) async fn run_client_host(
     store: impl Future<Output = ()> + Send + 'static,
-    users: deployments::Setting,
+    users: cluster::Setting,
     host: u32,
     api_servers: Vec<String>,
 ) {
@@ -406,7 +402,7 @@ pub(crate) async fn run_client_host(
     let api = client::Client::new(client::ClientConfig::new(api_servers, "kube-proxy"));
     let _proxy = rt::task::spawn("proxy", proxy::run(config, api)).abort_on_drop();
     let store = rt::task::spawn("store-clients", store).abort_on_drop();
-    deployments::run_host(users, host).await;
+    cluster::run_host(users, host).await;
     // The trial records panics.
     let _ = store.await;
 }

@@ -184,7 +184,7 @@ impl Stage {
                 let store = workloads::store::run_host(setting.clone(), host);
                 match users.clone() {
                     // The store's own clients would take much of a long trial's CPU time.
-                    Some(users) if users.config.has_cloud() => workloads::deployments::run_host(users, host),
+                    Some(users) if users.config.has_cloud() => workloads::cluster::run_host(users, host),
                     Some(users) => Box::pin(run_client_host(store, users, host, api_servers.clone())),
                     None => Box::pin(store),
                 }

@@ -10,7 +10,7 @@ use rt::random::Random;
 use rt::time::Instant;
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
-use workloads::{Recorder, deployments};
+use workloads::{Recorder, cluster};
 
 /// The tests of a trial.
 #[derive(Clone)]
@@ -81,7 +81,7 @@ impl Stage {
 pub(crate) async fn run(suite: Suite) {
     let Suite { recorder, api_servers, tests, storm_ns, nodes } = suite;
     let settles = Duration::from_nanos(record::CONVERGE_NS);
-    let api = client::ClientConfig::new(api_servers, deployments::ADMINISTRATOR);
+    let api = client::ClientConfig::new(api_servers, cluster::ADMINISTRATOR);
     wait_for_nodes(&client::Client::new(api.clone()), nodes).await;
     let storm = storm_ns.map(|storm_ns| Storm { ends: Instant::now() + Duration::from_nanos(storm_ns), settles });
     let settings = Settings { api, run: "trial".to_owned(), storm, programs: None };

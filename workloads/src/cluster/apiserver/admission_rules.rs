@@ -1,0 +1,78 @@
+//! Rules of admission that are set and lifted through one server, and tried at once through another.
+
+use crate::cluster::actor::Actor;
+use crate::cluster::requests::ApiWrite;
+use crate::cluster::tasks::Tasks;
+use record::{AdmissionRule, Answer, ENFORCE_LABEL, GUARDED};
+use rt::random::Random;
+use serde_json::{Value, json};
+use std::ops::Range;
+
+/// Time between two changes of a rule.
+const CHANGE_MS: Range<u64> = 100..3_000;
+
+pub(crate) fn start(tasks: &mut Tasks) {
+    for rule in AdmissionRule::ALL {
+        tasks.actor(|actor| exercise(actor, rule));
+    }
+}
+
+/// Changes a rule until the faults end. After each change, asks for the pod that breaks it.
+async fn exercise(mut actor: Actor, rule: AdmissionRule) {
+    actor.insist(&ApiWrite::namespace(GUARDED)).await;
+    let create = ApiWrite::create_object("pods", GUARDED, rule.offender(), offender(rule));
+    while actor.pauses(CHANGE_MS).await {
+        let change = change(rule, &mut actor.random);
+        actor.perform(&change).await;
+        if let Answer::Ok { .. } | Answer::Refused { code: 409, .. } = actor.perform(&create).await {
+            actor.perform(&ApiWrite::delete_pod(GUARDED, rule.offender())).await;
+        }
+    }
+}
+
+/// Draws a request that sets or lifts a rule, or a part of it.
+fn change(rule: AdmissionRule, random: &mut Random) -> ApiWrite {
+    let sets = random.chance(600);
+    let (resource, namespace, spec) = match rule {
+        AdmissionRule::PodSecurity => {
+            let patch = json!({"metadata": {"labels": {ENFORCE_LABEL: sets.then_some("baseline")}}});
+            return ApiWrite::patch_object("relabel", "namespaces", GUARDED, "", patch);
+        }
+        AdmissionRule::LimitRange => {
+            ("limitranges", GUARDED, json!({"limits": [{"type": "Container", "max": {"cpu": "100m"}}]}))
+        }
+        AdmissionRule::Policy if random.chance(500) => ("validatingadmissionpolicies", "", policy()),
+        AdmissionRule::Policy => {
+            ("validatingadmissionpolicybindings", "", json!({"policyName": GUARDED, "validationActions": ["Deny"]}))
+        }
+    };
+    if sets {
+        ApiWrite::create_object(resource, namespace, GUARDED, json!({"metadata": {"name": GUARDED}, "spec": spec}))
+    } else {
+        ApiWrite::delete_object(resource, namespace, GUARDED, json!({}))
+    }
+}
+
+fn policy() -> Value {
+    let pods = json!({"operations": ["CREATE"], "apiGroups": [""], "apiVersions": ["v1"], "resources": ["pods"]});
+    let namespaces = json!({"matchLabels": {"kubernetes.io/metadata.name": GUARDED}});
+    json!({
+        "matchConstraints": {"resourceRules": [pods], "namespaceSelector": namespaces},
+        "validations": [{"expression": "object.metadata.labels.signed == 'yes'", "reason": "Forbidden"}],
+    })
+}
+
+/// Returns the pod that breaks a rule. Its gate keeps it from taking room.
+fn offender(rule: AdmissionRule) -> Value {
+    let container = json!({
+        "name": "main",
+        "image": "hollow/sleep:1",
+        "securityContext": {"privileged": rule == AdmissionRule::PodSecurity},
+        "resources": {"limits": {"cpu": if rule == AdmissionRule::LimitRange { "101m" } else { "100m" }}},
+    });
+    let signed = if rule == AdmissionRule::Policy { "no" } else { "yes" };
+    json!({
+        "metadata": {"name": rule.offender(), "labels": {"signed": signed}},
+        "spec": {"schedulingGates": [{"name": "example.com/never"}], "containers": [container]},
+    })
+}

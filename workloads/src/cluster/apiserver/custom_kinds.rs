@@ -1,0 +1,180 @@
+//! Custom kinds that come and go. Boats have two versions with a conversion webhook, and a schema that changes. Two other
+//! definitions want the same kind.
+
+use super::webhook_server;
+use crate::cluster::actor::{Actor, Collection, items, text};
+use crate::cluster::requests::ApiWrite;
+use crate::cluster::tasks::Tasks;
+use crate::cluster::user::attempt;
+use record::{CUSTOM_GROUP, Exchanged, SENT_LENGTH, length_path};
+use rt::random::Random;
+use serde_json::{Value, json};
+use std::ops::Range;
+
+/// Number of clients that write boats.
+pub(crate) const SAILORS: u32 = 2;
+
+/// Namespace of the boats, which is deleted now and then.
+const MARINA: &str = "marina";
+
+const VERSIONS: [&str; 2] = ["v1", "v2"];
+const BOATS: u64 = 4;
+
+/// Lengths of boats. The schema allows all of them, or only the short ones.
+const LENGTHS: Range<u64> = 1..100;
+const SHORT: u64 = 40;
+
+/// Times between two actions.
+const SAILOR_MS: Range<u64> = 10..1_200;
+const DEFINER_MS: Range<u64> = 500..5_000;
+const RIVALS_MS: Range<u64> = 2_000..12_000;
+
+pub(crate) fn start(tasks: &mut Tasks) {
+    tasks.actor(define);
+    tasks.actor(define_rivals);
+    (0..SAILORS).for_each(|_| tasks.actor(sail));
+    if !tasks.setting.has(record::Habit::Watchers) {
+        tasks.actor(super::watchers::linger);
+    }
+    if !tasks.setting.has(record::Habit::Webhooks) {
+        tasks.user(|setting, _| webhook_server::serve(setting));
+    }
+}
+
+/// Creates, changes and deletes the definition of boats and their namespace, until the faults end. Then deletes one of them,
+/// or leaves both, so that only the garbage collector can remove the logbooks of deleted boats.
+async fn define(mut actor: Actor) {
+    let name = format!("boats.{CUSTOM_GROUP}");
+    let deletions = [definitions().delete(&name), ApiWrite::delete_object("namespaces", "", MARINA, json!({}))];
+    loop {
+        actor.perform(&ApiWrite::namespace(MARINA)).await;
+        let definition = boats(&mut actor.random);
+        if actor.attempt(&definitions().create(&name, &definition)).await.is_none() {
+            redefine(&mut actor, &definitions().patch(&name, "definer", &definition)).await;
+        }
+        let deletion = &deletions[actor.random.below(2) as usize];
+        if !actor.pauses(DEFINER_MS).await {
+            if actor.random.chance(600) {
+                actor.insist(deletion).await;
+            }
+            return;
+        }
+        if actor.random.chance(300) {
+            redefine(&mut actor, deletion).await;
+            actor.pauses(DEFINER_MS).await;
+        }
+    }
+}
+
+/// Changes or deletes a definition while boats are written through other servers, as when a chart is upgraded.
+async fn redefine(actor: &mut Actor, change: &ApiWrite) {
+    let definer = actor.server();
+    let writes = VERSIONS.map(|version| (actor.server(), draw_write(&boats_of(version), version, &mut actor.random)));
+    let boats = futures::future::join_all(writes.iter().map(|(server, write)| attempt(&actor.setting, server, write)));
+    futures::future::join(crate::cluster::user::perform(&actor.setting, &definer, change), boats).await;
+}
+
+/// Creates two definitions of one kind at the same time and deletes them again, until the faults end.
+async fn define_rivals(mut actor: Actor) {
+    let rivals = ["floats", "rafts"].map(|plural| {
+        let version =
+            json!({"name": "v1", "served": true, "storage": true, "schema": {"openAPIV3Schema": {"type": "object"}}});
+        (format!("{plural}.{CUSTOM_GROUP}"), definition(plural, "Raft", &[version]))
+    });
+    while actor.pauses(RIVALS_MS).await {
+        let creations = rivals.each_ref().map(|(name, rival)| (actor.server(), definitions().create(name, rival)));
+        let sent = creations.iter().map(|(server, write)| crate::cluster::user::perform(&actor.setting, server, write));
+        futures::future::join_all(sent).await;
+        for (name, _) in &rivals {
+            actor.pauses(DEFINER_MS).await;
+            actor.insist(&definitions().delete(name)).await;
+        }
+    }
+}
+
+/// Writes and lists boats in either version until the faults end, and records those that the API answers with.
+async fn sail(mut actor: Actor) {
+    while actor.pauses(SAILOR_MS).await {
+        let version = VERSIONS[actor.random.below(2) as usize];
+        let boats = boats_of(version);
+        let answered = if actor.random.chance(250) {
+            actor.get(&boats.0).await.map(|(_, list)| items(&list["items"]).to_vec())
+        } else {
+            let write = draw_write(&boats, version, &mut actor.random);
+            let boat = actor.attempt(&write).await.filter(|body| body["kind"] == "Boat");
+            if let Some(boat) = boat.as_ref().filter(|_| write.what == "create") {
+                actor.attempt(&create_logbook(boat)).await;
+            }
+            boat.map(|boat| vec![boat])
+        };
+        for mut boat in answered.into_iter().flatten() {
+            boat["metadata"]["managedFields"].take();
+            actor.setting.recorder.exchanged(Exchanged::Boat { version: version.to_owned(), object: boat.to_string() });
+        }
+    }
+}
+
+/// Returns the request that creates a ConfigMap which a boat owns, as its operator would.
+fn create_logbook(boat: &Value) -> ApiWrite {
+    let (name, uid) = (&boat["metadata"]["name"], text(&boat["metadata"]["uid"]));
+    let owner = json!({"apiVersion": boat["apiVersion"], "kind": "Boat", "name": name, "uid": uid});
+    let name = format!("logbook-{uid}");
+    ApiWrite::create_object(
+        "configmaps",
+        MARINA,
+        &name,
+        json!({"metadata": {"name": name, "ownerReferences": [owner]}}),
+    )
+}
+
+fn draw_write(boats: &Collection, version: &str, random: &mut Random) -> ApiWrite {
+    let (name, length) = (&format!("boat-{}", random.below(BOATS)), random.range(LENGTHS));
+    let mut boat = json!({
+        "apiVersion": format!("{CUSTOM_GROUP}/{version}"), "kind": "Boat",
+        "metadata": {"name": name, "annotations": {SENT_LENGTH: length.to_string()}},
+    });
+    *length_mut(&mut boat, version) = length.into();
+    match random.below(10) {
+        0..=2 => boats.create(name, &boat),
+        3..=5 => boats.apply(name, "sailor", true, &boat),
+        6 => boats.patch(name, "sailor", &boat),
+        // The length makes a round trip through this version.
+        7..=8 => boats.patch(name, "painter", &json!({"metadata": {"labels": {"paint": length.to_string()}}})),
+        _ => boats.delete(name),
+    }
+}
+
+/// Returns the place of the length in a boat of this version.
+pub(crate) fn length_mut<'a>(boat: &'a mut Value, version: &str) -> &'a mut Value {
+    length_path(version).iter().fold(boat, |value, field| &mut value[field])
+}
+
+/// Returns the definition of boats, with a random storage version and maximum length.
+fn boats(random: &mut Random) -> Value {
+    let (storage, maximum) = (VERSIONS[random.below(2) as usize], if random.chance(400) { SHORT } else { LENGTHS.end });
+    let versions = VERSIONS.map(|name| {
+        let within = |inner: Value, field: &&str| json!({"type": "object", "properties": {*field: inner}});
+        let schema = length_path(name).iter().rfold(json!({"type": "integer", "maximum": maximum}), within);
+        json!({"name": name, "served": true, "storage": name == storage, "schema": {"openAPIV3Schema": schema}})
+    });
+    let mut definition = definition("boats", "Boat", &versions);
+    let webhook = json!({"clientConfig": {"url": webhook_server::url(webhook_server::CONVERT)}, "conversionReviewVersions": ["v1"]});
+    definition["spec"]["conversion"] = json!({"strategy": "Webhook", "webhook": webhook});
+    definition
+}
+
+fn definition(plural: &str, kind: &str, versions: &[Value]) -> Value {
+    json!({
+        "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+        "metadata": {"name": format!("{plural}.{CUSTOM_GROUP}")},
+        "spec": {"group": CUSTOM_GROUP, "scope": "Namespaced", "names": {"plural": plural, "kind": kind}, "versions": versions},
+    })
+}
+
+fn boats_of(version: &str) -> Collection {
+    Collection(format!("/apis/{CUSTOM_GROUP}/{version}/namespaces/{MARINA}/boats"))
+}
+
+fn definitions() -> Collection {
+    Collection("/apis/apiextensions.k8s.io/v1/customresourcedefinitions".to_owned())
+}

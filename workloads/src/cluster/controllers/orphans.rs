@@ -1,0 +1,36 @@
+//! Pods that are orphaned and adopted.
+
+use crate::cluster::requests::ApiWrite;
+use crate::cluster::routine::{IMAGES, NAMESPACE, Routine, create, delete, one_of, relabel_pod, with_image};
+use crate::cluster::tasks::Tasks;
+use rt::random::Random;
+use serde_json::json;
+
+pub(crate) fn start(tasks: &mut Tasks) {
+    tasks.routine(|_| orphaning());
+}
+
+/// Returns the routine of a ReplicaSet that is deleted without its pods. The next one adopts them, and one that was made by hand.
+fn orphaning() -> Routine {
+    fn set() -> ApiWrite {
+        let mut spec = with_image("nomads", IMAGES[0]);
+        spec["replicas"] = 2.into();
+        create("replicasets", "nomads", &spec)
+    }
+    let action = |random: &mut Random| {
+        if random.chance(500) {
+            return vec![set()];
+        }
+        if random.chance(300) {
+            // The set releases the pod, or adopts it again.
+            let labels = json!({"set": one_of(random, &["nomads", "settlers"])});
+            return vec![relabel_pod(&format!("nomad-{}", random.below(4)), &labels)];
+        }
+        let deletion = delete("replicasets", "nomads", one_of(random, &["Orphan", "Orphan", "Background"]));
+        let name = format!("nomad-{}", random.below(4));
+        let mut pod = with_image("nomads", IMAGES[0])["template"].take();
+        pod["metadata"]["name"] = name.as_str().into();
+        vec![deletion, ApiWrite::create_object("pods", NAMESPACE, &name, pod)]
+    };
+    Routine { first: vec![set()], action, pause_ms: 500..5_000, last: vec![set()] }
+}

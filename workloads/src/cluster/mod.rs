@@ -1,0 +1,146 @@
+//! The workload of an orchestrator: users who change Deployments, callers of their Services, and habits by subject.
+//!
+//! ```text
+//! run_host --+-- users: Planner -> ApiWrite -> API -> Recorder           until the faults end; then they clean up
+//!            +-- operator of the network: labels, types of Services, NetworkPolicies    the same
+//!            +-- habits of this trial: people who drain nodes, use names again, fill namespaces, ...    the same
+//!            |   or a script instead of all these
+//!            +-- callers: names and cluster IPs -> HTTP -> Recorder   until shortly before the end
+//!            +-- visitors: addresses of pods -> HTTP -> Recorder      the same
+//! ```
+//!
+//! An app is a Deployment with its Service and maybe a disruption budget. Each app belongs to one user, so the user's
+//! last requests define its desired state. Operators handle all pods and nodes.
+//!
+//! Users leave every third app alone, because slow reactions, such as eviction from a lost node, show only on objects
+//! that nobody changes meanwhile.
+
+mod actor;
+mod apiserver;
+mod cloud;
+mod controllers;
+mod grants;
+mod network;
+mod nodes;
+mod plan;
+mod pod_specs;
+mod requests;
+mod routine;
+mod scheduling;
+mod tasks;
+mod twin;
+mod user;
+mod volumes;
+mod workloads;
+
+pub use grants::{ADMINISTRATOR, TENANTS};
+pub use nodes::changing_nodes::RestartAgent;
+pub use plan::{app_name, namespace_of};
+pub use requests::MISSING_IMAGE;
+pub use routine::{DISK_DRIVER, QUEUE_LENGTH};
+
+use crate::habits::Habits;
+use crate::recorder::{Ns, Recorder};
+use client::{Client, ClientConfig};
+use network::{pod_calls, policies, service_calls};
+use record::{Cluster, Config, EffectiveWrite, Habit};
+use rt::task::{BoxFuture, JoinHandle};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Users on each client host. With two, one that waits for a response does not hold up the other.
+pub const USERS_PER_HOST: u32 = 2;
+
+/// How many times slower everybody is in an idle cluster.
+const IDLE_TIMES: u64 = 8;
+
+/// Time before the trial's end at which callers stop.
+const QUIET_NS: Ns = 3_000_000_000;
+
+/// Time limit of a user's request: a little longer than an election takes.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The setup of the workload.
+#[derive(Clone)]
+pub struct Setting {
+    pub recorder: Recorder,
+    /// Client configuration for the API servers.
+    pub api: ClientConfig,
+    pub config: Config,
+    pub cluster: Cluster,
+    /// Names of the nodes, in order.
+    pub nodes: Vec<String>,
+    /// Domain of the cluster's DNS names.
+    pub domain: String,
+    pub seed: u64,
+    /// The users' actions, if they are prescribed. Otherwise users choose them.
+    pub script: Option<Arc<[EffectiveWrite]>>,
+    /// Restarts agents of nodes. Without it, no user removes a node.
+    pub restart_agent: Option<Arc<RestartAgent>>,
+    /// True if the cluster has the driver [`DISK_DRIVER`].
+    pub has_disks: bool,
+}
+
+impl Setting {
+    /// Returns whether the clients of this trial have a habit.
+    fn has(&self, habit: Habit) -> bool {
+        Habits::of(&self.config, self.seed).has(habit)
+    }
+
+    /// Returns the number of users on all hosts.
+    pub fn users(&self) -> u32 {
+        (self.config.client_hosts * USERS_PER_HOST).max(1)
+    }
+
+    /// Returns the time until an operator's next action: longer in an idle cluster.
+    fn pause_ms(&self, ms: u64) -> u64 {
+        if self.has(Habit::IdleCluster) { IDLE_TIMES * ms } else { ms }
+    }
+
+    fn client(&self, host: u32) -> Client {
+        let mut config = ClientConfig { request_timeout: REQUEST_TIMEOUT, ..self.api.clone() };
+        let endpoints = config.endpoints.len().max(1);
+        config.endpoints.rotate_left(host as usize % endpoints);
+        // A person who gets no response looks first, and does not blindly send the same request again.
+        Client::new(config).with_limits(REQUEST_TIMEOUT, 2)
+    }
+}
+
+/// Starts the users of a client host, and on the first host also the operator of the network.
+fn start_users(setting: &Setting, host: u32) -> Vec<JoinHandle<()>> {
+    let mut tasks = tasks::start_habits(setting, host);
+    // The usual users expect a fixed set of nodes.
+    if !setting.has(Habit::Cloud) {
+        let here = (0..setting.users()).filter(|user| user % setting.config.client_hosts.max(1) == host);
+        tasks.extend(here.map(|user| rt::task::spawn("user", user::user(setting.clone(), user, setting.client(host)))));
+        if host == 0 {
+            tasks.push(rt::task::spawn("operator", policies::operator(setting.clone(), setting.client(host))));
+        }
+    }
+    tasks
+}
+
+/// Runs the workload of client host `host` to its end. Dropping the future stops everything that it started.
+pub fn run_host(setting: Setting, host: u32) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        grants::grant(&setting).await;
+        let mut tasks: Vec<JoinHandle<()>> = Vec::new();
+        match setting.script.clone() {
+            Some(script) if host == 0 => {
+                let (setting, api) = (setting.clone(), setting.client(host));
+                tasks.push(rt::task::spawn("script", async move { twin::perform_all(&setting, &api, &script).await }));
+            }
+            Some(_) => {}
+            None => tasks.extend(start_users(&setting, host)),
+        }
+        if setting.cluster.calls_per_s > 0 {
+            tasks.push(rt::task::spawn("callers", service_calls::callers(setting.clone(), host, setting.client(host))));
+            tasks.push(rt::task::spawn("visitor", pod_calls::visitor(setting.clone(), host, setting.client(host))));
+        }
+        let tasks: Vec<_> = tasks.into_iter().map(JoinHandle::abort_on_drop).collect();
+        for task in tasks {
+            // The trial records panics.
+            let _ = task.await;
+        }
+    })
+}

@@ -1,0 +1,8 @@
+//! Users who exercise Services and NetworkPolicies.
+
+pub(crate) mod changing_services;
+pub(crate) mod pod_calls;
+pub(crate) mod policies;
+pub(crate) mod service_calls;
+pub(crate) mod service_settings;
+pub(crate) mod user_slices;

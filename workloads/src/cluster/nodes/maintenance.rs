@@ -1,0 +1,162 @@
+//! Operators who drain nodes, evict and delete pods, and run some once.
+
+use crate::cluster::Setting;
+use crate::cluster::plan::is_called_left_alone;
+use crate::cluster::requests::{ApiWrite, JobPod};
+use crate::cluster::tasks::Tasks;
+use crate::cluster::user::{insist, pauses, perform};
+use crate::random::stream;
+use api::core::v1::{Node, Pod};
+use api::{ObjectExt, is_node_ready};
+use client::{Client, ListOptions};
+use rt::random::Random;
+use std::time::Duration;
+
+/// Time between two actions of an operator.
+const OPERATOR_MS: std::ops::Range<u64> = 3_000..12_000;
+
+/// Rounds of evictions after which a drain gives up. kubectl would continue forever.
+const DRAIN_ROUNDS: u32 = 6;
+
+/// Time between two rounds of a drain. kubectl waits as long after a 429.
+const DRAIN_PAUSE: Duration = Duration::from_secs(5);
+
+/// Time until a cordoned node is uncordoned.
+const CORDON_MS: std::ops::Range<u64> = 5_000..40_000;
+
+/// Maximum number of pods that are deleted at the end, so that several apps lose some and none loses all.
+const LAST_DELETED: usize = 6;
+
+const SECOND_NS: u64 = 1_000_000_000;
+
+pub(crate) fn start(tasks: &mut Tasks) {
+    tasks.user(node_operator);
+    tasks.user(pod_operator);
+}
+
+/// Runs the operator of the nodes, who drains one after the other until the faults end, and then uncordons them all.
+async fn node_operator(setting: Setting, api: Client) {
+    let mut random = stream(setting.seed, "operator", 0);
+    while pauses(&setting, setting.pause_ms(random.range(OPERATOR_MS))).await {
+        drain(&setting, &api, &mut random).await;
+    }
+    for node in &setting.nodes {
+        insist(&setting, &api, &ApiWrite::cordon(node, false)).await;
+    }
+}
+
+/// Runs the operator of the pods, who evicts and deletes some, creates some that run once, and writes notes about some,
+/// until the faults end.
+/// Then deletes the pods of one node, which must be replaced as if nothing had ever been wrong.
+async fn pod_operator(setting: Setting, api: Client) {
+    let mut random = stream(setting.seed, "operator", 1);
+    let (mut runs, mut notes) = (0, 0);
+    while pauses(&setting, setting.pause_ms(random.range(OPERATOR_MS))).await {
+        match random.below(10) {
+            0..=4 => delete_or_evict(&setting, &api, &mut random, true).await,
+            5..=6 => delete_or_evict(&setting, &api, &mut random, false).await,
+            7 => {
+                note(&setting, &api, &mut random, notes).await;
+                notes += 1;
+            }
+            _ => {
+                for _ in 0..=random.below(3) {
+                    perform(&setting, &api, &run_once(&setting, runs, &mut random)).await;
+                    runs += 1;
+                }
+            }
+        }
+    }
+    delete_of_a_node(&setting, &api, &mut random).await;
+}
+
+/// Deletes the pods of one node, except those of apps that are never changed. Thus several Services change at the same
+/// time.
+async fn delete_of_a_node(setting: &Setting, api: &Client, random: &mut Random) {
+    let Ok(mut pods) = api.list::<Pod>("", &ListOptions::default()).await else { return };
+    pods.items.retain(|pod| !app_of(pod).is_some_and(|app| is_called_left_alone(app)) && node_of(pod).is_some());
+    if pods.items.is_empty() {
+        return;
+    }
+    let chosen = random.below(pods.items.len() as u64) as usize;
+    let node = node_of(&pods.items[chosen]);
+    for pod in pods.items.iter().filter(|pod| node_of(pod) == node).take(LAST_DELETED) {
+        perform(setting, api, &ApiWrite::delete_pod(pod.namespace(), pod.name())).await;
+    }
+}
+
+/// Returns a request for a pod that runs once: a small one, or one that needs most of a node; on any node or on a given
+/// one, even if that is cordoned.
+fn run_once(setting: &Setting, number: u32, random: &mut Random) -> ApiWrite {
+    let cpu = if random.chance(500) { "50m" } else { "1500m" };
+    let node = random.below(2 * setting.nodes.len().max(1) as u64) as usize;
+    let once = JobPod {
+        seconds: random.range(1..40),
+        code: u8::from(random.chance(300)),
+        cpu,
+        node: setting.nodes.get(node).map(String::as_str),
+    };
+    ApiWrite::run_once(&format!("once-{number}"), &once)
+}
+
+/// Deletes or evicts a few random pods of one app that may be changed.
+async fn delete_or_evict(setting: &Setting, api: &Client, random: &mut Random, evict: bool) {
+    let Ok(mut pods) = api.list::<Pod>("", &ListOptions::default()).await else { return };
+    pods.items.retain(|pod| !app_of(pod).is_some_and(|app| is_called_left_alone(app)));
+    if pods.items.is_empty() {
+        return;
+    }
+    let first = random.below(pods.items.len() as u64) as usize;
+    let count = 1 + random.below(3) as usize;
+    let app = app_of(&pods.items[first]);
+    for pod in pods.items.iter().skip(first).filter(|pod| app_of(pod) == app).take(count) {
+        let ask = if evict {
+            ApiWrite::evict(pod.namespace(), pod.name())
+        } else {
+            ApiWrite::delete_pod(pod.namespace(), pod.name())
+        };
+        perform(setting, api, &ask).await;
+    }
+}
+
+/// Writes a note that belongs to a pod, and has to go with it: an object of a kind that no code has a type for.
+async fn note(setting: &Setting, api: &Client, random: &mut Random, number: u32) {
+    let Ok(pods) = api.list::<Pod>("", &ListOptions::default()).await else { return };
+    if pods.items.is_empty() {
+        return;
+    }
+    let pod = &pods.items[random.below(pods.items.len() as u64) as usize];
+    perform(setting, api, &ApiWrite::note(&format!("note-{number}"), pod)).await;
+}
+
+fn node_of(pod: &Pod) -> Option<&String> {
+    pod.spec.as_ref()?.node_name.as_ref()
+}
+
+fn app_of(pod: &Pod) -> Option<&String> {
+    pod.labels().get("app")
+}
+
+/// Drains a node for a while, like `kubectl drain`. Skips nodes that are not ready, because the control plane evicts
+/// their pods.
+async fn drain(setting: &Setting, api: &Client, random: &mut Random) {
+    let Some(node) = setting.nodes.get(random.below(setting.nodes.len().max(1) as u64) as usize) else { return };
+    if !api.get::<Node>("", node).await.is_ok_and(|node| is_node_ready(&node)) {
+        return;
+    }
+    perform(setting, api, &ApiWrite::cordon(node, true)).await;
+    let options = ListOptions { field_selector: format!("spec.nodeName={node}"), ..ListOptions::default() };
+    for _ in 0..DRAIN_ROUNDS {
+        let Ok(pods) = api.list::<Pod>("", &options).await else { break };
+        let left: Vec<&Pod> = pods.items.iter().filter(|pod| !pod.is_terminating()).collect();
+        if left.is_empty() || setting.recorder.now_ns() + 10 * SECOND_NS >= setting.config.faults_ns {
+            break;
+        }
+        for pod in left {
+            perform(setting, api, &ApiWrite::evict(pod.namespace(), pod.name())).await;
+        }
+        rt::time::sleep(DRAIN_PAUSE).await;
+    }
+    pauses(setting, random.range(CORDON_MS)).await;
+    insist(setting, api, &ApiWrite::cordon(node, false)).await;
+}

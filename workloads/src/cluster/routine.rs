@@ -1,0 +1,97 @@
+//! Users that are data: first requests, random actions and last requests. One loop follows every [`Routine`].
+
+use super::Setting;
+use super::requests::{ApiWrite, MISSING_IMAGE};
+use super::user::{insist, pauses, perform};
+use client::Client;
+use rt::random::Random;
+use serde_json::{Value, json};
+use std::ops::Range;
+
+pub(crate) const NAMESPACE: &str = record::READERS_NAMESPACE;
+
+/// Value of the external metric that the autoscaler follows. Its owner changes the target instead.
+pub const QUEUE_LENGTH: u32 = 12;
+
+/// Name of the CSI driver that simulated clusters have for [`record::Habit::Disks`].
+pub const DISK_DRIVER: &str = "disks.example.com";
+
+/// Share of owners who stop before the faults do, in thousandths. No later change of theirs repairs what a fault has left.
+const STOPS_EARLY_PERMILLE: u32 = 300;
+
+/// The ways to delete an owner.
+pub(crate) const POLICIES: [&str; 3] = ["Background", "Foreground", "Orphan"];
+
+/// The requests of an owner.
+pub(crate) struct Routine {
+    pub(crate) first: Vec<ApiWrite>,
+    /// Draws the requests of an action. They are sent once, whatever the answer.
+    pub(crate) action: fn(&mut Random) -> Vec<ApiWrite>,
+    /// Time between two actions.
+    pub(crate) pause_ms: Range<u64>,
+    /// Requests that let the workload come to rest when its owner stops.
+    pub(crate) last: Vec<ApiWrite>,
+}
+
+pub(crate) async fn follow(setting: Setting, api: Client, mut random: Random, routine: Routine) {
+    for write in [ApiWrite::namespace(NAMESPACE)].iter().chain(&routine.first) {
+        insist(&setting, &api, write).await;
+    }
+    let stops_early = random.chance(STOPS_EARLY_PERMILLE);
+    let until_ns = if stops_early { random.below(setting.config.faults_ns.max(1)) } else { u64::MAX };
+    while pauses(&setting, random.range(routine.pause_ms.clone())).await && setting.recorder.now_ns() < until_ns {
+        for write in (routine.action)(&mut random) {
+            perform(&setting, &api, &write).await;
+        }
+    }
+    for write in &routine.last {
+        insist(&setting, &api, write).await;
+    }
+}
+
+/// Returns a container that takes a while to end, so that a hasty replacement overlaps it.
+pub(crate) fn draining(image: &str) -> Value {
+    json!({"name": "main", "image": image, "env": [{"name": "HOLLOW_DRAIN_MS", "value": "1500"}]})
+}
+
+pub(crate) fn create(resource: &str, name: &str, spec: &Value) -> ApiWrite {
+    ApiWrite::create_object(resource, NAMESPACE, name, json!({"metadata": {"name": name}, "spec": spec}))
+}
+
+pub(crate) fn create_pod(name: &str, labels: &Value, spec: &Value) -> ApiWrite {
+    ApiWrite::create_object(
+        "pods",
+        NAMESPACE,
+        name,
+        json!({"metadata": {"name": name, "labels": labels}, "spec": spec}),
+    )
+}
+
+pub(crate) fn relabel_pod(name: &str, labels: &Value) -> ApiWrite {
+    ApiWrite::patch_object("relabel", "pods", name, NAMESPACE, json!({"metadata": {"labels": labels}}))
+}
+
+pub(crate) fn change(resource: &str, name: &str, spec: &Value) -> ApiWrite {
+    ApiWrite::patch_object("change", resource, name, NAMESPACE, json!({"spec": spec}))
+}
+
+pub(crate) fn delete(resource: &str, name: &str, policy: &str) -> ApiWrite {
+    ApiWrite::delete_object(resource, NAMESPACE, name, json!({"propagationPolicy": policy}))
+}
+
+pub(crate) fn one_of<T: Copy>(random: &mut Random, all: &[T]) -> T {
+    all[random.below(all.len() as u64) as usize]
+}
+
+pub(crate) const IMAGES: [&str; 3] = ["hollow/web:1", "hollow/web:2", "hollow/web:3"];
+
+/// Returns the part of a spec that sets the image.
+pub(crate) fn with_image(name: &str, image: &str) -> Value {
+    let container = draining(image);
+    let pod = json!({"terminationGracePeriodSeconds": 3, "containers": [container]});
+    json!({"selector": {"matchLabels": {"set": name}}, "template": {"metadata": {"labels": {"set": name}}, "spec": pod}})
+}
+
+pub(crate) fn draw_image(random: &mut Random) -> &'static str {
+    if random.chance(300) { MISSING_IMAGE } else { one_of(random, &IMAGES) }
+}

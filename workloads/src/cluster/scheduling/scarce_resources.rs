@@ -1,0 +1,116 @@
+//! Pods that compete for what a node has too little of: memory, an extended resource, and a claim for a single pod.
+
+use crate::cluster::requests::ApiWrite;
+use crate::cluster::routine::{NAMESPACE, Routine, create, create_pod, delete, draining, one_of};
+use crate::cluster::tasks::Tasks;
+use crate::cluster::volumes::claims;
+use record::EXCLUSIVE_CLAIM;
+use rt::random::Random;
+use serde_json::{Value, json};
+
+const RESIZED: [&str; 3] = ["resized-0", "resized-1", "resized-2"];
+const RIVALS: [&str; 4] = ["rival-0", "rival-1", "rival-2", "rival-3"];
+
+/// Requests of the resized pods. No two or three of them come within 1Gi of a node's 16Gi, so small pods decide nothing.
+const SIZES: [&str; 6] = ["1Gi", "1Gi", "5Gi", "9Gi", "9Gi", "64Gi"];
+
+/// An extended resource that users advertise themselves.
+const DONGLE: &str = "example.com/dongle";
+
+/// The lowest priority class, so that no other pod is evicted before those that fill the memory.
+const GREEDY: &str = "greedy";
+
+pub(crate) fn start(tasks: &mut Tasks) {
+    tasks.routine(resizes);
+    tasks.routine(|_| rivals());
+}
+
+pub(crate) fn start_memory_pressure(tasks: &mut Tasks) {
+    tasks.routine(|_| hogs());
+}
+
+fn resizes(random: &mut Random) -> Routine {
+    let first = RESIZED.map(|name| create_resized(name, random)).into();
+    // A deferred resize closes its node to new pods. Only the end of the others lets that of the first pod through.
+    let last = RESIZED[1..].iter().map(|name| ApiWrite::delete_pod(NAMESPACE, name)).collect();
+    Routine { first, action: resize_some, pause_ms: 500..6_000, last }
+}
+
+fn resize_some(random: &mut Random) -> Vec<ApiWrite> {
+    let name = one_of(random, &RESIZED);
+    match random.below(10) {
+        0 => vec![ApiWrite::delete_pod(NAMESPACE, name)],
+        1..=3 => vec![create_resized(name, random), resize(name, random)],
+        _ => RESIZED.map(|name| resize(name, random)).into(),
+    }
+}
+
+fn create_resized(name: &str, random: &mut Random) -> ApiWrite {
+    let mut main = draining(one_of(random, &["hollow/web:1", "hollow/web:1", "hollow/crash:1"]));
+    let policy = one_of(random, &["NotRequired", "RestartContainer"]);
+    main["resizePolicy"] = json!([{"resourceName": "memory", "restartPolicy": policy}]);
+    main["resources"] = json!({"requests": {"memory": SIZES[0]}});
+    create_with(name, &main, json!({"nodeSelector": {"kubernetes.io/hostname": "n1"}}))
+}
+
+fn resize(name: &str, random: &mut Random) -> ApiWrite {
+    let main = json!({"name": "main", "resources": {"requests": {"memory": one_of(random, &SIZES)}}});
+    let patch = json!({"spec": {"containers": [main]}});
+    ApiWrite::patch_strategically("edit", "pods", NAMESPACE, name, patch).of_subresource("resize")
+}
+
+fn rivals() -> Routine {
+    let mut claim = claims::claim("local-path");
+    claim["accessModes"] = json!(["ReadWriteOncePod"]);
+    let first = vec![create("persistentvolumeclaims", EXCLUSIVE_CLAIM, &claim)];
+    let pods = RIVALS.map(|name| ApiWrite::delete_pod(NAMESPACE, name));
+    let last = pods.into_iter().chain([delete("persistentvolumeclaims", EXCLUSIVE_CLAIM, "Background")]).collect();
+    Routine { first, action: compete, pause_ms: 300..3_000, last }
+}
+
+fn compete(random: &mut Random) -> Vec<ApiWrite> {
+    let (name, mut main) = (one_of(random, &RIVALS), draining("hollow/web:1"));
+    vec![match random.below(10) {
+        0 => {
+            let capacity = json!({"status": {"capacity": {DONGLE: one_of(random, &["1", "2"])}}});
+            ApiWrite::patch_node("advertise", one_of(random, &["n1", "n2"]), &capacity).of_subresource("status")
+        }
+        1..=3 => {
+            main["resources"] = json!({"limits": {DONGLE: one_of(random, &["1", "2"])}});
+            create_with(name, &main, json!({}))
+        }
+        4..=6 => {
+            let volume = json!({"name": "data", "persistentVolumeClaim": {"claimName": EXCLUSIVE_CLAIM}});
+            create_with(name, &main, json!({"volumes": [volume]}))
+        }
+        _ => ApiWrite::delete_pod(NAMESPACE, name),
+    }]
+}
+
+fn hogs() -> Routine {
+    let class = json!({"metadata": {"name": GREEDY}, "value": -20});
+    let first = vec![ApiWrite::create_object("priorityclasses", "", GREEDY, class)];
+    Routine { first, action: fill_memory, pause_ms: 500..6_000, last: Vec::new() }
+}
+
+fn fill_memory(random: &mut Random) -> Vec<ApiWrite> {
+    let name = format!("hog-{}", random.below(3));
+    if random.chance(400) {
+        return vec![ApiWrite::delete_pod(NAMESPACE, &name)];
+    }
+    // A node holds one of the smaller ones.
+    let usage = json!({"name": "HOLLOW_MEMORY_MIB", "value": one_of(random, &["9000", "17000"])});
+    let env = json!([usage, {"name": "HOLLOW_DRAIN_MS", "value": "60000"}]);
+    let main =
+        json!({"name": "main", "image": "hollow/web:1", "env": env, "resources": {"requests": {"memory": "16Mi"}}});
+    vec![create_with(
+        &name,
+        &main,
+        json!({"priorityClassName": GREEDY, "nodeSelector": {"kubernetes.io/hostname": "n2"}}),
+    )]
+}
+
+fn create_with(name: &str, container: &Value, mut spec: Value) -> ApiWrite {
+    (spec["containers"], spec["terminationGracePeriodSeconds"]) = (json!([container]), 8.into());
+    create_pod(name, &json!({"app": "scarce"}), &spec)
+}

@@ -1,0 +1,199 @@
+//! Users: they send requests, learn from the responses, and continue.
+
+use super::Setting;
+use super::plan::{Action, Planner, namespaces};
+use super::requests::ApiWrite;
+use super::workloads::patience;
+use crate::habits::Habits;
+use crate::random::stream;
+use client::{Client, Error};
+use http::Method;
+use mark::sometimes;
+use record::{Answer, Habit, UserWrite};
+use rt::random::Random;
+use serde_json::Value;
+use std::time::Duration;
+
+/// Pause of a user who scales a Deployment again and again, and the number of times.
+const RESCALE_MS: std::ops::Range<u64> = 20..400;
+const RESCALES: std::ops::Range<u64> = 1..5;
+
+/// Pause of a user who wants a deleted app back at once.
+const AT_ONCE_MS: std::ops::Range<u64> = 1..100;
+
+/// In a trial without rollouts: the largest size of an app, and how many times slower its user is. That leaves about one change.
+const RESTING_REPLICAS: u32 = 2;
+const RESTING_TIMES: u64 = 12;
+
+/// Delay before a request is repeated that must succeed before the trial continues.
+pub(crate) const RETRY: Duration = Duration::from_secs(1);
+
+/// Runs one user until the faults end, and then cleans up the user's apps.
+pub(crate) async fn user(setting: Setting, number: u32, api: Client) {
+    let users = setting.users();
+    let mine = (0..setting.cluster.apps).filter(|app| app % users == number);
+    let has_rollouts = Habits::of(&setting.config, setting.seed).has_rollouts();
+    let (most, slowness) = match has_rollouts {
+        true => (setting.cluster.pods / setting.cluster.apps.max(1), 1),
+        false => (RESTING_REPLICAS, RESTING_TIMES),
+    };
+    let mut planner = Planner::new(mine, most, stream(setting.seed, "user", number));
+    let mut pace = stream(setting.seed, "user pace", number);
+    if number == 0 {
+        for name in namespaces() {
+            insist(&setting, &api, &ApiWrite::namespace(name)).await;
+        }
+    }
+    // First all apps are created quickly, and then the changes come one by one.
+    let interval_ms = (1_000_000 * u64::from(users) / u64::from(setting.cluster.writes_per_ks.max(1))).max(2);
+    let [reuses, rescales] = [Habit::ReusedNames, Habit::Rescaling].map(|habit| setting.has(habit));
+    let mut has_deleted = false;
+    loop {
+        let Some(action) = planner.next() else { return };
+        let pause_ms = match action {
+            Action::Create { .. } if has_deleted && reuses => pace.range(AT_ONCE_MS),
+            Action::Create { .. } => pace.range(50..500),
+            _ => slowness * setting.pause_ms(interval_ms / 2 + pace.below(interval_ms)),
+        };
+        if !pauses(&setting, pause_ms).await {
+            break;
+        }
+        let answer = act(&setting, &api, &action).await;
+        planner.learn(&action, &answer);
+        has_deleted = matches!(action, Action::Delete { .. });
+        let app = action.app();
+        if rescales && matches!(action, Action::Scale { .. }) {
+            rescale(&setting, &api, &mut planner, &mut pace, app).await;
+        }
+        if setting.has(Habit::Patience) {
+            patience::await_rollout(&setting, &api, app).await;
+        }
+    }
+    for action in planner.tidy() {
+        for ask in action.asks() {
+            insist(&setting, &api, &ask).await;
+        }
+    }
+}
+
+/// Changes the size of an app a few times within a second, like somebody who looks for the right one.
+async fn rescale(setting: &Setting, api: &Client, planner: &mut Planner, pace: &mut Random, app: u32) {
+    for _ in 0..pace.range(RESCALES) {
+        if !pauses(setting, pace.range(RESCALE_MS)).await {
+            return;
+        }
+        let again = planner.scale(app);
+        let answer = act(setting, api, &again).await;
+        planner.learn(&again, &answer);
+        sometimes!("user scales a Deployment again within a second");
+    }
+}
+
+/// Performs all requests of an action. Returns the first response that is not `Ok`, or else the last one.
+async fn act(setting: &Setting, api: &Client, action: &Action) -> Answer {
+    let mut answer = Answer::Ok { resource_version: 0 };
+    let mut worst = None;
+    for ask in action.asks() {
+        answer = perform(setting, api, &ask).await;
+        if !matches!(answer, Answer::Ok { .. }) && worst.is_none() {
+            worst = Some(answer.clone());
+        }
+    }
+    worst.unwrap_or(answer)
+}
+
+/// Repeats a request until it succeeds or is refused permanently.
+pub(crate) async fn insist(setting: &Setting, api: &Client, ask: &ApiWrite) {
+    // An earlier write that arrives late would undo this one.
+    let since_ns = setting.recorder.now_ns().saturating_sub(RETRY.as_nanos() as u64);
+    if setting.recorder.has_unknown_write(&ask.object, since_ns) {
+        rt::time::sleep(RETRY).await;
+    }
+    loop {
+        match perform(setting, api, ask).await {
+            Answer::Ok { .. } => return,
+            Answer::Refused { code, .. } if code < 429 => return,
+            Answer::Refused { .. } | Answer::Unknown { .. } => rt::time::sleep(RETRY).await,
+        }
+    }
+}
+
+/// Sends a request and records it. Panics if the API server takes it for invalid, which no fault can explain.
+pub(crate) async fn perform(setting: &Setting, api: &Client, ask: &ApiWrite) -> Answer {
+    let outcome = attempt(setting, api, ask).await;
+    let is_invalid = matches!(outcome, Answer::Refused { code: 400 | 422, .. });
+    assert!(!is_invalid, "a valid request was refused: {} {}: {outcome:?}", ask.what, ask.object);
+    outcome
+}
+
+/// Sends a request that may have become invalid meanwhile, and records it.
+pub(crate) async fn attempt(setting: &Setting, api: &Client, ask: &ApiWrite) -> Answer {
+    attempt_and_read(setting, api, ask).await.0
+}
+
+/// Does the same as [`attempt`], and also returns the body of the response, or null if there is none.
+pub(crate) async fn attempt_and_read(setting: &Setting, api: &Client, ask: &ApiWrite) -> (Answer, Value) {
+    let invoked_ns = setting.recorder.now_ns();
+    let (outcome, body) = send_and_read(api, ask.method.clone(), &ask.path, ask.content_type, &ask.body).await;
+    setting.recorder.wrote(UserWrite {
+        invoked_ns,
+        completed_ns: setting.recorder.now_ns(),
+        what: ask.what.to_owned(),
+        object: ask.object.clone(),
+        outcome: outcome.clone(),
+    });
+    (outcome, body)
+}
+
+/// Sends a request and converts the response for the record.
+pub(crate) async fn send(api: &Client, method: Method, path: &str, content_type: &'static str, body: &str) -> Answer {
+    send_and_read(api, method, path, content_type, body).await.0
+}
+
+async fn send_and_read(
+    api: &Client,
+    method: Method,
+    path: &str,
+    content_type: &'static str,
+    body: &str,
+) -> (Answer, Value) {
+    match api.request(method, path, content_type, body.to_owned().into_bytes().into()).await {
+        Ok(answer) => {
+            let body = serde_json::from_slice(&answer.body).unwrap_or_default();
+            (answer_of(answer.code, &body), body)
+        }
+        Err(error) => (answer_of_error(error), Value::Null),
+    }
+}
+
+fn answer_of(code: u16, value: &Value) -> Answer {
+    if code == 504 {
+        return Answer::Unknown { why: value["message"].as_str().unwrap_or_default().to_owned() };
+    }
+    if (200..300).contains(&code) {
+        let version = value["metadata"]["resourceVersion"].as_str().and_then(|text| text.parse().ok());
+        return Answer::Ok { resource_version: version.unwrap_or(0) };
+    }
+    Answer::Refused { code, reason: value["reason"].as_str().unwrap_or_default().to_owned() }
+}
+
+fn answer_of_error(error: Error) -> Answer {
+    match error {
+        Error::Status(status) => Answer::Refused { code: status.code, reason: status.reason.to_owned() },
+        Error::Unreachable(why) => Answer::Refused { code: 503, reason: why },
+        Error::Unknown(why) | Error::Malformed(why) => Answer::Unknown { why },
+    }
+}
+
+/// Waits until the faults end.
+pub(crate) async fn outlast_faults(setting: &Setting) {
+    pauses(setting, u64::MAX).await;
+}
+
+/// Waits, but not beyond the end of the faults, because users must then clean up immediately. Returns whether the
+/// faults continue.
+pub(crate) async fn pauses(setting: &Setting, ms: u64) -> bool {
+    let left_ns = setting.config.faults_ns.saturating_sub(setting.recorder.now_ns());
+    rt::time::sleep(Duration::from_millis(ms).min(Duration::from_nanos(left_ns))).await;
+    setting.recorder.now_ns() < setting.config.faults_ns
+}

@@ -1,0 +1,5 @@
+//! Users who exercise volumes and claims.
+
+pub(crate) mod claims;
+pub(crate) mod configuration;
+pub(crate) mod disks;

@@ -1,0 +1,93 @@
+//! Users who wait for the result of each change, as `kubectl wait` and `kubectl rollout status` do.
+//!
+//! Other users keep changing things, and each change wakes a component that has forgotten something. What a patient user
+//! waits for stays as it is until the end of the trial, when the guarantees of liveness are judged.
+
+use crate::cluster::Setting;
+use crate::cluster::plan::{app_name, namespace_of};
+use crate::cluster::requests::{ApiWrite, MISSING_IMAGE};
+use crate::cluster::tasks::Tasks;
+use crate::cluster::user::{insist, pauses};
+use crate::random::stream;
+use api::Object;
+use api::apps::v1::Deployment;
+use api::core::v1::Pod;
+use client::Client;
+use serde_json::json;
+
+/// Time between two looks at an object.
+const LOOK_MS: u64 = 700;
+
+/// Time between two pods of [`large_pods`].
+const PAUSE_MS: std::ops::Range<u64> = 100..2_000;
+
+pub(crate) fn start(tasks: &mut Tasks) {
+    tasks.user(large_pods);
+}
+
+/// Waits until an object is gone or `is_done` returns true for it. Returns whether the faults continue.
+pub(crate) async fn until<T: Object>(
+    setting: &Setting,
+    api: &Client,
+    (namespace, name): (&str, &str),
+    is_done: impl Fn(&T) -> bool,
+) -> bool {
+    while pauses(setting, LOOK_MS).await {
+        if api.get::<T>(namespace, name).await.map_or_else(|error| error.is_not_found(), |found| is_done(&found)) {
+            return true;
+        }
+    }
+    false
+}
+
+/// Waits until the rollout of an app is complete, unless it is paused or cannot run.
+pub(crate) async fn await_rollout(setting: &Setting, api: &Client, app: u32) {
+    until(setting, api, (namespace_of(app), &app_name(app)), is_at_rest).await;
+}
+
+fn is_at_rest(deployment: &Deployment) -> bool {
+    let (Some(spec), Some(status)) = (&deployment.spec, &deployment.status) else { return false };
+    let mut images = spec.template.spec.iter().flat_map(|pod| &pod.containers).filter_map(|it| it.image.as_ref());
+    let counts = [status.replicas, status.updated_replicas, status.available_replicas];
+    let is_complete = status.observed_generation == deployment.metadata.generation
+        && counts.iter().all(|count| Some(count.unwrap_or(0)) == spec.replicas);
+    is_complete || spec.paused == Some(true) || images.any(|image| image.starts_with(MISSING_IMAGE))
+}
+
+/// Replaces a pod each time that it has been bound, until the faults end. It needs more than half of a certain node, so it fits
+/// only if the scheduler has forgotten its predecessors.
+async fn large_pods(setting: Setting, api: Client) {
+    const NAME: &str = "half-a-node";
+    let mut random = stream(setting.seed, "patience", 0);
+    let node = &setting.nodes[random.below(setting.nodes.len() as u64) as usize];
+    let container = json!({"name": "main", "image": "hollow/sleep:1", "resources": {"requests": {"cpu": "2100m"}}});
+    let spec = json!({"nodeSelector": {"kubernetes.io/hostname": node}, "containers": [container]});
+    let create = ApiWrite::create_object("pods", "default", NAME, json!({"metadata": {"name": NAME}, "spec": spec}));
+    let delete = ApiWrite::force_pod("default", NAME);
+    let is_bound = |pod: &Pod| pod.spec.as_ref().is_some_and(|spec| spec.node_name.is_some());
+    loop {
+        insist(&setting, &api, &create).await;
+        if !until(&setting, &api, ("default", NAME), is_bound).await || !pauses(&setting, random.range(PAUSE_MS)).await
+        {
+            return;
+        }
+        insist(&setting, &api, &delete).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_user_waits_only_for_a_rollout_that_can_complete() {
+        let rests = |image: &str, paused: bool, available: u32| {
+            let template = json!({"spec": {"containers": [{"name": "web", "image": image}]}});
+            let spec = json!({"replicas": 2, "paused": paused, "selector": {}, "template": template});
+            let status = json!({"replicas": 2, "updatedReplicas": 2, "availableReplicas": available});
+            is_at_rest(&serde_json::from_value(json!({"metadata": {}, "spec": spec, "status": status})).unwrap())
+        };
+        assert!(!rests("hollow/web:1", false, 1));
+        assert!(rests("hollow/web:1", false, 2) && rests("hollow/web:1", true, 1) && rests(MISSING_IMAGE, false, 1));
+    }
+}

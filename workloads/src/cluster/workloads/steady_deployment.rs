@@ -1,0 +1,56 @@
+//! A Deployment that has a pod on every node and that nobody changes, so that the loss of any node tests a failover.
+
+use crate::cluster::Setting;
+use crate::cluster::requests::{ApiWrite, lost_node_tolerations};
+use crate::cluster::tasks::Tasks;
+use crate::cluster::user::{insist, pauses};
+use api::core::v1::Node;
+use api::is_node_ready;
+use client::Client;
+use serde_json::json;
+
+const NAME: &str = "steady";
+
+/// Time for which the pods stay on a lost node. The default of 300 s would double the cost of a trial.
+const TOLERATION_SECONDS: u32 = 20;
+
+/// Interval between checks of a node: short, so that the pods run before the first fault.
+const POLL_MS: u64 = 500;
+
+pub(crate) fn start(tasks: &mut Tasks) {
+    tasks.user(create);
+}
+
+/// Creates the Deployment once all nodes accept pods. The scheduler then spreads its replicas over them.
+async fn create(setting: Setting, api: Client) {
+    let accepts_pods = |node: &Node| {
+        is_node_ready(node) && node.spec.as_ref().and_then(|spec| spec.taints.as_ref()).is_none_or(Vec::is_empty)
+    };
+    for node in &setting.nodes {
+        while !api.get::<Node>("", node).await.is_ok_and(|node| accepts_pods(&node)) {
+            if !pauses(&setting, POLL_MS).await {
+                return;
+            }
+        }
+    }
+    let labels = json!({"app": NAME});
+    // An empty node outscores any other. A hard constraint would keep the pod of a lost node from running elsewhere.
+    let spread = json!({
+        "maxSkew": 1,
+        "topologyKey": "kubernetes.io/hostname",
+        "whenUnsatisfiable": "ScheduleAnyway",
+        "labelSelector": {"matchLabels": labels},
+    });
+    let pod = json!({
+        "containers": [{"name": "main", "image": "hollow/sleep:1"}],
+        "tolerations": lost_node_tolerations(TOLERATION_SECONDS),
+        "topologySpreadConstraints": [spread],
+    });
+    let spec = json!({
+        "replicas": setting.nodes.len(),
+        "selector": {"matchLabels": labels},
+        "template": {"metadata": {"labels": labels}, "spec": pod},
+    });
+    let deployment = json!({"metadata": {"name": NAME}, "spec": spec});
+    insist(&setting, &api, &ApiWrite::create_object("deployments", "default", NAME, deployment)).await;
+}
