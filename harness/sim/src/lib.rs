@@ -38,6 +38,7 @@ mod observer;
 mod processes;
 mod sampler;
 mod settings;
+pub mod small;
 mod stage;
 mod storm;
 mod suite;

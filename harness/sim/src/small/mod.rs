@@ -1,0 +1,5 @@
+//! The small world in which scripts run.
+
+mod control;
+
+pub use control::{API_SERVER, ControlPlane, Seams, Undisturbed};
