@@ -5,8 +5,8 @@ a Deployment comes with its pods and history, and is rolled back:
       container: {env: [{name: NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}], ports: [{containerPort: 80}], readinessProbe: {httpGet: {port: 80}}}
       pod: {volumes: [{name: settings, configMap: {name: settings}}, {name: scratch, emptyDir: {}}]}
   - patch Deployment/web: {image: v2}
-  - backup: [Pod, ReplicaSet, Deployment]
-    delete Deployment/web:
+  - - backup: [Pod, ReplicaSet, Deployment]
+    - delete Deployment/web:
   - restore: [Pod]
   - restore: [ReplicaSet]
   - restore: [Deployment]
@@ -19,8 +19,8 @@ a StatefulSet comes with its pods and history, and is rolled back:
       container: {env: [{name: NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}], ports: [{containerPort: 80}], readinessProbe: {httpGet: {port: 80}}}
       pod: {volumes: [{name: settings, configMap: {name: settings}}, {name: scratch, emptyDir: {}}]}
   - patch StatefulSet/db: {image: v2}
-  - backup: [Pod, ControllerRevision, StatefulSet]
-    delete StatefulSet/db:
+  - - backup: [Pod, ControllerRevision, StatefulSet]
+    - delete StatefulSet/db:
   - restore: [Pod]
   - restore: [ControllerRevision]
   - restore: [StatefulSet]
@@ -33,8 +33,8 @@ a DaemonSet comes with its pods and history, and is rolled back:
       container: {env: [{name: NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}], ports: [{containerPort: 80}], readinessProbe: {httpGet: {port: 80}}}
       pod: {volumes: [{name: settings, configMap: {name: settings}}, {name: scratch, emptyDir: {}}]}
   - patch DaemonSet/agent: {image: v2}
-  - backup: [Pod, ControllerRevision, DaemonSet]
-    delete DaemonSet/agent:
+  - - backup: [Pod, ControllerRevision, DaemonSet]
+    - delete DaemonSet/agent:
   - restore: [Pod]
   - restore: [ControllerRevision]
   - restore: [DaemonSet]
@@ -42,49 +42,48 @@ a DaemonSet comes with its pods and history, and is rolled back:
 
 pods come without the revisions of their sets:
   report: velero-io/velero 1949
-  intended: [step 4] # our hashes are not those of Kubernetes, so the pods are replaced once
   steps:
-  - create StatefulSet/db:
-    create DaemonSet/agent:
-  - backup: [Pod, DaemonSet, StatefulSet]
-    delete StatefulSet/db:
-    delete DaemonSet/agent:
+  - - create StatefulSet/db:
+    - create DaemonSet/agent:
+  - - backup: [Pod, DaemonSet, StatefulSet]
+    - delete StatefulSet/db:
+    - delete DaemonSet/agent:
   - restore: [Pod]
   - restore: [DaemonSet, StatefulSet]
 
 the original manifests are applied over a restored backup:
   steps:
-  - create Deployment/web: &chart
-      pod: {hostNetwork: false, tolerations: [], volumes: [{name: scratch, emptyDir: {medium: ""}}]}
-      container: {env: [{name: PROXY, value: ""}], volumeMounts: [{name: scratch, mountPath: /scratch, readOnly: false, subPath: ""}]}
-    create StatefulSet/db: *chart
-  - backup: [Pod, ReplicaSet, ControllerRevision, Deployment, StatefulSet]
-    delete Deployment/web:
-    delete StatefulSet/db:
+  - - create Deployment/web: &chart
+        pod: {hostNetwork: false, tolerations: [], volumes: [{name: scratch, emptyDir: {medium: ""}}]}
+        container: {env: [{name: PROXY, value: ""}], volumeMounts: [{name: scratch, mountPath: /scratch, readOnly: false, subPath: ""}]}
+    - create StatefulSet/db: *chart
+  - - backup: [Pod, ReplicaSet, ControllerRevision, Deployment, StatefulSet]
+    - delete Deployment/web:
+    - delete StatefulSet/db:
   - restore: [Pod]
   - restore: [ReplicaSet, ControllerRevision]
   - restore: [Deployment, StatefulSet]
-  - patch Deployment/web: *chart
-    patch StatefulSet/db: *chart
+  - - patch Deployment/web: *chart
+    - patch StatefulSet/db: *chart
 
 a revision is in the form of older versions of Kubernetes:
   steps:
-  - create ControllerRevision/db-5b7c9d6f48:
-      metadata: {labels: {app: db, controller.kubernetes.io/hash: 5b7c9d6f48}}
-      revision: 4
-      data:
-        spec:
-          template:
-            $patch: replace
-            metadata: {creationTimestamp: null, labels: {app: db}}
-            spec:
-              containers:
-              - {name: main, image: v1, imagePullPolicy: Always, resources: {}, terminationMessagePath: /dev/termination-log, terminationMessagePolicy: File}
-              dnsPolicy: ClusterFirst
-              nodeSelector: {story: $story}
-              restartPolicy: Always
-              schedulerName: default-scheduler
-              securityContext: {}
-              terminationGracePeriodSeconds: 30
-    create Pod/db-0: {hostname: db-0, subdomain: db, metadata: {labels: {app: db, controller-revision-hash: db-5b7c9d6f48, statefulset.kubernetes.io/pod-name: db-0, apps.kubernetes.io/pod-index: "0"}}}
+  - - create ControllerRevision/db-5b7c9d6f48:
+        metadata: {labels: {app: db, controller.kubernetes.io/hash: 5b7c9d6f48}}
+        revision: 4
+        data:
+          spec:
+            template:
+              $patch: replace
+              metadata: {creationTimestamp: null, labels: {app: db}}
+              spec:
+                containers:
+                - {name: main, image: v1, imagePullPolicy: Always, resources: {}, terminationMessagePath: /dev/termination-log, terminationMessagePolicy: File}
+                dnsPolicy: ClusterFirst
+                nodeSelector: {story: $story}
+                restartPolicy: Always
+                schedulerName: default-scheduler
+                securityContext: {}
+                terminationGracePeriodSeconds: 30
+    - create Pod/db-0: {hostname: db-0, subdomain: db, metadata: {labels: {app: db, controller-revision-hash: db-5b7c9d6f48, statefulset.kubernetes.io/pod-name: db-0, apps.kubernetes.io/pod-index: "0"}}}
   - create StatefulSet/db:

@@ -1,6 +1,5 @@
 with OnDelete every pod is replaced by hand:
   report: kubernetes/kubernetes 73492, argoproj/argo-cd 1881
-  intended: [step 4.*status.current] # Kubernetes never reports the end of the update
   steps:
   - create StatefulSet/db: {replicas: 2, updateStrategy: {type: OnDelete}}
   - patch StatefulSet/db: {image: v2}
@@ -38,11 +37,9 @@ parallel pods are all unready when an update comes:
 
 an adopted pod lacks a new claim:
   report: kubernetes/kubernetes 141876
-  ignore: [FailedScheduling]
-  intended: [step 3] # Kubernetes tries for ever to change the volumes of the pod
   steps:
-  - create PersistentVolume/a:
-    create StatefulSet/db:
+  - - create PersistentVolume/a:
+    - create StatefulSet/db:
   - delete StatefulSet/db: {propagationPolicy: Orphan}
   - create StatefulSet/db:
       container: {volumeMounts: [{name: data, mountPath: /data}]}
@@ -50,10 +47,9 @@ an adopted pod lacks a new claim:
 
 a claim and then its pod are deleted:
   report: kubernetes/kubernetes 89910
-  ignore: [FailedScheduling, FailedCreate]
   steps:
-  - create PersistentVolume/a:
-    create PersistentVolume/b: {capacity: {storage: 2Gi}}
+  - - create PersistentVolume/a:
+    - create PersistentVolume/b: {capacity: {storage: 2Gi}}
   - create StatefulSet/db:
       volumeClaimTemplates: [{metadata: {name: data}, spec: {accessModes: [ReadWriteOnce], storageClassName: $story-disk, resources: {requests: {storage: 1Gi}}}}]
   - delete PersistentVolumeClaim/data-db-0:
@@ -77,8 +73,8 @@ scaling down waits for an unready pod:
 
 an update comes while the lowest pod crashes:
   steps:
-  - create StatefulSet/db: {replicas: 3}
-    create StatefulSet/cache: {replicas: 3, podManagementPolicy: Parallel}
+  - - create StatefulSet/db: {replicas: 3}
+    - create StatefulSet/cache: {replicas: 3, podManagementPolicy: Parallel}
   - turn Pod/*-0: crashing
   - patch StatefulSet/*: {image: v2}
   - turn Pod/db-0: ready

@@ -1,8 +1,6 @@
 taints come and go:
   report: kubernetes/kubernetes 132459 42398
   nodes: 2
-  ignore: [TaintManagerEviction, SuccessfulDelete]
-  intended: [step 2.*DaemonSet] # Kubernetes does not count again after a NoSchedule taint
   steps:
   - create DaemonSet/agent:
   - patch Node/n1: {taints: [{key: busy, effect: NoSchedule}]}
@@ -25,8 +23,8 @@ a node is lost before an update:
   nodes: 3
   steps:
   - create DaemonSet/agent: {pod: {tolerations: [{operator: Exists}]}}
-  - turn Node/n1: lost
-    sleep: 65
+  - - turn Node/n1: lost
+    - sleep: 65
   - patch DaemonSet/agent: {image: v2}
 
 a surge meets its own host port:
@@ -62,6 +60,6 @@ an update without surge meets a tainted node:
 
 its pod and that of a StatefulSet are ready while they terminate:
   steps:
-  - create DaemonSet/agent: {pod: {terminationGracePeriodSeconds: 600}}
-    create StatefulSet/db: {pod: {terminationGracePeriodSeconds: 600}}
+  - - create DaemonSet/agent: {pod: {terminationGracePeriodSeconds: 600}}
+    - create StatefulSet/db: {pod: {terminationGracePeriodSeconds: 600}}
   - delete Pod/*:

@@ -1,0 +1,43 @@
+//! Short scripts of what users do, played on any cluster and judged by comparison.
+//!
+//! ```text
+//! Script ─▶ Player ──requests──▶ cluster ──changes──▶ Feed ─▶ Summary ─┬─▶ differences
+//!             └──────▶ Nodes ───────┘            Recording of Kubernetes ─┘
+//! ```
+//!
+//! Scripts edit any field of any kind, so this crate works on JSON instead of typed objects.
+
+mod exceptions;
+pub mod kinds;
+mod player;
+mod recording;
+mod script;
+mod stand_in;
+mod summary;
+mod view;
+
+pub use exceptions::Model;
+pub use player::{Feed, ID, Nodes, Player, QUIET, define_kinds};
+pub use recording::{Packed, Recording};
+pub use script::{Action, Script, Step, Verb, stories};
+pub use stand_in::StandIn;
+pub use summary::{Difference, Summary};
+
+/// The reason why a script could not be read or played.
+#[derive(Clone, Debug, PartialEq, thiserror::Error)]
+pub enum Error {
+    /// A script, a recording or the cluster is not fit for use.
+    #[error("{0}")]
+    Invalid(String),
+    /// A request got no response.
+    #[error(transparent)]
+    Request(#[from] client::Error),
+    /// The cluster did not come to rest. The text names the object that changed last.
+    #[error("the cluster does not come to rest: {0} keeps changing")]
+    Restless(String),
+}
+
+/// Returns the string, or an empty one for any other value.
+fn text(value: &serde_json::Value) -> &str {
+    value.as_str().unwrap_or_default()
+}

@@ -1,0 +1,225 @@
+//! The objects of one play, and their summary. An object is summarised again only after it has changed.
+//!
+//! A summary has every field, except those that never repeat: [`UNREPEATABLE`] fields are left out, and times,
+//! addresses, UIDs, hashes and generated names are masked.
+
+use crate::summary::EXISTS;
+use crate::{Summary, text};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+use std::sync::{Arc, OnceLock};
+
+const UNREPEATABLE: [&str; 4] = ["managedFields", "resourceVersion", "message", "ca.crt"];
+const HASH_LABELS: [&str; 3] = ["pod-template-hash", "controller.kubernetes.io/hash", "controller-revision-hash"];
+/// Shorter values of the hash labels come from a script.
+const MIN_HASH_LENGTH: usize = 6;
+const TOKEN_VOLUME: &str = "kube-api-access-";
+
+/// An input of a [`View`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Observation {
+    Step(usize),
+    Changed(Arc<Value>),
+    Deleted(Arc<Value>),
+    Response(String, u16),
+    Backup(Vec<Value>),
+}
+
+#[derive(Default)]
+pub(crate) struct View {
+    pub step: usize,
+    pub backup: Vec<Value>,
+    /// Kind, reason and type of all events so far.
+    pub events: BTreeSet<(String, String)>,
+    /// The present objects by UID.
+    objects: BTreeMap<String, Entry>,
+    /// The step that created each UID.
+    born: BTreeMap<String, usize>,
+    /// Replacements of the random words in names.
+    words: BTreeMap<String, String>,
+    /// The steps whose actions selected each UID.
+    selected: BTreeMap<String, Vec<usize>>,
+    responses: Vec<(String, u16)>,
+    created_pods: Vec<String>,
+}
+
+struct Entry {
+    object: Arc<Value>,
+    facts: OnceLock<(String, Arc<str>)>,
+}
+
+impl View {
+    pub fn new(id: &str) -> Self {
+        Self { words: [(id.to_owned(), "$story".to_owned())].into(), ..Self::default() }
+    }
+
+    pub fn observe(&mut self, observation: Observation) {
+        match observation {
+            Observation::Step(step) => (self.step, self.responses, self.created_pods) = (step, Vec::new(), Vec::new()),
+            Observation::Changed(event) if event["kind"] == "Event" => {
+                let field = format!("{}.{}", text(&event["involvedObject"]["kind"]), text(&event["reason"]));
+                self.events.insert((field, text(&event["type"]).to_owned()));
+            }
+            Observation::Changed(object) => {
+                if !self.born.contains_key(uid(&object)) {
+                    self.register(&object);
+                }
+                self.objects.insert(uid(&object).to_owned(), Entry { object, facts: OnceLock::new() });
+            }
+            Observation::Deleted(object) => drop(self.objects.remove(uid(&object))),
+            Observation::Response(action, code) => self.responses.push((action, code)),
+            Observation::Backup(objects) => {
+                // The restored objects may be those of another cluster, with other hashes.
+                self.words.retain(|_, mask| !mask.starts_with("HASH"));
+                self.backup = objects;
+            }
+        }
+    }
+
+    /// Learns the random words of a new object. A hash is named after the step in which it first appears.
+    fn register(&mut self, object: &Value) {
+        let (metadata, name, step) = (&object["metadata"], name(object), self.step);
+        let last_word = |name: &str| name.rsplit('-').next().unwrap_or_default().to_owned();
+        self.born.insert(uid(object).to_owned(), step);
+        if object["kind"] == "Pod" {
+            self.created_pods.push(name.to_owned());
+        }
+        if let Some(prefix) = metadata["generateName"].as_str().filter(|prefix| name.len() == prefix.len() + 5) {
+            self.words.insert(last_word(name), last_word(prefix) + "*");
+        }
+        if metadata["annotations"]["batch.kubernetes.io/cronjob-scheduled-timestamp"].is_string() {
+            self.words.entry(last_word(name)).or_insert_with(|| format!("MINUTE{step}"));
+        }
+        for hash in HASH_LABELS.map(|label| last_word(text(&metadata["labels"][label]))) {
+            if hash.len() >= MIN_HASH_LENGTH {
+                self.words.entry(hash).or_insert_with(|| format!("HASH{step}"));
+            }
+        }
+    }
+
+    /// Returns the objects whose names match, oldest first. `web-*:2` means the first two that have not ended.
+    /// Generated names decide the order only among objects with the same history.
+    pub fn find(&self, kind: &str, pattern: &str) -> Vec<Arc<Value>> {
+        let (pattern, limit) = pattern.split_once(':').map_or((pattern, None), |(it, limit)| (it, limit.parse().ok()));
+        let of_kind = self.objects.values().map(|entry| &entry.object).filter(|it| it["kind"] == kind);
+        let mut found: Vec<_> = of_kind.filter(|it| matches(pattern.as_bytes(), name(it).as_bytes())).collect();
+        found.retain(|it| limit.is_none() || !has_ended(it));
+        found.sort_by_cached_key(|&it| {
+            let history = (it["metadata"]["deletionTimestamp"].is_string(), self.selected.get(uid(it)));
+            (self.born.get(uid(it)), self.mask(name(it)), text(&it["spec"]["nodeName"]), history, name(it))
+        });
+        found.into_iter().take(limit.unwrap_or(usize::MAX)).cloned().collect()
+    }
+
+    /// Finds the targets of an action, and remembers them for the order of later searches.
+    pub fn select(&mut self, kind: &str, pattern: &str) -> Vec<Arc<Value>> {
+        let found = self.find(kind, pattern);
+        found.iter().for_each(|it| self.selected.entry(uid(it).to_owned()).or_default().push(self.step));
+        found
+    }
+
+    pub fn summary(&self) -> Summary {
+        let mut summary = Summary { step: self.step, ..Summary::default() };
+        for entry in self.objects.values() {
+            let (title, facts) = entry.facts.get_or_init(|| self.facts(&entry.object));
+            summary.insert(title, Arc::clone(facts));
+        }
+        self.responses.iter().for_each(|(action, code)| summary.add("Response", action, &code.to_string()));
+        self.created_pods.iter().for_each(|name| summary.add("Created", &format!("Pod/{}", self.mask(name)), "1"));
+        summary
+    }
+
+    fn facts(&self, object: &Value) -> (String, Arc<str>) {
+        let mut lines = vec![format!("{EXISTS}\tsince step {}", self.born.get(uid(object)).unwrap_or(&0))];
+        for (key, value) in object.as_object().into_iter().flatten() {
+            if key != "kind" && key != "apiVersion" {
+                self.flatten(value, &mut key.clone(), &object["metadata"]["generation"], &mut lines);
+            }
+        }
+        lines.sort_unstable();
+        (format!("{}/{}", text(&object["kind"]), self.mask(name(object))), lines.join("\n").into())
+    }
+
+    /// Lists the leaves of a value. Lists have no order, and their items go by their names or types.
+    fn flatten(&self, value: &Value, path: &mut String, generation: &Value, lines: &mut Vec<String>) {
+        let length = path.len();
+        match value {
+            Value::Object(map) => {
+                for (key, inner) in map.iter().filter(|(key, _)| !UNREPEATABLE.contains(&key.as_str())) {
+                    path.push('.');
+                    path.push_str(&self.mask(key));
+                    self.flatten(inner, path, generation, lines);
+                    path.truncate(length);
+                }
+            }
+            Value::Array(items) => {
+                for item in items {
+                    let label =
+                        [&item["targetRef"]["name"], &item["name"], &item["type"]].into_iter().find_map(Value::as_str);
+                    path.extend(["[", self.mask(label.unwrap_or_default()).as_str(), "]"]);
+                    self.flatten(item, path, generation, lines);
+                    path.truncate(length);
+                }
+            }
+            Value::Null => {}
+            Value::String(string) if string.is_empty() => {}
+            Value::String(string) => lines.push(format!("{path}\t{}", self.mask(string))),
+            Value::Number(_) if path.ends_with("observedGeneration") => {
+                lines.push(format!("{path}\t{}", if value == generation { "current" } else { "old" }));
+            }
+            Value::Number(_) | Value::Bool(_) => lines.push(format!("{path}\t{value}")),
+        }
+    }
+
+    /// Replaces the parts of a string that differ from play to play.
+    pub fn mask(&self, string: &str) -> String {
+        let has = |at: usize, byte: u8| string.as_bytes().get(at) == Some(&byte);
+        if string.len() == 36 && [8, 13, 18, 23].iter().all(|at| has(*at, b'-')) {
+            return self.born.get(string).map_or("UID".to_owned(), |step| format!("UID{step}"));
+        } else if has(4, b'-') && has(10, b'T') && has(13, b':') {
+            return "TIME".to_owned();
+        } else if string.starts_with("10.") && string.parse::<Ipv4Addr>().is_ok() {
+            return "ADDRESS".to_owned();
+        } else if string.starts_with(TOKEN_VOLUME) {
+            return format!("{TOKEN_VOLUME}*");
+        }
+        let is_separator = |it: char| !it.is_ascii_alphanumeric();
+        let mut masked = String::with_capacity(string.len());
+        for piece in string.split_inclusive(is_separator) {
+            let (word, separator) = piece.split_at(piece.trim_end_matches(is_separator).len());
+            masked.push_str(self.words.get(word).map_or(word, String::as_str));
+            masked.push_str(if separator == "\n" { "\\n" } else { separator });
+        }
+        masked
+    }
+}
+
+pub(crate) fn uid(object: &Value) -> &str {
+    text(&object["metadata"]["uid"])
+}
+
+pub(crate) fn name(object: &Value) -> &str {
+    text(&object["metadata"]["name"])
+}
+
+pub(crate) fn has_ended(object: &Value) -> bool {
+    matches!(text(&object["status"]["phase"]), "Succeeded" | "Failed")
+}
+
+/// Matches a name against a pattern with `*` and `[abc]`.
+fn matches(mut pattern: &[u8], name: &[u8]) -> bool {
+    // The lengths of the prefixes of the name that the pattern so far matches, in ascending order.
+    let mut ends = vec![0];
+    while let (Some(first), Some(&shortest)) = (pattern.first(), ends.first()) {
+        let last = pattern.iter().position(|it| *first == b'[' && *it == b']').unwrap_or(0);
+        let (set, rest) = pattern.split_at(last + 1);
+        ends = match set {
+            b"*" => (shortest..=name.len()).collect(),
+            _ => ends.iter().filter(|at| name.get(**at).is_some_and(|it| set.contains(it))).map(|at| at + 1).collect(),
+        };
+        pattern = rest;
+    }
+    ends.contains(&name.len())
+}
