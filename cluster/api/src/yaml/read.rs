@@ -47,13 +47,21 @@ impl From<YamlError> for Status {
 /// # Errors
 /// The body is not YAML or exceeds a limit, which is the sender's mistake.
 pub fn parse(bytes: &[u8], max_bytes: usize) -> Result<(Value, Option<String>), YamlError> {
+    parse_within(bytes, max_bytes, MAX_VALUES)
+}
+
+/// Does the same as [`parse`] with another limit on the number of values, for lists of many objects.
+///
+/// # Errors
+/// The same as those of [`parse`].
+pub fn parse_within(bytes: &[u8], max_bytes: usize, max_values: usize) -> Result<(Value, Option<String>), YamlError> {
     if bytes.len() > max_bytes {
         return Err(YamlError::TooLarge { limit: max_bytes, of: "bytes" });
     }
     let mut text = text(bytes)?;
     let mut left = MAX_READ_AGAIN;
     loop {
-        match read(&text, max_bytes) {
+        match read(&text, max_bytes, max_values) {
             Err(Failure::Outdented { start, .. })
                 if left >= text.len()
                     && let Some(moved) = quoted::indented(&text, start, left) =>
@@ -93,8 +101,8 @@ impl From<YamlError> for Failure {
     }
 }
 
-fn read(text: &str, max_bytes: usize) -> Result<(Value, Option<String>), Failure> {
-    let mut reader = Reader { max_bytes, ..Reader::default() };
+fn read(text: &str, max_bytes: usize, max_values: usize) -> Result<(Value, Option<String>), Failure> {
+    let mut reader = Reader { max_bytes, max_values, ..Reader::default() };
     for event in Parser::new_from_str(text) {
         let (event, span) = event.map_err(|error| Failure::of(&error, text))?;
         reader.line = span.start.line();
@@ -122,7 +130,10 @@ fn read(text: &str, max_bytes: usize) -> Result<(Value, Option<String>), Failure
 }
 
 /// Decodes UTF-8, or UTF-16 with a byte order mark.
-fn text(bytes: &[u8]) -> Result<Cow<'_, str>, YamlError> {
+///
+/// # Errors
+/// The bytes are in neither encoding.
+pub fn text(bytes: &[u8]) -> Result<Cow<'_, str>, YamlError> {
     let units = |from: fn([u8; 2]) -> u16| {
         let (pairs, rest) = bytes[2..].as_chunks();
         let units: Vec<u16> = pairs.iter().copied().map(from).collect();
@@ -146,6 +157,7 @@ struct Node {
 #[derive(Default)]
 struct Reader {
     max_bytes: usize,
+    max_values: usize,
     line: usize,
     /// Values and bytes so far, with aliases counted in full.
     values: usize,
@@ -209,8 +221,8 @@ impl Reader {
                 }
                 Value::Null | Value::Bool(_) | Value::Number(_) => {}
             }
-            if self.values > MAX_VALUES {
-                return Err(YamlError::TooLarge { limit: MAX_VALUES, of: "values" });
+            if self.values > self.max_values {
+                return Err(YamlError::TooLarge { limit: self.max_values, of: "values" });
             }
             if self.bytes > self.max_bytes {
                 return Err(YamlError::TooLarge { limit: self.max_bytes, of: "bytes" });
