@@ -8,18 +8,24 @@
 //! Scripts edit any field of any kind, so this crate works on JSON instead of typed objects.
 
 mod exceptions;
+mod generate;
 pub mod kinds;
+mod kubectl;
 mod player;
 mod recording;
 mod script;
+mod shrink;
 mod stand_in;
 mod summary;
 mod view;
 
 pub use exceptions::Model;
+pub use generate::{Target, generate};
+pub use kubectl::kubectl;
 pub use player::{Feed, ID, Nodes, Player, QUIET, define_kinds};
 pub use recording::{Packed, Recording};
 pub use script::{Action, Script, Step, Verb, stories};
+pub use shrink::shrink;
 pub use stand_in::StandIn;
 pub use summary::{Difference, Summary};
 

@@ -1,0 +1,374 @@
+//! Generates scripts for all kinds from two tables and the API's schema.
+//!
+//! ```text
+//! seed ─▶ subjects ─▶ a few objects ─▶ interleaved sequences of actions ─▶ Script
+//!         subjects.yml     └─ fields by the schema, values from pools.yml, checked by the API's validation
+//! ```
+//!
+//! Bugs need objects that meet. So a script has few kinds, names and values (Groce et al., "Swarm Testing", 2012), and
+//! returns to the objects and fields that it has already changed.
+//!
+//! **Invariant:** the pods of a script stay on its own nodes (`scripts_can_share_a_cluster`).
+
+mod fields;
+mod object;
+
+use crate::{Action, Script, Step, Verb, kinds, text};
+use fields::Site;
+use object::Object;
+use rt::random::Random;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::LazyLock;
+
+/// Steps after the objects are created.
+const STEPS: usize = 8;
+/// Limit on attempts to find a step or a field that fits.
+const ATTEMPTS: usize = 40;
+/// Values to try for a field, so that fields with few valid values get their turn.
+const VALUES: usize = 4;
+/// Time in which controllers notice a lost node, and collect the pods of a deleted one.
+const NODE_WAIT_S: u64 = 80;
+
+/// The place where a script is played.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Target {
+    /// A shared cluster in real time, with the stand-in for nodes.
+    Kubernetes,
+    /// A simulated cluster with node agents. Scripts also have timers, probes, hooks and long waits.
+    Simulator,
+}
+
+static TABLE: LazyLock<Table> = LazyLock::new(|| table(include_str!("subjects.yml")));
+
+/// The content of subjects.yml, which explains the fields.
+#[derive(Deserialize)]
+struct Table {
+    subjects: Vec<Subject>,
+    kinds: BTreeMap<String, Usage>,
+    simulator: BTreeMap<String, Value>,
+    sequences: Vec<Sequence>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Subject {
+    objects: Vec<Vec<String>>,
+    pods: Vec<Value>,
+    with: BTreeMap<String, Value>,
+    fields: Vec<String>,
+    nodes: bool,
+    only: Option<Target>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Usage {
+    examples: Vec<Value>,
+    makes: Vec<String>,
+    wait: u64,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Sequence {
+    weight: u64,
+    kinds: Option<Vec<String>>,
+    only: Option<Target>,
+    actions: Vec<Vec<Value>>,
+}
+
+/// Returns the script of a seed.
+pub fn generate(seed: u64, target: Target) -> Script {
+    let mut random = Random::from_seed(seed);
+    let fitting: Vec<_> = TABLE.subjects.iter().filter(|it| it.only.is_none_or(|only| only == target)).collect();
+    let subjects: Vec<_> = (0..*pick(&mut random, &[1, 1, 2])).map(|_| *pick(&mut random, &fitting)).collect();
+    let nodes = if subjects.iter().any(|it| it.nodes) { 2 } else { 1 };
+    let favoured = subjects.iter().flat_map(|it| &it.fields).map(String::as_str).collect();
+    let mut generator = Generator { random, target, subjects, favoured, objects: Vec::new(), steps: Vec::new() };
+    generator.add_nodes(nodes);
+    generator.add_steps();
+    Script { name: format!("seed {seed}"), nodes, steps: generator.steps }
+}
+
+struct Generator {
+    random: Random,
+    target: Target,
+    subjects: Vec<&'static Subject>,
+    /// The fields of the subjects, and those that have changed already.
+    favoured: BTreeSet<&'static str>,
+    objects: Vec<Object>,
+    steps: Vec<Step>,
+}
+
+impl Generator {
+    /// Adds the nodes. A soft taint on the second one keeps the scheduler from breaking ties by chance.
+    fn add_nodes(&mut self, count: usize) {
+        for number in 1..=count {
+            let name = format!("n{number}");
+            let mut short = json!({"metadata": {"labels": {"topology.kubernetes.io/zone": format!("z{number}")}}});
+            if number > 1 {
+                let taint = json!({"taints": [{"key": "spare", "effect": "PreferNoSchedule"}]});
+                kinds::merge(&mut short, &taint);
+                self.steps.push(Action::new(Verb::Patch, "Node", &name, taint).into());
+            }
+            self.objects.push(Object::new(&kinds::all()["Node"], &name, short));
+        }
+    }
+
+    fn add_steps(&mut self) {
+        static CREATE: LazyLock<[Vec<Value>; 1]> = LazyLock::new(|| [vec![json!("create")]]);
+        // The objects and the remaining actions of the sequences that have begun.
+        let mut begun: Vec<(usize, &[Vec<Value>])> = Vec::new();
+        for choices in self.subjects.clone().into_iter().flat_map(|it| &it.objects) {
+            let (kind, name) = kind_and_name(pick::<String>(&mut self.random, choices));
+            let index = self.objects.len();
+            if self.objects.iter().all(|it| it.kind.name != kind.name || it.name != name || it.maker.is_some()) {
+                self.objects.push(Object { exists: false, ..Object::new(kind, name, json!({})) });
+                if self.objects[..index].iter().any(|it| it.kind.name != "Node") && self.random.chance(200) {
+                    begun.push((index, &*CREATE));
+                } else {
+                    self.create(index);
+                }
+            }
+        }
+        let (end, mut last) = (self.steps.len() + STEPS, 0);
+        for _ in 0..ATTEMPTS {
+            let left = end.saturating_sub(self.steps.len());
+            let (index, actions) = if !begun.is_empty() && (left <= begun.len() || self.random.chance(450)) {
+                begun.swap_remove(self.random.below(begun.len() as u64) as usize)
+            } else if let Some(sequence) = self.sequence(last).filter(|_| left > 0) {
+                sequence
+            } else {
+                break;
+            };
+            if self.act(index, text(&actions[0][0]), &actions[0][1..]).is_some() {
+                last = index;
+                begun.extend((actions.len() > 1 && left > 0).then(|| (index, &actions[1..])));
+            }
+        }
+    }
+
+    /// Chooses an object, and a sequence of actions for it.
+    fn sequence(&mut self, last: usize) -> Option<(usize, &'static [Vec<Value>])> {
+        let acts_on_nodes = self.subjects.iter().any(|it| it.nodes);
+        let weight = |(index, it): (usize, &Object)| {
+            let weight = match (it.kind.name.as_str(), it.maker) {
+                ("Node", _) if acts_on_nodes && index == 0 => 10,
+                ("Node", _) => 1,
+                ("Pod", Some(_)) => 5,
+                (_, Some(_)) => 2,
+                (_, None) if it.kind.pod.is_some() => 14,
+                (_, None) => 7,
+            };
+            u64::from(it.exists) * if index == last { weight * 3 / 2 } else { weight }
+        };
+        let index = weighted(&mut self.random, self.objects.iter().enumerate().map(weight))?;
+        let kind = &self.objects[index].kind.name;
+        let fits = |it: &Sequence| {
+            it.only.is_none_or(|only| only == self.target) && it.kinds.as_ref().is_none_or(|it| it.contains(kind))
+        };
+        let weights = TABLE.sequences.iter().map(|it| it.weight * u64::from(fits(it)));
+        Some((index, &TABLE.sequences[weighted(&mut self.random, weights)?].actions))
+    }
+
+    /// Adds the step for an action of subjects.yml, unless it makes no sense for the object.
+    fn act(&mut self, index: usize, verb: &str, values: &[Value]) -> Option<()> {
+        let mut object = self.objects[index].clone();
+        let mut name = object.name.clone();
+        let value = if values.is_empty() { Value::Null } else { pick(&mut self.random, values).clone() };
+        let (verb, body) = match verb {
+            "create" => return self.create(index),
+            "edit" => (Verb::Patch, self.change(&object.clone(), |new| object.edit(new))?),
+            "revert" if object.exists => (Verb::Patch, object.edit(&object.previous.clone())?),
+            "own" => (Verb::Patch, json!({"metadata": {"ownerReferences": [self.owner(index)?]}})),
+            "release" => {
+                name = name.replace(":1", "");
+                (Verb::Patch, value)
+            }
+            "clear" if !object.kind.global => {
+                name.clear();
+                (Verb::Clear, value)
+            }
+            "revert" | "clear" => return None,
+            _ => (serde_json::from_value(verb.into()).expect("subjects.yml has only known verbs"), value),
+        };
+        let deletes = matches!(verb, Verb::Delete | Verb::Clear | Verb::Evict);
+        object.exists &= !deletes || object.maker.is_some();
+        let wait_s = if self.target == Target::Simulator && self.random.chance(15) {
+            *pick(&mut self.random, &[100, 400, 1200])
+        } else if object.kind.name == "Node" && (deletes || body == "lost") {
+            if self.target == Target::Simulator { *pick(&mut self.random, &[NODE_WAIT_S, 400]) } else { NODE_WAIT_S }
+        } else {
+            usage(object.maker.unwrap_or(object.kind)).wait * u64::from(deletes || verb == Verb::Turn)
+        };
+        let mut actions = vec![Action::new(verb, &object.kind.name, &name, body)];
+        actions.extend((wait_s > 0).then(|| Action::new(Verb::Sleep, "", "", wait_s.into())));
+        self.steps.push(Step { actions });
+        self.objects[index] = object;
+        Some(())
+    }
+
+    /// Creates an object from an example, with a few fields changed.
+    fn create(&mut self, index: usize) -> Option<()> {
+        let Object { kind, name, short, exists, .. } = self.objects[index].clone();
+        let is_node = kind.name == "Node";
+        if exists || (is_node && self.target == Target::Simulator) {
+            return None;
+        }
+        let is_as_before = is_node || (short != json!({}) && self.random.chance(400));
+        let mut object = Object::new(kind, &name, if is_as_before { short } else { self.example(kind) });
+        for _ in 0..if is_as_before { 0 } else { self.random.below(if kind.pod.is_some() { 4 } else { 3 }) } {
+            object = self.change(&object, |new| object.created_as(new)).unwrap_or(object);
+        }
+        let mut short = object.short.clone();
+        let status = short.as_object_mut().and_then(|it| it.remove("status"));
+        let mut actions = vec![Action::new(Verb::Create, &kind.name, &name, short)];
+        actions.extend(status.map(|status| Action::new(Verb::Status, &kind.name, &name, status)));
+        self.steps.push(Step { actions });
+        for (made, pattern) in usage(kind).makes.iter().map(|it| kind_and_name(it)) {
+            let pattern = pattern.replace("$name", &name);
+            let is_made = made.name != "PersistentVolumeClaim" || object.short["volumeClaimTemplates"].is_array();
+            if is_made && !self.objects.iter().any(|it| it.kind.name == made.name && it.name == pattern) {
+                self.objects.push(Object { name: pattern, maker: Some(kind), ..Object::new(made, &name, json!({})) });
+            }
+        }
+        self.objects[index] = object;
+        Some(())
+    }
+
+    fn example(&mut self, kind: &kinds::Kind) -> Value {
+        let mut short = json!({});
+        let mut add = |choices: &[Value]| {
+            if !choices.is_empty() {
+                kinds::merge(&mut short, pick(&mut self.random, choices));
+            }
+        };
+        let key = if kind.pod.is_some() { "pods" } else { &kind.name };
+        add(TABLE.simulator.get(key).filter(|_| self.target == Target::Simulator).cloned().as_slice());
+        add(&usage(kind).examples);
+        for subject in &self.subjects {
+            add(subject.with.get(&kind.name).cloned().as_slice());
+            add(if kind.pod.is_some() { &subject.pods } else { &[] });
+        }
+        // Pods that are slow to terminate make that state last over several steps.
+        if kind.pod.is_some() {
+            add(&[json!({}), json!({}), json!({}), json!({"pod": {"terminationGracePeriodSeconds": 600}})]);
+        }
+        short
+    }
+
+    /// Changes one field, until `accept` takes the result.
+    fn change<T>(&mut self, object: &Object, mut accept: impl FnMut(&Value) -> Option<T>) -> Option<T> {
+        let sites = fields::sites(self.target, object.ty(), &object.stored, "");
+        let mut weights: Vec<u64> = sites.iter().map(|site| self.weight(object, site)).collect();
+        for _ in 0..ATTEMPTS {
+            let index = weighted(&mut self.random, weights.iter().copied())?;
+            for _ in 0..VALUES {
+                let new = fields::changed(&mut self.random, self.target, &object.stored, &sites[index]);
+                if let Some(result) = Some(&new).filter(|new| can_rest(object, new)).and_then(&mut accept) {
+                    self.favoured.insert(sites[index].field.name);
+                    return Some(result);
+                }
+            }
+            weights[index] = 0;
+        }
+        None
+    }
+
+    fn weight(&self, object: &Object, site: &Site) -> u64 {
+        match site.ty.short_name() {
+            // The player and the pods find a node by its labels.
+            "ObjectMeta" if object.kind.name == "Node" => 0,
+            "ObjectMeta" if site.field.name == "annotations" => 1,
+            _ if fields::names(site.ty, site.field).iter().any(|it| self.favoured.contains(it.as_str())) => 24,
+            "PodSpec" | "Container" | "Probe" | "ObjectMeta" | "LabelSelector" => 1,
+            _ => 8,
+        }
+    }
+
+    /// Returns a reference to another object of the script.
+    fn owner(&mut self, dependent: usize) -> Option<Value> {
+        let fits =
+            |(index, it): (usize, &Object)| index != dependent && it.exists && !it.kind.global && it.maker.is_none();
+        let index = weighted(&mut self.random, self.objects.iter().enumerate().map(fits).map(u64::from))?;
+        let Object { kind, name, .. } = &self.objects[index];
+        Some(json!({
+            "apiVersion": kind.resource().0,
+            "kind": kind.name,
+            "name": name,
+            "uid": format!("$uid({}/{name})", kind.name),
+            "blockOwnerDeletion": self.random.chance(500),
+            "controller": self.objects[dependent].maker.is_none() && self.random.chance(300),
+        }))
+    }
+}
+
+/// Returns false for a template whose pods may be created, and rejected or evicted, without end, in Kubernetes too.
+fn can_rest(object: &Object, new: &Value) -> bool {
+    let Some(path) = object.kind.pod.as_ref().filter(|_| object.kind.name != "Pod") else { return true };
+    let pod = path.split('.').fold(new, |value, key| &value[key]);
+    let mut tolerations = pod["tolerations"].as_array().into_iter().flatten();
+    pod["nodeName"].is_null() && tolerations.all(|it| it["tolerationSeconds"].is_null())
+}
+
+fn usage(kind: &kinds::Kind) -> &'static Usage {
+    static NONE: Usage = Usage { examples: Vec::new(), makes: Vec::new(), wait: 0 };
+    TABLE.kinds.get(&kind.name).unwrap_or(&NONE)
+}
+
+fn kind_and_name(written: &str) -> (&'static kinds::Kind, &str) {
+    let (kind, name) = written.split_once('/').unwrap_or((written, "web"));
+    (&kinds::all()[kind], name)
+}
+
+fn table<T: DeserializeOwned>(yaml: &str) -> T {
+    let (table, _) = api::yaml::parse(yaml.as_bytes(), 1 << 20).expect("a test parses the tables");
+    serde_json::from_value(table).expect("a test reads the tables")
+}
+
+fn pick<'a, T>(random: &mut Random, items: &'a [T]) -> &'a T {
+    &items[random.below(items.len() as u64) as usize]
+}
+
+/// Draws an index with a probability in proportion to its weight, unless all are 0.
+fn weighted(random: &mut Random, mut weights: impl Iterator<Item = u64> + Clone) -> Option<usize> {
+    let (point, mut sum) = (random.below(weights.clone().sum::<u64>().max(1)), 0);
+    weights.position(|weight| {
+        sum += weight;
+        point < sum
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn scripts_repeat_parse_and_create_valid_objects() {
+        for (seed, target) in (0..60).zip([Target::Kubernetes, Target::Simulator].into_iter().cycle()) {
+            let script = generate(seed, target);
+            println!("{script}");
+            assert_eq!(Script::parse(&script.to_string()), Ok(vec![generate(seed, target)]));
+            assert!(script.steps.len() > STEPS);
+            for action in script.steps.iter().flat_map(|it| &it.actions).filter(|it| it.verb == Verb::Create) {
+                let object = Object::new(&kinds::all()[&action.kind], &action.name, action.body.clone());
+                assert!(object.stored.is_object(), "{action}");
+            }
+        }
+    }
+
+    #[test]
+    fn scripts_can_share_a_cluster() {
+        for seed in 0..100 {
+            let script = generate(seed, Target::Kubernetes).to_string();
+            for harmful in [r#""nodeSelector":null"#, r#""story":null"#, r#""storageClassName":null"#, "globalDefault"]
+            {
+                assert!(!script.contains(harmful), "{script}");
+            }
+        }
+    }
+}

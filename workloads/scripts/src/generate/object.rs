@@ -1,0 +1,127 @@
+//! The generator's estimate of an object in the cluster, which lets it choose changes that the server accepts.
+
+use super::fields::strategic_diff;
+use crate::kinds::Kind;
+use api::patch::PatchKind;
+use api::schema::{self, Type};
+use serde_json::{Value, json};
+
+/// Takes the place of `$story`, which is no valid name, while objects are validated.
+const STORY: &str = "story0";
+
+/// An object that a script can act on.
+#[derive(Clone)]
+pub struct Object {
+    pub kind: &'static Kind,
+    /// A name or a pattern.
+    pub name: String,
+    /// The kind of the object for which a controller creates this one.
+    pub maker: Option<&'static Kind>,
+    /// The body of its `create`.
+    pub short: Value,
+    /// Its state with defaults, or null if that is unknown.
+    pub stored: Value,
+    /// Its state before the last edit.
+    pub previous: Value,
+    pub exists: bool,
+}
+
+impl Object {
+    /// Returns the object that `create` makes of a body.
+    pub fn new(kind: &'static Kind, name: &str, short: Value) -> Self {
+        let (stored, previous) = (Value::Null, Value::Null);
+        let object = Self { kind, name: name.to_owned(), maker: None, short, stored, previous, exists: true };
+        Self { stored: object.written(&object.manifest(&object.short), None).unwrap_or_default(), ..object }
+    }
+
+    fn resource(&self) -> &'static api::Resource {
+        let group = self.kind.resource().0.rsplit_once('/').unwrap_or_default().0;
+        api::resource::find(group, &self.kind.name).expect("subjects.yml has only built-in kinds")
+    }
+
+    pub fn ty(&self) -> &'static Type {
+        schema::find_or_custom(&self.resource().type_name)
+    }
+
+    fn manifest(&self, short: &Value) -> Value {
+        let name = self.kind.full_name("$story", &self.name);
+        replaced(&self.kind.manifest(&name, short), "$name", &name)
+    }
+
+    /// Returns the object as if it had been created with this state, if that is valid and makes a difference.
+    pub fn created_as(&self, new: &Value) -> Option<Self> {
+        let manifest = self.patched(self.manifest(&self.short), new)?;
+        let usual = self.manifest(&Value::Null);
+        let short = api::patch::diff(&shortened(self.kind, usual), &shortened(self.kind, manifest));
+        Some(Self::new(self.kind, &self.name, short)).filter(|it| !it.stored.is_null() && it.stored != self.stored)
+    }
+
+    /// Changes the state, and returns the body of that `patch`, if it is valid and makes a difference.
+    pub fn edit(&mut self, new: &Value) -> Option<Value> {
+        let patch = strategic_diff(self.ty(), &self.stored, new);
+        let written = self.written(&self.patched(self.stored.clone(), new)?, Some(&self.stored))?;
+        (written != self.stored).then(|| {
+            self.previous = std::mem::replace(&mut self.stored, written);
+            shortened(self.kind, patch)
+        })
+    }
+
+    fn patched(&self, base: Value, new: &Value) -> Option<Value> {
+        let patch = strategic_diff(self.ty(), &self.stored, new);
+        api::patch::apply(PatchKind::Strategic, self.ty(), base, patch, usize::MAX).ok()
+    }
+
+    /// Returns the result of a write, unless it is invalid or lets pods onto the nodes of other scripts.
+    fn written(&self, new: &Value, old: Option<&Value>) -> Option<Value> {
+        let decoded = |object| {
+            let mut object = replaced(object, "$story", STORY);
+            let namespace = (!self.kind.global).then_some(STORY);
+            api::patch::merge(&mut object, json!({"metadata": {"namespace": namespace, "uid": "u"}, "status": null}));
+            Some(schema::decode(self.ty(), object).ok()?.value)
+        };
+        let written = match old {
+            None => api::kinds::prepare_create(self.resource(), decoded(new)?),
+            Some(old) => api::kinds::prepare_update(self.resource(), decoded(new)?, &decoded(old)?, None),
+        };
+        let mut written = replaced(&written.ok()?, STORY, "$story");
+        api::patch::merge(&mut written, json!({"metadata": {"generation": null}, "status": null}));
+        let pod = self.kind.pod.as_ref().map(|path| path.split('.').fold(&written, |value, key| &value[key]));
+        pod.is_none_or(|pod| pod["nodeSelector"]["story"].is_string()).then_some(written)
+    }
+}
+
+fn replaced(value: &Value, from: &str, to: &str) -> Value {
+    match value {
+        Value::String(text) => text.replace(from, to).into(),
+        Value::Array(items) => items.iter().map(|it| replaced(it, from, to)).collect(),
+        Value::Object(map) => map.iter().map(|(key, it)| (key, replaced(it, from, to))).collect(),
+        other => other.clone(),
+    }
+}
+
+/// Converts an object or a patch to the short form.
+fn shortened(kind: &Kind, mut whole: Value) -> Value {
+    let mut parts = Vec::new();
+    if let Some(mut pod) = kind.pod.as_ref().and_then(|path| take(&mut whole, path)) {
+        if pod["containers"][0]["name"] == "main" && pod["containers"][1].is_null() {
+            let mut container = take(&mut pod, "containers").unwrap_or_default()[0].take();
+            take(&mut container, "name");
+            parts.extend(take(&mut container, "image").map(|image| ("image", image)));
+            parts.push(("container", container));
+        }
+        parts.push(("pod", pod));
+    }
+    let spec = take(&mut whole, "spec").unwrap_or_else(|| json!({}));
+    crate::kinds::merge(&mut whole, &spec);
+    crate::kinds::merge(&mut whole, &parts.into_iter().filter(|(_, it)| *it != json!({})).collect());
+    whole
+}
+
+/// Removes the value at a path with dots, and the maps that become empty.
+fn take(value: &mut Value, path: &str) -> Option<Value> {
+    let map = value.as_object_mut()?;
+    let Some((key, rest)) = path.split_once('.') else { return map.remove(path) };
+    let taken = take(map.get_mut(key)?, rest);
+    map.retain(|name, inner| name != key || *inner != json!({}));
+    taken
+}
