@@ -15,10 +15,11 @@ use rt::net::TcpStream;
 use rt::task::AbortOnDrop;
 use rt::time::{Instant, timeout};
 use rt::tls::ClientTls;
+use rt::watch;
 use std::io;
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::Semaphore;
 
 /// Time limit for connecting. A reachable host needs far less, and a dead one must not use up the time of a request.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);

@@ -15,11 +15,11 @@ use crate::name::Name;
 use crate::view::DnsView;
 use rt::lock;
 use rt::time::{Instant, timeout};
+use rt::watch;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use tokio::sync::watch;
 
 /// Most clients that wait for other servers, as in CoreDNS' default configuration. Each question has up to three sockets.
 const WAITING: usize = 1000;

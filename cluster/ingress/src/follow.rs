@@ -10,9 +10,9 @@ use client::{Client, Following, Informers, Recorder, Subscription};
 use rt::task::AbortOnDrop;
 use rt::time::{Instant, Timestamp, sleep, timeout};
 use rt::tls::{ServerCertificate, ServerTls, TlsError, Validity, authority};
+use rt::watch;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::watch;
 
 /// Shortest time between two updates of the table. A rollout changes EndpointSlices many times a second, and requests
 /// that meet an endpoint which has just gone are sent to another.

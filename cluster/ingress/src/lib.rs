@@ -37,10 +37,10 @@ use follow::Follower;
 use proxy::Proxy;
 use rt::net::Range;
 use rt::task::BoxFuture;
+use rt::watch;
 use server::{Port, Stop};
 use std::net::SocketAddr;
 use std::sync::Arc;
-use tokio::sync::watch;
 
 /// Configuration of a node's Ingress controller.
 pub struct IngressConfig {

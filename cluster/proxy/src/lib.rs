@@ -50,12 +50,12 @@ use reserved::Reserved;
 use rt::net::{Names, Range, Redirects};
 use rt::task::BoxFuture;
 use rt::time::Instant;
+use rt::watch;
 use std::collections::BTreeSet;
 use std::io;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use tokio::sync::watch;
 
 /// Shortest time between two updates of the host's network. A rollout changes slices many times a second, and clients
 /// retry connections that fail because the tables lag for a moment. Upstream's default `minSyncPeriod` is a second.

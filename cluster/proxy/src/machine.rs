@@ -5,12 +5,12 @@ use linux::network::Network;
 use rt::net::{Protocol, Range, lookup_host};
 use rt::task::AbortOnDrop;
 use rt::time::{sleep, timeout};
+use rt::watch;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::watch;
 
 /// Interval between observations. For each, the kernel walks its table of connections.
 const INTERVAL: Duration = Duration::from_secs(5);

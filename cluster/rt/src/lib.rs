@@ -28,6 +28,7 @@ mod real;
 pub mod task;
 pub mod time;
 pub mod tls;
+pub mod watch;
 
 pub use knobs::knob;
 pub use live::Live;

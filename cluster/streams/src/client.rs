@@ -11,6 +11,7 @@ use crate::wire::{ERROR, RESIZE, STDERR, STDIN, STDOUT, STREAM_TYPES};
 use crate::{Duplex, Error, Session, Size, status};
 use http::header::{CONNECTION, CONTENT_LENGTH, HOST, UPGRADE};
 use http::{Request, StatusCode};
+use rt::watch;
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::io;
@@ -19,7 +20,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream, ReadBuf, ReadHalf, WriteHalf};
-use tokio::sync::{Mutex, mpsc, oneshot, watch};
+use tokio::sync::{Mutex, mpsc, oneshot};
 
 /// Maximum size of the text that explains a refusal.
 const MAX_REFUSAL_BYTES: usize = 16 * 1024;

@@ -4,12 +4,13 @@ use crate::input::CHUNK_BYTES;
 use crate::negotiate::{Negotiated, Protocol, Refusal};
 use crate::wire::{self, ERROR, Event, RESIZE, Receiver, STDERR, STDIN, STDOUT, Sender};
 use crate::{Error, Reader, Session, Size, Writer, status};
+use rt::watch;
 use serde::{Deserialize, Serialize};
 use std::future::Future;
 use std::pin::pin;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::sync::{Mutex, mpsc, watch};
+use tokio::sync::{Mutex, mpsc};
 
 /// Time limit for a client to open its streams over SPDY, the same as upstream's.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(30);

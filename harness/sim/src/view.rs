@@ -6,13 +6,13 @@ use apiserver::{BoxFuture, Store};
 use faults::WriteFailure;
 use rt::lock;
 use rt::random::Random;
+use rt::watch;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use store::mvcc::Tree;
 use store::server::Local;
 use store::{ClientError, RefusedKind, TxnRequest, TxnResponse};
-use tokio::sync::watch;
 
 /// Longest delay of a slow or late write: less than users wait for a request of unknown outcome before they clean up.
 const LONGEST_DELAY: Duration = Duration::from_millis(800);

@@ -19,11 +19,11 @@ use api::definition::CustomResourceDefinition;
 use api::resource::{self, Kinds};
 use api::{ObjectExt, Resource};
 use rt::lock;
+use rt::watch;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use store::mvcc::{Span, Tree};
-use tokio::sync::watch;
 
 /// Beginnings of the keys of definitions and of APIServices.
 const DEFINITIONS: &[u8] = b"/registry/apiextensions.k8s.io/";

@@ -36,13 +36,13 @@ use crate::view::{ApiServerView, Counters};
 use api::{Resource, Status, Timestamp};
 use rt::lock;
 use rt::random::Random;
+use rt::watch;
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 use store::mvcc::Tree;
 use store::{ClientError, RefusedKind};
-use tokio::sync::watch;
 
 /// Number of transactions that a request tries while others keep changing what it names no version of.
 const ATTEMPTS: usize = 120;

@@ -20,12 +20,13 @@ use rt::lock;
 use rt::net::TcpListener;
 use rt::task::{AbortOnDrop, BoxFuture};
 use rt::time::{Instant, sleep, timeout};
+use rt::watch;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::{fmt, io};
-use tokio::sync::{Notify, watch};
+use tokio::sync::Notify;
 
 /// Maximum number of open connections. Each watch takes one. A thousand nodes with eight watches each fit on one server
 /// if all others fail.

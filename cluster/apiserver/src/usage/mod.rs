@@ -6,9 +6,9 @@ use readings::History;
 use rt::lock;
 use rt::task::AbortOnDrop;
 use rt::time::Instant;
+use rt::watch;
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
-use tokio::sync::watch;
 
 /// Readings from agents, which are kept up to date while clients request metrics.
 pub struct Usage {

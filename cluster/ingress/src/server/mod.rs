@@ -10,11 +10,11 @@ use rt::net::TcpListener;
 use rt::task::BoxFuture;
 use rt::time::{sleep, timeout};
 use rt::tls::ServerTls;
+use rt::watch;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::watch;
 
 /// Connections of one port. More wait to be accepted. With the buffers of a busy connection, about 200 KiB, it is what
 /// a node can bear.

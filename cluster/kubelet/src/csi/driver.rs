@@ -1,10 +1,10 @@
 //! The interface between the node agent and the node service of a CSI driver, and the list of registered drivers.
 
 use crate::runtime::BoxFuture;
+use rt::watch;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Mutex};
-use tokio::sync::watch;
 
 /// The node service of a driver. The agent makes one call at a time for each volume, and may repeat any call.
 pub trait Driver: Send + Sync + 'static {

@@ -35,11 +35,12 @@ use client::plan::reference;
 use client::{Client, Note, Recorder};
 use ledger::Ledger;
 use request::Request;
+use rt::watch;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
-use tokio::sync::{Notify, watch};
+use tokio::sync::Notify;
 
 /// Name of the ledger's file in the data directory.
 const FILE: &str = "volumes.json";

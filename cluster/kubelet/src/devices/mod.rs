@@ -21,11 +21,12 @@ use crate::state_file::Kept;
 use api::ObjectExt;
 use api::core::v1::{Container, Pod};
 use assignments::{Assignment, Assignments};
+use rt::watch;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::{fmt, io};
-use tokio::sync::{Mutex, Notify, watch};
+use tokio::sync::{Mutex, Notify};
 
 /// Name of the file with the assignments in the data directory.
 const FILE: &str = "devices.json";

@@ -20,13 +20,13 @@ use faults::{CloudFault, FaultAction, Kind, Ns, Swarm};
 use record::{Cluster, Config, Habit};
 use rt::lock;
 use rt::time::Timestamp;
+use rt::watch;
 use seaworthy::AgentConfig;
 use simcloud::{Event, Fault, Model};
 use simulator::World;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use tokio::sync::watch;
 
 /// Number of hosts that faults of nodes aim at. Later ones seldom get an instance while faults last.
 pub(crate) const STRUCK_NODES: u32 = 4;

@@ -6,11 +6,12 @@ use crate::identity::auth::User;
 use api::Timestamp;
 use rt::lock;
 use rt::time::{Instant, sleep, timeout};
+use rt::watch;
 use serde::Deserialize;
 use std::fmt;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use tokio::sync::{Notify, watch};
+use tokio::sync::Notify;
 
 /// Delay between two attempts to fetch the first keys, as long as upstream's, and between two that unknown keys lead to.
 const RETRY: Duration = Duration::from_secs(10);

@@ -84,6 +84,9 @@ pub fn violations(file: &str, text: &str) -> Vec<String> {
 
 fn of_path(path: &Named) -> Option<&'static str> {
     let words: Vec<&str> = path.words.iter().map(String::as_str).collect();
+    if words.starts_with(&["tokio", "sync", "watch"]) {
+        return Some("it wakes receivers in a random order; use rt::watch");
+    }
     if words[0] == "tokio" {
         let outside = words.get(1).is_none_or(|it| !TOKIO_ANYWHERE.contains(it));
         return (outside && (words.len() > 1 || path.imported)).then_some("tokio's runtime comes in through rt alone");
@@ -359,6 +362,7 @@ fn tokio_may_be_named_only_where_it_has_no_runtime() {
     check("use tokio::sync::mpsc;\nuse tokio::io::{AsyncRead, AsyncWrite};\ntokio::pin!(x);", &[]);
     check("tokio::spawn(async {});", &["1: tokio::spawn"]);
     check("use tokio::{sync::Notify, time::sleep};", &["1: tokio::time::sleep"]);
+    check("use tokio::sync::{Notify, watch};", &["1: tokio::sync::watch"]);
     check("use tokio;", &["1: tokio"]);
 }
 
