@@ -83,6 +83,10 @@ pub const LAYERS: &[Layer] = &[
     },
     Layer { folder: "harness/simulator", may_use: &["rt", "linux"] },
     Layer { folder: "harness/simcloud", may_use: &["rt", "cloud"] },
+    Layer {
+        folder: "harness/drill",
+        may_use: &["rt", "simulator", "api", "client", "apiserver", "controllers", "scheduler", "kubelet", "hollow"],
+    },
     Layer { folder: "faults", may_use: &[] },
     Layer { folder: "harness/record", may_use: &["faults"] },
     Layer { folder: "harness/checkers", may_use: &["api", "mark", "faults", "record"] },
