@@ -4,12 +4,12 @@ use std::fmt::{self, Display, Formatter, Write};
 
 /// Escapes text for HTML and XML, between tags and in quoted attributes. Replaces characters that XML 1.0 does not
 /// allow.
-pub(crate) fn esc(text: impl Display) -> Escaped {
+pub fn esc(text: impl Display) -> Escaped {
     Escaped(text.to_string())
 }
 
 /// A string that is escaped when it is formatted.
-pub(crate) struct Escaped(String);
+pub struct Escaped(String);
 
 impl Display for Escaped {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
@@ -36,7 +36,7 @@ pub(crate) fn one_line(text: &str) -> String {
 }
 
 /// Returns the first `most` characters, with an ellipsis if there were more.
-pub(crate) fn shortened(text: &str, most: usize) -> String {
+pub fn shortened(text: &str, most: usize) -> String {
     match text.char_indices().nth(most) {
         Some((end, _)) => format!("{}…", &text[..end]),
         None => text.to_owned(),

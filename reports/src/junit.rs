@@ -6,6 +6,7 @@
 use crate::Report;
 use crate::escape::{esc, one_line, shortened};
 use crate::failure::Failure;
+use crate::run::timestamp;
 use crate::summary::{CRASH, DIVERGENCE};
 use record::GuaranteeRow;
 use std::fmt::Write;
@@ -14,7 +15,8 @@ use std::fmt::Write;
 const MAX_MESSAGE: usize = 300;
 
 /// The result of a test case.
-enum Came {
+#[derive(Debug)]
+pub enum Verdict {
     Passed,
     /// Never tested, for this reason.
     Skipped(String),
@@ -24,10 +26,52 @@ enum Came {
     Error(String, String, String),
 }
 
-struct Case {
-    class: &'static str,
-    name: String,
-    came: Came,
+/// A test case. CI systems group cases by class.
+#[derive(Debug)]
+pub struct Case {
+    pub class: &'static str,
+    pub name: String,
+    pub verdict: Verdict,
+}
+
+/// The one test suite of a document.
+#[derive(Debug)]
+pub struct Suite<'a> {
+    pub name: &'a str,
+    pub started_unix_s: u64,
+    pub took_s: f64,
+    pub properties: Vec<(&'static str, String)>,
+    pub cases: Vec<Case>,
+    /// The content of `system-out`.
+    pub output: String,
+}
+
+impl Suite<'_> {
+    /// Returns the whole document.
+    pub fn to_xml(&self) -> String {
+        let cases = &self.cases;
+        let count = |wanted: fn(&Verdict) -> bool| cases.iter().filter(|case| wanted(&case.verdict)).count();
+        let (name, begun, took_s) = (esc(one_line(self.name)), timestamp(self.started_unix_s), self.took_s);
+        let mut out = String::from("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<testsuites>\n");
+        let _ = writeln!(
+            out,
+            "<testsuite id=\"0\" package=\"seaworthy\" name=\"sea trials: {name}\" timestamp=\"{begun}\" \
+             hostname=\"localhost\" tests=\"{}\" failures=\"{}\" errors=\"{}\" skipped=\"{}\" time=\"{took_s:.3}\">",
+            cases.len(),
+            count(|it| matches!(it, Verdict::Failure(..))),
+            count(|it| matches!(it, Verdict::Error(..))),
+            count(|it| matches!(it, Verdict::Skipped(_))),
+        );
+        out.push_str("<properties>\n");
+        for (name, value) in &self.properties {
+            let _ = writeln!(out, "<property name=\"{name}\" value=\"{}\"/>", esc(value));
+        }
+        out.push_str("</properties>\n");
+        cases.iter().for_each(|case| write(&mut out, self.name, case));
+        let _ = writeln!(out, "<system-out>{}</system-out>", esc(&self.output));
+        out.push_str("<system-err></system-err>\n</testsuite>\n</testsuites>\n");
+        out
+    }
 }
 
 impl Report<'_> {
@@ -37,55 +81,38 @@ impl Report<'_> {
         let failures = self.summary.failures.iter().map(|failure| self.of_failure(failure));
         let recorded = |seed: &&u64| !self.summary.failures.iter().any(|failure| failure.seed == **seed);
         let lost = self.summary.lost_seeds.iter().filter(recorded).map(|seed| self.of_lost(*seed));
-        let cases: Vec<Case> = guarantees.chain(failures).chain(lost).collect();
-        let count = |wanted: fn(&Came) -> bool| cases.iter().filter(|case| wanted(&case.came)).count();
-        let (scenario, begun, took_s) = (esc(one_line(&self.run.scenario)), self.run.begun(), self.run.took_s);
-        let mut out = String::from("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<testsuites>\n");
-        let _ = writeln!(
-            out,
-            "<testsuite id=\"0\" package=\"seaworthy\" name=\"sea trials: {scenario}\" timestamp=\"{begun}\" \
-             hostname=\"localhost\" tests=\"{}\" failures=\"{}\" errors=\"{}\" skipped=\"{}\" time=\"{took_s:.3}\">",
-            cases.len(),
-            count(|it| matches!(it, Came::Failure(..))),
-            count(|it| matches!(it, Came::Error(..))),
-            count(|it| matches!(it, Came::Skipped(_))),
-        );
-        self.properties(&mut out);
-        cases.iter().for_each(|case| write(&mut out, &self.run.scenario, case));
-        let _ = writeln!(out, "<system-out>{}</system-out>", esc(self.summary.table()));
-        out.push_str("<system-err></system-err>\n</testsuite>\n</testsuites>\n");
-        out
-    }
-
-    fn properties(&self, out: &mut String) {
-        let properties = [
+        let properties = vec![
             ("trials", self.summary.trials.to_string()),
             ("held", self.summary.held.to_string()),
             ("asked", self.run.asked.to_string()),
             ("interrupted", self.run.interrupted.to_string()),
             ("build", self.run.build.clone()),
         ];
-        out.push_str("<properties>\n");
-        for (name, value) in properties {
-            let _ = writeln!(out, "<property name=\"{name}\" value=\"{}\"/>", esc(value));
-        }
-        out.push_str("</properties>\n");
+        let suite = Suite {
+            name: &self.run.scenario,
+            started_unix_s: self.run.begun_unix_s,
+            took_s: self.run.took_s,
+            properties,
+            cases: guarantees.chain(failures).chain(lost).collect(),
+            output: self.summary.table(),
+        };
+        suite.to_xml()
     }
 
     fn of_guarantee(&self, guaranteed: &GuaranteeRow) -> Case {
         let tally = self.summary.guarantees.get(&guaranteed.id).copied().unwrap_or_default();
         let id = guaranteed.id.to_string();
-        let came = if tally.failed > 0 {
+        let verdict = if tally.failed > 0 {
             let seeds = self.summary.failing.get(&id).into_iter().flatten();
             let commands: Vec<String> = seeds.map(|seed| self.run.replay(*seed)).collect();
             let message = format!("{id} failed in {} of {} trials", tally.failed, self.summary.trials);
-            Came::Failure(id.clone(), message, commands.join("\n"))
+            Verdict::Failure(id.clone(), message, commands.join("\n"))
         } else if tally.tested == 0 {
-            Came::Skipped("no trial put it to the test".to_owned())
+            Verdict::Skipped("no trial put it to the test".to_owned())
         } else {
-            Came::Passed
+            Verdict::Passed
         };
-        Case { class: "guarantees", name: format!("{id} {}", guaranteed.text), came }
+        Case { class: "guarantees", name: format!("{id} {}", guaranteed.text), verdict }
     }
 
     fn of_failure(&self, failure: &Failure) -> Case {
@@ -93,15 +120,15 @@ impl Report<'_> {
         let name = format!("seed {seed}");
         let message = format!("{what} at {:.3} s: {}", *at_ns as f64 / 1e9, one_line(text));
         let whole = format!("{text}\n\n{}\n{}", self.run.replay(*seed), self.run.shrink(*seed));
-        Case { class: "seeds", name, came: Came::Failure(what.clone(), shortened(&message, MAX_MESSAGE), whole) }
+        Case { class: "seeds", name, verdict: Verdict::Failure(what.clone(), shortened(&message, MAX_MESSAGE), whole) }
     }
 
     fn of_lost(&self, seed: u64) -> Case {
         let diverged = self.summary.failing.get(DIVERGENCE).is_some_and(|seeds| seeds.contains(&seed));
         let what = if diverged { DIVERGENCE } else { CRASH };
         let message = if diverged { "it did two different things" } else { "its worker died" };
-        let came = Came::Error(what.to_owned(), message.to_owned(), self.run.replay(seed));
-        Case { class: "seeds", name: format!("seed {seed}"), came }
+        let verdict = Verdict::Error(what.to_owned(), message.to_owned(), self.run.replay(seed));
+        Case { class: "seeds", name: format!("seed {seed}"), verdict }
     }
 }
 
@@ -112,13 +139,13 @@ fn write(out: &mut String, scenario: &str, case: &Case) {
         let (what, message, whole) = (esc(what), esc(message), esc(whole));
         let _ = writeln!(out, "><{tag} type=\"{what}\" message=\"{message}\">{whole}</{tag}></testcase>");
     };
-    match &case.came {
-        Came::Passed => out.push_str("/>\n"),
-        Came::Skipped(why) => {
+    match &case.verdict {
+        Verdict::Passed => out.push_str("/>\n"),
+        Verdict::Skipped(why) => {
             let _ = writeln!(out, "><skipped message=\"{}\"/></testcase>", esc(why));
         }
-        Came::Failure(what, message, whole) => fault(out, "failure", what, message, whole),
-        Came::Error(what, message, whole) => fault(out, "error", what, message, whole),
+        Verdict::Failure(what, message, whole) => fault(out, "failure", what, message, whole),
+        Verdict::Error(what, message, whole) => fault(out, "error", what, message, whole),
     }
 }
 

@@ -10,6 +10,8 @@ mod tables;
 pub(crate) mod tests;
 mod trial;
 mod verdict;
+#[cfg(test)]
+mod webdriver;
 
 pub use trial::{Sample, Shrunk, Trial, trial_page};
 
@@ -199,7 +201,7 @@ fn grouped(number: u64) -> String {
 }
 
 /// Returns a complete HTML document. `body` is HTML.
-fn document(title: &str, body: &str) -> String {
+pub fn document(title: &str, body: &str) -> String {
     let title = esc(title);
     format!(
         "<!DOCTYPE html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n\
