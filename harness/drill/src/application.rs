@@ -1,5 +1,6 @@
 //! An application and its nodes, as the drills need them. [`crate::input`] builds it from manifests.
 
+use crate::Subject;
 use api::Resource;
 use api::core::v1::Taint;
 use serde::{Deserialize, Serialize};
@@ -11,7 +12,7 @@ use std::sync::Arc;
 /// The label with a node's zone.
 pub const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
 
-/// The CSI driver of all PersistentVolumes, and the provisioner of all StorageClasses that have one.
+/// The CSI driver of all PersistentVolumes, and the provisioner of the stand-ins for StorageClasses.
 pub const VOLUME_DRIVER: &str = "drill.seaworthy.io";
 
 /// The subject of the drills.
@@ -25,6 +26,13 @@ pub struct Application {
     pub placement: Vec<Placed>,
     /// Sentences about everything that was assumed or left out.
     pub assumptions: Vec<String>,
+}
+
+impl Application {
+    /// Returns the object that a finding or an error is about.
+    pub fn manifest(&self, Subject { namespace, name, kind }: &Subject) -> Option<&Manifest> {
+        self.objects.iter().find(|it| it.kind() == kind && it.namespace() == namespace && it.name() == name)
+    }
 }
 
 /// An object that is ready to be created.

@@ -1,0 +1,136 @@
+//! The nodes of a drill: those of the input, or new ones as flags and settings describe them.
+
+use super::documents::Document;
+use super::settings_file::{Pool, SettingsFile};
+use super::{InputError, MAX_NODES, Options, text, validate};
+use crate::application::{Application, Machine, Manifest, ZONE_LABEL};
+use api::amounts::{self, Amounts};
+use api::codec::Decode;
+use api::core::v1::{Node, PodSpec, Taint};
+use api::{ObjectExt, Quantity};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+
+/// Two nodes in each of three zones: the smallest cluster in which the loss of a node and of a zone differ.
+const DEFAULT_NODES: u32 = 6;
+const DEFAULT_ZONES: u32 = 3;
+
+/// The size of a common general-purpose machine.
+const DEFAULT_SIZE: [(&str, &str); 4] =
+    [("cpu", "4"), ("memory", "16Gi"), ("pods", "110"), ("ephemeral-storage", "100Gi")];
+
+/// Sets the application's nodes. Flags and settings replace those that the input has `given`.
+pub(super) fn add(
+    application: &mut Application,
+    given: &[Manifest],
+    file: &SettingsFile,
+    options: &Options,
+) -> Result<(), InputError> {
+    let Application { nodes, placement, assumptions, .. } = application;
+    let pools = file.pools();
+    if !given.is_empty() && pools.is_empty() && options.nodes.is_none() && options.zones.is_none() {
+        check_count(given.len())?;
+        *nodes = given.iter().map(machine).collect::<Result<_, _>>()?;
+        placement.retain(|placed| nodes.iter().any(|node| node.name == placed.node));
+        return Ok(());
+    }
+    if pools.is_empty() {
+        add_pool(nodes, &Pool::default(), options)?;
+        let [(_, cpu), (_, memory), ..] = DEFAULT_SIZE;
+        assumptions.push(format!("Each node has {cpu} CPUs and {memory} of memory for this application alone."));
+    } else if options.nodes.is_some() && pools.iter().all(|pool| pool.get_ref().count.is_some()) {
+        return Err(file.error(pools[0].span(), "count and --nodes are both set; remove one"));
+    } else if options.zones.is_some() && pools.iter().all(|pool| !pool.get_ref().zones.is_empty()) {
+        return Err(file.error(pools[0].span(), "zones and --zones are both set; remove one"));
+    }
+    for pool in pools {
+        add_pool(nodes, pool.get_ref(), options).map_err(|error| file.error(pool.span(), &error.0))?;
+    }
+    if !given.is_empty() || !placement.is_empty() {
+        assumptions.push("The nodes are not those of the cluster, so its pods are placed anew.".to_owned());
+        placement.clear();
+    }
+    Ok(())
+}
+
+fn check_count(nodes: usize) -> Result<(), InputError> {
+    if nodes > MAX_NODES as usize {
+        return Err(InputError(format!(
+            "{nodes} nodes exceed the limit of {MAX_NODES}; choose fewer with count or --nodes"
+        )));
+    }
+    Ok(())
+}
+
+fn add_pool(nodes: &mut Vec<Machine>, pool: &Pool, options: &Options) -> Result<(), InputError> {
+    let count = pool.count.map(u32::from).or(options.nodes).unwrap_or(DEFAULT_NODES) as usize;
+    check_count(nodes.len() + count)?;
+    let letters = ('a'..='z').take(options.zones.unwrap_or(DEFAULT_ZONES) as usize).map(String::from);
+    let zones: Vec<String> = if pool.zones.is_empty() { letters.collect() } else { pool.zones.clone() };
+    let mut size = pool.resources.clone();
+    let named = [("cpu", &pool.cpu), ("memory", &pool.memory), ("pods", &pool.pods)];
+    size.extend(named.into_iter().filter_map(|(name, amount)| Some((name.to_owned(), amount.clone()?))));
+    let taints: Vec<Value> = pool.taints.iter().map(|it| taint(it)).collect();
+    for zone in zones.iter().cycle().take(count) {
+        let mut labels = pool.labels.clone();
+        labels.entry(ZONE_LABEL.to_owned()).or_insert_with(|| zone.clone());
+        let mut document = Document::of(json!({
+            "apiVersion": "v1",
+            "kind": "Node",
+            "metadata": {"name": format!("node-{}", nodes.len() + 1), "labels": labels},
+            "spec": {"taints": taints},
+            "status": {"allocatable": size},
+        }));
+        validate::decode(&mut document, Node::resource())?;
+        validate::check(&document, Node::resource())?;
+        nodes.push(machine(&document.manifest)?);
+    }
+    Ok(())
+}
+
+/// Converts a taint in kubectl's form, `KEY[=VALUE]:EFFECT`.
+fn taint(text: &str) -> Value {
+    let (pair, effect) = text.split_once(':').unwrap_or((text, ""));
+    let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
+    json!({"key": key, "value": value, "effect": effect})
+}
+
+fn machine(manifest: &Manifest) -> Result<Machine, InputError> {
+    let node = Node::from_value(&manifest.object).map_err(|error| manifest.error(&error.to_string()))?;
+    let name = manifest.name();
+    let owned = |(key, value): (&str, &str)| (key.to_owned(), value.to_owned());
+    let usual = [("kubernetes.io/hostname", name), ("kubernetes.io/os", "linux"), ("kubernetes.io/arch", "amd64")];
+    let labels = usual.map(owned).into_iter().chain(node.labels().clone()).collect();
+    let (spec, status) = (node.spec.unwrap_or_default(), node.status.unwrap_or_default());
+    let size = status.allocatable.or(status.capacity).into_iter().flatten().map(|(name, amount)| (name, amount.0));
+    let mut taints = spec.taints.unwrap_or_default();
+    // The simulated control plane derives these from the conditions of its own nodes.
+    taints.retain(|taint| !taint.key.starts_with("node.kubernetes.io/"));
+    if spec.unschedulable == Some(true) {
+        // Unlike a cordon, a taint outlasts the drain drill.
+        taints.push(Taint { key: "seaworthy.io/cordoned".into(), effect: "NoSchedule".into(), ..Taint::default() });
+    }
+    let allocatable = DEFAULT_SIZE.map(owned).into_iter().chain(size).collect();
+    Ok(Machine { name: name.to_owned(), labels, taints, allocatable })
+}
+
+/// Subtracts the requests of other applications' pods from their nodes. Returns a sentence if there were any.
+pub(super) fn reserve(objects: &mut [Manifest], pods: &[Value]) -> Option<String> {
+    let mut load = BTreeMap::<String, Amounts>::new();
+    for spec in pods.iter().filter_map(|pod| PodSpec::from_value(&pod["spec"]).ok()) {
+        let mut requests = api::pod::requests(&spec, None);
+        requests.insert("pods".to_owned(), Quantity::of(1));
+        amounts::add(load.entry(spec.node_name.unwrap_or_default()).or_default(), &requests);
+    }
+    let mut count = 0;
+    for node in objects.iter_mut().filter(|it| it.kind() == "Node") {
+        let Some(used) = load.get(node.name()) else { continue };
+        count += used["pods"].value();
+        for (resource, used) in used {
+            if let Ok(all) = Quantity::parse(text(&node.object["status"]["allocatable"][resource])) {
+                node.object["status"]["allocatable"][resource] = all.sub(*used).max(Quantity::ZERO).to_text().0.into();
+            }
+        }
+    }
+    (count > 0).then(|| format!("Other pods ({count}) take room on their nodes, but are neither moved nor preempted."))
+}

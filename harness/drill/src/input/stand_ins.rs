@@ -1,0 +1,167 @@
+//! Supplies the objects that an application refers to, but expects to find in its cluster.
+
+use super::{Key, items, items_mut, key, listed, remove, text};
+use crate::application::{Application, Manifest, VOLUME_DRIVER};
+use api::codec::Decode;
+use api::core::v1::PersistentVolume;
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The name of the stand-in for a default StorageClass.
+const DEFAULT_CLASS: &str = "drill-default";
+const IS_DEFAULT_CLASS: &str = "storageclass.kubernetes.io/is-default-class";
+
+/// Adds the stand-ins, and a sentence that lists them.
+pub(super) fn add(application: &mut Application) {
+    let mut names = replace_volumes(application);
+    let objects = &mut application.objects;
+    let has_default = objects.iter().any(|it| it.object["metadata"]["annotations"][IS_DEFAULT_CLASS] == "true");
+    let mut known: BTreeSet<Key> = objects.iter().map(Manifest::key).collect();
+    // A stand-in can need another, so the list grows while it is read.
+    let mut next = 0;
+    while let Some(manifest) = objects.get_mut(next) {
+        next += 1;
+        for reference in references(manifest, has_default) {
+            if known.insert(reference.clone()) {
+                let manifest = Manifest { object: stand_in(&reference), origin: None };
+                names.insert(manifest.title());
+                objects.push(manifest);
+            }
+        }
+    }
+    application.assumptions.extend(listed("Missing objects have stand-ins", names));
+}
+
+/// Has volumes provisioned for claims whose own are missing, or on none of the nodes. Returns their descriptions.
+fn replace_volumes(Application { objects, nodes, .. }: &mut Application) -> BTreeSet<String> {
+    objects.retain(|it| {
+        let is_reachable = |volume: PersistentVolume| {
+            let allowed = api::volume::nodes_of(&volume);
+            nodes.iter().any(|node| allowed.matches(&node.name, &node.labels))
+        };
+        it.object["spec"]["claimRef"].is_null() || PersistentVolume::from_value(&it.object).is_ok_and(is_reachable)
+    });
+    let volumes = objects.iter().filter(|it| it.kind() == "PersistentVolume");
+    let classes: BTreeMap<String, String> =
+        volumes.map(|it| (it.name().to_owned(), text(&it.object["spec"]["storageClassName"]).to_owned())).collect();
+    let has_volumes = |class: &str| classes.values().any(|other| other == class);
+    let mut replaced = BTreeSet::new();
+    for manifest in objects {
+        let description = format!("the volumes of {}", manifest.title());
+        if manifest.object["provisioner"] == "kubernetes.io/no-provisioner" && !has_volumes(manifest.name()) {
+            manifest.object["provisioner"] = VOLUME_DRIVER.into();
+            replaced.insert(description.clone());
+        }
+        each_claim(manifest, |claim| {
+            let spec = &mut claim["spec"];
+            let is_static = spec["storageClassName"] == "" || spec["selector"].is_object();
+            if let Some(class) = classes.get(text(&spec["volumeName"])) {
+                spec["storageClassName"] = class.as_str().into();
+            } else if spec["volumeName"].is_string() || (is_static && !has_volumes(text(&spec["storageClassName"]))) {
+                remove(spec, &["volumeName", "selector"]);
+                if spec["storageClassName"] == "" {
+                    remove(spec, &["storageClassName"]);
+                }
+                replaced.insert(description.clone());
+            }
+        });
+    }
+    replaced
+}
+
+/// Visits an object if it is a claim, and its templates of claims.
+fn each_claim(manifest: &mut Manifest, mut visit: impl FnMut(&mut Value)) {
+    let pod_spec = match manifest.kind() {
+        "PersistentVolumeClaim" => return visit(&mut manifest.object),
+        "Pod" => "/spec",
+        _ => "/spec/template/spec",
+    };
+    let Some(spec) = manifest.object.pointer_mut(pod_spec) else { return };
+    items_mut(spec, "volumes").filter_map(|it| it.pointer_mut("/ephemeral/volumeClaimTemplate")).for_each(&mut visit);
+    items_mut(&mut manifest.object["spec"], "volumeClaimTemplates").for_each(visit);
+}
+
+/// Returns the objects that an object needs, except those that every cluster has.
+fn references(manifest: &mut Manifest, has_default_class: bool) -> Vec<Key> {
+    let (spec, namespace) = (manifest.pod_spec(), manifest.namespace());
+    let account = spec.get("serviceAccountName").unwrap_or(&spec["serviceAccount"]);
+    let mut needed = vec![
+        key("Namespace", "", namespace),
+        key("ServiceAccount", namespace, text(account)),
+        key("PriorityClass", "", text(&spec["priorityClassName"])),
+        key("RuntimeClass", "", text(&spec["runtimeClassName"])),
+    ];
+    let templates = items(&manifest.object["spec"]["volumeClaimTemplates"]);
+    for volume in items(&spec["volumes"]) {
+        // The claim template of a StatefulSet replaces a volume of the same name.
+        if !templates.iter().any(|template| template["metadata"]["name"] == volume["name"]) {
+            needed.push(key("PersistentVolumeClaim", namespace, text(&volume["persistentVolumeClaim"]["claimName"])));
+        }
+    }
+    each_claim(manifest, |claim| {
+        let annotated = claim["metadata"]["annotations"]["volume.beta.kubernetes.io/storage-class"].as_str();
+        let class = annotated.or(claim["spec"]["storageClassName"].as_str());
+        needed.extend(class.or((!has_default_class).then_some(DEFAULT_CLASS)).map(|it| key("StorageClass", "", it)));
+    });
+    needed.retain(|[kind, _, name]| match (kind.as_str(), name.as_str()) {
+        (_, "") | ("Namespace" | "ServiceAccount", "default") => false,
+        ("PriorityClass", name) => !name.starts_with("system-"),
+        _ => true,
+    });
+    needed
+}
+
+fn stand_in([kind, namespace, name]: &Key) -> Value {
+    let mut object = match kind.as_str() {
+        "PriorityClass" => json!({"apiVersion": "scheduling.k8s.io/v1", "value": 0}),
+        "RuntimeClass" => json!({"apiVersion": "node.k8s.io/v1", "handler": "runc"}),
+        "StorageClass" => json!({
+            "apiVersion": "storage.k8s.io/v1",
+            "metadata": {"annotations": {IS_DEFAULT_CLASS: (name == DEFAULT_CLASS).to_string()}},
+            "provisioner": VOLUME_DRIVER,
+            "volumeBindingMode": "WaitForFirstConsumer",
+        }),
+        "PersistentVolumeClaim" => json!({
+            "apiVersion": "v1",
+            "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}},
+        }),
+        _ => json!({"apiVersion": "v1"}),
+    };
+    object["kind"] = kind.as_str().into();
+    object["metadata"]["name"] = name.as_str().into();
+    if !namespace.is_empty() {
+        object["metadata"]["namespace"] = namespace.as_str().into();
+    }
+    object
+}
+
+/// Returns the Secrets, ConfigMaps and keys that a part of a pod spec requires and `find` lacks. They need no objects as
+/// stand-ins, because redaction removes the references.
+pub(super) fn missing_configuration<'a>(
+    part: &Value,
+    find: &dyn Fn(&str, &str) -> Option<&'a Manifest>,
+) -> Vec<String> {
+    let mut missing: Vec<String> = items(part).iter().flat_map(|item| missing_configuration(item, find)).collect();
+    for (field, value) in part.as_object().into_iter().flatten() {
+        let kind = match field.as_str() {
+            "secret" | "secretRef" | "secretKeyRef" => "Secret",
+            "configMap" | "configMapRef" | "configMapKeyRef" => "ConfigMap",
+            _ => {
+                missing.extend(missing_configuration(value, find));
+                continue;
+            }
+        };
+        let name = text(value.get("secretName").unwrap_or(&value["name"]));
+        match find(kind, name) {
+            _ if name.is_empty() || value["optional"] == true => {}
+            None => missing.push(format!("{kind} {name}")),
+            Some(Manifest { object, .. }) => {
+                let keys = items(&value["items"]).iter().chain([value]).filter_map(|it| it["key"].as_str());
+                let lacks =
+                    |key: &&str| ["data", "binaryData", "stringData"].iter().all(|it| object[it][key].is_null());
+                missing.extend(keys.filter(lacks).map(|key| format!("key {key} of {kind} {name}")));
+            }
+        }
+    }
+    missing
+}

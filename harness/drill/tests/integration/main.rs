@@ -1,0 +1,6 @@
+//! Tests drills from their input to their reports.
+
+#![expect(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
+
+mod input;
+mod report;
