@@ -15,8 +15,8 @@ pub struct Object {
     pub kind: &'static Kind,
     /// A name or a pattern.
     pub name: String,
-    /// The kind of the object for which a controller creates this one.
-    pub maker: Option<&'static Kind>,
+    /// The index of the object for which a controller creates this one.
+    pub maker: Option<usize>,
     /// The body of its `create`.
     pub short: Value,
     /// Its state with defaults, or null if that is unknown.
@@ -34,13 +34,14 @@ impl Object {
         Self { stored: object.written(&object.manifest(&object.short), None).unwrap_or_default(), ..object }
     }
 
-    fn resource(&self) -> &'static api::Resource {
+    /// Returns `None` for a custom kind, which has no schema to guide edits.
+    fn resource(&self) -> Option<&'static api::Resource> {
         let group = self.kind.resource().0.rsplit_once('/').unwrap_or_default().0;
-        api::resource::find(group, &self.kind.name).expect("subjects.yml has only built-in kinds")
+        api::resource::find(group, &self.kind.name).map(|it| &**it)
     }
 
     pub fn ty(&self) -> &'static Type {
-        schema::find_or_custom(&self.resource().type_name)
+        schema::find_or_custom(self.resource().map_or("", |it| &it.type_name))
     }
 
     fn manifest(&self, short: &Value) -> Value {
@@ -58,7 +59,15 @@ impl Object {
 
     /// Changes the state, and returns the body of that `patch`, if it is valid and makes a difference.
     pub fn edit(&mut self, new: &Value) -> Option<Value> {
-        let patch = strategic_diff(self.ty(), &self.stored, new);
+        let mut patch = strategic_diff(self.ty(), &self.stored, new);
+        // Admission has added these to a pod, and they cannot be removed.
+        if let Some(Value::Array(tolerations)) = patch.pointer_mut("/spec/tolerations") {
+            tolerations.extend(
+                ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"].map(
+                    |key| json!({"key": key, "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 300}),
+                ),
+            );
+        }
         let written = self.written(&self.patched(self.stored.clone(), new)?, Some(&self.stored))?;
         (written != self.stored).then(|| {
             self.previous = std::mem::replace(&mut self.stored, written);
@@ -80,8 +89,8 @@ impl Object {
             Some(schema::decode(self.ty(), object).ok()?.value)
         };
         let written = match old {
-            None => api::kinds::prepare_create(self.resource(), decoded(new)?),
-            Some(old) => api::kinds::prepare_update(self.resource(), decoded(new)?, &decoded(old)?, None),
+            None => api::kinds::prepare_create(self.resource()?, decoded(new)?),
+            Some(old) => api::kinds::prepare_update(self.resource()?, decoded(new)?, &decoded(old)?, None),
         };
         let mut written = replaced(&written.ok()?, STORY, "$story");
         api::patch::merge(&mut written, json!({"metadata": {"generation": null}, "status": null}));

@@ -6,7 +6,7 @@ both:
     apiVersion, kind, status, managedFields, generation, deletionGracePeriodSeconds, ownerReferences,
     # These affect only real containers.
     dnsConfig, dnsPolicy, hostIPC, hostPID, hostUsers, securityContext, setHostnameAsFQDN, shareProcessNamespace, stdin, stdinOnce, tty,
-    terminationMessagePolicy, enableServiceLinks, stopSignal, scheme,
+    terminationMessagePolicy, enableServiceLinks, stopSignal, scheme, mountPropagation,
     # The server would refuse most values, for reasons that validation alone does not see.
     priority, PodSpec.preemptionPolicy, ephemeralContainers, nodePort, healthCheckNodePort, ipFamilies, ipFamilyPolicy, manualSelector,
     # These would cut an object off from all others.
@@ -53,8 +53,8 @@ both:
 
     nodeName: [$story-n1, $story-n1, $story-n2]
     nodeSelector: [{story: $story, tier: a}, {story: $story, topology.kubernetes.io/zone: z2}, {story: $story}]
-    priorityClassName: [$story-web, $story-web, $story-db]
-    PriorityClass.value: [-1, 10, 100]
+    priorityClassName: [$story-web]
+    PriorityClass.value: [-1, 100]
     topologyKey: [kubernetes.io/hostname, topology.kubernetes.io/zone, tier]
     labelSelector: [{matchLabels: {app: web}}, {matchLabels: {app: web}}, {matchLabels: {app: db}}, {}]
     matchLabelKeys: [[pod-template-hash], [tier]]

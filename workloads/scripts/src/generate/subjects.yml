@@ -4,7 +4,9 @@
 #   objects: it creates one of each list, in this order. The name is `web` unless one is given.
 #   pods:    one of these is merged into each object that has a pod spec.
 #   with:    merged into each object of a kind.
-#   fields:  these change more often than others.
+#   fields:  these fields and verbs are used more often than others.
+#   wait:    seconds to wait after each step, for a controller that polls.
+#   only:    the target for which it is fit.
 #   nodes:   it has two nodes, and often acts on them.
 subjects:
 - objects: [[Deployment]]
@@ -15,8 +17,8 @@ subjects:
   fields: [image, updateStrategy, nodeSelector, tolerations]
   nodes: true
 - objects: [[Job]]
-  fields: [parallelism, completions, suspend, podFailurePolicy]
-- objects: [[CronJob, Job]]
+  fields: [parallelism, completions, suspend, podFailurePolicy, turn]
+- objects: [[CronJob]]
   fields: [concurrencyPolicy, suspend, schedule]
 - objects: [[Pod, Pod/web-0, ReplicaSet], &controllers [Deployment, ReplicaSet, ReplicationController, StatefulSet, DaemonSet, Job]]
   fields: [labels, replicas, image]
@@ -24,7 +26,7 @@ subjects:
   pods: [{}, {container: {ports: [{name: http, containerPort: 8080}]}}, {pod: {hostname: a, subdomain: web}}]
   fields: [ServiceSpec.selector, ports, targetPort, publishNotReadyAddresses]
 - objects: [[PodDisruptionBudget], *controllers, [Pod/db, Pod/db, PodDisruptionBudget/db]]
-  fields: [replicas, minAvailable, maxUnavailable]
+  fields: [evict, replicas, minAvailable, maxUnavailable]
 - objects: [[ResourceQuota], [LimitRange, ResourceQuota/db, Service, PersistentVolumeClaim, PriorityClass], *workloads, [Pod/db]]
   pods: [{}, {container: {resources: {limits: {cpu: "1", memory: 1Gi}}}}]
   fields: [hard, resources, initContainers, PodSpec.activeDeadlineSeconds]
@@ -35,9 +37,11 @@ subjects:
 - objects: [[PersistentVolume, StorageClass/disk], [StatefulSet]]
   with:
     StatefulSet:
-      podManagementPolicy: OrderedReady
       volumeClaimTemplates: [{metadata: {name: data}, spec: {accessModes: [ReadWriteOnce], storageClassName: $story-disk, resources: {requests: {storage: 1Gi}}}}]
   fields: [replicas, whenDeleted, whenScaled]
+- objects: [[Deployment], [ExternalMetricValue], [HorizontalPodAutoscaler]]
+  fields: [replicas, minReplicas, maxReplicas]
+  wait: 17
 - objects: [[PriorityClass], *workloads, [Pod/db, ReplicaSet/db], [Pod/third, PodDisruptionBudget]]
   pods:
   - {container: {resources: {requests: {cpu: "2"}}}}
@@ -57,17 +61,18 @@ subjects:
 - objects: [*workloads, [Pod/db, Service]]
   fields: [taints, tolerations, tolerationSeconds, nodeName]
   nodes: true
-- objects: [[ConfigMap], [ConfigMap/db, ServiceAccount, Service], *workloads]
-  fields: [volumes, env, data]
+- objects: [[ConfigMap], [ConfigMap/db, Pool, ServiceAccount, Service], *workloads]
+  fields: [volumes, env, data, own]
 - objects: [[Pod], [Pod/db, Job, StatefulSet], [Service, ConfigMap]]
   fields: [image, initContainers, containers, restartPolicy, livenessProbe, readinessProbe, startupProbe, lifecycle, PodSpec.activeDeadlineSeconds]
   only: simulator
 
 # examples: a new object starts from one of these.
 # makes:    the objects that controllers create for it.
+# weight:   how often steps act on it; by default 14 for kinds with pods, and 6 for others.
 # wait:     seconds that controllers may take to react when it or one of those objects ends.
 kinds:
-  Pod: {examples: [{}, {pod: {restartPolicy: Never}}, {pod: {restartPolicy: OnFailure}}]}
+  Pod: {weight: 9, examples: [{}, {pod: {restartPolicy: Never}}, {pod: {restartPolicy: OnFailure}}]}
   Deployment:
     examples: [{replicas: 2}, {replicas: 2, strategy: {type: Recreate}}, {replicas: 3, strategy: {rollingUpdate: {maxSurge: 1, maxUnavailable: 1}}}]
     makes: ["Pod/$name-*:1", Pod/$name-*, "ReplicaSet/$name-*:1"]
@@ -97,11 +102,13 @@ kinds:
   Endpoints: {examples: [{subsets: [{addresses: [{ip: 192.0.2.1}], ports: [{port: 80}]}]}]}
   PodDisruptionBudget: {examples: [{minAvailable: 1}, {minAvailable: 50%}, {maxUnavailable: 1}]}
   ResourceQuota: {examples: [{hard: {pods: "3"}}, {hard: {pods: "9", services: "1", requests.storage: 2Gi}}]}
-  LimitRange: {examples: [{limits: [{type: Container, default: {cpu: "1", memory: 1Gi}}]}]}
-  PriorityClass: {examples: [{value: 100}]}
-  StorageClass: {examples: [{allowVolumeExpansion: true}, {provisioner: kubernetes.io/no-provisioner, volumeBindingMode: WaitForFirstConsumer}]}
+  LimitRange: {weight: 3, examples: [{limits: [{type: Container, default: {cpu: "1", memory: 1Gi}}]}]}
+  PriorityClass: {weight: 1, examples: [{value: 100}]}
+  StorageClass: {weight: 1, examples: [{allowVolumeExpansion: true}, {provisioner: kubernetes.io/no-provisioner, volumeBindingMode: WaitForFirstConsumer}]}
   PersistentVolume: {wait: 16}
   PersistentVolumeClaim: {wait: 16}
+  HorizontalPodAutoscaler: {weight: 14, examples: [{maxReplicas: 4, behavior: {scaleDown: {stabilizationWindowSeconds: 0}}}]}
+  ExternalMetricValue: {weight: 14, examples: [{value: "30"}]}
   ConfigMap: {examples: [{data: {a: "1"}}]}
 
 # Node agents need a probe for the mode `unready`, and the name of their CSI driver.
@@ -118,7 +125,8 @@ sequences:
 - {weight: 5, actions: [[edit], [revert]]}
 - {weight: 2, actions: [[own]]}
 - {weight: 1, actions: [[patch, {metadata: {ownerReferences: null}}]], kinds: [Pod, ReplicaSet, ControllerRevision, EndpointSlice]}
-- weight: 2
+- weight: 4
+  kinds: [Pod, ReplicaSet, ControllerRevision]
   actions:
   - [patch, {metadata: {labels: {app: null}}}, {metadata: {labels: {app: db}}}, {metadata: {labels: {tier: a}}}]
   - [patch, {metadata: {labels: {app: web, tier: null}}}]
@@ -131,12 +139,17 @@ sequences:
   - [release, {metadata: {$deleteFromPrimitiveList/finalizers: [example.com/hold]}}]
   - [create]
 - {weight: 3, kinds: [Deployment, ReplicaSet, ReplicationController, StatefulSet], actions: [[scale, 0, 1, 3], [scale, 1, 2, 4]]}
-- {weight: 4, kinds: [Pod], actions: [[evict], &exit [turn, exit-0, exit-0, exit-1, exit-2]]}
-- {weight: 8, kinds: [Pod], actions: [*exit]}
+- {weight: 5, kinds: [Pod], actions: [[evict], [create]]}
+- {weight: 10, kinds: [Pod], actions: [&exit [turn, exit-0, exit-0, exit-1, exit-2]]}
 - {weight: 6, kinds: [Pod], actions: [[turn, unready, unready, crashing], [turn, ready]]}
-- {weight: 3, kinds: [Pod], actions: [[delete, {gracePeriodSeconds: 600}], [delete, {gracePeriodSeconds: 0}, {gracePeriodSeconds: 1}], [create]]}
+- {weight: 5, kinds: [Pod], actions: [[delete, {gracePeriodSeconds: 600}], [delete, {gracePeriodSeconds: 0}, {gracePeriodSeconds: 1}], [create]]}
+- {weight: 3, kinds: [Pod], actions: [[delete, {gracePeriodSeconds: 600}], *exit, [create]]}
 - {weight: 1, kinds: [Pod], actions: [[delete, {gracePeriodSeconds: 0}], [create]]}
 - {weight: 1, kinds: [Pod], actions: [[patch, {metadata: {annotations: {controller.kubernetes.io/pod-deletion-cost: "-1"}}}]]}
+- weight: 1
+  kinds: [Deployment, StatefulSet, Service, ConfigMap, Pool]
+  actions: [[patch, {metadata: {finalizers: [example.com/hold]}}], *delete, [replace, {metadata: {finalizers: null}}], [create]]
+- {weight: 40, kinds: [ExternalMetricValue], actions: [[patch, {value: "0"}, {value: "21"}, {value: "25"}, {value: "90"}]]}
 - {weight: 4, kinds: [CronJob], actions: [[status, {lastScheduleTime: "2020-01-01T00:00:00Z"}]]}
 - {weight: 8, kinds: [Node], actions: [[turn, lost], [turn, ready]]}
 - {weight: 6, kinds: [Node], actions: [[patch, {metadata: {labels: {tier: a}}}], [patch, {metadata: {labels: {tier: null}}}]]}
