@@ -152,12 +152,14 @@ jobs:
       - name: Seaworthy beside Kubernetes
         env:
           SEED: ${{ inputs.seed }}
-        run: cargo compare --seed "${SEED:-$(date -u +%Y%m%d)}"
+        run: cargo compare --seed "${SEED:-$(date -u +%Y%m%d)000}"
       - uses: actions/upload-artifact@v4
         if: failure()
         with:
           name: compare
-          path: target/compare/**/*.log
+          path: |
+            target/compare/**/*.log
+            target/compare/*/recordings.bin
           retention-days: 30
 
   upgrade:

@@ -6,6 +6,7 @@ import signal
 import subprocess
 import sys
 import tempfile
+from contextlib import suppress
 from pathlib import Path
 
 from clusters import HERE, CannotRun, kubernetes, running, seaworthy
@@ -13,25 +14,51 @@ from stand_in import POD_RANGE, StandIn
 
 # Kubernetes refuses endpoints in 127.0.0.0/8, so the loopback interface also gets this address for documentation (RFC 5737).
 ADDRESS = "192.0.2.1"
+BATCH = 200  # Scripts on one cluster. They keep less than one core busy.
+TRIAL_FAILED = 10  # An exit code of seatrial.
 
 
-def script(name: str, *arguments: str | Path) -> int:
-    with running([sys.executable, HERE / name, *arguments]) as process:
+def run(*command: str | Path) -> int:
+    with running(command) as process:
         return process.wait()
 
 
-def on_both(options: argparse.Namespace, out: Path, name: str, *arguments: str) -> int:
-    with seaworthy(options.program, out / "seaworthy") as ours, kubernetes(out / "kubernetes") as theirs:
-        print("A is Kubernetes, B is Seaworthy.")
-        return script(name, theirs, ours, f"--focus={options.focus}", *arguments)
+def script(name: str, *arguments: str | Path) -> int:
+    return run(sys.executable, HERE / name, *arguments)
 
 
 def api(options: argparse.Namespace, out: Path) -> int:
-    return on_both(options, out, "compare_api.py", f"--seed={options.seed}", f"--count={options.count}")
+    with seaworthy(options.program, out / "seaworthy") as ours, kubernetes(out / "kubernetes") as theirs:
+        print("A is Kubernetes, B is Seaworthy.")
+        return script("compare_api.py", theirs, ours, f"--focus={options.focus}", f"--seed={options.seed}", f"--count={options.count}")
+
+
+def record_and_replay(options: argparse.Namespace, out: Path, batches: list[list[str]]) -> int:
+    """Plays each batch on a new cluster of Kubernetes, and replays the recordings in the simulator."""
+    recorder, journals, recordings = options.program.with_name("recorder"), out / "journals", out / "recordings.bin"
+    # A lagging controller looks like one at rest, so Kubernetes gets priority and does not wait for the disk.
+    usual = os.getpriority(os.PRIO_PROCESS, 0)
+    with suppress(PermissionError):
+        os.setpriority(os.PRIO_PROCESS, 0, -10)
+    for number, batch in enumerate(batches, 1):
+        print(f"Playing batch {number} of {len(batches)} on Kubernetes, which takes several minutes.")
+        with kubernetes(out / f"kubernetes-{number}", ETCD_UNSAFE_NO_FSYNC="true", GOGC="400") as kubeconfig:
+            if run(recorder, "play", kubeconfig, journals, *batch):
+                return 2
+    os.setpriority(os.PRIO_PROCESS, 0, usual)
+    if run(recorder, "pack", "--out", recordings, *sorted(journals.iterdir())):
+        return 2
+    code = run(options.program, "scripts", "--oracle=kubernetes", "--recordings", recordings, "--out", out)
+    return {0: 0, TRIAL_FAILED: 1}.get(code, 2)
 
 
 def stories(options: argparse.Namespace, out: Path) -> int:
-    return on_both(options, out, "compare_behaviour.py")
+    return record_and_replay(options, out, [[f"--focus={options.focus}"]])
+
+
+def scripts(options: argparse.Namespace, out: Path) -> int:
+    seeds = [str(int(options.seed) + n) for n in range(int(options.count))]
+    return record_and_replay(options, out, [seeds[n : n + BATCH] for n in range(0, len(seeds), BATCH)])
 
 
 def pods(options: argparse.Namespace, out: Path) -> int:
@@ -47,17 +74,16 @@ def conformance(options: argparse.Namespace, out: Path) -> int:
     os.environ["KUBECACHEDIR"] = str(out / "cache")
     with kubernetes(out / "kubernetes", API_ADDRESS=ADDRESS) as kubeconfig:
         StandIn(str(kubeconfig)).start()
-        with running([*tests, "--kubeconfig", kubeconfig, "--no-containers"]) as process:
-            return process.wait()
+        return run(*tests, "--kubeconfig", kubeconfig, "--no-containers")
 
 
-PARTS = {"api": api, "stories": stories, "pods": pods, "conformance": conformance}
+PARTS = {"api": api, "stories": stories, "scripts": scripts, "pods": pods, "conformance": conformance}
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("part", choices=PARTS)
-    parser.add_argument("program", type=Path, help="the program under test: seaworthy, or conformance")
+    parser.add_argument("program", type=Path, help="the program under test: seaworthy, seatrial or conformance")
     parser.add_argument("out", type=Path)
     for name in ("seed", "count", "focus"):
         parser.add_argument(f"--{name}", required=True)

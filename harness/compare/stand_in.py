@@ -9,15 +9,44 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from typing import Any
 
 from compare_api import Server
-from compare_behaviour import Json, now, pod_status, url
+
+Json = dict[str, Any]
 
 NODES = {f"node-{n}": f"127.0.1.{n}" for n in (1, 2, 3)}
 ROOM = {"cpu": "4", "memory": "8Gi", "pods": "110"}
 POD_RANGE = "10.200.0.0/16"
 HEARTBEAT_S = 10
 SHORT_DEADLINE_S = 10  # Such a deadline passes at once, and a longer one never.
+
+
+def now() -> str:
+    return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
+
+
+def pod_status(pod: Json, mode: str, address: str) -> Json:
+    """Returns what a kubelet reports of a pod whose containers are in a mode."""
+    state: Json = {"running": {"startedAt": now()}}
+    phase = "Running"
+    if mode == "missing":
+        phase, state = "Pending", {"waiting": {"reason": "ImagePullBackOff"}}
+    elif mode == "crashing":
+        state = {"waiting": {"reason": "CrashLoopBackOff"}}
+    elif mode.startswith("exit-"):
+        code = int(mode.removeprefix("exit-"))
+        phase, state = "Failed" if code else "Succeeded", {"terminated": {"exitCode": code, "finishedAt": now()}}
+    ready = "running" in state
+    each = {"state": state, "ready": ready, "restartCount": 3 if mode == "crashing" else 0, "imageID": ""}
+    return {
+        "phase": phase,
+        "podIP": address,
+        "podIPs": [{"ip": address}],
+        "startTime": pod["status"].get("startTime", now()),
+        "conditions": [{"type": "Ready", "status": str(ready), "lastTransitionTime": now()}],
+        "containerStatuses": [each | {"name": it["name"], "image": it["image"]} for it in pod["spec"]["containers"]],
+    }
 
 
 def mode_of(pod: Json) -> str:
@@ -61,7 +90,7 @@ class StandIn:
         for name, address in NODES.items():
             labels = {"kubernetes.io/hostname": name, "kubernetes.io/os": "linux"}
             status = {"capacity": ROOM, "allocatable": ROOM, "addresses": [{"type": "InternalIP", "address": address}]}
-            server.ask("POST", url("Node"), {"metadata": {"name": name, "labels": labels}, "status": status})
+            server.ask("POST", "/api/v1/nodes", {"metadata": {"name": name, "labels": labels}, "status": status})
         self.report_nodes(server)
         threading.Thread(target=ThreadingHTTPServer(("", 80), Demo).serve_forever, daemon=True).start()
         for work in (self.report_nodes, self.follow_pods):
@@ -76,14 +105,14 @@ class StandIn:
 
     def report_nodes(self, server: Server) -> None:
         for name in NODES:
-            capacity = server.ask("GET", url("Node", name=name)).body.get("status", {}).get("capacity", ROOM)
+            capacity = server.ask("GET", f"/api/v1/nodes/{name}").body.get("status", {}).get("capacity", ROOM)
             ready = {"type": "Ready", "status": "True", "reason": "KubeletReady", "lastHeartbeatTime": now()}
-            server.ask("PATCH", url("Node", name=name) + "/status", {"status": {"conditions": [ready], "allocatable": capacity}})
+            server.ask("PATCH", f"/api/v1/nodes/{name}/status", {"status": {"conditions": [ready], "allocatable": capacity}})
         time.sleep(HEARTBEAT_S)
 
     def follow_pods(self, server: Server) -> None:
         watch = Server(self.kubeconfig).connection
-        watch.request("GET", url("Pod") + "?watch=true&resourceVersion=0", headers=server.headers)
+        watch.request("GET", "/api/v1/pods?watch=true&resourceVersion=0", headers=server.headers)
         answer = watch.getresponse()
         for change in map(json.loads, answer if answer.status == 200 else ()):
             pod = change["object"]
@@ -95,7 +124,7 @@ class StandIn:
     def run_pod(self, server: Server, pod: Json) -> None:
         """Takes one step. If its write conflicts, the watch brings the newer pod."""
         meta = pod["metadata"]
-        path = url("Pod", meta["namespace"], meta["name"])
+        path = f"/api/v1/namespaces/{meta['namespace']}/pods/{meta['name']}"
         if pod["status"]["phase"] in ("Succeeded", "Failed"):
             if meta.get("deletionGracePeriodSeconds"):
                 server.ask("DELETE", path, {"gracePeriodSeconds": 0, "preconditions": {"uid": meta["uid"]}})

@@ -20,7 +20,8 @@ Exit codes:
 Examples:
   cargo compare
   cargo compare api --seed 7
-  cargo compare stories --focus statefulset --program target/release/seaworthy";
+  cargo compare stories --focus statefulset
+  cargo compare scripts --seed 1000 --count 50";
 
 const TOOLS: [Program; 5] =
     [("unshare", "util-linux"), ("ip", "iproute2"), ("openssl", "openssl"), ("curl", "curl"), ("python3", "python3")];
@@ -33,18 +34,18 @@ pub struct Arguments {
     /// Directory with etcd and the programs of Kubernetes in its bin/ [default: ~/.cache/kubernetes-1.34]
     #[arg(long, value_name = "DIR")]
     kubernetes: Option<PathBuf>,
-    /// Use this seaworthy instead of building one
+    /// Use this seaworthy for `api` and `pods` instead of building one
     #[arg(long, value_name = "FILE")]
     program: Option<PathBuf>,
     /// Edit only this kind, or run only the stories, pods or tests whose names contain this text
     #[arg(long, value_name = "TEXT", requires = "parts")]
     focus: Option<String>,
-    /// Seed that selects the edits of `api`
+    /// Seed that selects the edits of `api`, and the first seed of `scripts`
     #[arg(long, value_name = "N", default_value_t = 1)]
     seed: u64,
-    /// Number of edits of `api`
-    #[arg(long, value_name = "N", default_value_t = 4000)]
-    count: u32,
+    /// Number of edits of `api` [default: 4000], or of `scripts` [default: 200]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+    count: Option<u32>,
     /// Directory in which each part gets a new directory for data and logs [default: target/compare]
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
@@ -56,6 +57,8 @@ enum Part {
     Api,
     /// Objects and events that controllers and schedulers produce
     Stories,
+    /// Responses and objects in generated scripts
+    Scripts,
     /// Pods under both node agents, with real containers
     Pods,
     /// Our conformance tests that need no containers, run against Kubernetes
@@ -68,6 +71,7 @@ impl Part {
         match self {
             Self::Api => ("api", &[]),
             Self::Stories => ("stories", &[]),
+            Self::Scripts => ("scripts", &[]),
             Self::Pods => ("pods", &["kubectl", "kubelet"]),
             Self::Conformance => ("conformance", &["kubectl"]),
         }
@@ -106,13 +110,15 @@ fn compare(arguments: &Arguments) -> anyhow::Result<Outcome> {
         let (name, _) = part.describe();
         let program = match (part, &arguments.program) {
             (Part::Conformance, _) => build(&root, "conformance")?,
+            (Part::Stories | Part::Scripts, _) => build(&root, "recorder").and_then(|_| build(&root, "seatrial"))?,
             (_, Some(program)) => absolute(program)?,
             (_, None) => build(&root, "seaworthy")?,
         };
+        let count = arguments.count.unwrap_or(if matches!(part, Part::Scripts) { 200 } else { 4000 });
         println!("== {name}");
         let mut command = Command::new(scripts.join("isolated.sh"));
         command.arg("python3").arg(scripts.join("run.py")).arg(name).arg(program).arg(absolute(&out)?);
-        command.args([format!("--seed={}", arguments.seed), format!("--count={}", arguments.count)]);
+        command.args([format!("--seed={}", arguments.seed), format!("--count={count}")]);
         command.arg(format!("--focus={}", arguments.focus.as_deref().unwrap_or_default()));
         command.env("KUBERNETES_PROGRAMS", &kubernetes).env("PYTHONUNBUFFERED", "1");
         let (outcome, text) = match command.status().context("cannot run isolated.sh")?.code() {

@@ -173,6 +173,11 @@ impl Player {
         lock(&self.feed.state).view.find(kind, pattern)
     }
 
+    /// Returns the observations since the last call. They are kept from the first call on.
+    pub(crate) fn take_journal(&self) -> String {
+        lock(&self.feed.state).journal.replace(String::new()).unwrap_or_default()
+    }
+
     pub(crate) fn with_view<T>(&self, work: impl FnOnce(&mut View) -> T) -> T {
         work(&mut lock(&self.feed.state).view)
     }

@@ -1,0 +1,99 @@
+//! Records what real Kubernetes makes of scripts. `cargo compare` runs it, and starts the cluster.
+
+use anstream::println;
+use anyhow::{Context, anyhow, ensure};
+use clap::Parser;
+use client::Client;
+use scripts::record::{self, Journal};
+use scripts::{Script, Target};
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::time::Duration;
+
+/// Kubernetes is slow on a busy machine.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(90);
+
+/// Records what real Kubernetes makes of scripts
+#[derive(Parser)]
+enum Command {
+    /// Play scripts twice on a throw-away cluster, and write a journal of each into a directory
+    Play {
+        kubeconfig: PathBuf,
+        directory: PathBuf,
+        /// Seeds of generated scripts [default: play the stories]
+        seeds: Vec<u64>,
+        /// Only scripts whose names contain this text
+        #[arg(long, value_name = "TEXT", default_value = "")]
+        focus: String,
+    },
+    /// Write the steps on which both plays agree into a file of recordings
+    Pack {
+        #[arg(required = true)]
+        journals: Vec<PathBuf>,
+        #[arg(long, value_name = "FILE")]
+        out: PathBuf,
+    },
+}
+
+fn main() -> ExitCode {
+    let result = match Command::parse() {
+        Command::Play { kubeconfig, directory, seeds, focus } => {
+            let generated = seeds.iter().map(|seed| scripts::generate(*seed, Target::Kubernetes));
+            let mut scripts = if seeds.is_empty() { scripts::stories() } else { generated.collect() };
+            scripts.retain(|script| script.name.contains(&focus));
+            play(&kubeconfig, &directory, &scripts)
+        }
+        Command::Pack { journals, out } => pack(&journals, &out),
+    };
+    result.inspect_err(|error| eprintln!("error: {error:#}")).map_or(ExitCode::from(2), |()| ExitCode::SUCCESS)
+}
+
+fn play(kubeconfig: &Path, directory: &Path, scripts: &[Script]) -> anyhow::Result<()> {
+    ensure!(!scripts.is_empty(), "no script matches --focus; the stories are in workloads/scripts/stories");
+    let config =
+        client::kubeconfig::parse(&read(kubeconfig)?, &|path| fs::read_to_string(path).map_err(|it| it.to_string()))
+            .map_err(|why| anyhow!("cannot use {}: {why}", kubeconfig.display()))?;
+    fs::create_dir_all(directory).with_context(|| format!("cannot create {}", directory.display()))?;
+    rt::raise_open_files();
+    let journals = rt::task::block_on(async {
+        let client = Client::new(client::ClientConfig { request_timeout: REQUEST_TIMEOUT, ..config });
+        record::play(&client.with_managed_fields(), scripts).await
+    })?;
+    for journal in journals {
+        let name = journal.script.name.replace(|it: char| !it.is_ascii_alphanumeric(), "-");
+        write(&directory.join(name + ".json"), &serde_json::to_vec(&journal)?)?;
+    }
+    Ok(())
+}
+
+fn pack(journals: &[PathBuf], out: &Path) -> anyhow::Result<()> {
+    let (stories, mut file) = (scripts::stories(), Vec::new());
+    let (mut played, mut kept) = (0, 0);
+    for path in journals {
+        let journal: Journal =
+            serde_json::from_slice(&read(path)?).with_context(|| format!("{} is not a journal", path.display()))?;
+        // Races decide many events, so they count only in stories, which are written to avoid races.
+        let (recording, disagreement) = journal.recording(stories.contains(&journal.script))?;
+        let (all, agreed) = (journal.script.steps.len(), recording.script.steps.len());
+        if agreed < all {
+            let why = disagreement.map_or("Kubernetes does not come to rest".to_owned(), |it| it.to_string());
+            println!("{}: kept {agreed} of {all} steps: {why}", journal.script.name);
+        }
+        (played, kept) = (played + all, kept + agreed);
+        if agreed > 0 {
+            file.extend(recording.pack());
+        }
+    }
+    ensure!(kept * 2 >= played, "the plays agree in only {kept} of {played} steps; try again on a quieter machine");
+    println!("Kubernetes agrees with itself in {kept} of {played} steps. Writing {}.", out.display());
+    write(out, &file)
+}
+
+fn read(path: &Path) -> anyhow::Result<Vec<u8>> {
+    fs::read(path).with_context(|| format!("cannot read {}", path.display()))
+}
+
+fn write(path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
+    fs::write(path, bytes).with_context(|| format!("cannot write {}", path.display()))
+}

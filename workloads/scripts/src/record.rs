@@ -1,0 +1,200 @@
+//! Plays scripts on real Kubernetes, and makes recordings of the steps on which two plays agree.
+//!
+//! All plays share one cluster, and leave their objects there: deleting a namespace costs more than most scripts.
+
+use crate::kinds::{self, Kind};
+use crate::player::{define_kinds, play_of};
+use crate::recording::damaged;
+use crate::view::{Observation, View};
+use crate::{Difference, Error, Feed, Model, Player, QUIET, Recording, Script, StandIn, Summary, text};
+use client::{Client, JSON, Method};
+use rt::task::spawn;
+use rt::time::sleep;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The plays rest for different times, so that they disagree if a timer or a lagging controller decides the result.
+const PACES: [Duration; 2] = [QUIET, Duration::from_secs(16)];
+/// Time between the starts of plays, which spreads the load.
+const STAGGER: Duration = Duration::from_millis(300);
+/// Kubernetes' controllers look for new kinds every 30 seconds.
+const DISCOVERY: Duration = Duration::from_secs(35);
+/// Longer than any recording takes.
+const WATCH_S: u64 = 86_400;
+
+/// Everything that two plays of a script observed.
+#[derive(Serialize, Deserialize)]
+pub struct Journal {
+    /// The script.
+    pub script: Script,
+    plays: Vec<Play>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Play {
+    id: String,
+    /// Lines of JSON, up to the last step that came to rest.
+    observations: String,
+}
+
+/// Plays each script twice on a throw-away cluster of Kubernetes without nodes.
+///
+/// # Errors
+/// `Invalid` if the cluster is not such a one, or if a watch broke. `Request` if a request got no response.
+pub async fn play(client: &Client, scripts: &[Script]) -> Result<Vec<Journal>, Error> {
+    check_cluster(&get(client, "/version").await?, &get(client, "/api/v1/nodes?limit=1").await?)?;
+    sleep(if define_kinds(client, scripts).await? { DISCOVERY } else { QUIET }).await;
+    let ids: Vec<_> = (0..scripts.len() * PACES.len()).map(|number| format!("play{number:04}")).collect();
+    let players: Vec<_> =
+        ids.iter().map(|id| Player::new(client.clone(), id, StandIn::start(client.clone()))).collect();
+    let feeds: Arc<BTreeMap<_, _>> = Arc::new(ids.iter().cloned().zip(players.iter().map(Player::feed)).collect());
+    let mut watches = Vec::new();
+    for kind in kinds::all().values() {
+        // Custom kinds that no script uses have no list.
+        if get(client, &kind.path("", "")).await?["items"].is_array() {
+            watches.push(spawn("watch", follow(client.clone(), kind, Arc::clone(&feeds))).abort_on_drop());
+        }
+    }
+    let mut running = Vec::new();
+    for (number, player) in players.into_iter().enumerate() {
+        sleep(STAGGER).await;
+        let (script, quiet) = (scripts[number / PACES.len()].clone(), PACES[number % PACES.len()]);
+        running.push(spawn("play", play_once(player, script, quiet)));
+    }
+    let mut journals: Vec<_> = scripts.iter().map(|it| Journal { script: it.clone(), plays: Vec::new() }).collect();
+    for (number, (id, task)) in ids.into_iter().zip(running).enumerate() {
+        let observations = task.await.map_err(|error| Error::Invalid(format!("{id}: {error}")))??;
+        journals[number / PACES.len()].plays.push(Play { id, observations });
+    }
+    if watches.iter().any(|watch| watch.is_finished()) {
+        return Err(Error::Invalid("a watch broke, so changes are missing; try again on a quieter machine".to_owned()));
+    }
+    Ok(journals)
+}
+
+async fn get(client: &Client, path: &str) -> Result<Value, Error> {
+    let response = client.request(Method::GET, path, JSON, Vec::new().into()).await?;
+    Ok(serde_json::from_slice(&response.body).unwrap_or_default())
+}
+
+fn check_cluster(version: &Value, nodes: &Value) -> Result<(), Error> {
+    let problem = if version["compiler"] != "gc" || text(&version["gitVersion"]).contains("seaworthy") {
+        "the cluster is not Kubernetes, and only Kubernetes' results are recorded"
+    } else if !nodes["items"].as_array().is_some_and(Vec::is_empty) {
+        "the cluster may be in use: it has nodes, or does not list them"
+    } else {
+        return Ok(());
+    };
+    Err(Error::Invalid(format!("{problem}; use `cargo compare`, which starts a new one")))
+}
+
+/// Reports the changes of a kind to their plays. Returns only if it cannot go on without a gap.
+async fn follow(client: Client, kind: &'static Kind, feeds: Arc<BTreeMap<String, Feed>>) -> Option<()> {
+    let mut version = "0".to_owned();
+    loop {
+        let path = format!("{}?watch=true&resourceVersion={version}&timeoutSeconds={WATCH_S}", kind.path("", ""));
+        let mut lines = client.lines(&path, Duration::from_secs(WATCH_S)).await.ok()?;
+        while let Some(Ok(line)) = lines.next_line().await {
+            let mut event: Value = serde_json::from_slice(&line).ok()?;
+            let mut object = event.get_mut("object")?.take();
+            version = object["metadata"]["resourceVersion"].as_str()?.to_owned();
+            object["metadata"].as_object_mut()?.remove("managedFields");
+            if let Some(feed) = feeds.get(play_of(&object)) {
+                feed.see(object, event["type"] == "DELETED");
+            }
+        }
+        sleep(STAGGER).await;
+    }
+}
+
+async fn play_once(player: Player, script: Script, quiet: Duration) -> Result<String, Error> {
+    let mut observations = player.take_journal();
+    player.set_up(&script).await?;
+    let mut steps = script.steps.iter().zip(1..);
+    while player.rest(quiet).await.is_ok() {
+        observations += &player.take_journal();
+        let Some((step, number)) = steps.next() else { break };
+        player.act(number, step).await?;
+    }
+    Ok(observations)
+}
+
+impl Journal {
+    /// Returns the recording of the steps on which the plays agree, and the difference that ends it early, if any.
+    ///
+    /// # Errors
+    /// `Invalid` if the journal is damaged.
+    pub fn recording(&self, with_events: bool) -> Result<(Recording, Option<Difference>), Error> {
+        let [first, second] = self.plays.as_slice() else { return Err(damaged("it needs two plays")) };
+        let ((summaries, view), (others, other_view)) = (first.summaries()?, second.summaries()?);
+        let (mut changes, mut before, mut disagreement) = (Vec::new(), Summary::default(), None);
+        for (summary, other) in summaries.into_iter().zip(others) {
+            disagreement = summary.differences(&other, Model::Kubernetes(&self.script.name)).into_iter().next();
+            if disagreement.is_some() {
+                break;
+            }
+            let mut objects: BTreeMap<_, _> = before.objects.keys().map(|title| (title.clone(), Vec::new())).collect();
+            objects.extend(summary.objects.clone());
+            objects.retain(|title, facts| before.objects.get(title) != Some(facts));
+            changes.push(Summary { step: summary.step, objects });
+            before = summary;
+        }
+        let mut script = self.script.clone();
+        script.steps.truncate(changes.len().saturating_sub(1));
+        let events = (with_events && script == self.script).then_some([view.events, other_view.events]);
+        Ok((Recording { script, changes, backup: view.backup, events }, disagreement))
+    }
+}
+
+impl Play {
+    /// Returns the summary after each step, and the last view.
+    fn summaries(&self) -> Result<(Vec<Summary>, View), Error> {
+        let (mut summaries, mut view) = (Vec::new(), View::new(&self.id));
+        for line in self.observations.lines() {
+            let observation = serde_json::from_str(line).map_err(damaged)?;
+            if matches!(observation, Observation::Step(_)) {
+                summaries.push(view.summary());
+            }
+            view.observe(observation);
+        }
+        summaries.push(view.summary());
+        Ok((summaries, view))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Packed;
+    use serde_json::json;
+
+    #[test]
+    fn only_an_unused_kubernetes_is_recorded() {
+        let (kubernetes, none) = (json!({"compiler": "gc", "gitVersion": "v1.34.3"}), json!({"items": []}));
+        assert_eq!(check_cluster(&kubernetes, &none), Ok(()));
+        assert!(check_cluster(&kubernetes, &json!({"items": [{}]})).is_err());
+        assert!(check_cluster(&json!({"compiler": "rustc", "gitVersion": "v1.35.0"}), &none).is_err());
+    }
+
+    #[test]
+    fn a_recording_ignores_generated_names_and_ends_where_the_plays_disagree() {
+        let play = |id: &str, name: &str, uid: &str, last: &str| {
+            let uid = format!("{uid}-0000-0000-0000-000000000000");
+            let metadata = json!({"namespace": id, "name": name, "generateName": "web-", "uid": uid});
+            let pod = |value| json!({"Changed": {"kind": "Pod", "metadata": metadata, "newField": value}});
+            let lines = [json!({"Step": 1}), pod("a"), json!({"Step": 2}), pod(last)];
+            Play { id: id.to_owned(), observations: lines.map(|it| it.to_string()).join("\n") }
+        };
+        let script = Script::parse("a: {steps: [[], []]}").unwrap().remove(0);
+        let plays = vec![play("p1", "web-bcdfg", "11111111", "b"), play("p2", "web-hjklm", "22222222", "c")];
+        let (recording, difference) = Journal { script, plays }.recording(false).unwrap();
+        assert_eq!(difference.unwrap().to_string(), "step 2: Pod/web-* newField: expected b, found c");
+        assert_eq!(recording.script.steps.len(), 1);
+        let file = recording.pack();
+        assert_eq!(Packed::split(&file).unwrap()[0].unpack(), Ok(recording));
+        assert!(Packed::split(&file[..file.len() - 1]).is_err());
+    }
+}
