@@ -33,6 +33,8 @@ To get started:
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
+    /// Test whether your application survives lost nodes and zones, drains and rollouts
+    Drill(crate::drills::Arguments),
     /// Run a trial for each seed and check the guarantees
     Run(Run),
     /// Repeat a trial, compare it with its record, and write its full log

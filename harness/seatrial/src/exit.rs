@@ -15,6 +15,8 @@ impl Exit {
     pub const USAGE: Self = Self(2);
     /// A safety guarantee was broken, or the results of the board of mutants are not good enough.
     pub const SAFETY: Self = Self(10);
+    /// Something did not happen in time, or an application failed a drill.
+    pub const LIVENESS: Self = Self(11);
     /// Product code panicked, or a process died.
     pub const CRASH: Self = Self(12);
     /// The same seed gave two different runs.

@@ -14,6 +14,7 @@ mod cli;
 mod determinism;
 mod diff;
 mod difference;
+mod drills;
 mod exit;
 mod interrupt;
 mod invocation;
@@ -63,6 +64,7 @@ fn main() -> ExitCode {
 fn dispatch(command: Command) -> anyhow::Result<Exit> {
     match command {
         Command::Run(arguments) => run::run(&arguments),
+        Command::Drill(arguments) => drills::drill(&arguments),
         Command::Replay(arguments) => replay::replay(&arguments),
         Command::Shrink(arguments) => shrink::shrink(&arguments),
         Command::Determinism(arguments) => determinism::determinism(&arguments),

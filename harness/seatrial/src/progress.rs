@@ -28,10 +28,8 @@ struct Log {
 impl Progress {
     /// Starts the progress of `total` things, which are called `what`.
     pub fn of(total: u64, what: &'static str) -> Self {
-        let style = ProgressStyle::with_template(&format!(
-            "{{bar:40}} {{pos}}/{{len}} {what}, {{elapsed}} elapsed, {{eta}} left"
-        ));
-        let bar = ProgressBar::new(total);
+        let style = ProgressStyle::with_template("{bar:40} {pos}/{len} {msg}, {elapsed} elapsed, {eta} left");
+        let bar = ProgressBar::new(total).with_message(what);
         // A mistake in the template would show on any terminal. Without a style there is still a bar.
         let bar = if let Ok(style) = style { bar.with_style(style) } else { bar };
         let log = || Log { total, what, clock: Clock::begin(), said_ns: 0 };
@@ -41,6 +39,21 @@ impl Progress {
     /// Counts one more thing as done.
     pub fn step(&mut self) {
         self.bar.inc(1);
+        self.write_log();
+    }
+
+    /// Sets the progress of work whose stages are not known in advance.
+    pub fn set(&mut self, done: u64, total: u64, what: &'static str) {
+        self.bar.set_length(total);
+        self.bar.set_position(done);
+        self.bar.set_message(what);
+        if let Some(log) = &mut self.log {
+            (log.total, log.what) = (total, what);
+        }
+        self.write_log();
+    }
+
+    fn write_log(&mut self) {
         let done = self.bar.position();
         if let Some(line) = self.log.as_mut().and_then(|log| log.line(done, log.clock.now_ns())) {
             eprintln!("{line}");
