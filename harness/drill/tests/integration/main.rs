@@ -4,3 +4,5 @@
 
 mod input;
 mod report;
+mod runs;
+mod weaknesses;
