@@ -6,10 +6,11 @@
 //! (`what_is_added_is_there_when_the_board_is_opened_again`).
 
 use crate::RunSummary;
-use crate::cli::{MUTANT_BUDGET_S, MUTANT_SEEDS};
-use crate::patch::Patch;
+use crate::cli::{MUTANT_BUDGET_S, MUTANT_SEEDS, Method};
+use crate::patch::{ANY, Patch};
 use anyhow::Context;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -61,10 +62,20 @@ pub struct Row {
     pub found: SearchOutcome,
     /// Names of the failures in that trial.
     pub found_by: Vec<String>,
+    /// The method of the default search that found it, or else the scenario that did.
+    #[serde(default)]
+    pub method: Option<String>,
+    /// The arguments of `seatrial` that repeat the failure.
+    #[serde(default)]
+    pub case: Option<String>,
+    /// CPU time in seconds of the default search that missed it.
+    #[serde(default)]
+    pub missed_in_s: u64,
+    /// The limits of its trials alone.
     pub effort: SearchLimits,
     /// Number of trials that ran.
     pub trials: u64,
-    /// CPU time of the trials in seconds, user and system.
+    /// CPU time of the trials in seconds, user and system. In the default search, that of all bugs until then.
     pub cpu_s: f64,
     /// Number of situations that the trials reached.
     #[serde(default)]
@@ -72,7 +83,7 @@ pub struct Row {
     /// True if any trial came to the planted code.
     #[serde(default)]
     pub reached: bool,
-    /// The first seeds whose trials went another way than without the bug, if it was reached and not found.
+    /// The first seeds whose trials went another way than without the bug, if it was named, reached and not found.
     #[serde(default)]
     pub changed: Vec<u64>,
     /// True if it is a bug that was found at once.
@@ -86,7 +97,13 @@ pub struct Row {
 impl Row {
     /// Returns the row of a mutant whose trials ran.
     pub fn tried(patch: &Patch, hash: &str, effort: SearchLimits, brief: &RunSummary) -> Self {
-        let found = if brief.failed.iter().any(|what| patch.guarantees.contains(what)) {
+        // The comparisons of scripts are about every kind of bug.
+        let general =
+            || record::GUARANTEES.iter().filter(|it| it.scope == record::Scope::Scripts).map(|it| it.id.to_string());
+        let is_expected = |what: &String| {
+            patch.guarantees.iter().any(|it| it == what || it == ANY) || general().any(|id| what.starts_with(&id))
+        };
+        let found = if brief.failed.iter().any(is_expected) {
             SearchOutcome::Expected
         } else if brief.failed.is_empty() {
             SearchOutcome::No
@@ -100,6 +117,9 @@ impl Row {
             named: patch.guarantees.clone(),
             found,
             found_by: brief.failed.clone(),
+            method: None,
+            case: None,
+            missed_in_s: 0,
             effort,
             trials: brief.trials,
             cpu_s: brief.cpu_s,
@@ -135,6 +155,11 @@ impl Row {
         self.broken.is_none() && !self.is_control() && self.found == SearchOutcome::No
     }
 
+    /// Returns the method of the default search that found this bug.
+    fn default_method(&self) -> Option<Method> {
+        Method::ALL.into_iter().find(|it| !self.is_control() && self.method.as_deref() == Some(it.name()))
+    }
+
     /// Returns whether it is a harmless change.
     pub fn is_control(&self) -> bool {
         self.named.is_empty()
@@ -142,15 +167,13 @@ impl Row {
 
     /// Describes the result in words.
     pub fn result(&self) -> String {
-        let by = self.found_by.join(", ");
+        let by = self.found_by.join(", ") + &self.method.as_ref().map_or_else(String::new, |it| format!(" in {it}"));
         match (&self.broken, self.is_control(), self.found) {
             (Some(_), _, _) => "broken".into(),
             (None, true, SearchOutcome::No) => "not flagged, as expected".into(),
             (None, true, SearchOutcome::Expected | SearchOutcome::Otherwise) => format!("FLAGGED by {by}"),
             (None, false, SearchOutcome::No) if !self.reached => "NOT FOUND, never reached".into(),
-            (None, false, SearchOutcome::No) if self.changed.is_empty() => {
-                "NOT FOUND, reached without any effect".into()
-            }
+            (None, false, SearchOutcome::No) if self.changed.is_empty() => "NOT FOUND, although reached".into(),
             (None, false, SearchOutcome::No) => format!("NOT FOUND, changed the trials of seeds {:?}", self.changed),
             (None, false, SearchOutcome::Expected) => format!("found by {by}"),
             (None, false, SearchOutcome::Otherwise) => format!("found by {by}, not as expected"),
@@ -234,6 +257,8 @@ pub struct BoardSummary {
     pub mutants: usize,
     /// Number of bugs that were found, by any guarantee.
     pub found: usize,
+    /// Number of these that were found without a named scenario.
+    pub found_by_default: usize,
     /// Number of these that were found only by guarantees that the patch does not name.
     pub found_otherwise: usize,
     /// Number of these that were found at once.
@@ -259,6 +284,7 @@ impl BoardSummary {
             } else {
                 score.mutants += 1;
                 score.found += found;
+                score.found_by_default += usize::from(row.default_method().is_some());
                 score.found_otherwise += usize::from(row.found == SearchOutcome::Otherwise);
                 score.easy += usize::from(row.easy);
             }
@@ -320,7 +346,17 @@ pub fn table(rows: &[Row]) -> String {
             row.result()
         ));
     }
-    let BoardSummary { mutants, found, found_otherwise, easy, controls, flagged, broken } = BoardSummary::of(rows);
+    let BoardSummary { mutants, found, found_by_default, found_otherwise, easy, controls, flagged, broken } =
+        BoardSummary::of(rows);
+    let mut counts: BTreeMap<Method, usize> = BTreeMap::new();
+    rows.iter().filter_map(Row::default_method).for_each(|method| *counts.entry(method).or_default() += 1);
+    if !counts.is_empty() {
+        let counts: Vec<String> = counts.iter().map(|(method, count)| format!("{} {count}", method.name())).collect();
+        lines.push(format!(
+            "{found_by_default} of {mutants} mutants found without a named scenario: {}",
+            counts.join(", ")
+        ));
+    }
     lines.push(format!(
         "{found} of {mutants} mutants found ({found_otherwise} only by an unexpected guarantee, {easy} easily), \
          {flagged} of {controls} controls flagged, {broken} broken"
@@ -338,11 +374,8 @@ mod tests {
         Patch {
             name: "m".into(),
             guarantees: named.iter().map(|name| String::from(*name)).collect(),
-            number: None,
-            source: "a test".into(),
             scenario: "squall".into(),
-            mechanism: "none".into(),
-            files: vec![],
+            ..Patch::default()
         }
     }
 

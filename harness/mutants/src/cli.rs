@@ -1,6 +1,65 @@
 //! Arguments that the board of mutants has, and shares with the trials that it runs.
 
+use crate::patch::Patch;
 use clap::{Args, ValueEnum};
+
+/// A method of the default search.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
+pub enum Method {
+    /// Recordings of Kubernetes
+    Kubernetes,
+    /// Generated scripts under the laws of rest
+    Rest,
+    /// Generated scripts with single disturbances
+    Disturbance,
+    /// Trials of the store alone
+    Store,
+    /// Short trials of an orchestrator
+    Squall,
+}
+
+impl Method {
+    /// All methods. Those with cheap runs come first, because each find costs a bisection.
+    pub const ALL: [Self; 5] = [Self::Kubernetes, Self::Rest, Self::Disturbance, Self::Store, Self::Squall];
+
+    /// Returns the name of its oracle or scenario.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Kubernetes => "kubernetes",
+            Self::Rest => "rest",
+            Self::Disturbance => "disturbance",
+            Self::Store => "store",
+            Self::Squall => "squall",
+        }
+    }
+
+    /// Returns its share of the CPU time. Later methods get what it leaves.
+    pub(crate) fn share(self) -> f64 {
+        match self {
+            Self::Kubernetes => 0.18,
+            Self::Rest => 0.14,
+            Self::Disturbance => 0.2,
+            Self::Store => 0.08,
+            Self::Squall => 0.4,
+        }
+    }
+
+    /// Returns the CPU seconds after which a simulation is stopped: at least ten times what most take.
+    pub(crate) fn limit_s(self) -> f64 {
+        if self == Self::Squall { 20.0 } else { 5.0 }
+    }
+
+    /// Returns whether its runs include the code of a patch. Scripts run without Raft.
+    pub(crate) fn can_reach(self, patch: &Patch) -> bool {
+        match self {
+            Self::Kubernetes | Self::Rest | Self::Disturbance => {
+                !patch.files.iter().any(|it| it.path.starts_with("cluster/raft/"))
+            }
+            Self::Store => patch.store_files() > 0,
+            Self::Squall => true,
+        }
+    }
+}
 
 /// The policy by which faults are chosen.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
@@ -43,9 +102,14 @@ pub enum Backend {
 /// would take half an hour. A bug that is not found in twenty minutes would not be found by a daily run either.
 pub const MUTANT_BUDGET_S: u64 = 20 * 60;
 
-/// Default CPU time for each mutant of the whole board, in seconds. Controls and survivors use all of it, so that
+/// Default CPU time for each mutant of the whole board, in seconds. Survivors use all of it, so that
 /// [`MUTANT_BUDGET_S`] would make the board take hours. The slowest finds need nearly this much on a core of 2 GHz.
 const BOARD_BUDGET_S: u64 = 40;
+
+/// Default CPU time of the default search, in seconds: for the whole board, for a round, and for chosen mutants.
+const BOARD_SEARCH_S: u64 = 15 * 60;
+const ROUND_SEARCH_S: u64 = 20 * 60;
+pub(crate) const MUTANT_SEARCH_S: u64 = 3 * 60;
 
 /// Default number of trials for a mutant.
 pub const MUTANT_SEEDS: u64 = 400;
@@ -53,8 +117,9 @@ pub const MUTANT_SEEDS: u64 = 400;
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  cargo trial mutants                        all of harness/mutants/patches
+  cargo trial mutants                        all of harness/mutants/patches, except rounds
   cargo trial mutants vote-not-persisted     a single mutant
+  cargo trial mutants --round 7              a set of fresh bugs, by the default search only
   cargo trial mutants --resume               continue an interrupted board
   cargo trial mutants --budget 300 --shrink  five CPU minutes for each, then reduce the failures
   cargo trial mutants --check                only check that every patch applies
@@ -63,19 +128,31 @@ Examples:
   cargo trial mutants --compare vote-not-persisted --seeds 200 --resume
   cargo trial mutants --backend both         compare both simulators on the mutants of the store
 
+All bugs first share the runs of the default search. Each one that it misses is then tried alone in the scenario of its patch.
+
 The board is the table of results, which is kept in target/mutants. The exit code is 0 if at least 90% of the bugs were found, no
 control was flagged and every mutant was built. With --compare or --backend both, it is 0 if every mutant could be run.")]
 pub struct Mutants {
     /// Names of patches, without `.patch` [default: all]
     #[arg(value_name = "NAME")]
     pub names: Vec<String>,
-    /// Maximum number of trials for each mutant; the first failure ends them
+    /// Try the patches with the header `Round: N`, by the default search only and with a separate board
+    #[arg(long, value_name = "N", conflicts_with_all = ["compare", "policy", "backend", "budget", "seeds"])]
+    pub round: Option<u32>,
+    /// CPU time of the default search in seconds, for all bugs together; 0 skips it [default: 900, 1200 with --round, or 180
+    /// with NAME]
+    #[arg(long, value_name = "CPU-SECONDS", conflicts_with_all = ["compare", "policy", "backend"])]
+    pub search: Option<u64>,
+    /// Methods of the default search, in order
+    #[arg(long, value_enum, value_delimiter = ',', default_values_t = Method::ALL)]
+    pub methods: Vec<Method>,
+    /// Maximum number of trials for each mutant alone; the first failure ends them
     #[arg(long, value_name = "N", default_value_t = MUTANT_SEEDS, value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
     pub seeds: u64,
     /// Number of worker processes [default: one per core]
     #[arg(long, value_name = "J", value_parser = clap::value_parser!(u16).range(1..=1024))]
     pub jobs: Option<u16>,
-    /// Maximum CPU time for each mutant in seconds, user and system, summed over all workers [default: 40, or 1200 with
+    /// Maximum CPU time for each mutant alone in seconds, user and system, summed over all workers [default: 40, or 1200 with
     /// NAME or --compare]
     #[arg(long, value_name = "CPU-SECONDS", value_parser = clap::value_parser!(u64).range(1..=10_000_000))]
     pub budget: Option<u64>,
@@ -104,6 +181,19 @@ pub struct Mutants {
 }
 
 impl Mutants {
+    /// Returns the CPU time of the default search for `count` mutants, in seconds. Policies and simulators concern only trials.
+    pub(crate) fn search_s(&self, count: usize) -> u64 {
+        if self.compare || self.policy != Policy::default() || self.backend != Backend::default() {
+            return 0;
+        }
+        let usual_s = if self.names.is_empty() { BOARD_SEARCH_S } else { MUTANT_SEARCH_S };
+        self.search.unwrap_or(if self.round.is_some() {
+            ROUND_SEARCH_S
+        } else {
+            usual_s.min(self.budget_s() * count as u64)
+        })
+    }
+
     /// Returns the CPU time for each mutant, in seconds.
     pub(crate) fn budget_s(&self) -> u64 {
         let is_whole_board = self.names.is_empty() && !self.compare;

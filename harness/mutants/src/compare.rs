@@ -1,47 +1,47 @@
-//! Compares methods to search by what they find: the same mutants in each, with the same effort.
+//! Compares policies and simulators by what they find: the same mutants in each, with the same effort.
 
 use crate::board::{BoardSummary, Row, SearchOutcome};
-use crate::{Rows, SearchMethod};
+use crate::{Rows, Variant};
 use serde::Serialize;
 
-/// Formats all results as a table for people. The rows of a mutant, one for each method, are next to each other.
+/// Formats all results as a table for people. The rows of a mutant, one for each variant, are next to each other.
 pub fn table(rows: &Rows) -> String {
     let all = || rows.values().flatten();
     let width = all().map(|row| row.name.len()).max().unwrap_or(0).max("mutant".len());
-    let names = rows.keys().map(|method| method.name().len()).max().unwrap_or(0).max("search".len());
+    let names = rows.keys().map(|variant| variant.name().len()).max().unwrap_or(0).max("search".len());
     let mut lines = vec![format!(
         "{:<width$}  {:<11} {:<names$} {:>6} {:>8} {:>10}  result",
         "mutant", "scenario", "search", "trials", "CPU s", "situations"
     )];
-    for (method, row) in together(rows) {
+    for (variant, row) in together(rows) {
         lines.push(format!(
             "{:<width$}  {:<11} {:<names$} {:>6} {:>8.1} {:>10}  {}",
             row.name,
             row.scenario,
-            method.name(),
+            variant.name(),
             row.trials,
             row.cpu_s,
             row.situations,
             row.result()
         ));
     }
-    lines.extend(rows.iter().map(|(method, rows)| sum(*method, rows)));
-    lines.extend(rows.iter().skip(1).filter_map(|(method, others)| {
+    lines.extend(rows.iter().map(|(variant, rows)| sum(*variant, rows)));
+    lines.extend(rows.iter().skip(1).filter_map(|(variant, others)| {
         let (first, firsts) = rows.first_key_value()?;
-        Some(agreement(&first.name(), firsts, &method.name(), others))
+        Some(agreement(&first.name(), firsts, &variant.name(), others))
     }));
     lines.join("\n")
 }
 
-/// Returns all rows, ordered by the mutant's name and then by method.
-fn together(rows: &Rows) -> Vec<(SearchMethod, &Row)> {
-    let mut all: Vec<(SearchMethod, &Row)> =
-        rows.iter().flat_map(|(method, rows)| rows.iter().map(|row| (*method, row))).collect();
+/// Returns all rows, ordered by the mutant's name and then by variant.
+fn together(rows: &Rows) -> Vec<(Variant, &Row)> {
+    let mut all: Vec<(Variant, &Row)> =
+        rows.iter().flat_map(|(variant, rows)| rows.iter().map(|row| (*variant, row))).collect();
     all.sort_by(|a, b| (&a.1.name, a.0).cmp(&(&b.1.name, b.0)));
     all
 }
 
-/// Returns how many of the first method's findings another method has by the same guarantee, and the names of the
+/// Returns how many of the first variant's findings another variant has by the same guarantee, and the names of the
 /// others.
 fn agreement(first: &str, firsts: &[Row], name: &str, others: &[Row]) -> String {
     let of = |row: &Row| others.iter().find(|other| other.name == row.name);
@@ -57,12 +57,12 @@ fn agreement(first: &str, firsts: &[Row], name: &str, others: &[Row]) -> String 
     line
 }
 
-/// Summarizes the findings of a method and their cost, including that of searches without success.
-fn sum(method: SearchMethod, rows: &[Row]) -> String {
+/// Summarizes the findings of a variant and their cost, including that of searches without success.
+fn sum(variant: Variant, rows: &[Row]) -> String {
     let BoardSummary { mutants, found, .. } = BoardSummary::of(rows);
     let (trials, cpu_s) =
         (rows.iter().map(|row| row.trials).sum::<u64>(), rows.iter().map(|row| row.cpu_s).sum::<f64>());
-    format!("{}: {found} of {mutants} mutants found in {trials} trials, {cpu_s:.1} CPU s", method.name())
+    format!("{}: {found} of {mutants} mutants found in {trials} trials, {cpu_s:.1} CPU s", variant.name())
 }
 
 /// Formats all results as JSON.
@@ -80,9 +80,9 @@ pub fn json(rows: &Rows) -> serde_json::Result<String> {
     let found = |rows: &[Row]| rows.iter().filter(|row| row.found != SearchOutcome::No).count();
     let compared: Vec<Compared<'_>> = rows
         .iter()
-        .map(|(method, rows)| Compared {
-            backend: method.backend.name(),
-            policy: method.policy.name(),
+        .map(|(variant, rows)| Compared {
+            backend: variant.backend.name(),
+            policy: variant.policy.name(),
             found: found(rows),
             rows,
         })
@@ -100,15 +100,8 @@ mod tests {
     use std::collections::BTreeMap;
 
     fn row(name: &str, found_by: &[&str], trials: u64) -> Row {
-        let patch = Patch {
-            name: name.into(),
-            guarantees: vec!["C1".into()],
-            number: None,
-            source: "a test".into(),
-            scenario: "squall".into(),
-            mechanism: "none".into(),
-            files: vec![],
-        };
+        let patch =
+            Patch { name: name.into(), guarantees: vec!["C1".into()], scenario: "squall".into(), ..Patch::default() };
         let failed = found_by.iter().map(|name| String::from(*name)).collect();
         let brief = RunSummary {
             trials,
@@ -122,10 +115,10 @@ mod tests {
     }
 
     fn rows() -> Rows {
-        let method = |policy| SearchMethod { backend: Backend::Madsim, policy };
+        let variant = |policy| Variant { backend: Backend::Madsim, policy };
         BTreeMap::from([
-            (method(Policy::Swarm), vec![row("a", &["C1"], 30), row("b", &[], 400)]),
-            (method(Policy::Uniform), vec![row("a", &["C1"], 20), row("b", &["C7"], 90)]),
+            (variant(Policy::Swarm), vec![row("a", &["C1"], 30), row("b", &[], 400)]),
+            (variant(Policy::Uniform), vec![row("a", &["C1"], 20), row("b", &["C7"], 90)]),
         ])
     }
 

@@ -3,14 +3,14 @@
 //! ```text
 //! harness/mutants/patches/*.patch -> read, checked -> all planted in the copy -> one build -> compare hashes
 //!                                                                                         |
-//!   target/mutants/board.json, board.log <- found or not, by which guarantee <- per bug: run trials
+//!   target/mutants/board.json, board.log <- found or not, by which guarantee <- default search, then each bug alone
 //!                '-> table, exit code
 //! ```
 //!
 //! A bug is an arm beside the original block (`switch.rs`), and the environment of a process says which it has. So all
 //! bugs cost one build, and a build of the checkout has no trace of them.
 //!
-//! Each method to search, which is a policy in one of the simulators, has a board of its own. To compare methods, every
+//! Each policy in each of the simulators has a board of its own. To compare them, every
 //! bug is searched for by each of them.
 //!
 //! A test harness is worth as much as it finds. So there are harmless changes beside the bugs, as controls: a harness
@@ -19,30 +19,31 @@
 //! **Invariant:** a program runs only if it reports that it was built from exactly the files of the copy (`build-hash`
 //! against [`sources::hash`]); a stale binary is refused.
 
+mod alone;
 mod board;
 pub mod cargo;
+mod case;
 pub mod cli;
 mod compare;
 mod mirror;
 pub mod patch;
+mod run;
 mod search;
 pub mod sources;
 mod switch;
 
 use anstream::println;
 use anyhow::{Context, bail};
-use board::Board;
 pub use board::{BoardSummary, Row, SearchLimits};
 use cargo::Profile;
-use cli::{Mutants, Policy};
+use cli::{Method, Mutants, Policy};
 use mirror::Mirror;
 use patch::{Edit, Patch};
 use record::Backend;
-use search::{Pending, Search};
+use run::try_all;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, File};
-use std::io::Write as _;
+use std::fs;
 use std::path::{Path, PathBuf};
 use tabled::builder::Builder;
 use tabled::settings::object::Columns;
@@ -109,7 +110,14 @@ pub const CRASH: &str = "crash";
 
 /// The instructions for each mutant.
 #[derive(Clone, Copy, Debug)]
-struct SearchSetting {
+struct SearchSetting<'a> {
+    /// CPU time of the default search, in seconds.
+    search_s: u64,
+    methods: &'a [Method],
+    /// The set of fresh bugs, which get only the default search.
+    round: Option<u32>,
+    /// True to look for the trials that a missed bug changed, which may cost as much as its search.
+    explain: bool,
     effort: SearchLimits,
     jobs: Option<u16>,
     shrink: bool,
@@ -117,14 +125,14 @@ struct SearchSetting {
     resume: bool,
 }
 
-/// A method to search for mutants.
+/// A policy in a simulator.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-struct SearchMethod {
+struct Variant {
     backend: Backend,
     policy: Policy,
 }
 
-impl SearchMethod {
+impl Variant {
     /// Returns a short name.
     fn name(self) -> String {
         match self.backend {
@@ -133,7 +141,7 @@ impl SearchMethod {
         }
     }
 
-    /// Returns the name of a file or folder that only this method uses, in the folder of all mutants.
+    /// Returns the name of a file or folder that only this variant uses, in the folder of all mutants.
     fn named(self, stem: &str) -> String {
         if self == Self::default() { stem.to_owned() } else { format!("{stem}-{}", self.name()) }
     }
@@ -144,8 +152,8 @@ impl SearchMethod {
     }
 }
 
-/// The rows of mutants by method, in order of name.
-type Rows = BTreeMap<SearchMethod, Vec<Row>>;
+/// The rows of mutants by variant, in order of name.
+type Rows = BTreeMap<Variant, Vec<Row>>;
 
 /// Number of mutants by which policies are compared, unless some are named.
 const HARDEST: usize = 10;
@@ -170,22 +178,36 @@ pub fn mutants(arguments: &Mutants) -> anyhow::Result<Outcome> {
     }
     let all: Vec<Patch> = all.into_iter().filter_map(|(_, parsed)| parsed.ok()).collect();
     let mut patches = all.clone();
-    patches.retain(|patch| names.is_empty() || names.contains(&patch.name));
+    let is_chosen = |patch: &Patch| patch.round == arguments.round || (arguments.check && arguments.round.is_none());
+    patches.retain(|patch| if names.is_empty() { is_chosen(patch) } else { names.contains(&patch.name) });
+    if let Some(round) = arguments.round.filter(|_| patches.is_empty()) {
+        eprintln!("error: no patch in {FOLDER} has the line `Round: {round}`");
+        return Ok(Outcome::Usage);
+    }
     if arguments.check {
         println!("{}", catalogue(&patches));
         println!("{} mutants and {} controls are valid and apply", bugs(&patches), patches.len() - bugs(&patches));
         return Ok(Outcome::Good);
     }
     let effort = SearchLimits { seeds: arguments.seeds, budget_s: arguments.budget_s() };
-    let setting = SearchSetting { effort, jobs: arguments.jobs, shrink: arguments.shrink, resume: arguments.resume };
-    let methods = methods(arguments);
-    let cannot = retain(&mut patches, |patch| methods.iter().all(|method| method.can(patch)));
+    let setting = SearchSetting {
+        search_s: arguments.search_s(patches.len()),
+        methods: &arguments.methods,
+        round: arguments.round,
+        explain: !names.is_empty(),
+        effort,
+        jobs: arguments.jobs,
+        shrink: arguments.shrink,
+        resume: arguments.resume,
+    };
+    let variants = variants(arguments);
+    let cannot = retain(&mut patches, |patch| variants.iter().all(|variant| variant.can(patch)));
     if !cannot.is_empty() {
         eprintln!("skipped, because turmoil supports only the store: {}", cannot.join(", "));
     }
-    let mut rows = try_all(&root, &all, &patches, &methods, setting)?;
-    if let [method] = methods[..] {
-        let rows = rows.remove(&method).unwrap_or_default();
+    let mut rows = try_all(&root, &all, &patches, &variants, setting)?;
+    if let [variant] = variants[..] {
+        let rows = rows.remove(&variant).unwrap_or_default();
         let score = BoardSummary::of(&rows);
         println!("{}", if arguments.json { board::json(&rows, &score)? } else { board::table(&rows) });
         return Ok(if score.good() { Outcome::Good } else { Outcome::NotGood });
@@ -210,8 +232,8 @@ fn catalogue(patches: &[Patch]) -> String {
     format!("{table}\ncontrols: {}", controls.join(", "))
 }
 
-/// Returns the methods by which mutants are searched for.
-fn methods(arguments: &Mutants) -> Vec<SearchMethod> {
+/// Returns the variants by which mutants are searched for.
+fn variants(arguments: &Mutants) -> Vec<Variant> {
     let policies = if arguments.compare { &Policy::ALL[..] } else { &[arguments.policy] };
     let backends = match arguments.backend {
         cli::Backend::Madsim => &[Backend::Madsim][..],
@@ -220,7 +242,7 @@ fn methods(arguments: &Mutants) -> Vec<SearchMethod> {
     };
     backends
         .iter()
-        .flat_map(|backend| policies.iter().map(|policy| SearchMethod { backend: *backend, policy: *policy }))
+        .flat_map(|backend| policies.iter().map(|policy| Variant { backend: *backend, policy: *policy }))
         .collect()
 }
 
@@ -236,7 +258,7 @@ fn names_of(root: &Path, arguments: &Mutants) -> anyhow::Result<Vec<String>> {
     if !arguments.compare || !arguments.names.is_empty() {
         return Ok(arguments.names.clone());
     }
-    let path = board_of(root, SearchMethod::default());
+    let path = board_of(root, Variant::default());
     let mut names = board::hardest(&path, HARDEST)
         .context("no board to choose mutants from; name some, or create a board with: cargo trial mutants")?;
     names.retain(|name| root.join(FOLDER).join(format!("{name}.patch")).is_file());
@@ -246,99 +268,22 @@ fn names_of(root: &Path, arguments: &Mutants) -> anyhow::Result<Vec<String>> {
     Ok(names)
 }
 
-/// Returns the path of a method's board.
-fn board_of(root: &Path, method: SearchMethod) -> PathBuf {
-    root.join("target/mutants").join(method.named("board")).with_extension("json")
+/// Returns the path of a variant's board.
+fn board_of(root: &Path, variant: Variant) -> PathBuf {
+    root.join("target/mutants").join(variant.named("board")).with_extension("json")
 }
 
 /// Returns the folder for the failing trials of mutants.
-fn trials_of(root: &Path, method: SearchMethod) -> PathBuf {
-    root.join("target/mutants").join(method.named("trials"))
+fn trials_of(root: &Path, variant: Variant) -> PathBuf {
+    root.join("target/mutants").join(variant.named("trials"))
 }
 
-/// Tries `patches` with each method, in order. To resume, leaves out those for which a method's board has a result.
-fn try_all(
-    root: &Path,
-    all: &[Patch],
-    patches: &[Patch],
-    methods: &[SearchMethod],
-    setting: SearchSetting,
-) -> anyhow::Result<Rows> {
-    // The lock on the copy protects the boards and the log, too.
-    let mirror = Mirror::open(root, &root.join("target/mutants/copy"))?;
-    let mut log = ProgressLog::create(&root.join("target/mutants/board.log"))?;
-    let sources = source_hash(root)?;
-    let mut boards: BTreeMap<SearchMethod, Board> = BTreeMap::new();
-    for method in methods {
-        boards.insert(*method, Board::open(&board_of(root, *method), &sources)?);
-    }
-    let mut rows: Rows = methods.iter().map(|method| (*method, Vec::new())).collect();
-    let mut pending: Vec<Pending<'_>> = Vec::new();
-    let called = |name: &str, method: SearchMethod| match methods {
-        [_] => name.to_owned(),
-        _ => format!("{name}, {}", method.name()),
-    };
-    for patch in patches {
-        let hash = patch_hash(root, patch)?;
-        for (method, board) in &boards {
-            match board
-                .row(&patch.name, &hash)
-                .filter(|row| setting.resume && row.answers(setting.effort, setting.shrink))
-            {
-                Some(row) => {
-                    log.line(&format!("{}: {} (already on the board)", called(&row.name, *method), row.result()));
-                    rows.entry(*method).or_default().push(row.clone());
-                }
-                None => pending.push((patch, hash.clone(), *method)),
-            }
-        }
-    }
-    if pending.is_empty() {
-        return Ok(rows);
-    }
-    log.line(&format!("building one program with {} mutants", all.len()));
-    let program = build(root, &mirror, all)?;
-    let (count, mut finished) = (pending.len(), 0);
-    let mut done = |method: SearchMethod, row: Row| {
-        finished += 1;
-        let (name, result) = (called(&row.name, method), row.result());
-        log.line(&format!("{finished}/{count} {name}: {result} ({} trials, {:.1} CPU s)", row.trials, row.cpu_s));
-        row.broken.iter().for_each(|why| log.line(why));
-        rows.entry(method).or_default().push(row.clone());
-        boards.get_mut(&method).map_or(Ok(()), |board| board.add(row))
-    };
-    for (patch, hash, method) in &pending {
-        if let Some(why) = program.broken.get(&patch.name) {
-            done(*method, Row::broken(patch, hash, setting.effort, why.clone()))?;
-        }
-    }
-    pending.retain(|(patch, ..)| !program.broken.contains_key(&patch.name));
-    Search::new(root, &program.path, setting, pending.len()).run_all(&pending, done)?;
-    rows.values_mut().for_each(|rows| rows.sort_by(|a, b| a.name.cmp(&b.name)));
-    Ok(rows)
-}
-
-/// The progress of a board, on standard error and in a file.
-struct ProgressLog(File);
-
-impl ProgressLog {
-    fn create(path: &Path) -> anyhow::Result<Self> {
-        File::create(path).map(Self).with_context(|| format!("cannot write {}", path.display()))
-    }
-
-    fn line(&mut self, text: &str) {
-        eprintln!("{text}");
-        // A full disk must not end a board whose results can still be printed.
-        let _ = writeln!(self.0, "{text}");
-    }
-}
-
-/// Returns the names of all mutants and controls.
+/// Returns the names of all mutants and controls, except those of rounds.
 ///
 /// # Errors
 /// Fails outside of a checkout, or if a patch is invalid.
 pub fn names() -> anyhow::Result<Vec<String>> {
-    Ok(all(&cargo::root()?)?.into_iter().map(|patch| patch.name).collect())
+    Ok(all(&cargo::root()?)?.into_iter().filter(|patch| patch.round.is_none()).map(|patch| patch.name).collect())
 }
 
 /// Tries one mutant.
@@ -349,8 +294,19 @@ pub fn one(name: &str, effort: SearchLimits, jobs: Option<u16>) -> anyhow::Resul
     let root = cargo::root()?;
     let all = all(&root)?;
     let patch = all.iter().find(|patch| patch.name == name).with_context(|| format!("no mutant is named {name}"))?;
-    let setting = SearchSetting { effort, jobs, shrink: false, resume: false };
-    let rows = try_all(&root, &all, std::slice::from_ref(patch), &[SearchMethod::default()], setting)?;
+    let search_s = cli::MUTANT_SEARCH_S.min(effort.budget_s / 2);
+    let effort = SearchLimits { budget_s: effort.budget_s - search_s, ..effort };
+    let setting = SearchSetting {
+        search_s,
+        methods: &Method::ALL,
+        round: None,
+        explain: true,
+        effort,
+        jobs,
+        shrink: false,
+        resume: false,
+    };
+    let rows = try_all(&root, &all, std::slice::from_ref(patch), &[Variant::default()], setting)?;
     rows.into_values().flatten().next().with_context(|| format!("{name} has no result"))
 }
 
@@ -423,7 +379,9 @@ fn problems(root: &Path, patches: &[Read]) -> anyhow::Result<Vec<String>> {
 }
 
 fn unknown_guarantees(patch: &Patch) -> Option<String> {
-    let known = |name: &String| name == CRASH || record::GUARANTEES.iter().any(|it| it.id.to_string() == *name);
+    let known = |name: &String| {
+        name == CRASH || name == patch::ANY || record::GUARANTEES.iter().any(|it| it.id.to_string() == *name)
+    };
     let unknown = patch.guarantees.iter().find(|name| !known(name))?;
     Some(format!("{}: unknown guarantee {unknown}", patch.name))
 }
@@ -455,6 +413,7 @@ fn texts_below(root: &Path) -> anyhow::Result<Vec<(String, String)>> {
 /// A program with all mutants.
 struct Planted {
     path: PathBuf,
+    overlaps: switch::Overlaps,
     /// The mutants that it lacks, because they do not compile, each with what the compiler says.
     broken: BTreeMap<String, String>,
 }
@@ -464,12 +423,12 @@ fn build(root: &Path, mirror: &Mirror, patches: &[Patch]) -> anyhow::Result<Plan
     let mut broken: BTreeMap<String, String> = BTreeMap::new();
     loop {
         let rest: Vec<Patch> = patches.iter().filter(|patch| !broken.contains_key(&patch.name)).cloned().collect();
-        let files = planted(root, &rest).map_err(anyhow::Error::msg)?;
+        let (files, overlaps) = planted(root, &rest).map_err(anyhow::Error::msg)?;
         mirror.sync(&files)?;
         let error = match cargo::build_seatrial(mirror.path(), Profile::Trial, &root.join("target/mutants/target")) {
             Ok(path) => {
                 confirm(mirror, &path)?;
-                return Ok(Planted { path, broken });
+                return Ok(Planted { path, overlaps, broken });
             }
             Err(error) => error,
         };
@@ -511,7 +470,7 @@ fn confirm(mirror: &Mirror, program: &Path) -> anyhow::Result<()> {
 }
 
 /// Returns the files in which these mutants are planted, by their path from the root. The error is one sentence.
-fn planted(root: &Path, patches: &[Patch]) -> Result<BTreeMap<String, String>, String> {
+fn planted(root: &Path, patches: &[Patch]) -> Result<(BTreeMap<String, String>, switch::Overlaps), String> {
     let original =
         |path: &str| fs::read_to_string(root.join(path)).map_err(|error| format!("cannot read {path}: {error}"));
     let mut changes: BTreeMap<&str, Vec<(&str, Vec<Edit>)>> = BTreeMap::new();
@@ -521,10 +480,10 @@ fn planted(root: &Path, patches: &[Patch]) -> Result<BTreeMap<String, String>, S
             changes.entry(&file.path).or_default().push((&patch.name, edits));
         }
     }
-    let mut planted = BTreeMap::new();
+    let (mut planted, mut overlaps) = (BTreeMap::new(), switch::Overlaps::new());
     let mut crates = BTreeSet::new();
     for (path, changes) in changes {
-        let text = switch::plant(&original(path)?, &changes).map_err(|why| format!("{why} ({path})"))?;
+        let text = switch::plant(&original(path)?, &changes, &mut overlaps).map_err(|why| format!("{why} ({path})"))?;
         planted.insert(path.to_owned(), text);
         crates.extend(path.split_once("/src/").map(|(folder, _)| format!("{folder}/src/lib.rs")));
     }
@@ -532,7 +491,7 @@ fn planted(root: &Path, patches: &[Patch]) -> Result<BTreeMap<String, String>, S
         let text = planted.remove(&path).map_or_else(|| original(&path), Ok)?;
         planted.insert(path, text + &switch::module());
     }
-    Ok(planted)
+    Ok((planted, overlaps))
 }
 
 #[cfg(test)]

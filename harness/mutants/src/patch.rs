@@ -1,10 +1,11 @@
 //! Planted bugs as patches, which are parsed, limited in size, and applied strictly.
 //!
 //! ```text
-//! Guarantee: C1, C2          guarantees of which any may find it; `none` for a change that must not be found
+//! Guarantee: C1, C2          guarantees that should find it, or `any`; `none` for a change that must not be found
 //! Number: 5                  optional; shown in listings
 //! Source: etcd#7331          a real bug of this kind
-//! Scenario: squall           the scenario that has to find it; `store` by default
+//! Scenario: cloud            optional; tried if the default search misses it
+//! Round: 7                   optional; the set of fresh bugs that it belongs to
 //! Mechanism: a sentence about what the change does
 //!
 //! --- a/cluster/raft/src/lib.rs
@@ -20,11 +21,17 @@ use std::ops::Range;
 /// Scenario of a store alone.
 pub const STORE: &str = "store";
 
+/// Folders with the code that a trial of a store alone can reach.
+pub const STORE_FOLDERS: [&str; 3] = ["cluster/raft/", "cluster/rt/", "cluster/store/"];
+
+/// Stands for every guarantee in a header.
+pub const ANY: &str = "any";
+
 /// Maximum number of lines that a patch adds and removes: a planted bug is a slip, not a rewrite.
 pub const MAX_CHANGED_LINES: usize = 15;
 
 /// A patch of the board.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Patch {
     /// Name of the file, without `.patch`.
     pub name: String,
@@ -32,9 +39,11 @@ pub struct Patch {
     pub guarantees: Vec<String>,
     /// An optional number that listings show.
     pub number: Option<u32>,
+    /// The set of fresh bugs that it belongs to.
+    pub round: Option<u32>,
     /// A real bug of this kind.
     pub source: String,
-    /// Scenario whose trials have to find it.
+    /// Scenario in which it is tried alone if the default search misses it.
     pub scenario: String,
     /// Description of the change.
     pub mechanism: String,
@@ -42,6 +51,11 @@ pub struct Patch {
 }
 
 impl Patch {
+    /// Returns how many of its files belong to the store.
+    pub(crate) fn store_files(&self) -> usize {
+        self.files.iter().filter(|file| STORE_FOLDERS.iter().any(|folder| file.path.starts_with(folder))).count()
+    }
+
     /// Returns whether it is a control, which nothing may flag.
     pub fn is_control(&self) -> bool {
         self.guarantees.is_empty()
@@ -118,19 +132,25 @@ pub fn parse(name: &str, text: &str) -> Result<Patch, String> {
         "none" => Vec::new(),
         some => some.split(',').map(|it| it.trim().to_owned()).collect(),
     };
-    let number = match field("Number") {
-        Err(_) => None,
-        Ok(text) => Some(text.parse().map_err(|_| format!("`Number: {text}` is not a number"))?),
+    let number = |key: &str| {
+        field(key)
+            .ok()
+            .map(|text| text.parse::<u32>().map_err(|_| format!("`{key}: {text}` is not a number")))
+            .transpose()
     };
-    let patch = Patch {
+    let mut patch = Patch {
         name: name.to_owned(),
         guarantees,
-        number,
+        number: number("Number")?,
+        round: number("Round")?,
         source: field("Source")?,
-        scenario: field("Scenario").unwrap_or_else(|_| STORE.to_owned()),
+        scenario: field("Scenario").unwrap_or_default(),
         mechanism: field("Mechanism")?,
         files: parse_files(body)?,
     };
+    if patch.scenario.is_empty() {
+        patch.scenario = if patch.store_files() == patch.files.len() { STORE } else { "squall" }.to_owned();
+    }
     let changed: usize = patch.files.iter().flat_map(|file| &file.hunks).map(Hunk::changed).sum();
     if changed == 0 {
         return Err("the patch changes nothing".into());

@@ -1,187 +1,374 @@
-//! Runs the program with all mutants: with one of them, or with none for comparison.
+//! The default search, in which many bugs share each run.
 //!
-//! A bug that no trial found may never have been reached, or may have changed nothing that a guarantee is about. So the
-//! logs of its trials are compared with those of the same seeds without it. And a failure counts as a find only if its seed
-//! holds without the bug, or one false alarm would find every bug of its scenario.
+//! ```text
+//! for each method, cheapest first:   next case, with the bugs that are left ── holds ──▶ next case
+//!                                      │ fails, and holds without bugs
+//!                                    bisect the bugs that it reached ── one fails alone ──▶ found; repeat the case
+//!                                      │ none does
+//!                                    next case, with fewer bugs
+//! ```
+//!
+//! **Invariant:** a bug is found only by a case that fails with it alone and holds without it
+//! (`only_a_bug_that_fails_alone_is_found`).
 
-use crate::board::{Row, SearchOutcome};
-use crate::cli;
+use crate::case::{Case, HANG, Run};
+use crate::cli::Method;
 use crate::patch::Patch;
-use crate::{RunSummary, SearchLimits, SearchMethod, SearchSetting, switch, trials_of};
-use anyhow::Context;
-use record::Case;
-use std::collections::BTreeMap;
-use std::path::Path;
-use std::process::{Command, Stdio};
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, PoisonError, mpsc};
-use std::{fs, iter, thread};
+use crate::{RunSummary, switch};
+use anyhow::Result;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// Maximum number of smaller trials for shrinking one. The largest reductions need only a few dozen.
-const SHRINK_TRIES: u32 = 120;
+/// Number of bugs in a method's first run. Hundreds at once would leave no working cluster.
+const FIRST_GROUP: usize = 48;
 
-/// Number of changed trials that are named for a survivor. Finding all of them would cost as much as its search.
-const MOST_CHANGED: usize = 5;
+/// A single bug gets this many times the method's limit, because its hang counts as a find.
+const ALONE_TIMES: f64 = 4.0;
 
-/// A search to do: a patch, its hash, and the method.
-pub type Pending<'a> = (&'a Patch, String, SearchMethod);
+/// CPU seconds by which a bisection may exceed its method's share.
+const OVERTIME_S: f64 = 20.0;
 
-/// Trials of one program.
-pub struct Search<'a> {
-    root: &'a Path,
-    program: &'a Path,
-    setting: SearchSetting,
-    /// Number of searches that run at once, and of workers for each.
-    shares: (usize, usize),
-    /// Results of trials without any bug, by method, scenario and seed.
-    originals: Mutex<BTreeMap<(SearchMethod, String, u64), RunSummary>>,
+/// Factor by which a bug is more suspect if its patch names a guarantee that failed. It affects only the bisection's order.
+const NAMED_WEIGHT: f64 = 60.0;
+
+/// Number of suspects that are tried alone if a bisection loses the failure. Other bugs shift the timing of a race.
+const LAST_SUSPECTS: usize = 3;
+
+/// Number of cases in a row that fail without bugs, after which a method is given up.
+const MOST_UNSOUND: u32 = 10;
+
+/// Progress of a search.
+pub enum Event<'a> {
+    /// The summary has the failures of the bug alone, the runs that it shared, and the search's CPU time so far.
+    Found(&'a Patch, &'a Case, &'a RunSummary),
+    Note(String),
 }
 
-impl<'a> Search<'a> {
-    /// Creates the searches of a board that has `count` to do.
-    pub fn new(root: &'a Path, program: &'a Path, setting: SearchSetting, count: usize) -> Self {
-        Self { root, program, setting, shares: shares(cli::jobs(setting.jobs), count), originals: Mutex::default() }
+/// Runs a case with these bugs and this limit of CPU seconds.
+type RunCase<'a> = dyn Fn(&Case, &[&str], f64) -> Result<Run> + Sync + 'a;
+
+/// A search for a set of bugs.
+pub struct Search<'a> {
+    pub bugs: &'a [&'a Patch],
+    pub overlaps: &'a switch::Overlaps,
+    pub jobs: usize,
+    pub run: &'a RunCase<'a>,
+    pub report: &'a (dyn Fn(Event<'_>) -> Result<()> + Sync),
+}
+
+/// The results of a search so far.
+#[derive(Default)]
+pub struct Totals {
+    pub cpu_s: f64,
+    /// The failures of each bug that was found.
+    pub found: BTreeMap<String, Vec<String>>,
+    /// For each bug, the number of runs that had it and reached it.
+    pub runs: BTreeMap<String, u64>,
+}
+
+impl Search<'_> {
+    /// Searches until all bugs are found or the CPU time is spent. Bisections count towards it.
+    pub fn spend(&self, methods: &[Method], budget_s: f64) -> Result<Totals> {
+        let mut totals = Totals::default();
+        for (index, &method) in methods.iter().enumerate() {
+            let share = method.share() / methods[index..].iter().map(|it| it.share()).sum::<f64>();
+            let (begun_s, found) = (totals.cpu_s, totals.found.len());
+            let mut left = self.bugs.to_vec();
+            left.retain(|bug| !totals.found.contains_key(&bug.name) && method.can_reach(bug));
+            if left.is_empty() || begun_s >= budget_s {
+                continue;
+            }
+            let state = Mutex::new(State { totals, left, group_size: FIRST_GROUP, ..State::default() });
+            let stage = Stage { search: self, method, until_s: begun_s + share * (budget_s - begun_s), state };
+            stage.run_all()?;
+            totals = std::mem::take(&mut stage.state().totals);
+            let (found, cases, cpu_s) = (totals.found.len() - found, stage.state().seed, totals.cpu_s - begun_s);
+            (self.report)(Event::Note(format!("{}: {found} found in {cases} cases, {cpu_s:.0} CPU s", method.name())))?;
+        }
+        Ok(totals)
+    }
+}
+
+/// The part of a search that uses one method.
+struct Stage<'a> {
+    search: &'a Search<'a>,
+    method: Method,
+    until_s: f64,
+    state: Mutex<State<'a>>,
+}
+
+#[derive(Default)]
+struct State<'a> {
+    totals: Totals,
+    /// The bugs to look for, first those that have waited longest for a run.
+    left: Vec<&'a Patch>,
+    group_size: usize,
+    /// The last seed that was handed out.
+    seed: u64,
+    /// True once all recordings have run.
+    is_exhausted: bool,
+    /// Recordings, with the bugs that they reach and have not had yet.
+    unfinished: VecDeque<(u64, Vec<&'a Patch>)>,
+    /// For each bug, the number of runs that reached it and held.
+    passes: BTreeMap<&'a str, u32>,
+    /// For each case that ran without bugs, the time of its longest simulation if it held.
+    clean: BTreeMap<Case, Option<f64>>,
+    unsound_in_a_row: u32,
+}
+
+fn has(bugs: &[&Patch], bug: &Patch) -> bool {
+    bugs.iter().any(|it| it.name == bug.name)
+}
+
+fn reached<'a>(bugs: &[&'a Patch], run: &Run) -> Vec<&'a Patch> {
+    bugs.iter().copied().filter(|bug| run.reached.contains(&bug.name)).collect()
+}
+
+fn names<'a>(bugs: &[&'a Patch]) -> Vec<&'a str> {
+    bugs.iter().map(|bug| bug.name.as_str()).collect()
+}
+
+impl<'a> Stage<'a> {
+    fn state(&self) -> MutexGuard<'_, State<'a>> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Does the searches side by side, and passes each result to `done` as it comes.
-    ///
-    /// # Errors
-    /// Fails if the program cannot be run or writes no result, or if `done` fails. Searches that have begun end first.
-    pub fn run_all(
-        &self,
-        pending: &[Pending<'_>],
-        mut done: impl FnMut(SearchMethod, Row) -> anyhow::Result<()>,
-    ) -> anyhow::Result<()> {
-        let next = AtomicUsize::new(0);
-        thread::scope(|scope| {
-            let (sender, results) = mpsc::sync_channel(0);
-            for _ in 0..self.shares.0 {
-                let sender = sender.clone();
-                let taken = iter::from_fn(|| pending.get(next.fetch_add(1, Ordering::Relaxed)));
-                let mut rows = taken.map(|(patch, hash, method)| (*method, self.run(patch, hash, *method)));
-                scope.spawn(move || rows.try_for_each(|row| sender.send(row).ok()));
-            }
-            drop(sender);
-            results.into_iter().try_for_each(|(method, row)| done(method, row?))
+    fn note(&self, case: &Case, text: &str) -> Result<()> {
+        (self.search.report)(Event::Note(format!("`{}` {text}", case.arguments())))
+    }
+
+    fn run_all(&self) -> Result<()> {
+        let case = |seed| Case { method: self.method, seed, part: None };
+        let work = || std::iter::from_fn(|| self.next()).try_for_each(|(seed, bugs)| self.try_case(&case(seed), bugs));
+        std::thread::scope(|scope| {
+            let threads: Vec<_> = (0..self.search.jobs).map(|_| scope.spawn(work)).collect();
+            threads.into_iter().try_for_each(|it| it.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
         })
     }
 
-    /// Searches for a mutant with one method.
-    fn run(&self, patch: &Patch, hash: &str, method: SearchMethod) -> anyhow::Result<Row> {
-        let folder = trials_of(self.root, method).join(&patch.name);
-        let reached = folder.join("reached");
-        // A file of an earlier search would say that this one reached the bug.
-        let _ = fs::remove_file(&reached);
-        let mut command = self.command(&patch.scenario, method, &folder);
-        command.env(switch::BUG, &patch.name).env(switch::REACHED, &reached).arg("--until-failure");
-        let SearchLimits { seeds, budget_s } = self.setting.effort;
-        command.args(["--seeds", &seeds.to_string(), "--budget", &budget_s.to_string()]);
-        let summary = finish(command, &folder)?;
-        if let Some(seed) = summary.trial.as_ref().and_then(|trial| trial.parse().ok()) {
-            let failed = self.original(patch, method, seed)?.failed.join(", ");
-            if !failed.is_empty() {
-                let why =
-                    format!("seed {seed} of {} fails without any mutant ({failed}); fix that first", patch.scenario);
-                return Ok(Row::broken(patch, hash, self.setting.effort, why));
+    fn is_over(&self) -> bool {
+        let state = self.state();
+        state.totals.cpu_s >= self.until_s || state.left.is_empty() || state.unsound_in_a_row >= MOST_UNSOUND
+    }
+
+    fn next(&self) -> Option<(u64, Vec<&'a Patch>)> {
+        let mut state = (!self.is_over()).then(|| self.state())?;
+        if state.is_exhausted {
+            return state.unfinished.pop_front();
+        }
+        state.seed += 1;
+        Some((state.seed, state.left.clone()))
+    }
+
+    /// Repeats a case for as long as it finds some of these bugs.
+    fn try_case(&self, case: &Case, mut bugs: Vec<&'a Patch>) -> Result<()> {
+        while !self.is_over() {
+            let group = self.group(&bugs);
+            if group.is_empty() {
+                break;
+            }
+            let run = self.run(case, &group)?;
+            if run.holds() {
+                let mut state = self.state();
+                state.group_size = (2 * state.group_size).min(self.search.bugs.len());
+                state.is_exhausted |= self.method == Method::Kubernetes && run.summary.trials == 0;
+            } else {
+                let part = run.summary.trial.clone().filter(|_| self.method == Method::Disturbance);
+                let failed = Case { part, ..case.clone() };
+                let Some(clean_s) = self.without_bugs(&failed)? else { break };
+                // The case is slow by itself.
+                if run.summary.failed == [HANG] && 2.0 * clean_s > self.method.limit_s() {
+                    break;
+                }
+                if self.attribute(&failed, &group, &run)? {
+                    continue;
+                }
+                self.state().group_size = group.len().div_ceil(2);
+            }
+            if self.method == Method::Kubernetes {
+                bugs.retain(|bug| run.reached.contains(&bug.name) && !has(&group, bug));
+                self.state().unfinished.push_back((case.seed, bugs));
+            }
+            break;
+        }
+        Ok(())
+    }
+
+    /// Chooses the bugs of a run. Bugs whose blocks overlap would hide each other, so they take turns.
+    fn group(&self, bugs: &[&'a Patch]) -> Vec<&'a Patch> {
+        let mut state = self.state();
+        let (mut group, mut hidden) = (Vec::new(), BTreeSet::<&String>::new());
+        for &bug in &state.left {
+            if group.len() < state.group_size && has(bugs, bug) && !hidden.contains(&bug.name) {
+                hidden.extend(self.search.overlaps.get(&bug.name).into_iter().flatten());
+                group.push(bug);
             }
         }
-        let mut row = Row::tried(patch, hash, self.setting.effort, &summary);
-        row.reached = reached.is_file();
-        if row.is_missed() && row.reached {
-            row.changed = self.changed(patch, method, &summary.logs)?;
-        }
-        if self.setting.shrink
-            && let (Some(trial), Some(what), SearchOutcome::Expected | SearchOutcome::Otherwise) =
-                (&summary.trial, row.telling(), row.found)
-        {
-            row.shrunk_to = self.shrink(patch, &folder, trial, &what)?;
-        }
-        Ok(row)
+        state.left.sort_by_cached_key(|bug| has(&group, bug));
+        group
     }
 
-    /// Returns the first seeds whose log differs from that without any bug.
-    fn changed(&self, patch: &Patch, method: SearchMethod, logs: &BTreeMap<u64, u64>) -> anyhow::Result<Vec<u64>> {
-        let mut changed = Vec::new();
-        for (seed, log) in logs {
-            if changed.len() < MOST_CHANGED && self.original(patch, method, *seed)?.logs.get(seed) != Some(log) {
-                changed.push(*seed);
+    /// Looks for the causes of a failure. Returns whether any bug of the group has left the search.
+    fn attribute(&self, case: &Case, group: &[&'a Patch], run: &Run) -> Result<bool> {
+        let mut failed = run.summary.failed.clone();
+        let mut suspects = reached(group, run);
+        while self.bisect(case, suspects.clone(), &failed)? && !self.is_over() {
+            // The same run may show further bugs by other guarantees.
+            let state = self.state();
+            let explained: Vec<_> =
+                group.iter().filter_map(|bug| state.totals.found.get(&bug.name)).flatten().collect();
+            failed.retain(|it| !explained.contains(&it));
+            suspects
+                .retain(|bug| has(&state.left, bug) && bug.guarantees.first().is_some_and(|it| failed.contains(it)));
+        }
+        let state = self.state();
+        Ok(group.iter().any(|bug| !has(&state.left, bug)))
+    }
+
+    /// Narrows a failure down to one bug. Returns whether one was found, here or by another thread.
+    fn bisect(&self, case: &Case, mut suspects: Vec<&'a Patch>, failed: &[String]) -> Result<bool> {
+        let (mut failed, mut untried) = (failed.to_vec(), suspects.clone());
+        let mut smallest = suspects.clone();
+        let mut last_tries = 0..LAST_SUSPECTS;
+        loop {
+            let state = self.state();
+            let mut known = smallest.iter().filter_map(|bug| state.totals.found.get(&bug.name)).flatten();
+            if known.any(|it| failed.contains(it)) {
+                return Ok(true);
+            }
+            suspects.retain(|bug| has(&state.left, bug));
+            untried.retain(|bug| has(&state.left, bug) && has(&smallest, bug));
+            let half: Vec<_> = if state.totals.cpu_s > self.until_s + OVERTIME_S {
+                break;
+            } else if !suspects.is_empty() {
+                let count = state.likelier_half(&mut suspects, &failed);
+                suspects.drain(..count).collect()
+            } else if !untried.is_empty() && last_tries.next().is_some() {
+                state.likelier_half(&mut untried, &failed);
+                vec![untried[0]]
+            } else {
+                break;
+            };
+            drop(state);
+            let run = self.run(case, &half)?;
+            match half[..] {
+                [bug] if !run.holds() => return self.found(bug, case, run.summary).map(|()| true),
+                [bug] if failed == [HANG] && run.longest_s > self.method.limit_s() => {
+                    self.state().left.retain(|it| it.name != bug.name);
+                    return self
+                        .note(case, &format!("is slow with {}, which this method now skips", bug.name))
+                        .map(|()| false);
+                }
+                [bug] => untried.retain(|it| it.name != bug.name),
+                _ if run.holds() => {}
+                _ => {
+                    suspects = reached(&half, &run);
+                    (smallest, failed) = (suspects.clone(), run.summary.failed);
+                }
             }
         }
-        Ok(changed)
+        if !smallest.is_empty() {
+            let (failed, names) = (failed.join(", "), names(&smallest).join(","));
+            self.note(case, &format!("fails ({failed}), and no single bug was confirmed; suspects: {names}"))?;
+        }
+        Ok(false)
     }
 
-    /// Returns the result of a trial of the patch's scenario without any bug.
-    fn original(&self, patch: &Patch, method: SearchMethod, seed: u64) -> anyhow::Result<RunSummary> {
-        let originals = || self.originals.lock().unwrap_or_else(PoisonError::into_inner);
-        let key = (method, patch.scenario.clone(), seed);
-        if let Some(known) = originals().get(&key) {
-            return Ok(known.clone());
+    fn found(&self, bug: &Patch, case: &Case, summary: RunSummary) -> Result<()> {
+        let mut state = self.state();
+        state.left.retain(|it| it.name != bug.name);
+        if state.totals.found.insert(bug.name.clone(), summary.failed.clone()).is_some() {
+            return Ok(());
         }
-        let folder = trials_of(self.root, method).join(&patch.name).join("original");
-        let mut command = self.command(&patch.scenario, method, &folder);
-        command.env_remove(switch::BUG).args(["--seed", &seed.to_string(), "--seeds", "1"]);
-        let summary = finish(command, &folder)?;
-        originals().insert(key, summary.clone());
-        Ok(summary)
+        let trials = state.totals.runs.get(&bug.name).copied().unwrap_or(0);
+        let summary = RunSummary { trials, cpu_s: state.totals.cpu_s, ..summary };
+        drop(state);
+        (self.search.report)(Event::Found(bug, case, &summary))
     }
 
-    /// Returns the command for trials whose results go to `folder`.
-    fn command(&self, scenario: &str, method: SearchMethod, folder: &Path) -> Command {
-        let mut command = Command::new(self.program);
-        // The scenario may be a file in the checkout.
-        command.current_dir(self.root).args(["run", "--scenario", scenario]);
-        command.args(["--policy", method.policy.name(), "--backend", method.backend.name()]);
-        command.args(["--jobs", &self.shares.1.to_string()]).arg("--out").arg(folder);
-        command
+    /// Returns the time of the longest simulation of a case without bugs, or `None` if it fails.
+    fn without_bugs(&self, case: &Case) -> Result<Option<f64>> {
+        if let Some(known) = self.state().clean.get(case) {
+            return Ok(*known);
+        }
+        let run = self.run(case, &[])?;
+        self.state().clean.insert(case.clone(), run.holds().then_some(run.longest_s));
+        if !run.holds() {
+            self.state().unsound_in_a_row += 1;
+            self.note(case, &format!("FAILS WITHOUT ANY MUTANT ({}), and is skipped", run.summary.failed.join(", ")))?;
+        }
+        Ok(run.holds().then_some(run.longest_s))
     }
 
-    /// Shrinks a failing trial, and returns the number of faults that are left. Returns `None` if the trial has left no
-    /// record or does not fail again.
-    fn shrink(&self, patch: &Patch, folder: &Path, trial: &str, what: &str) -> anyhow::Result<Option<usize>> {
-        let record = folder.join(format!("{trial}.json"));
-        if !record.is_file() {
-            return Ok(None);
+    fn run(&self, case: &Case, bugs: &[&'a Patch]) -> Result<Run> {
+        let limit_s = self.method.limit_s() * if bugs.len() == 1 { ALONE_TIMES } else { 1.0 };
+        let run = (self.search.run)(case, &names(bugs), limit_s)?;
+        let mut state = self.state();
+        state.totals.cpu_s += run.summary.cpu_s;
+        for bug in reached(bugs, &run) {
+            *state.totals.runs.entry(bug.name.clone()).or_default() += 1;
+            *state.passes.entry(&bug.name).or_default() += u32::from(run.holds());
         }
-        let small = folder.join(format!("{trial}.toml"));
-        let mut command = Command::new(self.program);
-        command.env(switch::BUG, &patch.name);
-        command.arg("shrink").arg(&record).arg("--out").arg(&small);
-        command.args(["--guarantee", what, "--tries", &SHRINK_TRIES.to_string(), "--jobs", &self.shares.1.to_string()]);
-        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-        let status = command.status().with_context(|| format!("cannot run {}", self.program.display()))?;
-        if !status.success() {
-            return Ok(None);
+        if run.holds() && case.part.is_none() {
+            state.unsound_in_a_row = 0;
         }
-        let case = Case::read(&small).with_context(|| format!("{} did not write a trial", self.program.display()))?;
-        Ok(Some(case.faults.len()))
+        Ok(run)
     }
 }
 
-/// Divides `jobs` workers among `count` searches: returns how many run at once, and the workers of each. Most bugs show in their
-/// first trial, which makes a second worker's trial useless, so a search gets several only if there are too few searches.
-fn shares(jobs: usize, count: usize) -> (usize, usize) {
-    let at_once = count.clamp(1, jobs);
-    (at_once, jobs / at_once)
-}
-
-/// Runs the trials of `command`, and returns their short result.
-fn finish(mut command: Command, folder: &Path) -> anyhow::Result<RunSummary> {
-    let brief = folder.join("brief.json");
-    fs::create_dir_all(folder).with_context(|| format!("cannot create {}", folder.display()))?;
-    command.arg("--brief").arg(&brief).stdin(Stdio::null()).stdout(Stdio::null());
-    let status = command.status().with_context(|| format!("cannot run {}", command.get_program().display()))?;
-    let text = fs::read(&brief).with_context(|| format!("{command:?} did not write a result ({status})"))?;
-    // The next run must not find this result.
-    fs::remove_file(&brief).with_context(|| format!("cannot remove {}", brief.display()))?;
-    serde_json::from_slice(&text).with_context(|| format!("cannot read {}", brief.display()))
+impl State<'_> {
+    /// Sorts suspects, the likeliest first, and returns how many of them have about half of the likelihood.
+    fn likelier_half(&self, suspects: &mut [&Patch], failed: &[String]) -> usize {
+        let weight = |bug: &Patch| {
+            let named = bug.guarantees.iter().filter(|it| failed.contains(it)).count() as f64;
+            let passes = self.passes.get(bug.name.as_str()).copied().unwrap_or(0);
+            (1.0 + NAMED_WEIGHT * named / bug.guarantees.len().max(1) as f64) / f64::from(1 + passes)
+        };
+        suspects.sort_by(|a, b| weight(b).total_cmp(&weight(a)));
+        let mut room = suspects.iter().map(|bug| weight(bug)).sum::<f64>() / 2.0;
+        let fits = |bug: &&&Patch| {
+            room -= weight(bug);
+            room >= 0.0
+        };
+        suspects.iter().take_while(fits).count().max(1)
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    /// Searches for the bugs `0` to `39`, of which `0` hides `1`, in runs of one second. Returns the finds.
+    fn finds(method: Method, failure: fn(u64, &[&str]) -> Option<&'static str>) -> String {
+        let patches: Vec<Patch> = (0..40).map(|it| Patch { name: it.to_string(), ..Patch::default() }).collect();
+        let run = |case: &Case, bugs: &[&str], limit_s| {
+            assert!(!(bugs.contains(&"0") && bugs.contains(&"1")));
+            let failed: Vec<String> = failure(case.seed, bugs).into_iter().map(String::from).collect();
+            let longest_s = if failed == [HANG] { limit_s } else { 0.0 };
+            let summary = RunSummary { trials: (case.seed <= 20).into(), cpu_s: 1.0, failed, ..RunSummary::default() };
+            Ok(Run { summary, reached: patches.iter().map(|it| it.name.clone()).collect(), longest_s })
+        };
+        let overlaps = &[("0", "1"), ("1", "0")].map(|(a, b)| (a.to_owned(), BTreeSet::from([b.to_owned()]))).into();
+        let bugs: Vec<&Patch> = patches.iter().collect();
+        let search = Search { bugs: &bugs, overlaps, jobs: 1, run: &run, report: &|_| Ok(()) };
+        let totals = search.spend(&[method], 300.0).unwrap();
+        assert!(totals.cpu_s < 320.0);
+        totals.found.into_keys().collect::<Vec<_>>().join(" ")
+    }
+
     #[test]
-    fn a_search_gets_several_workers_only_if_there_are_few_searches() {
-        assert_eq!([179, 8, 3, 1, 0].map(|count| shares(8, count)), [(8, 1), (8, 1), (3, 2), (1, 8), (1, 8)]);
+    fn only_a_bug_that_fails_alone_is_found() {
+        let found = finds(Method::Squall, |seed, bugs| {
+            let on = |bug| bugs.contains(&bug);
+            let fails = seed == 2 || (on("3") && on("30")) || (on("17") && seed > 4);
+            on("8").then_some(HANG).or(fails.then_some("C1"))
+        });
+        assert_eq!(found, "17 8");
+    }
+
+    #[test]
+    fn every_bug_meets_every_recording() {
+        assert_eq!(finds(Method::Kubernetes, |seed, bugs| (seed == 7 && bugs.contains(&"0")).then_some("C82")), "0");
+        assert_eq!(finds(Method::Kubernetes, |seed, bugs| (seed == 7 && bugs.contains(&"1")).then_some("C82")), "1");
     }
 }

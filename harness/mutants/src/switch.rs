@@ -1,8 +1,8 @@
 //! Compiles many bugs into one program, of which each process has those that its environment names.
 //!
 //! ```text
-//! fn vote(&mut self) {            fn vote(&mut self) { match crate::planted::bug(&["vote-not-persisted"]) {
-//!     self.write(term);      ->       "vote-not-persisted" => { crate::planted::reached(); self.answer() }
+//! fn vote(&mut self) {            fn vote(&mut self) { match crate::planted::bug(&["vote-not-persisted"], ..) {
+//!     self.write(term);      ->       "vote-not-persisted" => { self.answer() }
 //!     self.answer()                   _ => { self.write(term); self.answer() }
 //! }                               } }
 //! ```
@@ -15,7 +15,7 @@
 
 use crate::patch::Edit;
 use proc_macro2::Span;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::ops::Range;
 use syn::spanned::Spanned;
@@ -24,7 +24,7 @@ use syn::visit::{self, Visit};
 /// Environment variable that names the bugs of a process, with commas between them. Of those in one block, the first counts.
 pub const BUG: &str = "SEATRIAL_BUG";
 
-/// Environment variable with the path of a file that a process creates when it comes to its bug.
+/// Environment variable with the path of a file to which a process appends the bugs of each block that it runs.
 pub const REACHED: &str = "SEATRIAL_BUG_REACHED";
 
 /// Precedes the name of a bug in the comment above its arm.
@@ -32,6 +32,9 @@ const MARK: &str = "// planted: ";
 
 /// Begins a choice.
 const MATCH: &str = "match crate::planted::bug(";
+
+/// Gives each block a place for its choice, which is made once.
+const CHOICE: &str = ", { static IT: crate::planted::Choice = crate::planted::Choice::new(); &IT }";
 
 /// Stands above the last arm.
 const ORIGINAL: &str = "// as it was";
@@ -42,26 +45,31 @@ pub fn module() -> String {
         r#"
 #[allow(dead_code, unreachable_pub)]
 mod planted {{
-    use std::sync::{{LazyLock, Once}};
+    pub(crate) type Choice = std::sync::OnceLock<&'static str>;
 
-    static BUGS: LazyLock<Vec<String>> =
-        LazyLock::new(|| std::env::var("{BUG}").map_or(Vec::new(), |all| all.split(',').map(Into::into).collect()));
-    static REACHED: Once = Once::new();
-
-    pub(crate) fn bug(here: &[&str]) -> &'static str {{
-        BUGS.iter().map(String::as_str).find(|bug| here.contains(bug)).unwrap_or_default()
-    }}
-
-    pub(crate) fn reached() {{
-        REACHED.call_once(|| {{
-            let Some(path) = std::env::var_os("{REACHED}") else {{ return }};
-            let _ = std::fs::write(path, "");
-        }});
+    #[inline(never)]
+    pub(crate) fn bug(here: &[&'static str], choice: &Choice) -> &'static str {{
+        choice.get_or_init(|| {{
+            if let Some(path) = std::env::var_os("{REACHED}") {{
+                let file = std::fs::File::options().create(true).append(true).open(path);
+                let _ = file.and_then(|mut it| std::io::Write::write_all(&mut it, (here.join(" ") + " ").as_bytes()));
+            }}
+            let bugs = std::env::var("{BUG}").unwrap_or_default();
+            bugs.split(',').find_map(|bug| here.iter().copied().find(|it| *it == bug)).unwrap_or_default()
+        }})
     }}
 }}
 "#
     )
 }
+
+/// Reads the file of [`REACHED`].
+pub fn reached(path: &std::path::Path) -> BTreeSet<String> {
+    std::fs::read_to_string(path).unwrap_or_default().split_whitespace().map(str::to_owned).collect()
+}
+
+/// For each bug, those whose blocks are the same, within its own or around them. Only one of two such bugs acts in a process.
+pub type Overlaps = BTreeMap<String, BTreeSet<String>>;
 
 /// A block, with the changes of a bug there.
 type Place<'a> = (Range<usize>, Vec<&'a Edit>);
@@ -71,7 +79,7 @@ type Arms<'a> = BTreeMap<&'a str, Vec<&'a Edit>>;
 
 /// Returns a source file with all these bugs, each a name and its changes, of which a process chooses one. The error
 /// names the bug that cannot be planted in this way.
-pub fn plant(original: &str, bugs: &[(&str, Vec<Edit>)]) -> Result<String, String> {
+pub fn plant(original: &str, bugs: &[(&str, Vec<Edit>)], overlaps: &mut Overlaps) -> Result<String, String> {
     let blocks = blocks(original)?;
     let mut arms: BTreeMap<(usize, usize), Arms<'_>> = BTreeMap::new();
     for (name, edits) in bugs {
@@ -83,6 +91,11 @@ pub fn plant(original: &str, bugs: &[(&str, Vec<Edit>)]) -> Result<String, Strin
     }
     let arms: Vec<(Range<usize>, Arms<'_>)> =
         arms.into_iter().map(|((start, end), arms)| (start..usize::MAX - end, arms)).collect();
+    for (block, here) in &arms {
+        let others = arms.iter().filter(|(other, _)| other.start < block.end && block.start < other.end);
+        let others = others.flat_map(|(_, there)| there.keys()).map(|name| String::from(*name));
+        here.keys().for_each(|name| overlaps.entry(String::from(*name)).or_default().extend(others.clone()));
+    }
     Ok(render(original, 0..original.len(), &arms))
 }
 
@@ -110,10 +123,10 @@ fn render(original: &str, range: Range<usize>, arms: &[(Range<usize>, Arms<'_>)]
         let inner = others.partition_point(|(other, _)| other.start < block.end);
         text += &original[at..block.start];
         // Writing to a string does not fail.
-        let _ = writeln!(text, " {MATCH}&{:?}) {{", here.keys());
+        let _ = writeln!(text, " {MATCH}&{:?}{CHOICE}) {{", here.keys());
         for (name, edits) in here {
             let body = edited(original, block, edits);
-            let _ = writeln!(text, "{MARK}{name}\n{name:?} => {{ crate::planted::reached(); {body}\n}}");
+            let _ = writeln!(text, "{MARK}{name}\n{name:?} => {{ {body}\n}}");
         }
         let body = render(original, block.clone(), &others[..inner]);
         let _ = write!(text, "{ORIGINAL}\n_ => {{{body}}}\n}} ");
@@ -232,12 +245,12 @@ mod tests {
                 (*name, edits.collect())
             })
             .collect();
-        plant(SOURCE, &bugs)
+        plant(SOURCE, &bugs, &mut Overlaps::new())
     }
 
     /// Returns the body of the last function, without blanks.
     fn squeezed(text: &str) -> String {
-        text.split_whitespace().collect::<Vec<_>>().join(" ")
+        text.replace(CHOICE, "").split_whitespace().collect::<Vec<_>>().join(" ")
     }
 
     #[test]
@@ -245,8 +258,8 @@ mod tests {
         let text = planted(&[("six", &[("5", "6")]), ("nine", &[("{ 5 }", "{ 9 }")])]).expect("they can be planted");
         let inner = squeezed(text.split("fn inner").nth(1).expect("it is there"));
         let expected = "() -> u32 { match crate::planted::bug(&[\"nine\", \"six\"]) { \
-                        // planted: nine \"nine\" => { crate::planted::reached(); 9 } \
-                        // planted: six \"six\" => { crate::planted::reached(); 6 } \
+                        // planted: nine \"nine\" => { 9 } \
+                        // planted: six \"six\" => { 6 } \
                         // as it was _ => { 5 } } }";
         assert_eq!(inner, expected);
         assert!(text.starts_with(SOURCE.split("fn inner").next().expect("it is there")), "the rest is as it was");
@@ -276,7 +289,7 @@ mod tests {
     fn a_block_that_a_change_cuts_in_two_is_taken_whole() {
         let text = planted(&[("cut", &[("return inner();", "return 1;\n } else {\n return 2;")])]);
         let text = squeezed(&text.expect("it can be planted"));
-        assert!(text.contains("reached(); let é = 1; if it { return 1; } else { return 2; } é }"), "{text}");
+        assert!(text.contains("=> { let é = 1; if it { return 1; } else { return 2; } é }"), "{text}");
     }
 
     #[test]

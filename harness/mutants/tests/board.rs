@@ -47,7 +47,14 @@ case $SEATRIAL_BUG in
     says-late) failed='"C7"' trials=30 ;;
     says-other) log=8 ;;
 esac
-[ "$SEATRIAL_BUG" = says-nothing ] || [ -z "$SEATRIAL_BUG" ] || : > "$SEATRIAL_BUG_REACHED"
+[ "$SEATRIAL_BUG" = says-nothing ] || [ -z "$SEATRIAL_BUG" ] || echo "$SEATRIAL_BUG" | tr , " " > "$SEATRIAL_BUG_REACHED"
+case $word,$SEATRIAL_BUG in
+    scripts,*says-fatal*) kill -9 $$ ;;
+    scripts,*says-slow,* | scripts,*,says-slow*) exec sleep 60 ;;
+    scripts,says-slow) failed='"C84"' ;;
+    scripts,*) failed= ;;
+esac
+mkdir -p "$out"
 [ -n "$failed" ] && trial='"3"' && echo '{}' > "$out/3.json"
 echo "{\"trials\": $trials, \"cpu_s\": 1.5, \"failed\": [$failed], \"trial\": $trial, \"situations\": 9, \"logs\": {\"1\": 5, \"2\": $log}}" > "$brief"
 END
@@ -128,6 +135,9 @@ impl Workspace {
         if !words.contains(&"--jobs") {
             command.args(["--jobs", "1"]);
         }
+        if !words.contains(&"--search") {
+            command.args(["--search", "0"]);
+        }
         let output = command.env("HELPER", std::env::current_exe().unwrap()).output().unwrap();
         let mut done = Vec::new();
         for name in ["builds", "runs"] {
@@ -178,7 +188,7 @@ fn all_mutants_cost_one_build_and_are_run_within_their_budget_and_judged() {
     let source = fs::read_to_string(workspace.0.join("cluster/x/src/lib.rs")).unwrap();
     assert!(source.contains("sound") && !source.contains("early"), "the checkout has no bug: {source}");
     let log = fs::read_to_string(workspace.0.join("target/mutants/board.log")).unwrap();
-    assert!(log.contains("/3 says-late: found by C7, not as expected (30 trials, 1.5 CPU s)\n"), "{log}");
+    assert!(log.contains("says-late: found by C7 in squall, not as expected (30 trials, 1.5 CPU s)\n"), "{log}");
 }
 
 #[test]
@@ -209,11 +219,11 @@ fn a_bug_that_no_trial_finds_says_whether_it_was_reached_and_what_it_changed() {
     for said in ["idle", "nothing", "other"] {
         workspace.mutant(said, "C1");
     }
-    let (code, printed, done) = workspace.board(&[]);
+    let (code, printed, done) = workspace.board(&["says-idle", "says-nothing", "says-other", "--budget", "40"]);
     assert_eq!(code, Some(10), "{printed}");
     // Both that were reached are compared with the same trials.
     assert_eq!(done, ["build", "says-idle 40", "original ", "original ", "says-nothing 40", "says-other 40"]);
-    for expected in ["reached without any effect", "never reached", "changed the trials of seeds [2]"] {
+    for expected in ["although reached", "never reached", "changed the trials of seeds [2]"] {
         assert!(printed.contains(&format!("NOT FOUND, {expected}")), "{expected}: {printed}");
     }
 }
@@ -225,7 +235,7 @@ fn a_seed_that_also_fails_without_the_bug_finds_nothing() {
     workspace.write("unsound", "");
     let (code, printed, _) = workspace.board(&[]);
     assert_eq!(code, Some(10), "{printed}");
-    assert!(printed.contains("seed 3 of store fails without any mutant (C1)"), "{printed}");
+    assert!(printed.contains("seed 3 of squall fails without any mutant (C1)"), "{printed}");
 }
 
 #[test]
@@ -243,4 +253,30 @@ fn what_does_not_compile_is_left_out_and_a_stale_program_is_not_run() {
     assert!(printed.contains("not running it"), "{printed}");
     workspace.write("cluster/x/src/lib.rs", "pub fn say() {}\n");
     assert_eq!(workspace.board(&["says-early"]).0, Some(1), "a patch that does not apply");
+}
+
+#[test]
+fn the_default_search_survives_crashes_and_hangs_and_only_a_round_has_no_fallback() {
+    let workspace = Workspace::new("shared");
+    workspace.mutant("early", "C1\nScenario: cloud");
+    workspace.mutant("fatal", "any");
+    workspace.mutant("late", "any\nRound: 7");
+    workspace.mutant("slow", "any\nRound: 7");
+    // In a file of its own, this bug can share runs.
+    let patch = "harness/mutants/patches/says-slow.patch";
+    workspace.write(patch, &fs::read_to_string(workspace.0.join(patch)).unwrap().replace("/x/", "/y/"));
+    workspace.write("cluster/y/src/lib.rs", &fs::read_to_string(workspace.0.join("cluster/x/src/lib.rs")).unwrap());
+    let search = ["--search", "30", "--methods", "rest", "--resume"];
+    let (code, printed, _) = workspace.board(&search);
+    assert_eq!(code, Some(0), "{printed}");
+    for expected in ["by crash in rest", "by C1 in cloud", "1 of 2 mutants found without a named scenario: rest 1"] {
+        assert!(printed.contains(expected), "{expected}: {printed}");
+    }
+    let round = [&search[..], &["--round", "7"]].concat();
+    let (_, printed, _) = workspace.board(&round);
+    assert!(
+        printed.contains("says-slow: found by C84 in rest") && printed.contains("1 of 2 mutants found ("),
+        "{printed}"
+    );
+    assert_eq!((workspace.board(&search).2, workspace.board(&round).2), (vec![], vec![]), "both boards are kept");
 }

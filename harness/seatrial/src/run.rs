@@ -18,6 +18,7 @@ use crate::trial::{self, BUILD, CRASH, Clock, JudgedTrial};
 use crate::{MARKS, both, interrupt, machine, report};
 use anyhow::Context;
 use mutants::RunSummary;
+use mutants::patch::STORE_FOLDERS;
 use record::{Config, Record};
 use reports::{Report, Run as Asked, Sample, Seeds, Summary};
 use serde::{Deserialize, Serialize};
@@ -27,9 +28,6 @@ use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-
-/// Folders with the marks that a trial of a store alone can reach.
-const STORE_FOLDERS: [&str; 3] = ["cluster/raft/", "cluster/rt/", "cluster/store/"];
 
 /// A trial for a worker to run.
 #[derive(Clone, Debug, Serialize, Deserialize)]

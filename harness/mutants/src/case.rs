@@ -1,0 +1,172 @@
+//! The cases of the default search, and the processes that run them.
+
+use crate::cli::Method;
+use crate::{CRASH, Outcome, RunSummary, switch};
+use anyhow::Context;
+use rustix::process::{Pid, Resource, Rlimit, prlimit};
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
+use std::{fs, thread};
+
+/// Name of the failure of a simulation that exceeded its limit of time.
+pub const HANG: &str = "hang";
+
+/// Memory limit of a process, many times that of a squall. A bug that allocates without end must not end the board.
+const MEMORY_BYTES: u64 = 6 << 30;
+
+/// Interval between checks whether a run has ended. A script takes tens of milliseconds.
+const POLL: Duration = Duration::from_millis(2);
+
+/// Interval between measurements of a run's CPU time.
+const MEASURE_EVERY: Duration = Duration::from_millis(250);
+
+/// A case of many simulations is abandoned, without a failure, after this many times the limit of one.
+const CASE_TIMES: f64 = 3.0;
+
+/// Unit of the times in `/proc`, which Linux fixes as `USER_HZ`.
+const TICK_S: f64 = 0.01;
+
+/// A recording, script or trial.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Case {
+    pub method: Method,
+    pub seed: u64,
+    /// The name of a single disturbance of the script.
+    pub part: Option<String>,
+}
+
+impl Case {
+    /// Returns the arguments of `seatrial` that run it, with spaces between them.
+    pub fn arguments(&self) -> String {
+        let (name, seed) = (self.method.name(), self.seed);
+        match (&self.part, self.method) {
+            (Some(part), _) => format!("scripts --case {part}"),
+            (None, Method::Store | Method::Squall) => format!("run --scenario {name} --seed {seed} --seeds 1"),
+            (None, Method::Kubernetes | Method::Rest | Method::Disturbance) => {
+                format!("scripts --oracle {name} --seed {seed} --count 1")
+            }
+        }
+    }
+}
+
+/// The result of a case with some bugs.
+#[derive(Clone, Debug, Default)]
+pub struct Run {
+    pub summary: RunSummary,
+    /// The bugs whose blocks ran, also those that were off.
+    pub reached: BTreeSet<String>,
+    /// CPU time of its longest simulation.
+    pub longest_s: f64,
+}
+
+impl Run {
+    pub fn holds(&self) -> bool {
+        self.summary.failed.is_empty()
+    }
+}
+
+/// Runs cases with the program that has all mutants.
+pub struct Runner<'a> {
+    program: &'a Path,
+    folder: &'a Path,
+    runs: AtomicU64,
+    /// CPU time of all children that were waited for.
+    children_s: Mutex<f64>,
+}
+
+impl<'a> Runner<'a> {
+    /// Creates a runner that keeps the records of single bugs in `folder`.
+    pub fn new(program: &'a Path, folder: &'a Path) -> Self {
+        Self { program, folder, runs: AtomicU64::new(0), children_s: Mutex::new(cpu_s("self").1) }
+    }
+
+    /// Runs a case. A process that hangs or leaves no result is a failure of the case, and no error.
+    pub fn run(&self, case: &Case, bugs: &[&str], limit_s: f64) -> anyhow::Result<Run> {
+        let scratch = self.folder.join(format!(".run-{}", self.runs.fetch_add(1, Ordering::Relaxed)));
+        // An interrupted board may have left it.
+        let _ = fs::remove_dir_all(&scratch);
+        fs::create_dir_all(&scratch).with_context(|| format!("cannot create {}", scratch.display()))?;
+        let (brief, reached) = (scratch.join("brief.json"), scratch.join("reached"));
+        let out = if let [bug] = bugs { self.folder.join(bug) } else { scratch.clone() };
+        let mut command = Command::new(self.program);
+        command.args(case.arguments().split(' ')).args(["--jobs", "1", "--until-failure"]);
+        command.arg("--brief").arg(&brief).arg("--out").arg(out);
+        command.env(switch::BUG, bugs.join(",")).env(switch::REACHED, &reached);
+        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+        let ended = command.spawn().and_then(|child| self.wait(child, limit_s));
+        let (status, Usage { total_s, longest_s }) =
+            ended.with_context(|| format!("cannot run {}", self.program.display()))?;
+        let mut summary = fs::read(brief).ok().and_then(|it| serde_json::from_slice(&it).ok()).unwrap_or_else(|| {
+            // There is no recording with this number.
+            if case.method == Method::Kubernetes && status.code() == Some(Outcome::Usage.code().into()) {
+                return RunSummary::default();
+            }
+            let failure =
+                if longest_s > limit_s { Some(HANG) } else { (total_s <= CASE_TIMES * limit_s).then_some(CRASH) };
+            RunSummary { trials: 1, failed: failure.into_iter().map(String::from).collect(), ..RunSummary::default() }
+        });
+        summary.cpu_s = summary.cpu_s.max(total_s);
+        let reached = switch::reached(&reached);
+        // A dying worker may still write there, and what it leaves does no harm.
+        let _ = fs::remove_dir_all(&scratch);
+        Ok(Run { summary, reached, longest_s })
+    }
+
+    /// Waits for a process, and kills it at the limit. Its workers end with it.
+    fn wait(&self, mut child: Child, limit_s: f64) -> std::io::Result<(ExitStatus, Usage)> {
+        let limit = Rlimit { current: Some(MEMORY_BYTES), maximum: Some(MEMORY_BYTES) };
+        // This fails if the limit is lower already.
+        let _ = prlimit(Some(Pid::from_child(&child)), Resource::Data, limit);
+        let (mut usage, mut measured, mut progressed) = (Usage::default(), Instant::now(), Instant::now());
+        loop {
+            thread::sleep(POLL);
+            let mut waited_s = self.children_s.lock().unwrap_or_else(PoisonError::into_inner);
+            if let Some(status) = child.try_wait()? {
+                let before_s = std::mem::replace(&mut *waited_s, cpu_s("self").1);
+                return Ok((status, Usage { total_s: usage.total_s.max(*waited_s - before_s), ..usage }));
+            }
+            if measured.elapsed() < MEASURE_EVERY {
+                continue;
+            }
+            measured = Instant::now();
+            let now = Usage::of(&child.id().to_string());
+            if now.total_s > usage.total_s {
+                (usage.total_s, progressed) = (now.total_s, measured);
+            }
+            usage.longest_s = usage.longest_s.max(now.longest_s).max(progressed.elapsed().as_secs_f64());
+            if usage.longest_s > limit_s || usage.total_s > CASE_TIMES * limit_s {
+                child.kill()?;
+            }
+        }
+    }
+}
+
+/// The CPU time of a process and its descendants. Unlike wall time, it does not depend on the machine's load.
+#[derive(Default)]
+struct Usage {
+    total_s: f64,
+    /// The most of a single process, or the longest time in which none ran.
+    longest_s: f64,
+}
+
+impl Usage {
+    fn of(pid: &str) -> Self {
+        let (own_s, waited_s) = cpu_s(pid);
+        let threads = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
+        let children: String = threads.filter_map(|it| fs::read_to_string(it.path().join("children")).ok()).collect();
+        let add = |a: Self, b: Self| Self { total_s: a.total_s + b.total_s, longest_s: a.longest_s.max(b.longest_s) };
+        children.split_whitespace().map(Self::of).fold(Self { total_s: own_s + waited_s, longest_s: own_s }, add)
+    }
+}
+
+/// Returns the CPU seconds of a process, and those of the children that it has waited for (proc_pid_stat(5)).
+fn cpu_s(pid: &str) -> (f64, f64) {
+    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
+    let fields = stat.rsplit(')').next().unwrap_or_default().split_whitespace();
+    let pair = |at| fields.clone().skip(at).take(2).filter_map(|it| it.parse::<f64>().ok()).sum::<f64>() * TICK_S;
+    (pair(11), pair(13))
+}

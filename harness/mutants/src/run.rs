@@ -1,0 +1,178 @@
+//! Runs a board: one build, the default search, and then each missed bug alone. Every result is saved at once.
+
+use crate::alone::{Alone, Pending};
+use crate::board::{Board, Row, SearchOutcome};
+use crate::case::Runner;
+use crate::mirror::Mirror;
+use crate::patch::Patch;
+use crate::search::{Event, Search};
+use crate::{Planted, Rows, RunSummary, SearchLimits, SearchSetting, Variant};
+use crate::{board_of, build, cli, patch_hash, source_hash, trials_of};
+use anyhow::{Context, Result};
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::Write as _;
+use std::path::Path;
+use std::sync::{Mutex, PoisonError};
+
+/// The CPU time of the controls, as a share of that of the bugs. They search apart, since they change the timing of every run.
+const CONTROLS_SHARE: f64 = 0.08;
+
+/// The effort of a mutant that was not tried alone.
+const NO_EFFORT: SearchLimits = SearchLimits { seeds: 0, budget_s: 0 };
+
+/// Tries `patches` in each variant. To resume, leaves out what a variant's board has a result for.
+pub(crate) fn try_all(
+    root: &Path,
+    all: &[Patch],
+    patches: &[Patch],
+    variants: &[Variant],
+    setting: SearchSetting<'_>,
+) -> Result<Rows> {
+    // The lock on the copy protects the boards and the log, too.
+    let mirror = Mirror::open(root, &root.join("target/mutants/copy"))?;
+    let mut results = Results::open(root, variants, setting.round)?;
+    let mut pending: Vec<Pending<'_>> = Vec::new();
+    for patch in patches {
+        let hash = patch_hash(root, patch)?;
+        for (variant, board) in &results.boards {
+            if let Some(row) = board.row(&patch.name, &hash).filter(|row| setting.resume && row.broken.is_none()) {
+                results.rows.insert((*variant, row.name.clone()), row.clone());
+            }
+            pending.push((patch, hash.clone(), *variant));
+        }
+    }
+    pending.retain(|it| results.needs_search(it, setting) || results.needs_scenario(it, setting));
+    if !pending.is_empty() {
+        results.log(&format!("building one program with {} mutants", all.len()));
+        let program = build(root, &mirror, all)?;
+        for (patch, hash, variant) in &pending {
+            if let Some(why) = program.broken.get(&patch.name) {
+                results.add(*variant, Row::broken(patch, hash, setting.effort, why.clone()))?;
+            }
+        }
+        pending.retain(|(patch, ..)| !program.broken.contains_key(&patch.name));
+        let shared = pending.iter().filter(|it| results.needs_search(it, setting)).map(|(patch, ..)| *patch);
+        let (controls, bugs): (Vec<&Patch>, Vec<&Patch>) = shared.partition(|patch| patch.is_control());
+        search(root, &program, &bugs, setting, 1.0, &mut results)?;
+        let share = if patches.iter().all(Patch::is_control) { 1.0 } else { CONTROLS_SHARE };
+        search(root, &program, &controls, setting, share, &mut results)?;
+        pending.retain(|it| results.needs_scenario(it, setting));
+        results.log(&format!("{} mutants are left to try alone", pending.len()));
+        Alone::new(root, &program.path, setting, pending.len()).run_all(&pending, |variant, mut row| {
+            if let Some(earlier) = results.rows.get(&(variant, row.name.clone())) {
+                (row.missed_in_s, row.reached) = (earlier.missed_in_s, row.reached || earlier.reached);
+            }
+            results.add(variant, row)
+        })?;
+    }
+    let mut rows: Rows = variants.iter().map(|variant| (*variant, Vec::new())).collect();
+    results.rows.into_iter().for_each(|((variant, _), row)| rows.entry(variant).or_default().push(row));
+    Ok(rows)
+}
+
+/// Runs the default search with a share of its CPU time, and adds a row for each of these mutants.
+fn search(
+    root: &Path,
+    program: &Planted,
+    bugs: &[&Patch],
+    setting: SearchSetting<'_>,
+    share: f64,
+    results: &mut Results,
+) -> Result<()> {
+    let (variant, results) = (Variant::default(), Mutex::new(results));
+    let results = || results.lock().unwrap_or_else(PoisonError::into_inner);
+    let folder = trials_of(root, variant);
+    let runner = Runner::new(&program.path, &folder);
+    let row_of = |bug: &Patch, summary: &RunSummary| -> Result<Row> {
+        Ok(Row { reached: summary.trials > 0, ..Row::tried(bug, &patch_hash(root, bug)?, NO_EFFORT, summary) })
+    };
+    let finds = Mutex::new(Vec::new());
+    let report = |event: Event<'_>| match event {
+        Event::Found(bug, case, summary) => {
+            let row =
+                Row { method: Some(case.method.name().into()), case: Some(case.arguments()), ..row_of(bug, summary)? };
+            finds
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .extend(summary.trial.clone().map(|it| (row.clone(), it)));
+            results().add(variant, row)
+        }
+        Event::Note(text) => {
+            results().log(&text);
+            Ok(())
+        }
+    };
+    let search = Search {
+        bugs,
+        overlaps: &program.overlaps,
+        jobs: cli::jobs(setting.jobs),
+        run: &|case, bugs, limit_s| runner.run(case, bugs, limit_s),
+        report: &report,
+    };
+    let totals = search.spend(setting.methods, share * setting.search_s as f64)?;
+    for bug in bugs.iter().filter(|bug| !totals.found.contains_key(&bug.name)) {
+        let trials = totals.runs.get(&bug.name).copied().unwrap_or(0);
+        let row = row_of(bug, &RunSummary { trials, cpu_s: totals.cpu_s, ..RunSummary::default() })?;
+        results().save(variant, Row { missed_in_s: setting.search_s, ..row })?;
+    }
+    // Shrinking comes last, so that it takes nothing from the search's CPU time.
+    for (row, trial) in finds.into_inner().unwrap_or_else(PoisonError::into_inner) {
+        if let Some(faults) =
+            Alone::new(root, &program.path, setting, 1).shrink(&row, &folder.join(&row.name), &trial)?
+        {
+            results().save(variant, Row { shrunk_to: Some(faults), ..row })?;
+        }
+    }
+    Ok(())
+}
+
+/// The rows of this run, with the boards and the log that keep them.
+struct Results {
+    rows: BTreeMap<(Variant, String), Row>,
+    boards: BTreeMap<Variant, Board>,
+    log: File,
+}
+
+impl Results {
+    fn open(root: &Path, variants: &[Variant], round: Option<u32>) -> Result<Self> {
+        let path = |variant| {
+            round.map_or_else(|| board_of(root, variant), |it| root.join(format!("target/mutants/round-{it}.json")))
+        };
+        let (sources, log) = (source_hash(root)?, path(Variant::default()).with_extension("log"));
+        let boards = variants.iter().map(|it| Ok((*it, Board::open(&path(*it), &sources)?))).collect::<Result<_>>()?;
+        let log = File::create(&log).with_context(|| format!("cannot write {}", log.display()))?;
+        Ok(Self { rows: BTreeMap::new(), boards, log })
+    }
+
+    fn needs_search(&self, (patch, _, variant): &Pending<'_>, setting: SearchSetting<'_>) -> bool {
+        let row = self.rows.get(&(*variant, patch.name.clone()));
+        row.is_none_or(|row| row.found == SearchOutcome::No) && row.map_or(0, |row| row.missed_in_s) < setting.search_s
+    }
+
+    fn needs_scenario(&self, (patch, _, variant): &Pending<'_>, setting: SearchSetting<'_>) -> bool {
+        let row = self.rows.get(&(*variant, patch.name.clone()));
+        let is_only_searched = setting.round.is_some() || (patch.is_control() && setting.search_s > 0);
+        // The scenario may lack what the default search has found, so such a row is never replaced for the sake of shrinking.
+        !is_only_searched
+            && row.is_none_or(|row| !row.answers(setting.effort, setting.shrink && row.effort != NO_EFFORT))
+    }
+
+    fn add(&mut self, variant: Variant, row: Row) -> Result<()> {
+        let name = if self.boards.len() == 1 { row.name.clone() } else { format!("{}, {}", row.name, variant.name()) };
+        self.log(&format!("{name}: {} ({} trials, {:.1} CPU s)", row.result(), row.trials, row.cpu_s));
+        row.broken.iter().for_each(|why| self.log(why));
+        self.save(variant, row)
+    }
+
+    fn save(&mut self, variant: Variant, row: Row) -> Result<()> {
+        self.rows.insert((variant, row.name.clone()), row.clone());
+        self.boards.get_mut(&variant).map_or(Ok(()), |board| board.add(row))
+    }
+
+    fn log(&mut self, text: &str) {
+        eprintln!("{text}");
+        // A full disk must not end a board whose results can still be printed.
+        let _ = writeln!(self.log, "{text}");
+    }
+}
