@@ -44,6 +44,11 @@ pub fn judge(record: &Record) -> Vec<Verdict> {
     verdicts_and_outages(record).0
 }
 
+/// Judges the record of a script by the guarantees whose checkers allow for arbitrary users.
+pub fn judge_script(record: &Record) -> Vec<Verdict> {
+    cluster::judge_script(record, &log::Log::new(record))
+}
+
 fn verdicts_and_outages(record: &Record) -> (Vec<Verdict>, Vec<Outage>) {
     if !record.membership.restores.is_empty() {
         return (restores::judge(record), elections::outages(record));

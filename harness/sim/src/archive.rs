@@ -12,7 +12,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 /// Observations, in the order in which they were made.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Archive<T> {
     /// Encoded and compressed lists, each prefixed with its size.
     packs: Vec<Box<[u8]>>,

@@ -26,21 +26,26 @@ impl Stage {
             let found = self.world.look_as(*host, || server.audit()).flatten();
             lock(&self.observer).auditing = false;
             let Some(found) = found else { continue };
-            let overlooked = found.into_iter().map(|it| Overlooked {
-                component: it.component.to_owned(),
-                key: it.key,
-                work: it.work,
-                target: it.target.map(|target| {
-                    let key = apiserver::object_key(&target.resource, &target.key.namespace, &target.key.name);
-                    (String::from_utf8_lossy(&key).into_owned(), target.known)
-                }),
-                due_in_ns: it.due_in.map(|due_in| due_in.as_nanos().try_into().unwrap_or(Ns::MAX)),
-            });
+            let overlooked = found.into_iter().map(recorded);
             let components = self.world.look_as(*host, || server.components()).unwrap_or_default();
             let oldest = components.into_iter().filter_map(|(name, it)| Some((name.to_owned(), oldest(&it.caches)?)));
             let audit = Audit { at_ns, member, overlooked: overlooked.collect(), oldest_caches: oldest.collect() };
             lock(&self.nodes.audits).push(audit);
         }
+    }
+}
+
+/// Converts overlooked work for the record.
+pub(crate) fn recorded(it: client::audit::Overlooked) -> Overlooked {
+    Overlooked {
+        component: it.component.to_owned(),
+        key: it.key,
+        work: it.work,
+        target: it.target.map(|target| {
+            let key = apiserver::object_key(&target.resource, &target.key.namespace, &target.key.name);
+            (String::from_utf8_lossy(&key).into_owned(), target.known)
+        }),
+        due_in_ns: it.due_in.map(|due_in| due_in.as_nanos().try_into().unwrap_or(Ns::MAX)),
     }
 }
 

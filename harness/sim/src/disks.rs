@@ -89,6 +89,12 @@ impl Disks {
         lock(&self.state).events.clone()
     }
 
+    /// Returns the volumes that are staged on a node, and the paths at which they are published.
+    pub(crate) fn mounted(&self, node: u32) -> Vec<String> {
+        let state = lock(&self.state);
+        state.nodes.get(&node).into_iter().flat_map(|it| it.staged.keys().chain(&it.targets)).cloned().collect()
+    }
+
     /// Returns the drivers and programs for an agent that starts in this task.
     pub(crate) fn on_node(self: &Arc<Self>, node: u32) -> (Drivers, Arc<NodeSide>) {
         let boot_id = rt::boot_id();
@@ -191,7 +197,13 @@ fn needs_attention(attachment: &VolumeAttachment) -> bool {
 /// Returns the volume for a claim that waits for this driver.
 fn new_volume(claim: &PersistentVolumeClaim) -> Option<PersistentVolume> {
     claim.annotations().get("volume.kubernetes.io/storage-provisioner").filter(|name| *name == DISK_DRIVER)?;
-    let (name, wants) = (format!("pvc-{}", claim.uid()), claim.spec.clone()?);
+    // A script's player knows its objects by their prefix, and masks generated names.
+    let generate_name = (claim.namespace() == scripts::ID).then(|| format!("{}-pvc-", scripts::ID));
+    let name = match &generate_name {
+        Some(prefix) => format!("{prefix}{:.5}", claim.uid()),
+        None => format!("pvc-{}", claim.uid()),
+    };
+    let wants = claim.spec.clone()?;
     let mut new = PersistentVolume::default();
     let spec = new.spec.insert(api::core::v1::PersistentVolumeSpec {
         access_modes: wants.access_modes,
@@ -202,7 +214,7 @@ fn new_volume(claim: &PersistentVolumeClaim) -> Option<PersistentVolume> {
     });
     let source = spec.csi.get_or_insert_default();
     (source.driver, source.volume_handle) = (DISK_DRIVER.to_owned(), name.clone());
-    new.metadata = ObjectMeta { name: Some(name), ..ObjectMeta::default() };
+    new.metadata = ObjectMeta { name: Some(name), generate_name, ..ObjectMeta::default() };
     Some(new)
 }
 

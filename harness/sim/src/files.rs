@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// The folder with a folder for each pod.
-const PODS: &str = "/var/lib/kubelet/pods";
+pub(crate) const PODS: &str = "/var/lib/kubelet/pods";
 
 /// Time for which a node stays under pressure. The default of five minutes would outlast a trial.
 const PRESSURE_TRANSITION: Duration = Duration::from_secs(5);
@@ -109,6 +109,10 @@ impl Files {
         let (host, kernel) = &self.nodes[node];
         let uid = |target: String| Some(target.strip_prefix(PODS)?.split('/').nth(1)?.to_owned());
         kernel.mounted().into_iter().filter_map(uid).chain(self.world.file_names(*host, PODS)).collect()
+    }
+
+    pub(crate) fn mounted(&self, node: usize) -> Vec<String> {
+        self.nodes[node].1.mounted()
     }
 
     pub(crate) fn readings(&self) -> Vec<Reading> {

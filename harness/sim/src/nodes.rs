@@ -142,7 +142,7 @@ fn node_name(node: u32) -> String {
 
 /// Returns the number of the node with this name.
 pub(crate) fn node_number(name: &str) -> Option<u32> {
-    name.strip_prefix('n')?.parse::<u32>().ok()?.checked_sub(1)
+    name.rsplit_once('n')?.1.parse::<u32>().ok()?.checked_sub(1)
 }
 
 /// Returns a node's address.

@@ -236,6 +236,18 @@ impl Observer {
         }
     }
 
+    /// Logs a write to a store that has no members.
+    pub(crate) fn stored(&mut self, at_ns: Ns, key: &str, value: &str) {
+        self.log.line(at_ns, |line| {
+            line.word("stored").word(key).word(value);
+        });
+    }
+
+    /// Returns the events of containers, nodes and leaders so far.
+    pub(crate) fn sights(&self) -> Vec<ClusterEvent> {
+        self.archives.sights.clone().all()
+    }
+
     /// Records a panic of a process.
     pub(crate) fn panicked(&mut self, panic: &record::Panic) {
         self.log.line(panic.at_ns, |line| {

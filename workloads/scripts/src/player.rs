@@ -33,6 +33,9 @@ pub trait Nodes: Send + Sync {
     /// Receives each change of an object of the play.
     fn see(&self, _object: &Arc<Value>, _is_deleted: bool) {}
 
+    /// Receives the response to each request of the script, with the name of its target.
+    fn answered(&self, _action: &Action, _name: &str, _took: Duration, _code: u16, _body: &[u8]) {}
+
     /// Returns facts for the summary, such as running containers, as (object, field, value). The player masks each.
     fn facts(&self) -> Vec<(String, String, String)> {
         Vec::new()
@@ -226,7 +229,9 @@ impl Player {
             let absent = format!("{}-no-{kind}-{pattern}", self.feed.id);
             body = [before, self.find(kind, pattern).first().map_or(absent.as_str(), |it| uid(it)), after].concat();
         }
+        let sent = Instant::now();
         let response = self.client.request(method, &path, media, body.into()).await?;
+        self.feed.nodes.answered(action, name, sent.elapsed(), response.code, &response.body);
         self.feed.observe(Observation::Response(action.title(), response.code));
         Ok(())
     }

@@ -182,6 +182,8 @@ impl View {
             return "TIME".to_owned();
         } else if string.starts_with("10.") && string.parse::<Ipv4Addr>().is_ok() {
             return "ADDRESS".to_owned();
+        } else if string.starts_with("hollow://") {
+            return "CONTAINER".to_owned();
         } else if string.starts_with(TOKEN_VOLUME) {
             return format!("{TOKEN_VOLUME}*");
         }

@@ -126,6 +126,23 @@ pub(crate) fn judge_restored(record: &Record, log: &Log<'_>) -> Vec<Verdict> {
     verdicts
 }
 
+/// Guarantees that are not judged in scripts.
+const NOT_IN_SCRIPTS: &[Guarantee] = {
+    use Guarantee::*;
+    &[C8, C11, C11B, C40, C41]
+};
+
+pub(crate) fn judge_script(record: &Record, log: &Log<'_>) -> Vec<Verdict> {
+    let verdicts = |world: &World<'_>| {
+        let verdict = |(id, checker): &(Guarantee, Checker)| match checker {
+            Checker::Cluster(check) => (!NOT_IN_SCRIPTS.contains(id)).then(|| check(world)),
+            Checker::Store(_) | Checker::Tests(_) | Checker::Cloud(_) | Checker::Scripts => None,
+        };
+        CHECKERS.iter().filter_map(verdict).collect()
+    };
+    World::with(record, log, verdicts).unwrap_or_default()
+}
+
 fn verdicts(world: &World<'_>) -> Vec<Verdict> {
     let (history, has_tests) = (world.record.cluster.cloud.as_ref(), world.record.config.tests.is_some());
     let applies = |id| (history.is_none() || cloud::keeps(id)) && !(has_tests && EXCUSED_BY_USERS.contains(&id));

@@ -130,6 +130,7 @@ pub const LAYERS: &[Layer] = &[
             "record",
             "workloads",
             "conformance",
+            "scripts",
             "simulator",
             "simcloud",
             "cloud",

@@ -1,0 +1,191 @@
+//! Collects the evidence of a script's run in the form of a trial's record, so that the same checkers can judge it.
+
+use super::{ControlPlane, EVENTS, key_of, text};
+use crate::effects::Topology;
+use crate::listener::Listener;
+use crate::observer::Observer;
+use apiserver::{MemoryStore, Store};
+use faults::{Kind, Ns};
+use record::{Answer, Audit, ClusterEvent, Config, FORCE_DELETE, Observation, Record, Strike, UserWrite, WatchEvent};
+use rt::lock;
+use scripts::{Action, ID, Verb};
+use serde_json::Value;
+use simulator::{HostId, World};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use store::mvcc::Change;
+
+pub(super) struct Evidence {
+    world: World,
+    store: Arc<MemoryStore>,
+    nodes: u32,
+    observer: Arc<Mutex<Observer>>,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    /// Revisions, and the times at which the store reached them.
+    revisions: Vec<(i64, Ns)>,
+    writes: Vec<UserWrite>,
+    audits: Vec<Audit>,
+    /// The script's own faults, each with the node or pod that it is about.
+    strikes: Vec<(String, Strike)>,
+}
+
+impl Evidence {
+    pub(super) fn start(world: &World, store: &Arc<MemoryStore>, nodes: u32, keep_log: bool) -> Arc<Self> {
+        let observer = Arc::new(Mutex::new(Observer::new(Topology { members: 3, client_hosts: 0, nodes }, keep_log)));
+        let evidence =
+            Arc::new(Self { world: world.clone(), store: store.clone(), nodes, observer, state: Mutex::default() });
+        world.spawn("revisions", Arc::clone(&evidence).follow(keep_log));
+        evidence
+    }
+
+    async fn follow(self: Arc<Self>, keep_log: bool) {
+        let mut seen = 1;
+        while self.store.newer(seen).await.is_ok() {
+            let (tree, at_ns) = (self.store.latest(), self.world.now_ns());
+            for change in tree.changes(seen + 1).flat_map(|(_, changes)| changes).filter(|_| keep_log) {
+                lock(&self.observer).stored(
+                    at_ns,
+                    key_of(&change.version.kv),
+                    &String::from_utf8_lossy(&change.version.kv.value),
+                );
+            }
+            seen = tree.revision();
+            lock(&self.state).revisions.push((seen, at_ns));
+        }
+    }
+
+    pub(super) fn listener(&self, control: &ControlPlane, nodes: &[HostId]) -> Listener {
+        Listener {
+            world: self.world.clone(),
+            members: control.hosts.to_vec(),
+            nodes: nodes.to_vec(),
+            observer: self.observer.clone(),
+            compaction: Arc::default(),
+            tell_storm: Box::new(|_, _, _| {}),
+        }
+    }
+
+    /// Returns the time of a revision.
+    pub(super) fn time_of(&self, revision: i64) -> Ns {
+        let revisions = &lock(&self.state).revisions;
+        revisions
+            .get(revisions.partition_point(|(it, _)| *it < revision))
+            .map_or(self.world.now_ns(), |(_, at_ns)| *at_ns)
+    }
+
+    pub(super) fn saw(&self, event: ClusterEvent) {
+        lock(&self.observer).saw(event);
+    }
+
+    /// Records a fault of a node that lasts until `subject` is healed.
+    pub(super) fn strike(&self, subject: &str, kind: Kind, node: u32) {
+        let (from_ns, until_ns, nodes) = (self.world.now_ns(), Ns::MAX, vec![node]);
+        let (members, clients, disabled, severed) = Default::default();
+        let strike =
+            Strike { fault: 0, kind, from_ns, until_ns, members, clients, nodes, busy: true, disabled, severed };
+        lock(&self.state).strikes.push((subject.to_owned(), strike));
+    }
+
+    pub(super) fn heal(&self, subject: &str) {
+        for (_, strike) in lock(&self.state).strikes.iter_mut().filter(|(it, _)| it == subject) {
+            strike.until_ns = strike.until_ns.min(self.world.now_ns());
+        }
+    }
+
+    /// Asks the controllers and the scheduler for work that they have overlooked (C66).
+    pub(super) fn audit(&self, control: &ControlPlane) {
+        lock(&self.observer).auditing = true;
+        let overlooked = control.audit(&self.world).into_iter().map(crate::audits::recorded).collect();
+        lock(&self.observer).auditing = false;
+        let audit = Audit { at_ns: self.world.now_ns(), member: 0, overlooked, oldest_caches: <_>::default() };
+        lock(&self.state).audits.push(audit);
+    }
+
+    /// Records a request of the script under the names by which checkers know its effects.
+    pub(super) fn answered(&self, action: &Action, name: &str, took: Duration, code: u16, body: &[u8]) {
+        let Ok(kind) = scripts::kinds::get(&action.kind) else { return };
+        let body: Value = serde_json::from_slice(body).unwrap_or_default();
+        let mentions = |word: &str| action.body["metadata"].to_string().contains(word);
+        let deletes = matches!(action.verb, Verb::Delete | Verb::Clear);
+        let effects = [
+            ("create", action.verb == Verb::Create),
+            ("delete", deletes),
+            ("evict", action.verb == Verb::Evict),
+            ("edit", !deletes && !matches!(action.verb, Verb::Create | Verb::Evict)),
+            (FORCE_DELETE, action.body["gracePeriodSeconds"] == 0),
+            ("lift", mentions("finalizers")),
+            ("hand over", mentions("ownerReferences")),
+        ];
+        let targets = match body["items"].as_array() {
+            Some(items) => items.iter().map(|item| (text(&item["metadata"]["name"]), item)).collect(),
+            None => vec![(name, &body)],
+        };
+        let completed_ns = self.world.now_ns();
+        let invoked_ns = completed_ns.saturating_sub(took.as_nanos().try_into().unwrap_or(Ns::MAX));
+        let namespace = if kind.global { String::new() } else { format!("{ID}/") };
+        for (name, answer) in targets {
+            let outcome = match code {
+                ..300 => {
+                    Answer::Ok { resource_version: text(&answer["metadata"]["resourceVersion"]).parse().unwrap_or(0) }
+                }
+                _ => Answer::Refused { code, reason: text(&answer["reason"]).to_owned() },
+            };
+            for (what, _) in effects.into_iter().filter(|(_, applies)| *applies) {
+                let object = short_names(&format!("{} {namespace}{name}", kind.resource().1));
+                let write =
+                    UserWrite { invoked_ns, completed_ns, what: what.to_owned(), object, outcome: outcome.clone() };
+                lock(&self.state).writes.push(write);
+            }
+        }
+    }
+
+    pub(super) fn record(&self) -> Record {
+        let ended_ns = self.world.now_ns();
+        let squall = crate::scenario("squall").expect("it is built in");
+        let cluster = squall.cluster.clone().map(|it| record::Cluster { nodes: self.nodes, zones: self.nodes, ..it });
+        let config = Config { faults: false, faults_ns: 0, calm_ns: ended_ns, themed: false, cluster, ..squall };
+        let mut record = Record { ended_ns, ..crate::empty_record(&crate::trial(config, self.world.seed())) };
+        for (revision, changes) in self.store.latest().changes(2) {
+            let events = changes.iter().filter_map(event).collect();
+            record.observations.push(Observation::Applied {
+                at_ns: self.time_of(revision),
+                member: 0,
+                revision,
+                events,
+            });
+        }
+        let state = lock(&self.state);
+        let ended = |(_, it): &(String, Strike)| Strike { until_ns: it.until_ns.min(ended_ns), ..it.clone() };
+        record.strikes = state.strikes.iter().map(ended).collect();
+        record.cluster.sights = lock(&self.observer).sights();
+        record.cluster.writes.clone_from(&state.writes);
+        record.cluster.audits.clone_from(&state.audits);
+        record
+    }
+
+    /// Returns a hash of the whole run, and the log if it was kept.
+    pub(super) fn close(&self) -> (u64, Option<String>) {
+        (self.world.net_digest() ^ self.store.latest().hash(), lock(&self.observer).close().log)
+    }
+}
+
+/// Converts a change for the record, unless it is of a kind that is costly and never judged.
+fn event(change: &Change) -> Option<WatchEvent> {
+    let key = key_of(&change.version.kv);
+    if key.starts_with(EVENTS) || key.starts_with("/registry/rbac.") || key.starts_with("/registry/flowcontrol.") {
+        return None;
+    }
+    let mut event = change.event(false);
+    event.kv.key = short_names(key).into();
+    event.kv.value = short_names(&String::from_utf8_lossy(&event.kv.value)).into();
+    Some(workloads::store::watch_event(&event))
+}
+
+/// Removes the prefix from the names of nodes: checkers, like the text of a script, call them `n1` and `n2`.
+fn short_names(text: &str) -> String {
+    text.replace(&format!("{ID}-n"), "n")
+}

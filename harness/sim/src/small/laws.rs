@@ -1,0 +1,246 @@
+//! The laws of rest: a restart changes nothing and moves no deadline (C84), and deleting everything leaves nothing (C85).
+//!
+//! ```text
+//! calm run       steps 1..k ─┬──────────── pause ── steps k+1.. ── delete everything
+//! second run                 └─ restarts ─ pause ───────────────── delete everything
+//! ```
+//!
+//! Both runs have one seed, so they are identical up to the restarts. During the pause each object must first change at the
+//! same time in both, or in neither. The checkers judge both runs.
+
+use super::{
+    Cluster, Component, EVENTS, Failure, LEASES, Setup, Undisturbed, agents, deletion, key_of, object_of, simulate,
+};
+use crate::stage::SECOND;
+use apiserver::Store;
+use faults::Ns;
+use record::{Guarantee, Record, Verdict};
+use scripts::{Nodes, Player, QUIET, Script};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// Allowed shift of a change: more than the period of a probe, and less than the rest before a restart.
+const TOLERANCE_S: u64 = 11;
+/// A restart also changes later random choices, so a difference counts only if it shows with this many more seeds.
+const CONFIRMATIONS: u64 = 6;
+/// Fields that change by themselves, or with any other.
+const INCIDENTAL: [&str; 3] = ["resourceVersion", "managedFields", "lastHeartbeatTime"];
+
+/// The description of one simulation of a script.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Run {
+    /// Seed of the pause's place and length, and of the way of deleting.
+    pub seed: u64,
+    /// Changes all other random choices.
+    pub variation: u64,
+    /// The components that restart at the beginning of the pause.
+    pub restarts: Vec<Component>,
+    /// True to keep the event log as text, with all versions of all objects.
+    pub keep_log: bool,
+}
+
+/// The result of one simulation.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Outcome {
+    /// The failures that one run can show: all but those of C84.
+    pub failures: Vec<Failure>,
+    pub log_hash: u64,
+    pub log: Option<String>,
+    pause: Pause,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct Pause {
+    after_step: usize,
+    length_s: u64,
+    /// The components to which C84 applies.
+    components: Vec<Component>,
+    /// The first change of each key, and the first creation of each kind: its second and a description.
+    changes: BTreeMap<String, (u64, String)>,
+    /// The state of the nodes at the end.
+    machines: BTreeSet<String>,
+}
+
+/// Judges a script by the laws of rest and the checkers. `play` performs [`play`], or returns `None` to stop.
+pub fn check(seed: u64, play: &mut dyn FnMut(&Run) -> Option<Outcome>) -> Vec<Failure> {
+    let mut play = |variation, restarts: &[Component]| {
+        play(&Run { seed, variation, restarts: restarts.to_vec(), keep_log: false })
+    };
+    let mut failures = || {
+        let calm = play(0, &[])?;
+        if !calm.failures.is_empty() {
+            return Some(calm.failures);
+        }
+        let restarted = play(0, &calm.pause.components)?;
+        let step = calm.pause.after_step;
+        if calm.pause.difference(&restarted.pause).is_some() {
+            for component in &calm.pause.components {
+                let Some(difference) = calm.pause.difference(&play(0, &[*component])?.pause) else { continue };
+                let mut repeats =
+                    |variation| play(variation, &[])?.pause.difference(&play(variation, &[*component])?.pause);
+                if (1..=CONFIRMATIONS).all(|variation| repeats(variation).is_some()) {
+                    let detail = format!("a restart of {component} after step {step} matters: {difference}");
+                    return Some(vec![Failure::new(Guarantee::C84, detail)]);
+                }
+            }
+        }
+        let placed = |it: Failure| {
+            Failure::new(it.cause, format!("with steps 1 to {step} and a restart of all components: {}", it.detail))
+        };
+        Some(restarted.failures.into_iter().map(placed).collect())
+    };
+    failures().unwrap_or_default()
+}
+
+/// Runs one simulation of a script with real agents, and has `judge` check its records.
+pub fn play(script: &Script, run: &Run, judge: fn(&Record) -> Vec<Verdict>) -> Outcome {
+    let (script, run) = (script.clone(), run.clone());
+    let seed = run.seed ^ run.variation.rotate_right(8);
+    let setup = Setup { seed, nodes: script.nodes, keep_log: run.keep_log, seams: Arc::new(Undisturbed) };
+    let played = simulate(setup, |cluster| async move {
+        let (mut pause, mut records) = (Pause::of(&script, run.seed), Vec::new());
+        let failures = Vec::from_iter(perform(&cluster, &script, &run, &mut pause, &mut records).await.err());
+        records.push(cluster.record());
+        let (log_hash, log) = cluster.evidence.close();
+        (Outcome { failures, log_hash, log, pause }, records)
+    });
+    let (mut outcome, records) =
+        played.unwrap_or_else(|it| (Outcome { failures: vec![it], ..Outcome::default() }, Vec::new()));
+    for verdict in records.iter().flat_map(judge) {
+        let cause = verdict.guarantee.to_string();
+        if let Some(first) = verdict.violations.first().filter(|_| outcome.failures.iter().all(|it| it.cause != cause))
+        {
+            outcome.failures.push(Failure::new(cause, format!("at {} s: {}", first.at_ns / SECOND, first.text)));
+        }
+    }
+    outcome
+}
+
+async fn perform(
+    cluster: &Cluster,
+    script: &Script,
+    run: &Run,
+    pause: &mut Pause,
+    records: &mut Vec<Record>,
+) -> Result<(), Failure> {
+    let player = cluster.player();
+    player.set_up(script).await?;
+    player.rest(QUIET).await?;
+    let inventory = deletion::inventory(cluster, &player);
+    let is_calm = run.restarts.is_empty();
+    for (number, step) in (1..).zip(&script.steps) {
+        player.act(number, step).await?;
+        player.rest(QUIET).await?;
+        if is_calm {
+            cluster.evidence.audit(&cluster.control);
+        }
+        if number == pause.after_step {
+            pause.observe(cluster, &player, &run.restarts).await;
+            if !is_calm {
+                break;
+            }
+            // Guarantees of convergence need a record that ends after a long rest.
+            records.push(cluster.record());
+        }
+    }
+    deletion::check(cluster, &player, script, inventory, run.seed.is_multiple_of(2) == is_calm).await
+}
+
+impl Pause {
+    /// Chooses the pause by the text of the steps, so that it stays in place while a script shrinks.
+    fn of(script: &Script, seed: u64) -> Self {
+        let draw = |text: String| rt::random::Random::from_seed(seed ^ rt::hash::fnv64(text)).next_u64();
+        let step = (1..)
+            .zip(&script.steps)
+            .max_by_key(|(_, step)| draw(step.actions.iter().map(ToString::to_string).collect()));
+        let length_s = match draw(String::new()) % 32 {
+            0 => 1200,
+            1..4 => 330,
+            _ => 80,
+        };
+        Self { after_step: step.map_or(0, |(number, _)| number), length_s, ..Self::default() }
+    }
+
+    async fn observe(&mut self, cluster: &Cluster, player: &Player, restarts: &[Component]) {
+        self.components = vec![Component::ApiServer, Component::Controllers, Component::Scheduler];
+        for node in (0..).take(cluster.agents.hosts().len()) {
+            if cluster.agents.is_lost(node) {
+                // Its pods are evicted after five minutes.
+                self.length_s = self.length_s.max(330);
+            } else if !player.find("Node", &agents::node_name(node)).is_empty() {
+                self.components.push(Component::Agent(node));
+            }
+        }
+        let (begun_ns, revision) = (cluster.world.now_ns(), cluster.store.latest().revision());
+        for component in restarts {
+            cluster.stop(*component);
+            cluster.start(*component);
+            cluster.world.sleep_ns(SECOND / 2).await;
+        }
+        cluster.world.sleep_until_ns(begun_ns + self.length_s * SECOND).await;
+        self.changes = first_changes(cluster, revision, begun_ns);
+        self.machines =
+            cluster.agents.facts().into_iter().map(|(node, field, value)| format!("{node} {field}: {value}")).collect();
+    }
+
+    /// Describes the earliest difference between this calm pause and one with restarts.
+    fn difference(&self, restarted: &Self) -> Option<String> {
+        // A run that failed before its pause shows nothing.
+        if self.components.is_empty() || restarted.components.is_empty() {
+            return None;
+        }
+        let times =
+            |key: &String| [self, restarted].map(|it| it.changes.get(key).map_or(self.length_s, |(at_s, _)| *at_s));
+        let keys = self.changes.keys().chain(restarted.changes.keys()).map(|key| (times(key), key));
+        let moved = keys.filter(|([one, other], _)| one.abs_diff(*other) > TOLERANCE_S);
+        let Some((_, key)) = moved.min_by_key(|([one, other], _)| *one.min(other)) else {
+            let is_still = self.changes.is_empty() && restarted.changes.is_empty();
+            let fact = self.machines.symmetric_difference(&restarted.machines).next().filter(|_| is_still)?;
+            return Some(format!("{fact} only {} it", if self.machines.contains(fact) { "without" } else { "with" }));
+        };
+        let [without, with] = [self, restarted].map(|it| match it.changes.get(key) {
+            Some((at_s, change)) => format!("{change} after {at_s} s"),
+            None => format!("is unchanged for {} s", it.length_s),
+        });
+        Some(format!("{key} {with}; without the restart it {without}"))
+    }
+}
+
+fn first_changes(cluster: &Cluster, after: i64, begun_ns: Ns) -> BTreeMap<String, (u64, String)> {
+    let mut first = BTreeMap::new();
+    for change in cluster.store.latest().changes(after + 1).flat_map(|(_, changes)| changes) {
+        let (new, key) = (&change.version.kv, key_of(&change.version.kv));
+        if [EVENTS, LEASES, "/fence/", "/round/"].iter().any(|it| key.starts_with(it)) || first.contains_key(key) {
+            continue;
+        }
+        let (key, description) = match change.prev_kv() {
+            // New objects may have generated names.
+            None => (key.rsplit_once('/').map_or(key, |(collection, _)| collection), "gets an object".to_owned()),
+            Some(old) if old.create_revision > after => continue,
+            Some(_) if change.version.removed => (key, "is removed".to_owned()),
+            Some(old) => match changed_field(&object_of(old), &object_of(new)) {
+                Some(field) => (key, format!("changes {field}")),
+                None => continue,
+            },
+        };
+        let at_s = cluster.evidence.time_of(new.mod_revision).saturating_sub(begun_ns) / SECOND;
+        first.entry(key.to_owned()).or_insert((at_s, description));
+    }
+    first
+}
+
+/// Describes the first field that differs, other than an incidental one.
+fn changed_field(old: &Value, new: &Value) -> Option<String> {
+    match (old, new) {
+        _ if old == new => None,
+        (Value::Object(before), Value::Object(after)) => {
+            let mut keys = before.keys().chain(after.keys()).filter(|key| !INCIDENTAL.contains(&key.as_str()));
+            keys.find_map(|key| Some(format!(".{key}{}", changed_field(&old[key], &new[key])?)))
+        }
+        (Value::Array(before), Value::Array(after)) => (0..before.len().max(after.len()))
+            .find_map(|index| Some(format!("[{index}]{}", changed_field(&old[index], &new[index])?))),
+        _ => Some(format!(" from {old} to {new}")),
+    }
+}
