@@ -48,6 +48,9 @@ impl Credentials {
     }
 }
 
+/// User agent of a CSI driver's sidecars, which have an administrator's rights.
+pub(crate) const SIDECARS: &str = "csi-sidecars";
+
 /// Returns the user of a node's agent.
 pub(crate) fn node_agent(node: &str) -> User {
     known(&format!("system:node:{node}"), &["system:nodes"])
@@ -67,7 +70,7 @@ pub(crate) fn tenant() -> User {
 fn component(host: User, component: &str) -> User {
     match component {
         "kube-scheduler" => known("system:kube-scheduler", &[]),
-        cluster::ADMINISTRATOR => known(cluster::ADMINISTRATOR, &["system:masters"]),
+        cluster::ADMINISTRATOR | SIDECARS => known(cluster::ADMINISTRATOR, &["system:masters"]),
         "kubelet" => host,
         _ => match host.name.strip_prefix("system:node:") {
             Some(node) => known(&format!("seaworthy:node-network:{node}"), &["seaworthy:node-networks"]),

@@ -26,6 +26,7 @@ mod component;
 mod credentials;
 mod crowd;
 mod disks;
+pub mod disturb;
 mod effects;
 mod encryption;
 mod files;

@@ -11,6 +11,7 @@
 use super::control::{API_SERVER, client_of};
 use super::evidence::Evidence;
 use super::{machine, text};
+use crate::credentials::SIDECARS;
 use crate::disks::Disks;
 use crate::files::Files;
 use crate::nodes::{node_address, node_number};
@@ -25,7 +26,6 @@ use simulator::{HostId, World};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use workloads::cluster::ADMINISTRATOR;
 
 pub(super) const DATA_DIR: &str = "/data";
 
@@ -91,7 +91,7 @@ impl Agents {
         }
         if !self.hosts.is_empty() {
             let disks = self.disks.clone();
-            self.world.spawn_on(sidecars, "disks", async move { disks.serve(client_of(ADMINISTRATOR)).await });
+            self.world.spawn_on(sidecars, "disks", async move { disks.serve(client_of(SIDECARS)).await });
         }
     }
 

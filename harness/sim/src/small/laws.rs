@@ -108,11 +108,9 @@ pub fn play(script: &Script, run: &Run, judge: fn(&Record) -> Vec<Verdict>) -> O
     });
     let (mut outcome, records) =
         played.unwrap_or_else(|it| (Outcome { failures: vec![it], ..Outcome::default() }, Vec::new()));
-    for verdict in records.iter().flat_map(judge) {
-        let cause = verdict.guarantee.to_string();
-        if let Some(first) = verdict.violations.first().filter(|_| outcome.failures.iter().all(|it| it.cause != cause))
-        {
-            outcome.failures.push(Failure::new(cause, format!("at {} s: {}", first.at_ns / SECOND, first.text)));
+    for failure in records.iter().flat_map(judge).filter_map(Failure::of_verdict) {
+        if outcome.failures.iter().all(|it| it.cause != failure.cause) {
+            outcome.failures.push(failure);
         }
     }
     outcome

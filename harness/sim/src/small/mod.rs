@@ -205,7 +205,7 @@ impl Component {
             [10, 0, 0, 1] => Some(Self::ApiServer),
             [10, 0, 0, 2] => Some(Self::Controllers),
             [10, 0, 0, 3] => Some(Self::Scheduler),
-            [10, 2, 0, last @ 1..] => Some(Self::Agent(u32::from(last) - 1)),
+            [10, 2, 0, last @ 1..=255] => Some(Self::Agent(u32::from(last) - 1)),
             _ => None,
         }
     }
@@ -225,6 +225,12 @@ impl fmt::Display for Component {
 impl Failure {
     fn new(cause: impl fmt::Display, detail: impl fmt::Display) -> Self {
         Self { cause: cause.to_string(), detail: detail.to_string() }
+    }
+
+    /// Returns the first violation of a verdict.
+    pub(crate) fn of_verdict(verdict: record::Verdict) -> Option<Self> {
+        let first = verdict.violations.first()?;
+        Some(Self::new(verdict.guarantee, format!("at {} s: {}", first.at_ns / crate::stage::SECOND, first.text)))
     }
 }
 

@@ -1,0 +1,82 @@
+use super::disturbance::Call;
+use super::*;
+
+fn script() -> Script {
+    let text = "a:\n  steps:\n  - create ReplicaSet/web: {replicas: 1}\n  - scale ReplicaSet/web: 0\n";
+    Script::parse(text).expect("a script").remove(0)
+}
+
+/// Judges made-up runs in which a pod has this phase. Returns the finding and the number of runs.
+fn verdict(effect: &str, phase: fn(&Run) -> &'static str) -> (Option<String>, usize) {
+    let disturbance: Disturbance = format!("1:kubelet@n1:update:pods.status:1:{effect}").parse().expect("valid");
+    let mut runs = 0;
+    let finding = check(&script(), 0, &disturbance, &mut |run| {
+        runs += 1;
+        let mut summary = Summary { step: 2, ..Summary::default() };
+        summary.add("Pod/a", "phase", phase(run));
+        let calls = vec![vec![disturbance.call.clone()]; 2];
+        Some(Outcome { calls, summaries: [(2, summary)].into(), failures: Vec::new() })
+    });
+    (finding.map(|it| it.detail), runs)
+}
+
+fn fails_if(condition: bool) -> &'static str {
+    if condition { "Failed" } else { "Running" }
+}
+
+#[test]
+fn a_harmless_disturbance_costs_one_more_run() {
+    assert_eq!(verdict("refuse", |_| "Running"), (None, 2));
+}
+
+#[test]
+fn a_result_that_no_calm_run_has_is_a_finding() {
+    for effect in ["refuse", "restart-after", "hold"] {
+        let (finding, _) = verdict(effect, |run| fails_if(run.variant == Variant::Disturbed));
+        assert_eq!(finding.as_deref(), Some("step 2: Pod/a phase: expected Running, found Failed"));
+    }
+}
+
+#[test]
+fn chance_delay_order_and_slow_recovery_are_no_findings() {
+    use Variant::{Delayed, Disturbed, Swapped};
+    assert_eq!(verdict("refuse", |run| fails_if(run.variant == Disturbed || run.seed == 7)).0, None);
+    assert_eq!(verdict("refuse", |run| fails_if(run.variant == Disturbed && run.seed == 0)).0, None);
+    assert_eq!(verdict("refuse", |run| fails_if(matches!(run.variant, Disturbed | Delayed))).0, None);
+    assert_eq!(verdict("hold", |run| fails_if(matches!(run.variant, Disturbed | Swapped))).0, None);
+    assert_eq!(verdict("refuse", |run| fails_if(run.variant == Disturbed && run.extra_rest_s == 0)).0, None);
+}
+
+#[test]
+fn a_calm_run_lists_requests_events_and_runtime_calls() {
+    let calm = play(&script(), &Run::calm(1, 1), checkers::judge_script);
+    for [component, verb, resource] in [
+        ["user", "create", "replicasets"],
+        ["kube-scheduler", "create", "pods.binding"],
+        ["kubelet@n1", "ADDED", "pods"],
+        ["kubelet@n1", "start_container", "runtime"],
+    ] {
+        let call = Call { component: component.into(), verb: verb.into(), resource: resource.into() };
+        assert!(calm.calls[0].contains(&call), "{call:?}");
+    }
+}
+
+#[test]
+fn holds_keep_a_pod_from_starting_and_failures_do_not() {
+    for (text, starts) in [
+        ("1:kube-scheduler:create:pods.binding:1:hold", 0),
+        ("1:kube-scheduler:create:pods.binding:1:hold-commit", 0),
+        ("1:kubelet@n1:ADDED:pods:1:expire", 0),
+        ("1:kubelet@n1:ADDED:pods:1:refuse", 1),
+        ("1:kube-controller-manager:create:pods:1:lose-response", 1),
+        ("1:kubelet@n1:start_container:runtime:1:restart-after", 1),
+    ] {
+        let run = Run { disturbance: text.parse().ok(), variant: Variant::Disturbed, ..Run::calm(1, 1) };
+        let outcome = play(&script(), &run, checkers::judge_script);
+        let counts = &outcome.summaries.values().next().expect(text).objects["Count"];
+        for count in [format!("containers started\t{starts}"), "pods created\t1".to_owned()] {
+            assert!(counts.contains(&count.into()), "{text}: {counts:?}");
+        }
+        assert_eq!(outcome.failures, [], "{text}");
+    }
+}
