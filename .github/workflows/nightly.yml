@@ -72,6 +72,7 @@ jobs:
           cargo trial determinism --scenario store --seeds 5
           cargo trial determinism --scenario squall --seeds 3
           cargo trial determinism --scenario cloud --seeds 2
+          cargo trial determinism --scenario scripts --seeds 30
       - name: Trials in the simulated cloud
         run: cargo trial run --scenario cloud --seeds 200
 

@@ -37,6 +37,8 @@ pub enum Command {
     Drill(crate::drills::Arguments),
     /// Run a trial for each seed and check the guarantees
     Run(Run),
+    /// Play short generated scripts, and compare the results with Kubernetes and with undisturbed runs
+    Scripts(crate::search::Scripts),
     /// Repeat a trial, compare it with its record, and write its full log
     Replay(Replay),
     /// Reduce a failing trial to the smallest that still fails
@@ -69,6 +71,9 @@ pub enum Command {
     /// Run the trials that arrive on standard input, for `shrink`
     #[command(hide = true)]
     Attempt,
+    /// Play the script that arrives on standard input, for `scripts`
+    #[command(hide = true)]
+    ScriptWorker,
     /// Run the trials that arrive on standard input, for `why`
     #[command(hide = true)]
     Branch,
@@ -261,6 +266,7 @@ pub struct Shrink {
 #[command(after_help = "\
 Examples:
   cargo trial determinism --seeds 30
+  cargo trial determinism --scenario scripts   generated scripts instead of a scenario
   cargo trial determinism --seed 17 --seeds 1")]
 pub struct Determinism {
     /// Number of seeds
@@ -374,8 +380,8 @@ pub struct Nightly {
     /// Number to derive new seeds from, such as the date [default: random, and printed]
     #[arg(long, value_name = "S", value_parser = clap::value_parser!(u64).range(0..NIGHTS))]
     pub seed: Option<u64>,
-    /// Scenarios to run, with equal shares of the CPU time
-    #[arg(long, value_name = "NAME|FILE.toml,...", value_delimiter = ',', default_values_t = ["store", "squall", "deployments"].map(String::from))]
+    /// Scenarios to run, with equal shares of the CPU time; `scripts` stands for generated scripts
+    #[arg(long, value_name = "NAME|FILE.toml,...", value_delimiter = ',', default_values_t = ["store", "squall", "deployments", crate::search::NAME].map(String::from))]
     pub scenario: Vec<String>,
     /// Percentage of the time to reserve for mutants
     #[arg(long, value_name = "PERCENT", default_value_t = 0, value_parser = clap::value_parser!(u8).range(0..=90))]

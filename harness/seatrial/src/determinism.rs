@@ -6,7 +6,7 @@ use crate::cli::{Determinism, Setting};
 use crate::difference::first_difference;
 use crate::exit::Exit;
 use crate::progress::Progress;
-use crate::{machine, trial};
+use crate::{machine, search, trial};
 use anstream::println;
 use anyhow::{Context, bail};
 use std::fs;
@@ -18,7 +18,9 @@ use std::process::{Child, Command, Stdio};
 /// # Errors
 /// Fails if a build fails, or if a process cannot be run or leaves no log.
 pub fn determinism(arguments: &Determinism) -> anyhow::Result<Exit> {
-    if let Err(why) = trial::config(&arguments.setting) {
+    if arguments.setting.scenario != search::NAME
+        && let Err(why) = trial::config(&arguments.setting)
+    {
         eprintln!("error: {why}");
         return Ok(Exit::USAGE);
     }

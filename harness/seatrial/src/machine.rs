@@ -18,7 +18,7 @@ pub fn unix_s() -> u64 {
     std::time::SystemTime::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_secs())
 }
 
-/// Returns the CPU time that a process has used, user and system, all threads together, in nanoseconds, with the
+/// Returns the CPU time that a process and its ended children have used, user and system, in nanoseconds, with the
 /// resolution of the system's tick. This also works after the process has ended, until somebody waits for it. Returns
 /// `None` if there is no such process.
 pub fn cpu_ns_of(process: u32) -> Option<u64> {
@@ -27,8 +27,8 @@ pub fn cpu_ns_of(process: u32) -> Option<u64> {
     let stat = String::from_utf8_lossy(&stat).into_owned();
     let mut fields = stat.rsplit_once(')')?.1.split_whitespace().skip(FIELDS_BEFORE_CPU);
     let mut ticks = || fields.next()?.parse::<u64>().ok();
-    let (user, system) = (ticks()?, ticks()?);
-    Some((user + system) * (1_000_000_000 / rustix::param::clock_ticks_per_second()))
+    let (own, children) = (ticks()? + ticks()?, ticks()? + ticks()?);
+    Some((own + children) * (1_000_000_000 / rustix::param::clock_ticks_per_second()))
 }
 
 /// Number of fields in `/proc/PID/stat` between the name and user and system time (proc_pid_stat(5)).

@@ -32,6 +32,7 @@ mod report;
 mod run;
 #[cfg(test)]
 mod scan;
+mod search;
 mod shrink;
 mod trial;
 mod why;
@@ -65,6 +66,7 @@ fn dispatch(command: Command) -> anyhow::Result<Exit> {
     match command {
         Command::Run(arguments) => run::run(&arguments),
         Command::Drill(arguments) => drills::drill(&arguments),
+        Command::Scripts(arguments) => search::command(&arguments),
         Command::Replay(arguments) => replay::replay(&arguments),
         Command::Shrink(arguments) => shrink::shrink(&arguments),
         Command::Determinism(arguments) => determinism::determinism(&arguments),
@@ -86,6 +88,7 @@ fn dispatch(command: Command) -> anyhow::Result<Exit> {
             Ok(Exit::HELD)
         }
         Command::Worker => run::worker().map(|()| Exit::HELD),
+        Command::ScriptWorker => search::worker().map(|()| Exit::HELD),
         Command::Branch => why::worker().map(|()| Exit::HELD),
         Command::Measure => bench::worker().map(|()| Exit::HELD),
         Command::Attempt => shrink::worker().map(|()| Exit::HELD),

@@ -59,6 +59,10 @@ pub fn replay(arguments: &Replay) -> anyhow::Result<Exit> {
 /// # Errors
 /// Fails if the simulator panicked, or if the log cannot be written.
 pub fn log(arguments: &Log) -> anyhow::Result<Exit> {
+    if arguments.setting.scenario == crate::search::NAME {
+        let script = scripts::generate(arguments.seed, scripts::Target::Simulator);
+        return write_log(&arguments.out, &crate::search::log(&script, arguments.seed)?).map(|()| Exit::HELD);
+    }
     let config = trial::config(&arguments.setting).map_err(anyhow::Error::msg)?;
     write_log(&arguments.out, &log_of(sim::trial(config, arguments.seed))?)?;
     Ok(Exit::HELD)

@@ -195,6 +195,8 @@ fn stages(once: bool) -> Vec<Stage> {
                 trial("trials, orchestrator", "run --scenario squall --seeds 13"),
                 trial("trials, cloud", "run --scenario cloud --seeds 4"),
                 trial("conformance, simulated", "run --scenario conformance --seeds 1"),
+                trial("scripts", "scripts --oracle rest,disturbance --count 8 --disturbances 4 --no-shrink"),
+                trial("determinism, scripts", "determinism --same-build --scenario scripts --seeds 2"),
                 trial("determinism", "determinism --same-build --scenario store --seeds 2"),
                 trial("determinism, orch.", "determinism --same-build --scenario squall --seeds 1"),
             ],

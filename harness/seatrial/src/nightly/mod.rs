@@ -3,6 +3,7 @@
 //!
 //! ```text
 //! canary: a trial that must fail -----------------> held? the alarm is silent, and nothing else is believed
+//! generated scripts ------------------------------> the report of `scripts`                      in DIR/scripts
 //! known seeds, then fresh ones of each scenario --> pool -> per scenario: the report of `run`    in DIR/SCENARIO
 //! a sample of the mutants, if asked for ----------> board
 //!                                                     '-> nightly.json, summary.md in DIR, exit code
@@ -19,7 +20,7 @@ use crate::exit::Exit;
 use crate::output::Output;
 use crate::pool::{self, JobResult, WorkerPool};
 use crate::run::{self, Job, RunStart, TrialResult};
-use crate::{interrupt, machine, trial};
+use crate::{interrupt, machine, search, trial};
 use anstream::println;
 use anyhow::Context;
 use mutants::cli::MUTANT_BUDGET_S;
@@ -74,8 +75,9 @@ pub fn nightly(arguments: &Nightly) -> anyhow::Result<Exit> {
     let (begun, since, stop) = (Instant::now(), RunStart::now(), interrupt::listen());
     let mut scenarios = Vec::new();
     // Each scenario counts once, however often it is named.
-    for scenario in arguments.scenario.iter().collect::<BTreeSet<_>>() {
-        match trial::config(&Setting { scenario: scenario.clone(), ..Setting::default() }) {
+    let names: BTreeSet<&str> = arguments.scenario.iter().map(String::as_str).collect();
+    for &scenario in names.iter().filter(|it| **it != search::NAME) {
+        match trial::config(&Setting { scenario: scenario.to_owned(), ..Setting::default() }) {
             Ok(config) => scenarios.push(ScenarioTrials::new(config)),
             Err(why) => {
                 eprintln!("error: {why}");
@@ -108,6 +110,10 @@ pub fn nightly(arguments: &Nightly) -> anyhow::Result<Exit> {
     // If something ends this command early, the report on disk is that of a failed night.
     report.write(&arguments.out)?;
 
+    if names.contains(search::NAME) {
+        let share = (whole - for_mutants) / names.len() as u32;
+        report.scripts = Some(search::for_a_time(arguments, night * SEEDS_PER_NIGHT, share, stop)?);
+    }
     let mut schedule = Schedule { night, scenarios, known: known()?, deadline: begun + whole - for_mutants };
     schedule.add_courses_of_known_seeds()?;
     let mut merged = Summary::default();
@@ -124,6 +130,9 @@ pub fn nightly(arguments: &Nightly) -> anyhow::Result<Exit> {
     if exit == Exit::HELD && untried {
         // A scenario that had no time for a trial has not held.
         exit = Exit::VACUOUS;
+    }
+    if matches!(exit, Exit::HELD | Exit::VACUOUS | Exit::INTERRUPTED) {
+        exit = report.scripts.as_ref().map(search::Report::exit).filter(|it| *it != Exit::HELD).unwrap_or(exit);
     }
     if arguments.mutants > 0 && !interrupted {
         let rows = sample(night, arguments.jobs, begun + whole)?;

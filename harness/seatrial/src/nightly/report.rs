@@ -17,6 +17,7 @@ pub struct Report {
     #[serde(serialize_with = "either")]
     pub canary: Result<String, String>,
     pub scenarios: Vec<Scenario>,
+    pub scripts: Option<crate::search::Report>,
     /// The mutants that were tried, with their score.
     pub mutants: Option<(BoardSummary, Vec<Row>)>,
     #[serde(serialize_with = "code")]
@@ -59,7 +60,7 @@ impl Report {
     /// Returns the report of a night that has not begun. It shows a failure until the night is over.
     pub fn new(seed: u64) -> Self {
         let canary = Err("it has not run yet".to_owned());
-        Self { seed, canary, scenarios: Vec::new(), mutants: None, exit: Exit::FAILED }
+        Self { seed, canary, scenarios: Vec::new(), scripts: None, mutants: None, exit: Exit::FAILED }
     }
 
     /// Writes `nightly.json` and `summary.md`.
@@ -81,6 +82,7 @@ impl Report {
         lines.extend(self.scenarios.iter().map(|it| {
             format!("{:<34} {:>6} trials, {:>6} held, {:>8.1} CPU s", it.name, it.trials, it.held, it.cpu_s)
         }));
+        lines.extend(self.scripts.iter().map(|it| format!("scripts: {}", it.headline())));
         if let Some((score, _)) = &self.mutants {
             lines.push(format!("mutants: {} of {} found", score.found, score.mutants));
         }
@@ -116,6 +118,7 @@ impl Report {
                 it.lost_seeds.iter().map(|seed| format!("- {}, seed {seed}: crashed or not deterministic", it.name)),
             );
         }
+        lines.extend(self.scripts.iter().map(|it| format!("\nScripts: {}", it.headline())));
         if let Some((score, rows)) = &self.mutants {
             lines.push(format!(
                 "\n{} of {} mutants found, {} of {} controls flagged, {} broken",

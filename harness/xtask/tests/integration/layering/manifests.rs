@@ -162,6 +162,7 @@ pub const LAYERS: &[Layer] = &[
             "real",
             "reports",
             "drill",
+            "scripts",
         ],
     },
     Layer { folder: "harness/operator", may_use: &["rt", "simulator", "store", "api", "seaworthy", "record"] },

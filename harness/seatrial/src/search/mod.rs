@@ -1,0 +1,325 @@
+//! `scripts`: plays scripts in the simulator under three oracles, and shrinks those that fail.
+//!
+//! ```text
+//! seeds ─▶ cases ─▶ pool ─▶ worker: one case ─▶ a process for each of its simulations
+//!                     └─▶ failures by cause ─▶ the first of each is shrunk ─▶ script, kubectl commands, reports
+//! ```
+
+mod case;
+mod report;
+
+pub use case::{log, worker};
+pub use report::Report;
+
+use crate::exit::Exit;
+use crate::output::Output;
+use crate::pool::{self, CpuTime, JobResult, WorkerPool};
+use crate::progress::Progress;
+use crate::{cli, interrupt, invocation, machine, trial};
+use anstream::{print, println};
+use anyhow::Context;
+use case::{Case, Check, Checked, Failure, Job, Oracle};
+use scripts::{Packed, Script};
+use std::ops::{ControlFlow, Range};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+/// The name under which `nightly` and `determinism` take scripts in place of a scenario.
+pub const NAME: &str = "scripts";
+/// Seeds without `--count`: about a minute's work.
+const DEFAULT_COUNT: u64 = 20;
+/// More seeds than a night can run.
+const MAX_COUNT: u64 = 10_000_000;
+/// A case takes seconds, or minutes with all its disturbances.
+const HUNG_AFTER: Duration = Duration::from_secs(1800);
+/// Limit on the candidates for one failure. A generated script needs about 40.
+const MAX_CANDIDATES: usize = 200;
+/// Limit on the failures that are shrunk. More causes than this usually have one bug in common.
+const MAX_SHRUNK: usize = 3;
+
+#[derive(Debug, Default, clap::Args)]
+#[command(after_help = "\
+Examples:
+  cargo trial scripts                          seeds 1 to 20 under all oracles
+  cargo trial scripts --seed 1000 --count 50   seeds 1000 to 1049
+  cargo trial scripts --seconds 600 --oracle rest,disturbance
+  cargo trial scripts --oracle kubernetes      replay all recordings of Kubernetes
+  cargo trial scripts --case rest/17           repeat and shrink one failure
+  cargo trial scripts --seed 17 --print yaml > mine.yaml
+  cargo trial scripts --file mine.yaml
+
+docs/scripts.md describes scripts and oracles. The exit code is 10 if a script fails, and 12 after a panic.")]
+pub struct Scripts {
+    /// First seed, which also numbers the recordings and the scripts of a file [default: 1]
+    #[arg(long, value_name = "S")]
+    seed: Option<u64>,
+    /// Number of seeds [default: 20, or 1 with --seed, or all scripts of a file, or as many as fit into --seconds]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=MAX_COUNT))]
+    count: Option<u64>,
+    /// Wall-clock time after which no further script starts
+    #[arg(long, value_name = "T", value_parser = clap::value_parser!(u64).range(1..))]
+    seconds: Option<u64>,
+    /// Oracles to use [default: all]
+    #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
+    oracle: Vec<Oracle>,
+    /// Maximum number of disturbances for each script
+    #[arg(long, value_name = "N", default_value_t = sim::disturb::DEFAULT_LIMIT)]
+    disturbances: usize,
+    /// Play the scripts of this file instead of generated ones
+    #[arg(long, value_name = "FILE")]
+    file: Option<PathBuf>,
+    /// Run only this case, as named by a failure
+    #[arg(long, conflicts_with_all = ["seed", "count", "oracle"])]
+    case: Option<Case>,
+    /// Print the scripts instead of judging them
+    #[arg(long, value_name = "FORM", conflicts_with_all = ["json", "seconds"])]
+    print: Option<Form>,
+    /// Number of worker processes [default: one per core]
+    #[arg(long, value_name = "J", value_parser = clap::value_parser!(u16).range(1..=1024))]
+    jobs: Option<u16>,
+    /// Stop starting scripts after the first failure
+    #[arg(long)]
+    until_failure: bool,
+    /// Report failures without shrinking them
+    #[arg(long)]
+    no_shrink: bool,
+    /// Directory for report.json, junit.xml and the shrunk scripts
+    #[arg(long, value_name = "DIR", default_value = "target/scripts")]
+    out: PathBuf,
+    /// Print JSON instead of the verdict
+    #[arg(long)]
+    json: bool,
+    /// File for a short result, for `mutants`
+    #[arg(long, hide = true)]
+    brief: Option<PathBuf>,
+    /// CPU seconds after which no further script starts, for `mutants`
+    #[arg(long, hide = true)]
+    budget: Option<u64>,
+}
+
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+enum Form {
+    /// A file for --file
+    Yaml,
+    /// Manifests and kubectl commands, for bash
+    Kubectl,
+    /// The events and objects of the first script's run without restarts or disturbances
+    Log,
+}
+
+/// Runs the command.
+///
+/// # Errors
+/// Fails if the machine cannot start workers or write files.
+pub fn command(arguments: &Scripts) -> anyhow::Result<Exit> {
+    let search = match Search::new(arguments) {
+        Ok(search) => search,
+        Err(error) => {
+            eprintln!("error: {error:#}");
+            return Ok(Exit::USAGE);
+        }
+    };
+    let Some(form) = arguments.print else { return Ok(search.run(interrupt::listen())?.exit()) };
+    let oracle = search.cases().take(Oracle::ALL.len()).map(|it| it.oracle).max();
+    for case in search.cases().filter(|it| Some(it.oracle) == oracle) {
+        let script = case.script(&search.file)?;
+        match form {
+            Form::Yaml => print!("{script}"),
+            Form::Kubectl => print!("{}", scripts::kubectl(&script)),
+            Form::Log => {
+                print!("{}", log(&script, case.seed)?);
+                break;
+            }
+        }
+    }
+    Ok(Exit::HELD)
+}
+
+/// Plays generated scripts for a time, for `nightly`.
+///
+/// # Errors
+/// Fails if the machine cannot start workers or write files.
+pub fn for_a_time(nightly: &cli::Nightly, seed: u64, time: Duration, stop: &AtomicBool) -> anyhow::Result<Report> {
+    let arguments = Scripts {
+        seed: Some(seed),
+        seconds: Some(time.as_secs()),
+        disturbances: sim::disturb::DEFAULT_LIMIT,
+        jobs: nightly.jobs,
+        out: nightly.out.join(NAME),
+        ..Scripts::default()
+    };
+    Search::new(&arguments)?.run(stop)
+}
+
+struct Search<'a> {
+    arguments: &'a Scripts,
+    /// The scripts of `--file`, if it is given.
+    file: Vec<Script>,
+    oracles: Vec<Oracle>,
+    seeds: Range<u64>,
+    /// The number of recordings to choose from.
+    recordings: u64,
+}
+
+impl<'a> Search<'a> {
+    fn new(arguments: &'a Scripts) -> anyhow::Result<Self> {
+        let read = |path: &Path| -> anyhow::Result<_> {
+            let scripts = Script::parse(&std::fs::read_to_string(path)?)?;
+            anyhow::ensure!(!scripts.is_empty(), "it has no script; `--print yaml` shows examples");
+            Ok(scripts)
+        };
+        let file = match &arguments.file {
+            Some(path) => read(path).with_context(|| format!("cannot read {}", path.display()))?,
+            None => Vec::new(),
+        };
+        let recordings = if file.is_empty() { Packed::built_in().len() as u64 } else { 0 };
+        let case = arguments.case.as_ref();
+        let chosen = case.map_or(arguments.oracle.clone(), |it| vec![it.oracle]);
+        let oracles: Vec<_> = Oracle::ALL.into_iter().filter(|it| chosen.is_empty() || chosen.contains(it)).collect();
+        let count = match arguments.count {
+            Some(count) => count,
+            None if case.is_some() => 1,
+            None if arguments.seconds.or(arguments.budget).is_some() => MAX_COUNT,
+            None if arguments.seed.is_some() => 1,
+            None if !file.is_empty() => file.len() as u64,
+            None if oracles == [Oracle::Kubernetes] => recordings,
+            None => DEFAULT_COUNT,
+        };
+        let first = case.map(|it| it.seed).or(arguments.seed).unwrap_or(1);
+        let end = first.checked_add(count).context("the seed is too large; choose a smaller one")?;
+        let search = Self { arguments, file, oracles, seeds: first..end, recordings };
+        if search.cases().next().is_none() {
+            anyhow::ensure!(search.file.is_empty(), "the scripts of a file have no recordings; choose another oracle");
+            anyhow::bail!("there is no recording {first}; their numbers are 1 to {recordings}");
+        }
+        Ok(search)
+    }
+
+    fn cases(&self) -> impl Iterator<Item = Case> + Send {
+        let disturbance = || self.arguments.case.as_ref().and_then(|it| it.disturbance.clone());
+        let of_seed =
+            move |seed| self.oracles.iter().map(move |&oracle| Case { oracle, seed, disturbance: disturbance() });
+        let exists = |it: &Case| it.oracle != Oracle::Kubernetes || (1..=self.recordings).contains(&it.seed);
+        self.seeds.clone().flat_map(of_seed).filter(exists)
+    }
+
+    /// Runs all cases, and prints and writes the results.
+    fn run(&self, stop: &AtomicBool) -> anyhow::Result<Report> {
+        let Scripts { out, brief, json, file, no_shrink, .. } = self.arguments;
+        if let Some(path) = brief {
+            let report = self.search(stop)?;
+            write(path, &serde_json::to_string(&report.brief())?)?;
+            println!("{}", report.verdict(&|case| repeat(file.as_deref(), case)));
+            return Ok(report);
+        }
+        std::fs::create_dir_all(out).with_context(|| format!("cannot create {}", out.display()))?;
+        let report = self.search(stop)?;
+        let (text, again) = (serde_json::to_string_pretty(&report)?, |case: &Case| repeat(file.as_deref(), case));
+        write(&out.join("report.json"), &text)?;
+        write(&out.join("junit.xml"), &report.junit(&again))?;
+        println!("{}", if *json { text } else { report.verdict(&again) });
+        let output = Output::of(*json, false);
+        for failures in report.by_cause().values().take(if *no_shrink { 0 } else { MAX_SHRUNK }) {
+            output.line(&format!("\nreducing {} ({}); Ctrl-C skips this", failures[0].case, failures[0].cause));
+            let (script, Failure { case, cause, detail }) = self.shrink(failures[0].clone(), stop)?;
+            let name = format!("{}-{}-{cause}", case.oracle, case.seed).replace(|it: char| !it.is_alphanumeric(), "-");
+            let (yaml, shell) = (out.join(format!("{name}.yaml")), out.join(format!("{name}.sh")));
+            write(&yaml, &script.to_string())?;
+            write(&shell, &scripts::kubectl(&script))?;
+            let again = repeat(Some(yaml.as_path()).filter(|_| case.oracle != Oracle::Kubernetes), &case);
+            output.line(&format!("{script}{detail}\nrepeat it with: {again}"));
+            output.line(&format!("as manifests and kubectl commands: {}", shell.display()));
+        }
+        Ok(report)
+    }
+
+    fn search(&self, stop: &AtomicBool) -> anyhow::Result<Report> {
+        let Scripts { seconds, budget, until_failure, .. } = *self.arguments;
+        let (begun, mut report) = (Instant::now(), Report::new());
+        let mut progress = match seconds.or(budget) {
+            Some(seconds) => Progress::of(seconds, "seconds"),
+            None => Progress::of(self.cases().count() as u64, "cases"),
+        };
+        let mut shown = 0;
+        let checks = self.cases().map(|case| self.check(case.of_file(&self.file).cloned(), case));
+        self.on_workers(checks, stop, |oracle, checked, cpu_ns| {
+            if let Some(first) = checked.failures.first().filter(|_| report.failures.is_empty()) {
+                progress.suspend(|| eprintln!("{} failed: {}", first.case, first.cause));
+            }
+            report.add(oracle, checked);
+            (report.cpu_s, report.took_s) = (trial::seconds(cpu_ns), begun.elapsed().as_secs_f64());
+            let done = if seconds.or(budget).is_some() { begun.elapsed().as_secs() } else { shown + 1 };
+            (std::mem::replace(&mut shown, done)..done).for_each(|_| progress.step());
+            let is_over = seconds.is_some_and(|it| report.took_s >= it as f64)
+                || budget.is_some_and(|it| report.cpu_s >= it as f64)
+                || (until_failure && !report.failures.is_empty());
+            if is_over { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        })?;
+        progress.end();
+        report.failures.sort_by_key(|it| (it.case.seed, it.case.oracle));
+        report.interrupted = stop.load(Ordering::Relaxed);
+        Ok(report)
+    }
+
+    fn check(&self, script: Option<Script>, case: Case) -> Check {
+        Check { case, script, disturbances: self.arguments.disturbances }
+    }
+
+    /// Calls `each` with the result of every check, and the CPU time of all so far.
+    fn on_workers(
+        &self,
+        checks: impl Iterator<Item = Check> + Send,
+        stop: &AtomicBool,
+        mut each: impl FnMut(Oracle, Checked, u64) -> ControlFlow<()> + Send,
+    ) -> anyhow::Result<()> {
+        let (program, cpu_time) = (machine::this_program()?, CpuTime::default());
+        let pool = WorkerPool { slots: cli::jobs(self.arguments.jobs), hung_after: HUNG_AFTER, stop };
+        let running = std::sync::Mutex::new(std::collections::BTreeMap::new());
+        let jobs = (0..).zip(checks).map(|(number, check)| {
+            rt::lock(&running).insert(number, check.case.clone());
+            (number, Job::Check(check))
+        });
+        let done = |number, result| {
+            let case = rt::lock(&running).remove(&number).expect("each job has one result");
+            let checked = match result {
+                JobResult::Answered(checked) => checked,
+                JobResult::Died(why) => Checked::died(&case, why),
+            };
+            each(case.oracle, checked, cpu_time.ns())
+        };
+        let worker = || machine::worker(&program, "script-worker");
+        pool::run_metered(worker, pool, &cpu_time, jobs, done).context("cannot start a worker")
+    }
+
+    /// Returns the smallest script that fails for the same cause, and its failure.
+    fn shrink(&self, mut failure: Failure, stop: &AtomicBool) -> anyhow::Result<(Script, Failure)> {
+        let script = failure.case.script(&self.file)?;
+        // A smaller script would need a new recording.
+        if failure.case.oracle == Oracle::Kubernetes {
+            return Ok((script, failure));
+        }
+        let (mut candidates, mut result) = (0..MAX_CANDIDATES, Ok(()));
+        let script = scripts::shrink(script, |script, removed| {
+            let case = failure.case.without_step(removed);
+            let Some(case) = case.filter(|_| result.is_ok() && candidates.next().is_some()) else { return false };
+            let mut same = None;
+            result = self.on_workers(std::iter::once(self.check(Some(script.clone()), case)), stop, |_, checked, _| {
+                same = checked.failures.into_iter().find(|it| it.cause == failure.cause);
+                ControlFlow::Continue(())
+            });
+            same.map(|same| failure = same).is_some()
+        });
+        result.map(|()| (script, failure))
+    }
+}
+
+/// Returns the command that runs a case.
+fn repeat(file: Option<&Path>, case: &Case) -> String {
+    let file = file.map(|it| format!(" --file {}", reports::quoted(&it.to_string_lossy()))).unwrap_or_default();
+    format!("{} scripts{file} --case {}", invocation::command(), reports::quoted(&case.to_string()))
+}
+
+fn write(path: &Path, text: &str) -> anyhow::Result<()> {
+    record::write_whole(path, text.as_bytes()).with_context(|| format!("cannot write {}", path.display()))
+}
