@@ -6,7 +6,7 @@ use crate::kinds::{self, Kind};
 use crate::player::{define_kinds, play_of};
 use crate::recording::damaged;
 use crate::view::{Observation, View};
-use crate::{Difference, Error, Feed, Model, Player, QUIET, Recording, Script, StandIn, Summary, text};
+use crate::{Difference, Error, Feed, Model, Player, QUIET, Recording, Script, StandIn, Summary};
 use client::{Client, JSON, Method};
 use rt::task::spawn;
 use rt::time::sleep;
@@ -81,7 +81,7 @@ async fn get(client: &Client, path: &str) -> Result<Value, Error> {
 }
 
 fn check_cluster(version: &Value, nodes: &Value) -> Result<(), Error> {
-    let problem = if version["compiler"] != "gc" || text(&version["gitVersion"]).contains("seaworthy") {
+    let problem = if version["compiler"] != "gc" {
         "the cluster is not Kubernetes, and only Kubernetes' results are recorded"
     } else if !nodes["items"].as_array().is_some_and(Vec::is_empty) {
         "the cluster may be in use: it has nodes, or does not list them"
