@@ -49,7 +49,7 @@ const CONTAINERS: &[Kind] = &[Kind::ContainerCrash, Kind::ContainerRuntime, Kind
 const SERVERS: &[Kind] = &[Kind::ApiStale, Kind::ApiLag, Kind::ApiWrites, Kind::PartitionOne];
 const WATCHES: &[Kind] = &[Kind::WatchCut, Kind::EventsWithheld, Kind::ApiWatches, Kind::Informers];
 
-/// Their number is prime, so that each also meets what every nth seed has, such as a twin.
+/// Their number is prime, so that each also meets what every nth seed has.
 static THEMES: [Theme; 13] = {
     use Habit::*;
     [
@@ -164,7 +164,6 @@ mod tests {
 
     #[test]
     fn consecutive_seeds_go_through_all_themes() {
-        // Every sixth trial has a twin.
         for step in [1, 6] {
             let seeds = (100..).step_by(step).take(THEMES.len());
             let names: BTreeSet<&str> = seeds.map(|seed| Theme::of_seed(seed).name).collect();

@@ -32,8 +32,6 @@ mod table;
 #[cfg(test)]
 mod wrong;
 
-pub use cluster::{effective_writes_of, twin_of};
-
 /// Judges a record, and stores its verdicts and outages in it.
 pub fn assess(record: &mut Record) {
     (record.verdicts, record.outages) = verdicts_and_outages(record);

@@ -79,7 +79,7 @@ pub const NOT_JUDGED: [(&[Guarantee], &str); 4] = [
         &[Guarantee::C1, Guarantee::C2, Guarantee::C6, Guarantee::C7, Guarantee::C9, Guarantee::C10, Guarantee::C12],
         "the stores of servers have no clients of their own; `cargo trial real --kills` judges them",
     ),
-    (&[Guarantee::C40], "there is no twin without faults to compare with"),
+    (&[Guarantee::C40], "the requests that servers answer are not counted"),
     (&[Guarantee::C66], "a production server makes no audits"),
     (&[Guarantee::C68, Guarantee::C69], "the starts and ends of containers are not observed exactly enough"),
 ];
@@ -389,7 +389,6 @@ fn users(order: &Order, cluster: &Cluster, recorder: &Recorder, api: ClientConfi
         nodes: (0..cluster.nodes).map(|node| name("n", node)).collect(),
         domain: "cluster.local".to_owned(),
         seed: order.seed,
-        script: None,
         restart_agent: None,
         has_disks: false,
     };

@@ -26,8 +26,8 @@ pub struct Case {
     pub seed: u64,
     /// Seed of the order in which ready tasks run.
     pub executor_seed: u64,
-    /// True if the trial's twin without faults also runs, for comparison.
-    #[serde(default)]
+    /// Has no effect. Files of earlier releases have it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub twin: bool,
     pub config: Config,
     #[serde(default)]

@@ -4,7 +4,7 @@
 //! API objects are not here. Every change of an object is a change of a key below `/registry/` in
 //! [`Observation::Applied`](crate::Observation::Applied), whose value is the object as stored.
 
-use crate::{CloudHistory, Exchange, Reading, Twin};
+use crate::{CloudHistory, Exchange, Reading};
 use faults::Ns;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -43,8 +43,6 @@ pub struct ClusterHistory {
     pub end: EndState,
     /// Requests that all API servers answered, for each simulated second since the trial began.
     pub requests: Vec<u64>,
-    /// Result of the same trial without faults, for comparison. `None` if none was run.
-    pub twin: Option<Twin>,
     /// Conformance tests that ran, in the order in which they ended.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub tests: Vec<TestRun>,

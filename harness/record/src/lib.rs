@@ -29,7 +29,6 @@ mod operator;
 mod outage;
 mod reads;
 mod scenario;
-mod twin;
 mod value;
 // `Kind` and `Ns` are re-exported because the types of a record use them.
 pub use case::{CASE_FORMAT, Case, CaseError};
@@ -50,7 +49,6 @@ pub use operator::{OperatorOrders, StrikeKind};
 pub use outage::{Outage, Recovery};
 pub use reads::*;
 pub use scenario::{Base, ScenarioError, parse_scenario, read_scenario};
-pub use twin::*;
 pub use value::{Unpacker, Value, object_json, pack};
 
 /// Version of the record format. A reader refuses every other one.

@@ -269,7 +269,7 @@ fn once(job: &Job) -> TrialCost {
     machine::forget_peak();
     let begun_ns = machine::cpu_ns();
     let trial = sim::trial(job.config.clone(), job.seed);
-    let judged = trial::judged(sim::Trial { profile: job.profile, twin: false, ..trial });
+    let judged = trial::judged(sim::Trial { profile: job.profile, ..trial });
     let cpu_ns = machine::cpu_ns() - begun_ns;
     let record = &judged.record;
     let profile = judged.cost.profile.iter();

@@ -177,7 +177,7 @@ fn simulated(order: &Order) -> anyhow::Result<JudgedTrial> {
     let like = sim::scenario(LIKE).with_context(|| format!("the built-in scenario {LIKE} is missing"))?;
     let config = Config { rate: like.rate, keys: like.keys, ..order.config.clone() };
     let trial = sim::trial(Config { faults: false, ..config.clone() }, order.seed);
-    Ok(trial::judged(sim::Trial { config, schedule: order.schedule.clone(), twin: false, ..trial }))
+    Ok(trial::judged(sim::Trial { config, schedule: order.schedule.clone(), ..trial }))
 }
 
 /// Describes whether the simulator agrees on each guarantee that both runs have put to the test.

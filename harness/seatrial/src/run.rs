@@ -205,7 +205,7 @@ fn brief(path: &Path, situations: u64, results: &BTreeMap<u64, TrialResult>, cpu
 }
 
 /// Returns the wall time after which a trial counts as hung. A trial of a store takes a second at most, the standard
-/// trial of an orchestrator half a minute, and twice that with its twin. The rest is for loaded machines.
+/// trial of an orchestrator half a minute. The rest is for loaded machines.
 pub fn hung_after(config: &Config) -> Duration {
     let pods = config.cluster.as_ref().map_or(0, |cluster| cluster.pods);
     Duration::from_secs(300) + Duration::from_secs(10) * pods

@@ -118,22 +118,11 @@ fn bases() -> Vec<Base> {
     all.filter(|config| config.rules.is_none()).map(|config| (config.clone(), sim::swarm(&config))).collect()
 }
 
-/// Runs the trial on a thread of its own, and its twin if it is to have one, and judges it on this thread.
+/// Runs the trial on a thread of its own, and judges it on this thread.
 pub fn judged(trial: sim::Trial) -> JudgedTrial {
-    let struck = trial.twin.then(|| trial.clone());
-    let sim::Outcome { mut record, log, mut cost } = sim::run(trial);
+    let sim::Outcome { mut record, log, cost } = sim::run(trial);
     BUILD.clone_into(&mut record.build);
     machine::give_back_memory();
-    if let Some(struck) = struck {
-        let script = checkers::effective_writes_of(&record);
-        let archives = sim::Archives::of(&mut record);
-        let twin = sim::run(sim::twin(&struck, script));
-        machine::give_back_memory();
-        record.cluster.twin = Some(checkers::twin_of(&twin.record));
-        drop(twin.record);
-        archives.back_to(&mut record);
-        cost.cpu_ns += twin.cost.cpu_ns;
-    }
     let begun_ns = machine::cpu_ns();
     checkers::assess(&mut record);
     let checkers_ns = machine::cpu_ns() - begun_ns;
@@ -143,7 +132,7 @@ pub fn judged(trial: sim::Trial) -> JudgedTrial {
 /// Returns the trial that a case describes.
 pub fn of_case(case: &Case) -> sim::Trial {
     let trial = sim::trial(case.config.clone(), case.seed);
-    sim::Trial { executor_seed: case.executor_seed, schedule: case.schedule(), twin: case.twin, ..trial }
+    sim::Trial { executor_seed: case.executor_seed, schedule: case.schedule(), ..trial }
 }
 
 /// Returns the gravest failure of a judged trial, and of equals the first, as [`failed`] names it.

@@ -1,5 +1,4 @@
-//! Compressed storage for the observations of a simulation, either the trial itself or its fault-free twin. Only the
-//! newest observations stay uncompressed while it runs.
+//! Compressed storage for the observations of a simulation. Only the newest ones stay uncompressed while it runs.
 //!
 //! ```text
 //! push -> open -- a million bytes --> postcard, LZ4 -> packs          after the simulation: all -> Vec<T>
@@ -23,22 +22,14 @@ pub(crate) struct Archive<T> {
 
 /// The large parts of a record.
 #[derive(Debug, Default)]
-pub struct Archives {
+pub(crate) struct Archives {
     pub(crate) observations: Archive<Observation>,
     pub(crate) sights: Archive<ClusterEvent>,
 }
 
 impl Archives {
-    /// Moves them out of a record that is not needed for a while.
-    pub fn of(record: &mut Record) -> Self {
-        let mut archives = Self::default();
-        std::mem::take(&mut record.observations).into_iter().for_each(|item| archives.observations.push(item));
-        std::mem::take(&mut record.cluster.sights).into_iter().for_each(|item| archives.sights.push(item));
-        archives
-    }
-
-    /// Moves them back into the record, in order of time.
-    pub fn back_to(self, record: &mut Record) {
+    /// Moves them into the record, in order of time.
+    pub(crate) fn back_to(self, record: &mut Record) {
         record.cluster.sights = self.sights.all();
         record.observations = self.observations.all();
         // The ends of processes are observed a moment later, but with their exact times.
@@ -143,21 +134,5 @@ mod tests {
         before.iter().for_each(|observation| archive.push(observation.clone()));
         assert!(archive.packs.len() > 2 && !archive.open.is_empty(), "{} packs", archive.packs.len());
         assert!(archive.all() == before);
-    }
-
-    #[test]
-    fn a_record_gets_back_what_was_taken_out_of_it_again_and_again() {
-        let trial = crate::trial(crate::scenario("store").unwrap(), 1);
-        let agent = ClusterEvent::Agent { at_ns: 3, node: 1, up: false };
-        let cluster = record::ClusterHistory { sights: vec![agent; 7], ..Default::default() };
-        let before = Record { observations: some(), cluster, ..crate::empty_record(&trial) };
-        let mut record = before.clone();
-        for _ in 0..2 {
-            let archives = Archives::of(&mut record);
-            assert!(record.observations.is_empty() && record.cluster.sights.is_empty());
-            assert!(archives.observations.packs.len() > 2, "what is packed counts too");
-            archives.back_to(&mut record);
-            assert!(record.observations == before.observations && record.cluster == before.cluster);
-        }
     }
 }

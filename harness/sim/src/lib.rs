@@ -47,13 +47,11 @@ mod view;
 mod writes;
 
 use faults::{Hosts, Kind, Ns, Schedule, Swarm};
-use record::{Backend, Cluster, Config, EffectiveWrite, FaultRules, Record};
+use record::{Backend, Cluster, Config, FaultRules, Record};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use workloads::themes::Theme;
 
-pub use archive::Archives;
 pub use simulator::{DiskLies, TaskCost};
 
 /// The description of a trial.
@@ -69,10 +67,6 @@ pub struct Trial {
     pub keep_log: bool,
     /// True to measure the cost of each kind of task. Does not change the trial.
     pub profile: bool,
-    /// True if the caller should also run a fault-free twin to compare with. [`run`] itself does not.
-    pub twin: bool,
-    /// The users' actions, if they are prescribed. Otherwise users choose them.
-    pub script: Option<Arc<[EffectiveWrite]>>,
     /// Guarantees that the disks violate, for a trial that must fail. None in records and in all other trials.
     pub disk_lies: DiskLies,
     /// A change of the trial's course from some instant on; `None` to follow the seeds.
@@ -148,11 +142,6 @@ pub fn trial(config: Config, seed: u64) -> Trial {
     let one_more = rt::random::Random::from_seed(seed ^ TOPOLOGY).chance(config.one_more_permille);
     let config = Config { members: config.members + u32::from(one_more), one_more_permille: 0, ..config };
     let schedule = schedule(&config, seed);
-    let twin = config.faults && config.cluster.is_some() && config.tests.is_none() && seed.is_multiple_of(TWIN_EVERY);
-    // A twin would keep the writes that a restore undoes.
-    let twin = twin && schedule.faults.iter().all(|fault| fault.kind != Kind::Restore);
-    // In a cloud, faults change which nodes there are.
-    let twin = twin && !config.has_cloud();
     Trial {
         config,
         seed,
@@ -160,8 +149,6 @@ pub fn trial(config: Config, seed: u64) -> Trial {
         schedule,
         keep_log: false,
         profile: false,
-        twin,
-        script: None,
         disk_lies: DiskLies::NONE,
         swerve: None,
     }
@@ -197,29 +184,12 @@ fn usual_faults(config: &Config, seed: u64) -> Schedule {
         .unwrap_or_else(|| faults::draw(&usual.favouring(kinds), seed, hosts, faults_ns))
 }
 
-/// Returns the twin of a trial: it has no faults, and its users repeat the writes that took effect in the original.
-pub fn twin(trial: &Trial, script: Vec<EffectiveWrite>) -> Trial {
-    Trial {
-        config: Config { faults: false, ..trial.config.clone() },
-        schedule: Schedule::default(),
-        keep_log: false,
-        profile: false,
-        twin: false,
-        swerve: None,
-        script: Some(script.into()),
-        ..trial.clone()
-    }
-}
-
 /// Returns the numbers of hosts that faults can strike.
 pub fn hosts(config: &Config) -> Hosts {
     let (nodes, zones) = config.cluster.as_ref().map_or((0, 0), |cluster| (cluster.nodes, cluster.zones));
     let nodes = if config.has_cloud() { nodes.min(cloud::STRUCK_NODES) } else { nodes };
     Hosts { members: config.members, client_hosts: config.client_hosts, nodes, zones }
 }
-
-/// One in this many trials of an orchestrator has a twin, which costs as much as the trial itself.
-const TWIN_EVERY: u64 = 6;
 
 /// Returns the swarm from which faults are drawn unless a scenario has its own.
 pub fn swarm(config: &Config) -> Swarm {

@@ -18,7 +18,7 @@ use faults::Ns;
 use hollow::{Fault, HollowFaults, RuntimeTrouble, StandardPrograms};
 use mark::sometimes;
 use proxy::{ProxyConfig, ProxyView};
-use record::{Cached, ClusterEvent, Config, EffectiveWrite, EndState, Habit};
+use record::{Cached, ClusterEvent, Config, EndState, Habit};
 use rt::lock;
 use seaworthy::{Access, Agent, AgentConfig, ControlConfig};
 use simulator::{Exit, HostId, World};
@@ -183,7 +183,7 @@ impl Stage {
     }
 
     /// Returns the setup of users and callers, or `None` in trials of a store alone.
-    pub(crate) fn users_setting(&self, seed: u64, script: Option<Arc<[EffectiveWrite]>>) -> Option<cluster::Setting> {
+    pub(crate) fn users_setting(&self, seed: u64) -> Option<cluster::Setting> {
         let cluster = self.config.cluster.clone()?;
         Some(cluster::Setting {
             recorder: self.recorder.clone(),
@@ -193,7 +193,6 @@ impl Stage {
             cluster,
             domain: DOMAIN.to_owned(),
             seed,
-            script,
             restart_agent: Some(self.nodes.restarter()),
             has_disks: self.nodes.disks.is_some(),
         })

@@ -36,16 +36,12 @@ const MAX_REQUESTS_IN_FLIGHT: usize = 60;
 const MAX_PODS_WITH_KNOBS: u32 = 100;
 
 /// Returns whether a trial sets some [knobs](rt::knob) to their extremes. Conformance tests expect the usual values, and
-/// so do a twin and a scenario that times its strikes.
+/// so does a scenario that times its strikes.
 pub(crate) fn draws_knobs(trial: &crate::Trial) -> bool {
     let config = &trial.config;
     let is_storm = config.faults && config.rules.as_ref().is_none_or(|rules| rules.strikes.is_empty());
     let is_small = config.cluster.as_ref().is_none_or(|cluster| cluster.pods <= MAX_PODS_WITH_KNOBS);
-    is_storm
-        && is_small
-        && config.tests.is_none()
-        && !trial.twin
-        && rt::random::Random::from_seed(trial.seed).chance(500)
+    is_storm && is_small && config.tests.is_none() && rt::random::Random::from_seed(trial.seed).chance(500)
 }
 
 /// Number of a configuration of members. It multiplies each value by a half, one or two; 0 is the usual configuration.

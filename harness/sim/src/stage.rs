@@ -167,7 +167,7 @@ impl Stage {
         let seed = trial.seed;
         let endpoints = (0..self.config.members).map(client_address).collect();
         let setting = Setting { recorder: self.recorder.clone(), endpoints, config: self.config.clone(), seed };
-        let users = self.users_setting(seed, trial.script.clone());
+        let users = self.users_setting(seed);
         for (host, id) in (0..).zip(&self.clients) {
             let (setting, users) = (setting.clone(), users.clone());
             let (api_servers, suite) = (self.api_servers(), self.suite(seed));
@@ -450,7 +450,6 @@ impl Stage {
                 end,
                 requests: lock(&self.nodes.requests).clone(),
                 secrets: lock(&self.secrets.seen).clone(),
-                twin: None,
                 tests,
                 exchanges,
                 removed_rules: std::mem::take(&mut lock(&self.nodes.rules).removed),

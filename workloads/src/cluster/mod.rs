@@ -4,7 +4,6 @@
 //! run_host --+-- users: Planner -> ApiWrite -> API -> Recorder           until the faults end; then they clean up
 //!            +-- operator of the network: labels, types of Services, NetworkPolicies    the same
 //!            +-- habits of this trial: people who drain nodes, use names again, fill namespaces, ...    the same
-//!            |   or a script instead of all these
 //!            +-- callers: names and cluster IPs -> HTTP -> Recorder   until shortly before the end
 //!            +-- visitors: addresses of pods -> HTTP -> Recorder      the same
 //! ```
@@ -28,7 +27,6 @@ mod requests;
 mod routine;
 mod scheduling;
 mod tasks;
-mod twin;
 mod user;
 mod volumes;
 mod workloads;
@@ -43,7 +41,7 @@ use crate::habits::Habits;
 use crate::recorder::{Ns, Recorder};
 use client::{Client, ClientConfig};
 use network::{pod_calls, policies, service_calls};
-use record::{Cluster, Config, EffectiveWrite, Habit};
+use record::{Cluster, Config, Habit};
 use rt::task::{BoxFuture, JoinHandle};
 use std::sync::Arc;
 use std::time::Duration;
@@ -73,8 +71,6 @@ pub struct Setting {
     /// Domain of the cluster's DNS names.
     pub domain: String,
     pub seed: u64,
-    /// The users' actions, if they are prescribed. Otherwise users choose them.
-    pub script: Option<Arc<[EffectiveWrite]>>,
     /// Restarts agents of nodes. Without it, no user removes a node.
     pub restart_agent: Option<Arc<RestartAgent>>,
     /// True if the cluster has the driver [`DISK_DRIVER`].
@@ -124,15 +120,7 @@ fn start_users(setting: &Setting, host: u32) -> Vec<JoinHandle<()>> {
 pub fn run_host(setting: Setting, host: u32) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         grants::grant(&setting).await;
-        let mut tasks: Vec<JoinHandle<()>> = Vec::new();
-        match setting.script.clone() {
-            Some(script) if host == 0 => {
-                let (setting, api) = (setting.clone(), setting.client(host));
-                tasks.push(rt::task::spawn("script", async move { twin::perform_all(&setting, &api, &script).await }));
-            }
-            Some(_) => {}
-            None => tasks.extend(start_users(&setting, host)),
-        }
+        let mut tasks = start_users(&setting, host);
         if setting.cluster.calls_per_s > 0 {
             tasks.push(rt::task::spawn("callers", service_calls::callers(setting.clone(), host, setting.client(host))));
             tasks.push(rt::task::spawn("visitor", pod_calls::visitor(setting.clone(), host, setting.client(host))));

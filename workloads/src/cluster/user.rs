@@ -146,10 +146,6 @@ pub(crate) async fn attempt_and_read(setting: &Setting, api: &Client, ask: &ApiW
 }
 
 /// Sends a request and converts the response for the record.
-pub(crate) async fn send(api: &Client, method: Method, path: &str, content_type: &'static str, body: &str) -> Answer {
-    send_and_read(api, method, path, content_type, body).await.0
-}
-
 async fn send_and_read(
     api: &Client,
     method: Method,

@@ -28,13 +28,11 @@ mod pod_outages;
 mod runs;
 pub(crate) mod scheduling;
 mod troubles;
-mod twin;
 pub(crate) mod volumes;
 mod workload_facts;
 pub(crate) mod workloads;
 
 pub(crate) use objects::{Budget, Commit, Deployment, Lease, NetworkPolicy, Node, Object, Pod, ReplicaSet, Service};
-pub use twin::{effective_writes_of, twin_of};
 
 use crate::findings::Findings;
 use crate::log::Log;

@@ -99,7 +99,7 @@ pub fn failing(path: &Path, asked: Option<&String>) -> Result<(Case, Option<Ns>)
         fails,
         seed: record.seed,
         executor_seed: record.executor_seed,
-        twin: record.cluster.twin.is_some(),
+        twin: false,
         // The rules of a scenario's file have already become faults.
         config: Config { rules: None, ..record.config },
         faults: record.schedule.faults,

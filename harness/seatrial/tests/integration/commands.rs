@@ -295,7 +295,7 @@ fn case(folder: &Folder, fails: &str) -> PathBuf {
         fails: fails.to_owned(),
         seed: trial.seed,
         executor_seed: trial.executor_seed,
-        twin: trial.twin,
+        twin: false,
         config: trial.config,
         faults: trial.schedule.faults,
     };

@@ -194,7 +194,7 @@ fn what_is_withheld_from_an_informer_was_on_its_way() {
     let of_all = |nth| FaultAction::Withhold { target: Target::Members(vec![0, 1, 2]), nth };
     let of_nobody = |nth| FaultAction::Withhold { target: Target::Members(vec![]), nth };
     let faults = vec![fault(1, 0, of_all), fault(2, 1, of_all), fault(3, 0, of_nobody)];
-    let record = run(Trial { schedule: Schedule { faults }, twin: false, ..trial(config, 9) }).record;
+    let record = run(Trial { schedule: Schedule { faults }, ..trial(config, 9) }).record;
     judge(&record);
     let busy: Vec<bool> = record.strikes.iter().map(|strike| strike.busy).collect();
     assert_eq!(busy, [true, true, false]);
@@ -263,7 +263,7 @@ fn every_component_and_every_moment_can_be_struck_alone() {
         }
     }
     let config = Config { freeze_minority_permille: 0, ..shorter("squall", healed_s + 24, 20) };
-    let record = run(Trial { schedule: Schedule { faults }, twin: false, ..trial(config, 9) }).record;
+    let record = run(Trial { schedule: Schedule { faults }, ..trial(config, 9) }).record;
     assert_eq!(record.panics, []);
     let fault = |id: u32| &record.schedule.faults[id as usize];
     // A process that dies at an effect was doing something, whether or not its host counts as busy.
@@ -298,7 +298,7 @@ fn a_node_that_loses_its_power_while_its_agent_is_dead_is_seen_to_lose_its_conta
         fault(1, Kind::NodePowerLoss, 6, FaultAction::PowerLoss { target: target() }),
     ];
     let config = Config { freeze_minority_permille: 0, ..shorter("squall", 10, 1) };
-    let record = run(Trial { schedule: Schedule { faults }, twin: false, ..trial(config, 9) }).record;
+    let record = run(Trial { schedule: Schedule { faults }, ..trial(config, 9) }).record;
     let losses = record.cluster.sights.iter().filter(|sight| matches!(sight, ClusterEvent::NodeDown { node: 0, .. }));
     assert_eq!(losses.count(), 1);
 }

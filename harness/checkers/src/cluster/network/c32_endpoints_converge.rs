@@ -5,7 +5,7 @@ use super::mirrors;
 use crate::cluster::facts::{Timeline, is_ready, is_terminal, is_terminating, node_name, pod_node};
 use crate::cluster::objects::Slice;
 use crate::cluster::workload_facts::{NAMESPACES, SERVICES, Settling, is_going, namespace_of};
-use crate::cluster::{Commit, Object, Pod, Service, World, twin};
+use crate::cluster::{Commit, Object, Pod, Service, World};
 use crate::findings::Findings;
 use api::IntOrString;
 use api::core::v1::{ServicePort, ServiceSpec};
@@ -33,7 +33,6 @@ pub(crate) const SERVICE_NAME: &str = "kubernetes.io/service-name";
 /// A Service without a selector leads to the ready addresses of its Endpoints: see [`mirrors`].
 ///
 /// Changes within the last [`CONVERGE_NS`] of the trial are not judged, nor is the proxy of an agent that does not run.
-/// If there is a twin, each Service must have as many ready endpoints as in the twin.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C32);
     let timeline = &world.timeline;
@@ -61,7 +60,6 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
             }
         }
     }
-    twin::compare_services(world, &mut findings);
     findings.verdict()
 }
 

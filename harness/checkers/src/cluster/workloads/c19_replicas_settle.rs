@@ -6,19 +6,17 @@ use crate::cluster::workload_facts::{
     BACKOFF_NS, Bounds, Pods, Settling, can_run, deployments_of_sets, is_going, min_ready_ns, set_observed, set_of,
     set_size, uid_of,
 };
-use crate::cluster::{Commit, Object, World, twin};
+use crate::cluster::{Commit, Object, World};
 use crate::findings::Findings;
 use faults::Ns;
 use record::{Guarantee, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Checks both parts, of which only the readiness has a time bound. If the trial has a twin, compares the final states
-/// too.
+/// Checks both parts, of which only the readiness has a time bound.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C19);
     overshoot(world, &mut findings);
     settle(world, &mut findings);
-    twin::compare_deployments(world, &mut findings);
     findings.verdict()
 }
 
