@@ -1,0 +1,47 @@
+//! The tables of guarantees and habits in the docs are those of the sources.
+
+use record::{GUARANTEES, HABITS, Odds};
+use std::collections::BTreeMap;
+use std::{env, fs, path::Path};
+
+/// Compares the tables between a page's markers with these, by name.
+fn check(page: &str, tables: &BTreeMap<&str, String>) {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(page);
+    let old = fs::read_to_string(&path).expect("read the page");
+    let mut new = old.clone();
+    for (name, table) in tables {
+        let marker = format!("<!-- table: {name} -->\n");
+        let start = new.find(&marker).unwrap_or_else(|| panic!("{page} lacks {marker}")) + marker.len();
+        let length = new[start..].find("<!-- end -->").expect("a marker after the table");
+        new.replace_range(start..start + length, table);
+    }
+    if env::var_os("UPDATE_EXPECT").is_some() {
+        fs::write(path, new).expect("write the page");
+    } else {
+        assert!(old == new, "{page} is out of date; run: UPDATE_EXPECT=1 cargo test -p record --test tables");
+    }
+}
+
+#[test]
+fn the_docs_list_every_guarantee() {
+    let mut tables = BTreeMap::new();
+    for row in GUARANTEES {
+        let line = format!("| {} | {} |\n", row.id, row.details);
+        *tables.entry(row.subject.name()).or_insert_with(|| "| id | guarantee |\n|---|---|\n".to_owned()) += &line;
+    }
+    check("docs/guarantees.md", &tables);
+}
+
+#[test]
+fn the_docs_list_every_habit() {
+    let mut lines = vec!["| habit and aliases | what happens | share of trials |\n|---|---|---|\n".to_owned()];
+    for row in HABITS {
+        let share = match row.odds {
+            Odds::Light(permille) | Odds::Busy(permille) => format!("{} %", permille / 10),
+            Odds::Extension => "`extensions_permille`".to_owned(),
+            Odds::Named => "only if named".to_owned(),
+        };
+        lines.push(format!("| `{}` | {} | {share} |\n", [&[row.name], row.aliases].concat().join("`, `"), row.text));
+    }
+    check("docs/trials.md", &[("habits", lines.concat())].into());
+}
