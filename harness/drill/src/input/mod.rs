@@ -143,10 +143,13 @@ impl Snapshot {
         let settings = file.settings(&objects)?;
         let Timing { start_seconds, shutdown_seconds } = settings.timing;
         let exceptions = if settings.timings.is_empty() { "" } else { ", unless the settings name their workload" };
-        let assumptions = vec![
+        let mut assumptions = vec![
             "The application's code does not run, and neither do operators and webhooks.".to_owned(),
             format!("Containers start in {start_seconds} s and shut down in {shutdown_seconds} s{exceptions}."),
         ];
+        if settings.expectations.is_empty() && !objects.iter().any(|it| it.kind() == "Service") {
+            assumptions.push("Without a Service, no outage fails a drill; set min_ready with --settings.".to_owned());
+        }
         let mut application =
             Application { objects, nodes: Vec::new(), placement: self.placement.clone(), assumptions };
         nodes::add(&mut application, &given, &file, options)?;

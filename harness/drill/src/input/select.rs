@@ -209,8 +209,11 @@ fn workload_of<'a>(pod: &'a Manifest, all: &'a Documents) -> Option<&'a Manifest
     Some(parent(owner, all).unwrap_or(owner))
 }
 
-/// Notes the things that a workload would wait for in a real cluster, but does not in a drill.
+/// Notes the ways in which an object behaves differently in a drill.
 fn note_changes(manifest: &Manifest, all: &Documents, notes: &mut Notes) {
+    if manifest.object["spec"]["unschedulable"] == true {
+        notes.add("Cordoned nodes stay closed to new pods, by a taint", manifest.name());
+    }
     let spec = manifest.pod_spec();
     for field in ["readinessGates", "resourceClaims", "schedulerName", "schedulingGates"] {
         if !spec[field].is_null() && spec[field] != "default-scheduler" {

@@ -45,7 +45,7 @@ impl Report<'_> {
         let place = self.origin(&finding.subject).map(|origin| format!(" ({origin})")).unwrap_or_default();
         let caption = format!("Ready pods of {}{place} with seed {}:", finding.subject, finding.case.seed);
         let _ = writeln!(out, "<p class=\"note\">{}</p>", esc(caption));
-        chart(out, &finding.timeline);
+        chart(out, finding);
         out.push_str("<div class=\"eve\"><ol>\n");
         for event in &finding.timeline.events {
             let class = if event.is_fault { " class=\"bad\"" } else { "" };
@@ -63,8 +63,8 @@ impl Report<'_> {
     }
 
     fn answers_html(&self, out: &mut String) {
-        out.push_str("<section>\n<h2>Workloads and Services</h2>\n<p class=\"note\">The worst of all runs.</p>\n");
-        out.push_str("<div class=\"wide\"><table>\n<thead><tr><td></td><th>drill</th>");
+        out.push_str("<section>\n<h2>Workloads and Services</h2>\n<p class=\"note\">The worst of all runs. The time with none adds up the outages of a run.</p>\n");
+        out.push_str("<div class=\"wide\"><table>\n<thead><tr><th>name</th><th>drill</th>");
         out.extend(FIGURES.map(|heading| format!("<th class=\"n\">{heading}</th>")));
         out.push_str("<th>why</th></tr></thead>\n");
         for answers in self.outcome.answers.chunk_by(|a, b| a.subject == b.subject) {
@@ -82,26 +82,31 @@ impl Report<'_> {
 }
 
 /// Draws the number of ready pods over time, with a line at each fault.
-fn chart(out: &mut String, timeline: &Timeline) {
+fn chart(out: &mut String, Finding { timeline, case, .. }: &Finding) {
     let Timeline { duration_ms, replicas, ready, events } = timeline;
     let most = ready.iter().map(|(_, count)| *count).fold((*replicas).max(1), u32::max);
-    let x = |ms: u64| 100.0 * ms as f64 / (*duration_ms).max(1) as f64;
+    // Most faults strike at once, so the state before them needs room of its own.
+    let before = if case.drill.is_some() { 5.0 } else { 0.0 };
+    let x = |ms: u64| before + (100.0 - before) * ms as f64 / (*duration_ms).max(1) as f64;
     out.push_str("<svg class=\"picture ready\" role=\"img\" aria-label=\"Ready pods over time\">\n");
     let ends = ready.iter().skip(1).map(|(ms, _)| *ms).chain([*duration_ms]);
-    for (&(from, count), to) in ready.iter().zip(ends) {
+    let steps = ready
+        .iter()
+        .zip(ends)
+        .map(|(&(from, count), to)| (x(from), x(to), count, format!("from {} to {}", seconds(from), seconds(to))));
+    let calm = case.drill.map(|_| (0.0, before, *replicas, "before the drill".to_owned()));
+    for (left, right, count, when) in calm.into_iter().chain(steps) {
         let (class, shown) = match count {
             0 => ("none", most),
             _ if count < *replicas => ("refused", count),
             _ => ("ok", count),
         };
         let height = (BOTTOM - TOP) * f64::from(shown) / f64::from(most);
-        let (left, width, top) = (x(from), x(to.saturating_sub(from)), BOTTOM - height);
+        let (width, top) = ((right - left).max(0.0), BOTTOM - height);
         let _ = writeln!(
             out,
-            "<g class=\"m {class}\"><title>{count} of {replicas} ready from {} to {}</title>\
-             <rect x=\"{left:.2}%\" y=\"{top:.1}\" width=\"{width:.2}%\" height=\"{height:.1}\"/></g>",
-            seconds(from),
-            seconds(to)
+            "<g class=\"m {class}\"><title>{count} of {replicas} ready {when}</title>\
+             <rect x=\"{left:.2}%\" y=\"{top:.1}\" width=\"{width:.2}%\" height=\"{height:.1}\"/></g>"
         );
         // Narrower steps have no room for a label on a phone.
         if width > 12.0 {
@@ -115,10 +120,10 @@ fn chart(out: &mut String, timeline: &Timeline) {
         let _ = writeln!(out, "<g class=\"m flag\"><title>{text}</title>{line}</g>");
     }
     for (quarter, anchor) in (0..).zip(["start", "middle", "middle", "middle", "end"]) {
-        let (at, time) = (quarter * 25, seconds(duration_ms * quarter / 4));
+        let (at, time) = (x(duration_ms * quarter / 4), seconds(duration_ms * quarter / 4));
         let _ = writeln!(
             out,
-            "<text class=\"time\" x=\"{at}%\" y=\"{BOTTOM}\" dy=\"15\" text-anchor=\"{anchor}\">{time}</text>"
+            "<text class=\"time\" x=\"{at:.2}%\" y=\"{BOTTOM}\" dy=\"15\" text-anchor=\"{anchor}\">{time}</text>"
         );
     }
     out.push_str("</svg>\n");

@@ -88,7 +88,7 @@ fn a_chart_gets_stand_ins_and_loses_what_cannot_run() {
         Each node has 4 CPUs and 16Gi of memory for this application alone.
         Autoscaled workloads keep their size (raise minReplicas for more): web at 2.
         Custom resources and other unknown kinds are left out, with any pods that they stand for: Backup.
-        Jobs and Helm's hooks and tests are left out: Job migrate-1, Pod test-connection.
+        Jobs and Helm's hooks and tests are left out: Job migrate-00001, Pod test-connection.
         Kinds without an effect on drills are left out: APIService, CustomResourceDefinition, ValidatingWebhookConfiguration.
         Missing configuration is assumed to exist: ConfigMap flags, Secret tls, key colour of ConfigMap web.
         Missing objects have stand-ins: PriorityClass high, RuntimeClass sandbox, ServiceAccount web, StorageClass fast.
@@ -210,6 +210,11 @@ fn the_last_definition_counts() {
 }
 
 #[test]
+fn a_pass_without_services_comes_with_a_warning() {
+    assert!(application(read(WEB)).assumptions.concat().contains("no outage fails a drill"));
+}
+
+#[test]
 fn errors_name_file_line_and_field() {
     let nameless = WEB.replace("image: web", "image: ''");
     let aliases: String = (1..9).map(|n| format!("a{n}: &a{n} [{}]\n", format!("*a{},", n - 1).repeat(9))).collect();
@@ -238,7 +243,7 @@ fn errors_name_file_line_and_field() {
         app.yaml:6: Deployment web: spec.replica: unknown field; correct it, or pass --ignore-unknown-fields
         app.yaml:6: invalid YAML: invalid map key: {".Values.replicas":null}; if this is a template, render it first
         app.yaml:1: Deployment web: with it there are 2000000000 pods, and the limit is 5000; drill fewer replicas
-        app.yaml:16: Deployment web: spec.template.spec.containers[1].resources.requests.cpu: quantities must match the regular expression '^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$'
+        app.yaml:16: Deployment web: spec.template.spec.containers[1].resources.requests.cpu: expected a quantity such as 2, 500m or 16Gi
         app.yaml:16: Deployment web: spec.template.spec.containers[1].resources.requests[cpu]: Invalid value: "-1": must be greater than or equal to 0
         app.yaml:1: Deployment web: apiVersion: extensions/v1beta1 is not served; use apps/v1
         app.yaml:2: Deploymnt web: kind: apps/v1 has no such kind
@@ -291,8 +296,8 @@ fn errors_in_settings_name_the_line() {
         drill.toml:1: invalid TOML settings: unknown field `start`, expected one of `start_seconds`, `shutdown_seconds`, `nodes`, `timing`, `expect`
         drill.toml:2: invalid TOML settings: must be at most 3600 seconds
         drill.toml:2: invalid TOML settings: invalid value: integer `0`, expected a nonzero u32
-        drill.toml:2: 4000000006 nodes exceed the limit of 500; choose fewer with --nodes
-        drill.toml:1: Node node-1: status.allocatable.memory: quantities must match the regular expression '^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$'
+        drill.toml:2: 4000000006 nodes exceed the limit of 500; choose fewer with count or --nodes
+        drill.toml:1: Node node-1: status.allocatable.memory: expected a quantity such as 2, 500m or 16Gi
         drill.toml:1: Node node-1: metadata.taints[0].effect: Required value
         drill.toml:2: nothing matches "wbe"; the input has Deployment/web in default
         drill.toml:1: nothing is expected; set max_outage_seconds, min_ready, max_heal_seconds or ignore
