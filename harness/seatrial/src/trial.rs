@@ -230,9 +230,12 @@ mod tests {
     #[test]
     fn the_scenarios_that_are_shipped_can_be_tried_and_differ_from_their_base() {
         let folder = cargo::root().expect("a checkout").join("workloads/scenarios");
-        let files = std::fs::read_dir(folder).expect("a folder").map(|entry| entry.expect("an entry").path());
+        let files = std::fs::read_dir(&folder).expect("a folder").map(|entry| entry.expect("an entry").path());
         let mut count = 0;
-        for path in files {
+        let aliases = std::fs::read_to_string(folder.join("aliases.txt")).expect("the aliases");
+        let aliases = aliases.lines().filter_map(|line| line.split_once(':')).flat_map(|it| it.1.split_whitespace());
+        let aliases = aliases.map(|name| folder.join(format!("{name}.toml")));
+        for path in files.filter(|it| !it.ends_with("aliases.txt")).chain(aliases) {
             let name = path.display().to_string();
             let config = config(&Setting { scenario: name.clone(), ..Setting::default() });
             let config = config.unwrap_or_else(|why| panic!("{why}"));

@@ -50,9 +50,18 @@ pub enum ScenarioError {
 /// # Errors
 /// Returns the reason in one sentence that says what to do.
 pub fn read_scenario(path: &Path, bases: &[Base]) -> Result<Config, ScenarioError> {
-    let text = fs::read_to_string(path)
+    let text = fs::read_to_string(successor(path).as_deref().unwrap_or(path))
         .map_err(|error| ScenarioError::Unreadable { path: path.to_owned(), error: error.to_string() })?;
     parse_scenario(path, &text, bases)
+}
+
+/// Returns the file that `aliases.txt` in the same directory names in place of a missing one.
+fn successor(path: &Path) -> Option<PathBuf> {
+    let name = path.file_stem().filter(|_| !path.exists())?;
+    let aliases = fs::read_to_string(path.with_file_name("aliases.txt")).ok()?;
+    let mut rows = aliases.lines().filter_map(|line| line.split_once(':'));
+    let (successor, _) = rows.find(|(_, names)| names.split_whitespace().any(|it| it == name))?;
+    Some(path.with_file_name(format!("{successor}.toml")))
 }
 
 /// Parses the text of a scenario. `path` is its name in records and errors.
