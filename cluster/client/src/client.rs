@@ -117,6 +117,7 @@ pub struct Client {
     fence: Option<Fenced>,
     accept: &'static str,
     metrics: Registry,
+    pub(crate) records_normal_events: bool,
 }
 
 struct Connections {
@@ -174,6 +175,7 @@ impl Client {
             fence: None,
             accept: WITHOUT_MANAGED_FIELDS,
             metrics: Registry::default(),
+            records_normal_events: true,
         }
     }
 
@@ -190,6 +192,11 @@ impl Client {
     /// Returns a clone whose answers contain `metadata.managedFields`.
     pub fn with_managed_fields(&self) -> Self {
         Self { accept: JSON, ..self.clone() }
+    }
+
+    /// Returns a clone whose [`Recorder`](crate::Recorder)s send only warnings.
+    pub fn without_normal_events(&self) -> Self {
+        Self { records_normal_events: false, ..self.clone() }
     }
 
     /// Returns the name of this client in the API server's logs.

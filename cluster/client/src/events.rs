@@ -46,6 +46,7 @@ const RETRY_WAIT: Duration = Duration::from_secs(2);
 pub struct Recorder {
     sender: mpsc::Sender<(Note, Arc<str>)>,
     component: Arc<str>,
+    records_normal: bool,
     /// Aborted with the last clone.
     _task: Arc<AbortOnDrop<()>>,
 }
@@ -56,9 +57,10 @@ impl Recorder {
         let (sender, receiver) = mpsc::channel(QUEUED);
         let random = rt::random::stream("recorder");
         let client = client.with_limits(ATTEMPT_TIMEOUT, 1);
+        let records_normal = client.records_normal_events;
         let sending = Sending { client, aggregator: Aggregator::new(host), clock: Clock::new(), random };
         let task = rt::task::spawn("recorder", sending.run(receiver)).abort_on_drop();
-        Self { sender, component: component.into(), _task: Arc::new(task) }
+        Self { sender, component: component.into(), records_normal, _task: Arc::new(task) }
     }
 
     /// Returns a recorder for another component that shares the queue.
@@ -68,7 +70,9 @@ impl Recorder {
 
     /// Queues an event. Drops it if too many are waiting.
     pub fn record(&self, note: &Note) {
-        if self.sender.try_send((note.clone(), self.component.clone())).is_err() {
+        if (note.warning || self.records_normal)
+            && self.sender.try_send((note.clone(), self.component.clone())).is_err()
+        {
             sometimes!("event dropped");
         }
     }

@@ -14,12 +14,19 @@ use tokio::sync::Notify;
 pub struct MemoryStore {
     state: Mutex<StateMachine>,
     news: Notify,
+    /// `None` for the latest.
+    format: Option<Format>,
 }
 
 impl MemoryStore {
     /// Creates an empty store.
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// Creates an empty store of the format that has no managed fields, which makes writes cheaper.
+    pub fn without_managed_fields() -> Self {
+        Self { format: Some(Format::CHECKED), ..Self::default() }
     }
 
     fn state(&self) -> MutexGuard<'_, StateMachine> {
@@ -79,11 +86,11 @@ impl Store for MemoryStore {
         true
     }
 
-    /// Grants a lease. Leases never expire here, since nothing measures their time.
     fn format(&self) -> Format {
-        Format::LATEST
+        self.format.unwrap_or(Format::LATEST)
     }
 
+    /// Grants a lease. Leases never expire here, since nothing measures their time.
     fn lease(&self, ttl_seconds: i64) -> BoxFuture<'_, Result<i64, ClientError>> {
         Box::pin(async move {
             let id = i64::try_from(self.state().index()).unwrap_or_default() + 1;

@@ -47,13 +47,17 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     /// Starts an empty cluster without its scheduler.
-    pub async fn start(world: World, model: Arc<Model>) -> Result<Self, RunError> {
+    pub(crate) async fn start(world: World, model: Arc<Model>) -> Result<Self, RunError> {
         let observer = Arc::new(Mutex::new(Observer::new(model.clone(), world.clone())));
         let server = world.add_host("server", processes::API_SERVER.ip());
         let scheduler = world.add_host("scheduler", SCHEDULER.into());
-        let store = Arc::new(MemoryStore::new());
-        world.start(server, move || Box::pin(processes::control_plane(store.clone())));
+        let (store, served) = (Arc::new(MemoryStore::without_managed_fields()), model.clone());
+        world.start(server, move || Box::pin(processes::control_plane(store.clone(), served.clone())));
         sleep(TICK).await;
+        let client = processes::client("drill");
+        for (path, object) in processes::built_in_objects() {
+            post(&client, &path, &object).await?;
+        }
         let mut nodes = BTreeMap::new();
         for (address, node) in (u32::from(FIRST_NODE)..).zip(model.application.nodes.clone()) {
             let (ip, observer) = (IpAddr::V4(address.into()), observer.clone());
@@ -62,7 +66,6 @@ impl Cluster {
             world.start(host, move || Box::pin(processes::agent(node.clone(), ip, observer.clone())));
         }
         sleep(BOOT).await;
-        let client = processes::client("drill");
         let following = follow(&client);
         following.synced().await;
         drop(world.spawn("volumes", volumes::serve(model.clone(), client.clone(), following.clone())));
@@ -96,7 +99,7 @@ impl Cluster {
     }
 
     /// Creates the application's objects, places a snapshot's pods, and starts the scheduler.
-    pub async fn install(&self) -> Result<(), RunError> {
+    pub(crate) async fn install(&self) -> Result<(), RunError> {
         let is_placed = !self.model.application.placement.is_empty();
         if !is_placed {
             self.start_scheduler().await;
@@ -111,7 +114,7 @@ impl Cluster {
             let workload = self.model.workloads.iter().enumerate().find(|(_, it)| it.subject == subject);
             let hollow = workload.map(|(index, it)| hollow_object(it, index, Version::First));
             let path = manifest.resource().path(manifest.namespace(), "");
-            match self.post(&path, hollow.as_ref().unwrap_or(&manifest.object)).await {
+            match post(&self.client, &path, hollow.as_ref().unwrap_or(&manifest.object)).await {
                 Err(error) if error.is_already_exists() => {}
                 Err(error) => return Err(RunError::Refused { subject, message: error.to_string() }),
                 Ok(()) => {}
@@ -164,15 +167,15 @@ impl Cluster {
         let binding = json!({
             "apiVersion": "v1", "kind": "Binding", "metadata": {"name": pod.name()}, "target": {"name": node},
         });
-        self.post(&(Pod::resource().path(pod.namespace(), pod.name()) + "/binding"), &binding).await
+        post(&self.client, &(Pod::resource().path(pod.namespace(), pod.name()) + "/binding"), &binding).await
     }
 
-    pub fn observer(&self) -> MutexGuard<'_, Observer> {
+    pub(crate) fn observer(&self) -> MutexGuard<'_, Observer> {
         lock(&self.observer)
     }
 
     /// Waits until every workload is complete, or nothing will change any more.
-    pub async fn settle(&self) {
+    pub(crate) async fn settle(&self) {
         self.observer().note_progress();
         loop {
             sleep(TICK).await;
@@ -184,7 +187,7 @@ impl Cluster {
     }
 
     /// Returns the cause for each workload that is not complete.
-    pub async fn obstacles(&self) -> Result<Vec<Cause>, RunError> {
+    pub(crate) async fn obstacles(&self) -> Result<Vec<Cause>, RunError> {
         if self.observer().incomplete().is_empty() {
             return Ok(Vec::new());
         }
@@ -195,18 +198,18 @@ impl Cluster {
         Ok(observer.incomplete().into_iter().map(|workload| evidence.obstacle(workload)).collect())
     }
 
-    pub fn stop_control_plane(&self) {
+    pub(crate) fn stop_control_plane(&self) {
         self.world.kill(self.scheduler);
         self.world.kill(self.server);
     }
 
-    pub async fn restart_control_plane(&self) {
+    pub(crate) async fn restart_control_plane(&self) {
         self.world.restart(self.server);
         sleep(TICK).await;
         self.world.restart(self.scheduler);
     }
 
-    pub async fn evict(&self, pod: &Pod) -> Result<(), client::Error> {
+    pub(crate) async fn evict(&self, pod: &Pod) -> Result<(), client::Error> {
         let eviction = json!({
             "apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": pod.name()},
             "deleteOptions": {"preconditions": {"uid": pod.uid()}},
@@ -214,20 +217,20 @@ impl Cluster {
         let path = Pod::resource().path(pod.namespace(), pod.name()) + "/eviction";
         // The drain has its own pause between attempts.
         let once = self.client.with_limits(Duration::from_secs(30), 1);
-        once.request(Method::POST, &path, JSON, eviction.to_string().into()).await?.success().map(drop)
+        post(&once, &path, &eviction).await
     }
 
-    pub async fn delete(&self, pod: &Pod) -> Result<(), client::Error> {
+    pub(crate) async fn delete(&self, pod: &Pod) -> Result<(), client::Error> {
         self.client.delete::<Pod>(pod.namespace(), pod.name(), &client::DeleteOptions::default()).await
     }
 
-    pub async fn patch(&self, path: &str, patch: &Value) -> Result<(), client::Error> {
+    pub(crate) async fn patch(&self, path: &str, patch: &Value) -> Result<(), client::Error> {
         self.client.request(Method::PATCH, path, MERGE_PATCH, patch.to_string().into()).await?.success().map(drop)
     }
+}
 
-    async fn post(&self, path: &str, object: &Value) -> Result<(), client::Error> {
-        self.client.request(Method::POST, path, JSON, object.to_string().into()).await?.success().map(drop)
-    }
+async fn post(client: &Client, path: &str, object: &Value) -> Result<(), client::Error> {
+    client.request(Method::POST, path, JSON, object.to_string().into()).await?.success().map(drop)
 }
 
 fn follow(client: &Client) -> Following {

@@ -4,13 +4,17 @@ use super::containers::{Version, parse_image};
 use super::volumes;
 use crate::application::Machine;
 use crate::observer::Observer;
-use api::Quantity;
+use crate::workload::Model;
+use api::core::v1::Namespace;
+use api::scheduling::v1::PriorityClass;
+use api::{ObjectExt, Quantity};
 use apiserver::{AllowAll, ApiServer, MemoryStore};
 use client::{Client, ClientConfig, DriverConfig, LeaseConfig};
 use hollow::{ContainerSpec, Hollow, HollowConfig, HollowFaults, Program, Programs};
 use kubelet::{Agent, AgentConfig, Capacity};
 use rt::lock;
 use scheduler::SchedulerConfig;
+use serde_json::{Value, json};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -18,31 +22,70 @@ use std::time::Duration;
 pub(super) const API_SERVER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, 0, 0, 1)), 6443);
 /// Just short enough that clients do not give up a silent watch.
 const BOOKMARKS: Duration = Duration::from_secs(25);
+/// Prefixes of names. The observer selects the pods of Services itself, since it knows which of them really serve.
+const UNUSED_CONTROLLERS: [&str; 12] = [
+    "bootstrap",
+    "certificate",
+    "clusterrole",
+    "cronjob",
+    "endpoint",
+    "horizontal",
+    "ingress",
+    "job",
+    "namespace",
+    "root-ca",
+    "service-lb",
+    "serviceaccount-token",
+];
 const DATA_DIR: &str = "/data";
 
 pub(super) fn client(component: &str) -> Client {
-    Client::new(ClientConfig::new(vec![API_SERVER.to_string()], component))
+    Client::new(ClientConfig::new(vec![API_SERVER.to_string()], component)).without_normal_events()
 }
 
 /// Runs the API server and the controllers. The store outlives them.
-pub(super) async fn control_plane(store: Arc<MemoryStore>) {
+pub(super) async fn control_plane(store: Arc<MemoryStore>, model: Arc<Model>) {
     let config = apiserver::Config {
-        local_storage: false,
+        // The default roles would be most of the cost of a small run.
+        bootstrap: false,
         bookmark_interval: BOOKMARKS,
         ..apiserver::Config::new(&API_SERVER.to_string())
     };
     let api = ApiServer::start(config, store, Arc::new(AllowAll), Arc::new(AllowAll)).await;
-    let api = api.expect("the port of a new host is free");
-    api.bootstrapped().await;
+    let _api = api.expect("the port of a new host is free");
+    // The Lease needs its namespace.
+    rt::time::sleep(super::TICK * 2).await;
     let config = controllers::Config {
         // Room for 8,192 nodes with a thousand pods each.
         cluster_cidr: "10.128.0.0/9".to_owned(),
         node_cidr_mask_size: 22,
-        load_balancers: false,
         ..controllers::Config::default()
     };
+    let mut controllers = controllers::all(&config);
+    controllers.retain(|it| matters(it.name(), &model));
     let name = "kube-controller-manager";
-    client::run_controllers(DriverConfig::new(lease(name), name), client(name), controllers::all(&config)).await;
+    client::run_controllers(DriverConfig::new(lease(name), name), client(name), controllers).await;
+}
+
+/// Returns whether a controller can affect the application's pods. The others cost many writes, or watch every kind.
+fn matters(controller: &str, model: &Model) -> bool {
+    let mut volumes = model.workloads.iter().flat_map(|it| it.pod.volumes.iter().flatten());
+    match controller {
+        "resourcequota-controller" => model.application.objects.iter().any(|it| it.kind() == "ResourceQuota"),
+        "garbage-collector-controller" => volumes.any(|it| it.ephemeral.is_some()),
+        _ => !UNUSED_CONTROLLERS.iter().any(|prefix| controller.starts_with(prefix)),
+    }
+}
+
+/// Returns the built-in objects that components and pods need, each with the path at which it is created.
+pub(super) fn built_in_objects() -> impl Iterator<Item = (String, Value)> {
+    let namespaces = ["default", "kube-node-lease", "kube-public", "kube-system"]
+        .map(|name| (Namespace::resource().path("", ""), json!({"metadata": {"name": name}})));
+    let classes =
+        [("system-cluster-critical", 2_000_000_000), ("system-node-critical", 2_000_001_000)].map(|(name, value)| {
+            (PriorityClass::resource().path("", ""), json!({"metadata": {"name": name}, "value": value}))
+        });
+    namespaces.into_iter().chain(classes)
 }
 
 pub(super) async fn scheduler() {
