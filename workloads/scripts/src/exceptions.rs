@@ -1,6 +1,6 @@
 //! The differences that do not count, from exceptions.txt.
 
-use crate::Difference;
+use crate::{Difference, Summary};
 use regex_automata::nfa::thompson::pikevm::PikeVM;
 use std::sync::LazyLock;
 
@@ -16,6 +16,7 @@ pub enum Model<'a> {
 struct Exception {
     scope: &'static str,
     pattern: PikeVM,
+    conditions: Vec<PikeVM>,
 }
 
 static TABLE: LazyLock<Vec<Exception>> = LazyLock::new(|| {
@@ -26,19 +27,37 @@ static TABLE: LazyLock<Vec<Exception>> = LazyLock::new(|| {
 impl Exception {
     fn parse(line: &'static str) -> Option<Self> {
         let [scope, pattern, _reason] = line.split(" | ").collect::<Vec<_>>()[..] else { return None };
-        Some(Self { scope, pattern: PikeVM::new(pattern).ok()? })
+        let mut patterns = pattern.split(" && ").map(|it| PikeVM::new(it).ok());
+        Some(Self { scope, pattern: patterns.next()??, conditions: patterns.collect::<Option<_>>()? })
     }
 }
 
 impl Model<'_> {
-    pub(crate) fn excuses(self, difference: &Difference) -> bool {
-        let applies = |scope: &str| match self {
-            Model::Kubernetes(script) => ["all", "kubernetes", script].contains(&scope),
-            Model::Seaworthy => ["all", "seaworthy"].contains(&scope),
-        };
-        let text = difference.to_string();
-        TABLE.iter().any(|it| applies(it.scope) && it.pattern.is_match(&mut it.pattern.create_cache(), text.as_str()))
+    pub(crate) fn excuses(self, difference: &Difference, expected: &Summary) -> bool {
+        match self {
+            Model::Kubernetes(script) => is_listed(&["all", "kubernetes", script], difference, expected),
+            Model::Seaworthy => is_listed(&["all", "seaworthy"], difference, expected),
+        }
     }
+}
+
+/// Returns true if a listed difference from Kubernetes affects other objects and later steps.
+pub(crate) fn ends_replay(difference: &Difference, expected: &Summary) -> bool {
+    is_listed(&["ends"], difference, expected)
+}
+
+fn is_listed(scopes: &[&str], difference: &Difference, expected: &Summary) -> bool {
+    let text = difference.to_string();
+    let holds = |condition: &PikeVM| {
+        let mut cache = condition.create_cache();
+        let mut objects = expected.objects.iter().flat_map(|(title, all)| all.iter().map(move |facts| (title, facts)));
+        objects.any(|(title, facts)| {
+            condition.is_match(&mut cache, format!("{title} {facts}").replace(['\t', '\n'], " ").as_str())
+        })
+    };
+    let mut listed = TABLE.iter().filter(|it| scopes.contains(&it.scope));
+    listed
+        .any(|it| it.pattern.is_match(&mut it.pattern.create_cache(), text.as_str()) && it.conditions.iter().all(holds))
 }
 
 #[cfg(test)]
@@ -47,7 +66,7 @@ mod tests {
     fn every_scope_is_a_model_or_a_story() {
         let stories = crate::stories();
         for scope in super::TABLE.iter().map(|it| it.scope) {
-            let is_model = ["all", "kubernetes", "seaworthy"].contains(&scope);
+            let is_model = ["all", "kubernetes", "seaworthy", "ends"].contains(&scope);
             assert!(is_model || stories.iter().any(|it| it.name == scope), "{scope}");
         }
     }

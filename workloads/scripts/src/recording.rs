@@ -1,5 +1,6 @@
 //! The summaries that real Kubernetes produced for a script, their replay, and their files.
 
+use crate::exceptions::ends_replay;
 use crate::{Difference, Error, Model, Player, QUIET, Script, Summary};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -23,13 +24,13 @@ pub struct Recording {
 }
 
 impl Recording {
-    /// Plays the script with a new player on a [`StandIn`](crate::StandIn). Returns the differences of the first step
-    /// that has any.
+    /// Plays the script with a new player on a [`StandIn`](crate::StandIn). Returns the first difference of each field.
     ///
     /// # Errors
     /// Those of the player.
     pub async fn replay(&self, player: &Player) -> Result<Vec<Difference>, Error> {
         let (model, mut expected) = (Model::Kubernetes(&self.script.name), Summary::default());
+        let (mut differences, mut fields) = (Vec::new(), BTreeSet::new());
         player.set_up(&self.script).await?;
         for (number, changes) in self.changes.iter().enumerate() {
             if let Some(step) = number.checked_sub(1).and_then(|index| self.script.steps.get(index)) {
@@ -44,12 +45,14 @@ impl Recording {
                 (first & second).iter().for_each(|(field, value)| expected.add("Event", field, value));
                 ours.iter().for_each(|(field, value)| found.add("Event", field, value));
             }
-            let differences = expected.differences(&found, model);
-            if !differences.is_empty() {
-                return Ok(differences);
+            let mut new = expected.differences(&found, model);
+            if new.iter().any(|it| ends_replay(it, &expected)) {
+                break;
             }
+            new.retain(|it| fields.insert((it.object.clone(), it.field.clone())));
+            differences.append(&mut new);
         }
-        Ok(Vec::new())
+        Ok(differences)
     }
 
     /// Returns the compressed recording. A file is any number of these in a row.

@@ -70,7 +70,7 @@ impl Summary {
                 }
             }
         }
-        differences.retain(|difference| !model.excuses(difference));
+        differences.retain(|difference| !model.excuses(difference, self));
         differences
     }
 }
