@@ -10,6 +10,7 @@ use serde_json::{Value, to_value};
 use sim::disturb::{self, Disturbance, Finding};
 use sim::small;
 use std::fmt;
+use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
 /// The cause of a failure in which code panicked, or a worker died or hung.
@@ -17,8 +18,6 @@ pub const PANIC: &str = "panic";
 
 /// Seeds to try for a recording, because chance breaks ties.
 const REPLAYS: u64 = 4;
-/// Number of differences that a failure shows.
-const SHOWN: usize = 8;
 
 /// A way to judge a script.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ValueEnum)]
@@ -59,17 +58,16 @@ impl Case {
         file.get(self.seed.saturating_sub(1).checked_rem(file.len() as u64)? as usize)
     }
 
-    /// Returns its script: one of the file if that has any, or else a recorded or generated one.
-    pub fn script(&self, file: &[Script]) -> anyhow::Result<Script> {
-        Ok(match self.of_file(file) {
-            Some(script) => script.clone(),
-            None if self.oracle == Oracle::Kubernetes => self.recording()?.script,
-            None => scripts::generate(self.seed, Target::Simulator),
-        })
+    /// Returns its script: one of the file if that has any, or else a generated one.
+    pub fn script(&self, file: &[Script]) -> Script {
+        self.of_file(file).cloned().unwrap_or_else(|| scripts::generate(self.seed, Target::Simulator))
     }
 
-    fn recording(&self) -> anyhow::Result<Recording> {
-        Ok(Packed::built_in().get(self.seed.wrapping_sub(1) as usize).context("no such recording")?.unpack()?)
+    /// Returns its recording, from a file or from those of this program.
+    pub fn recording(&self, file: Option<&Path>) -> anyhow::Result<Recording> {
+        let bytes = file.map(std::fs::read).transpose()?;
+        let all = bytes.as_deref().map_or_else(|| Ok(Packed::built_in()), Packed::split)?;
+        Ok(all.get(self.seed.wrapping_sub(1) as usize).context("no such recording")?.unpack()?)
     }
 
     /// Returns the case for a script that lacks a step, unless that is the disturbed one.
@@ -138,6 +136,8 @@ pub struct Check {
     pub case: Case,
     /// The script, unless it follows from the case.
     pub script: Option<Script>,
+    /// The file of recordings, unless they are built in.
+    pub recordings: Option<PathBuf>,
     /// Limit on the disturbances.
     pub disturbances: usize,
 }
@@ -162,7 +162,7 @@ impl Checked {
 pub enum Job {
     Check(Check),
     /// A recording, and the seed of its simulation.
-    Replay(Case, u64),
+    Replay(Recording, u64),
     Rest(Script, small::Run),
     Disturbed(Script, disturb::Run),
 }
@@ -178,24 +178,26 @@ pub fn worker() -> anyhow::Result<()> {
 fn answer(job: &Job) -> anyhow::Result<Value> {
     Ok(match job {
         Job::Check(job) => to_value(check(job)?),
-        Job::Replay(case, seed) => to_value(replay_once(&case.recording()?, *seed)),
+        Job::Replay(recording, seed) => to_value(replay_once(recording, *seed)),
         Job::Rest(script, run) => to_value(small::play(script, run, checkers::judge_script)),
         Job::Disturbed(script, run) => to_value(disturb::play(script, run, checkers::judge_script)),
     }?)
 }
 
-fn check(Check { case, script, disturbances }: &Check) -> anyhow::Result<Checked> {
+fn check(Check { case, script, recordings, disturbances }: &Check) -> anyhow::Result<Checked> {
     let mut simulations = Simulations { runs: 0, error: None };
     let plain = |small::Failure { cause, detail }| Failure { case: case.clone(), cause, detail };
     let failures = match case.oracle {
-        Oracle::Kubernetes => replay(case, &mut simulations).into_iter().map(plain).collect(),
+        Oracle::Kubernetes => {
+            replay(&case.recording(recordings.as_deref())?, &mut simulations).into_iter().map(plain).collect()
+        }
         Oracle::Rest => {
-            let script = case.script(script.as_slice())?;
+            let script = case.script(script.as_slice());
             let mut play = |run: &small::Run| simulations.run(&Job::Rest(script.clone(), run.clone()));
             small::check(case.seed, &mut play).into_iter().map(plain).collect()
         }
         Oracle::Disturbance => {
-            let script = case.script(script.as_slice())?;
+            let script = case.script(script.as_slice());
             let mut play = |run: &disturb::Run| simulations.run(&Job::Disturbed(script.clone(), run.clone()));
             let findings = match &case.disturbance {
                 Some(only) => Vec::from_iter(disturb::check(&script, case.seed, only, &mut play)),
@@ -212,10 +214,10 @@ fn check(Check { case, script, disturbances }: &Check) -> anyhow::Result<Checked
 }
 
 /// Returns the failure of a recording. A difference counts only if no seed gives the recorded result.
-fn replay(case: &Case, simulations: &mut Simulations) -> Option<small::Failure> {
+fn replay(recording: &Recording, simulations: &mut Simulations) -> Option<small::Failure> {
     let mut last = None;
     for seed in 0..REPLAYS {
-        let failure = simulations.run::<Option<small::Failure>>(&Job::Replay(case.clone(), seed))??;
+        let failure = simulations.run::<Option<small::Failure>>(&Job::Replay(recording.clone(), seed))??;
         if last.insert(failure).cause == PANIC {
             break;
         }
@@ -227,7 +229,7 @@ fn replay_once(recording: &Recording, seed: u64) -> Option<small::Failure> {
     match small::replay(seed, recording) {
         Ok(differences) if differences.is_empty() => None,
         Ok(differences) => {
-            let lines: Vec<_> = differences.iter().take(SHOWN).map(ToString::to_string).collect();
+            let lines: Vec<_> = differences.iter().map(ToString::to_string).collect();
             let detail = format!("{} ends otherwise on Kubernetes\n{}", recording.script.name, lines.join("\n"));
             Some(small::Failure { cause: record::Guarantee::C82.to_string(), detail })
         }

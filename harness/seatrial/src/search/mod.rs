@@ -69,6 +69,9 @@ pub struct Scripts {
     /// Play the scripts of this file instead of generated ones
     #[arg(long, value_name = "FILE")]
     file: Option<PathBuf>,
+    /// Replay the recordings of this file, which `cargo compare` wrote, instead of the built-in ones
+    #[arg(long, value_name = "FILE", conflicts_with = "file")]
+    recordings: Option<PathBuf>,
     /// Run only this case, as named by a failure
     #[arg(long, conflicts_with_all = ["seed", "count", "oracle"])]
     case: Option<Case>,
@@ -123,7 +126,7 @@ pub fn command(arguments: &Scripts) -> anyhow::Result<Exit> {
     let Some(form) = arguments.print else { return Ok(search.run(interrupt::listen())?.exit()) };
     let oracle = search.cases().take(Oracle::ALL.len()).map(|it| it.oracle).max();
     for case in search.cases().filter(|it| Some(it.oracle) == oracle) {
-        let script = case.script(&search.file)?;
+        let script = search.script(&case)?;
         match form {
             Form::Yaml => print!("{script}"),
             Form::Kubectl => print!("{}", scripts::kubectl(&script)),
@@ -173,7 +176,15 @@ impl<'a> Search<'a> {
             Some(path) => read(path).with_context(|| format!("cannot read {}", path.display()))?,
             None => Vec::new(),
         };
-        let recordings = if file.is_empty() { Packed::built_in().len() as u64 } else { 0 };
+        let count = |path: &Path| -> anyhow::Result<_> {
+            let bytes = std::fs::read(path)?;
+            Ok(Packed::split(&bytes)?.iter().try_fold(0, |count, it| it.unpack().map(|_| count + 1))?)
+        };
+        let recordings = match &arguments.recordings {
+            Some(path) => count(path).with_context(|| format!("cannot read {}", path.display()))?,
+            None if file.is_empty() => Packed::built_in().len() as u64,
+            None => 0,
+        };
         let case = arguments.case.as_ref();
         let chosen = case.map_or(arguments.oracle.clone(), |it| vec![it.oracle]);
         let oracles: Vec<_> = Oracle::ALL.into_iter().filter(|it| chosen.is_empty() || chosen.contains(it)).collect();
@@ -196,6 +207,23 @@ impl<'a> Search<'a> {
         Ok(search)
     }
 
+    fn script(&self, case: &Case) -> anyhow::Result<Script> {
+        Ok(match case.oracle {
+            Oracle::Kubernetes => case.recording(self.arguments.recordings.as_deref())?.script,
+            Oracle::Rest | Oracle::Disturbance => case.script(&self.file),
+        })
+    }
+
+    /// Returns the command that runs a case, with the script of a file if one is given.
+    fn repeat(&self, file: Option<&Path>, case: &Case) -> String {
+        let (flag, path) = match case.oracle {
+            Oracle::Kubernetes => ("recordings", self.arguments.recordings.as_deref()),
+            Oracle::Rest | Oracle::Disturbance => ("file", file),
+        };
+        let source = path.map(|it| format!(" --{flag} {}", reports::quoted(&it.to_string_lossy()))).unwrap_or_default();
+        format!("{} scripts{source} --case {}", invocation::command(), reports::quoted(&case.to_string()))
+    }
+
     fn cases(&self) -> impl Iterator<Item = Case> + Send {
         let disturbance = || self.arguments.case.as_ref().and_then(|it| it.disturbance.clone());
         let of_seed =
@@ -210,12 +238,12 @@ impl<'a> Search<'a> {
         if let Some(path) = brief {
             let report = self.search(stop)?;
             write(path, &serde_json::to_string(&report.brief())?)?;
-            println!("{}", report.verdict(&|case| repeat(file.as_deref(), case)));
+            println!("{}", report.verdict(&|case| self.repeat(file.as_deref(), case)));
             return Ok(report);
         }
         std::fs::create_dir_all(out).with_context(|| format!("cannot create {}", out.display()))?;
         let report = self.search(stop)?;
-        let (text, again) = (serde_json::to_string_pretty(&report)?, |case: &Case| repeat(file.as_deref(), case));
+        let (text, again) = (serde_json::to_string_pretty(&report)?, |case: &Case| self.repeat(file.as_deref(), case));
         write(&out.join("report.json"), &text)?;
         write(&out.join("junit.xml"), &report.junit(&again))?;
         println!("{}", if *json { text } else { report.verdict(&again) });
@@ -227,7 +255,7 @@ impl<'a> Search<'a> {
             let (yaml, shell) = (out.join(format!("{name}.yaml")), out.join(format!("{name}.sh")));
             write(&yaml, &script.to_string())?;
             write(&shell, &scripts::kubectl(&script))?;
-            let again = repeat(Some(yaml.as_path()).filter(|_| case.oracle != Oracle::Kubernetes), &case);
+            let again = self.repeat(Some(&yaml), &case);
             output.line(&format!("{script}{detail}\nrepeat it with: {again}"));
             output.line(&format!("as manifests and kubectl commands: {}", shell.display()));
         }
@@ -263,7 +291,7 @@ impl<'a> Search<'a> {
     }
 
     fn check(&self, script: Option<Script>, case: Case) -> Check {
-        Check { case, script, disturbances: self.arguments.disturbances }
+        Check { case, script, recordings: self.arguments.recordings.clone(), disturbances: self.arguments.disturbances }
     }
 
     /// Calls `each` with the result of every check, and the CPU time of all so far.
@@ -294,7 +322,7 @@ impl<'a> Search<'a> {
 
     /// Returns the smallest script that fails for the same cause, and its failure.
     fn shrink(&self, mut failure: Failure, stop: &AtomicBool) -> anyhow::Result<(Script, Failure)> {
-        let script = failure.case.script(&self.file)?;
+        let script = self.script(&failure.case)?;
         // A smaller script would need a new recording.
         if failure.case.oracle == Oracle::Kubernetes {
             return Ok((script, failure));
@@ -312,12 +340,6 @@ impl<'a> Search<'a> {
         });
         result.map(|()| (script, failure))
     }
-}
-
-/// Returns the command that runs a case.
-fn repeat(file: Option<&Path>, case: &Case) -> String {
-    let file = file.map(|it| format!(" --file {}", reports::quoted(&it.to_string_lossy()))).unwrap_or_default();
-    format!("{} scripts{file} --case {}", invocation::command(), reports::quoted(&case.to_string()))
 }
 
 fn write(path: &Path, text: &str) -> anyhow::Result<()> {

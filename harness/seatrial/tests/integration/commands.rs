@@ -476,3 +476,22 @@ fn two_runs_are_compared_event_by_event_whatever_they_are_given_as() {
     assert_eq!((ended.code, ended.err.lines().count()), (Some(2), 1), "{ended:?}");
     assert!(ended.err.contains("c.log is not a trial's log"), "{ended:?}");
 }
+
+#[test]
+fn a_failing_script_is_shrunk_and_repeats_from_its_file() {
+    let folder = Folder::new("scripts");
+    // Nobody removes this finalizer, so deleting everything leaves the namespace.
+    let script = "a:\n  steps:
+  - create ConfigMap/needless:
+  - create Namespace/held: {finalizers: [example.com/hold]}";
+    fs::write(folder.0.join("a.yaml"), script).unwrap();
+    let first = folder.run(&["scripts", "--file", "a.yaml", "--oracle", "rest"]);
+    assert_eq!(first.code, Some(10), "{first:?}");
+    assert!(first.out.contains("create Namespace/held") && !first.out.contains("needless"), "{first:?}");
+    let hint = first.out.lines().rfind(|line| line.starts_with("repeat it with")).unwrap();
+    let words: Vec<_> = hint.split(' ').skip_while(|word| *word != "scripts").chain(["--no-shrink"]).collect();
+    assert_eq!(folder.run(&words).code, Some(10));
+    for wrong in [["--case", "rest"], ["--case", "kubernetes/0"], ["--file", "absent"], ["--recordings", "a.yaml"]] {
+        assert_eq!(folder.run(&["scripts", wrong[0], wrong[1]]).code, Some(2), "{wrong:?}");
+    }
+}
