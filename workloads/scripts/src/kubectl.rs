@@ -61,6 +61,7 @@ fn command(action: &Action) -> Option<String> {
             format!("patch {target} --type merge -p {patch} --dry-run=client -o json | kubectl replace -f -")
         }
         Verb::Status => format!("patch {target}{strategic} --subresource status -p {}", json(json!({"status": body}))),
+        Verb::Resize => format!("patch {target} --subresource resize -p {}", json(kind.expand(body))),
         Verb::Scale => format!("scale {target} --replicas {body}"),
         Verb::Delete => {
             let cascade = word(&text(&options["propagationPolicy"]).to_lowercase());

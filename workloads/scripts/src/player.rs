@@ -263,6 +263,7 @@ fn request(action: &Action, kind: &Kind, id: &str, target: &Value) -> Option<Req
             (Method::PUT, path, JSON, without_nulls(object))
         }
         Verb::Status => (Method::PATCH, path + "/status", patch, json!({"status": body})),
+        Verb::Resize => (Method::PATCH, path + "/resize", patch, kind.expand(body)),
         Verb::Scale => (Method::PATCH, path + "/scale", MERGE_PATCH, json!({"spec": {"replicas": body}})),
         Verb::Delete => (Method::DELETE, path, JSON, options),
         // The collection of a global kind has the objects of other plays too.

@@ -62,6 +62,8 @@ pub enum Verb {
     Status,
     /// Sets the number of replicas through the scale subresource.
     Scale,
+    /// Patches the resources of pods through the resize subresource.
+    Resize,
     /// Deletes objects. The body has the options.
     Delete,
     /// Deletes the collection of a namespaced kind. The name is a label selector, or empty.
@@ -159,7 +161,7 @@ impl Action {
             Verb::Scale => (body.is_i64(), "a number of replicas"),
             Verb::Turn => (body.is_string(), "a mode"),
             Verb::Backup | Verb::Restore => (body.is_array(), "a list of kinds"),
-            Verb::Patch | Verb::Merge | Verb::Replace | Verb::Status => (body.is_object(), "fields"),
+            Verb::Patch | Verb::Merge | Verb::Replace | Verb::Status | Verb::Resize => (body.is_object(), "fields"),
             Verb::Create | Verb::Apply | Verb::Delete | Verb::Clear | Verb::Evict => {
                 (body.is_object() || body.is_null(), "fields or nothing")
             }

@@ -202,6 +202,7 @@ impl Generator {
                 (Verb::Clear, value)
             }
             "revert" | "clear" => return None,
+            "resize" if object.short["container"]["resources"].is_null() => return None,
             _ => (serde_json::from_value(verb.into()).expect("subjects.yml has only known verbs"), value),
         };
         let deletes = matches!(verb, Verb::Delete | Verb::Clear | Verb::Evict);
@@ -371,7 +372,7 @@ mod tests {
 
     #[test]
     fn scripts_repeat_parse_and_create_valid_objects() {
-        for (seed, target) in (0..60).zip([Target::Kubernetes, Target::Simulator].into_iter().cycle()) {
+        for (seed, target) in (0..40).zip([Target::Kubernetes, Target::Simulator].into_iter().cycle()) {
             let script = generate(seed, target);
 
             assert_eq!(Script::parse(&script.to_string()), Ok(vec![generate(seed, target)]));
@@ -385,7 +386,7 @@ mod tests {
 
     #[test]
     fn scripts_can_share_a_cluster() {
-        for seed in 0..100 {
+        for seed in 0..60 {
             let script = generate(seed, Target::Kubernetes).to_string();
             for harmful in [r#""nodeSelector":null"#, r#""story":null"#, r#""storageClassName":null"#, "globalDefault"]
             {

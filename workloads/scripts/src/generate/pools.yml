@@ -111,6 +111,7 @@ both:
     defaultRequest: *amounts
     max: *amounts
     min: *amounts
+    Secret.data: [{a: MQ==}, {a: Mg==}]
     ConfigMap.data: [{a: "1"}, {a: "2"}, {b: "1"}]
 
 kubernetes:

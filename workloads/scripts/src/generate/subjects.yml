@@ -61,9 +61,13 @@ subjects:
 - objects: [*workloads, [Pod/db, Service]]
   fields: [taints, tolerations, tolerationSeconds, nodeName]
   nodes: true
-- objects: [[ConfigMap], [ConfigMap/db, Pool, ServiceAccount, Service], *workloads]
+- objects: [[ConfigMap], [Secret, Pool, ServiceAccount, Service], *workloads]
+  pods:
+  - {}
+  - pod: {volumes: [{name: data, configMap: {name: web}}, {name: keys, secret: {secretName: web, optional: true}}]}
+    container: {volumeMounts: [{name: data, mountPath: /data}, {name: keys, mountPath: /keys}]}
   fields: [volumes, env, data, own]
-- objects: [[Pod], [Pod/db, Job, StatefulSet], [Service, ConfigMap]]
+- objects: [[Pod], [Pod/db, Job, StatefulSet], [Service, ConfigMap, NetworkPolicy]]
   fields: [image, initContainers, containers, restartPolicy, livenessProbe, readinessProbe, startupProbe, lifecycle, PodSpec.activeDeadlineSeconds]
   only: simulator
 
@@ -109,6 +113,8 @@ kinds:
   PersistentVolumeClaim: {wait: 16}
   HorizontalPodAutoscaler: {weight: 14, examples: [{maxReplicas: 4, behavior: {scaleDown: {stabilizationWindowSeconds: 0}}}]}
   ExternalMetricValue: {weight: 14, examples: [{value: "30"}]}
+  Secret: {examples: [{data: {a: MQ==}}]}
+  NetworkPolicy: {examples: [{podSelector: {matchLabels: {app: web}}}]}
   ConfigMap: {examples: [{data: {a: "1"}}]}
 
 # Node agents need a probe for the mode `unready`, and the name of their CSI driver.
@@ -150,6 +156,9 @@ sequences:
   kinds: [Deployment, StatefulSet, Service, ConfigMap, Pool]
   actions: [[patch, {metadata: {finalizers: [example.com/hold]}}], *delete, [replace, {metadata: {finalizers: null}}], [create]]
 - {weight: 40, kinds: [ExternalMetricValue], actions: [[patch, {value: "0"}, {value: "21"}, {value: "25"}, {value: "90"}]]}
+- weight: 5
+  kinds: [Pod]
+  actions: [[resize, {container: {resources: {requests: {cpu: "1"}}}}, {container: {resources: {requests: {cpu: "3"}, limits: {cpu: "3"}}}}]]
 - {weight: 4, kinds: [CronJob], actions: [[status, {lastScheduleTime: "2020-01-01T00:00:00Z"}]]}
 - {weight: 8, kinds: [Node], actions: [[turn, lost], [turn, ready]]}
 - {weight: 6, kinds: [Node], actions: [[patch, {metadata: {labels: {tier: a}}}], [patch, {metadata: {labels: {tier: null}}}]]}
