@@ -32,6 +32,8 @@ mod table;
 #[cfg(test)]
 mod wrong;
 
+pub use cluster::judge_script;
+
 /// Judges a record, and stores its verdicts and outages in it.
 pub fn assess(record: &mut Record) {
     (record.verdicts, record.outages) = verdicts_and_outages(record);
@@ -40,11 +42,6 @@ pub fn assess(record: &mut Record) {
 /// Judges the record by every guarantee, in order of [`record::Guarantee`].
 pub fn judge(record: &Record) -> Vec<Verdict> {
     verdicts_and_outages(record).0
-}
-
-/// Judges the record of a script by the guarantees whose checkers allow for arbitrary users.
-pub fn judge_script(record: &Record) -> Vec<Verdict> {
-    cluster::judge_script(record, &log::Log::new(record))
 }
 
 fn verdicts_and_outages(record: &Record) -> (Vec<Verdict>, Vec<Outage>) {

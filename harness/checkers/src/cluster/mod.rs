@@ -27,12 +27,14 @@ mod objects;
 mod pod_outages;
 mod runs;
 pub(crate) mod scheduling;
+mod scripts;
 mod troubles;
 pub(crate) mod volumes;
 mod workload_facts;
 pub(crate) mod workloads;
 
 pub(crate) use objects::{Budget, Commit, Deployment, Lease, NetworkPolicy, Node, Object, Pod, ReplicaSet, Service};
+pub use scripts::judge_script;
 
 use crate::findings::Findings;
 use crate::log::Log;
@@ -122,23 +124,6 @@ pub(crate) fn judge_restored(record: &Record, log: &Log<'_>) -> Vec<Verdict> {
         *verdict = Findings::of(verdict.guarantee).verdict();
     }
     verdicts
-}
-
-/// Guarantees that are not judged in scripts.
-const NOT_IN_SCRIPTS: &[Guarantee] = {
-    use Guarantee::*;
-    &[C8, C11, C11B, C40, C41]
-};
-
-pub(crate) fn judge_script(record: &Record, log: &Log<'_>) -> Vec<Verdict> {
-    let verdicts = |world: &World<'_>| {
-        let verdict = |(id, checker): &(Guarantee, Checker)| match checker {
-            Checker::Cluster(check) => (!NOT_IN_SCRIPTS.contains(id)).then(|| check(world)),
-            Checker::Store(_) | Checker::Tests(_) | Checker::Cloud(_) | Checker::Scripts => None,
-        };
-        CHECKERS.iter().filter_map(verdict).collect()
-    };
-    World::with(record, log, verdicts).unwrap_or_default()
 }
 
 fn verdicts(world: &World<'_>) -> Vec<Verdict> {

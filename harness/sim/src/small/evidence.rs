@@ -1,6 +1,6 @@
 //! Collects the evidence of a script's run in the form of a trial's record, so that the same checkers can judge it.
 
-use super::{ControlPlane, EVENTS, key_of, text};
+use super::{ControlPlane, EVENTS, key_of, object_of, text};
 use crate::effects::Topology;
 use crate::listener::Listener;
 use crate::observer::Observer;
@@ -50,7 +50,7 @@ impl Evidence {
                 lock(&self.observer).stored(
                     at_ns,
                     key_of(&change.version.kv),
-                    &String::from_utf8_lossy(&change.version.kv.value),
+                    &object_of(&change.version.kv).to_string(),
                 );
             }
             seen = tree.revision();
@@ -105,20 +105,20 @@ impl Evidence {
         lock(&self.state).audits.push(audit);
     }
 
-    /// Records a request of the script under the names by which checkers know its effects.
+    /// Records a request of the script as a whole, and under the names by which checkers know its effects.
     pub(super) fn answered(&self, action: &Action, name: &str, took: Duration, code: u16, body: &[u8]) {
         let Ok(kind) = scripts::kinds::get(&action.kind) else { return };
         let body: Value = serde_json::from_slice(body).unwrap_or_default();
-        let mentions = |word: &str| action.body["metadata"].to_string().contains(word);
+        let whole = format!("{}{}", action.title(), leaves("", &action.body));
         let deletes = matches!(action.verb, Verb::Delete | Verb::Clear);
         let effects = [
             ("create", action.verb == Verb::Create),
             ("delete", deletes),
             ("evict", action.verb == Verb::Evict),
-            ("edit", !deletes && !matches!(action.verb, Verb::Create | Verb::Evict)),
+            (whole.as_str(), true),
             (FORCE_DELETE, action.body["gracePeriodSeconds"] == 0),
-            ("lift", mentions("finalizers")),
-            ("hand over", mentions("ownerReferences")),
+            ("lift", whole.contains("finalizers")),
+            ("hand over", whole.contains("ownerReferences")),
         ];
         let targets = match body["items"].as_array() {
             Some(items) => items.iter().map(|item| (text(&item["metadata"]["name"]), item)).collect(),
@@ -170,6 +170,16 @@ impl Evidence {
     /// Returns a hash of the whole run, and the log if it was kept.
     pub(super) fn close(&self) -> (u64, Option<String>) {
         (self.world.net_digest() ^ self.store.latest().hash(), lock(&self.observer).close().log)
+    }
+}
+
+/// Lists the leaves of a value as ` PATH=VALUE`, without the indexes of lists.
+fn leaves(path: &str, value: &Value) -> String {
+    match value {
+        Value::Object(map) => map.iter().map(|(key, it)| leaves(&format!("{path}.{key}"), it)).collect(),
+        Value::Array(items) if !items.is_empty() => items.iter().map(|it| leaves(path, it)).collect(),
+        Value::String(string) => format!(" {path}={string}"),
+        other => format!(" {path}={other}"),
     }
 }
 

@@ -15,7 +15,7 @@ use crate::stage::SECOND;
 use apiserver::Store;
 use faults::Ns;
 use record::{Guarantee, Record, Verdict};
-use scripts::{Nodes, Player, QUIET, Script};
+use scripts::{Nodes, Player, QUIET, Script, Step};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,15 +25,24 @@ use std::sync::Arc;
 const TOLERANCE_S: u64 = 11;
 /// A restart also changes later random choices, so a difference counts only if it shows with this many more seeds.
 const CONFIRMATIONS: u64 = 6;
-/// Fields that change by themselves, or with any other.
-const INCIDENTAL: [&str; 3] = ["resourceVersion", "managedFields", "lastHeartbeatTime"];
+/// Fields that change by themselves, or with any other. A hollow runtime forgets its images when its agent restarts.
+const INCIDENTAL: [&str; 4] = ["images", "resourceVersion", "managedFields", "lastHeartbeatTime"];
+
+/// Actions after which a component has state that only its memory holds, as in Kubernetes. An action must contain all words.
+const FORGOTTEN: [(Component, &str); 3] = [
+    // Stabilisation windows and the periods of policies.
+    (Component::Controllers, "create HorizontalPodAutoscaler"),
+    // The time of the edit, before which no tick was due.
+    (Component::Controllers, "patch CronJob schedule"),
+    (Component::Controllers, "patch CronJob timeZone"),
+];
 
 /// The description of one simulation of a script.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Run {
     /// Seed of the pause's place and length, and of the way of deleting.
     pub seed: u64,
-    /// Changes all other random choices.
+    /// Changes all other random choices. Unless it is 0, the run only confirms a difference, and ends with the pause.
     pub variation: u64,
     /// The components that restart at the beginning of the pause.
     pub restarts: Vec<Component>,
@@ -136,6 +145,10 @@ async fn perform(
         }
         if number == pause.after_step {
             pause.observe(cluster, &player, &run.restarts).await;
+            pause.components.retain(|it| !may_forget(*it, &script.steps[..number]));
+            if run.variation > 0 {
+                return Ok(());
+            }
             if !is_calm {
                 break;
             }
@@ -144,6 +157,14 @@ async fn perform(
         }
     }
     deletion::check(cluster, &player, script, inventory, run.seed.is_multiple_of(2) == is_calm).await
+}
+
+fn may_forget(component: Component, steps: &[Step]) -> bool {
+    let mut actions = steps.iter().flat_map(|step| &step.actions).map(ToString::to_string);
+    let is_meant = |it: &Component| std::mem::discriminant(it) == std::mem::discriminant(&component);
+    actions.any(|action| {
+        FORGOTTEN.iter().any(|(it, words)| is_meant(it) && words.split(' ').all(|word| action.contains(word)))
+    })
 }
 
 impl Pause {

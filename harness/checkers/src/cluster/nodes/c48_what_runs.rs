@@ -216,7 +216,9 @@ fn node_releases_ns(world: &World<'_>, life: &PodLife<'_>) -> Ns {
 
 /// Judges how long a pod was terminating after its grace period.
 fn terminating(world: &World<'_>, life: &PodLife<'_>, findings: &mut Findings) {
-    let Some(deleted) = life.first(is_terminating) else { return };
+    // A later deletion can shorten the grace period.
+    let ends = life.versions.iter().filter_map(|it| Some(it.at_ns + deletion_grace_ns(it.pod)?));
+    let Some(due_ns) = ends.min() else { return };
     let is_free = |pod: &Pod| is_terminating(pod) && !has_foreign_finalizer(&pod.metadata);
     let free = life.versions.iter().rev().take_while(|it| is_free(it.pod)).last();
     let Some(free) = free else { return };
@@ -225,7 +227,7 @@ fn terminating(world: &World<'_>, life: &PodLife<'_>, findings: &mut Findings) {
     let node = pod_node(last.pod);
     let has_node = world.timeline.at_time(&format!("{NODES}{node}"), free.at_ns).is_some();
     let extra_ns = if has_node || node.is_empty() { 0 } else { COLLECTION_NS };
-    let from_ns = free.at_ns.max(deleted.at_ns + deletion_grace_ns(last.pod).unwrap_or(0)) + extra_ns;
+    let from_ns = free.at_ns.max(due_ns) + extra_ns;
     let from_ns = from_ns.max(node_releases_ns(world, life));
     let until_ns = life.until_ns(world);
     let calm_ns = world.troubles.longest_calm_ns(
