@@ -80,6 +80,8 @@ struct Usage {
 #[serde(deny_unknown_fields)]
 struct Sequence {
     weight: u64,
+    #[serde(default)]
+    races: bool,
     kinds: Option<Vec<String>>,
     only: Option<Target>,
     actions: Vec<Vec<Value>>,
@@ -92,7 +94,10 @@ pub fn generate(seed: u64, target: Target) -> Script {
     let subjects: Vec<_> = (0..*pick(&mut random, &[1, 1, 1, 2])).map(|_| *pick(&mut random, &fitting)).collect();
     let nodes = if subjects.iter().any(|it| it.nodes) { 2 } else { 1 };
     let favoured = subjects.iter().flat_map(|it| &it.fields).map(String::as_str).collect();
-    let mut generator = Generator { random, target, subjects, favoured, objects: Vec::new(), steps: Vec::new() };
+    let is_simulated = target == Target::Simulator;
+    let (is_racy, has_probes) = (is_simulated && random.chance(400), is_simulated && random.chance(500));
+    let mut generator =
+        Generator { random, target, is_racy, has_probes, subjects, favoured, objects: Vec::new(), steps: Vec::new() };
     generator.add_nodes(nodes);
     generator.add_steps();
     if generator.random.chance(50) {
@@ -104,6 +109,10 @@ pub fn generate(seed: u64, target: Target) -> Script {
 struct Generator {
     random: Random,
     target: Target,
+    /// True if neighbouring steps mostly concern the same objects, so that a delayed call can make them race.
+    is_racy: bool,
+    /// True if pods get a readiness probe, which makes a simulation slower.
+    has_probes: bool,
     subjects: Vec<&'static Subject>,
     /// The fields and verbs of the subjects, and the fields that have changed already.
     favoured: BTreeSet<&'static str>,
@@ -130,28 +139,34 @@ impl Generator {
         static CREATE: LazyLock<[Vec<Value>; 1]> = LazyLock::new(|| [vec![json!("create")]]);
         // The objects and the remaining actions of the sequences that have begun.
         let mut begun: Vec<(usize, &[Vec<Value>])> = Vec::new();
+        let mut last = 0;
         for choices in self.subjects.clone().into_iter().flat_map(|it| &it.objects) {
             let (kind, name) = kind_and_name(pick::<String>(&mut self.random, choices));
             let index = self.objects.len();
             if self.objects.iter().all(|it| it.kind.name != kind.name || it.name != name || it.maker.is_some()) {
                 self.objects.push(Object { exists: false, ..Object::new(kind, name, json!({})) });
-                if self.objects[..index].iter().any(|it| it.kind.name != "Node") && self.random.chance(120) {
+                let late = if self.is_racy && kind.pod.is_some() { 500 } else { 120 };
+                if self.objects[..index].iter().any(|it| it.kind.name != "Node") && self.random.chance(late) {
                     begun.push((index, &*CREATE));
                 } else {
                     self.create(index);
+                    last = index;
                 }
             }
         }
-        let (end, mut last) = (self.steps.len() + begun.len() + STEPS, 0);
+        let end = self.steps.len() + begun.len() + STEPS;
         for _ in 0..ATTEMPTS {
             let left = end.saturating_sub(self.steps.len());
-            let (index, actions) = if !begun.is_empty() && (left <= begun.len() || self.random.chance(450)) {
-                begun.swap_remove(self.random.below(begun.len() as u64) as usize)
-            } else if let Some(sequence) = self.sequence(last).filter(|_| left > 0) {
-                sequence
-            } else {
-                break;
-            };
+            let (index, actions) =
+                if let Some(next) = begun.pop_if(|it| self.is_racy && it.0 == last && self.random.chance(650)) {
+                    next
+                } else if !begun.is_empty() && (left <= begun.len() || self.random.chance(450)) {
+                    begun.swap_remove(self.random.below(begun.len() as u64) as usize)
+                } else if let Some(sequence) = self.sequence(last).filter(|_| left > 0) {
+                    sequence
+                } else {
+                    break;
+                };
             if self.act(index, text(&actions[0][0]), &actions[0][1..]).is_some() {
                 last = index;
                 begun.extend((actions.len() > 1 && left > 0).then(|| (index, &actions[1..])));
@@ -170,14 +185,17 @@ impl Generator {
                 (_, Some(_)) => 2,
                 (_, None) => usage(it.kind).weight.unwrap_or(if it.kind.pod.is_some() { 14 } else { 6 }),
             };
-            u64::from(it.exists) * if index == last { weight * 3 / 2 } else { weight }
+            let is_near = index == last || it.maker == Some(last);
+            u64::from(it.exists) * weight * if is_near && self.is_racy { 6 } else { 2 + u64::from(is_near) }
         };
         let index = weighted(&mut self.random, self.objects.iter().enumerate().map(weight))?;
         let kind = &self.objects[index].kind.name;
         let fits = |it: &Sequence| {
             it.only.is_none_or(|only| only == self.target) && it.kinds.as_ref().is_none_or(|it| it.contains(kind))
         };
-        let favour = |it: &Sequence| if self.favoured.contains(text(&it.actions[0][0])) { 4 } else { 1 };
+        let favour = |it: &Sequence| {
+            if self.favoured.contains(text(&it.actions[0][0])) || (it.races && self.is_racy) { 4 } else { 1 }
+        };
         let weights = TABLE.sequences.iter().map(|it| it.weight * favour(it) * u64::from(fits(it)));
         Some((index, &TABLE.sequences[weighted(&mut self.random, weights)?].actions))
     }
@@ -191,7 +209,13 @@ impl Generator {
             "create" => return self.create(index),
             "edit" => (Verb::Patch, self.change(&object.clone(), |new| object.edit(new))?),
             "revert" if object.exists => (Verb::Patch, object.edit(&object.previous.clone())?),
-            "own" => (Verb::Patch, json!({"metadata": {"ownerReferences": [self.owner(index)?]}})),
+            "own" => {
+                let (owner, reference) = self.owner(index)?;
+                object.owner = Some(owner);
+                (Verb::Patch, json!({"metadata": {"ownerReferences": [reference]}}))
+            }
+            "delete-owner" => return self.act(object.owner?, "delete", values),
+            "turn" if value == "unready" && self.target == Target::Simulator && !self.has_probes => return None,
             "release" if object.kind.definition().is_some() => (Verb::Patch, json!({"metadata": {"finalizers": null}})),
             "release" => {
                 name = name.replace(":1", "");
@@ -268,7 +292,7 @@ impl Generator {
                 kinds::merge(&mut short, pick(&mut self.random, choices));
             }
         };
-        let key = if kind.pod.is_some() { "pods" } else { &kind.name };
+        let key = if kind.pod.is_some() && self.has_probes { "pods" } else { &kind.name };
         add(TABLE.simulator.get(key).filter(|_| self.target == Target::Simulator).cloned().as_slice());
         add(&usage(kind).examples);
         for subject in &self.subjects {
@@ -313,20 +337,21 @@ impl Generator {
         }
     }
 
-    /// Returns a reference to another object of the script.
-    fn owner(&mut self, dependent: usize) -> Option<Value> {
+    /// Chooses another object of the script, and returns its index and a reference to it.
+    fn owner(&mut self, dependent: usize) -> Option<(usize, Value)> {
         let fits =
             |(index, it): (usize, &Object)| index != dependent && it.exists && !it.kind.global && it.maker.is_none();
         let index = weighted(&mut self.random, self.objects.iter().enumerate().map(fits).map(u64::from))?;
         let Object { kind, name, .. } = &self.objects[index];
-        Some(json!({
+        let reference = json!({
             "apiVersion": kind.resource().0,
             "kind": kind.name,
             "name": name,
             "uid": format!("$uid({}/{name})", kind.name),
             "blockOwnerDeletion": self.random.chance(500),
             "controller": self.objects[dependent].maker.is_none() && self.random.chance(300),
-        }))
+        });
+        Some((index, reference))
     }
 }
 

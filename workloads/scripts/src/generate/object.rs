@@ -17,6 +17,8 @@ pub struct Object {
     pub name: String,
     /// The index of the object for which a controller creates this one.
     pub maker: Option<usize>,
+    /// The index of the owner that the script gave it last.
+    pub owner: Option<usize>,
     /// The body of its `create`.
     pub short: Value,
     /// Its state with defaults, or null if that is unknown.
@@ -30,7 +32,8 @@ impl Object {
     /// Returns the object that `create` makes of a body.
     pub fn new(kind: &'static Kind, name: &str, short: Value) -> Self {
         let (stored, previous) = (Value::Null, Value::Null);
-        let object = Self { kind, name: name.to_owned(), maker: None, short, stored, previous, exists: true };
+        let object =
+            Self { kind, name: name.to_owned(), maker: None, owner: None, short, stored, previous, exists: true };
         Self { stored: object.written(&object.manifest(&object.short), None).unwrap_or_default(), ..object }
     }
 

@@ -58,7 +58,8 @@ subjects:
   - *spread
   fields: [affinity, nodeSelector, schedulingGates, replicas]
   nodes: true
-- objects: [*workloads, [Pod/db, Service]]
+- objects: [*workloads, [Pod/db, Pod/db, Service]]
+  pods: [{}, {}, {pod: {nodeSelector: {tier: a}}}, {pod: {tolerations: [{key: a, operator: Exists}]}}]
   fields: [taints, tolerations, tolerationSeconds, nodeName]
   nodes: true
 - objects: [[ConfigMap], [Secret, Pool, ServiceAccount, Service], *workloads]
@@ -124,19 +125,21 @@ simulator:
   PersistentVolume: {csi: {driver: disks.example.com}}
 
 # Sequences of actions on one object, each a verb and its possible values. Other steps can come between them.
-# Besides the verbs of scripts there are `edit` (change a field), `revert` (undo the last edit), `own` (add an owner) and `release`
-# (patch all objects that the pattern may have matched).
+# Besides the verbs of scripts there are `edit` (change a field), `revert` (undo the last edit), `own` (add an owner), `delete-owner`
+# and `release` (patch all objects that the pattern may have matched). Scripts that look for races prefer the sequences with `races`.
 sequences:
 - {weight: 20, actions: [[edit]]}
 - {weight: 5, actions: [[edit], [revert]]}
-- {weight: 2, actions: [[own]]}
+- {weight: 1, actions: [[own]]}
+- {weight: 1, races: true, actions: [[own], [delete-owner, null, {propagationPolicy: Foreground}, {propagationPolicy: Orphan}], [own]]}
+- {weight: 1, races: true, only: simulator, actions: [[clear], [delete, {gracePeriodSeconds: 0}], [create]]}
 - {weight: 1, actions: [[patch, {metadata: {ownerReferences: null}}]], kinds: [Pod, ReplicaSet, ControllerRevision, EndpointSlice]}
 - weight: 4
   kinds: [Pod, ReplicaSet, ControllerRevision]
   actions:
   - [patch, {metadata: {labels: {app: null}}}, {metadata: {labels: {app: db}}}, {metadata: {labels: {tier: a}}}]
   - [patch, {metadata: {labels: {app: web, tier: null}}}]
-- {weight: 4, actions: [&delete [delete, null, null, {propagationPolicy: Foreground}, {propagationPolicy: Orphan}], [create]]}
+- {weight: 3, races: true, actions: [&delete [delete, null, null, {propagationPolicy: Foreground}, {propagationPolicy: Orphan}], [create]]}
 - {weight: 1, actions: [[clear, null, {propagationPolicy: Foreground}, {propagationPolicy: Orphan}], [create]]}
 - weight: 3
   actions:
@@ -150,7 +153,7 @@ sequences:
 - {weight: 6, kinds: [Pod], actions: [[turn, unready, unready, crashing], [turn, ready]]}
 - {weight: 5, kinds: [Pod], actions: [[delete, {gracePeriodSeconds: 600}], [delete, {gracePeriodSeconds: 0}, {gracePeriodSeconds: 1}], [create]]}
 - {weight: 3, kinds: [Pod], actions: [[delete, {gracePeriodSeconds: 600}], *exit, [create]]}
-- {weight: 1, kinds: [Pod], actions: [[delete, {gracePeriodSeconds: 0}], [create]]}
+- {weight: 3, races: true, kinds: [Pod], actions: [[delete, {gracePeriodSeconds: 0}], [create]]}
 - {weight: 1, kinds: [Pod], actions: [[patch, {metadata: {annotations: {controller.kubernetes.io/pod-deletion-cost: "-1"}}}]]}
 - weight: 1
   kinds: [Deployment, StatefulSet, Service, ConfigMap, Pool]
