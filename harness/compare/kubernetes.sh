@@ -98,15 +98,16 @@ until is_ready; do
 done
 
 # Client rate limits are lifted, so that a comparison of speed measures work instead of a default.
-common=(--kubeconfig kubeconfig --leader-elect=false --secure-port 0 --kube-api-qps 5000 --kube-api-burst 5000)
+common=(--kubeconfig kubeconfig --leader-elect=false --kube-api-qps 5000 --kube-api-burst 5000
+    --bind-address 127.0.0.1 --tls-cert-file server.crt --tls-private-key-file server.key --authorization-always-allow-paths /metrics)
 for component in $components; do
     case $component in
     controller-manager)
-        start "$component" "$programs/bin/kube-controller-manager" "${common[@]}" \
+        start "$component" "$programs/bin/kube-controller-manager" "${common[@]}" --secure-port $((port + 3)) \
             --root-ca-file ca.crt --service-account-private-key-file accounts.key \
             --cluster-signing-cert-file ca.crt --cluster-signing-key-file ca.key \
             --allocate-node-cidrs --cluster-cidr 10.128.0.0/9 --flex-volume-plugin-dir "$dir/flex" ;;
-    scheduler) start "$component" "$programs/bin/kube-scheduler" "${common[@]}" ;;
+    scheduler) start "$component" "$programs/bin/kube-scheduler" "${common[@]}" --secure-port $((port + 4)) ;;
     *) echo "unknown component '$component': use controller-manager, scheduler" >&2; exit 1 ;;
     esac
 done

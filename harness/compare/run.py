@@ -15,6 +15,7 @@ from stand_in import POD_RANGE, StandIn
 # Kubernetes refuses endpoints in 127.0.0.0/8, so the loopback interface also gets this address for documentation (RFC 5737).
 ADDRESS = "192.0.2.1"
 BATCH = 200  # Scripts on one cluster. They keep less than one core busy.
+METRICS = ["--metrics=127.0.0.1:16446", "--metrics=127.0.0.1:16447"]  # See kubernetes.sh.
 TRIAL_FAILED = 10  # An exit code of seatrial.
 
 
@@ -36,14 +37,14 @@ def api(options: argparse.Namespace, out: Path) -> int:
 def record_and_replay(options: argparse.Namespace, out: Path, batches: list[list[str]]) -> int:
     """Plays each batch on a new cluster of Kubernetes, and replays the recordings in the simulator."""
     recorder, journals, recordings = options.program.with_name("recorder"), out / "journals", out / "recordings.bin"
-    # A lagging controller looks like one at rest, so Kubernetes gets priority and does not wait for the disk.
+    # Lag changes the order of events, so Kubernetes gets priority and does not wait for the disk.
     usual = os.getpriority(os.PRIO_PROCESS, 0)
     with suppress(PermissionError):
         os.setpriority(os.PRIO_PROCESS, 0, -10)
     for number, batch in enumerate(batches, 1):
         print(f"Playing batch {number} of {len(batches)} on Kubernetes, which takes several minutes.")
         with kubernetes(out / f"kubernetes-{number}", ETCD_UNSAFE_NO_FSYNC="true", GOGC="400") as kubeconfig:
-            if run(recorder, "play", kubeconfig, journals, *batch):
+            if run(recorder, "play", kubeconfig, journals, *METRICS, *batch):
                 return 2
     os.setpriority(os.PRIO_PROCESS, 0, usual)
     if run(recorder, "pack", "--out", recordings, *sorted(journals.iterdir())):

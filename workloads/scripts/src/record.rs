@@ -6,22 +6,32 @@ use crate::kinds::{self, Kind};
 use crate::player::{define_kinds, play_of};
 use crate::recording::damaged;
 use crate::view::{Observation, View};
-use crate::{Difference, Error, Feed, Model, Player, QUIET, Recording, Script, StandIn, Summary};
+use crate::{Action, Difference, Error, Feed, Model, Player, QUIET, Recording, Script, StandIn, Summary, Verb};
 use client::{Client, JSON, Method};
+use futures::future::try_join_all;
+use futures::stream::FuturesUnordered;
+use futures::{StreamExt, TryFutureExt};
+use rt::lock;
 use rt::task::spawn;
-use rt::time::sleep;
+use rt::time::{Instant, sleep};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// The plays rest for different times, so that they disagree if a timer or a lagging controller decides the result.
 const PACES: [Duration; 2] = [QUIET, Duration::from_secs(16)];
 /// Time between the starts of plays, which spreads the load.
-const STAGGER: Duration = Duration::from_millis(300);
+const STAGGER: Duration = Duration::from_millis(700);
 /// Kubernetes' controllers look for new kinds every 30 seconds.
 const DISCOVERY: Duration = Duration::from_secs(35);
+/// Kubernetes keeps up if each of its queues has been empty within this time.
+const MAX_LAG: Duration = Duration::from_secs(6);
+/// With more lag than this, recording is given up.
+const HOPELESS_LAG: Duration = Duration::from_secs(300);
+/// Time between readings of the queues.
+const POLL: Duration = Duration::from_millis(1500);
 /// Longer than any recording takes.
 const WATCH_S: u64 = 86_400;
 
@@ -40,11 +50,17 @@ struct Play {
     observations: String,
 }
 
-/// Plays each script twice on a throw-away cluster of Kubernetes without nodes.
+/// Plays each script twice on a throw-away cluster of Kubernetes without nodes, and passes on each journal when it is
+/// complete. `components` serve the metrics of the controller manager and the scheduler.
 ///
 /// # Errors
 /// `Invalid` if the cluster is not such a one, or if a watch broke. `Request` if a request got no response.
-pub async fn play(client: &Client, scripts: &[Script]) -> Result<Vec<Journal>, Error> {
+pub async fn play(
+    client: &Client,
+    components: Vec<Client>,
+    scripts: &[Script],
+    mut keep: impl FnMut(Journal) -> Result<(), Error>,
+) -> Result<(), Error> {
     check_cluster(&get(client, "/version").await?, &get(client, "/api/v1/nodes?limit=1").await?)?;
     sleep(if define_kinds(client, scripts).await? { DISCOVERY } else { QUIET }).await;
     let ids: Vec<_> = (0..scripts.len() * PACES.len()).map(|number| format!("play{number:04}")).collect();
@@ -58,21 +74,77 @@ pub async fn play(client: &Client, scripts: &[Script]) -> Result<Vec<Journal>, E
             watches.push(spawn("watch", follow(client.clone(), kind, Arc::clone(&feeds))).abort_on_drop());
         }
     }
-    let mut running = Vec::new();
-    for (number, player) in players.into_iter().enumerate() {
-        sleep(STAGGER).await;
-        let (script, quiet) = (scripts[number / PACES.len()].clone(), PACES[number % PACES.len()]);
-        running.push(spawn("play", play_once(player, script, quiet)));
+    let queues = Queues(Arc::new(Mutex::new(Instant::now())));
+    let _polling = spawn("queues", queues.clone().poll(components)).abort_on_drop();
+    let gate = tokio::sync::Mutex::new(());
+    let mut running = FuturesUnordered::new();
+    let mut players = ids.into_iter().zip(players);
+    for script in scripts {
+        let plays = PACES.into_iter().zip(players.by_ref()).map(|(quiet, (id, player))| {
+            let (gate, queues) = (&gate, &queues);
+            async move {
+                let turn = gate.lock().await;
+                sleep(STAGGER).await;
+                queues.catch_up().await?;
+                drop(turn);
+                Ok::<_, Error>(Play { id, observations: play_once(player, script, quiet, queues).await? })
+            }
+        });
+        running.push(try_join_all(plays).map_ok(move |plays| Journal { script: script.clone(), plays }));
     }
-    let mut journals: Vec<_> = scripts.iter().map(|it| Journal { script: it.clone(), plays: Vec::new() }).collect();
-    for (number, (id, task)) in ids.into_iter().zip(running).enumerate() {
-        let observations = task.await.map_err(|error| Error::Invalid(format!("{id}: {error}")))??;
-        journals[number / PACES.len()].plays.push(Play { id, observations });
+    while let Some(journal) = running.next().await {
+        if watches.iter().any(|watch| watch.is_finished()) {
+            return Err(Error::Invalid("a watch broke, so changes are missing; try again on a quieter machine".into()));
+        }
+        keep(journal?)?;
     }
-    if watches.iter().any(|watch| watch.is_finished()) {
-        return Err(Error::Invalid("a watch broke, so changes are missing; try again on a quieter machine".to_owned()));
+    Ok(())
+}
+
+/// The time since which each work queue of Kubernetes has been empty. Without it, lag would look like rest.
+#[derive(Clone)]
+struct Queues(Arc<Mutex<Instant>>);
+
+impl Queues {
+    async fn poll(self, components: Vec<Client>) {
+        let is_queue = |series: &str| {
+            series.starts_with("workqueue_depth{") || series == r#"scheduler_pending_pods{queue="active"}"#
+        };
+        let mut emptied = BTreeMap::new();
+        loop {
+            let now = Instant::now();
+            for (number, component) in components.iter().enumerate() {
+                let response = component.request(Method::GET, "/metrics", JSON, Vec::new().into()).await;
+                let body = response.map(|it| it.body).unwrap_or_default();
+                let lines = std::str::from_utf8(&body).unwrap_or_default().lines();
+                for (series, depth) in lines.filter_map(|line| line.rsplit_once(' ')).filter(|it| is_queue(it.0)) {
+                    let at = emptied.entry((number, series.to_owned())).or_insert(now);
+                    if depth == "0" {
+                        *at = now;
+                    }
+                }
+            }
+            if let Some(oldest) = emptied.values().min() {
+                *lock(&self.0) = *oldest;
+            }
+            sleep(POLL).await;
+        }
     }
-    Ok(journals)
+
+    /// Waits until Kubernetes keeps up. Returns true if it did not.
+    async fn catch_up(&self) -> Result<bool, Error> {
+        let lag = || lock(&self.0).elapsed();
+        let has_lagged = lag() > MAX_LAG;
+        while lag() > MAX_LAG {
+            if lag() > HOPELESS_LAG {
+                return Err(Error::Invalid(
+                    "Kubernetes does not empty its queues; try again on a quieter machine".into(),
+                ));
+            }
+            sleep(POLL).await;
+        }
+        Ok(has_lagged)
+    }
 }
 
 async fn get(client: &Client, path: &str) -> Result<Value, Error> {
@@ -110,15 +182,20 @@ async fn follow(client: Client, kind: &'static Kind, feeds: Arc<BTreeMap<String,
     }
 }
 
-async fn play_once(player: Player, script: Script, quiet: Duration) -> Result<String, Error> {
+async fn play_once(player: Player, script: &Script, quiet: Duration, queues: &Queues) -> Result<String, Error> {
     let mut observations = player.take_journal();
-    player.set_up(&script).await?;
-    let mut steps = script.steps.iter().zip(1..);
-    while player.rest(quiet).await.is_ok() {
-        observations += &player.take_journal();
-        let Some((step, number)) = steps.next() else { break };
-        player.act(number, step).await?;
+    player.set_up(script).await?;
+    let (mut steps, mut has_lagged) = (script.steps.iter().zip(1..), false);
+    while player.rest(if has_lagged { MAX_LAG } else { quiet }).await.is_ok() {
+        has_lagged = queues.catch_up().await?;
+        if !has_lagged {
+            observations += &player.take_journal();
+            let Some((step, number)) = steps.next() else { return Ok(observations) };
+            player.act(number, step).await?;
+        }
     }
+    // Controllers that never rest would slow down the other plays.
+    player.act(0, &Action::new(Verb::Delete, "Namespace", "", Value::Null).into()).await?;
     Ok(observations)
 }
 

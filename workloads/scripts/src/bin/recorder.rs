@@ -3,7 +3,7 @@
 use anstream::println;
 use anyhow::{Context, anyhow, ensure};
 use clap::Parser;
-use client::Client;
+use client::{Client, ClientConfig};
 use scripts::record::{self, Journal};
 use scripts::{Script, Target};
 use std::fs;
@@ -23,6 +23,9 @@ enum Command {
         directory: PathBuf,
         /// Seeds of generated scripts [default: play the stories]
         seeds: Vec<u64>,
+        /// Addresses of the controller manager and the scheduler
+        #[arg(long, value_name = "HOST:PORT", required = true)]
+        metrics: Vec<String>,
         /// Only scripts whose names contain this text
         #[arg(long, value_name = "TEXT", default_value = "")]
         focus: String,
@@ -38,33 +41,37 @@ enum Command {
 
 fn main() -> ExitCode {
     let result = match Command::parse() {
-        Command::Play { kubeconfig, directory, seeds, focus } => {
+        Command::Play { kubeconfig, directory, seeds, metrics, focus } => {
             let generated = seeds.iter().map(|seed| scripts::generate(*seed, Target::Kubernetes));
             let mut scripts = if seeds.is_empty() { scripts::stories() } else { generated.collect() };
             scripts.retain(|script| script.name.contains(&focus));
-            play(&kubeconfig, &directory, &scripts)
+            play(&kubeconfig, &metrics, &directory, &scripts)
         }
         Command::Pack { journals, out } => pack(&journals, &out),
     };
     result.inspect_err(|error| eprintln!("error: {error:#}")).map_or(ExitCode::from(2), |()| ExitCode::SUCCESS)
 }
 
-fn play(kubeconfig: &Path, directory: &Path, scripts: &[Script]) -> anyhow::Result<()> {
+fn play(kubeconfig: &Path, metrics: &[String], directory: &Path, scripts: &[Script]) -> anyhow::Result<()> {
     ensure!(!scripts.is_empty(), "no script matches --focus; the stories are in workloads/scripts/stories");
     let config =
         client::kubeconfig::parse(&read(kubeconfig)?, &|path| fs::read_to_string(path).map_err(|it| it.to_string()))
             .map_err(|why| anyhow!("cannot use {}: {why}", kubeconfig.display()))?;
     fs::create_dir_all(directory).with_context(|| format!("cannot create {}", directory.display()))?;
     rt::raise_open_files();
-    let journals = rt::task::block_on(async {
-        let client = Client::new(client::ClientConfig { request_timeout: REQUEST_TIMEOUT, ..config });
-        record::play(&client.with_managed_fields(), scripts).await
-    })?;
-    for journal in journals {
+    let keep = |journal: Journal| {
         let name = journal.script.name.replace(|it: char| !it.is_ascii_alphanumeric(), "-");
-        write(&directory.join(name + ".json"), &serde_json::to_vec(&journal)?)?;
-    }
-    Ok(())
+        let written = write(&directory.join(name + ".json"), serde_json::json!(journal).to_string().as_bytes());
+        written.map_err(|error| scripts::Error::Invalid(format!("{error:#}")))
+    };
+    Ok(rt::task::block_on(async {
+        let client = |endpoints| {
+            Client::new(ClientConfig { endpoints, request_timeout: REQUEST_TIMEOUT, ..config.clone() })
+                .with_managed_fields()
+        };
+        let components = metrics.iter().map(|address| client(vec![address.clone()])).collect();
+        record::play(&client(config.endpoints.clone()), components, scripts, keep).await
+    })?)
 }
 
 fn pack(journals: &[PathBuf], out: &Path) -> anyhow::Result<()> {
