@@ -9,6 +9,7 @@ import tempfile
 from contextlib import suppress
 from pathlib import Path
 
+import compare_drills
 from clusters import HERE, CannotRun, kubernetes, running, seaworthy
 from stand_in import POD_RANGE, StandIn
 
@@ -78,7 +79,13 @@ def conformance(options: argparse.Namespace, out: Path) -> int:
         return run(*tests, "--kubeconfig", kubeconfig, "--no-containers")
 
 
-PARTS = {"api": api, "stories": stories, "scripts": scripts, "pods": pods, "conformance": conformance}
+def drills(options: argparse.Namespace, out: Path) -> int:
+    os.environ["KUBECACHEDIR"] = str(out / "cache")
+    with kubernetes(out / "kubernetes") as kubeconfig:
+        return compare_drills.compare(options.program, kubeconfig, out, options.focus)
+
+
+PARTS = {"api": api, "stories": stories, "scripts": scripts, "pods": pods, "conformance": conformance, "drills": drills}
 
 
 def main() -> int:

@@ -37,7 +37,7 @@ pub struct Arguments {
     /// Use this seaworthy for `api` and `pods` instead of building one
     #[arg(long, value_name = "FILE")]
     program: Option<PathBuf>,
-    /// Edit only this kind, or run only the stories, pods or tests whose names contain this text
+    /// Edit only this kind, or run only the stories, pods, tests or drills whose names contain this text
     #[arg(long, value_name = "TEXT", requires = "parts")]
     focus: Option<String>,
     /// Seed that selects the edits of `api`, and the first seed of `scripts`
@@ -63,6 +63,8 @@ enum Part {
     Pods,
     /// Our conformance tests that need no containers, run against Kubernetes
     Conformance,
+    /// Verdicts of `seatrial drill` on drains and node losses
+    Drills,
 }
 
 impl Part {
@@ -74,6 +76,7 @@ impl Part {
             Self::Scripts => ("scripts", &[]),
             Self::Pods => ("pods", &["kubectl", "kubelet"]),
             Self::Conformance => ("conformance", &["kubectl"]),
+            Self::Drills => ("drills", &["kubectl"]),
         }
     }
 }
@@ -111,6 +114,7 @@ fn compare(arguments: &Arguments) -> anyhow::Result<Outcome> {
         let program = match (part, &arguments.program) {
             (Part::Conformance, _) => build(&root, "conformance")?,
             (Part::Stories | Part::Scripts, _) => build(&root, "recorder").and_then(|_| build(&root, "seatrial"))?,
+            (Part::Drills, _) => build(&root, "seatrial")?,
             (_, Some(program)) => absolute(program)?,
             (_, None) => build(&root, "seaworthy")?,
         };

@@ -8,7 +8,7 @@ fn bad_arguments_end_with_the_cause_and_code_2() {
         ("--kubernetes src", "src/bin has no program etcd; run `harness/compare/kubernetes.sh install`"),
         ("--kubernetes src/bin", "src/bin has no program etcd"),
         ("--program Cargo.toml", "Cargo.toml is not an executable file"),
-        ("nodes", "api, stories, pods, conformance"),
+        ("nodes", "api, stories, scripts, pods, conformance, drills"),
         ("--focus Pod", "<PART>"),
     ] {
         let output =
