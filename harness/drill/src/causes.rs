@@ -152,7 +152,7 @@ pub(crate) struct Evidence<'a> {
 
 impl Evidence<'_> {
     /// Explains why a workload is not complete.
-    pub fn obstacle(&self, index: usize) -> Cause {
+    pub(crate) fn obstacle(&self, index: usize) -> Cause {
         let workload = &self.observer.model.workloads[index];
         let waiting = self.observer.replicas().filter(|it| it.workload == index && !it.counts);
         let found = waiting.filter_map(|replica| self.of_pod(workload, replica)).min();
@@ -203,9 +203,13 @@ impl Evidence<'_> {
         let own = self.warnings.iter().filter(|it| it.involved_object.uid.as_deref() == Some(pod.uid()));
         let messages: Vec<_> = own.filter_map(|it| it.message.as_deref()).collect();
         if messages.iter().any(|message| message.contains("Multi-Attach")) {
-            let text = format!(
-                "{name} waits for a ReadWriteOnce volume that is attached to another node (Multi-Attach error)"
-            );
+            let holder = if self.observer.down.is_empty() {
+                "another node"
+            } else {
+                "a lost Node, until that is deleted or tainted out-of-service"
+            };
+            let text =
+                format!("{name} waits for a ReadWriteOnce volume that is attached to {holder} (Multi-Attach error)");
             return (Weakness::Volume, text);
         }
         let condition = pod::condition(pod, "Ready").and_then(|it| it.message.as_deref());

@@ -7,7 +7,7 @@ use crate::application::Application;
 use crate::course::Run;
 use crate::drills::{UPGRADE, simulate};
 use crate::settings::Settings;
-use crate::workload::Model;
+use crate::workload::{Kind, Model};
 use crate::{Case, Drill, Outcome, Subject, judge, remedy};
 use rt::lock;
 use std::collections::{BTreeMap, BTreeSet};
@@ -148,6 +148,16 @@ fn assumptions(model: &Model, options: &Options, drills: &BTreeSet<Drill>) -> Ve
     if drills.contains(&Drill::Drain) {
         sentences.push(format!("A drain adds no node, and each drained node returns after {} s.", UPGRADE.as_secs()));
     }
+    if drills.contains(&Drill::Drain) && model.workloads.iter().any(|it| it.kind == Kind::Pod) {
+        sentences.push("Pods without a controller are evicted, which kubectl drain does only with --force.".to_owned());
+    }
+    if drills.contains(&Drill::BadRollout) {
+        let mut sets = model.workloads.iter().filter(|it| it.kind == Kind::StatefulSet && it.rolls());
+        let is_ordered = sets.any(|it| it.spec()["podManagementPolicy"] != "Parallel");
+        let caveat =
+            if is_ordered { " On Kubernetes, you must then also delete a StatefulSet's broken pod." } else { "" };
+        sentences.push(format!("A bad rollout is undone once it makes no more progress.{caveat}"));
+    }
     let fixed: Vec<_> = model.workloads.iter().filter(|it| !it.rolls()).map(|it| it.subject.to_string()).collect();
     if !fixed.is_empty() && (drills.contains(&Drill::Rollout) || drills.contains(&Drill::BadRollout)) {
         sentences.push(format!("Not rolled out, since a new template replaces no pods: {}.", fixed.join(", ")));
@@ -180,7 +190,12 @@ pub(crate) struct Runner<'a> {
 
 impl Runner<'_> {
     /// Returns the runs of the cases in their order, or only the first in which the application does not come up.
-    pub fn run_all(&self, stage: &'static str, model: &Arc<Model>, cases: &[Case]) -> Result<Vec<Run>, RunError> {
+    pub(crate) fn run_all(
+        &self,
+        stage: &'static str,
+        model: &Arc<Model>,
+        cases: &[Case],
+    ) -> Result<Vec<Run>, RunError> {
         let (next, results) = (AtomicUsize::new(0), Mutex::new(BTreeMap::new()));
         let is_up = |run: &Run| run.case.drill.is_some() || run.stuck.is_empty();
         let work = || {

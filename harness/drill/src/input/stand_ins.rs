@@ -105,6 +105,7 @@ fn references(manifest: &mut Manifest, has_default_class: bool) -> Vec<Key> {
     });
     needed.retain(|[kind, _, name]| match (kind.as_str(), name.as_str()) {
         (_, "") | ("Namespace" | "ServiceAccount", "default") => false,
+        ("Namespace", "kube-system") => false,
         ("PriorityClass", name) => !name.starts_with("system-"),
         _ => true,
     });

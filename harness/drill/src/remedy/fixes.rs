@@ -45,7 +45,7 @@ pub(super) struct Fixes {
 
 impl Fixes {
     /// Adds the fixes for failures, and returns the cases that called for a new one.
-    pub fn extend<'a>(&mut self, model: &Model, failures: impl Iterator<Item = &'a Failure<'a>>) -> Vec<Case> {
+    pub(crate) fn extend<'a>(&mut self, model: &Model, failures: impl Iterator<Item = &'a Failure<'a>>) -> Vec<Case> {
         let (mut cases, more_nodes) = (BTreeSet::new(), (self.spare_nodes + 1).min(MAX_SPARE_NODES));
         for failure in failures.filter(|it| !self.withdrawn.contains(&it.cause.workload)) {
             let workload = failure.cause.workload;
@@ -67,19 +67,19 @@ impl Fixes {
     }
 
     /// Drops the fixes of workloads for good. Returns whether there were any.
-    pub fn withdraw(&mut self, workloads: impl Iterator<Item = usize>) -> bool {
+    pub(crate) fn withdraw(&mut self, workloads: impl Iterator<Item = usize>) -> bool {
         let before = self.by_workload.len();
         self.withdrawn.extend(workloads);
         self.by_workload.retain(|workload, _| !self.withdrawn.contains(workload));
         self.by_workload.len() < before
     }
 
-    pub fn changes_workload(&self, workload: usize) -> bool {
+    pub(crate) fn changes_workload(&self, workload: usize) -> bool {
         self.by_workload.contains_key(&workload)
     }
 
     /// Returns the application with all fixes, or `None` if there are none or a patch does not apply.
-    pub fn apply(&self, model: &Model) -> Option<Model> {
+    pub(crate) fn apply(&self, model: &Model) -> Option<Model> {
         self.by_workload.first_key_value()?;
         let mut application = model.application.clone();
         let changes = self.by_workload.keys().flat_map(|workload| self.patches(model, *workload).1);
@@ -89,7 +89,7 @@ impl Fixes {
         Some(Model::new(application, model.settings.clone()))
     }
 
-    pub fn remedy(&self, model: &Model, workload: usize, runs: usize) -> Option<Remedy> {
+    pub(crate) fn remedy(&self, model: &Model, workload: usize, runs: usize) -> Option<Remedy> {
         let takes_room = |fix: &Fix| matches!(fix, Fix::Nodes | Fix::Replicas(_) | Fix::Surge);
         let needs_nodes = self.by_workload.get(&workload)?.iter().any(takes_room);
         let ((mut steps, mut changes), like) = (self.patches(model, workload), self.new_nodes(model));
@@ -192,7 +192,12 @@ fn describe(model: &Model, index: usize, fix: Fix) -> Option<(String, Change)> {
                 "spread the pods over {}",
                 if label == ZONE_LABEL { "the available zones" } else { "the available nodes" }
             );
-            (words, in_pod(json!({"topologySpreadConstraints": [spread(workload, label)]})))
+            let mut constraints = vec![spread(workload, label, "DoNotSchedule")];
+            // A pod's first constraint switches off the scheduler's default ones, which also spread over nodes.
+            if label == ZONE_LABEL && workload.pod.topology_spread_constraints.as_ref().is_none_or(Vec::is_empty) {
+                constraints.push(spread(workload, HOST_LABEL, "ScheduleAnyway"));
+            }
+            (words, in_pod(json!({"topologySpreadConstraints": constraints})))
         }
         Fix::Surge if surges => ("start each new pod before an old one stops".to_owned(), rolling(1)),
         Fix::NoSurge if surges => ("stop one old pod before each new one starts".to_owned(), rolling(0)),
@@ -229,10 +234,10 @@ fn shares_disk(model: &Model, workload: &Workload) -> bool {
     })
 }
 
-fn spread(workload: &Workload, label: &str) -> Value {
+fn spread(workload: &Workload, label: &str, when_unsatisfiable: &str) -> Value {
     // Without `Honor`, a lost zone would count as the emptiest, and keep replacements out of all others.
     let mut constraint = json!({
-        "topologyKey": label, "maxSkew": 1, "whenUnsatisfiable": "DoNotSchedule", "nodeTaintsPolicy": "Honor",
+        "topologyKey": label, "maxSkew": 1, "whenUnsatisfiable": when_unsatisfiable, "nodeTaintsPolicy": "Honor",
         "labelSelector": workload.spec()["selector"],
     });
     if workload.kind == Kind::Deployment {

@@ -55,6 +55,17 @@ impl Report<'_> {
                 lines.push(format!("  {verdict}: {}", Vec::from_iter(drills.into_iter().map(Drill::name)).join(", ")));
             }
         }
+        // By default this fails no drill, so no finding would explain the "never" in the table.
+        let unhealed = self.outcome.answers.iter().filter(|it| it.heal_ms.is_none() && it.subject.kind != "Service");
+        if let Some(Answer { subject, drill, causes, .. }) =
+            unhealed.filter(|it| it.fewest_ready > 0 && !self.has_failed(it)).min_by_key(|it| it.fewest_ready)
+            && let Some(cause) = causes.last()
+        {
+            lines.push(format!("  Note: {subject} does not heal after {drill}: {cause}."));
+        }
+        if self.outcome.findings.iter().any(|it| it.remedy.is_none() && it.case.drill.is_some()) {
+            lines.push("  To accept a finding, add an [[expect]] entry to the file of --settings.".to_owned());
+        }
         lines.join("\n")
     }
 

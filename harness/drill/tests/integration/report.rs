@@ -57,6 +57,17 @@ fn the_text_fits_a_screen_and_begins_with_the_worst() {
 }
 
 #[test]
+fn the_text_explains_a_workload_that_passes_but_does_not_heal() {
+    let text = render(|report| {
+        let subject = Subject { namespace: "default".into(), name: "db".into(), kind: "StatefulSet".into() };
+        let causes = vec!["db-0 cannot leave zone a".to_owned()];
+        let answers = vec![Answer { subject, fewest_ready: 1, causes, ..report.outcome.answers[0].clone() }];
+        Report { outcome: &Outcome { answers, ..Outcome::default() }, ..*report }.text(false)
+    });
+    assert!(text.contains("StatefulSet db does not heal after zone-loss: db-0 cannot leave zone a."), "{text}");
+}
+
+#[test]
 fn programs_get_every_verdict() {
     assert!(render(|it| it.junit()).contains(r#"tests="40" failures="20""#));
     let report: Value = serde_json::from_str(&render(|it| it.json())).unwrap();
