@@ -279,7 +279,7 @@ impl<'a> DecisionBuilder<'a> {
         let backoff = Duration::from_secs(u64::from(self.backoff(name, exit)));
         let attempt = self.record.container(name).starts.saturating_sub(1);
         let passed = match self.view.facts.noticed.get(&(name.to_owned(), attempt)) {
-            Some(at) => self.now().saturating_sub(*at),
+            Some((at, age)) => self.now().saturating_sub(*at) + *age,
             None => {
                 let passed = self.view.now.wall.duration_since(exit.finished_at);
                 // An end in the future means that the clock was set back. The pod must not wait until it has caught up.

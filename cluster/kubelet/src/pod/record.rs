@@ -129,8 +129,8 @@ pub struct Facts {
     pub acknowledged: bool,
     /// True if the API no longer has the pod.
     pub removed: bool,
-    /// Times when ends of containers were first noticed, by name and attempt.
-    pub noticed: BTreeMap<(String, u32), Duration>,
+    /// Times when ends of containers were first noticed, and their ages then, by name and attempt.
+    pub noticed: BTreeMap<(String, u32), (Duration, Duration)>,
     /// Times by which containers have to end, by container id.
     pub stopping: BTreeMap<String, Duration>,
     /// Containers whose preStop hook runs ahead of their end, by id; true once the hook is done.
@@ -403,7 +403,7 @@ impl Facts {
                 let ago = now.wall.duration_since(exit.finished_at);
                 let ago = Duration::try_from(ago).unwrap_or_default();
                 let key = (container.name.clone(), container.attempt);
-                self.noticed.entry(key).or_insert_with(|| now.monotonic.saturating_sub(ago));
+                self.noticed.entry(key).or_insert((now.monotonic, ago));
             }
         }
         // A start that got no answer has happened after all.
