@@ -21,7 +21,7 @@ mod tests;
 use crate::fields::{count, has_finalizer, set_count, set_finalizer};
 use crate::{owner, pod};
 use api::batch::v1::{Job, JobCondition, JobSpec, JobStatus};
-use api::core::v1::Pod;
+use api::core::v1::{Namespace, Pod};
 use api::object::seconds;
 use api::{ObjectExt, Timestamp, selector};
 use client::{Caches, Key, Now, Plan, Row, Watch, Write};
@@ -37,7 +37,11 @@ const TRACKING: &str = "batch.kubernetes.io/job-tracking";
 const INDEX: &str = "batch.kubernetes.io/job-completion-index";
 
 fn watches() -> Vec<Watch> {
-    vec![Watch::own::<Job>(), Watch::map::<Pod>(|caches, pod| owner::keys(caches, pod, selects))]
+    let doomed = Watch::map::<Namespace>(|caches, namespace| {
+        let jobs = caches.list::<Job>(namespace.name()).filter(|_| namespace.is_terminating());
+        jobs.map(|job| Key::of(&**job)).collect()
+    });
+    vec![Watch::own::<Job>(), Watch::map::<Pod>(|caches, pod| owner::keys(caches, pod, selects)), doomed]
 }
 
 fn selects(job: &Job, pod: &Pod) -> bool {
@@ -123,6 +127,11 @@ impl<'a> View<'a> {
 
     fn terminating(&self) -> impl Iterator<Item = &'a Pod> {
         self.pods.iter().copied().filter(|pod| pod.is_terminating() && !pod::is_terminal(pod))
+    }
+
+    /// Returns false in a terminating namespace. It admits no pod, and deletes the Job only after its pods are gone.
+    fn can_replace(&self) -> bool {
+        self.caches.get::<Namespace>("", self.job.namespace()).is_none_or(|namespace| !namespace.is_terminating())
     }
 
     fn is_suspended(&self) -> bool {

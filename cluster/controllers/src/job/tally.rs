@@ -68,7 +68,7 @@ impl<'a> Tally<'a> {
         let has_ended = |pod: &&Pod| outcome.is_some() || pod::is_terminal(pod) || view.has_failed(pod);
         let ended: Vec<&Pod> = tracked.into_iter().filter(has_ended).collect();
         tally.close_indexes(view, &ended);
-        if outcome.is_none() && view.spec.backoff_limit_per_index.is_some() {
+        if outcome.is_none() && view.spec.backoff_limit_per_index.is_some() && view.can_replace() {
             tally.to_replace = tally.last_failures(view, &ended);
         }
         let waiting: BTreeSet<&str> = tally.to_replace.values().copied().map(ObjectExt::uid).collect();
