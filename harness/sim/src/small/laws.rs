@@ -10,6 +10,7 @@
 
 use super::{
     Cluster, Component, EVENTS, Failure, LEASES, Setup, Undisturbed, agents, deletion, key_of, object_of, simulate,
+    text,
 };
 use crate::stage::SECOND;
 use apiserver::Store;
@@ -20,22 +21,39 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use store::mvcc::Span;
 
 /// Allowed shift of a change: more than the period of a probe, and less than the rest before a restart.
 const TOLERANCE_S: u64 = 11;
 /// A restart also changes later random choices, so a difference counts only if it shows with this many more seeds.
 const CONFIRMATIONS: u64 = 6;
-/// Fields that change by themselves, or with any other. A hollow runtime forgets its images when its agent restarts.
-const INCIDENTAL: [&str; 4] = ["images", "resourceVersion", "managedFields", "lastHeartbeatTime"];
-
-/// Actions after which a component has state that only its memory holds, as in Kubernetes. An action must contain all words.
-const FORGOTTEN: [(Component, &str); 3] = [
-    // Stabilisation windows and the periods of policies.
-    (Component::Controllers, "create HorizontalPodAutoscaler"),
-    // The time of the edit, before which no tick was due.
-    (Component::Controllers, "patch CronJob schedule"),
-    (Component::Controllers, "patch CronJob timeZone"),
+/// Limit on the writes of one step: several times those of a rollout, or of a rest of 20 minutes.
+const MAX_WRITES: i64 = 1500;
+/// Fields whose changes do not count.
+const INCIDENTAL: &[&str] = &[
+    "resourceVersion",
+    "lastHeartbeatTime",
+    // A hollow runtime forgets its images when its agent restarts.
+    "images",
+    // As in Kubernetes, an agent learns the reason for which a container waits by trying again.
+    "waiting",
 ];
+
+/// State that only the memory of controllers holds, as in Kubernetes. They are not restarted after steps with all words of a row.
+const CONTROLLERS_FORGET: &[&[&str]] = &[
+    // Stabilisation windows, and the periods of policies.
+    &["HorizontalPodAutoscaler"],
+    // The time of the edit, before which no tick was due.
+    &["patch CronJob", "schedule"],
+    &["patch CronJob", "timeZone"],
+    // The time since which a volume waits to be detached by force.
+    &["lost", "olumeClaim"],
+    &["delete Node", "olumeClaim"],
+];
+
+/// The same for agents: the timers and counts of probes, and running hooks.
+const AGENTS_FORGET: &[&[&str]] =
+    &[&["livenessProbe"], &["startupProbe"], &["periodSeconds"], &["successThreshold"], &["lifecycle"]];
 
 /// The description of one simulation of a script.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -68,6 +86,8 @@ struct Pause {
     components: Vec<Component>,
     /// The first change of each key, and the first creation of each kind: its second and a description.
     changes: BTreeMap<String, (u64, String)>,
+    /// The reasons of all Events up to the end.
+    reasons: BTreeSet<String>,
     /// The state of the nodes at the end.
     machines: BTreeSet<String>,
 }
@@ -79,7 +99,7 @@ pub fn check(seed: u64, play: &mut dyn FnMut(&Run) -> Option<Outcome>) -> Vec<Fa
     };
     let mut failures = || {
         let calm = play(0, &[])?;
-        if !calm.failures.is_empty() {
+        if !calm.failures.is_empty() || calm.pause.components.is_empty() {
             return Some(calm.failures);
         }
         let restarted = play(0, &calm.pause.components)?;
@@ -138,8 +158,9 @@ async fn perform(
     let inventory = deletion::inventory(cluster, &player);
     let is_calm = run.restarts.is_empty();
     for (number, step) in (1..).zip(&script.steps) {
-        player.act(number, step).await?;
-        player.rest(QUIET).await?;
+        if !comes_to_rest(cluster, &player, number, step).await? {
+            break;
+        }
         if is_calm {
             cluster.evidence.audit(&cluster.control);
         }
@@ -159,12 +180,28 @@ async fn perform(
     deletion::check(cluster, &player, script, inventory, run.seed.is_multiple_of(2) == is_calm).await
 }
 
+/// Performs a step. A script may keep the cluster busy without end, as with a StatefulSet whose pods all exit.
+async fn comes_to_rest(cluster: &Cluster, player: &Player, number: usize, step: &Step) -> Result<bool, Failure> {
+    let limit = cluster.store.latest().revision() + MAX_WRITES;
+    let rest = async {
+        player.act(number, step).await?;
+        Ok(player.rest(QUIET).await.is_ok())
+    };
+    tokio::select! {
+        biased;
+        result = rest => result,
+        _ = cluster.store.newer(limit) => Ok(false),
+    }
+}
+
 fn may_forget(component: Component, steps: &[Step]) -> bool {
-    let mut actions = steps.iter().flat_map(|step| &step.actions).map(ToString::to_string);
-    let is_meant = |it: &Component| std::mem::discriminant(it) == std::mem::discriminant(&component);
-    actions.any(|action| {
-        FORGOTTEN.iter().any(|(it, words)| is_meant(it) && words.split(' ').all(|word| action.contains(word)))
-    })
+    let text: String = steps.iter().flat_map(|step| &step.actions).map(ToString::to_string).collect();
+    let rows = match component {
+        Component::ApiServer | Component::Scheduler => return false,
+        Component::Controllers => CONTROLLERS_FORGET,
+        Component::Agent(_) => AGENTS_FORGET,
+    };
+    rows.iter().any(|words| words.iter().all(|word| text.contains(word)))
 }
 
 impl Pause {
@@ -199,6 +236,8 @@ impl Pause {
             cluster.world.sleep_ns(SECOND / 2).await;
         }
         cluster.world.sleep_until_ns(begun_ns + self.length_s * SECOND).await;
+        let (tree, events) = (cluster.store.latest(), Span::new(EVENTS.into(), format!("{EVENTS}~").into()));
+        self.reasons = tree.latest(&events).map(|it| text(&object_of(&it.kv)["reason"]).to_owned()).collect();
         self.changes = first_changes(cluster, revision, begun_ns);
         self.machines =
             cluster.agents.facts().into_iter().map(|(node, field, value)| format!("{node} {field}: {value}")).collect();
@@ -214,11 +253,20 @@ impl Pause {
             |key: &String| [self, restarted].map(|it| it.changes.get(key).map_or(self.length_s, |(at_s, _)| *at_s));
         let keys = self.changes.keys().chain(restarted.changes.keys()).map(|key| (times(key), key));
         let moved = keys.filter(|([one, other], _)| one.abs_diff(*other) > TOLERANCE_S);
-        let Some((_, key)) = moved.min_by_key(|([one, other], _)| *one.min(other)) else {
+        let Some(([calm_s, restarted_s], key)) = moved.min_by_key(|([one, other], _)| *one.min(other)) else {
             let is_still = self.changes.is_empty() && restarted.changes.is_empty();
             let fact = self.machines.symmetric_difference(&restarted.machines).next().filter(|_| is_still)?;
             return Some(format!("{fact} only {} it", if self.machines.contains(fact) { "without" } else { "with" }));
         };
+        // A restart ends the backoff of a failed attempt, and makes a failing probe count from 0.
+        let excuses = |reason: &String| match reason.as_str() {
+            "Unhealthy" => restarted_s > calm_s,
+            "FailedScheduling" => false,
+            reason => reason.starts_with("Failed") && restarted_s < calm_s,
+        };
+        if self.reasons.iter().any(excuses) {
+            return None;
+        }
         let [without, with] = [self, restarted].map(|it| match it.changes.get(key) {
             Some((at_s, change)) => format!("{change} after {at_s} s"),
             None => format!("is unchanged for {} s", it.length_s),

@@ -2,5 +2,6 @@
 
 mod aims;
 mod membership;
+mod small;
 mod trial;
 mod turmoil;
