@@ -67,7 +67,12 @@ impl Feed {
         }
         let object = Arc::new(object);
         if object["kind"] != "Event" {
-            lock(&self.state).changed = Some(Arc::clone(&object));
+            let mut state = lock(&self.state);
+            // Recorded plays share a cluster, and the scheduler's messages count the nodes of all of them.
+            if is_deleted || state.journal.is_none() || !state.view.has_same_facts(&object) {
+                state.changed = Some(Arc::clone(&object));
+            }
+            drop(state);
             self.nodes.see(&object, is_deleted);
         }
         self.observe(if is_deleted { Observation::Deleted(object) } else { Observation::Changed(object) });

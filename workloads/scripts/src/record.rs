@@ -116,8 +116,9 @@ impl Queues {
             for (number, component) in components.iter().enumerate() {
                 let response = component.request(Method::GET, "/metrics", JSON, Vec::new().into()).await;
                 let body = response.map(|it| it.body).unwrap_or_default();
-                let lines = std::str::from_utf8(&body).unwrap_or_default().lines();
-                for (series, depth) in lines.filter_map(|line| line.rsplit_once(' ')).filter(|it| is_queue(it.0)) {
+                let text = String::from_utf8_lossy(&body);
+                for (series, depth) in text.lines().filter_map(|line| line.rsplit_once(' ')).filter(|it| is_queue(it.0))
+                {
                     let at = emptied.entry((number, series.to_owned())).or_insert(now);
                     if depth == "0" {
                         *at = now;

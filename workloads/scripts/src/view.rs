@@ -131,6 +131,10 @@ impl View {
         summary
     }
 
+    pub fn has_same_facts(&self, object: &Value) -> bool {
+        self.objects.get(uid(object)).is_some_and(|known| self.facts(&known.object) == self.facts(object))
+    }
+
     fn facts(&self, object: &Value) -> (String, Arc<str>) {
         let mut lines = vec![format!("{EXISTS}\tsince step {}", self.born.get(uid(object)).unwrap_or(&0))];
         for (key, value) in object.as_object().into_iter().flatten() {
