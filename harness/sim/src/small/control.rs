@@ -17,7 +17,8 @@ use tokio::sync::SetOnce;
 pub const API_SERVER: &str = "10.0.0.1:6443";
 
 /// Interval at which leaders renew their Leases. Nobody competes, and the usual 2 s would be most of the cost of a rest.
-const RENEW_EVERY: Duration = Duration::from_secs(60);
+/// With more than 10 s, the node lifecycle controller takes the silence for a stalled watch, and notices lost nodes late.
+const RENEW_EVERY: Duration = Duration::from_secs(10);
 
 /// Interval between bookmarks: just short enough that clients do not give up a silent watch.
 const BOOKMARK_EVERY: Duration = Duration::from_secs(25);
@@ -145,8 +146,8 @@ fn lease(component: &str) -> LeaseConfig {
     LeaseConfig {
         sole: true,
         retry_period: RENEW_EVERY,
-        renew_deadline: 3 * RENEW_EVERY,
-        duration: 4 * RENEW_EVERY,
+        renew_deadline: 18 * RENEW_EVERY,
+        duration: 24 * RENEW_EVERY,
         ..LeaseConfig::new("kube-system", component, component)
     }
 }
