@@ -1,6 +1,5 @@
 //! Explains losses and standstills from the placement, the scheduler's reasons, refused evictions, statuses and Events.
 
-use crate::cluster::containers::Version;
 use crate::observer::{Observer, Replica};
 use crate::workload::{Kind, Model, Workload};
 use api::core::v1::{Event, PersistentVolume, PersistentVolumeClaim, Pod, Taint};
@@ -184,8 +183,6 @@ impl Evidence<'_> {
             (Weakness::Other, format!("{name} is not evicted, because too many nodes are unreachable"))
         } else if let Some(reason) = scheduler_reason(pod) {
             (weakness_in(&reason), format!("{name} cannot be scheduled ({reason})"))
-        } else if replica.version == Version::Broken {
-            (Weakness::Other, format!("{name} keeps the broken version after the rollback, until it is deleted"))
         } else if let Some(message) = status.message.as_ref().filter(|_| api::pod::is_terminal(pod)) {
             (Weakness::Other, format!("{name} has failed ({})", clause(message)))
         } else if pod::restarts(pod) != (0, 0) {

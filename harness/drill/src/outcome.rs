@@ -40,7 +40,7 @@ pub enum Drill {
     BadRollout,
     /// The control plane is down for a while.
     ControlPlaneLoss,
-    /// Reboots, partitions and restarts strike one after the other.
+    /// Reboots, partitions and deletions of pods strike one after the other.
     Storm,
 }
 
@@ -75,7 +75,7 @@ pub struct Answer {
     pub outage_ms: u64,
     /// True if there was still none at the end of a run, so that `outage_ms` is only a lower bound.
     pub outage_lasts: bool,
-    /// The longest time from the first loss until all replicas were back; `None` for never.
+    /// The longest stretch in which replicas were missing; `None` for never.
     pub heal_ms: Option<u64>,
     /// Sentences that explain an outage or a failure to heal.
     pub causes: Vec<String>,
@@ -134,7 +134,7 @@ pub struct Event {
     pub text: String,
 }
 
-/// A change that removed a finding on the same seeds, and caused no other.
+/// A change that removed a finding on the same seeds, and made nothing else worse.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Remedy {
     /// An imperative sentence.
