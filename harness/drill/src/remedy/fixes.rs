@@ -183,7 +183,14 @@ fn describe(model: &Model, index: usize, fix: Fix) -> Option<(String, Change)> {
         _ if matches!(workload.kind, Kind::Pod | Kind::ReplicaSet) => return None,
         Fix::Budget => return budget(model, workload),
         Fix::Replicas(count) if scales && count > workload.replicas => {
-            let caveat = if workload.kind == Kind::StatefulSet { " (if it replicates its data)" } else { "" };
+            // A drill cannot tell a web server from a database that must have one primary.
+            let caveat = if workload.kind == Kind::StatefulSet {
+                " (if it replicates its data)"
+            } else if workload.replicas == 1 {
+                " (if it keeps no state of its own)"
+            } else {
+                ""
+            };
             (format!("run {count} replicas{caveat}"), json!({"replicas": count}))
         }
         Fix::Spread if scales => {

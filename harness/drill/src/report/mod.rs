@@ -117,7 +117,14 @@ impl Report<'_> {
                 let place = self.origin(subject).map(|origin| format!(" ({origin})")).unwrap_or_default();
                 format!("# Merge into {subject}{place}:\n{}", api::yaml::write(patch))
             }
-            Change::Create { object } => format!("# Add:\n{}", api::yaml::write(object)),
+            Change::Create { object } => {
+                // Manifests that name no namespace are drilled in `default`, but may be installed in any.
+                let mut object = object.clone();
+                if let Some(metadata) = object["metadata"].as_object_mut() {
+                    metadata.retain(|field, value| field != "namespace" || value != "default");
+                }
+                format!("# Add:\n{}", api::yaml::write(&object))
+            }
             Change::AddNodes { like } => format!("# Add a node like each of: {}\n", like.join(", ")),
         }
     }
