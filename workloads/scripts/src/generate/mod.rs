@@ -101,7 +101,7 @@ pub fn generate(seed: u64, target: Target) -> Script {
     generator.add_nodes(nodes);
     generator.add_steps();
     if generator.random.chance(50) {
-        generator.push(vec![Action::new(Verb::Delete, "Namespace", "", Value::Null)], NAMESPACE_WAIT_S);
+        generator.push(Action::new(Verb::Delete, "Namespace", "", Value::Null), NAMESPACE_WAIT_S);
     }
     Script { name: format!("seed {seed}"), nodes, steps: generator.steps }
 }
@@ -244,12 +244,13 @@ impl Generator {
         } else {
             usage(self.objects[object.maker.unwrap_or(index)].kind).wait * u64::from(deletes || verb == Verb::Turn)
         };
-        self.push(vec![Action::new(verb, &object.kind.name, &name, body)], wait_s);
+        self.push(Action::new(verb, &object.kind.name, &name, body), wait_s);
         self.objects[index] = object;
         Some(())
     }
 
-    fn push(&mut self, mut actions: Vec<Action>, wait_s: u64) {
+    fn push(&mut self, action: Action, wait_s: u64) {
+        let mut actions = vec![action];
         let wait_s = self.subjects.iter().map(|it| it.wait).fold(wait_s, u64::max);
         actions.extend((wait_s > 0).then(|| Action::new(Verb::Sleep, "", "", wait_s.into())));
         self.steps.push(Step { actions });
@@ -269,9 +270,11 @@ impl Generator {
         }
         let mut short = object.short.clone();
         let status = short.as_object_mut().and_then(|it| it.remove("status"));
-        let mut actions = vec![Action::new(Verb::Create, &kind.name, &name, short)];
-        actions.extend(status.map(|status| Action::new(Verb::Status, &kind.name, &name, status)));
-        self.push(actions, 0);
+        self.push(Action::new(Verb::Create, &kind.name, &name, short), 0);
+        // In the same step, it would race with the controller's first write of the status.
+        if let Some(status) = status {
+            self.push(Action::new(Verb::Status, &kind.name, &name, status), 0);
+        }
         for (made, pattern) in usage(kind).makes.iter().map(|it| kind_and_name(it)) {
             let pattern = pattern.replace("$name", &name);
             let is_made = made.name != "PersistentVolumeClaim" || object.short["volumeClaimTemplates"].is_array();

@@ -118,6 +118,8 @@ kubernetes:
   skip: [
     # These reach the scripts that share the cluster.
     globalDefault, namespaceSelector, nodeAffinityPolicy,
+    # Kubernetes 1.34 drops this one.
+    RollingUpdateStatefulSetStrategy.maxUnavailable,
     # The stand-in for the kubelet ignores these.
     livenessProbe, readinessProbe, startupProbe, lifecycle, imagePullPolicy, envFrom, hostNetwork,
   ]
