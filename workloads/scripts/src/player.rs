@@ -181,6 +181,16 @@ impl Player {
         lock(&self.feed.state).view.find(kind, pattern)
     }
 
+    /// Adds a healthy node of another play, as in a recorded cluster. If all nodes are lost, no pod is evicted.
+    pub(crate) async fn add_foreign_node(&self) -> Result<(), Error> {
+        let kind = kinds::get("Node")?;
+        let node = kind.manifest("other", &Value::Null).to_string();
+        let node = node.replace("$story", "other").replace("$name", "other").replace("$now", &now());
+        let created = self.client.request(Method::POST, &kind.path("", ""), JSON, node.into()).await?.success()?;
+        self.feed.nodes.see(&Arc::new(serde_json::from_slice(&created).unwrap_or_default()), false);
+        Ok(())
+    }
+
     /// Returns the observations since the last call. They are kept from the first call on.
     pub(crate) fn take_journal(&self) -> String {
         lock(&self.feed.state).journal.replace(String::new()).unwrap_or_default()

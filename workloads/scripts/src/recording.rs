@@ -31,6 +31,7 @@ impl Recording {
     pub async fn replay(&self, player: &Player) -> Result<Vec<Difference>, Error> {
         let (model, mut expected) = (Model::Kubernetes(&self.script.name), Summary::default());
         let (mut differences, mut fields) = (Vec::new(), BTreeSet::new());
+        player.add_foreign_node().await?;
         player.set_up(&self.script).await?;
         for (number, changes) in self.changes.iter().enumerate() {
             if let Some(step) = number.checked_sub(1).and_then(|index| self.script.steps.get(index)) {
