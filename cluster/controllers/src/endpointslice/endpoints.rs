@@ -53,9 +53,7 @@ fn without_service(left: &Endpoints, known: i64) -> Plan {
     if left.resource_version().parse::<i64>().is_ok_and(|version| version <= known) {
         return Plan::write(Write::delete(left).with_version(left.resource_version()));
     }
-    let mut plan = Plan::nothing();
-    plan.requeue(lag::RETRY);
-    plan
+    lag::wait_for([Service::resource().clone()], left.resource_version().parse().unwrap_or_default())
 }
 
 /// Plans the Endpoints of a Service that selects `pods`. Creates nothing if the Service or its namespace is `closing`.

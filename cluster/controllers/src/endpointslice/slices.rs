@@ -84,6 +84,7 @@ pub(super) fn plan_without_service(slices: &[Arc<EndpointSlice>], known: i64) ->
             plan.writes.push(Write::delete(&**slice).with_version(slice.resource_version()));
         } else {
             mark::sometimes!("a slice was seen before its service");
+            plan.needs.push((Arc::clone(Service::resource()), slice.resource_version().parse().unwrap_or_default()));
             plan.requeue(lag::RETRY);
         }
     }

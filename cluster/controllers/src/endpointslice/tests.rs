@@ -239,6 +239,7 @@ fn slices_go_with_their_service_but_not_on_old_knowledge() {
     let slice = fake.put(EndpointSlice::default());
     let stale = slices::plan_without_service(&[slice], fake.revision - 1);
     assert!(stale.is_empty() && stale.requeue_after.is_some());
+    assert_eq!(stale.needs.len(), 1);
 }
 
 #[test]
