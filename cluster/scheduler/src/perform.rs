@@ -119,9 +119,9 @@ impl Performer {
         };
         match (said, preemption) {
             (Wrote::Gone, _) => Ok(Outcome::Gone),
-            // The pod waits, even if the condition could not be written.
-            (Wrote::Done | Wrote::Failed, None) => Ok(Outcome::Done),
-            (Wrote::Failed, Some(_)) => Ok(Outcome::Failed),
+            (Wrote::Done, None) => Ok(Outcome::Done),
+            // Autoscalers add nodes only for pods that have the condition.
+            (Wrote::Failed, _) => Ok(Outcome::Failed),
             (Wrote::Done, Some(preemption)) => self.preempt_victims(pod, preemption).await,
         }
     }
@@ -142,6 +142,10 @@ impl Performer {
                 index += 2;
                 continue;
             }
+            // Without the condition, a Job's failure policy would count the preemption as a failure of the pod.
+            if matches!(said, Wrote::Failed) {
+                return Ok(Outcome::Failed);
+            }
             match self.effect(victim, index + 1, &Write::delete(&*victim.pod)).await {
                 Ok(()) => self.record(pod, &writes::note_preempted(victim, pod, &preemption.node)),
                 Err(error) if error.is_stale_fence() => return Err(Deposed),
@@ -157,8 +161,8 @@ impl Performer {
         Ok(outcome)
     }
 
-    /// Writes about a pod, and repeats this on its newest version after a conflict. If `write` returns `None`, there is
-    /// nothing to write.
+    /// Writes about a pod, and repeats this on its newest version after a conflict or an internal error. If `write`
+    /// returns `None`, there is nothing to write.
     async fn on_newest(
         &self,
         pod: &PodInfo,
@@ -177,7 +181,9 @@ impl Performer {
                 }
                 Err(error) => {
                     tracing::debug!(pod = pod.key(), %error, "writing about a pod failed");
-                    return Ok(Wrote::Failed);
+                    if error.code() != 500 {
+                        return Ok(Wrote::Failed);
+                    }
                 }
             }
             match self.client.get::<Pod>(pod.namespace(), pod.name()).await {

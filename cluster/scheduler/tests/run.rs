@@ -85,6 +85,26 @@ fn binds_what_fits_and_says_why_the_rest_does_not() {
 }
 
 #[test]
+fn a_refused_condition_is_written_again_and_before_a_victim_is_deleted() {
+    block_on(async {
+        let api = Api::start().await;
+        api.write("POST", NODES, &node("n1", "2"));
+        api.write("POST", PODS, &pod("victim", "2"));
+        take_binding(&api, "victim", "n1");
+        api.fault("pods/large/status", Fault::Answer(403, -1));
+        api.fault("pods/victim/status", Fault::Answer(403, -1));
+        let mut urgent = pod("urgent", "2");
+        urgent["spec"]["priority"] = json!(1);
+        api.write("POST", PODS, &pod("large", "3"));
+        let _running = start(&api);
+        until("a condition", || condition(&api, "large")["reason"] == "Unschedulable").await;
+        api.write("POST", PODS, &urgent);
+        until("a preemption", || event(&api, "Preempted").is_some()).await;
+        assert_eq!(api.count("pods/victim/status"), 2);
+    });
+}
+
+#[test]
 fn the_limits_of_csi_drivers_are_followed_once_there_is_a_volume_of_one() {
     block_on(async {
         let api = Api::start().await;
