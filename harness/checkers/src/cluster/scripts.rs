@@ -23,12 +23,15 @@ const OWN_POLICY: Patterns = &[
 const CHECKS: Patterns = &["livenessProbe", "startupProbe", "postStart"];
 /// Things that a container may wait for without end.
 const NEEDS: Patterns = &["=missing", "imagePullPolicy", "volume", ".env", "erviceAccount", "delete Namespace"];
+/// Containers that ignore SIGTERM for minutes.
+const LINGERING: Patterns = &["terminationGracePeriodSeconds=600"];
 /// Pods that change their owner.
 const ADOPTION: Patterns = &["ownerReferences", "Pod/ labels", "Orphan"];
 /// A Node that is removed while its agent runs.
 const NO_NODE: Patterns = &["delete Node"];
-/// Volumes for several nodes, and bindings by hand.
-const SHARED_VOLUMES: Patterns = &["Many", "claimRef", "volumeName", "patch PersistentVolume"];
+/// Volumes for several nodes, and volumes that are managed by hand.
+const SHARED_VOLUMES: Patterns =
+    &["Many", "claimRef", "volumeName", "patch PersistentVolume", "delete PersistentVolume/"];
 /// Statuses that the script writes in place of a component. No checker allows for them.
 const FORGED: Patterns = &["status Pod/", "status Node/", "status Job/"];
 
@@ -44,7 +47,7 @@ const ROWS: &[(Guarantee, &[Patterns])] = &[
     (C26, &[SHARED_VOLUMES, NO_NODE]),
     (C27, &[SHARED_VOLUMES, &["Pod/ finalizers"]]),
     (C28, &[]),
-    (C29, &[&["Orphan"]]),
+    (C29, &[&["Orphan", "ownerReferences", "delete Namespace"]]),
     (C30, &[]),
     (C31, &[&["Orphan", "Foreground"]]),
     (
@@ -55,17 +58,17 @@ const ROWS: &[(Guarantee, &[Patterns])] = &[
             &["initContainers", "hostNetwork", "nodeName", "UDP", "SCTP"],
         ],
     ),
-    (C34, &[&["patch Pod/ tolerations"]]),
-    (C36, &[]),
+    (C34, &[&["tolerationSeconds", "patch Pod/ tolerations"]]),
+    (C36, &[&["PerIndex"]]),
     (C37, &[&["ordinals"]]),
     (C39, &[&["preStop"]]),
     (C47, &[&["scope", "ResourceQuota/db"]]),
-    (C48, &[OWN_POLICY, CHECKS, NEEDS, NO_NODE]),
+    (C48, &[OWN_POLICY, CHECKS, NEEDS, NO_NODE, LINGERING, &["PerIndex", "ownerReferences"]]),
     (C51, &[]),
     (C53, &[]),
     (C56, &[SHARED_VOLUMES, NO_NODE, &["=0 delete Pod/"]]),
     (C66, &[&["patch CronJob schedule", "patch CronJob timeZone"]]),
-    (C68, &[OWN_POLICY, &["postStart"]]),
+    (C68, &[OWN_POLICY, LINGERING, &["postStart"]]),
     (C69, &[OWN_POLICY, CHECKS]),
     (
         C70,
@@ -76,13 +79,16 @@ const ROWS: &[(Guarantee, &[Patterns])] = &[
             "matchExpressions",
             "topologyKey=tier",
             "protocol",
+            "initContainers",
+            "hostNetwork",
+            "schedulingGates",
             "resize Pod",
         ]],
     ),
     (C71, &[ADOPTION, OWN_POLICY, &["patch Job/", "podFailurePolicy", "successPolicy", "PerIndex", "initContainers"]]),
     (C72, &[&["HorizontalPodAutoscaler", "create Endpoints"]]),
     (C73, &[]),
-    (C81, &[&["LimitRange"]]),
+    (C81, &[&["LimitRange", "pod.resources", "hostNetwork", "StatefulSet volumeMounts", "create Pod/web-0"]]),
 ];
 
 /// Judges the record of a script by the guarantees whose checkers allow for all its actions.

@@ -87,7 +87,7 @@ impl ControlPlane {
     }
 
     /// Returns the work that the controllers and the scheduler have overlooked.
-    pub fn audit(&self, world: &World) -> Vec<Overlooked> {
+    pub(super) fn audit(&self, world: &World) -> Vec<Overlooked> {
         let controllers = world.look_as(self.hosts[1], || lock(&self.controllers).audit());
         let scheduler = world.look_as(self.hosts[2], || lock(&self.scheduler).audit());
         [controllers, scheduler].into_iter().flat_map(|found| found.flatten().unwrap_or_default()).collect()

@@ -81,6 +81,13 @@ impl Evidence {
         lock(&self.observer).saw(event);
     }
 
+    /// Returns true if a container on the node has received a signal and still runs.
+    pub(super) fn is_stopping(&self, node: u32) -> bool {
+        let observer = lock(&self.observer);
+        let runs = |it: &ClusterEvent| matches!(it, ClusterEvent::Signalled { container, .. } if observer.runs(node, &container.id));
+        observer.sights().iter().any(runs)
+    }
+
     /// Records a fault of a node that lasts until `subject` is healed.
     pub(super) fn strike(&self, subject: &str, kind: Kind, node: u32) {
         let (from_ns, until_ns, nodes) = (self.world.now_ns(), Ns::MAX, vec![node]);

@@ -9,8 +9,7 @@
 //! same time in both, or in neither. The checkers judge both runs.
 
 use super::{
-    Cluster, Component, EVENTS, Failure, LEASES, Setup, Undisturbed, agents, deletion, key_of, object_of, simulate,
-    text,
+    Cluster, Component, EVENTS, Failure, LEASES, Setup, Undisturbed, deletion, key_of, object_of, simulate, text,
 };
 use crate::stage::SECOND;
 use apiserver::Store;
@@ -46,14 +45,24 @@ const CONTROLLERS_FORGET: &[&[&str]] = &[
     // The time of the edit, before which no tick was due.
     &["patch CronJob", "schedule"],
     &["patch CronJob", "timeZone"],
+    // The age of a user's taint, which has no `timeAdded`.
+    &["taints", "NoExecute", "tolerationSeconds"],
+    // The time since which a pod's node is missing.
+    &[r#""nodeName":"$story-n2""#],
     // The time since which a volume waits to be detached by force.
     &["lost", "olumeClaim"],
     &["delete Node", "olumeClaim"],
 ];
 
-/// The same for agents: the timers and counts of probes, and running hooks.
-const AGENTS_FORGET: &[&[&str]] =
-    &[&["livenessProbe"], &["startupProbe"], &["periodSeconds"], &["successThreshold"], &["lifecycle"]];
+/// The same for agents: the timers and counts of probes, and running hooks. A new agent also registers a deleted Node.
+const AGENTS_FORGET: &[&[&str]] = &[
+    &["livenessProbe"],
+    &["startupProbe"],
+    &["periodSeconds"],
+    &["successThreshold"],
+    &["lifecycle"],
+    &["delete Node"],
+];
 
 /// The description of one simulation of a script.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -165,7 +174,7 @@ async fn perform(
             cluster.evidence.audit(&cluster.control);
         }
         if number == pause.after_step {
-            pause.observe(cluster, &player, &run.restarts).await;
+            pause.observe(cluster, &run.restarts).await;
             pause.components.retain(|it| !may_forget(*it, &script.steps[..number]));
             if run.variation > 0 {
                 return Ok(());
@@ -219,13 +228,14 @@ impl Pause {
         Self { after_step: step.map_or(0, |(number, _)| number), length_s, ..Self::default() }
     }
 
-    async fn observe(&mut self, cluster: &Cluster, player: &Player, restarts: &[Component]) {
+    async fn observe(&mut self, cluster: &Cluster, restarts: &[Component]) {
         self.components = vec![Component::ApiServer, Component::Controllers, Component::Scheduler];
         for node in (0..).take(cluster.agents.hosts().len()) {
+            // Like the kubelet, an agent that starts grants a whole grace period again.
             if cluster.agents.is_lost(node) {
                 // Its pods are evicted after five minutes.
                 self.length_s = self.length_s.max(330);
-            } else if !player.find("Node", &agents::node_name(node)).is_empty() {
+            } else if !cluster.evidence.is_stopping(node) {
                 self.components.push(Component::Agent(node));
             }
         }

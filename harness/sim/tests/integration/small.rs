@@ -4,7 +4,7 @@ use scripts::Script;
 use sim::small::{self, Run};
 
 fn script(actions: &str) -> Script {
-    Script::parse(&format!("test: {{steps: [[{actions}]]}}")).unwrap().remove(0)
+    Script::parse(&format!("test: {{steps: [[{actions}]]}}")).expect("a script").remove(0)
 }
 
 fn failures(actions: &str) -> Vec<String> {
