@@ -217,10 +217,12 @@ impl Attempt<'_> {
         }
         let key = self.key();
         change.expect(key.clone(), stored.revision);
+        let status = pod.status.clone();
         disrupted(&mut pod, now);
         match delete::decide(pods, &pod.to_value(), options, now)? {
-            // The pod is being deleted already. Writing the budget would count it twice.
-            Deletion::Pending => return Ok(Decision::Keep(())),
+            Deletion::Pending if pod.status == status => return Ok(Decision::Keep(())),
+            // The pod is being deleted already, but a Job's failure policy still reads the condition.
+            Deletion::Pending => change.put(key, stored.replaced(&pod.to_value())),
             Deletion::Mark(object) => change.put(key, stored.replaced(&object)),
             Deletion::Remove => core.remove(tree, pods, &object, key, &mut change),
         }
