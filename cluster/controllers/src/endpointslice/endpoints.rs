@@ -41,7 +41,7 @@ pub(super) fn reconcile(caches: &Caches, key: &Key, _now: Now) -> Plan {
     }
     let pods = caches.list::<Pod>(&key.namespace).filter(|pod| endpoint::selects(service, pod));
     let pods: Vec<&Pod> = pods.map(|pod| &**pod).collect();
-    plan(service, &pods, current, super::is_closing(caches, service))
+    plan(service, &pods, current, super::is_namespace_closing(caches, service))
 }
 
 /// Deletes the Endpoints of a deleted Service if they were made here. `known` is the revision of the Service cache.
@@ -56,7 +56,7 @@ fn without_service(left: &Endpoints, known: i64) -> Plan {
     lag::wait_for([Service::resource().clone()], left.resource_version().parse().unwrap_or_default())
 }
 
-/// Plans the Endpoints of a Service that selects `pods`. Creates nothing if the Service or its namespace is `closing`.
+/// Plans the Endpoints of a Service that selects `pods`. Creates nothing if the namespace is `closing`.
 pub(super) fn plan(service: &Service, pods: &[&Pod], current: Option<&Endpoints>, closing: bool) -> Plan {
     let mut wanted = Endpoints {
         metadata: current.map_or_else(

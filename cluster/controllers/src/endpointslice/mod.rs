@@ -66,10 +66,13 @@ fn services_in(caches: &Caches, namespace: &Namespace) -> Vec<Key> {
     caches.list::<Service>(namespace.name()).map(|service| Key::of(&**service)).collect()
 }
 
-/// Returns whether nothing new can be created for a Service, because it or its namespace is being deleted.
+/// Returns whether no slice can be created for a Service, because it or its namespace is being deleted.
 fn is_closing(caches: &Caches, service: &Service) -> bool {
-    let namespace = caches.get::<Namespace>("", service.namespace());
-    service.is_terminating() || namespace.is_some_and(|namespace| namespace.is_terminating())
+    service.is_terminating() || is_namespace_closing(caches, service)
+}
+
+fn is_namespace_closing(caches: &Caches, service: &Service) -> bool {
+    caches.get::<Namespace>("", service.namespace()).is_some_and(|namespace| namespace.is_terminating())
 }
 
 /// Returns the keys of the Services that select a pod.
