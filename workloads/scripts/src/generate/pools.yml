@@ -127,6 +127,8 @@ kubernetes:
     # A timer expires at once or never, so that the result does not depend on the speed of the machine.
     Seconds: [0, 3600]
     progressDeadlineSeconds: [7200]
+    # The pod of an absent node is collected after about a minute.
+    nodeName: [$story-n1]
 
 simulator:
   skip: []

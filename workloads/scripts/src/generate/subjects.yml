@@ -161,6 +161,7 @@ sequences:
 - {weight: 40, kinds: [ExternalMetricValue], actions: [[patch, {value: "0"}, {value: "21"}, {value: "25"}, {value: "90"}]]}
 - weight: 5
   kinds: [Pod]
+  only: simulator
   actions: [[resize, {container: {resources: {requests: {cpu: "1"}}}}, {container: {resources: {requests: {cpu: "3"}, limits: {cpu: "3"}}}}]]
 - {weight: 4, kinds: [CronJob], actions: [[status, {lastScheduleTime: "2020-01-01T00:00:00Z"}]]}
 - {weight: 8, kinds: [Node], actions: [[turn, lost], [turn, ready]]}
