@@ -79,13 +79,21 @@ struct View<'a> {
 
 fn reconcile(caches: &Caches, key: &Key, now: Now) -> Plan {
     let job = caches.get::<Job>(&key.namespace, &key.name).map(|job| &**job);
-    let job = job.filter(|job| finished(job).is_none() && !job.is_terminating() && !is_managed_elsewhere(job));
+    let job = job.filter(|job| finished(job).is_none() && !is_managed_elsewhere(job));
     let Some(job @ Job { spec: Some(spec), .. }) = job else { return Plan::nothing() };
     let pods = owner::claim(caches, job, |_| true, |pod: &Pod| selects(job, pod));
     if !pods.writes.is_empty() {
         return Plan::writes(pods.writes);
     }
-    plan(&View { caches, job, spec, pods: pods.own.iter().map(|pod| &**pod).collect(), now: now.wall })
+    let view = View { caches, job, spec, pods: pods.own.iter().map(|pod| &**pod).collect(), now: now.wall };
+    if job.is_terminating() { plan_deleted(&view) } else { plan(&view) }
+}
+
+/// Keeps the numbers of running pods true while a finalizer holds a deleted Job.
+fn plan_deleted(view: &View<'_>) -> Plan {
+    let mut job = view.job.clone();
+    view.count_pods(job.status.get_or_insert_default());
+    if job.status == view.job.status { Plan::nothing() } else { Plan::write(Write::update_status(&job)) }
 }
 
 fn plan(view: &View<'_>) -> Plan {
@@ -98,9 +106,7 @@ fn plan(view: &View<'_>) -> Plan {
     }
     let tally = Tally::new(view, &old, decided.as_ref());
     tally.write_to(view, &mut status);
-    set_count(&mut status.active, view.active().count());
-    status.ready = Some(count(view.active().filter(|pod| pod::is_ready(pod)).count()));
-    status.terminating = Some(count(view.terminating().count()));
+    view.count_pods(&mut status);
     plan.writes.extend(tally.recorded.iter().map(|pod| set_finalizer(*pod, TRACKING, false)));
     if let Some(outcome) = decided {
         view.active().take(pod::burst()).for_each(|pod| pods::delete(view, pod, &mut plan));
@@ -132,6 +138,12 @@ impl<'a> View<'a> {
     /// Returns false in a terminating namespace. It admits no pod, and deletes the Job only after its pods are gone.
     fn can_replace(&self) -> bool {
         self.caches.get::<Namespace>("", self.job.namespace()).is_none_or(|namespace| !namespace.is_terminating())
+    }
+
+    fn count_pods(&self, status: &mut JobStatus) {
+        set_count(&mut status.active, self.active().count());
+        status.ready = Some(count(self.active().filter(|pod| pod::is_ready(pod)).count()));
+        status.terminating = Some(count(self.terminating().count()));
     }
 
     fn is_suspended(&self) -> bool {
