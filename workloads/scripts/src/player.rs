@@ -248,6 +248,13 @@ impl Player {
         let response = self.client.request(method, &path, media, body.into()).await?;
         self.feed.nodes.answered(action, name, sent.elapsed(), response.code, &response.body);
         self.feed.observe(Observation::Response(action.title(), response.code));
+        // The next action may refer to the new object, which the feed reports a little later.
+        if response.code == 201 && action.verb == Verb::Create {
+            let (created, start) = (serde_json::from_slice(&response.body).unwrap_or_default(), Instant::now());
+            while !self.with_view(|view| view.has_seen(&created)) && start.elapsed() < QUIET {
+                sleep(TICK / 50).await;
+            }
+        }
         Ok(())
     }
 }

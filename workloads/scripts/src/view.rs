@@ -131,6 +131,10 @@ impl View {
         summary
     }
 
+    pub fn has_seen(&self, object: &Value) -> bool {
+        self.born.contains_key(uid(object))
+    }
+
     pub fn has_same_facts(&self, object: &Value) -> bool {
         self.objects.get(uid(object)).is_some_and(|known| self.facts(&known.object) == self.facts(object))
     }
