@@ -148,7 +148,9 @@ fn force(pod: &Pod, disrupted: Option<&str>, now: Now) -> Vec<Write> {
     let mut writes = Vec::new();
     if !pod::is_terminal(pod) {
         let mut failed = pod.clone();
-        failed.status.get_or_insert_default().phase = Some("Failed".to_owned());
+        let status = failed.status.get_or_insert_default();
+        status.phase = Some("Failed".to_owned());
+        status.observed_generation = pod.metadata.generation;
         if let Some(message) = disrupted {
             disruption_target::mark_disrupted(&mut failed, "DeletionByPodGC", message, now.wall);
         }
