@@ -92,8 +92,13 @@ fn reconcile_slices(caches: &Caches, key: &Key, _now: Now) -> Plan {
     };
     // A slice that is being deleted counts as gone.
     let slices = caches.list::<EndpointSlice>(&key.namespace).filter(labelled).filter(|slice| !slice.is_terminating());
-    let slices: Vec<_> = slices.cloned().collect();
-    let Some(service) = caches.get::<Service>(&key.namespace, &key.name) else {
+    let mut slices: Vec<_> = slices.cloned().collect();
+    let service = caches.get::<Service>(&key.namespace, &key.name);
+    if service.is_none_or(|service| service.is_terminating()) {
+        // A deletion with the policy Orphan asks that the slices stay.
+        slices.retain(|slice| slice.metadata.owner_references.as_ref().is_some_and(|owners| !owners.is_empty()));
+    }
+    let Some(service) = service else {
         return slices::plan_without_service(&slices, caches.revision(Service::resource()));
     };
     if !endpoint::is_served(service) {
