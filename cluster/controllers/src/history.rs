@@ -67,7 +67,9 @@ impl History {
                         break Arc::new(new);
                     }
                     // It belongs to a deleted namesake of the owner, and will be orphaned or collected.
-                    Some(taken) if is_present(taken) => break Arc::clone(taken),
+                    Some(taken) if is_present(taken) && taken.controller().is_none_or(|it| it.kind == O::KIND) => {
+                        break Arc::clone(taken);
+                    }
                     Some(_) => collisions = collisions.wrapping_add(1),
                 }
             }

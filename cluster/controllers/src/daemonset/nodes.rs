@@ -63,7 +63,8 @@ pub(super) fn places<'a>(caches: &'a Caches, template: &PodTemplateSpec, pods: &
     let mut pods: Vec<&Pod> = pods.iter().map(|pod| &**pod).collect();
     pods.sort_by_key(|pod| (pod::node(pod).is_empty(), pod.created()));
     for pod in pods {
-        let node = target(pod).unwrap_or_default();
+        // As upstream, an adopted pod is left alone until it has a node.
+        let Some(node) = target(pod) else { continue };
         places.entry(node).or_insert_with(|| place(node, Fit::Missing)).pods.push(pod);
     }
     places.into_values().collect()
