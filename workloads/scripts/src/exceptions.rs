@@ -62,6 +62,20 @@ fn is_listed(scopes: &[&str], difference: &Difference, expected: &Summary) -> bo
 
 #[cfg(test)]
 mod tests {
+    use super::*;
+
+    #[test]
+    fn an_exception_needs_its_model_and_its_condition() {
+        let (mut expected, mut found) = (Summary::default(), Summary::default());
+        expected.add("DaemonSet/a", "status.numberReady", "1");
+        assert_eq!(expected.differences(&found, Model::Kubernetes("")).len(), 1);
+        for summary in [&mut expected, &mut found] {
+            summary.add("DaemonSet/a", "metadata.deletionTimestamp", "TIME");
+        }
+        assert_eq!(expected.differences(&found, Model::Kubernetes("")), []);
+        assert_eq!(expected.differences(&found, Model::Seaworthy).len(), 1);
+    }
+
     #[test]
     fn every_scope_is_a_model_or_a_story() {
         let stories = crate::stories();

@@ -113,3 +113,18 @@ impl<'a> Packed<'a> {
 pub(crate) fn damaged(error: impl std::fmt::Display) -> Error {
     Error::Invalid(format!("the recording is damaged ({error}); make a new one with `cargo compare`"))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_story_is_recorded_in_full() {
+        let recordings = Packed::built_in();
+        assert!(recordings.iter().map(|it| it.bytes.len()).sum::<usize>() < 2_000_000);
+        for story in crate::stories() {
+            let recorded = recordings.iter().find(|it| it.name == story.name).map(|it| it.unpack().unwrap().script);
+            assert_eq!(recorded, Some(story), "run `cargo compare stories`; see docs/compare.md");
+        }
+    }
+}
