@@ -130,7 +130,7 @@ static THEMES: [Theme; 13] = {
             name: "evictions",
             has_rollouts: false,
             always: &[Evictions],
-            often: &[ReservedNode, EditedBudgets, Maintenance, AssortedObjects],
+            often: &[ReservedNode, Maintenance, AssortedObjects],
             faults: &[CONTROLLERS, &[Kind::ContainerSick, Kind::ApiStale]],
         },
         Theme {

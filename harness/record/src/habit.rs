@@ -26,10 +26,8 @@ macro_rules! habit_table {
             LateNodes "late-nodes" Light(300) => nodes::late_nodes::start;
             /// Namespaces are deleted while they are full, written to, or held by a finalizer, and wanted again at once.
             FullNamespaces "full-namespaces" Busy(300) => controllers::full_namespaces::start;
-            /// Disruption budgets are edited.
-            EditedBudgets "edited-budgets" Busy(400) => workloads::budgets::start_edits;
-            /// The pods of a disruption budget are evicted as fast as it allows.
-            Evictions "evictions" Busy(250) => workloads::budgets::start_evictions;
+            /// A disruption budget is edited, and its pods are evicted as fast as it allows.
+            Evictions "evictions" | "edited-budgets" Busy(250) => workloads::evictions::start;
             /// Objects are created with one or two owners, some in another namespace; finalizers are added during deletions;
             /// they and scheduling gates are lifted late.
             OwnedObjects "owned-objects" Busy(400) => controllers::owned_objects::start;

@@ -128,6 +128,7 @@ fn habits_are_named_or_left_to_the_seed() {
     let habits = |line: &str| good(&format!("base = \"squall\"\n[workload]\n{line}")).habits;
     assert_eq!(habits("habits = [\"batch-jobs\", \"disks\"]"), Some([Habit::Disks, Habit::BatchJobs].into()));
     assert_eq!(habits("habits = []"), Some([].into()));
+    assert_eq!(habits("habits = [\"edited-budgets\"]"), Some([Habit::Evictions].into()), "a former name");
     assert_eq!(habits(""), None);
 }
 

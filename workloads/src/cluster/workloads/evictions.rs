@@ -1,7 +1,6 @@
-//! A user who edits the disruption budgets of the apps, and one who evicts as much as a budget allows.
+//! A user who edits a disruption budget, and evicts as much as it allows.
 
 use crate::cluster::Setting;
-use crate::cluster::plan::{app_name, is_left_alone, namespace_of};
 use crate::cluster::requests::ApiWrite;
 use crate::cluster::tasks::Tasks;
 use crate::cluster::user::{insist, pauses, perform};
@@ -9,12 +8,7 @@ use crate::random::stream;
 use api::ObjectExt;
 use api::core::v1::Pod;
 use client::{Client, ListOptions};
-use mark::sometimes;
-use record::Answer;
-use serde_json::{Value, json};
-
-/// Time between two edits.
-const EDIT_MS: std::ops::Range<u64> = 1_000..8_000;
+use serde_json::json;
 
 /// Time between two rounds of evictions, and between two evictions of a round.
 const ROUND_MS: std::ops::Range<u64> = 1_000..7_000;
@@ -23,31 +17,8 @@ const EVICTION_MS: std::ops::Range<u64> = 0..20;
 /// Name of the ReplicaSet whose pods are evicted, of its budget and of their namespace.
 const DRAINED: &str = "drained";
 
-pub(crate) fn start_evictions(tasks: &mut Tasks) {
+pub(crate) fn start(tasks: &mut Tasks) {
     tasks.user(evictor);
-}
-
-pub(crate) fn start_edits(tasks: &mut Tasks) {
-    tasks.user(editor);
-}
-
-/// Edits budgets until the faults end.
-async fn editor(setting: Setting, api: Client) {
-    let mut random = stream(setting.seed, "budgets", 0);
-    // Every other app has a budget.
-    let apps: Vec<u32> = (0..setting.cluster.apps).filter(|app| app % 2 == 0 && !is_left_alone(*app)).collect();
-    while !apps.is_empty() && pauses(&setting, random.range(EDIT_MS)).await {
-        let app = apps[random.below(apps.len() as u64) as usize];
-        let amount =
-            if random.chance(500) { json!(random.below(4)) } else { json!(format!("{}%", random.below(5) * 25)) };
-        let (set, unset) =
-            if random.chance(500) { ("minAvailable", "maxUnavailable") } else { ("maxUnavailable", "minAvailable") };
-        let patch = json!({"spec": {set: amount, unset: Value::Null}});
-        let ask = ApiWrite::patch_object("edit", "poddisruptionbudgets", &app_name(app), namespace_of(app), patch);
-        if let Answer::Ok { .. } = perform(&setting, &api, &ask).await {
-            sometimes!("user edits a disruption budget");
-        }
-    }
 }
 
 /// Tries to evict all pods of a budget again and again, until the faults end.
