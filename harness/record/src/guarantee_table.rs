@@ -221,8 +221,8 @@ macro_rules! guarantee_table { ($with:ident) => { $with! {
         => Cluster(controllers::c66_overlooked_work::check);
     /// The status of a ReplicaSet, Deployment, StatefulSet, DaemonSet, Job, disruption budget or quota comes to count
     /// the pods that exist.
-    C67 Workloads Liveness(CONVERGE_NS) "The status of a workload comes to count its pods."
-        => Cluster(workloads::c67_statuses_of_workloads::check);
+    /// Scripts judge this, and report a failure as C82 or C83.
+    C67 Workloads Liveness(CONVERGE_NS) "The status of a workload comes to count its pods." => Scripts;
     /// The status of a pod comes to show which containers run, how they exited, and how often they restarted. Probes,
     /// postStart hooks, readiness gates and deadlines have their effect.
     C68 Nodes Liveness(CONVERGE_NS) "The status of a pod comes to show its containers."

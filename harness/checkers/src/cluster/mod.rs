@@ -99,9 +99,9 @@ impl World<'_> {
 
 /// Guarantees that depend on what users ask for. They are not judged in trials of conformance tests, which do not record that,
 /// and which write statuses and bindings themselves.
-const EXCUSED_BY_USERS: [Guarantee; 14] = {
+const EXCUSED_BY_USERS: [Guarantee; 13] = {
     use Guarantee::*;
-    [C13, C25, C29, C31, C42, C53, C55, C66, C67, C68, C69, C70, C71, C72]
+    [C13, C25, C29, C31, C42, C53, C55, C66, C68, C69, C70, C71, C72]
 };
 
 /// Judges a trial by all guarantees of an orchestrator, and measures the outages of its pods. Returns nothing for a trial
@@ -114,7 +114,7 @@ pub(crate) fn judge(record: &Record, log: &Log<'_>) -> (Vec<Verdict>, Vec<Outage
 /// clients and nodes saw, which a restore may have undone.
 const JUDGED_ACROSS_RESTORES: &[Guarantee] = {
     use Guarantee::*;
-    &[C8, C15, C16, C18, C19, C21, C30, C32, C36, C40, C41, C45, C48, C49, C51, C55, C63, C67, C76, C80, C81]
+    &[C8, C15, C16, C18, C19, C21, C30, C32, C36, C40, C41, C45, C48, C49, C51, C55, C63, C76, C80, C81]
 };
 
 /// Judges the record of a restored cluster. Guarantees that cannot be judged there are vacuous.

@@ -327,16 +327,14 @@ pub(crate) struct Quota {
     pub(crate) namespace: String,
     /// The limit in the status, which admission enforces.
     pub(crate) pods: Option<usize>,
-    pub(crate) used_pods: Option<i64>,
 }
 
 impl Quota {
     fn parse(json: &str) -> Option<Self> {
         let core::ResourceQuota { metadata, status, .. } = Decode::from_json(json.as_bytes()).ok()?;
-        let used_pods = status.as_ref().and_then(|status| status.used.as_ref()?.get("pods")?.0.parse().ok());
         let pods = status.and_then(|status| status.hard?.get("pods")?.0.parse().ok());
         let namespace = metadata.namespace.clone().unwrap_or_default();
-        Some(Self { metadata: Rc::new(unmanaged(metadata)), namespace, pods, used_pods })
+        Some(Self { metadata: Rc::new(unmanaged(metadata)), namespace, pods })
     }
 }
 

@@ -4,12 +4,14 @@ use crate::cluster::documents::{account_of_token, is_assorted, items, text};
 use crate::cluster::facts::{controller_uid, is_active, is_terminal};
 use crate::cluster::objects::REGISTRY;
 use crate::cluster::workload_facts::{NAMESPACES, is_going};
-use crate::cluster::workloads::c67_statuses_of_workloads::moving_namespaces;
 use crate::cluster::{Object, Pod, World};
 use crate::findings::Findings;
 use record::{ASSORTED, CONVERGE_NS, Guarantee, Verdict};
 use serde_json::Value;
 use std::collections::BTreeSet;
+
+/// Time for which no pod must have changed. It is longer than any `minReadySeconds` of trials.
+const STILL_NS: faults::Ns = 10_000_000_000;
 
 /// Checks the objects of [`record::Habit::AssortedObjects`] at the end of a trial, if the quiet phase has lasted for
 /// [`CONVERGE_NS`]: those that every namespace has, aggregated roles, tokens, ReplicationControllers and quotas.
@@ -18,7 +20,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     let (timeline, ended_ns) = (&world.timeline, world.record.ended_ns);
     if ended_ns < world.quiet_ns + CONVERGE_NS
         || timeline.at_end(&format!("{NAMESPACES}{ASSORTED}")).is_none()
-        || moving_namespaces(world).contains(ASSORTED)
+        || pods_have_just_changed(world)
     {
         return findings.verdict();
     }
@@ -122,6 +124,11 @@ impl End<'_> {
             (!is_right).then(|| format!("counts {used} for {limit} instead of {}", possible.start()))
         })
     }
+}
+
+fn pods_have_just_changed(world: &World<'_>) -> bool {
+    let recent = world.commits.iter().rev().take_while(|commit| commit.at_ns + STILL_NS > world.record.ended_ns);
+    recent.filter_map(|it| it.pods().1.or(it.pods().0)).any(|pod| pod.namespace() == ASSORTED)
 }
 
 #[cfg(test)]

@@ -13,5 +13,4 @@ pub(crate) mod c25_disruption_budgets;
 pub(crate) mod c37_ordered_starts;
 pub(crate) mod c54_autoscalers;
 pub(crate) mod c55_workloads_progress;
-pub(crate) mod c67_statuses_of_workloads;
 pub(crate) mod c71_limits_of_jobs;
