@@ -177,6 +177,23 @@ pub fn concerns(resource: &Resource) -> bool {
     )
 }
 
+/// Makes the creation of a pod depend on its account and classes, which a lagging tree may show after their deletion.
+pub fn expect_references(tree: &Tree, target: &Target, object: &Value, txn: &mut PendingTxn) {
+    if !target.resource.is::<api::core::v1::Pod>() {
+        return;
+    }
+    for (resource, namespace, field) in [
+        (resource::of::<api::core::v1::ServiceAccount>(), target.namespace.as_str(), "serviceAccountName"),
+        (resource::of::<api::scheduling::v1::PriorityClass>(), "", "priorityClassName"),
+        (resource::of::<api::node::v1::RuntimeClass>(), "", "runtimeClassName"),
+    ] {
+        let found = object["spec"][field].as_str().and_then(|name| tree.get(&keys::object(resource, namespace, name)));
+        if let Some(kv) = found {
+            txn.expect(kv.key.clone(), kv.mod_revision);
+        }
+    }
+}
+
 /// Adds defaults to a new object, or refuses it, if [`concerns`] returns true for its kind.
 ///
 /// # Errors

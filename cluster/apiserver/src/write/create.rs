@@ -147,6 +147,7 @@ impl Attempt<'_> {
         if let Some(review) = &review {
             admitted = Cow::Owned(Box::pin(self.mutate_new(review, admitted.into_owned(), creation.name)).await?);
         }
+        admission::expect_references(tree, self.target, &admitted, &mut txn);
         let target = &Target { name: meta_text(&admitted, "name").to_owned(), ..self.target.clone() };
         let this = Attempt { target, ..self };
         let (key, mut warnings) = (this.key(), Vec::new());

@@ -80,3 +80,15 @@ fn holds_keep_a_pod_from_starting_and_failures_do_not() {
         assert_eq!(outcome.failures, [], "{text}");
     }
 }
+
+#[test]
+fn a_lagging_server_admits_no_pod_of_a_deleted_class() {
+    let text = "a:
+  steps:
+  - create PriorityClass/a: {value: 1}
+  - delete PriorityClass/a:
+  - create Pod/a: {pod: {priorityClassName: $story-a}}";
+    let script = Script::parse(text).expect("a script").remove(0);
+    let stale = "3:user:create:pods:1:stale".parse().expect("valid");
+    assert_eq!(check(&script, 1, &stale, &mut |run| Some(play(&script, run, checkers::judge_script))), None);
+}
