@@ -5,8 +5,8 @@ use super::nodes::{Fit, Place};
 use crate::fields::{count, size};
 use crate::percent::scaled;
 use crate::pod;
-use api::IntOrString;
 use api::core::v1::Pod;
+use api::{IntOrString, ObjectExt};
 
 pub(super) enum Step<'a> {
     Delete(&'a Pod),
@@ -34,7 +34,9 @@ pub(super) fn next<'a>(view: &'a View<'a>) -> Vec<Step<'a>> {
             Strategy::Surge(limit) => surge(view, limit),
         };
     }
-    steps.extend(view.wanted().filter(|place| place.pods.is_empty()).map(|place| Step::CreateOn(place.node)));
+    // A set that surges allows two pods on a node, so it need not wait for one that terminates.
+    let is_free = |place: &&Place<'_>| place.pods.iter().all(|pod| surges && pod.is_terminating());
+    steps.extend(view.wanted().filter(is_free).map(|place| Step::CreateOn(place.node)));
     steps
 }
 
