@@ -17,7 +17,7 @@ use std::str::FromStr;
 pub const PANIC: &str = "panic";
 
 /// Seeds to try for a recording, because chance breaks ties.
-const REPLAYS: u64 = 4;
+const REPLAYS: u64 = 8;
 
 /// A way to judge a script.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ValueEnum)]
