@@ -150,7 +150,7 @@ fn place_of(step: &Step) -> u64 {
 
 async fn perform(tools: &Tools, work: &Work, step: &Step, cancel: &Notify) -> Outcome {
     let mut started = None;
-    // A start saves them when it is prepared.
+    // A start saves them once its container exists.
     let saved = if matches!(step, Step::Start { .. }) { Ok(()) } else { tools.records.save().await };
     let mut left = match saved {
         Err(error) => StepResult::nothing(failure_of(step), &error),
@@ -271,10 +271,6 @@ async fn start(tools: &Tools, work: &Work, name: &str, attempt: u32) -> (StepRes
             return nothing(FailureKind::Config, &message);
         }
     };
-    tools.records.release_start(&record.uid);
-    if let Err(error) = tools.records.save().await {
-        return nothing(FailureKind::Run, &error);
-    }
     let id = match tools.runtime.create_container(&config, &around).await {
         Ok(id) => id,
         Err(error) => {
@@ -284,6 +280,11 @@ async fn start(tools: &Tools, work: &Work, name: &str, attempt: u32) -> (StepRes
         }
     };
     say(false, "Created", "Container created".to_owned());
+    // Not sooner: an agent that found the intent but no container after a crash would assume that it ran.
+    tools.records.release_start(&record.uid);
+    if let Err(error) = tools.records.save().await {
+        return nothing(FailureKind::Run, &error);
+    }
     // The start is a second effect of this step.
     mark_effect(pod, 1, true);
     let hook = container.lifecycle.as_ref().and_then(|lifecycle| lifecycle.post_start.as_ref()).is_some();

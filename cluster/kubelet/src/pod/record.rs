@@ -1,7 +1,7 @@
 //! The agent's state of a pod: on disk ([`Record`]) and in memory ([`Facts`]).
 //!
-//! The intent to start a container is saved after the pull of its image and before the start. So a container that must
-//! not start twice never does, and one whose image could not be pulled is tried again.
+//! The intent to start a container is saved between its creation and its start. So a container that must not start
+//! twice never does, and one that was never created is tried again.
 
 use crate::runtime::{Container, ContainerState, Exit, Image, Listing};
 use api::core::v1::{ContainerStatus, Pod, ResourceRequirements};

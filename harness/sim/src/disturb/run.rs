@@ -3,7 +3,7 @@
 use super::disturbance::{Call, Disturbance, Effect, USER};
 use super::front::Front;
 use super::interceptor::Interceptor;
-use crate::small::{self, Cluster, Component, Failure, Setup};
+use crate::small::{self, Cluster, Failure, Setup};
 use apiserver::Store;
 use record::{Record, Side, Verdict};
 use rt::time::{sleep, timeout};
@@ -130,9 +130,7 @@ impl Performance {
             }
             self.player.rest(QUIET).await?;
             if disturbance.is_none_or(|it| it.step < done) {
-                if self.run.variant == Variant::Disturbed
-                    && (!self.interceptor.struck.initialized() || self.lost_a_start(revision))
-                {
+                if self.run.variant == Variant::Disturbed && !self.interceptor.struck.initialized() {
                     break;
                 }
                 summaries.insert(done, self.summary(revision));
@@ -184,15 +182,6 @@ impl Performance {
         }
         self.cluster.start(process);
         std::future::pending().await
-    }
-
-    /// Returns true if a restarted agent has reported a container as lost. It records a start before it creates the
-    /// container, and after a restart in between assumes that the container ran (C14). No calm run models that.
-    fn lost_a_start(&self, revision: i64) -> bool {
-        let tree = self.cluster.store.latest();
-        let mut changes = tree.changes(revision + 1).flat_map(|(_, changes)| changes);
-        matches!(self.interceptor.crashed.get(), Some(Component::Agent(_)))
-            && changes.any(|it| String::from_utf8_lossy(&it.version.kv.value).contains("ContainerStatusUnknown"))
     }
 
     /// Summarises the state, with the numbers of creations, deletions and container starts after `revision`.

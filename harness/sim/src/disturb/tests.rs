@@ -92,3 +92,13 @@ fn a_lagging_server_admits_no_pod_of_a_deleted_class() {
     let stale = "3:user:create:pods:1:stale".parse().expect("valid");
     assert_eq!(check(&script, 1, &stale, &mut |run| Some(play(&script, run, checkers::judge_script))), None);
 }
+
+#[test]
+fn a_pod_without_restarts_runs_if_its_agent_restarts_around_the_creation_of_its_container() {
+    let script =
+        Script::parse("a: {steps: [create Pod/a: {pod: {restartPolicy: Never}}]}").expect("a script").remove(0);
+    for effect in ["restart-before", "restart-after"] {
+        let restart = format!("1:kubelet@n1:create_container:runtime:1:{effect}").parse().expect("valid");
+        assert_eq!(check(&script, 1, &restart, &mut |run| Some(play(&script, run, checkers::judge_script))), None);
+    }
+}
