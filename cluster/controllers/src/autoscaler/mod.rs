@@ -161,6 +161,10 @@ impl Round<'_> {
     /// Returns the size that the target should have with the reason, or `None` if it cannot be computed.
     fn desired(&mut self, scale: &Scale, current: i32, memory: &mut Memory) -> Option<(i32, String)> {
         let (least, most) = (self.spec.min_replicas.unwrap_or(1), self.spec.max_replicas);
+        if current == 0 || !(least..=most).contains(&current) {
+            // No metrics are read, so the last ones would stay for good.
+            self.status.current_metrics = None;
+        }
         if current == 0 {
             self.set(
                 ACTIVE,
