@@ -64,6 +64,7 @@ pub struct Run {
 }
 
 impl Run {
+    /// Returns whether nothing failed.
     pub fn holds(&self) -> bool {
         self.summary.failed.is_empty()
     }

@@ -88,7 +88,7 @@ fn read(name: &str, given: ArgumentContent, arguments: &Diff) -> anyhow::Result<
     Ok(DiffRun { name: name.to_owned(), log })
 }
 
-/// Runs a seed, or the trial in a file, in a process of its own: only the first simulation of a process repeats.
+/// Runs a seed, or the trial in a file, in a process of its own, like every trial.
 fn log_of(name: &str, setting: &Setting) -> anyhow::Result<Vec<u8>> {
     let log = std::env::temp_dir().join(format!("seatrial-diff-{}.log", std::process::id()));
     let mut command = Command::new(std::env::current_exe().context("cannot find this program")?);

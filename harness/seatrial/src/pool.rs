@@ -4,8 +4,8 @@
 //! seeds -> one thread per slot -> worker process: a job in, an answer out -> each(seed, Done)
 //! ```
 //!
-//! Each job has a worker of its own, because only the first simulation of a process repeats: tokio's channels wake their
-//! receivers in an order that follows from the number of threads that have used them. A worker's death is the result of its
+//! Each job has a worker of its own, so that no global state of a library, such as tokio's random number generator,
+//! passes from one simulation to the next. A worker's death is the result of its
 //! seed, and does not end the run.
 //!
 //! **Invariant:** every seed that was handed out gets exactly one result

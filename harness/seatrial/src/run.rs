@@ -256,7 +256,6 @@ pub fn died(job: &Job, why: &str) -> TrialResult {
 /// # Errors
 /// Fails if a line is not a job.
 pub fn worker() -> anyhow::Result<()> {
-    // Only the first simulation of a process repeats.
     pool::work(|job| attempt(job, pool::ask_another))
 }
 

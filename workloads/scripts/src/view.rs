@@ -51,11 +51,11 @@ struct Entry {
 }
 
 impl View {
-    pub fn new(id: &str) -> Self {
+    pub(crate) fn new(id: &str) -> Self {
         Self { words: [(id.to_owned(), "$story".to_owned())].into(), ..Self::default() }
     }
 
-    pub fn observe(&mut self, observation: Observation) {
+    pub(crate) fn observe(&mut self, observation: Observation) {
         match observation {
             Observation::Step(step) => (self.step, self.responses, self.created_pods) = (step, Vec::new(), Vec::new()),
             Observation::Changed(event) if event["kind"] == "Event" => {
@@ -120,7 +120,7 @@ impl View {
         found
     }
 
-    pub fn summary(&self) -> Summary {
+    pub(crate) fn summary(&self) -> Summary {
         let mut summary = Summary { step: self.step, ..Summary::default() };
         for entry in self.objects.values() {
             let (title, facts) = entry.facts.get_or_init(|| self.facts(&entry.object));
@@ -131,11 +131,11 @@ impl View {
         summary
     }
 
-    pub fn has_seen(&self, object: &Value) -> bool {
+    pub(crate) fn has_seen(&self, object: &Value) -> bool {
         self.born.contains_key(uid(object))
     }
 
-    pub fn has_same_facts(&self, object: &Value) -> bool {
+    pub(crate) fn has_same_facts(&self, object: &Value) -> bool {
         self.objects.get(uid(object)).is_some_and(|known| self.facts(&known.object) == self.facts(object))
     }
 

@@ -244,7 +244,7 @@ struct Simulations {
 }
 
 impl Simulations {
-    /// Runs the first simulation here and each later one in a new process, because only the first of a process repeats.
+    /// Runs the first simulation here and each later one in a new process, for the reason that [`crate::pool`] gives.
     fn run<T: DeserializeOwned>(&mut self, job: &Job) -> Option<T> {
         self.runs += 1;
         let here = || Ok(serde_json::from_value(answer(job)?)?);

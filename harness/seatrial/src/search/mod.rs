@@ -38,8 +38,7 @@ const MAX_CANDIDATES: usize = 200;
 /// Limit on the failures that are shrunk. More causes than this usually have one bug in common.
 const MAX_SHRUNK: usize = 3;
 
-#[derive(Debug, Default, clap::Args)]
-#[command(after_help = "\
+const EXAMPLES: &str = "\
 Examples:
   cargo trial scripts                          seeds 1 to 20 under all oracles
   cargo trial scripts --seed 1000 --count 50   seeds 1000 to 1049
@@ -49,7 +48,11 @@ Examples:
   cargo trial scripts --seed 17 --print yaml > mine.yaml
   cargo trial scripts --file mine.yaml
 
-docs/scripts.md describes scripts and oracles. The exit code is 10 if a script fails, and 12 after a panic.")]
+docs/scripts.md describes scripts and oracles. The exit code is 10 if a script fails, and 12 after a panic.";
+
+/// Arguments of `scripts`.
+#[derive(Debug, Default, clap::Args)]
+#[command(after_help = EXAMPLES)]
 pub struct Scripts {
     /// First seed, which also numbers the recordings and the scripts of a file [default: 1]
     #[arg(long, value_name = "S")]

@@ -79,11 +79,11 @@ impl Effect {
 }
 
 impl Call {
-    pub fn is_event(&self) -> bool {
+    pub(crate) fn is_event(&self) -> bool {
         EVENTS.contains(&self.verb.as_str())
     }
 
-    pub fn is_read(&self) -> bool {
+    pub(crate) fn is_read(&self) -> bool {
         matches!(self.verb.as_str(), "get" | "list")
     }
 

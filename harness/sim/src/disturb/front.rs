@@ -64,7 +64,7 @@ impl Seams for Front {
 }
 
 impl Front {
-    pub fn new(interceptor: Arc<Interceptor>) -> Self {
+    pub(crate) fn new(interceptor: Arc<Interceptor>) -> Self {
         Self { interceptor, polled: Arc::default() }
     }
 

@@ -61,7 +61,7 @@ pub(super) enum Obstacle {
 }
 
 impl Interceptor {
-    pub fn new(run: Run) -> Self {
+    pub(crate) fn new(run: Run) -> Self {
         let state = State { calls: Vec::new(), trees: Vec::new(), starts: 0, random: Random::from_seed(run.seed) };
         Self { run, state: state.into(), struck: SetOnce::new(), crashed: SetOnce::new(), released: SetOnce::new() }
     }
@@ -74,7 +74,7 @@ impl Interceptor {
         state.starts = 0;
     }
 
-    pub fn calls(&self) -> Vec<Vec<Call>> {
+    pub(crate) fn calls(&self) -> Vec<Vec<Call>> {
         lock(&self.state).calls.clone()
     }
 

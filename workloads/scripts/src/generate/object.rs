@@ -43,7 +43,7 @@ impl Object {
         api::resource::find(group, &self.kind.name).map(|it| &**it)
     }
 
-    pub fn ty(&self) -> &'static Type {
+    pub(crate) fn ty(&self) -> &'static Type {
         schema::find_or_custom(self.resource().map_or("", |it| &it.type_name))
     }
 
