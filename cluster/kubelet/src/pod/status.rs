@@ -116,7 +116,9 @@ fn phase<'a>(
     regular: &[ContainerStatus],
     ending: bool,
 ) -> &'a str {
-    let runs = life.view.listing.containers.iter().any(super::record::may_run) || life.view.facts.busy.is_some();
+    // After the end of a pod, a step in progress only cleans up.
+    let may_start = life.is_busy() && !is_terminal_phase(life.view.previous.phase.as_deref());
+    let runs = life.view.listing.containers.iter().any(super::record::may_run) || may_start;
     let api = life.view.pod.status.as_ref().and_then(|status| status.phase.as_deref());
     match &life.record.verdict {
         // A phase that is terminal in the API stays as it is.

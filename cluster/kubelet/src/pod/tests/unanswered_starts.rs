@@ -39,6 +39,16 @@ fn a_pod_does_not_end_while_a_container_may_still_start() {
 }
 
 #[test]
+fn a_pod_that_never_started_stays_failed_during_its_cleanup() {
+    let mut life = Model::new("Never: a");
+    life.word("delete");
+    life.settle();
+    assert_eq!(life.status.phase.as_deref(), Some("Failed"));
+    life.facts.busy = Some(crate::pod::record::SANDBOX.to_owned());
+    assert_eq!(life.decide().status, life.status);
+}
+
+#[test]
 fn a_container_that_starts_late_follows_changes_of_its_image() {
     let mut life = Model::new("Always: a");
     life.settle();
