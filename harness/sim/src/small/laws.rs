@@ -37,6 +37,8 @@ const INCIDENTAL: &[&str] = &[
     // As in Kubernetes, an agent learns the reason for which a container waits by trying again.
     "waiting",
 ];
+/// Fields of the condition `Unschedulable` that describe the last attempt. As in Kubernetes, a new scheduler tries all pods at once.
+const LAST_ATTEMPT: &[&str] = &["message", "observedGeneration"];
 
 /// State that only the memory of controllers holds, as in Kubernetes. They are not restarted after steps with all words of a row.
 const CONTROLLERS_FORGET: &[&[&str]] = &[
@@ -313,7 +315,9 @@ fn changed_field(old: &Value, new: &Value) -> Option<String> {
     match (old, new) {
         _ if old == new => None,
         (Value::Object(before), Value::Object(after)) => {
-            let mut keys = before.keys().chain(after.keys()).filter(|key| !INCIDENTAL.contains(&key.as_str()));
+            let is_attempt = old["reason"] == "Unschedulable";
+            let is_incidental = |key: &str| INCIDENTAL.contains(&key) || (is_attempt && LAST_ATTEMPT.contains(&key));
+            let mut keys = before.keys().chain(after.keys()).filter(|key| !is_incidental(key));
             keys.find_map(|key| Some(format!(".{key}{}", changed_field(&old[key], &new[key])?)))
         }
         (Value::Array(before), Value::Array(after)) => (0..before.len().max(after.len()))
