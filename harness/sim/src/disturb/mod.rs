@@ -18,6 +18,7 @@ mod tests;
 pub use disturbance::Disturbance;
 pub use run::{Outcome, Run, play};
 
+use crate::small::NEVER_PULLS;
 use disturbance::{Effect, USER};
 use run::{RESPONSE, Variant};
 use scripts::{Difference, Model, Script, Summary, Verb};
@@ -71,7 +72,11 @@ fn applies(script: &Script, calm: &Outcome, Disturbance { step, call, nth, effec
         calls[0].iter().filter(|it| it.component == USER).count() == 1
             && steps.iter().all(|step| matches!(&step.actions[..], [only] if only.verb != Verb::Sleep))
     };
+    let loses_images = matches!(effect, Effect::RestartBefore | Effect::RestartAfter)
+        && call.component.contains('@')
+        && script.steps.iter().flat_map(|step| &step.actions).any(|it| it.to_string().contains(NEVER_PULLS));
     calls[0].iter().filter(|it| *it == call).count() >= *nth
+        && !loses_images
         && (call.component != USER || *effect != Effect::HoldCommit || is_atomic())
 }
 

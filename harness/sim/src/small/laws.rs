@@ -64,7 +64,11 @@ const AGENTS_FORGET: &[&[&str]] = &[
     &["successThreshold"],
     &["lifecycle"],
     &["delete Node"],
+    &[NEVER_PULLS],
 ];
+
+/// The text of an action whose containers may not start after a restart of their agent: a hollow runtime can forget images.
+pub(crate) const NEVER_PULLS: &str = r#""imagePullPolicy":"Never""#;
 
 /// The description of one simulation of a script.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

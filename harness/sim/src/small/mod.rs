@@ -16,6 +16,7 @@ mod laws;
 mod machine;
 
 pub use control::{API_SERVER, ControlPlane, Seams, Undisturbed};
+pub(crate) use laws::NEVER_PULLS;
 pub use laws::{Outcome, Run, check, play};
 
 use crate::credentials::{Credentials, control_plane, node_agent};
