@@ -127,7 +127,14 @@ fn unexplained(
         _ if is_strict => &[Variant::Swapped, Variant::Outage, Variant::Jittered],
         _ => &[Variant::Outage, Variant::Swapped, Variant::Together, Variant::Jittered],
     };
-    let is_model = |calm: &Summary| !is_strict || calm.objects.get(RESPONSE) == found.objects.get(RESPONSE);
+    // A hold can delay the creation of an object that a later step addresses. Runs in which that step finds it are no models.
+    let hits = |summary: &Summary| {
+        let responses = summary.objects.get(RESPONSE).into_iter().flatten();
+        responses.filter(|line| call.verb == "create" || line.contains('*')).count()
+    };
+    let has_missed = effect.held_steps() > 0 && call.component != USER && hits(found) < hits(expected);
+    let is_model =
+        |calm: &Summary| !(is_strict || has_missed) || calm.objects.get(RESPONSE) == found.objects.get(RESPONSE);
     let mut model = is_model(expected).then(|| (expected.clone(), differences(expected, found)));
     let rounds = EXTRA_RESTS_S.iter().flat_map(|rest| variants.iter().map(move |variant| (*variant, *rest)));
     for ((variant, extra_rest_s), number) in rounds.zip(0..) {
