@@ -86,6 +86,10 @@ impl Cursor {
             }
             self.next = revision + 1;
         }
+        if self.next == tree.compacted() {
+            // Nothing was scanned: the revision at which a restore continues has no changes.
+            self.next += 1;
+        }
         let revision = self.next - 1;
         if !events.is_empty() {
             Batch::Events { revision, events }
@@ -209,6 +213,13 @@ mod tests {
                 put a=4: +a=4@5<3 | 5; up to date | 5;
             "#]],
         );
+    }
+
+    #[test]
+    fn a_watch_from_the_revision_of_a_restore_is_up_to_date() {
+        let mut tree = Tree::new();
+        tree.skip_to(1000);
+        assert_eq!(show(&Cursor::open(&watch("a", "", 1000), &tree).pull(&tree)), "up to date | 1000");
     }
 
     #[test]
