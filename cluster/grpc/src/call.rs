@@ -20,15 +20,25 @@ pub(crate) fn head(authority: &str, method: &str, user_agent: &str) -> Builder {
 
 /// Sends an encoded request on a connection that is ready. `max_bytes` limits each response.
 pub(crate) fn start(
-    mut sender: SendRequest<Bytes>,
+    sender: SendRequest<Bytes>,
     head: Builder,
     message: Bytes,
     max_bytes: usize,
 ) -> Result<Responses, CallError> {
-    let head = head.body(()).map_err(|error| CallError::Unanswered(error.to_string()))?;
-    let (response, mut body) = sender.send_request(head, false)?;
+    let (mut body, responses) = open(sender, head, max_bytes)?;
     body.send_data(message, true)?;
-    Ok(Responses(State::Waiting { response, max_bytes }))
+    Ok(responses)
+}
+
+/// Sends the headers of a call on a connection that is ready.
+pub(crate) fn open(
+    mut sender: SendRequest<Bytes>,
+    head: Builder,
+    max_bytes: usize,
+) -> Result<(h2::SendStream<Bytes>, Responses), CallError> {
+    let head = head.body(()).map_err(|error| CallError::Unanswered(error.to_string()))?;
+    let (response, body) = sender.send_request(head, false)?;
+    Ok((body, Responses(State::Waiting { response, max_bytes })))
 }
 
 /// The stream of a call's responses. Dropping it cancels the call.

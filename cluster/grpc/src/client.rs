@@ -2,11 +2,10 @@
 //!
 //! After the connection breaks, the next call reconnects. Failed attempts are followed by exponential backoff.
 
-use crate::{CallError, Responses, call, wire};
+use crate::{CallError, Responses, call, channel, wire};
 use bytes::Bytes;
 use h2::client::SendRequest;
 use prost::Message;
-use rt::net::Duplex;
 use rt::net::UnixStream;
 use rt::task::{AbortOnDrop, BoxFuture};
 use rt::time::{Instant, timeout};
@@ -15,8 +14,6 @@ use tokio::sync::Mutex;
 
 /// Maximum size of a response, as in the upstream kubelet.
 const MAX_MESSAGE_BYTES: usize = 16 << 20;
-/// HTTP/2 flow control window. The listing of a full node fits without a pause.
-const WINDOW_BYTES: u32 = 1 << 20;
 /// Time limit for connecting. A process that takes longer to accept a connection hangs.
 const DIAL_LIMIT: Duration = Duration::from_secs(5);
 /// Backoff after the first failed attempt to connect. It doubles up to the longest. Both are upstream's.
@@ -159,22 +156,9 @@ impl Client {
     async fn dial(&self) -> Result<(SendRequest<Bytes>, AbortOnDrop<()>), String> {
         let connected = async {
             let stream = UnixStream::connect(&self.socket).await.map_err(|error| error.to_string())?;
-            let mut settings = h2::client::Builder::new();
-            settings.initial_window_size(WINDOW_BYTES).initial_connection_window_size(4 * WINDOW_BYTES);
-            settings
-                .enable_push(false)
-                .handshake(Box::new(stream) as Box<dyn Duplex>)
-                .await
-                .map_err(|error| error.to_string())
+            channel::handshake(Box::new(stream)).await.map_err(|error| error.to_string())
         };
-        let connected = timeout(DIAL_LIMIT, connected).await;
-        let (sender, connection) = connected.unwrap_or_else(|_| Err("connecting timed out".to_owned()))?;
-        let driver = rt::task::spawn("grpc-connection", async move {
-            if let Err(error) = connection.await {
-                tracing::debug!(%error, "a gRPC connection ended");
-            }
-        });
-        Ok((sender, driver.abort_on_drop()))
+        timeout(DIAL_LIMIT, connected).await.unwrap_or_else(|_| Err("connecting timed out".to_owned()))
     }
 
     async fn forget(&self, number: u64) {

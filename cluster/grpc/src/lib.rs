@@ -1,7 +1,8 @@
-//! gRPC as a node needs it, on `h2` and `prost`.
+//! gRPC on `h2` and `prost`.
 //!
 //! ```text
 //! Client        calls container runtimes and plug-ins at their Unix sockets
+//! Channel       calls any server over one connection, such as etcd
 //! health        both ends of the health checking protocol, for probes and hollow containers
 //! registration  the server at which device plug-ins register
 //! ```
@@ -9,12 +10,14 @@
 //! Source: the gRPC project's document "gRPC over HTTP2". Compressed messages are not supported.
 
 mod call;
+mod channel;
 mod client;
 pub mod health;
 pub mod registration;
 mod wire;
 
 pub use call::Responses;
+pub use channel::{Channel, ChannelOptions, Requests};
 pub use client::Client;
 
 /// gRPC status codes that callers distinguish.

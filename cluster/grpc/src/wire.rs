@@ -17,7 +17,7 @@ pub(crate) fn encode(message: &impl Message) -> Bytes {
     let length = message.encoded_len();
     let mut bytes = BytesMut::with_capacity(PREFIX_BYTES + length);
     bytes.put_u8(0);
-    bytes.put_u32(u32::try_from(length).expect("a request is made of a pod's spec, which is a few megabytes at most"));
+    bytes.put_u32(u32::try_from(length).expect("a request has a few megabytes at most"));
     message.encode(&mut bytes).expect("a buffer that grows has room");
     bytes.freeze()
 }
