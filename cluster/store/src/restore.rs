@@ -79,9 +79,7 @@ pub fn create<'a>(
         let (data, None) = DataDir::open(data_dir).await? else {
             return Err(StartError::Config(format!("{data_dir} already holds data; choose an empty directory")));
         };
-        // The time also orders two restores of the same backup.
-        let now_s = u64::try_from(Timestamp::now().unix_ns / 1_000_000_000).unwrap_or(0);
-        let (family, generation) = (former.family, now_s.max(former.generation + 1));
+        let (family, generation) = (former.family, former.next_generation(Timestamp::now()));
         let identity = Identity { cluster: random_id(), member: 1 };
         let owner = Owner { identity, name: own.name.clone(), origin: Origin::Roster { family, generation } };
         let listed = Roster::listed(identity.cluster, &BTreeMap::from([(identity.member, own)]));

@@ -19,7 +19,7 @@ pub use snapshot::{Chunks, RestoreError};
 
 use crate::command::{Action, Command, CommandError};
 use crate::format::Formats;
-use crate::lease::{LeaseChange, LeaseTable};
+use crate::lease::{Lease, LeaseChange, LeaseTable};
 use crate::mvcc::{Tree, mix};
 use crate::roster::Roster;
 use crate::txn;
@@ -77,6 +77,19 @@ impl StateMachine {
     /// Creates the state of an empty log.
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// Creates a state from the keys of another store, for a snapshot. `ttl_s` returns the time to live of a lease.
+    pub fn from_keys(revision: i64, keys: Vec<KeyValue>, ttl_s: impl Fn(i64) -> i64, roster: Roster) -> Self {
+        let mut leases = LeaseTable::default();
+        for kv in keys.iter().filter(|kv| kv.lease != 0) {
+            if leases.get(kv.lease).is_none() {
+                let lease = Lease { ttl_s: ttl_s(kv.lease), granted: 1, remaining_ms: None, keys: imbl::OrdSet::new() };
+                leases.load(kv.lease, lease);
+            }
+            leases.rebind(&kv.key, 0, kv.lease);
+        }
+        Self { tree: Tree::from_keys(revision, keys), leases, ..Self::default() }.founded(roster)
     }
 
     /// Makes this the first state of the cluster `roster`, as if by one more entry.

@@ -20,6 +20,7 @@
 //! compaction (`agrees_with_a_list_of_all_versions`).
 //! **Invariant:** `hash`, `bytes` and `len` equal the result of a full count (`agrees_with_a_list_of_all_versions`).
 
+mod mirror;
 mod span;
 #[cfg(test)]
 mod tests;

@@ -85,6 +85,11 @@ impl Roster {
         self.version > 0
     }
 
+    /// Returns the generation of a cluster that succeeds this one. The time also orders two restores of the same backup.
+    pub fn next_generation(&self, now: rt::time::Timestamp) -> u64 {
+        u64::try_from(now.unix_ns / 1_000_000_000).unwrap_or(0).max(self.generation + 1)
+    }
+
     /// Returns the IDs of the voters in ascending order.
     pub fn voters(&self) -> Vec<NodeId> {
         self.members.iter().filter(|(_, entry)| entry.voter).map(|(id, _)| *id).collect()
@@ -106,7 +111,7 @@ impl Roster {
     }
 
     /// Returns the ID that is reserved for the empty directory `disk`.
-    pub(crate) fn id_of(&self, disk: u64) -> Option<NodeId> {
+    pub fn id_of(&self, disk: u64) -> Option<NodeId> {
         self.members.iter().find(|(_, entry)| entry.disk == disk).map(|(id, _)| *id)
     }
 
@@ -117,6 +122,6 @@ impl Roster {
 }
 
 /// Returns a random number other than 0, to identify a cluster or a directory.
-pub(crate) fn random_id() -> u64 {
+pub fn random_id() -> u64 {
     u64::from_le_bytes(rt::random::secret("store identity")).max(1)
 }
