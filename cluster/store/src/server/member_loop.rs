@@ -53,7 +53,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Between the limits it is a quarter of the state's size, because such followers would otherwise need the whole state.
 const CATCH_UP_BYTES: (u64, u64) = (4 << 20, 32 << 20);
 
-/// Time after an election until the requests in progress are given up. By then, the requests that reached the new
+/// Longest time after an election until the requests in progress are given up. By then, the requests that reached the new
 /// leader's log are committed; the others were lost with the old leader or with the connection to it.
 const AFTER_ELECTION: Duration = Duration::from_secs(1);
 
@@ -377,8 +377,8 @@ impl MemberLoop {
         } else {
             self.shared.health().leader_changes += 1;
             self.reads.retry(now, true);
-            self.pending.hasten(now + AFTER_ELECTION);
-            self.asked.hasten(now + AFTER_ELECTION);
+            self.pending.leader_changed(now + AFTER_ELECTION);
+            self.asked.leader_changed(now + AFTER_ELECTION);
         }
     }
 
@@ -403,6 +403,10 @@ impl MemberLoop {
                     // The leader's own first entry comes after everything that earlier leaders answered.
                     if self.leading == Some(entry.term) {
                         self.lessor.promote(entry.term, state.leases(), now);
+                    }
+                    // So older proposals are lost, unless a leader that has handed over is still forwarding them.
+                    if entry.term == self.raft.term() {
+                        self.pending.hasten(now + TICK);
                     }
                 }
                 Err(reason) => {

@@ -20,6 +20,8 @@ pub struct Pending<T> {
     /// By id, and so in order of admission and deadline.
     waiting: BTreeMap<u64, (Instant, T)>,
     next_id: u64,
+    /// Proposals below this id were admitted before the current leader was known.
+    inherited_below: u64,
 }
 
 impl<T> Pending<T> {
@@ -27,7 +29,7 @@ impl<T> Pending<T> {
     /// still commit, so `first_id` must be random in a space large enough that the ids of two processes never meet.
     pub fn new(first_id: u64) -> Self {
         // Half of the number space stays free, so that ids never overflow.
-        Self { waiting: BTreeMap::new(), next_id: first_id >> 1 }
+        Self { waiting: BTreeMap::new(), next_id: first_id >> 1, inherited_below: 0 }
     }
 
     /// Returns whether another proposal can be admitted.
@@ -61,10 +63,15 @@ impl<T> Pending<T> {
         expired
     }
 
-    /// Shortens the deadline of all current proposals to `deadline`, which must not be after that of any later
-    /// proposal.
+    /// Marks all current proposals as sent to an earlier leader, and [hastens](Self::hasten) them.
+    pub fn leader_changed(&mut self, deadline: Instant) {
+        self.inherited_below = self.next_id;
+        self.hasten(deadline);
+    }
+
+    /// Shortens the deadline of the proposals that were sent to an earlier leader.
     pub fn hasten(&mut self, deadline: Instant) {
-        for (until, _) in self.waiting.values_mut() {
+        for (_, (until, _)) in self.waiting.range_mut(..self.inherited_below) {
             *until = deadline.min(*until);
         }
     }
@@ -105,8 +112,9 @@ mod tests {
         let mut pending = Pending::new(0);
         pending.admit(after(1), 'a');
         pending.admit(after(5), 'b');
-        pending.hasten(after(2));
+        pending.leader_changed(after(3));
         pending.admit(after(6), 'c');
+        pending.hasten(after(2));
         assert_eq!(pending.expire(after(1)), ['a']);
         assert_eq!(pending.expire(after(2)), ['b']);
         assert_eq!(pending.expire(after(5)), []);
