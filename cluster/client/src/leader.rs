@@ -55,7 +55,7 @@ pub struct LeaseConfig {
     pub duration: Duration,
     /// Time for which a leader believes in a renewal.
     pub renew_deadline: Duration,
-    /// Interval at which a leader renews the Lease, and shortest one at which a candidate tries to take it.
+    /// Interval at which a leader renews the Lease, and shortest one at which a candidate polls it.
     pub retry_period: Duration,
     /// True if the previous holder of the lease is certainly gone and there is no other candidate, for example because
     /// this process holds a lock. It then takes the lease without waiting, but only once: other candidates may come later.
@@ -186,7 +186,11 @@ impl Elector {
                 }
                 Err(error) => tracing::debug!(lease = self.config.name, %error, "cannot acquire the leader lease"),
             }
-            self.pause().await;
+            match decide(&self.observed, self.origin.elapsed(), wall(), &self.config, self.floor) {
+                // client-go sleeps past the expiry, which leaves the cluster without a leader for up to 4.4 s more.
+                Action::Wait(left) => timeout(left, self.pause()).await.unwrap_or_default(),
+                Action::Create(_) | Action::Take(_) => self.pause().await,
+            }
         }
     }
 

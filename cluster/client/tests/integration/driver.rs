@@ -341,6 +341,22 @@ fn a_leader_that_finds_its_lease_taken_drops_everything_and_comes_back() {
 }
 
 #[test]
+fn a_candidate_takes_an_expired_lease_without_waiting_for_its_next_poll() {
+    block_on(async {
+        let api = Api::start().await;
+        let spec = json!({"holderIdentity": "somebody", "leaseDurationSeconds": 1});
+        let held = json!({"metadata": {"name": "controllers"}, "spec": spec});
+        api.write("POST", LEASE.trim_end_matches("/controllers"), &held);
+        let config = DriverConfig::new(LeaseConfig { retry_period: Duration::from_secs(3600), ..lease("a") }, "a");
+        let (handle, begun) = (config.view.clone(), Instant::now());
+        let run = run_controllers(config, api.client(), vec![row()]);
+        let _driver = rt::task::spawn("test-driver", run).abort_on_drop();
+        until("it leads", || handle.view().leading.is_some()).await;
+        assert!(begun.elapsed() >= Duration::from_secs(1));
+    });
+}
+
+#[test]
 fn a_leader_that_cannot_renew_writes_no_more() {
     block_on(async {
         let api = Api::start().await;
