@@ -142,6 +142,7 @@ pub const LAYERS: &[Layer] = &[
         may_use: &["rt", "api", "client", "faults", "mutants", "record", "workloads", "conformance"],
     },
     Layer { folder: "reports", may_use: &["faults", "record"] },
+    Layer { folder: "harness/recovery", may_use: &["faults"] },
     Layer { folder: "harness/mockapi", may_use: &["rt", "client"] },
     Layer { folder: "harness/fuzz", may_use: &["rt", "streams", "api", "cel", "dns", "apiserver"] },
     Layer { folder: "harness/mutants", may_use: &["record"] },

@@ -1,0 +1,96 @@
+//! The families of faults, and the schedule that has one fault of each.
+
+use crate::{App, SECOND};
+use faults::FaultAction::{Disk, Kill, Loss, Partition, Pause, Restart};
+use faults::Target::{Controllers, Leader, Members, Node};
+use faults::{Cut, DiskFault, Fault, FaultAction, Kind, Ns, Schedule, Trigger};
+
+/// A family of faults.
+pub(crate) struct Family {
+    pub(crate) name: &'static str,
+    /// The app that needs a new pod.
+    pub(crate) replaces: App,
+    kind: Kind,
+    action: fn() -> FaultAction,
+    fault_seconds: u64,
+    /// Time from the start of this fault to the start of the next.
+    slot_seconds: u64,
+}
+
+/// Returns a fault of servers. It outlasts the slowest regular handover of a Lease: 15 s and two polls of 4.4 s.
+const fn of_server(name: &'static str, kind: Kind, action: fn() -> FaultAction) -> Family {
+    Family { name, replaces: App::Deleted, kind, action, fault_seconds: 27, slot_seconds: 45 }
+}
+
+/// The id of a fault is its index here, also in saved runs: add families at the end.
+pub(crate) const FAMILIES: [Family; 10] = [
+    Family {
+        name: "node partitioned",
+        replaces: App::Evicted,
+        kind: Kind::NodePartition,
+        action: || Partition { side: Node(App::Evicted.node()), cut: Cut::Symmetric },
+        // Outlasts the grace period of 50 s and the pod's toleration.
+        fault_seconds: 80,
+        slot_seconds: 100,
+    },
+    of_server("store leader killed", Kind::Kill, || Kill { target: Leader }),
+    of_server("store leader paused", Kind::Pause, || Pause { target: Leader }),
+    of_server("store leader partitioned", Kind::PartitionOne, || Partition { side: Leader, cut: Cut::Symmetric }),
+    of_server("store leader, 20% loss", Kind::LinkLoss, || Loss { target: Leader, permille: 200 }),
+    of_server("controller leader killed", Kind::Kill, || Kill { target: Controllers }),
+    of_server("controller leader partitioned", Kind::PartitionOne, || Partition {
+        side: Controllers,
+        cut: Cut::Symmetric,
+    }),
+    of_server("controller leader, SIGTERM", Kind::Restart, || Restart { target: Controllers }),
+    of_server("store leader, disk full", Kind::DiskFull, || Disk { target: Leader, fault: DiskFault::Full }),
+    Family {
+        fault_seconds: 5,
+        slot_seconds: 60,
+        ..of_server("all servers killed for 5 s", Kind::Kill, || Kill { target: Members(vec![0, 1, 2]) })
+    },
+];
+
+/// Duration of a round.
+pub const DURATION_NS: Ns = 535 * SECOND;
+
+/// Returns the faults of a round, for three servers and three nodes.
+pub fn schedule(round: u32) -> Schedule {
+    // Rounds start at different phases of the nodes' heartbeats, which are 10 s apart.
+    let mut next_ns = 5 * SECOND + Ns::from(round) * 37 % 100 * SECOND / 10;
+    let fault = |(family, id): (&Family, u32)| {
+        let when = Trigger::At(next_ns);
+        next_ns += family.slot_seconds * SECOND;
+        Fault { id, kind: family.kind, when, for_ns: family.fault_seconds * SECOND, what: (family.action)() }
+    };
+    Schedule { faults: FAMILIES.iter().zip(0..).map(fault).collect() }
+}
+
+/// Returns the times at which the pod of [`App::Deleted`] is deleted: a second into each fault of servers, when the fault
+/// has certainly taken effect.
+pub fn deletions(schedule: &Schedule) -> Vec<Ns> {
+    let deletion = |fault: &Fault| {
+        let Trigger::At(at_ns) = fault.when else { return None };
+        (FAMILIES.get(fault.id as usize)?.replaces == App::Deleted).then_some(at_ns + SECOND)
+    };
+    schedule.faults.iter().filter_map(deletion).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn faults_are_apart_and_end_in_time() {
+        for schedule in (0..100).map(schedule) {
+            let mut next_ns = DURATION_NS;
+            for (fault, family) in schedule.faults.iter().zip(&FAMILIES).rev() {
+                let Trigger::At(at_ns) = fault.when else { panic!("{fault:?}") };
+                assert!(at_ns + fault.for_ns + 15 * SECOND <= next_ns, "{fault:?}");
+                assert!(at_ns + family.slot_seconds * SECOND <= next_ns, "{fault:?}");
+                assert_eq!(deletions(&schedule).contains(&(at_ns + SECOND)), fault.kind != Kind::NodePartition);
+                next_ns = at_ns;
+            }
+        }
+    }
+}
