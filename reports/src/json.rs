@@ -20,6 +20,8 @@ struct Facts<'a> {
     exit_code: u8,
     guarantees: Vec<Row>,
     not_judged: &'a BTreeMap<Guarantee, String>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    exemptions: &'a BTreeMap<Guarantee, String>,
     faults: &'a BTreeMap<String, Struck>,
     coverage: &'a Coverage,
     never_struck: Vec<&'a str>,
@@ -92,6 +94,7 @@ impl Summary {
             exit_code: crate::exit_code(self),
             guarantees: self.promised().map(row).collect(),
             not_judged: &self.not_judged,
+            exemptions: &self.exemptions,
             faults: &self.faults,
             coverage: &self.coverage,
             never_struck: self.never_struck(),

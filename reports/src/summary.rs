@@ -59,6 +59,9 @@ pub struct Summary {
     pub failing: BTreeMap<String, BTreeSet<u64>>,
     /// Guarantees that were not judged, with the reasons.
     pub not_judged: BTreeMap<Guarantee, String>,
+    /// The exemptions of trials that were judged from outside.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub exemptions: BTreeMap<Guarantee, String>,
     /// For trials with real processes, the names of the kinds of faults that can strike them.
     pub real: Option<BTreeSet<String>>,
     /// Names of the kinds of faults that the trials' backend does not support.
@@ -166,6 +169,7 @@ impl Summary {
         if !record.panics.is_empty() {
             self.failing.entry(CRASH.to_owned()).or_default().insert(record.seed);
         }
+        self.exempt(record.cluster.vantage);
         healing::add(&mut self.healing, record);
         coverage::add(&mut self.coverage, record);
         for strike in &record.strikes {
@@ -227,9 +231,19 @@ impl Summary {
             self.failing.entry(what.clone()).or_default().extend(seeds);
         }
         self.not_judged.extend(other.not_judged.clone());
+        self.exemptions.extend(other.exemptions.clone());
         self.real = self.real.take().or_else(|| other.real.clone());
         self.lacking.extend(other.lacking.iter().cloned());
         self.keep_the_lowest();
+    }
+
+    fn exempt(&mut self, vantage: record::Vantage) {
+        for (id, exemption) in GUARANTEES.iter().filter_map(|row| Some((row.id, vantage.exemption(row.id)?))) {
+            self.exemptions.insert(id, exemption.to_string());
+            if !vantage.judges(id) {
+                self.leave_out(&[id], &exemption.to_string());
+            }
+        }
     }
 
     /// Excludes guarantees that were not judged. The tables omit them and name them below.

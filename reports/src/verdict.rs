@@ -57,7 +57,13 @@ impl Summary {
             (self.simulated_ns / 1_000_000_000, if self.real.is_some() { "real" } else { "simulated" });
         let plural = if faults == 1 { "" } else { "s" };
         let head = line(colour, &format!("{headline} ({faults} fault{plural} in {seconds} s of {time} time)"));
-        let parts = [vec![head], self.failure_lines(repeat), self.subject_lines(), self.healing_lines()];
+        let parts = [
+            vec![head],
+            self.failure_lines(repeat),
+            self.subject_lines(),
+            self.exemption_lines(),
+            self.healing_lines(),
+        ];
         parts.iter().filter(|lines| !lines.is_empty()).map(|lines| lines.join("\n")).collect::<Vec<_>>().join("\n\n")
     }
 
@@ -73,6 +79,14 @@ impl Summary {
             _ if trials == 1 => "The trial failed".to_owned(),
             _ => format!("{} of {trials} trials failed", trials - held),
         }
+    }
+
+    fn exemption_lines(&self) -> Vec<String> {
+        let mut reasons: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+        for (guarantee, why) in &self.exemptions {
+            reasons.entry(why).or_default().push(guarantee.to_string());
+        }
+        reasons.into_iter().map(|(why, ids)| format!("  {} {why}", ids.join(" "))).collect()
     }
 
     fn failure_lines(&self, repeat: &dyn Fn(u64) -> String) -> Vec<String> {

@@ -50,7 +50,9 @@ fn verdicts_and_outages(record: &Record) -> (Vec<Verdict>, Vec<Outage>) {
     }
     let h = History::new(record);
     let (mut verdicts, mut outages) = cluster::judge(record, &h.log);
-    verdicts.extend(store_verdicts(&h));
+    if record.cluster.vantage.is_inside() {
+        verdicts.extend(store_verdicts(&h));
+    }
     verdicts.sort_by_key(|verdict| verdict.guarantee);
     outages.extend(elections::outages(record));
     (verdicts, outages)

@@ -4,7 +4,7 @@
 //! API objects are not here. Every change of an object is a change of a key below `/registry/` in
 //! [`Observation::Applied`](crate::Observation::Applied), whose value is the object as stored.
 
-use crate::{CloudHistory, Exchange, Reading};
+use crate::{CloudHistory, Exchange, Reading, Vantage};
 use faults::Ns;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,6 +33,8 @@ pub struct Cluster {
 /// Observations of an orchestrator. Empty in the record of a trial without one.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct ClusterHistory {
+    #[serde(default, skip_serializing_if = "Vantage::is_inside")]
+    pub vantage: Vantage,
     /// Events of containers, nodes and leaders, in order of time. Their times are exact.
     pub sights: Vec<ClusterEvent>,
     /// Write requests of users to the API, in order of invocation.

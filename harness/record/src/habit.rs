@@ -118,6 +118,11 @@ macro_rules! habits {
             $($(#[doc = $doc])* #[serde(rename = $name $(, alias = $alias)*)] $id,)*
         }
 
+        impl Habit {
+            /// All habits, in order.
+            pub const ALL: &[Self] = &[$(Self::$id,)*];
+        }
+
         /// All habits, in order of [`Habit`].
         pub const HABITS: &[HabitRow] = &[$(HabitRow {
             name: $name,

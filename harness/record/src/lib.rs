@@ -30,6 +30,7 @@ mod outage;
 mod reads;
 mod scenario;
 mod value;
+mod vantage;
 // `Kind` and `Ns` are re-exported because the types of a record use them.
 pub use case::{CASE_FORMAT, Case, CaseError};
 pub use cloud::*;
@@ -50,6 +51,7 @@ pub use outage::{Outage, Recovery};
 pub use reads::*;
 pub use scenario::{Base, ScenarioError, parse_scenario, read_scenario};
 pub use value::{Unpacker, Value, object_json, pack};
+pub use vantage::{Exemption, Vantage};
 
 /// Version of the record format. A reader refuses every other one.
 pub const FORMAT: u32 = 5;

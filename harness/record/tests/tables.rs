@@ -1,6 +1,6 @@
 //! The tables of guarantees and habits in the docs are those of the sources.
 
-use record::{GUARANTEES, HABITS, Odds};
+use record::{GUARANTEES, HABITS, Odds, Vantage};
 use std::collections::BTreeMap;
 use std::{env, fs, path::Path};
 
@@ -26,7 +26,8 @@ fn check(page: &str, tables: &BTreeMap<&str, String>) {
 fn the_docs_list_every_guarantee() {
     let mut tables = BTreeMap::new();
     for row in GUARANTEES {
-        let line = format!("| {} | {} |\n", row.id, row.details);
+        let exemption = Vantage::Kubernetes.exemption(row.id).map(|it| format!(" *({it})*")).unwrap_or_default();
+        let line = format!("| {} | {}{exemption} |\n", row.id, row.details);
         *tables.entry(row.subject.name()).or_insert_with(|| "| id | guarantee |\n|---|---|\n".to_owned()) += &line;
     }
     check("docs/guarantees.md", &tables);

@@ -444,6 +444,7 @@ impl Stage {
             operations,
             watches,
             cluster: ClusterHistory {
+                vantage: record::Vantage::Inside,
                 sights: vec![],
                 writes,
                 calls,

@@ -128,12 +128,16 @@ pub(crate) fn judge_restored(record: &Record, log: &Log<'_>) -> Vec<Verdict> {
 
 fn verdicts(world: &World<'_>) -> Vec<Verdict> {
     let (history, has_tests) = (world.record.cluster.cloud.as_ref(), world.record.config.tests.is_some());
+    let vantage = world.record.cluster.vantage;
     let applies = |id| (history.is_none() || cloud::keeps(id)) && !(has_tests && EXCUSED_BY_USERS.contains(&id));
     let verdict = |(id, checker): &(Guarantee, Checker)| match checker {
         Checker::Cluster(check) => applies(*id).then(|| check(world)),
         Checker::Tests(check) => has_tests.then(|| check(world)),
         Checker::Cloud(checks) => history.map(|history| cloud::verdict(*id, checks, world, history)),
+        Checker::Store(_) if *id == Guarantee::C2 && !vantage.is_inside() => {
+            Some(apiserver::c2_acknowledged_writes::check(world))
+        }
         Checker::Store(_) | Checker::Scripts => None,
     };
-    CHECKERS.iter().filter_map(verdict).collect()
+    CHECKERS.iter().filter(|(id, _)| vantage.judges(*id)).filter_map(verdict).collect()
 }

@@ -1,5 +1,6 @@
 //! Checks the guarantees of the API server.
 
+pub(crate) mod c2_acknowledged_writes;
 pub(crate) mod c31_finalizers_hold;
 pub(crate) mod c46_rights;
 pub(crate) mod c47_quotas;

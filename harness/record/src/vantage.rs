@@ -1,0 +1,95 @@
+//! The evidence that a trial has, and the guarantees that cannot be judged with it.
+
+use crate::Guarantee::{self, *};
+use serde::{Deserialize, Serialize};
+use std::fmt;
+
+/// The system under test, and the way in which it is observed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Vantage {
+    /// Seaworthy, with its store, caches and logs.
+    #[default]
+    Inside,
+    /// Seaworthy, by its clients, watches of every API server, and the container runtimes.
+    Outside,
+    /// Kubernetes, observed as with `Outside`.
+    Kubernetes,
+}
+
+/// The reason why a guarantee is not judged, or only in part.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Exemption {
+    /// It cannot be judged from outside.
+    Unseen(&'static str),
+    /// Kubernetes does not promise it.
+    NotPromised(&'static str),
+    /// Kubernetes promises a part, which is judged.
+    Weaker(&'static str),
+}
+
+/// All exemptions. `docs/judging-kubernetes.md` has the sources for those of Kubernetes.
+const EXEMPTIONS: &[(&[Guarantee], Exemption)] = {
+    use Exemption::*;
+    &[
+        (&[C1, C7, C12], Unseen("the store is behind the API, where C73 to C75 take its place")),
+        (&[C3, C4, C5, C6, C9, C10, C80], Unseen("needs access to the store")),
+        (&[C8, C40, C41, C66, C81], Unseen("needs the caches, queues or requests of components")),
+        (&[C11, C11B], Unseen("needs the beliefs of leaders, and Kubernetes does not fence them")),
+        (&[C26, C56, C62, C63, C64, C65], Unseen("needs the mounts, files or packet filters of nodes")),
+        (&[C43, C44, C46, C52], Unseen("needs the simulator's callers")),
+        (&[C68, C69], Unseen("needs the exact times of containers")),
+        (&[C45], NotPromised("it has no load balancer of its own")),
+    ]
+};
+
+impl Vantage {
+    /// Returns true for the default, which records omit.
+    pub fn is_inside(&self) -> bool {
+        *self == Self::Inside
+    }
+
+    /// Returns the exemption that applies to a guarantee, if any.
+    pub fn exemption(self, guarantee: Guarantee) -> Option<Exemption> {
+        let (_, exemption) = EXEMPTIONS.iter().find(|(all, _)| all.contains(&guarantee))?;
+        match self {
+            Self::Inside => None,
+            Self::Outside => matches!(exemption, Exemption::Unseen(_)).then_some(*exemption),
+            Self::Kubernetes => Some(*exemption),
+        }
+    }
+
+    /// Returns whether at least a part of a guarantee is judged.
+    pub fn judges(self, guarantee: Guarantee) -> bool {
+        matches!(self.exemption(guarantee), None | Some(Exemption::Weaker(_)))
+    }
+}
+
+impl fmt::Display for Exemption {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Unseen(why) => write!(f, "not seen from outside: {why}"),
+            Self::NotPromised(why) => write!(f, "not promised by Kubernetes: {why}"),
+            Self::Weaker(how) => write!(f, "weaker in Kubernetes: {how}"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_guarantee_has_at_most_one_exemption() {
+        let mut named = std::collections::BTreeSet::new();
+        for guarantee in EXEMPTIONS.iter().flat_map(|(all, _)| *all) {
+            assert!(named.insert(guarantee), "{guarantee}");
+        }
+    }
+
+    #[test]
+    fn seaworthy_gets_no_exemption_of_kubernetes() {
+        let judges = |id| [Vantage::Inside, Vantage::Outside, Vantage::Kubernetes].map(|it| it.judges(id));
+        assert_eq!([C8, C45, C74].map(judges), [[true, false, false], [true, true, false], [true; 3]]);
+    }
+}
