@@ -3,6 +3,7 @@
 //! Components act on changes alone and never resync, so a change that wakes nobody is lost until the next one. Trials ask for
 //! audits; a production server makes none.
 
+use crate::batching::Batching;
 use crate::cache::Caches;
 use crate::clock::Now;
 use crate::controller::{Controller, Key};
@@ -48,14 +49,20 @@ impl Target {
 
 /// Returns the keys for which `fresh`, a controller without any state, plans a write although `queue` is not about to hand
 /// them out. All changes in `caches` must have reached the queue.
-pub(crate) fn overlooked(fresh: &mut dyn Controller, caches: &Caches, queue: &Queue, now: Now) -> Vec<Overlooked> {
+pub(crate) fn overlooked(
+    fresh: &mut dyn Controller,
+    caches: &Caches,
+    queue: &Queue,
+    batching: &Batching,
+    now: Now,
+) -> Vec<Overlooked> {
     let mut keys: BTreeSet<Key> = BTreeSet::new();
     for watch in fresh.watches().iter().filter(|watch| !watch.is_lookup()) {
         for resource in caches.resources().filter(|resource| watch.covers(resource)) {
             keys.extend(caches.held(resource).flat_map(|object| watch.keys(caches, resource, &**object)));
         }
     }
-    keys.retain(|key| !queue.is_busy_with(key, now.monotonic));
+    keys.retain(|key| !queue.is_busy_with(key, now.monotonic.max(batching.end(key))));
     let found = keys.into_iter().filter_map(|key| {
         let write = fresh.reconcile(caches, &key, now).writes.into_iter().next()?;
         let (work, target) = (describe(&write), Some(Target::of(&write, caches)));
@@ -103,7 +110,10 @@ mod tests {
         }
         let mut row = Row { name: "deleter", watches: || vec![Watch::own::<Pod>()], reconcile: deletes_pods };
         let now = Now { wall: Timestamp::UNIX_EPOCH, monotonic: Duration::ZERO };
-        overlooked(&mut row, &caches, &queue, now).into_iter().map(|it| (it.work, it.due_in)).collect()
+        overlooked(&mut row, &caches, &queue, &Batching::default(), now)
+            .into_iter()
+            .map(|it| (it.work, it.due_in))
+            .collect()
     }
 
     #[test]

@@ -81,9 +81,14 @@ impl Barrier {
         Self { client, rounds, following, random, backoff: Backoff::new(REPEAT_BASE, REPEAT_LIMIT) }
     }
 
+    /// Returns a barrier with a backoff of its own, for a write that may overlap with others.
+    pub(crate) fn fork(&mut self) -> Self {
+        let random = Random::from_seed(self.random.next_u64());
+        Self::new(self.client.clone(), Arc::clone(&self.rounds), self.following.clone(), random)
+    }
+
     /// Performs `write` until its outcome is definite.
-    pub(crate) async fn perform(&mut self, write: &Write) -> Result<Done, Failure> {
-        self.backoff.reset();
+    pub(crate) async fn perform(mut self, write: &Write) -> Result<Done, Failure> {
         match &write.verb {
             Verb::Create { owner, .. } => self.create(write, owner.as_deref()).await,
             Verb::Update { .. } | Verb::Patch { .. } => self.change(write).await,

@@ -3,19 +3,23 @@
 //! [`Caches`] is an immutable-style value: cloning it takes a snapshot, at the cost of a few pointers. Reconcilers take
 //! it by reference, informers replace objects in it, and tests fill it by hand.
 
+mod objects;
+
+pub(crate) use objects::Objects;
+
 use crate::codec::{self, Codec};
-use crate::held::{Erased, Held, typed};
+use crate::held::{Erased, typed};
 use api::core::v1::Pod;
 use api::definition::CustomResourceDefinition;
 use api::resource::{KindKey, Kinds, Resource};
 use api::{Object, ObjectExt, ObjectMeta};
 use imbl::{OrdMap, OrdSet};
+use objects::{Iter, id_of, label_key};
 use std::any::Any;
-use std::borrow::Borrow;
-use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 /// Namespace (empty for cluster-scoped objects) and name.
 pub type Id = (Arc<str>, Arc<str>);
@@ -27,6 +31,8 @@ pub struct Caches {
     kinds: Arc<BTreeMap<KindKey, Arc<dyn Kind>>>,
     /// Namespaces of deleted custom objects by their UIDs, for as long as a cached object names them as its owner.
     deleted_owners: OrdMap<Arc<str>, Arc<str>>,
+    /// Number of objects that iterators have returned, if this snapshot counts them.
+    reads: Option<Arc<AtomicUsize>>,
 }
 
 /// Cached objects of one kind.
@@ -100,127 +106,6 @@ impl<T: Object> Store<T> {
     }
 }
 
-type Iter<'a> = Box<dyn Iterator<Item = &'a Erased> + 'a>;
-
-/// Type-erased objects of one kind.
-#[derive(Clone, Default)]
-pub(crate) struct Objects {
-    objects: OrdMap<Id, Erased>,
-    /// Ids of objects by the UID of each of their owners, controlling or not. The empty UID has the objects without a
-    /// controller.
-    owned: Index,
-    /// Ids of pods by the name of the node that they are bound to.
-    bound: Index,
-    revision: i64,
-}
-
-/// Ids of objects by a value of theirs.
-#[derive(Clone, Default)]
-struct Index(OrdMap<Arc<str>, OrdSet<Id>>);
-
-impl Index {
-    fn insert<'a>(&mut self, values: impl IntoIterator<Item = &'a str>, id: &Id) {
-        for value in values {
-            self.0.entry(value.into()).or_default().insert(id.clone());
-        }
-    }
-
-    fn remove<'a>(&mut self, values: impl IntoIterator<Item = &'a str>, id: &Id) {
-        for value in values {
-            let Some(ids) = self.0.get_mut(value) else { continue };
-            ids.remove(id);
-            if ids.is_empty() {
-                self.0.remove(value);
-            }
-        }
-    }
-
-    fn get(&self, value: &str) -> Option<&OrdSet<Id>> {
-        self.0.get(value)
-    }
-}
-
-impl Objects {
-    /// Adds an object, replacing any of the same name. Returns the replaced one.
-    pub(crate) fn put(&mut self, object: Erased) -> Option<Erased> {
-        let id = id_of(object.namespace(), object.name());
-        let old = self.objects.insert(id.clone(), object.clone());
-        // Most changes do not affect owners, so the index stays unchanged.
-        let same = old.as_ref().is_some_and(|old| old.owners() == object.owners());
-        if !same {
-            if let Some(old) = &old {
-                self.owned.remove(owner_uids(&**old), &id);
-            }
-            self.owned.insert(owner_uids(&*object), &id);
-        }
-        let (old_node, node) = (old.as_deref().and_then(node_of), node_of(&*object));
-        if old_node != node {
-            self.bound.remove(old_node, &id);
-            self.bound.insert(node, &id);
-        }
-        old
-    }
-
-    /// Removes an object and returns it.
-    pub(crate) fn remove(&mut self, id: &Id) -> Option<Erased> {
-        let old = self.objects.remove(id)?;
-        self.owned.remove(owner_uids(&*old), id);
-        self.bound.remove(node_of(&*old), id);
-        Some(old)
-    }
-
-    /// Records that the store is complete up to `revision`.
-    pub(crate) fn seen(&mut self, revision: i64) {
-        self.revision = self.revision.max(revision);
-    }
-
-    /// Lowers the revision, before the objects are replaced by those of a cluster that went back in time.
-    pub(crate) fn rewind(&mut self, revision: i64) {
-        self.revision = revision;
-    }
-
-    fn get(&self, namespace: &str, name: &str) -> Option<&Erased> {
-        self.objects.get(&(namespace, name) as &dyn Names)
-    }
-
-    fn all(&self) -> Iter<'_> {
-        Box::new(self.objects.values())
-    }
-
-    fn list(&self, namespace: &str) -> Iter<'_> {
-        let from = id_of(namespace, "");
-        let namespace = from.0.clone();
-        let here = self.objects.range(from..).take_while(move |(id, _)| id.0 == namespace);
-        Box::new(here.map(|(_, object)| object))
-    }
-
-    fn owned(&self, owner_uid: &str) -> Iter<'_> {
-        self.with_ids(self.owned.get(owner_uid))
-    }
-
-    fn bound(&self, node: &str) -> Iter<'_> {
-        self.with_ids(self.bound.get(node))
-    }
-
-    fn with_ids<'a>(&'a self, ids: Option<&'a OrdSet<Id>>) -> Iter<'a> {
-        Box::new(ids.into_iter().flatten().filter_map(|id| self.objects.get(id)))
-    }
-
-    fn controlled(&self, owner_uid: &str) -> Iter<'_> {
-        let controller: Arc<str> = owner_uid.into();
-        let controlled = move |object: &&Erased| object.controller().is_some_and(|owner| owner.uid == *controller);
-        Box::new(self.owned(owner_uid).filter(controlled))
-    }
-
-    fn orphans(&self, namespace: &str) -> Iter<'_> {
-        let from = id_of(namespace, "");
-        let namespace = from.0.clone();
-        let ids = self.owned.get("").into_iter().flat_map(move |ids| ids.range(from.clone()..));
-        let here = ids.take_while(move |id| id.0 == namespace);
-        Box::new(here.filter_map(|id| self.objects.get(id)))
-    }
-}
-
 impl Caches {
     /// Creates empty caches, which follow no kind.
     pub fn new() -> Self {
@@ -270,12 +155,33 @@ impl Caches {
         self.some_of(&kind_of::<Pod>(), Objects::bound, node).map(own_type)
     }
 
+    /// Returns the pods of a namespace that have all of these labels, in order of name. Reads only those with the rarest label.
+    pub fn pods_with(
+        &self,
+        namespace: &str,
+        labels: Option<&BTreeMap<String, String>>,
+    ) -> impl Iterator<Item = &Arc<Pod>> {
+        let (kind, labels) = (kind_of::<Pod>(), labels.into_iter().flatten());
+        let size = |key: &String| self.objects(&kind).and_then(|pods| pods.labelled.get(key)).map(OrdSet::len);
+        let pods = match labels.clone().map(|label| label_key(namespace, label)).min_by_key(size) {
+            Some(rarest) => self.some_of(&kind, Objects::labelled, &rarest),
+            None => self.some_of(&kind, Objects::list, namespace),
+        };
+        pods.map(own_type::<Pod>)
+            .filter(move |pod| labels.clone().all(|(key, value)| pod.labels().get(key) == Some(value)))
+    }
+
+    /// Returns whether an object of a kind has this UID, in any namespace.
+    pub fn has_uid(&self, resource: &Resource, uid: &str) -> bool {
+        self.objects(&resource.key()).is_some_and(|objects| objects.uids.contains(uid))
+    }
+
     /// Returns the metadata of all objects of every kind that have an owner with this UID, controlling or not, in order
     /// of group, kind, namespace and name.
     pub fn owned(&self, owner_uid: &str) -> impl Iterator<Item = (&Arc<Resource>, &ObjectMeta)> {
         self.kinds.values().flat_map(move |kind| {
             let resource = kind.resource();
-            kind.objects().owned(owner_uid).map(move |object| (resource, object.metadata()))
+            self.counted(kind.objects().owned(owner_uid)).map(move |object| (resource, object.metadata()))
         })
     }
 
@@ -386,11 +292,26 @@ impl Caches {
     }
 
     fn some(&self, kind: &KindKey, which: fn(&Objects) -> Iter<'_>) -> Iter<'_> {
-        self.objects(kind).map_or_else(|| Box::new(std::iter::empty()) as Iter<'_>, which)
+        self.objects(kind).map_or_else(|| Box::new(std::iter::empty()) as Iter<'_>, |it| self.counted(which(it)))
     }
 
     fn some_of(&self, kind: &KindKey, which: for<'a> fn(&'a Objects, &str) -> Iter<'a>, of: &str) -> Iter<'_> {
-        self.objects(kind).map_or_else(|| Box::new(std::iter::empty()) as Iter<'_>, |objects| which(objects, of))
+        self.objects(kind).map_or_else(|| Box::new(std::iter::empty()) as Iter<'_>, |it| self.counted(which(it, of)))
+    }
+
+    /// Returns a snapshot that counts its [reads](Self::reads).
+    pub(crate) fn counting(self) -> Self {
+        Self { reads: Some(Arc::default()), ..self }
+    }
+
+    /// Returns the number of objects that were iterated over since [`Self::counting`].
+    pub(crate) fn reads(&self) -> usize {
+        self.reads.as_ref().map_or(0, |reads| reads.load(Relaxed))
+    }
+
+    fn counted<'a>(&'a self, objects: Iter<'a>) -> Iter<'a> {
+        let Some(reads) = &self.reads else { return objects };
+        Box::new(objects.inspect(move |_| _ = reads.fetch_add(1, Relaxed)))
     }
 
     fn kind_mut(&mut self, codec: &Codec) -> &mut dyn Kind {
@@ -422,69 +343,30 @@ fn own_type<T: Object>(held: &Erased) -> &Arc<T> {
     typed(&**held).expect("a kind is kept under its own type")
 }
 
-/// Returns the node of a bound pod, and `None` for any other object.
-fn node_of(object: &dyn Held) -> Option<&str> {
-    typed::<Pod>(object)?.spec.as_ref()?.node_name.as_deref().filter(|node| !node.is_empty())
-}
-
-/// Returns the UIDs of the owners, and an empty one if none of them is the controller.
-fn owner_uids(object: &dyn Held) -> impl Iterator<Item = &str> {
-    let uncontrolled = object.controller().is_none().then_some("");
-    object.owners().iter().map(|owner| owner.uid.as_str()).chain(uncontrolled)
-}
-
-/// An [`Id`], or its namespace and name as `&str`, so that a lookup need not allocate an `Id`.
-trait Names {
-    fn names(&self) -> (&str, &str);
-}
-
-impl Names for Id {
-    fn names(&self) -> (&str, &str) {
-        (&self.0, &self.1)
-    }
-}
-
-impl Names for (&str, &str) {
-    fn names(&self) -> (&str, &str) {
-        *self
-    }
-}
-
-impl<'a> Borrow<dyn Names + 'a> for Id {
-    fn borrow(&self) -> &(dyn Names + 'a) {
-        self
-    }
-}
-
-impl PartialEq for dyn Names + '_ {
-    fn eq(&self, other: &Self) -> bool {
-        self.names() == other.names()
-    }
-}
-
-impl Eq for dyn Names + '_ {}
-
-impl PartialOrd for dyn Names + '_ {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-/// Same order as that of [`Id`].
-impl Ord for dyn Names + '_ {
-    fn cmp(&self, other: &Self) -> Ordering {
-        self.names().cmp(&other.names())
-    }
-}
-
-fn id_of(namespace: &str, name: &str) -> Id {
-    (namespace.into(), name.into())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn a_selection_reads_only_the_pods_with_its_rarest_label() {
+        let labels = |app: &str, tier: &str| BTreeMap::from([("app".into(), app.into()), ("tier".into(), tier.into())]);
+        let pod = |name: &str, app, tier| {
+            let (name, labels) = (Some(name.to_owned()), Some(labels(app, tier)));
+            Pod { metadata: ObjectMeta { uid: name.clone(), name, labels, ..ObjectMeta::default() }, ..Pod::default() }
+        };
+        let mut caches = (0..10).fold(Caches::new(), |caches, n| caches.with(pod(&n.to_string(), "shop", "web")));
+        for (name, app, tier) in [("1", "shop", "db"), ("2", "blog", "db"), ("3", "shop", "db"), ("3", "shop", "web")] {
+            caches = caches.with(pod(name, app, tier));
+        }
+        let (mut caches, wanted) = (caches.counting(), labels("shop", "db"));
+        assert_eq!(caches.pods_with("", Some(&wanted)).map(|pod| pod.name()).collect::<Vec<_>>(), ["1"]);
+        assert_eq!(caches.reads(), 2);
+        assert_eq!([caches.pods_with("", None).count(), caches.pods_with("other", Some(&wanted)).count()], [10, 0]);
+        (0..10).for_each(|n| drop(caches.store_mut::<Pod>().remove("", &n.to_string())));
+        let left = &caches.store_mut::<Pod>().objects;
+        assert!(left.labelled.0.is_empty() && left.uids.is_empty());
+    }
 
     #[test]
     fn pods_are_found_by_their_current_node() {

@@ -62,6 +62,9 @@ const RETRY_AFTER_LIMIT: Duration = Duration::from_secs(10);
 /// Managed fields are half of an object, and no component reads them. An update without them keeps the stored ones.
 const WITHOUT_MANAGED_FIELDS: &str = "application/json;drop=metadata.managedFields";
 
+/// An API server that does not know the parameter `view` sends whole pods.
+const NETWORK_VIEW: &str = "application/json;drop=metadata.managedFields;view=network";
+
 /// Addresses and settings for reaching the API servers.
 #[derive(Clone, Debug)]
 pub struct ClientConfig {
@@ -192,6 +195,12 @@ impl Client {
     /// Returns a clone whose answers contain `metadata.managedFields`.
     pub fn with_managed_fields(&self) -> Self {
         Self { accept: JSON, ..self.clone() }
+    }
+
+    /// Returns a clone that asks only for those fields of pods that NetworkPolicies depend on: identity, labels, node, ports,
+    /// phase and addresses.
+    pub fn with_network_view(&self) -> Self {
+        Self { accept: NETWORK_VIEW, ..self.clone() }
     }
 
     /// Returns a clone whose [`Recorder`](crate::Recorder)s send only warnings.

@@ -6,6 +6,7 @@ use crate::held::{Erased, hold};
 use crate::scanner::Scanner;
 use crate::wire::{List, revision_of};
 use api::codec::{Decode, Document};
+use api::core::v1::{Event, Pod};
 use api::meta::v1::ListMeta;
 use api::{Object, ObjectExt, PartialObjectMetadata, Resource};
 use mark::sometimes;
@@ -78,6 +79,15 @@ pub(crate) fn of<T: Object>() -> &'static Arc<Codec> {
 pub(crate) fn of_resource(resource: &Arc<Resource>) -> Arc<Codec> {
     let typed = CODECS.iter().find(|codec| codec.resource.key() == resource.key());
     typed.map_or_else(|| Arc::new(Codec::new::<PartialObjectMetadata>(resource)), Arc::clone)
+}
+
+/// Returns the codec that replaces `whole` after [`Informers::trim`](crate::Informers::trim).
+pub(crate) fn trimmed(whole: &Arc<Codec>) -> Arc<Codec> {
+    static TRIMMED: LazyLock<[Arc<Codec>; 2]> = LazyLock::new(|| {
+        let pods = Codec { object: crate::trim::decode_pod, ..Codec::new::<Pod>(Pod::resource()) };
+        [pods, Codec::new::<PartialObjectMetadata>(Event::resource())].map(Arc::new)
+    });
+    Arc::clone(TRIMMED.iter().find(|codec| codec.resource.names() == whole.resource.names()).unwrap_or(whole))
 }
 
 fn find(of: TypeId, kind: &'static str) -> &'static Arc<Codec> {

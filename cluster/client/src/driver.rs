@@ -3,18 +3,21 @@
 //! ```text
 //! elected ──▶ informers list what is not older than the election ──▶ per controller, one task:
 //!
-//!   changes ──keys──▶ queue ──due──▶ reconcile ──▶ Plan ──▶ writes, one by one, until the first that fails
+//!   changes ──keys──▶ queue ──due──▶ reconcile ──▶ Plan ──▶ writes, with slow start, until the first that fails
 //!                       ▲                                      │ definite, and seen by the caches (barrier)
 //!                       └── again: after a while, or backoff ◀─┘
 //!
 //! lost ──▶ all of it is dropped at once
 //! ```
 //!
+//! The caches are [trimmed](crate::Informers::trim), and the changes of a key with many objects are reconciled in batches.
+//!
 //! **Invariant:** a process performs a controller's writes only while it believes that it leads (the client of the term
 //! ensures that), and marks each of them before and after (`mark::effect`).
 
 use crate::audit::{Overlooked, overlooked};
-use crate::barrier::{Barrier, Failure, Seen};
+use crate::barrier::{Barrier, Done, Failure, Seen};
+use crate::batching::Batching;
 use crate::cache::Caches;
 use crate::changes::Change;
 use crate::client::Client;
@@ -23,10 +26,11 @@ use crate::controller::{Controller, Key, Watch};
 use crate::error::is_refusal;
 use crate::events::Recorder;
 use crate::fence::{Fence, Rounds};
-use crate::informer::{Following, FollowingView};
+use crate::informer::{Following, FollowingView, Subscription};
 use crate::leader::{LeaderHandle, LeaseConfig, Term};
 use crate::plan::{Answers, Plan, Waiting};
 use crate::queue::{Outcome, Queue};
+use crate::slow_start::SlowStart;
 use crate::write::{Verb, Write};
 use api::definition::CustomResourceDefinition;
 use api::{ObjectExt, Resource, Status};
@@ -148,6 +152,7 @@ async fn run(config: DriverConfig, client: Client, controllers: Vec<Box<dyn Cont
 async fn lead(term: Term, config: &DriverConfig, controllers: &[Shared], clock: Clock) {
     let mut reload = std::pin::pin!(config.reload.changed());
     let mut informers = term.informers();
+    informers.trim();
     let mut parts = Vec::new();
     for controller in controllers {
         let mut this = lock(controller);
@@ -174,10 +179,11 @@ async fn lead(term: Term, config: &DriverConfig, controllers: &[Shared], clock: 
     let recorder = Recorder::new(term.client.clone(), "", &config.host);
     let mut definitions = following.subscribe_to(&[CustomResourceDefinition::resource()]);
     let rounds = Arc::new(Rounds::default());
+    let slow_start = Arc::new(SlowStart::new());
     let start = |(name, watches, controller, work)| {
-        let recorder = recorder.named(name);
+        let (recorder, slow_start) = (recorder.named(name), Arc::clone(&slow_start));
         let (client, rounds, following) = (term.client.clone(), Arc::clone(&rounds), following.clone());
-        let worker = Worker { name, watches, controller, work, client, rounds, following, recorder, clock };
+        let worker = Worker { name, watches, controller, work, client, rounds, slow_start, following, recorder, clock };
         rt::task::spawn("controller", worker.run()).abort_on_drop()
     };
     let mut tasks: Vec<AbortOnDrop<()>> = parts.into_iter().map(start).collect();
@@ -204,17 +210,39 @@ async fn any_ended(tasks: &mut [AbortOnDrop<()>]) {
 #[derive(Default)]
 struct Work {
     queue: Queue,
+    batching: Batching,
     waiting: BTreeMap<Key, Vec<Waiting>>,
     /// Number of the subscription that feeds the queue, once there is one.
     subscription: Option<u64>,
 }
 
 impl Work {
+    /// Queues a key that a change has affected, for `at` or the end of its batch period.
+    fn changed(&mut self, key: Key, at: Duration) {
+        let due = at.max(self.batching.end(&key));
+        if due > at {
+            sometimes!("a change waits for its batch");
+        }
+        self.queue.add(key, due);
+    }
+
+    /// Records a plan for which `reads` objects were read.
+    fn planned(&mut self, key: &Key, plan: &Plan, reads: usize, now: Duration) {
+        let writes = plan.writes.iter().filter(|write| write.is_independent).count();
+        // Writes that a quota keeps refusing are no progress.
+        self.batching.begin(key, reads, if self.queue.is_refused(key) { 0 } else { writes }, now);
+        if plan.waiting.is_empty() {
+            self.waiting.remove(key);
+        } else {
+            self.waiting.insert(key.clone(), plan.waiting.clone());
+        }
+    }
+
     fn audit(&self, fresh: &mut dyn Controller, following: &Following, clock: Clock) -> Vec<Overlooked> {
         if !self.subscription.is_some_and(|number| following.has_delivered(number)) {
             return Vec::new();
         }
-        overlooked(fresh, &following.caches(), &self.queue, clock.now())
+        overlooked(fresh, &following.caches(), &self.queue, &self.batching, clock.now())
     }
 }
 
@@ -226,6 +254,7 @@ struct Worker {
     work: Arc<Mutex<Work>>,
     client: Client,
     rounds: Arc<Rounds>,
+    slow_start: Arc<SlowStart>,
     following: Following,
     recorder: Recorder,
     clock: Clock,
@@ -240,6 +269,37 @@ struct Settled {
     stale: bool,
 }
 
+impl Settled {
+    /// Takes in the result of a write, and returns what the caches have to show of it. Of several failures, the one with the
+    /// longest backoff decides.
+    fn record(&mut self, controller: &str, write: &Write, result: Result<Done, Failure>) -> Vec<Seen> {
+        let (outcome, seen) = match result {
+            Ok(done) => (if done.again { Outcome::Again } else { self.outcome }, done.seen),
+            Err(Failure::Conflict(seen)) => {
+                sometimes!("plan meets a conflict");
+                (Outcome::Conflict, seen)
+            }
+            Err(Failure::Refused(status)) => {
+                let outcome = if is_refusal(status.code) { Outcome::Failed } else { Outcome::Outage };
+                if outcome >= self.outcome {
+                    self.refused = Some((write.clone(), status));
+                }
+                (outcome, Vec::new())
+            }
+            Err(Failure::Unreachable(why)) => {
+                tracing::debug!(controller, key = %self.key, ?write, why, "a write failed");
+                (Outcome::Outage, Vec::new())
+            }
+            Err(Failure::Stale) => {
+                self.stale = true;
+                return Vec::new();
+            }
+        };
+        self.outcome = self.outcome.max(outcome);
+        seen
+    }
+}
+
 impl Worker {
     /// Runs the controller. Returns only if a newer epoch has written.
     async fn run(self) {
@@ -250,7 +310,7 @@ impl Worker {
         let (sender, mut settled) = mpsc::channel::<Settled>(IN_FLIGHT);
         let mut performing: BTreeMap<Key, AbortOnDrop<()>> = BTreeMap::new();
         loop {
-            let due = self.start_due(&mut performing, &sender);
+            let due = self.start_due(&mut subscription, &mut performing, &sender);
             tokio::select! {
                 biased;
                 Some(settled) = settled.recv() => {
@@ -261,7 +321,7 @@ impl Worker {
                     }
                     self.settle(settled);
                 }
-                changes = subscription.next() => self.enqueue(&changes),
+                changes = subscription.next() => self.enqueue(&changes, &self.following.caches()),
                 () = until(due) => {}
             }
             // A burst of changes or keys must not delay other tasks.
@@ -270,15 +330,14 @@ impl Worker {
     }
 
     /// Queues the keys that `changes` affect.
-    fn enqueue(&self, changes: &[Change]) {
-        let caches = self.following.caches();
+    fn enqueue(&self, changes: &[Change], caches: &Caches) {
         let now = self.clock.now().monotonic;
         let mut work = lock(&self.work);
         for change in changes {
             for watch in self.watches.iter().filter(|watch| watch.wants(change)) {
                 for object in change.states() {
-                    let keys = watch.keys(&caches, &change.resource, object);
-                    keys.into_iter().for_each(|key| work.queue.add(key, now + watch.delay));
+                    let keys = watch.keys(caches, &change.resource, object);
+                    keys.into_iter().for_each(|key| work.changed(key, now + watch.delay));
                 }
             }
         }
@@ -288,9 +347,13 @@ impl Worker {
     /// happens.
     fn start_due(
         &self,
+        subscription: &mut Subscription,
         performing: &mut BTreeMap<Key, AbortOnDrop<()>>,
         sender: &mpsc::Sender<Settled>,
     ) -> Option<Instant> {
+        // Pending changes of an object merge. If a plan saw a state in between, no watch would report the end of that state.
+        let (changes, caches) = subscription.drain();
+        self.enqueue(&changes, &caches);
         for _ in 0..BURST {
             let now = self.clock.now();
             let mut work = lock(&self.work);
@@ -301,15 +364,11 @@ impl Worker {
             let Some(key) = work.queue.pop(now.monotonic) else { break };
             crate::metrics::dequeued(self.client.metrics(), self.name, waited);
             drop(work);
-            let caches = self.following.caches();
+            let caches = caches.clone().counting();
             let plan = lock(&self.controller).reconcile(&caches, &key, now);
             plan.seen.iter().for_each(|note| self.recorder.record(note));
             let mut work = lock(&self.work);
-            if plan.waiting.is_empty() {
-                work.waiting.remove(&key);
-            } else {
-                work.waiting.insert(key.clone(), plan.waiting.clone());
-            }
+            work.planned(&key, &plan, caches.reads(), now.monotonic);
             if plan.is_empty() && plan.needs.is_empty() && plan.reads.is_empty() {
                 plan.notes.iter().for_each(|note| self.recorder.record(note));
                 work.queue.done(&key, after(&plan), now.monotonic);
@@ -318,10 +377,11 @@ impl Worker {
             drop(work);
             let random = rt::random::stream("barrier");
             let barrier = Barrier::new(self.client.clone(), Arc::clone(&self.rounds), self.following.clone(), random);
-            let following = self.following.clone();
-            let perform =
-                perform(self.name, key.clone(), plan, barrier, following, self.recorder.clone(), sender.clone());
-            performing.insert(key, rt::task::spawn("perform", perform).abort_on_drop());
+            let (following, recorder, sender) = (self.following.clone(), self.recorder.clone(), sender.clone());
+            let settled = perform(self.name, key.clone(), plan, barrier, self.slow_start.clone(), following, recorder);
+            // Sending fails only if the worker is gone.
+            let task = async move { drop(sender.send(settled.await).await) };
+            performing.insert(key, rt::task::spawn("perform", task).abort_on_drop());
         }
         lock(&self.work).queue.next_due().map(|due| self.clock.instant(due))
     }
@@ -345,42 +405,24 @@ async fn perform(
     key: Key,
     plan: Plan,
     mut barrier: Barrier,
+    slow_start: Arc<SlowStart>,
     following: Following,
     recorder: Recorder,
-    sender: mpsc::Sender<Settled>,
-) {
+) -> Settled {
     let name = key.to_string();
     let mut settled = Settled { key, outcome: after(&plan), refused: None, answers: Answers::new(), stale: false };
-    let mut seen: Vec<Seen> = Vec::new();
-    for (index, write) in (0..).zip(&plan.writes) {
-        mark::effect(controller, &name, index, true);
-        let result = barrier.perform(write).await;
-        mark::effect(controller, &name, index, false);
-        match result {
-            Ok(done) => {
-                seen.extend(done.seen);
-                if done.again {
-                    settled.outcome = Outcome::Again;
-                }
-                continue;
-            }
-            Err(Failure::Conflict(first)) => {
-                sometimes!("plan meets a conflict");
-                seen.extend(first);
-                settled.outcome = Outcome::Conflict;
-            }
-            Err(Failure::Refused(status)) => {
-                settled.outcome = if is_refusal(status.code) { Outcome::Failed } else { Outcome::Outage };
-                settled.refused = Some((write.clone(), status));
-            }
-            Err(Failure::Unreachable(why)) => {
-                tracing::debug!(controller, key = name, ?write, why, "a write failed");
-                settled.outcome = Outcome::Outage;
-            }
-            Err(Failure::Stale) => settled.stale = true,
+    let send = |index: usize| {
+        let (barrier, name, write) = (barrier.fork(), name.as_str(), &plan.writes[index]);
+        async move {
+            mark::effect(controller, name, index as u64, true);
+            let result = barrier.perform(write).await;
+            mark::effect(controller, name, index as u64, false);
+            result
         }
-        // Another failure of the same plan would cost as much and tell nothing new.
-        break;
+    };
+    let mut seen: Vec<Seen> = Vec::new();
+    for (index, result) in slow_start.perform(&plan.writes, send).await {
+        seen.extend(settled.record(controller, &plan.writes[index], result));
     }
     let whole = matches!(settled.outcome, Outcome::Done(_) | Outcome::Again) && !settled.stale;
     if whole {
@@ -405,8 +447,7 @@ async fn perform(
             settled.outcome = Outcome::Again;
         }
     }
-    // The worker may already be gone.
-    let _ = sender.send(settled).await;
+    settled
 }
 
 /// Returns whether a write has created an object of a followed kind that the caches lack.

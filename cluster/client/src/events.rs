@@ -22,8 +22,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
 
-/// Limit of notes that wait to be sent: enough for a burst of a few hundred pods.
-const QUEUED: usize = 256;
+/// Limit of notes that wait to be sent: enough for a burst of a few thousand pods, which are bound faster than their
+/// events are written.
+const QUEUED: usize = 4096;
 /// Limit of distinct events, and of objects, that are remembered. Kubernetes' caches have the same size.
 const REMEMBERED: usize = 4096;
 /// Number of events that an object may have at once, as in Kubernetes.
@@ -54,7 +55,7 @@ pub struct Recorder {
 impl Recorder {
     /// Creates a recorder for `component` on `host`.
     pub fn new(client: Client, component: &str, host: &str) -> Self {
-        let (sender, receiver) = mpsc::channel(QUEUED);
+        let (sender, receiver) = mpsc::channel(rt::knob("queued events", QUEUED, 256));
         let random = rt::random::stream("recorder");
         let client = client.with_limits(ATTEMPT_TIMEOUT, 1);
         let records_normal = client.records_normal_events;

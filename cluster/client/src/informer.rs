@@ -59,6 +59,7 @@ pub struct Informers {
     kinds: BTreeMap<KindKey, Followed>,
     filters: Vec<KindFilter>,
     not_before: i64,
+    trims: bool,
 }
 
 /// Selects kinds to follow, including custom ones.
@@ -74,7 +75,7 @@ struct Followed {
 impl Informers {
     /// Creates an empty set of informers.
     pub fn new(client: Client) -> Self {
-        Self { client, kinds: BTreeMap::new(), filters: Vec::new(), not_before: 0 }
+        Self { client, kinds: BTreeMap::new(), filters: Vec::new(), not_before: 0, trims: false }
     }
 
     /// Follows the kind `T`. Calling it again has no effect.
@@ -107,6 +108,13 @@ impl Informers {
         self.kinds.insert(key, Followed { codec, field_selector });
     }
 
+    /// Saves memory by leaving out the parts of a pod's spec that only its kubelet reads. Containers keep their name, image,
+    /// ports, resources and restart policy, and only volumes with claims remain. Metadata and status stay whole, so such a pod
+    /// serves for patches and status updates. Events have only their [metadata](Caches::metadata).
+    pub fn trim(&mut self) {
+        self.trims = true;
+    }
+
     /// Requires that the first lists are at least as new as `revision`, whichever API server returns them.
     pub fn not_before(&mut self, revision: i64) {
         self.not_before = self.not_before.max(revision);
@@ -115,9 +123,16 @@ impl Informers {
     /// Starts the informers. They run until the last clone of the returned handle, and of its subscriptions, is
     /// dropped.
     pub fn start(self) -> Following {
-        let Self { client, kinds, filters, not_before } = self;
-        let shared =
-            Arc::new(InformerState { known: Mutex::new(Known::new(not_before)), changed: Notify::new(), filters });
+        let Self { client, mut kinds, filters, not_before, trims } = self;
+        if trims {
+            kinds.values_mut().for_each(|followed| followed.codec = codec::trimmed(&followed.codec));
+        }
+        let shared = Arc::new(InformerState {
+            known: Mutex::new(Known::new(not_before)),
+            changed: Notify::new(),
+            filters,
+            trims,
+        });
         let following = Following { client, shared, informers: Arc::default() };
         for followed in kinds.values() {
             // All of them first, so that none counts as synced before the others are known.
@@ -135,6 +150,7 @@ struct InformerState {
     /// Notified when a kind is listed.
     changed: Notify,
     filters: Vec<KindFilter>,
+    trims: bool,
 }
 
 /// Requests to the informer of a kind.
@@ -214,7 +230,8 @@ impl Following {
     }
 
     fn add(&self, resource: &Arc<Resource>) -> Running {
-        let codec = codec::of_resource(resource);
+        let whole = codec::of_resource(resource);
+        let codec = if self.shared.trims { codec::trimmed(&whole) } else { whole };
         self.shared.known().add(&codec);
         self.start(Followed { codec, field_selector: String::new() })
     }
@@ -376,6 +393,12 @@ impl Subscription {
             }
             self.notify.notified().await;
         }
+    }
+
+    /// Returns the changes since the last call, if any, and a snapshot that has no later ones.
+    pub(crate) fn drain(&mut self) -> (Vec<Change>, Caches) {
+        let mut known = self.following.shared.known();
+        (known.take(self.number), known.caches())
     }
 
     /// Returns the informers that this subscription belongs to.

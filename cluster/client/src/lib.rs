@@ -4,12 +4,13 @@
 //! ```text
 //! API servers ──list, watch──▶ informers ──▶ Caches ──▶ queue ──▶ Controller::reconcile ──▶ Plan
 //!      ▲                                        ▲ barrier: own writes are definite and seen     │
-//!      └──────────────────────── driver: performs the writes, in order, one by one ◀────────────┘
+//!      └──────────────────────── driver: performs the writes, with slow start ◀─────────────────┘
 //! ```
 
 pub mod audit;
 pub mod backoff;
 mod barrier;
+mod batching;
 pub mod cache;
 mod changes;
 pub mod client;
@@ -36,7 +37,9 @@ mod refusals;
 mod request;
 mod scanner;
 mod servers;
+mod slow_start;
 mod transport;
+mod trim;
 pub mod watch;
 mod wire;
 pub mod write;

@@ -11,8 +11,8 @@ use std::time::Duration;
 /// Work that a controller wants done for one key.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Plan {
-    /// Writes in order. The driver performs them one by one and stops at the first failure. If all creates of a burst
-    /// would be refused, only one is sent (Kubernetes' slow start).
+    /// Writes in order. The driver performs them one by one unless they are [independent](Write::independent), and starts
+    /// none after a failure.
     pub writes: Vec<Write>,
     /// Time after which to reconcile this key again, even if nothing changes.
     pub requeue_after: Option<Duration>,

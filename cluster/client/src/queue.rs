@@ -19,8 +19,8 @@ const OUTAGE_LIMIT: Duration = Duration::from_secs(15);
 /// Longest wait after a conflict: another client changed the object, and the cache will have that change soon.
 const CONFLICT_LIMIT: Duration = Duration::from_secs(1);
 
-/// Result of working on a key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// Result of working on a key, from best to worst.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Outcome {
     /// The plan succeeded. Reconcile the key again after this time, if any.
     Done(Option<Duration>),
@@ -152,6 +152,11 @@ impl Queue {
     pub(crate) fn is_busy_with(&self, key: &Key, now: Duration) -> bool {
         let Some(item) = self.keys.get(key) else { return false };
         item.running || item.due.is_some_and(|due| due <= now || item.failures > 0)
+    }
+
+    /// Returns whether a write for `key` has been refused since its last success.
+    pub(crate) fn is_refused(&self, key: &Key) -> bool {
+        self.keys.get(key).is_some_and(|item| item.refused_since.is_some())
     }
 
     /// Returns the number of keys in progress.

@@ -25,9 +25,8 @@ use tokio::sync::Semaphore;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time after which an idle connection is closed, before servers or middleboxes drop it, which happens after minutes.
 const IDLE_LIMIT: Duration = Duration::from_secs(60);
-/// Limit of idle connections per endpoint: as many as a burst of all controllers can reuse at once.
-const IDLE_CONNECTIONS: usize = 16;
-/// Limit of concurrent exchanges per endpoint. Further ones would only wait in the server instead of here.
+/// Limit of concurrent exchanges per endpoint. Further ones would only wait in the server instead of here. As many
+/// connections may be idle, so that a burst does not pay for its TLS handshakes again and again.
 const CONNECTIONS: usize = 64;
 /// Longest body that is read. A page of 500 objects of the largest size is far shorter.
 const BODY_LIMIT: usize = 256 << 20;
@@ -214,7 +213,7 @@ impl Pool {
         let mut idle = self.lock();
         // A connection keeps the certificate that was refused, even after its renewal.
         let is_refused = response.code == 401 && !self.tls.is_plain();
-        if !is_refused && !connection.sender.is_closed() && idle.len() < IDLE_CONNECTIONS {
+        if !is_refused && !connection.sender.is_closed() && idle.len() < CONNECTIONS {
             idle.push(connection);
         }
         Ok(response)

@@ -19,6 +19,7 @@ pub struct Write {
     /// Name of the object. Creates have one too; see the barrier in the driver.
     pub name: String,
     pub verb: Verb,
+    pub(crate) is_independent: bool,
 }
 
 /// Change to an object, with its arguments.
@@ -161,12 +162,24 @@ impl Write {
 
     fn on_metadata(resource: &Arc<Resource>, object: &ObjectMeta, verb: Verb) -> Self {
         let namespace = object.namespace.clone().unwrap_or_default();
-        Self { resource: Arc::clone(resource), namespace, name: object.name.clone().unwrap_or_default(), verb }
+        Self {
+            resource: Arc::clone(resource),
+            namespace,
+            name: object.name.clone().unwrap_or_default(),
+            verb,
+            is_independent: false,
+        }
     }
 
     /// Creates a subresource of the object: a Pod's Binding or Eviction.
     pub fn create_subresource<T: Object, B: Serialize>(object: &T, subresource: Subresource, body: &B) -> Self {
         Self::on(object, Verb::CreateSubresource { body: json(body), subresource })
+    }
+
+    /// Lets the driver send this write together with adjacent independent writes of the same verb. Any subset of them may
+    /// take effect, in any order. They still follow the plan's earlier writes, and precede its later ones.
+    pub fn independent(self) -> Self {
+        Self { is_independent: true, ..self }
     }
 
     /// Sets the grace period of a delete.

@@ -154,6 +154,28 @@ fn a_create_whose_answer_is_lost_makes_one_object() {
 }
 
 #[test]
+fn a_key_is_held_until_all_overlapping_writes_are_definite() {
+    static SEEN: Mutex<Vec<usize>> = Mutex::new(Vec::new());
+    fn overlapping(caches: &Caches, key: &Key, now: Now) -> Plan {
+        rt::lock(&SEEN).push(caches.all::<Pod>().count());
+        Plan::writes(reconcile(caches, key, now).writes.into_iter().map(Write::independent).collect())
+    }
+    block_on(async {
+        let api = Api::start().await;
+        api.write("POST", SETS, &set(3));
+        let row = Row { name: "set-controller", watches, reconcile: overlapping };
+        let (handle, _driver) = start(&api, "host-1", vec![Box::new(row)]);
+        until("three pods", || rt::lock(&SEEN).last() == Some(&3) && is_idle(&handle)).await;
+        api.fault(&format!("DELETE {PODS}/web-1"), Fault::Hang);
+        api.fault(&format!("DELETE {PODS}/web-2"), Fault::Answer(403, -1));
+        scale(&api, 0);
+        until("no pods", || rt::lock(&SEEN).last() == Some(&0)).await;
+        rt::lock(&SEEN).dedup();
+        assert_eq!(*rt::lock(&SEEN), [0, 3, 1, 0], "no plan sees web-1 while its delete is in flight");
+    });
+}
+
+#[test]
 fn a_leader_passes_the_rounds_of_an_earlier_one_with_the_same_epoch() {
     block_on(async {
         let api = Api::start().await;
@@ -345,7 +367,7 @@ fn a_candidate_takes_an_expired_lease_without_waiting_for_its_next_poll() {
     block_on(async {
         let api = Api::start().await;
         let spec = json!({"holderIdentity": "somebody", "leaseDurationSeconds": 1});
-        let held = json!({"metadata": {"name": "controllers"}, "spec": spec});
+        let held = json!({"metadata": {"namespace": "kube-system", "name": "controllers"}, "spec": spec});
         api.write("POST", LEASE.trim_end_matches("/controllers"), &held);
         let config = DriverConfig::new(LeaseConfig { retry_period: Duration::from_secs(3600), ..lease("a") }, "a");
         let (handle, begun) = (config.view.clone(), Instant::now());
