@@ -270,6 +270,11 @@ impl Compiler {
         self.changed |= self.groups.change(address, (old, new), &self.namespaces);
     }
 
+    /// Returns whether [`Self::filter`] would return one.
+    pub(crate) fn has_changed(&self) -> bool {
+        self.changed
+    }
+
     /// Returns the filter if it may have changed since the last call.
     pub fn filter(&mut self) -> Option<Filter> {
         if !std::mem::take(&mut self.changed) {

@@ -69,7 +69,8 @@ struct Start {
 
 /// Starts to follow the cluster's NetworkPolicies and to set the node's filter accordingly.
 pub fn start(config: PolicyConfig, client: Client) -> Policies {
-    let mut informers = Informers::new(client);
+    let mut informers = Informers::new(client.with_network_view());
+    informers.trim();
     informers.follow::<NetworkPolicy>();
     let following = informers.start();
     let (starts, waiting) = mpsc::channel(STARTS);
@@ -176,10 +177,20 @@ impl Follower {
                 self.take(&pending(&mut subscription).await);
             }
             self.adopt(std::mem::take(&mut running));
-            self.compile();
+            let now = Instant::now();
+            self.track_starts();
+            if now < due && self.waiting.is_empty() {
+                // Compiling takes time in proportion to the cluster, so changes share that too.
+                if self.compiler.has_changed() {
+                    due = due.min(now + SYNC_EVERY);
+                }
+                continue;
+            }
+            if let Some(filter) = self.compiler.filter() {
+                self.wanted = filter;
+            }
             self.answer_protected();
             let is_current = self.applied.as_ref() == Some(&self.wanted);
-            let now = Instant::now();
             if now >= due || !self.waiting.is_empty() {
                 self.apply(is_current).await;
                 due = Instant::now() + RESTORE_EVERY;
@@ -228,16 +239,13 @@ impl Follower {
         }
     }
 
-    fn compile(&mut self) {
+    fn track_starts(&mut self) {
         if self.follows_pods {
             self.waiting.iter().for_each(|start| self.compiler.start_pod(&start.pod, &start.addresses));
             let caches = self.following.caches();
             self.compiler.forget_lost(caches.revision(Pod::resource()), |namespace, name, uid| {
                 caches.get::<Pod>(namespace, name).is_some_and(|pod| pod.uid() == uid)
             });
-        }
-        if let Some(filter) = self.compiler.filter() {
-            self.wanted = filter;
         }
     }
 
