@@ -37,7 +37,7 @@ pub fn claim<O: Object, T: Object>(
         } else if !owner.is_terminating() {
             mark::sometimes!("a controller releases an object that matches no more");
             let others = object.owners().iter().filter(|other| other.uid != owner.uid());
-            claims.writes.push(change(&**object, Some(others.cloned().collect())));
+            claims.writes.push(change(&**object, Some(others.cloned().collect())).independent());
         }
     }
     if owner.is_terminating() {
@@ -52,7 +52,7 @@ pub fn claim<O: Object, T: Object>(
         }
         let others = object.owners().iter().filter(|other| other.uid != owner.uid());
         let owners = others.cloned().chain([owner.controller_ref()]).collect();
-        claims.writes.push(change(&**object, Some(owners)));
+        claims.writes.push(change(&**object, Some(owners)).independent());
         claims.own.push(object.clone());
     }
     claims

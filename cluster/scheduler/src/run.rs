@@ -88,6 +88,7 @@ pub fn run(config: SchedulerConfig, client: Client) -> BoxFuture<'static, ()> {
 /// Schedules pods for one term, until it finds that a newer leader writes.
 async fn lead(term: Term, config: &SchedulerConfig) {
     let mut informers = term.informers();
+    informers.trim();
     informers.follow::<Pod>();
     informers.follow::<Node>();
     informers.follow::<PriorityClass>();

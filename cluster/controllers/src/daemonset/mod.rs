@@ -44,7 +44,8 @@ impl Controller for DaemonSets {
             Watch::own::<DaemonSet>(),
             Watch::map::<Pod>(|caches, pod| owner::keys(caches, pod, selects)),
             Watch::map::<ControllerRevision>(|caches, revision| owner::keys(caches, revision, selects)),
-            Watch::map::<Node>(|caches, _| caches.all::<DaemonSet>().map(|set| Key::of(&**set)).collect()),
+            Watch::map::<Node>(|caches, _| caches.all::<DaemonSet>().map(|set| Key::of(&**set)).collect())
+                .if_changed(nodes::fits_differently),
         ]
     }
 
@@ -166,7 +167,7 @@ impl View<'_> {
                 let (pod, node) = (Key::of(*failed), place.node);
                 let message = format!("Found failed daemon pod {pod} on node {node}, will try to kill it");
                 plan.warn(self.set, "FailedDaemonPod", message);
-                plan.writes.push(Write::delete(*failed));
+                plan.writes.push(Write::delete(*failed).independent());
             } else {
                 plan.requeue(wait);
             }
@@ -179,7 +180,7 @@ impl View<'_> {
         for step in steps.iter().take(burst()) {
             match step {
                 Step::Delete(pod) => {
-                    plan.writes.push(Write::delete(*pod));
+                    plan.writes.push(Write::delete(*pod).independent());
                     plan.note(set, "SuccessfulDelete", format!("Deleted pod: {}", pod.name()));
                 }
                 Step::CreateOn(node) => {
@@ -191,7 +192,7 @@ impl View<'_> {
                         label(&mut pod.metadata, "pod-template-generation", generation);
                     }
                     nodes::pin(pod.spec.get_or_insert_default(), node);
-                    plan.writes.push(Write::create(&pod));
+                    plan.writes.push(Write::create(&pod).independent());
                     plan.note(set, "SuccessfulCreate", format!("Created pod: {}", pod.name()));
                 }
             }

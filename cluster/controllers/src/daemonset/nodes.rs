@@ -70,6 +70,11 @@ pub(super) fn places<'a>(caches: &'a Caches, template: &PodTemplateSpec, pods: &
     places.into_values().collect()
 }
 
+/// Returns whether an update of a node can change its [`Fit`]. Those of its status cannot.
+pub(super) fn fits_differently(old: &Node, new: &Node) -> bool {
+    old.labels() != new.labels() || taints::of(old) != taints::of(new)
+}
+
 /// Ties a new pod to a node.
 pub(super) fn pin(spec: &mut PodSpec, node: &str) {
     spec.tolerations = Some(tolerations(spec));

@@ -71,8 +71,9 @@ impl Controller for Budgets {
     fn reconcile(&mut self, caches: &Caches, key: &Key, now: Now) -> Plan {
         let scales = self.scales.remove(key).unwrap_or_default();
         let Some(budget) = caches.get::<PodDisruptionBudget>(&key.namespace, &key.name) else { return Plan::nothing() };
+        let labels = budget.spec.as_ref().and_then(|spec| spec.selector.as_ref()?.match_labels.as_ref());
         let pods: Vec<Arc<Pod>> =
-            caches.list::<Pod>(&key.namespace).filter(|pod| selects(budget, pod.labels())).cloned().collect();
+            caches.pods_with(&key.namespace, labels).filter(|pod| selects(budget, pod.labels())).cloned().collect();
         let sized = pods.iter().filter(|_| expected::needs_sizes(budget));
         let paths: BTreeSet<String> = sized.filter_map(|pod| expected::scale_path(caches, pod)).collect();
         if paths.iter().any(|path| !scales.contains_key(path)) {

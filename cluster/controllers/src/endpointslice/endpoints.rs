@@ -24,7 +24,7 @@ pub(super) fn watches() -> Vec<Watch> {
     };
     vec![
         Watch::own::<Service>(),
-        Watch::map::<Pod>(super::services_of),
+        super::watch_pods(),
         Watch::map::<Endpoints>(move |_, endpoints| ours(endpoints)),
         // The cache is needed only for lookups.
         super::watch_namespaces(),
@@ -39,8 +39,7 @@ pub(super) fn reconcile(caches: &Caches, key: &Key, _now: Now) -> Plan {
     if !endpoint::is_served(service) {
         return Plan::nothing();
     }
-    let pods = caches.list::<Pod>(&key.namespace).filter(|pod| endpoint::selects(service, pod));
-    let pods: Vec<&Pod> = pods.map(|pod| &**pod).collect();
+    let pods = super::pods_of(caches, service);
     plan(service, &pods, current, super::is_namespace_closing(caches, service))
 }
 

@@ -45,7 +45,7 @@ fn watch_slices() -> Vec<Watch> {
     };
     vec![
         Watch::own::<Service>(),
-        Watch::map::<Pod>(services_of),
+        watch_pods(),
         Watch::map::<EndpointSlice>(move |_, slice| owner(slice)),
         Watch::map::<Node>(services_on).if_changed::<Node>(|old, new| hints::zone(old) != hints::zone(new)),
         // The shares of the zones depend on the readiness and size of every node.
@@ -55,6 +55,13 @@ fn watch_slices() -> Vec<Watch> {
         }),
         watch_namespaces(),
     ]
+}
+
+/// Watches pods. One without an address is no endpoint, so its creation and its binding affect no Service.
+fn watch_pods() -> Watch {
+    Watch::map::<Pod>(
+        |caches, pod| if endpoint::has_endpoints(pod, true) { services_of(caches, pod) } else { Vec::new() },
+    )
 }
 
 /// Watches the namespaces of Services. A Service in a namespace that was created anew can reach the caches before its namespace does.
@@ -81,6 +88,12 @@ fn services_of(caches: &Caches, pod: &Pod) -> Vec<Key> {
     services.filter(|service| endpoint::selects(service, pod)).map(|service| Key::of(&**service)).collect()
 }
 
+/// Returns the pods that a Service with a selector selects, in order of name.
+fn pods_of<'a>(caches: &'a Caches, service: &Service) -> Vec<&'a Pod> {
+    let selector = service.spec.as_ref().and_then(|spec| spec.selector.as_ref());
+    caches.pods_with(service.namespace(), selector).map(|pod| &**pod).collect()
+}
+
 /// Returns the keys of the Services that have endpoints on a node. An endpoint names its node's zone, and goes with its node.
 fn services_on(caches: &Caches, node: &Node) -> Vec<Key> {
     caches.pods_on(node.name()).flat_map(|pod| services_of(caches, pod)).collect()
@@ -104,8 +117,7 @@ fn reconcile_slices(caches: &Caches, key: &Key, _now: Now) -> Plan {
     if !endpoint::is_served(service) {
         return Plan::nothing();
     }
-    let pods = caches.list::<Pod>(&key.namespace).filter(|pod| endpoint::selects(service, pod));
-    let pods: Vec<_> = pods.map(|pod| &**pod).collect();
+    let pods = pods_of(caches, service);
     let view = slices::ServiceView {
         service,
         closing: is_closing(caches, service),

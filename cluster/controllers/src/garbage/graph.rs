@@ -103,7 +103,7 @@ pub(super) fn owner(caches: &Caches, item: Item<'_>, reference: &OwnerReference)
         Some(_) => Owner::Solid,
         None if known == 0 => Owner::Foreign,
         None if known < item.revision() => Owner::Unsure,
-        None if resource.namespaced && lives(caches, resource, &reference.uid) => Owner::Misplaced,
+        None if resource.namespaced && caches.has_uid(resource, &reference.uid) => Owner::Misplaced,
         None => Owner::Absent,
     }
 }
@@ -112,10 +112,6 @@ pub(super) fn owner(caches: &Caches, item: Item<'_>, reference: &OwnerReference)
 pub(super) fn resource_of<'a>(caches: &'a Caches, reference: &OwnerReference) -> Option<&'a Arc<Resource>> {
     let group = reference.api_version.split_once('/').map_or("", |(group, _)| group);
     caches.resource(group, &reference.kind)
-}
-
-fn lives(caches: &Caches, resource: &Resource, uid: &str) -> bool {
-    caches.metadata(resource).any(|metadata| metadata.uid.as_deref() == Some(uid))
 }
 
 /// Returns the objects that name `item` as an owner and may do so, sorted by kind, namespace and name.

@@ -107,7 +107,7 @@ fn orphan(caches: &Caches, item: Item<'_>) -> Plan {
     let mut plan = Plan::nothing();
     for dependent in graph::dependents(caches, item).take(rt::knob("orphans per plan", ORPHANS_PER_PLAN, 1)) {
         let rest = dependent.owners().iter().filter(|reference| reference.uid != item.uid());
-        plan.writes.push(set_owners(dependent, rest.cloned().collect()));
+        plan.writes.push(set_owners(dependent, rest.cloned().collect()).independent());
     }
     if !plan.is_empty() {
         mark::sometimes!("dependents were orphaned");

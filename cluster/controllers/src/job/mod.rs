@@ -107,7 +107,7 @@ fn plan(view: &View<'_>) -> Plan {
     let tally = Tally::new(view, &old, decided.as_ref());
     tally.write_to(view, &mut status);
     view.count_pods(&mut status);
-    plan.writes.extend(tally.recorded.iter().map(|pod| set_finalizer(*pod, TRACKING, false)));
+    plan.writes.extend(tally.recorded.iter().map(|pod| set_finalizer(*pod, TRACKING, false).independent()));
     if let Some(outcome) = decided {
         view.active().take(pod::burst()).for_each(|pod| pods::delete(view, pod, &mut plan));
         if tally.is_settled() && view.pods.iter().all(|pod| pod::is_terminal(pod)) {

@@ -43,13 +43,13 @@ pub(super) fn plan(view: &View<'_>, tally: &Tally<'_>, plan: &mut Plan) {
         (0..missing).map(|_| new_pod(view, &mut names)).collect()
     };
     for pod in new {
-        plan.writes.push(Write::create(&pod));
+        plan.writes.push(Write::create(&pod).independent());
         plan.note(view.job, "SuccessfulCreate", format!("Created pod: {}", pod.name()));
     }
 }
 
 pub(super) fn delete(view: &View<'_>, pod: &Pod, plan: &mut Plan) {
-    plan.writes.push(Write::delete(pod));
+    plan.writes.push(Write::delete(pod).independent());
     plan.note(view.job, "SuccessfulDelete", format!("Deleted pod: {}", pod.name()));
 }
 

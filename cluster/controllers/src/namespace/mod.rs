@@ -29,7 +29,7 @@ pub const ROW: Row = Row { name: "namespace-controller", watches, reconcile };
 /// This controller's finalizer in the spec of a namespace.
 const FINALIZER: &str = "kubernetes";
 /// Limit on deletes per plan: a plan is a list in memory, and the next one follows at once.
-const DELETES_PER_PLAN: usize = 100;
+const DELETES_PER_PLAN: usize = 500;
 /// Delay before the next look at objects that others' finalizers hold. Upstream's estimate.
 const FINALIZERS: Duration = Duration::from_secs(15);
 
@@ -108,7 +108,7 @@ fn empty(
         if metadata.deletion_timestamp.is_some() {
             remaining.note(resource, metadata);
         } else if plan.writes.len() < rt::knob("deletes per plan", DELETES_PER_PLAN, 1) {
-            plan.writes.push(Write::delete_metadata(resource, metadata));
+            plan.writes.push(Write::delete_metadata(resource, metadata).independent());
         }
     }
     any

@@ -120,11 +120,11 @@ fn a_namespace_that_lives_is_left_alone() {
 fn many_objects_go_in_several_plans() {
     let mut fake = world();
     fake.remove::<Pod>("shop", "p");
-    for index in 0..250 {
+    for index in 0..1050 {
         fake.put(ConfigMap { metadata: metadata("shop", &format!("m{index}"), &[]), ..ConfigMap::default() });
     }
     let log = settle(&mut fake);
-    assert_eq!(log.split("--").map(|round| round.trim().lines().count()).collect::<Vec<_>>(), [1, 100, 100, 53, 1]);
+    assert_eq!(log.split("--").map(|round| round.trim().lines().count()).collect::<Vec<_>>(), [1, 500, 500, 53, 1]);
 }
 
 #[test]

@@ -226,7 +226,7 @@ impl NodeLifecycle {
         let here = caches.pods_on(node.name()).filter(|pod| pod::is_ready(pod));
         let before = plan.writes.len();
         for pod in here {
-            plan.writes.push(Write::update_status(&unready_pod(pod, now)));
+            plan.writes.push(Write::update_status(&unready_pod(pod, now)).independent());
             plan.warn(&**pod, "NodeNotReady", "Node is not ready");
         }
         // Once is enough if the kubelet runs: otherwise the two would overwrite each other for ever.

@@ -171,7 +171,7 @@ fn plan_ended(pods: &[&Arc<Pod>], threshold: usize) -> Plan {
     let evicted = |pod: &Pod| pod.status.as_ref().is_some_and(|status| status.reason.as_deref() == Some("Evicted"));
     ended.sort_by_key(|pod| (!evicted(pod), pod.created(), pod.namespace().to_owned(), pod.name().to_owned()));
     let oldest = ended.iter().take(too_many).filter(|pod| !pod.is_terminating()).take(DELETES_PER_PLAN);
-    Plan { writes: oldest.map(|pod| Write::delete(*pod).with_grace(0)).collect(), ..Plan::nothing() }
+    Plan { writes: oldest.map(|pod| Write::delete(*pod).with_grace(0).independent()).collect(), ..Plan::nothing() }
 }
 
 fn is_out_of_service(node: &Node) -> bool {

@@ -154,7 +154,7 @@ fn scale<S: Replicated>(set: &S, view: &ReplicaSetView<'_>, now: Timestamp, plan
     }
     if have > wanted {
         for pod in rank::first(&view.active, &(view.on_node)(), now, (have - wanted).min(burst())) {
-            plan.writes.push(Write::delete(&*pod));
+            plan.writes.push(Write::delete(&*pod).independent());
             plan.note(set, "SuccessfulDelete", format!("Deleted pod: {}", pod.name()));
         }
     }
@@ -172,7 +172,7 @@ fn create<S: Replicated>(set: &S, view: &ReplicaSetView<'_>, count: usize, plan:
         names.assign(&mut pod.metadata, view.taken);
         pod.metadata.owner_references = Some(vec![set.controller_ref()]);
         plan.note(set, "SuccessfulCreate", format!("Created pod: {}", pod.name()));
-        plan.writes.push(Write::create(&pod));
+        plan.writes.push(Write::create(&pod).independent());
     }
 }
 

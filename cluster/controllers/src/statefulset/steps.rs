@@ -66,7 +66,8 @@ fn create(view: &View<'_>, ordinal: i64, plan: &mut Plan) {
         plan.wait(format!("claim {claim} is being deleted"));
     } else {
         claims::create_missing(view, ordinal, plan);
-        plan.writes.push(Write::create(&view.new_pod(ordinal)));
+        // An ordered set plans one pod at a time.
+        plan.writes.push(Write::create(&view.new_pod(ordinal)).independent());
         plan.note(view.set, "SuccessfulCreate", format!("Create Pod {name} in StatefulSet {set} successful"));
     }
 }
