@@ -2,6 +2,7 @@
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 
 /// A run of many trials.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -30,6 +31,15 @@ pub struct Run {
 }
 
 impl Run {
+    /// Adds another shard of the same campaign. The time becomes that of the slower one.
+    pub fn merge(&mut self, other: &Self) {
+        self.begun_unix_s = self.begun_unix_s.min(other.begun_unix_s);
+        self.took_s = self.took_s.max(other.took_s);
+        self.asked += other.asked;
+        self.seeds = Seeds::of(self.seeds.iter().chain(other.seeds.iter()).collect::<BTreeSet<u64>>());
+        self.interrupted |= other.interrupted;
+    }
+
     /// Returns the scenario and the arguments of the run, for reports.
     pub(crate) fn tried(&self) -> String {
         let scenario = format!(" --scenario {}", self.scenario);
@@ -86,6 +96,11 @@ impl Seeds {
             }
         }
         Self(ranges)
+    }
+
+    /// Returns the seeds in ascending order.
+    fn iter(&self) -> impl Iterator<Item = u64> {
+        self.0.iter().flat_map(|(first, last)| *first..=*last)
     }
 
     /// Returns whether the set contains this seed.

@@ -1,5 +1,6 @@
 //! The command line.
 
+use crate::shard::Shard;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, Parser, Subcommand, ValueEnum};
 pub use mutants::cli::{Backend, Mutants, Policy, jobs};
@@ -53,6 +54,8 @@ pub enum Command {
     Diff(Diff),
     /// Run trials for a given time, as the nightly CI job does
     Nightly(Nightly),
+    /// Make one report from the shards of a campaign
+    Merge(crate::merge::Arguments),
     /// Plant known bugs in a copy of the product, and check that the trials find them
     Mutants(Mutants),
     /// Kill, pause and restart real processes under load, and check their history
@@ -163,6 +166,9 @@ pub struct Run {
     /// First seed; without --seeds, the only one [default: 1]
     #[arg(long, value_name = "S")]
     pub seed: Option<u64>,
+    /// Run only share I of N of the seeds, counted from 0; `merge` combines the results
+    #[arg(long, value_name = "I/N")]
+    pub shard: Option<Shard>,
     /// Number of worker processes [default: one per core]
     #[arg(long, value_name = "J", value_parser = clap::value_parser!(u16).range(1..=1024))]
     pub jobs: Option<u16>,
@@ -368,6 +374,7 @@ pub struct Diff {
 Examples:
   cargo trial nightly --minutes 60
   cargo trial nightly --minutes 60 --seed 20260131           repeat the trials of an earlier night
+  cargo trial nightly --seed 20260131 --shard 0/4 --retry yesterday/failing.toml
   cargo trial nightly --minutes 240 --mutants 25 --out night
   cargo trial nightly --minutes 10 --scenario store,workloads/scenarios/blackout.toml
 
@@ -380,6 +387,12 @@ pub struct Nightly {
     /// Number to derive new seeds from, such as the date [default: random, and printed]
     #[arg(long, value_name = "S", value_parser = clap::value_parser!(u64).range(0..NIGHTS))]
     pub seed: Option<u64>,
+    /// Run only share I of N of the seeds, counted from 0; `merge` combines the results
+    #[arg(long, value_name = "I/N", requires = "seed")]
+    pub shard: Option<Shard>,
+    /// Also run the seeds in this file: the failing.toml of an earlier night
+    #[arg(long, value_name = "FILE")]
+    pub retry: Option<PathBuf>,
     /// Scenarios to run, with equal shares of the CPU time; `scripts` stands for generated scripts
     #[arg(long, value_name = "NAME|FILE.toml,...", value_delimiter = ',', default_values_t = ["store", "squall", "deployments", crate::search::NAME].map(String::from))]
     pub scenario: Vec<String>,
@@ -561,7 +574,11 @@ mod tests {
 
     #[test]
     fn wrong_usage_is_refused_with_code_2() {
-        let wrong: [&[&str]; 13] = [
+        let wrong: [&[&str]; 17] = [
+            &["run", "--shard", "4/4"],
+            &["run", "--shard", "0/0"],
+            &["scripts", "--shard", "1"],
+            &["nightly", "--shard", "0/2"],
             &["run", "--wrong"],
             &["run", "--seeds", "0"],
             &["bench", "--hosts", "3"],

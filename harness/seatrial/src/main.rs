@@ -5,6 +5,7 @@
 //! shrink -> pool of workers -> sim, checkers -> a smaller trial        replay, determinism, bench: one trial at a time
 //! why -> pool of workers: the same trial, another way from an instant on -> a bar per instant
 //! nightly -> canary, pool of workers -> reports of `run`              diff -> two logs, the first line that differs
+//! merge -> the shards of `run`, `scripts` or `nightly` -> one report
 //! mutants -> `run` of a build with planted bugs                          real -> processes -> checkers -> reports
 //! ```
 
@@ -20,6 +21,7 @@ mod interrupt;
 mod invocation;
 mod live;
 mod machine;
+mod merge;
 mod nightly;
 mod observe;
 mod operator;
@@ -33,6 +35,7 @@ mod run;
 #[cfg(test)]
 mod scan;
 mod search;
+mod shard;
 mod shrink;
 mod trial;
 mod why;
@@ -74,6 +77,7 @@ fn dispatch(command: Command) -> anyhow::Result<Exit> {
         Command::Why(arguments) => why::why(&arguments),
         Command::Diff(arguments) => diff::diff(&arguments),
         Command::Nightly(arguments) => nightly::nightly(&arguments),
+        Command::Merge(arguments) => merge::merge(&arguments),
         Command::Mutants(arguments) => mutants::mutants(&arguments).map(Exit::from),
         Command::Operator(arguments) => operator::operator(&arguments),
         Command::Real(arguments) => live::real(&arguments),

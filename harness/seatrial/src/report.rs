@@ -5,14 +5,65 @@
 //!                                                                           summary.md, index.html
 //! ```
 
+use crate::exit::Exit;
+use crate::output::Output;
 use crate::trial::BUILD;
+use crate::{MARKS, invocation};
 use anyhow::Context;
+use mutants::patch::STORE_FOLDERS;
 use record::Case;
 use reports::{Previous, Report, Run, Sample, Shrunk, Summary, Timeline, Trial};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 /// Maximum number of failed trials that are drawn: each takes about 200 kB of a page that phones open, too.
 const MAX_DRAWN: usize = 10;
+
+/// The results of trials with one configuration.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct Trials {
+    pub run: Run,
+    pub summary: Summary,
+    pub sample: Option<Sample>,
+}
+
+impl Trials {
+    /// Adds the trials of another shard.
+    pub fn merge(&mut self, other: Self) {
+        self.run.merge(&other.run);
+        self.summary.merge(&other.summary);
+        self.sample = self.sample.take().into_iter().chain(other.sample).min_by_key(|it| it.seed);
+    }
+
+    /// Returns the names of the files that the reported failures may have.
+    pub fn files(&self) -> BTreeSet<PathBuf> {
+        let seeds = self.summary.failing.values().flatten();
+        seeds.flat_map(|seed| ["json", "log", "toml"].map(|extension| format!("{seed}.{extension}").into())).collect()
+    }
+
+    /// Prints the summary, writes the report to `out` if that is given, and returns the exit code.
+    ///
+    /// # Errors
+    /// Fails if the report cannot be written.
+    pub fn conclude(&self, out: Option<&Path>, output: Output) -> anyhow::Result<Exit> {
+        let folder = out.map(|it| it.display().to_string()).unwrap_or_default();
+        let run = Run { program: Some(invocation::command().to_owned()), folder, ..self.run.clone() };
+        let mut summary = self.summary.clone();
+        let orchestrates = summary.clusters.is_some();
+        let expected =
+            MARKS.iter().filter(|(_, place)| orchestrates || STORE_FOLDERS.iter().any(|it| place.starts_with(it)));
+        summary.expect_marks(expected.map(|(text, _)| *text));
+        summary.leave_out_failover_if_short();
+        let headline = Report { run: &run, summary: &summary, previous: None }.headline();
+        output.summary(&summary, &headline, &|seed| run.replay(seed));
+        if let Some(out) = out {
+            let page = write(out, &run, &summary, self.sample.as_ref())?;
+            output.line(&format!("report: {}", page.display()));
+        }
+        Ok(if run.interrupted { Exit::of_some(&summary) } else { Exit::of(&summary) })
+    }
+}
 
 /// Writes the report of a run into its folder, each file completely or not at all. Returns the path of the page.
 ///
@@ -35,9 +86,17 @@ pub fn write(out: &Path, run: &Run, summary: &Summary, sample: Option<&Sample>) 
         (facts, report.json() + "\n"),
     ];
     for (path, text) in files {
-        record::write_whole(&path, text.as_bytes()).with_context(|| format!("cannot write {}", path.display()))?;
+        write_file(&path, &text)?;
     }
     Ok(page)
+}
+
+/// Writes a file completely or not at all.
+///
+/// # Errors
+/// Returns errors of the file system.
+pub fn write_file(path: &Path, text: &str) -> anyhow::Result<()> {
+    record::write_whole(path, text.as_bytes()).with_context(|| format!("cannot write {}", path.display()))
 }
 
 /// Returns the timeline of a failed trial from the files that its worker left, or `None` if somebody has removed them.

@@ -14,13 +14,14 @@ use crate::exit::Exit;
 use crate::output::Output;
 use crate::pool::{self, CpuTime, JobResult, WorkerPool};
 use crate::progress::Progress;
+use crate::report::Trials;
+use crate::shard::{self, Campaign, Results};
 use crate::trial::{self, BUILD, CRASH, Clock, JudgedTrial};
-use crate::{MARKS, both, interrupt, machine, report};
+use crate::{both, interrupt, machine};
 use anyhow::Context;
 use mutants::RunSummary;
-use mutants::patch::STORE_FOLDERS;
 use record::{Config, Record};
-use reports::{Report, Run as Asked, Sample, Seeds, Summary};
+use reports::{Sample, Seeds, Summary};
 use serde::{Deserialize, Serialize};
 use sim::DiskLies;
 use std::collections::{BTreeMap, BTreeSet};
@@ -115,11 +116,13 @@ pub fn tried(
     out: &Path,
     stop: &'static AtomicBool,
 ) -> anyhow::Result<(Exit, BTreeMap<u64, TrialResult>)> {
-    let seeds = arguments.seeds();
+    shard::begin(out)?;
+    let seeds = arguments.seeds().filter(|seed| arguments.shard.unwrap_or_default().has(*seed));
+    let (first, asked) = (seeds.clone().next(), seeds.clone().count() as u64);
     let program = machine::this_program()?;
     let worker = || machine::worker(&program, "worker");
     let begun = RunStart::now();
-    let mut progress = Progress::of(seeds.end - seeds.start, "trials");
+    let mut progress = Progress::of(asked, "trials");
     let (mut results, mut situations) = (BTreeMap::new(), BTreeSet::new());
     let pool = WorkerPool { slots: cli::jobs(arguments.jobs), hung_after: hung_after(config), stop };
     let cpu_time = CpuTime::default();
@@ -127,8 +130,8 @@ pub fn tried(
     let for_board = arguments.brief.is_some();
     let output = Output::of(arguments.json, arguments.verbose);
     let mut announced = BTreeSet::new();
-    let job = |seed| Job { for_board, sample: seed == seeds.start && !for_board, ..Job::of_seed(config, seed, out) };
-    let jobs = seeds.clone().map(|seed| (seed, job(seed)));
+    let job = |seed| Job { for_board, sample: Some(seed) == first && !for_board, ..Job::of_seed(config, seed, out) };
+    let jobs = seeds.map(|seed| (seed, job(seed)));
     pool::run_metered(worker, pool, &cpu_time, jobs, |seed, done| {
         progress.step();
         let has_died = matches!(done, JobResult::Died(_));
@@ -149,15 +152,21 @@ pub fn tried(
     })
     .context("cannot start a worker")?;
     progress.end();
-    let asked = seeds.end - seeds.start;
+    let mut trials = begun.trials(config, &results);
+    trials.run.asked = asked;
     // A signal that came after the last trial interrupted nothing.
-    let interrupted = stop.load(Ordering::Relaxed) && (results.len() as u64) < asked;
-    let asked = Asked { asked, interrupted, ..begun.asked(config, out, &results) };
+    trials.run.interrupted = stop.load(Ordering::Relaxed) && (results.len() as u64) < asked;
     if let Some(path) = &arguments.brief {
         brief(path, situations.len() as u64, &results, &cpu_time)?;
     }
-    let out = arguments.brief.is_none().then_some(out);
-    Ok((conclude(out, output, &asked, &results)?, results))
+    let mut exit = trials.conclude(arguments.brief.is_none().then_some(out), output)?;
+    if let Some(shard) = arguments.shard.filter(|_| !trials.run.interrupted) {
+        let all = arguments.seeds();
+        let description = format!("run --seed {} --seeds {}{}", all.start, all.end - all.start, trials.run.setting);
+        let campaign = Campaign::new(description, &(config, arguments.until_failure));
+        exit = shard::finish(out, shard, campaign, Results::Run(Box::new(trials)), exit)?;
+    }
+    Ok((exit, results))
 }
 
 /// The start of a run.
@@ -173,20 +182,21 @@ impl RunStart {
         Self { unix_s: machine::unix_s(), clock: Clock::begin() }
     }
 
-    /// Describes for the report what has run since then, assuming that nothing else was requested.
-    pub fn asked(self, config: &Config, out: &Path, results: &BTreeMap<u64, TrialResult>) -> Asked {
-        Asked {
+    /// Adds up the results of the trials since then, assuming that no others were requested.
+    pub fn trials(self, config: &Config, results: &BTreeMap<u64, TrialResult>) -> Trials {
+        let run = reports::Run {
             scenario: config.scenario.clone(),
             setting: trial::setting_words(config),
             build: BUILD.to_owned(),
-            program: Some(crate::invocation::command().to_owned()),
-            folder: out.display().to_string(),
             begun_unix_s: self.unix_s,
             took_s: trial::seconds(self.clock.now_ns()),
             asked: results.len() as u64,
             seeds: Seeds::of(results.keys().copied()),
-            interrupted: false,
-        }
+            ..reports::Run::default()
+        };
+        let mut summary = Summary::default();
+        results.values().for_each(|result| summary.merge(&result.summary));
+        Trials { run, summary, sample: results.values().find_map(|result| result.sample.clone()) }
     }
 }
 
@@ -209,33 +219,6 @@ fn brief(path: &Path, situations: u64, results: &BTreeMap<u64, TrialResult>, cpu
 pub fn hung_after(config: &Config) -> Duration {
     let pods = config.cluster.as_ref().map_or(0, |cluster| cluster.pods);
     Duration::from_secs(300) + Duration::from_secs(10) * pods
-}
-
-/// Adds up the workers' answers, and prints the summary. Writes the report to `out`, if given.
-///
-/// # Errors
-/// Fails if the report cannot be written.
-pub fn conclude(
-    out: Option<&Path>,
-    output: Output,
-    asked: &Asked,
-    results: &BTreeMap<u64, TrialResult>,
-) -> anyhow::Result<Exit> {
-    let mut summary = Summary::default();
-    results.values().for_each(|told| summary.merge(&told.summary));
-    let orchestrates = summary.clusters.is_some();
-    let expected =
-        MARKS.iter().filter(|(_, place)| orchestrates || STORE_FOLDERS.iter().any(|it| place.starts_with(it)));
-    summary.expect_marks(expected.map(|(text, _)| *text));
-    summary.leave_out_failover_if_short();
-    let headline = Report { run: asked, summary: &summary, previous: None }.headline();
-    output.summary(&summary, &headline, &|seed| asked.replay(seed));
-    if let Some(out) = out {
-        let sample = results.values().find_map(|told| told.sample.as_ref());
-        let page = report::write(out, asked, &summary, sample)?;
-        output.line(&format!("report: {}", page.display()));
-    }
-    Ok(if asked.interrupted { Exit::of_some(&summary) } else { Exit::of(&summary) })
 }
 
 /// Returns the result of a trial whose worker did not answer.

@@ -36,7 +36,8 @@ pub struct Shrunk {
 /// The timeline of a trial that held. Its worker draws it, because such a trial leaves no record.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Sample {
-    seed: u64,
+    /// Seed of the trial.
+    pub seed: u64,
     html: String,
 }
 

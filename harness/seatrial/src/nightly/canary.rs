@@ -78,8 +78,7 @@ pub fn sing(out: &Path) -> anyhow::Result<Result<String, String>> {
     if let Some(why) = died {
         return Ok(Err(format!("the canary's worker did not respond: {why}")));
     }
-    let asked = begun.asked(&config, out, &results);
-    let exit = run::conclude(Some(out), Output::Verdict, &asked, &results)?;
+    let exit = begun.trials(&config, &results).conclude(Some(out), Output::Verdict)?;
     Ok(heard(&results, exit, out))
 }
 

@@ -6,30 +6,34 @@
 //! generated scripts ------------------------------> the report of `scripts`                      in DIR/scripts
 //! known seeds, then fresh ones of each scenario --> pool -> per scenario: the report of `run`    in DIR/SCENARIO
 //! a sample of the mutants, if asked for ----------> board
-//!                                                     '-> nightly.json, summary.md in DIR, exit code
+//!                                                     '-> nightly.json, summary.md, failing.toml in DIR, exit code
 //! ```
 //!
 //! **Invariant:** scenarios get equal shares of the CPU time, whatever their trials cost
 //! (`the_scenario_that_has_had_least_is_next`).
 
 mod canary;
+mod known;
 mod report;
+mod results;
+
+pub use results::Night;
 
 use crate::cli::{self, NIGHTS, Nightly, Setting};
 use crate::exit::Exit;
 use crate::output::Output;
 use crate::pool::{self, JobResult, WorkerPool};
 use crate::run::{self, Job, RunStart, TrialResult};
+use crate::shard::{self, Campaign, Results, Shard};
 use crate::{interrupt, machine, search, trial};
 use anstream::println;
 use anyhow::Context;
+use known::Known;
+use mutants::SearchLimits;
 use mutants::cli::MUTANT_BUDGET_S;
-use mutants::{BoardSummary, SearchLimits};
-use record::{Config, Guarantee, Scope};
+use record::Config;
 use report::Report;
-use reports::{Summary, VACUOUS_FROM};
 use rt::lock;
-use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::ops::ControlFlow;
@@ -37,35 +41,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Seeds that have failed before, each with the reason to try it again every night.
-const KNOWN: &str = include_str!("../../regressions.toml");
-
 /// Distance between the fresh seeds of two successive nights: more than a night can run.
 const SEEDS_PER_NIGHT: u64 = 1 << 20;
 
 /// Minimum time for starting another mutant, which takes minutes to build.
 const LEAST_FOR_A_MUTANT: Duration = Duration::from_secs(240);
-
-/// A seed of [`KNOWN`].
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Known {
-    scenario: String,
-    seed: u64,
-    /// The bug behind it, for people.
-    reason: String,
-}
-
-fn known() -> anyhow::Result<Vec<Known>> {
-    #[derive(Deserialize)]
-    #[serde(deny_unknown_fields)]
-    struct File {
-        #[serde(default)]
-        known: Vec<Known>,
-    }
-    let file: File = toml::from_str(KNOWN).context("harness/seatrial/regressions.toml is damaged")?;
-    Ok(file.known)
-}
 
 /// Runs trials for the given time, and prints the results.
 ///
@@ -73,90 +53,55 @@ fn known() -> anyhow::Result<Vec<Known>> {
 /// Fails if the machine cannot start workers or write files.
 pub fn nightly(arguments: &Nightly) -> anyhow::Result<Exit> {
     let (begun, since, stop) = (Instant::now(), RunStart::now(), interrupt::listen());
-    let mut scenarios = Vec::new();
-    // Each scenario counts once, however often it is named.
-    let names: BTreeSet<&str> = arguments.scenario.iter().map(String::as_str).collect();
-    for &scenario in names.iter().filter(|it| **it != search::NAME) {
-        match trial::config(&Setting { scenario: scenario.to_owned(), ..Setting::default() }) {
-            Ok(config) => scenarios.push(ScenarioTrials::new(config)),
-            Err(why) => {
-                eprintln!("error: {why}");
-                return Ok(Exit::USAGE);
-            }
+    let Nightly { minutes, out, .. } = arguments;
+    let seed = arguments.seed.map_or_else(drawn, Ok)?;
+    let whole = Duration::from_secs(minutes * 60);
+    let for_trials = whole - whole * u32::from(arguments.mutants) / 100;
+    let mut schedule = match Schedule::new(arguments, seed, begun + for_trials) {
+        Ok(schedule) => schedule,
+        Err(error) => {
+            eprintln!("error: {error:#}");
+            return Ok(Exit::USAGE);
         }
-    }
-    let night = match arguments.seed {
-        Some(seed) => seed,
-        None => drawn()?,
     };
+    let has_scripts = arguments.scenario.iter().any(|it| it == search::NAME);
+    let for_scripts = has_scripts.then(|| for_trials / (schedule.scenarios.len() as u32 + 1));
+    let configs: Vec<&Config> = schedule.scenarios.iter().map(|it| &it.config).collect();
+    let inputs = (configs, has_scripts, &schedule.known, arguments.mutants);
+    let campaign = Campaign::new(format!("nightly --seed {seed} --minutes {minutes}"), &inputs);
+    let known_scripts = schedule.restrict(arguments.shard.unwrap_or_default());
+
     machine::warn_if_unoptimised();
-    println!(
-        "seed {night}; repeat this run with: {} nightly --seed {night} --minutes {}",
-        crate::invocation::command(),
-        arguments.minutes
-    );
-    let whole = Duration::from_secs(arguments.minutes * 60);
-    let for_mutants = whole * u32::from(arguments.mutants) / 100;
-    fs::create_dir_all(&arguments.out).with_context(|| format!("cannot create {}", arguments.out.display()))?;
-    let mut report = Report::new(night);
-
+    let share = arguments.shard.map(|it| format!(" --shard {it}")).unwrap_or_default();
+    println!("seed {seed}; repeat this run with: {} {}{share}", crate::invocation::command(), campaign.description);
+    fs::create_dir_all(out).with_context(|| format!("cannot create {}", out.display()))?;
+    shard::begin(out)?;
     println!("running the canary, which must fail:");
-    report.canary = canary::sing(&arguments.out.join("canary"))?;
-    if let Err(why) = &report.canary {
-        println!("THE CANARY DID NOT FAIL: {why}; no result of this testbed can be trusted");
-        report.write(&arguments.out)?;
-        return Ok(Exit::FAILED);
-    }
+    let report = Report { canary: canary::sing(&out.join("canary"))?, ..Report::new(seed) };
     // If something ends this command early, the report on disk is that of a failed night.
-    report.write(&arguments.out)?;
-
-    if names.contains(search::NAME) {
-        let share = (whole - for_mutants) / names.len() as u32;
-        report.scripts = Some(search::for_a_time(arguments, night * SEEDS_PER_NIGHT, share, stop)?);
-    }
-    let mut schedule = Schedule { night, scenarios, known: known()?, deadline: begun + whole - for_mutants };
-    schedule.add_courses_of_known_seeds()?;
-    let mut merged = Summary::default();
-    let mut untried = false;
-    for trials in run_all(arguments, schedule, stop)? {
-        untried |= trials.results.is_empty();
-        conclude(arguments, since, &trials)?;
-        let summary = trials.summary();
-        merged.merge(&summary);
-        report.scenarios.push(report::Scenario::of(&trials.config.scenario, &summary, trials.spent_ns));
-    }
-    let interrupted = stop.load(Ordering::Relaxed);
-    let mut exit = if interrupted { Exit::of_some(&merged) } else { exit_of(&merged) };
-    if exit == Exit::HELD && untried {
-        // A scenario that had no time for a trial has not held.
-        exit = Exit::VACUOUS;
-    }
-    if matches!(exit, Exit::HELD | Exit::VACUOUS | Exit::INTERRUPTED) {
-        exit = report.scripts.as_ref().map(search::Report::exit).filter(|it| *it != Exit::HELD).unwrap_or(exit);
-    }
-    if arguments.mutants > 0 && !interrupted {
-        let rows = sample(night, arguments.jobs, begun + whole)?;
-        let score = BoardSummary::of(&rows);
-        if exit == Exit::HELD && !score.good() {
-            exit = Exit::SAFETY;
+    report.write(out)?;
+    let mut night = match report.canary {
+        Ok(canary) => Night { seed, canary, ..Night::default() },
+        Err(why) => {
+            println!("THE CANARY DID NOT FAIL: {why}; no result of this testbed can be trusted");
+            return Ok(Exit::FAILED);
         }
-        report.mutants = Some((score, rows));
-    }
-    report.exit = exit;
-    report.write(&arguments.out)?;
-    println!("{}", report.text());
-    Ok(exit)
-}
+    };
 
-/// Returns the exit code for all trials together. If only few of them had an orchestrator, its own guarantees may
-/// remain untested, however many stores were tried.
-fn exit_of(merged: &Summary) -> Exit {
-    let few_clusters = merged.clusters.is_some_and(|clusters| clusters.trials < VACUOUS_FROM);
-    let of_a_store = |id: &Guarantee| id.guaranteed().scope == Scope::Store;
-    match Exit::of(merged) {
-        Exit::VACUOUS if few_clusters && !merged.vacuous().iter().any(of_a_store) => Exit::HELD,
-        exit => exit,
+    if has_scripts || !known_scripts.is_empty() {
+        night.scripts = Some(search::for_a_night(arguments, known_scripts, seed * SEEDS_PER_NIGHT, for_scripts, stop)?);
     }
+    for it in run_all(arguments, schedule, stop)? {
+        night.add(since.trials(&it.config, &it.results), it.spent_ns);
+    }
+    night.report_scenarios(out, Output::of(false, arguments.verbose))?;
+    let interrupted = stop.load(Ordering::Relaxed);
+    if arguments.mutants > 0 && !interrupted {
+        night.mutants = Some(sample(arguments, seed, begun + whole)?);
+    }
+    let exit = night.conclude(out, interrupted)?;
+    let Some(shard) = arguments.shard.filter(|_| !interrupted) else { return Ok(exit) };
+    shard::finish(out, shard, campaign, Results::Nightly(night), exit)
 }
 
 /// Returns a random number.
@@ -171,7 +116,7 @@ fn drawn() -> anyhow::Result<u64> {
 /// The trials of one scenario.
 struct ScenarioTrials {
     config: Config,
-    /// Number of fresh seeds handed out so far.
+    /// Number of fresh seeds handed out so far, or left to other shards.
     fresh: u64,
     /// True if it gets fresh seeds, not only known ones.
     goes_on: bool,
@@ -181,36 +126,60 @@ struct ScenarioTrials {
 }
 
 impl ScenarioTrials {
-    fn new(config: Config) -> Self {
-        Self { config, fresh: 0, goes_on: true, spent_ns: 0, results: BTreeMap::new() }
-    }
-
-    fn summary(&self) -> Summary {
-        let mut summary = Summary::default();
-        self.results.values().for_each(|told| summary.merge(&told.summary));
-        summary
+    fn new(scenario: &str) -> anyhow::Result<Self> {
+        let setting = Setting { scenario: scenario.to_owned(), ..Setting::default() };
+        let config = trial::config(&setting).map_err(anyhow::Error::msg)?;
+        Ok(Self { config, fresh: 0, goes_on: true, spent_ns: 0, results: BTreeMap::new() })
     }
 }
 
 /// The choice of the next trial, until the night is over.
 struct Schedule {
     night: u64,
+    shard: Shard,
     scenarios: Vec<ScenarioTrials>,
     known: Vec<Known>,
     deadline: Instant,
 }
 
 impl Schedule {
-    /// Adds the scenarios of known seeds that get no fresh ones tonight.
-    fn add_courses_of_known_seeds(&mut self) -> anyhow::Result<()> {
-        for Known { scenario, .. } in &self.known {
-            if !self.scenarios.iter().any(|trials| trials.config.scenario == *scenario) {
-                let setting = Setting { scenario: scenario.clone(), ..Setting::default() };
-                let config = trial::config(&setting).map_err(anyhow::Error::msg)?;
-                self.scenarios.push(ScenarioTrials { goes_on: false, ..ScenarioTrials::new(config) });
+    /// Returns the schedule of the whole campaign.
+    fn new(arguments: &Nightly, night: u64, deadline: Instant) -> anyhow::Result<Self> {
+        // Each scenario counts once, however often it is named.
+        let names: BTreeSet<&str> = arguments.scenario.iter().map(String::as_str).collect();
+        let scenarios = names.into_iter().filter(|it| *it != search::NAME).map(ScenarioTrials::new);
+        let scenarios = scenarios.collect::<anyhow::Result<_>>()?;
+        Ok(Self {
+            night,
+            shard: Shard::default(),
+            scenarios,
+            known: known::read(arguments.retry.as_deref())?,
+            deadline,
+        })
+    }
+
+    /// Restricts the schedule to a shard, and adds the scenarios of known seeds that get no fresh ones. Returns the
+    /// known seeds of scripts.
+    fn restrict(&mut self, shard: Shard) -> Vec<u64> {
+        self.shard = shard;
+        let mut scripts = Vec::new();
+        for known in std::mem::take(&mut self.known).into_iter().filter(|it| shard.has(it.seed)) {
+            if known.scenario == search::NAME {
+                scripts.push(known.seed);
+                continue;
+            }
+            match ScenarioTrials::new(&known.scenario) {
+                Ok(trials) => {
+                    self.known.push(Known { scenario: trials.config.scenario.clone(), ..known });
+                    if self.scenarios.iter().all(|it| it.config.scenario != trials.config.scenario) {
+                        self.scenarios.push(ScenarioTrials { goes_on: false, ..trials });
+                    }
+                }
+                // A scenario that was renamed since its seed failed must not stop every later night.
+                Err(why) => eprintln!("warning: skipping seed {} of {}: {why}", known.seed, known.scenario),
             }
         }
-        Ok(())
+        scripts
     }
 
     /// Returns the next trial: the position of its scenario, and its seed. `waiting` is the number of running trials by
@@ -225,8 +194,9 @@ impl Schedule {
         }
         let at = least_served(&self.scenarios, waiting)?;
         let trials = &mut self.scenarios[at];
-        trials.fresh += 1;
-        Some((at, self.night.wrapping_mul(SEEDS_PER_NIGHT).wrapping_add(trials.fresh)))
+        let first = self.night * SEEDS_PER_NIGHT;
+        trials.fresh = (trials.fresh + 1..).find(|it| self.shard.has(first + it))?;
+        Some((at, first + trials.fresh))
     }
 }
 
@@ -297,27 +267,15 @@ fn run_all(arguments: &Nightly, schedule: Schedule, stop: &AtomicBool) -> anyhow
     Ok(state.into_inner().unwrap_or_else(PoisonError::into_inner).schedule.scenarios)
 }
 
-/// Writes the report of one scenario's trials, as `run` does.
-fn conclude(arguments: &Nightly, begun: RunStart, trials: &ScenarioTrials) -> anyhow::Result<()> {
-    println!("\n{}:", trials.config.scenario);
-    if trials.results.is_empty() {
-        println!("no time was left for a trial; increase --minutes");
-        return Ok(());
-    }
-    let out = arguments.out.join(folder(&trials.config.scenario));
-    let asked = begun.asked(&trials.config, &out, &trials.results);
-    run::conclude(Some(&out), Output::of(false, arguments.verbose), &asked, &trials.results).map(drop)
-}
-
 /// Returns the folder for a scenario's report: the scenario's name, or the path of its file in one word.
 fn folder(scenario: &str) -> String {
     scenario.replace(['/', '\\'], "_")
 }
 
 /// Tries mutants for as long as there is time, in an order that is derived from the night's number.
-fn sample(night: u64, jobs: Option<u16>, until: Instant) -> anyhow::Result<Vec<mutants::Row>> {
-    let mut rows = Vec::new();
-    for name in shuffled(mutants::names()?, night) {
+fn sample(arguments: &Nightly, night: u64, until: Instant) -> anyhow::Result<Vec<mutants::Row>> {
+    let (jobs, shard, mut rows) = (arguments.jobs, arguments.shard.unwrap_or_default(), Vec::new());
+    for (_, name) in (0..).zip(shuffled(mutants::names()?, night)).filter(|(at, _)| shard.has(*at)) {
         let left = until.saturating_duration_since(Instant::now());
         if left < LEAST_FOR_A_MUTANT {
             break;
@@ -350,14 +308,12 @@ mod tests {
     const SECOND_NS: u64 = 1_000_000_000;
 
     fn trials(scenario: &str) -> ScenarioTrials {
-        ScenarioTrials::new(
-            trial::config(&Setting { scenario: scenario.into(), ..Setting::default() }).expect("there is one"),
-        )
+        ScenarioTrials::new(scenario).expect("there is one")
     }
 
     fn told() -> TrialResult {
         TrialResult {
-            summary: Summary::default(),
+            summary: reports::Summary::default(),
             failed: BTreeSet::new(),
             headline: None,
             log_hash: 0,
@@ -399,46 +355,27 @@ mod tests {
     #[test]
     fn known_seeds_are_tried_even_if_there_is_no_time_and_fresh_ones_differ_from_night_to_night() {
         let now = Instant::now();
-        let known = vec![Known { scenario: "calm".into(), seed: 450, reason: "a test".into() }];
-        let mut schedule = Schedule { night: 3, scenarios: vec![trials("store")], known, deadline: now };
-        schedule.add_courses_of_known_seeds().expect("there is such a scenario");
-        assert_eq!(schedule.next(&[0, 0], now), Some((1, 450)));
-        assert_eq!(schedule.next(&[0, 0], now), None);
-        let seeds = |night| {
-            let deadline = now + Duration::from_secs(1);
-            let mut schedule = Schedule { night, scenarios: vec![trials("store")], known: vec![], deadline };
-            (0..50).map(|_| schedule.next(&[0], now).expect("there is time").1).collect::<BTreeSet<u64>>()
+        let schedule = |night, known, deadline| Schedule {
+            night,
+            shard: Shard::default(),
+            scenarios: vec![trials("store")],
+            known,
+            deadline,
         };
-        assert_eq!(seeds(3).len(), 50);
-        assert!(seeds(3).is_disjoint(&seeds(4)));
-        assert_eq!(seeds(3), seeds(3));
-    }
-
-    #[test]
-    fn what_few_orchestrators_did_not_test_is_no_failure_of_a_night() {
-        let mut merged = Summary { trials: VACUOUS_FROM + 5, ..Summary::default() };
-        for guaranteed in record::GUARANTEES.iter().filter(|it| it.scope == Scope::Store) {
-            merged.guarantees.entry(guaranteed.id).or_default().tested = 1;
-        }
-        merged.clusters.get_or_insert_default().trials = 5;
-        assert_eq!((Exit::of(&merged), exit_of(&merged)), (Exit::VACUOUS, Exit::HELD));
-        merged.clusters.get_or_insert_default().trials = VACUOUS_FROM;
-        assert_eq!(exit_of(&merged), Exit::VACUOUS);
-        merged.clusters.get_or_insert_default().trials = 5;
-        merged.guarantees.remove(&Guarantee::C1);
-        assert_eq!(exit_of(&merged), Exit::VACUOUS, "stores were tried often enough");
-        merged.crashed = 1;
-        assert_eq!(exit_of(&merged), Exit::CRASH);
-    }
-
-    #[test]
-    fn every_known_seed_has_a_scenario_and_a_reason() {
-        let all = known().expect("the file can be read");
-        assert!(!all.is_empty());
-        for Known { scenario, seed, reason } in all {
-            assert!(sim::scenario(&scenario).is_some(), "seed {seed}: {scenario}");
-            assert!(reason.trim().len() > 20, "seed {seed} of {scenario} is here for no reason");
-        }
+        let known = [("calm", 450), ("calm", 451), ("renamed", 2), ("scripts", 4)];
+        let known = known.map(|(scenario, seed)| Known { scenario: scenario.into(), seed, reason: "a test".into() });
+        let mut late = schedule(3, known.into(), now);
+        assert_eq!(late.restrict(Shard { index: 0, count: 2 }), [4]);
+        assert_eq!(late.next(&[0, 0], now), Some((1, 450)));
+        assert_eq!(late.next(&[0, 0], now), None);
+        let seeds = |night, index, count| {
+            let mut schedule = schedule(night, vec![], now + Duration::from_secs(1));
+            schedule.restrict(Shard { index, count });
+            (0..50 / count).map(|_| schedule.next(&[0], now).expect("there is time").1).collect::<BTreeSet<u64>>()
+        };
+        assert_eq!(seeds(3, 0, 1).len(), 50);
+        assert!(seeds(3, 0, 1).is_disjoint(&seeds(4, 0, 1)));
+        assert_eq!(seeds(3, 0, 1), &seeds(3, 0, 2) | &seeds(3, 1, 2));
     }
 
     #[test]

@@ -1,14 +1,17 @@
 //! The report of a night: for the terminal, as JSON for machines, and as Markdown for a page of CI.
 
 use crate::exit::Exit;
+use crate::report::write_file;
 use crate::trial;
-use anyhow::Context;
 use mutants::{BoardSummary, Row};
-use reports::Summary;
+use reports::{Finding, Seeds, Summary};
 use serde::Serialize;
 use std::path::Path;
 
-/// The results of a night.
+/// Limit on the ranges of seeds that the page names for one kind of failure.
+const NAMED_SEEDS: usize = 10;
+
+/// The report of a night.
 #[derive(Debug, Serialize)]
 pub struct Report {
     /// Number from which its seeds are derived.
@@ -37,6 +40,8 @@ pub struct Scenario {
     failures: Vec<String>,
     /// Seeds whose process died or hung, or that gave two different runs.
     lost_seeds: Vec<u64>,
+    /// The failures, grouped by guarantee.
+    findings: Vec<Finding>,
 }
 
 impl Scenario {
@@ -52,6 +57,7 @@ impl Scenario {
             simulated_s: trial::seconds(summary.simulated_ns),
             failures: failures.map(|it| format!("seed {}: {}: {}", it.seed, it.what, it.text)).collect(),
             lost_seeds: summary.lost_seeds.iter().copied().collect(),
+            findings: summary.findings(),
         }
     }
 }
@@ -68,12 +74,8 @@ impl Report {
     /// # Errors
     /// Returns errors of the file system.
     pub fn write(&self, out: &Path) -> anyhow::Result<()> {
-        let json = serde_json::to_vec_pretty(self)?;
-        for (name, content) in [("nightly.json", json), ("summary.md", self.markdown().into_bytes())] {
-            let path = out.join(name);
-            record::write_whole(&path, &content).with_context(|| format!("cannot write {}", path.display()))?;
-        }
-        Ok(())
+        write_file(&out.join("nightly.json"), &serde_json::to_string_pretty(self)?)?;
+        write_file(&out.join("summary.md"), &self.markdown())
     }
 
     /// Formats the report for a terminal.
@@ -111,6 +113,13 @@ impl Report {
             let Scenario { name, trials, held, crashed, cpu_s, simulated_s, .. } = it;
             format!("| {name} | {trials} | {held} | {crashed} | {cpu_s:.1} | {simulated_s:.0} |")
         }));
+        lines.push(String::new());
+        for it in &self.scenarios {
+            lines.extend(it.findings.iter().map(|finding| {
+                let seeds = Seeds::of(finding.seeds.iter().copied()).named(NAMED_SEEDS);
+                format!("- {}: {} in {} of {} trials; seeds: {seeds}", it.name, finding.what, finding.trials, it.trials)
+            }));
+        }
         lines.push(String::new());
         for it in &self.scenarios {
             lines.extend(it.failures.iter().map(|failure| format!("- {}, {}", it.name, failure.replace('\n', " "))));
@@ -169,6 +178,7 @@ mod tests {
         let page = report.markdown();
         for line in [
             "| store | 1 | 0 | 1 | 1.5 | 0 |",
+            "- store: crash in 1 of 1 trials; seeds: 9",
             "- store, seed 3: C2: lost 17",
             "- store, seed 9: crashed or not deterministic",
         ] {

@@ -130,6 +130,15 @@ pub struct Failure {
     pub detail: String,
 }
 
+impl Failure {
+    /// Returns the names of the files for its shrunk script, and for that script's kubectl commands.
+    pub fn files(&self) -> [PathBuf; 2] {
+        let Self { case, cause, .. } = self;
+        let name = format!("{}-{}-{cause}", case.oracle, case.seed).replace(|it: char| !it.is_alphanumeric(), "-");
+        ["yaml", "sh"].map(|extension| format!("{name}.{extension}").into())
+    }
+}
+
 /// A case to check.
 #[derive(Serialize, Deserialize)]
 pub struct Check {

@@ -15,7 +15,9 @@ use crate::exit::Exit;
 use crate::output::Output;
 use crate::pool::{self, CpuTime, JobResult, WorkerPool};
 use crate::progress::Progress;
-use crate::{cli, interrupt, invocation, machine, trial};
+use crate::report::write_file;
+use crate::shard::{self, Campaign, Results, Shard};
+use crate::{cli, interrupt, machine, trial};
 use anstream::{print, println};
 use anyhow::Context;
 use case::{Case, Check, Checked, Failure, Job, Oracle};
@@ -60,6 +62,9 @@ pub struct Scripts {
     /// Number of seeds [default: 20, or 1 with --seed, or all scripts of a file, or as many as fit into --seconds]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=MAX_COUNT))]
     count: Option<u64>,
+    /// Run only share I of N of the seeds, counted from 0; `merge` combines the results
+    #[arg(long, value_name = "I/N", conflicts_with_all = ["case", "print"])]
+    shard: Option<Shard>,
     /// Wall-clock time after which no further script starts
     #[arg(long, value_name = "T", value_parser = clap::value_parser!(u64).range(1..))]
     seconds: Option<u64>,
@@ -126,7 +131,7 @@ pub fn command(arguments: &Scripts) -> anyhow::Result<Exit> {
             return Ok(Exit::USAGE);
         }
     };
-    let Some(form) = arguments.print else { return Ok(search.run(interrupt::listen())?.exit()) };
+    let Some(form) = arguments.print else { return search.judge() };
     let oracle = search.cases().take(Oracle::ALL.len()).map(|it| it.oracle).max();
     for case in search.cases().filter(|it| Some(it.oracle) == oracle) {
         let script = search.script(&case)?;
@@ -142,20 +147,29 @@ pub fn command(arguments: &Scripts) -> anyhow::Result<Exit> {
     Ok(Exit::HELD)
 }
 
-/// Plays generated scripts for a time, for `nightly`.
+/// Plays generated scripts for `nightly`: those of `known` seeds, and if a time is given, those from `seed` on.
 ///
 /// # Errors
 /// Fails if the machine cannot start workers or write files.
-pub fn for_a_time(nightly: &cli::Nightly, seed: u64, time: Duration, stop: &AtomicBool) -> anyhow::Result<Report> {
+pub fn for_a_night(
+    nightly: &cli::Nightly,
+    known: Vec<u64>,
+    seed: u64,
+    time: Option<Duration>,
+    stop: &AtomicBool,
+) -> anyhow::Result<Report> {
     let arguments = Scripts {
         seed: Some(seed),
-        seconds: Some(time.as_secs()),
+        seconds: time.map(|it| it.as_secs()),
+        shard: nightly.shard,
         disturbances: sim::disturb::DEFAULT_LIMIT,
         jobs: nightly.jobs,
         out: nightly.out.join(NAME),
         ..Scripts::default()
     };
-    Search::new(&arguments)?.run(stop)
+    let search = Search::new(&arguments)?;
+    let seeds = if time.is_some() { search.seeds.clone() } else { seed..seed };
+    Search { known, seeds, ..search }.run(stop)
 }
 
 struct Search<'a> {
@@ -163,6 +177,8 @@ struct Search<'a> {
     /// The scripts of `--file`, if it is given.
     file: Vec<Script>,
     oracles: Vec<Oracle>,
+    /// Seeds that have failed before. They come first, and the time limit does not apply to them.
+    known: Vec<u64>,
     seeds: Range<u64>,
     /// The number of recordings to choose from.
     recordings: u64,
@@ -202,7 +218,7 @@ impl<'a> Search<'a> {
         };
         let first = case.map(|it| it.seed).or(arguments.seed).unwrap_or(1);
         let end = first.checked_add(count).context("the seed is too large; choose a smaller one")?;
-        let search = Self { arguments, file, oracles, seeds: first..end, recordings };
+        let search = Self { arguments, file, oracles, known: Vec::new(), seeds: first..end, recordings };
         if search.cases().next().is_none() {
             anyhow::ensure!(search.file.is_empty(), "the scripts of a file have no recordings; choose another oracle");
             anyhow::bail!("there is no recording {first}; their numbers are 1 to {recordings}");
@@ -217,48 +233,50 @@ impl<'a> Search<'a> {
         })
     }
 
-    /// Returns the command that runs a case, with the script of a file if one is given.
-    fn repeat(&self, file: Option<&Path>, case: &Case) -> String {
-        let (flag, path) = match case.oracle {
-            Oracle::Kubernetes => ("recordings", self.arguments.recordings.as_deref()),
-            Oracle::Rest | Oracle::Disturbance => ("file", file),
-        };
-        let source = path.map(|it| format!(" --{flag} {}", reports::quoted(&it.to_string_lossy()))).unwrap_or_default();
-        format!("{} scripts{source} --case {}", invocation::command(), reports::quoted(&case.to_string()))
-    }
-
     fn cases(&self) -> impl Iterator<Item = Case> + Send {
         let disturbance = || self.arguments.case.as_ref().and_then(|it| it.disturbance.clone());
         let of_seed =
             move |seed| self.oracles.iter().map(move |&oracle| Case { oracle, seed, disturbance: disturbance() });
         let exists = |it: &Case| it.oracle != Oracle::Kubernetes || (1..=self.recordings).contains(&it.seed);
-        self.seeds.clone().flat_map(of_seed).filter(exists)
+        let fresh = self.seeds.clone().filter(|seed| !self.known.contains(seed));
+        self.known.iter().copied().chain(fresh).flat_map(of_seed).filter(exists)
+    }
+
+    /// Runs all cases, leaves the results of a shard for `merge`, and returns the exit code.
+    fn judge(&self) -> anyhow::Result<Exit> {
+        let Scripts { out, shard, seconds, disturbances, until_failure, recordings, .. } = self.arguments;
+        shard::begin(out)?;
+        let report = self.run(interrupt::listen())?;
+        let exit = report.exit();
+        let Some(shard) = shard.filter(|_| !report.interrupted) else { return Ok(exit) };
+        let Range { start, end } = self.seeds;
+        let limit = seconds.map_or_else(|| format!("--count {}", end - start), |it| format!("--seconds {it}"));
+        let scripts: Vec<String> = self.file.iter().map(Script::to_string).collect();
+        let recordings = recordings.as_ref().map(std::fs::read).transpose()?.map(rt::hash::fnv64);
+        let inputs = (end, &self.oracles, disturbances, until_failure, scripts, recordings);
+        let campaign = Campaign::new(format!("{NAME} --seed {start} {limit}"), &inputs);
+        shard::finish(out, shard, campaign, Results::Scripts(report), exit)
     }
 
     /// Runs all cases, and prints and writes the results.
     fn run(&self, stop: &AtomicBool) -> anyhow::Result<Report> {
-        let Scripts { out, brief, json, file, no_shrink, .. } = self.arguments;
+        let Scripts { out, brief, json, no_shrink, .. } = self.arguments;
         if let Some(path) = brief {
             let report = self.search(stop)?;
-            write(path, &serde_json::to_string(&report.brief())?)?;
-            println!("{}", report.verdict(&|case| self.repeat(file.as_deref(), case)));
+            write_file(path, &serde_json::to_string(&report.brief())?)?;
+            println!("{}", report.verdict());
             return Ok(report);
         }
         std::fs::create_dir_all(out).with_context(|| format!("cannot create {}", out.display()))?;
-        let report = self.search(stop)?;
-        let (text, again) = (serde_json::to_string_pretty(&report)?, |case: &Case| self.repeat(file.as_deref(), case));
-        write(&out.join("report.json"), &text)?;
-        write(&out.join("junit.xml"), &report.junit(&again))?;
-        println!("{}", if *json { text } else { report.verdict(&again) });
-        let output = Output::of(*json, false);
+        let (report, output) = (self.search(stop)?, Output::of(*json, false));
+        report.conclude(out, output)?;
         for failures in report.by_cause().values().take(if *no_shrink { 0 } else { MAX_SHRUNK }) {
             output.line(&format!("\nreducing {} ({}); Ctrl-C skips this", failures[0].case, failures[0].cause));
-            let (script, Failure { case, cause, detail }) = self.shrink(failures[0].clone(), stop)?;
-            let name = format!("{}-{}-{cause}", case.oracle, case.seed).replace(|it: char| !it.is_alphanumeric(), "-");
-            let (yaml, shell) = (out.join(format!("{name}.yaml")), out.join(format!("{name}.sh")));
-            write(&yaml, &script.to_string())?;
-            write(&shell, &scripts::kubectl(&script))?;
-            let again = self.repeat(Some(&yaml), &case);
+            let (script, Failure { case, detail, .. }) = self.shrink(failures[0].clone(), stop)?;
+            let [yaml, shell] = failures[0].files().map(|name| out.join(name));
+            write_file(&yaml, &script.to_string())?;
+            write_file(&shell, &scripts::kubectl(&script))?;
+            let again = report.repeat_from(Some(&yaml.to_string_lossy()), &case);
             output.line(&format!("{script}{detail}\nrepeat it with: {again}"));
             output.line(&format!("as manifests and kubectl commands: {}", shell.display()));
         }
@@ -266,14 +284,16 @@ impl<'a> Search<'a> {
     }
 
     fn search(&self, stop: &AtomicBool) -> anyhow::Result<Report> {
-        let Scripts { seconds, budget, until_failure, .. } = *self.arguments;
-        let (begun, mut report) = (Instant::now(), Report::new());
+        let Scripts { seconds, budget, until_failure, shard, .. } = *self.arguments;
+        let cases = || self.cases().filter(move |it| shard.unwrap_or_default().has(it.seed));
+        let known = cases().take_while(|it| self.known.contains(&it.seed)).count() as u64;
+        let (begun, mut report) = (Instant::now(), Report::new(self.arguments));
         let mut progress = match seconds.or(budget) {
             Some(seconds) => Progress::of(seconds, "seconds"),
-            None => Progress::of(self.cases().count() as u64, "cases"),
+            None => Progress::of(cases().count() as u64, "cases"),
         };
         let mut shown = 0;
-        let checks = self.cases().map(|case| self.check(case.of_file(&self.file).cloned(), case));
+        let checks = cases().map(|case| self.check(case.of_file(&self.file).cloned(), case));
         self.on_workers(checks, stop, |oracle, checked, cpu_ns| {
             if let Some(first) = checked.failures.first().filter(|_| report.failures.is_empty()) {
                 progress.suspend(|| eprintln!("{} failed: {}", first.case, first.cause));
@@ -282,13 +302,13 @@ impl<'a> Search<'a> {
             (report.cpu_s, report.took_s) = (trial::seconds(cpu_ns), begun.elapsed().as_secs_f64());
             let done = if seconds.or(budget).is_some() { begun.elapsed().as_secs() } else { shown + 1 };
             (std::mem::replace(&mut shown, done)..done).for_each(|_| progress.step());
-            let is_over = seconds.is_some_and(|it| report.took_s >= it as f64)
+            let is_over = seconds.is_some_and(|it| report.took_s >= it as f64 && report.cases() >= known)
                 || budget.is_some_and(|it| report.cpu_s >= it as f64)
                 || (until_failure && !report.failures.is_empty());
             if is_over { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         })?;
         progress.end();
-        report.failures.sort_by_key(|it| (it.case.seed, it.case.oracle));
+        report.sort();
         report.interrupted = stop.load(Ordering::Relaxed);
         Ok(report)
     }
@@ -343,8 +363,4 @@ impl<'a> Search<'a> {
         });
         result.map(|()| (script, failure))
     }
-}
-
-fn write(path: &Path, text: &str) -> anyhow::Result<()> {
-    record::write_whole(path, text.as_bytes()).with_context(|| format!("cannot write {}", path.display()))
 }

@@ -1,20 +1,29 @@
 //! The results of a search with scripts: for people, as JSON and JUnit, and for the board of mutants.
 
+use super::Scripts;
 use super::case::{Case, Checked, Failure, Oracle, PANIC};
 use crate::exit::Exit;
-use crate::machine;
+use crate::output::Output;
+use crate::report::write_file;
+use crate::{invocation, machine};
+use anstream::println;
 use mutants::RunSummary;
 use reports::junit::{self, Suite, Verdict};
-use serde::Serialize;
-use std::collections::BTreeMap;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
 
 /// Number of further cases that the verdict names for a cause. The JSON has all.
 const NAMED: usize = 5;
 
 /// The results of a search.
-#[derive(Debug, Default, Serialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Report {
     begun_unix_s: u64,
+    /// The path of `--file`.
+    file: Option<String>,
+    /// The path of `--recordings`.
+    recordings: Option<String>,
     /// Number of scripts under each oracle.
     scripts: BTreeMap<Oracle, u64>,
     /// Number of simulations under each oracle.
@@ -26,14 +35,74 @@ pub struct Report {
 }
 
 impl Report {
-    pub(super) fn new() -> Self {
-        Self { begun_unix_s: machine::unix_s(), ..Self::default() }
+    pub(super) fn new(arguments: &Scripts) -> Self {
+        let [file, recordings] =
+            [&arguments.file, &arguments.recordings].map(|it| Some(it.as_ref()?.display().to_string()));
+        Self { begun_unix_s: machine::unix_s(), file, recordings, ..Self::default() }
     }
 
     pub(super) fn add(&mut self, oracle: Oracle, checked: Checked) {
         *self.scripts.entry(oracle).or_default() += 1;
         *self.runs.entry(oracle).or_default() += checked.runs;
         self.failures.extend(checked.failures);
+    }
+
+    /// Adds the results of another shard.
+    pub fn merge(&mut self, other: Self) {
+        self.begun_unix_s = self.begun_unix_s.min(other.begun_unix_s);
+        for (sums, more) in [(&mut self.scripts, other.scripts), (&mut self.runs, other.runs)] {
+            more.into_iter().for_each(|(oracle, count)| *sums.entry(oracle).or_default() += count);
+        }
+        self.took_s = self.took_s.max(other.took_s);
+        self.cpu_s += other.cpu_s;
+        self.failures.extend(other.failures);
+        self.sort();
+    }
+
+    /// Makes the report independent of the order in which results arrived.
+    pub(super) fn sort(&mut self) {
+        self.failures.sort_by_key(|it| (it.case.seed, it.case.oracle));
+    }
+
+    pub(super) fn cases(&self) -> u64 {
+        self.scripts.values().sum()
+    }
+
+    /// Returns the lowest failing seeds of each cause.
+    pub fn failing(&self) -> BTreeMap<String, BTreeSet<u64>> {
+        let seeds = |failures: Vec<&Failure>| failures.iter().take(1 + NAMED).map(|it| it.case.seed).collect();
+        self.by_cause().into_iter().map(|(cause, failures)| (cause.to_owned(), seeds(failures))).collect()
+    }
+
+    /// Returns the names of the files that the failures may have.
+    pub fn files(&self) -> BTreeSet<PathBuf> {
+        self.failures.iter().flat_map(Failure::files).collect()
+    }
+
+    /// Prints the results, writes them into an existing directory, and returns the exit code.
+    ///
+    /// # Errors
+    /// Returns errors of the file system.
+    pub fn conclude(&self, out: &Path, output: Output) -> anyhow::Result<Exit> {
+        let json = serde_json::to_string_pretty(self)?;
+        write_file(&out.join("report.json"), &json)?;
+        write_file(&out.join("junit.xml"), &self.junit())?;
+        println!("{}", if output == Output::Json { json } else { self.verdict() });
+        Ok(self.exit())
+    }
+
+    fn repeat(&self, case: &Case) -> String {
+        self.repeat_from(self.file.as_deref(), case)
+    }
+
+    /// Returns the command that runs a case, with the script of a file if one is given.
+    pub(super) fn repeat_from(&self, file: Option<&str>, case: &Case) -> String {
+        let (flag, path) = match case.oracle {
+            Oracle::Kubernetes => ("recordings", self.recordings.as_deref()),
+            Oracle::Rest | Oracle::Disturbance => ("file", file),
+        };
+        let source = path.map(|it| format!(" --{flag} {}", reports::quoted(it))).unwrap_or_default();
+        format!("{} scripts{source} --case {}", invocation::command(), reports::quoted(&case.to_string()))
     }
 
     /// Returns the exit code. A failure counts more than an interruption.
@@ -60,17 +129,17 @@ impl Report {
             Exit::INTERRUPTED => "interrupted before any failed".to_owned(),
             _ => format!("FAILED: {}", causes.join(", ")),
         };
-        format!("{} cases, {:.1} CPU s: {result}", self.scripts.values().sum::<u64>(), self.cpu_s)
+        format!("{} cases, {:.1} CPU s: {result}", self.cases(), self.cpu_s)
     }
 
-    pub(super) fn verdict(&self, repeat: &dyn Fn(&Case) -> String) -> String {
+    pub(super) fn verdict(&self) -> String {
         let mut lines = Vec::new();
         for (cause, failures) in self.by_cause() {
             let Failure { case, detail, .. } = failures[0];
             lines.push(format!(
                 "{cause} in {case}:\n  {}\n  repeat it with: {}",
                 detail.replace('\n', "\n  "),
-                repeat(case)
+                self.repeat(case)
             ));
             if failures.len() > 1 {
                 let others: Vec<_> = failures[1..].iter().take(NAMED).map(|it| it.case.to_string()).collect();
@@ -88,12 +157,15 @@ impl Report {
     }
 
     /// Returns a test case for each failure, and for each oracle that has none.
-    pub(super) fn junit(&self, repeat: &dyn Fn(&Case) -> String) -> String {
+    fn junit(&self) -> String {
         let held = self.scripts.keys().filter(|oracle| self.failures.iter().all(|it| it.case.oracle != **oracle));
         let held = held.map(|it| junit::Case { class: "oracles", name: it.to_string(), verdict: Verdict::Passed });
         let failed = self.failures.iter().map(|Failure { case, cause, detail }| {
-            let verdict =
-                Verdict::Failure(cause.clone(), format!("{cause} in {case}"), format!("{detail}\n\n{}", repeat(case)));
+            let verdict = Verdict::Failure(
+                cause.clone(),
+                format!("{cause} in {case}"),
+                format!("{detail}\n\n{}", self.repeat(case)),
+            );
             junit::Case { class: "cases", name: case.to_string(), verdict }
         });
         let suite = Suite {

@@ -17,7 +17,7 @@ impl Folder {
         Self(path)
     }
 
-    fn run(&self, words: &[&str]) -> Ended {
+    pub fn run(&self, words: &[&str]) -> Ended {
         let program = env!("CARGO_BIN_EXE_seatrial");
         let output = Command::new(program).args(words).current_dir(&self.0).output().unwrap();
         Ended::from(&output)
@@ -246,7 +246,9 @@ fn wait_until(what: &str, is_so: impl Fn() -> bool) {
 fn a_run_that_is_interrupted_ends_its_workers_and_reports_what_was_done() {
     let folder = Folder::new("interrupt");
     let mut command = Command::new(env!("CARGO_BIN_EXE_seatrial"));
-    command.args(["run", "--scenario", "calm", "--seeds", "1000000", "--jobs", "2", "--out", "out"]);
+    command.args(["run", "--scenario", "calm", "--seeds", "1000000", "--jobs", "2", "--out", "out", "--shard", "0/2"]);
+    fs::create_dir(folder.0.join("out")).unwrap();
+    fs::write(folder.0.join("out/shard.json"), "of an earlier run").unwrap();
     let child = command.current_dir(&folder.0).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let process = PathBuf::from(format!("/proc/{}", child.id()));
     // SIGINT is signal 2, which is bit 1 in the mask of caught signals.
@@ -274,6 +276,7 @@ fn a_run_that_is_interrupted_ends_its_workers_and_reports_what_was_done() {
     let facts: serde_json::Value =
         serde_json::from_slice(&fs::read(folder.0.join("out/report.json")).unwrap()).unwrap();
     assert_eq!(facts["run"]["interrupted"], true);
+    assert!(!folder.0.join("out/shard.json").exists());
     assert_eq!(facts["failed"], 0, "what was under way is not counted: {ended:?}");
 }
 

@@ -1,0 +1,71 @@
+//! Seeds that have failed before: the built-in list, and the file that one night leaves for the next.
+
+use anyhow::Context;
+use serde::{Deserialize, Serialize};
+use std::path::Path;
+
+const BUILT_IN: &str = include_str!("../../regressions.toml");
+
+/// The name of the file with a night's failing seeds.
+pub const FILE: &str = "failing.toml";
+
+/// A seed that has failed.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Known {
+    pub scenario: String,
+    pub seed: u64,
+    /// The failure or the bug behind it, for people.
+    pub reason: String,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct File {
+    // Without `known = []`, files can be concatenated.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    known: Vec<Known>,
+}
+
+/// Returns the built-in seeds and those of a file, each once.
+///
+/// # Errors
+/// Fails if the file cannot be read or parsed.
+pub fn read(file: Option<&Path>) -> anyhow::Result<Vec<Known>> {
+    let parse = |text: &str| anyhow::Ok(toml::from_str::<File>(text)?.known);
+    let mut known = parse(BUILT_IN).context("harness/seatrial/regressions.toml is damaged")?;
+    if let Some(path) = file {
+        let more = std::fs::read_to_string(path).map_err(Into::into).and_then(|text| parse(&text));
+        known.extend(more.with_context(|| format!("cannot read {} as the {FILE} of a night", path.display()))?);
+    }
+    Ok(distinct(known))
+}
+
+/// Writes [`FILE`] into a directory.
+///
+/// # Errors
+/// Returns errors of the file system.
+pub fn write(out: &Path, known: Vec<Known>) -> anyhow::Result<()> {
+    crate::report::write_file(&out.join(FILE), &toml::to_string(&File { known: distinct(known) })?)
+}
+
+fn distinct(mut known: Vec<Known>) -> Vec<Known> {
+    known.sort();
+    known.dedup_by(|one, other| (&one.scenario, one.seed) == (&other.scenario, other.seed));
+    known
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_known_seed_has_a_scenario_and_a_reason() {
+        let all = read(None).expect("the file can be read");
+        assert!(!all.is_empty());
+        for Known { scenario, seed, reason } in all {
+            assert!(scenario == crate::search::NAME || sim::scenario(&scenario).is_some(), "seed {seed}: {scenario}");
+            assert!(reason.trim().len() > 20, "seed {seed} of {scenario} is here for no reason");
+        }
+    }
+}

@@ -1,0 +1,201 @@
+//! The results of a night, of one machine or merged from shards, and its exit code.
+
+use super::folder;
+use super::known::{self, Known};
+use super::report::{Report, Scenario};
+use crate::exit::Exit;
+use crate::output::Output;
+use crate::report::Trials;
+use crate::search;
+use anstream::println;
+use anyhow::Context;
+use mutants::{BoardSummary, Row};
+use record::{Guarantee, Scope};
+use reports::{Summary, VACUOUS_FROM};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+/// The results of a night whose canary failed, as it must.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct Night {
+    pub(super) seed: u64,
+    /// The failure of the canary.
+    pub(super) canary: String,
+    /// The trials of each scenario, with the time spent on them in nanoseconds.
+    pub(super) scenarios: Vec<(Trials, u64)>,
+    pub(super) scripts: Option<search::Report>,
+    pub(super) mutants: Option<Vec<Row>>,
+}
+
+impl Night {
+    pub(super) fn add(&mut self, trials: Trials, spent_ns: u64) {
+        match self.scenarios.iter_mut().find(|(it, _)| it.run.scenario == trials.run.scenario) {
+            Some((sum, sum_ns)) => {
+                sum.merge(trials);
+                *sum_ns += spent_ns;
+            }
+            None => self.scenarios.push((trials, spent_ns)),
+        }
+    }
+
+    /// Adds the results of another shard.
+    pub fn merge(&mut self, other: Self) {
+        other.scenarios.into_iter().for_each(|(trials, spent_ns)| self.add(trials, spent_ns));
+        match (&mut self.scripts, other.scripts) {
+            (Some(sum), Some(more)) => sum.merge(more),
+            (Some(_), None) => {}
+            (None, more) => self.scripts = more,
+        }
+        if let Some(rows) = other.mutants {
+            self.mutants.get_or_insert_default().extend(rows);
+        }
+    }
+
+    /// Returns the relative paths of the files that the failures may have.
+    pub fn files(&self) -> BTreeSet<PathBuf> {
+        let trials = self.scenarios.iter().map(|(it, _)| (folder(&it.run.scenario), it.files()));
+        let all = trials.chain(self.scripts.iter().map(|it| (search::NAME.to_owned(), it.files())));
+        all.flat_map(|(directory, files)| files.into_iter().map(move |it| Path::new(&directory).join(it))).collect()
+    }
+
+    /// Prints and writes all reports, and returns the exit code.
+    ///
+    /// # Errors
+    /// Returns errors of the file system.
+    pub fn conclude_merged(&self, out: &Path, output: Output) -> anyhow::Result<Exit> {
+        if let Some(scripts) = &self.scripts {
+            let out = out.join(search::NAME);
+            std::fs::create_dir_all(&out).with_context(|| format!("cannot create {}", out.display()))?;
+            scripts.conclude(&out, output)?;
+        }
+        self.report_scenarios(out, output)?;
+        self.conclude(out, false)
+    }
+
+    /// Prints and writes the report of each scenario, as `run` does.
+    pub(super) fn report_scenarios(&self, out: &Path, output: Output) -> anyhow::Result<()> {
+        for (trials, _) in &self.scenarios {
+            println!("\n{}:", trials.run.scenario);
+            if trials.summary.trials == 0 {
+                println!("no time was left for a trial; increase --minutes");
+            } else {
+                trials.conclude(Some(&out.join(folder(&trials.run.scenario))), output)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Prints and writes the overall report, and returns the exit code.
+    pub(super) fn conclude(&self, out: &Path, interrupted: bool) -> anyhow::Result<Exit> {
+        let scenarios =
+            self.scenarios.iter().map(|(it, spent_ns)| Scenario::of(&it.run.scenario, &it.summary, *spent_ns));
+        let report = Report {
+            seed: self.seed,
+            canary: Ok(self.canary.clone()),
+            scenarios: scenarios.collect(),
+            scripts: self.scripts.clone(),
+            mutants: self.mutants.clone().map(|rows| (BoardSummary::of(&rows), rows)),
+            exit: self.exit(interrupted),
+        };
+        report.write(out)?;
+        // The file may be that of `--retry`, and hold seeds that an interrupted night did not reach.
+        if !interrupted {
+            known::write(out, self.failing())?;
+        }
+        println!("{}", report.text());
+        Ok(report.exit)
+    }
+
+    fn failing(&self) -> Vec<Known> {
+        let trials = self.scenarios.iter().map(|(it, _)| (it.run.scenario.as_str(), it.summary.failing.clone()));
+        let mut known = Vec::new();
+        for (scenario, failing) in trials.chain(self.scripts.iter().map(|it| (search::NAME, it.failing()))) {
+            for (cause, seeds) in failing {
+                let reason = format!("{cause} in night {}", self.seed);
+                known.extend(seeds.iter().map(|&seed| Known {
+                    scenario: scenario.into(),
+                    seed,
+                    reason: reason.clone(),
+                }));
+            }
+        }
+        known
+    }
+
+    fn exit(&self, interrupted: bool) -> Exit {
+        let mut merged = Summary::default();
+        self.scenarios.iter().for_each(|(it, _)| merged.merge(&it.summary));
+        let trials = match exit_of(&merged) {
+            _ if interrupted => Exit::of_some(&merged),
+            // A scenario that had no time for a trial has not held.
+            Exit::HELD if self.scenarios.iter().any(|(it, _)| it.summary.trials == 0) => Exit::VACUOUS,
+            exit => exit,
+        };
+        let scripts = self.scripts.as_ref().map(search::Report::exit).filter(|it| *it != Exit::HELD);
+        let mutants = self.mutants.as_ref().filter(|rows| !BoardSummary::of(rows).good()).map(|_| Exit::SAFETY);
+        match trials {
+            Exit::HELD | Exit::VACUOUS | Exit::INTERRUPTED => scripts.or(mutants).unwrap_or(trials),
+            failure => failure,
+        }
+    }
+}
+
+/// Returns the exit code for all trials together. If only few of them had an orchestrator, its own guarantees may
+/// remain untested, however many stores were tried.
+fn exit_of(merged: &Summary) -> Exit {
+    let few_clusters = merged.clusters.is_some_and(|clusters| clusters.trials < VACUOUS_FROM);
+    let of_a_store = |id: &Guarantee| id.guaranteed().scope == Scope::Store;
+    match Exit::of(merged) {
+        Exit::VACUOUS if few_clusters && !merged.vacuous().iter().any(of_a_store) => Exit::HELD,
+        exit => exit,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_few_orchestrators_did_not_test_is_no_failure_of_a_night() {
+        let mut merged = Summary { trials: VACUOUS_FROM + 5, ..Summary::default() };
+        for guaranteed in record::GUARANTEES.iter().filter(|it| it.scope == Scope::Store) {
+            merged.guarantees.entry(guaranteed.id).or_default().tested = 1;
+        }
+        merged.clusters.get_or_insert_default().trials = 5;
+        assert_eq!((Exit::of(&merged), exit_of(&merged)), (Exit::VACUOUS, Exit::HELD));
+        merged.clusters.get_or_insert_default().trials = VACUOUS_FROM;
+        assert_eq!(exit_of(&merged), Exit::VACUOUS);
+        merged.clusters.get_or_insert_default().trials = 5;
+        merged.guarantees.remove(&Guarantee::C1);
+        assert_eq!(exit_of(&merged), Exit::VACUOUS, "stores were tried often enough");
+        merged.crashed = 1;
+        assert_eq!(exit_of(&merged), Exit::CRASH);
+    }
+
+    #[test]
+    fn equal_failures_of_shards_are_grouped_and_kept_for_the_next_night() {
+        let shard = |seed| {
+            let run = reports::Run { scenario: "store".into(), ..reports::Run::default() };
+            let trials = Trials { run, summary: Summary::crashed(seed), sample: None };
+            Night { seed: 7, scenarios: vec![(trials, 0)], ..Night::default() }
+        };
+        let mut night = shard(9_000_004);
+        night.merge(shard(9_000_001));
+        assert!(night.files().contains(Path::new("store/9000001.log")));
+        let out = std::env::temp_dir().join(format!("seatrial-night-{}", std::process::id()));
+        assert_eq!(night.conclude_merged(&out, Output::Verdict).unwrap(), Exit::CRASH);
+        let page = std::fs::read_to_string(out.join("summary.md")).unwrap();
+        assert!(page.contains("- store: crash in 2 of 2 trials; seeds: 9000001, 9000004"), "{page}");
+        let kept = || {
+            let known = known::read(Some(&out.join(known::FILE))).unwrap();
+            known.iter().filter(|it| it.reason == "crash in night 7").map(|it| it.seed).collect::<Vec<_>>()
+        };
+        assert_eq!(kept(), [9_000_001, 9_000_004]);
+        Night::default().conclude(&out, true).unwrap();
+        assert_eq!(kept().len(), 2, "an interrupted night forgets none");
+        Night::default().conclude(&out, false).unwrap();
+        assert!(kept().is_empty());
+        std::fs::remove_dir_all(&out).unwrap();
+    }
+}
