@@ -7,14 +7,14 @@ on:
   workflow_dispatch:
     inputs:
       minutes:
-        description: Minutes of trials
+        description: Minutes of trials in each shard
         default: "120"
       seed:
         description: What the seeds follow from; the date if empty
         default: ""
       mutants:
-        description: Percent of the time for mutants
-        default: "25"
+        description: Minutes for mutants
+        default: "45"
 
 permissions:
   contents: read
@@ -22,43 +22,137 @@ permissions:
 concurrency: nightly
 
 jobs:
-  trials:
+  build:
     runs-on: ubuntu-latest
-    # The build, the trials, and those that are under way at the end.
-    timeout-minutes: 330
+    timeout-minutes: 60
+    outputs:
+      seed: ${{ steps.seed.outputs.seed }}
     steps:
       - uses: actions/checkout@v4
       - name: Toolchain
         run: rustup toolchain install stable --profile minimal && rustup default stable
-      - name: Trials
+      - name: One seed for all shards
+        id: seed
         env:
           # By way of the environment, so that what is typed in is an argument and never a command.
-          MINUTES: ${{ inputs.minutes || '120' }}
           SEED: ${{ inputs.seed }}
-          MUTANTS: ${{ inputs.mutants || '25' }}
-        run: >
-          cargo trial-optimised nightly --minutes "$MINUTES" --seed "${SEED:-$(date -u +%Y%m%d)}" --mutants "$MUTANTS"
-          --out target/nightly
+        run: echo "seed=${SEED:-$(date -u +%Y%m%d)}" >> "$GITHUB_OUTPUT"
+      - name: Seeds that failed last night
+        uses: actions/cache/restore@v4
+        with:
+          path: failing.toml
+          key: failing-seeds-${{ github.run_id }}-${{ github.run_attempt }}
+          restore-keys: failing-seeds-
+      - name: The testbed
+        # An archive keeps the program executable.
+        run: |
+          cargo build --profile trial --bin seatrial
+          touch failing.toml
+          tar -cf testbed.tar failing.toml -C target/trial seatrial
+      - uses: actions/upload-artifact@v4
+        with:
+          name: testbed
+          path: testbed.tar
+          retention-days: 30
+
+  trials:
+    needs: build
+    runs-on: ubuntu-latest
+    timeout-minutes: 330
+    strategy:
+      fail-fast: false
+      matrix:
+        shard: [0, 1, 2, 3]
+    env:
+      SHARD: ${{ matrix.shard }}/${{ strategy.job-total }}
+      SEED: ${{ needs.build.outputs.seed }}
+      MINUTES: ${{ inputs.minutes || '120' }}
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/download-artifact@v4
+        with:
+          name: testbed
+      - name: Trials
+        run: |
+          tar -xf testbed.tar
+          ./seatrial nightly --minutes "$MINUTES" --seed "$SEED" --shard "$SHARD" --retry failing.toml --out shard
       - name: Trials of single parts
-        if: always()
+        if: ${{ !cancelled() }}
         run: |
           parts=$(find workloads/scenarios -name '*.toml' ! -name 'thousand-nodes.toml' | sort | paste -sd,)
-          cargo trial-optimised nightly --minutes 20 --seed "$(date -u +%Y%m%d)" --scenario "$parts" --out target/nightly/parts
-      - name: Summary
+          ./seatrial nightly --minutes 20 --seed "$SEED" --shard "$SHARD" --scenario "$parts" --out shard/parts
+      - uses: actions/upload-artifact@v4
         if: always()
+        with:
+          name: shard-${{ matrix.shard }}
+          path: shard
+          overwrite: true
+          retention-days: 7
+
+  report:
+    needs: [build, trials]
+    if: ${{ !cancelled() && needs.build.result == 'success' }}
+    runs-on: ubuntu-latest
+    timeout-minutes: 30
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          name: testbed
+      - uses: actions/download-artifact@v4
+        with:
+          pattern: shard-*
+          path: shards
+      - name: Merge
+        run: tar -xf testbed.tar && ./seatrial merge shards/* --out nightly
+      - name: Merge the trials of single parts
+        if: ${{ !cancelled() }}
+        run: ./seatrial merge shards/*/parts --out nightly/parts
+      - name: Summary and failing seeds
+        id: seeds
+        if: ${{ !cancelled() }}
         run: |
-          for page in target/nightly/summary.md target/nightly/*/summary.md; do
-            # What the canary's page tells is that it failed, as it must.
-            case "$page" in */canary/*) continue ;; esac
+          # A missing shard may not have retried last night's seeds, so they stay unless the merge was complete.
+          if [ -f nightly/failing.toml ]; then : > failing.toml; fi
+          find shards -path '*/failing.toml' -exec cat {} + >> failing.toml
+          for page in nightly/summary.md nightly/*/summary.md; do
             if [ -f "$page" ]; then cat "$page" >> "$GITHUB_STEP_SUMMARY"; fi
           done
+      - uses: actions/cache/save@v4
+        if: ${{ !cancelled() && steps.seeds.outcome == 'success' }}
+        with:
+          path: failing.toml
+          key: failing-seeds-${{ github.run_id }}-${{ github.run_attempt }}
       - uses: actions/upload-artifact@v4
         if: always()
         with:
           name: nightly
-          path: target/nightly
-          if-no-files-found: warn
+          path: nightly
+          overwrite: true
           retention-days: 30
+
+  # Mutants need a build of their own, which every shard would repeat.
+  mutants:
+    needs: build
+    if: inputs.mutants != '0'
+    runs-on: ubuntu-latest
+    timeout-minutes: 330
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/download-artifact@v4
+        with:
+          name: testbed
+      - name: Toolchain
+        run: rustup toolchain install stable --profile minimal && rustup default stable
+      - name: A sample of the mutants
+        env:
+          SEED: ${{ needs.build.outputs.seed }}
+          MINUTES: ${{ inputs.mutants || '45' }}
+        run: |
+          tar -xf testbed.tar
+          ./seatrial nightly --minutes "$MINUTES" --seed "$SEED" --scenario store-5 --mutants 90
+      - name: Summary
+        if: ${{ !cancelled() }}
+        run: cat target/nightly/summary.md >> "$GITHUB_STEP_SUMMARY"
 
   determinism:
     runs-on: ubuntu-latest
@@ -193,7 +287,7 @@ jobs:
       - name: Packages
         run: >
           apt-get update -qq && apt-get install -qq --no-install-recommends containerd runc containernetworking-plugins
-          iptables nftables iproute2 busybox-static debootstrap e2fsprogs qemu-system-x86
+          iptables nftables iproute2 busybox-static debootstrap e2fsprogs qemu-system-x86 buildah
       - name: kubectl
         run: |
           curl -fsSLo /usr/local/bin/kubectl https://dl.k8s.io/release/v1.35.0/bin/linux/amd64/kubectl
@@ -206,6 +300,9 @@ jobs:
       - name: A machine that loses its power
         if: always()
         run: cargo run -p xtask -- guest --power-cut
+      - name: A campaign as an Indexed Job
+        if: always()
+        run: cargo build --bin seaworthy --bin seatrial && harness/seatrial/tests/campaign.sh target/debug
       - name: New machines that become a cluster
         if: always()
         run: cargo run -p xtask -- first-boot
