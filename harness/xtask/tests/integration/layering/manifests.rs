@@ -47,6 +47,7 @@ pub const LAYERS: &[Layer] = &[
         may_use: &["mark", "rt", "telemetry", "linux", "streams", "api", "client", "grpc"],
     },
     Layer { folder: "cluster/grpc", may_use: &["rt"] },
+    Layer { folder: "cluster/etcd", may_use: &["mark", "rt", "store", "apiserver", "grpc"] },
     Layer {
         folder: "cluster/cri",
         may_use: &["mark", "rt", "telemetry", "linux", "streams", "api", "grpc", "kubelet"],
