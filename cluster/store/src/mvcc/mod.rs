@@ -48,6 +48,8 @@ pub struct Tree {
     compacted: i64,
     len: u64,
     bytes: u64,
+    /// The part of `bytes` that the latest versions of existing keys take.
+    live_bytes: u64,
     hash: u64,
 }
 
@@ -67,6 +69,7 @@ impl Tree {
             compacted: 0,
             len: 0,
             bytes: 0,
+            live_bytes: 0,
             hash: 0,
         }
     }
@@ -95,6 +98,11 @@ impl Tree {
     /// each.
     pub fn bytes(&self) -> u64 {
         self.bytes
+    }
+
+    /// Returns the part of [`Self::bytes`] that a compaction at the latest revision would free.
+    pub fn history_bytes(&self) -> u64 {
+        self.bytes - self.live_bytes
     }
 
     /// Returns a hash of all existing keys with their values, revisions, versions and leases. Equal states have equal
@@ -305,7 +313,7 @@ impl Tree {
         Ok(())
     }
 
-    /// Makes `version` the latest of its key, and updates `len` and `hash`. Returns the previous version.
+    /// Makes `version` the latest of its key, and updates `len`, `live_bytes` and `hash`. Returns the previous version.
     fn set_latest(&mut self, version: &Arc<Version>) -> Option<Arc<Version>> {
         let before = match self.keys.get_mut(&version.kv.key[..]) {
             Some(latest) => Some(std::mem::replace(latest, version.clone())),
@@ -316,6 +324,8 @@ impl Tree {
         };
         let existed = before.as_ref().is_some_and(|before| !before.removed);
         self.len = self.len + u64::from(!version.removed) - u64::from(existed);
+        let live = |version: &Arc<Version>| if version.removed { 0 } else { version.bytes() };
+        self.live_bytes = self.live_bytes + live(version) - before.as_ref().map_or(0, live);
         self.hash = self.hash.wrapping_add(version.hash).wrapping_sub(before.as_ref().map_or(0, |before| before.hash));
         before
     }

@@ -169,6 +169,8 @@ fn counted(tree: &Tree) {
     let latest: Vec<&Arc<Version>> = tree.keys.values().collect();
     assert_eq!(tree.len(), latest.iter().filter(|version| !version.removed).count() as u64);
     assert_eq!(tree.hash(), latest.iter().fold(0_u64, |sum, version| sum.wrapping_add(version.hash)));
+    let live: u64 = latest.iter().filter(|version| !version.removed).map(|version| version.bytes()).sum();
+    assert_eq!(tree.history_bytes(), tree.bytes() - live);
     let base: u64 = tree.base().map(|kv| Version::put(kv.clone(), 0).bytes()).sum();
     let later = tree.changes(tree.compacted() + 1).flat_map(|(_, changes)| changes);
     assert_eq!(tree.bytes(), base + later.map(|change| change.version.bytes()).sum::<u64>());
