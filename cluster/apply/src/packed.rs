@@ -3,6 +3,8 @@
 //! JSON text has no control characters, so any text can be packed, and unpacking is a series of copies. The tables are
 //! part of the store's format and never change (`the_packed_form_is_stable`).
 
+use std::sync::LazyLock;
+
 /// Followed by an index into [`NAMES`], these stand for `"f:NAME":{` and for `"f:NAME":{},`.
 const OPEN_FIELD: u8 = 0;
 const LEAF_FIELD: u8 = 1;
@@ -50,6 +52,15 @@ const NAMES: [&str; 167] = [
     "workingDir",
 ];
 
+/// `"f:NAME":{},` and its length for each of [`NAMES`]. The texts are padded, because a copy of a fixed size needs no call.
+static LEAVES: LazyLock<[([u8; 48], usize); NAMES.len()]> = LazyLock::new(|| {
+    NAMES.map(|name| {
+        let (text, mut padded) = (format!(r#""f:{name}":{{}},"#), [0; 48]);
+        padded[..text.len()].copy_from_slice(text.as_bytes());
+        (padded, text.len())
+    })
+});
+
 /// Returns the packed form of a text.
 pub fn pack(mut text: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(text.len() / 2);
@@ -84,9 +95,10 @@ pub fn unpack(mut packed: &[u8], out: &mut Vec<u8>) -> Option<()> {
     while let Some(&byte) = packed.split_off_first() {
         match byte {
             OPEN_FIELD | LEAF_FIELD => {
-                out.extend_from_slice(br#""f:"#);
-                out.extend_from_slice(NAMES.get(usize::from(*packed.split_off_first()?))?.as_bytes());
-                out.extend_from_slice(if byte == LEAF_FIELD { br#"":{},"# } else { br#"":{"# });
+                let (text, length) = LEAVES.get(usize::from(*packed.split_off_first()?))?;
+                let end = out.len() + length - if byte == LEAF_FIELD { 0 } else { "},".len() };
+                out.extend_from_slice(text);
+                out.truncate(end);
             }
             FIRST_PHRASE..b' ' => out.extend_from_slice(PHRASES.get(usize::from(byte - FIRST_PHRASE))?),
             _ => out.push(byte),
