@@ -37,7 +37,18 @@ pub fn write_value(resource: &Resource, object: &Value, out: &mut Vec<u8>) {
 
 /// Returns the beginning of all documents of a kind, up to the first field of their metadata.
 pub fn head(resource: &Resource) -> String {
-    format!("{{\"apiVersion\":\"{}\",\"kind\":\"{}\",\"metadata\":{{", resource.api_version(), resource.kind)
+    head_parts(resource).concat()
+}
+
+/// Returns the rest of a document if it begins with the [`head`] of this resource.
+pub fn after_head<'a>(resource: &Resource, json: &'a [u8]) -> Option<&'a [u8]> {
+    head_parts(resource).iter().try_fold(json, |rest, part| rest.strip_prefix(part.as_bytes()))
+}
+
+fn head_parts(resource: &Resource) -> [&str; 7] {
+    let Resource { group, version, kind, .. } = resource;
+    let slash = if group.is_empty() { "" } else { "/" };
+    [r#"{"apiVersion":""#, group, slash, version, r#"","kind":""#, kind, r#"","metadata":{"#]
 }
 
 fn write_field(key: &str, value: &Value, out: &mut Vec<u8>) {

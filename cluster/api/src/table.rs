@@ -95,7 +95,8 @@ pub fn render(
     Value::Object(table)
 }
 
-fn render_row(row: &Row<'_>, include: IncludeObject) -> Value {
+/// Creates one element of a Table's `rows`.
+pub fn render_row(row: &Row<'_>, include: IncludeObject) -> Value {
     let object = match include {
         IncludeObject::None => Value::Null,
         IncludeObject::Metadata => partial_metadata(row.object),

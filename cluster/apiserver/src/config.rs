@@ -51,7 +51,7 @@ pub struct Config {
     pub node_ports: (u16, u16),
     /// Approximate time between bookmarks for a watch that requested them.
     pub bookmark_interval: Duration,
-    /// Age at which the store's history is compacted; `None` leaves that to others.
+    /// Age at which the store's history is compacted at the latest; `None` leaves compaction to others.
     pub history: Option<Duration>,
     /// Lifetime of Events after their last change; an hour by default, as upstream.
     pub event_ttl: Duration,

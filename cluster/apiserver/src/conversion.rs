@@ -1,13 +1,13 @@
 //! Conversion of custom objects between versions, by a webhook if their definition has one.
 
 use crate::backend::webhook;
-use crate::catalog::custom::{CustomKind, CustomVersion};
+use crate::catalog::custom::{CustomKind, CustomVersion, relabel};
 use crate::core::Core;
 use crate::ids::new_uid;
 use crate::request::route::Target;
 use crate::storage::stored::{Stored, document_of, with_ownership};
 use admission::{Client, Endpoint};
-use api::{Status, document, schema};
+use api::{Status, schema};
 use crd::conversion::Review;
 use crd::{Conversion, Version, Webhook};
 use serde_json::Value;
@@ -46,12 +46,11 @@ impl Core {
     }
 
     async fn present_custom(&self, target: &Target, to: &CustomVersion, items: &mut [Stored]) -> Result<(), Status> {
-        let head = document::head(&target.resource);
         let mut batches: Vec<Vec<&mut Stored>> = Vec::new();
         let mut bytes = BATCH_BYTES;
         for stored in items {
             stored.resource = target.resource.clone();
-            if stored.revision > to.kind.since && stored.json()?.starts_with(head.as_bytes()) {
+            if to.is_current(stored)? {
                 continue;
             }
             if bytes >= BATCH_BYTES {
@@ -125,30 +124,6 @@ impl Core {
         let (answer, _) = schema::strict_parse(&body, body.len()).map_err(|error| failed(&error.to_string()))?;
         review.converted(answer)
     }
-}
-
-impl CustomVersion {
-    /// Returns a stored object in this version, for callers that cannot wait.
-    ///
-    /// # Errors
-    /// 500 if only a webhook can convert it.
-    pub fn convert_without_webhook(&self, mut object: Value) -> Result<Value, Status> {
-        let (to, definition) = (self.rules(), &self.kind.definition);
-        self.kind.conform(&mut object);
-        if object["apiVersion"] != *to.api_version {
-            if definition.conversion != Conversion::None {
-                let why = format!("{} are stored in {}; use that version", definition.name, object["apiVersion"]);
-                return Err(Status::internal(why));
-            }
-            relabel(&mut object, to);
-        }
-        Ok(object)
-    }
-}
-
-fn relabel(object: &mut Value, to: &Version) {
-    object["apiVersion"] = to.api_version.clone().into();
-    to.prune(object);
 }
 
 fn client(webhook: &Webhook) -> Client {

@@ -1,7 +1,7 @@
 //! The HTTP API: one generic core over the table of resources, on a replicated store.
 //!
 //! ```text
-//! server: connection ──▶ access ──▶ seat ──┬─ read ──▶ answer: list, table ◀── pinned tree of the store
+//! server: connection ──▶ access ──▶ seat ──┬─ read ──▶ answer: get, list ◀── pinned tree of the store
 //!                                          ├─ write ─▶ write: admission, a decision ─▶ one transaction
 //!                                          ├─ watch ─▶ answer: watch ◀── hub ◀── changes in the store
 //!                                          └─ logs, commands, ports, proxies ─▶ connect ══▶ agents, pods
@@ -29,7 +29,7 @@
 //! | `access` | authentication, impersonation and reviews |
 //! | `core` | the state that requests share, and the loop that retries a write |
 //! | `changes`, `usage`, `view` | parts of that state: watch feeds, resource usage, counters |
-//! | `model`, `reply`, `request` | the rules for a target, responses, parsed requests |
+//! | `reply`, `model`, `request` | responses and their encodings, the rules for a target, parsed requests |
 //! | `catalog`, `config`, `identity` | served kinds, settings, credentials and permissions |
 //! | `audit` | the audit log: its policy, events and files |
 //! | `txn`, `storage`, `ids` | transactions, keys and stored objects, UIDs |

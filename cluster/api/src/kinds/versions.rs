@@ -99,31 +99,6 @@ impl Version {
         schema::decode(ty, object.clone()).map_or(object, |decoded| decoded.value)
     }
 
-    /// Converts any document of the API: an object, a list, or an event of a watch. Others, such as a Status or a Table,
-    /// stay as they are.
-    pub fn document(&self, mut document: Value) -> Value {
-        let text = |field: &str| document.get(field).and_then(Value::as_str).unwrap_or_default().to_owned();
-        let (api_version, kind) = (text("apiVersion"), text("kind"));
-        if document.get("type").is_some() && document.get("object").is_some() {
-            let object = document["object"].take();
-            document["object"] = self.document(object);
-        } else if api_version == api_version_of(self.stored) {
-            if kind == self.stored[2] {
-                return self.to_served(document);
-            }
-            if kind.strip_suffix("List") == Some(self.stored[2]) {
-                document["apiVersion"] = api_version_of(self.served).into();
-                for item in document.get_mut("items").and_then(Value::as_array_mut).into_iter().flatten() {
-                    *item = self.to_served(item.take());
-                    if let Value::Object(map) = item {
-                        map.retain(|name, _| !matches!(name.as_str(), "apiVersion" | "kind"));
-                    }
-                }
-            }
-        }
-        document
-    }
-
     /// Returns the name that the stored version has for a field that selectors use.
     pub fn stored_label(&self, label: &str) -> String {
         let (first, rest) = label.split_once('.').map_or((label, ""), |(first, rest)| (first, rest));
@@ -288,16 +263,11 @@ mod tests {
     }
 
     #[test]
-    fn lists_and_watches_are_converted_and_errors_are_not() {
+    fn events_have_other_names_and_stricter_rules() {
         let version = of(resource("events.k8s.io/v1")).unwrap();
         let event = json!({"apiVersion": "v1", "kind": "Event", "metadata": {"name": "e"}, "message": "m"});
-        let told = version.document(json!({"type": "ADDED", "object": event}));
-        assert_eq!((&told["object"]["note"], &told["object"]["apiVersion"]), (&json!("m"), &json!("events.k8s.io/v1")));
-        let list = version.document(json!({"apiVersion": "v1", "kind": "EventList", "items": [{"message": "m"}]}));
-        assert_eq!((&list["items"][0]["note"], &list["apiVersion"]), (&json!("m"), &json!("events.k8s.io/v1")));
-        assert!(list["items"][0].get("kind").is_none());
-        let status = json!({"apiVersion": "v1", "kind": "Status", "message": "m"});
-        assert_eq!(version.document(status.clone()), status);
+        let served = version.to_served(event);
+        assert_eq!((&served["note"], &served["apiVersion"]), (&json!("m"), &json!("events.k8s.io/v1")));
         assert_eq!(version.stored_label("regarding.name"), "involvedObject.name");
         assert!(version.validate(resource("events.k8s.io/v1"), &json!({}), None).is_err());
     }

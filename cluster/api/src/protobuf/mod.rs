@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! bytes ──open──▶ Envelope { apiVersion, kind, raw } ──decode(type)──▶ Value, as from JSON
-//! Value ──encode_object──▶ bytes
+//! JSON text ──transcode──▶ message ──MessageKind──▶ a body, an item of a list, or an event of a watch
 //! ```
 //!
 //! A message is `k8s\0` followed by upstream's `runtime.Unknown`, whose `raw` is the object without `apiVersion` and
@@ -10,13 +10,16 @@
 //! Fields with unknown numbers are skipped, as upstream does.
 
 mod encode;
+mod framing;
+mod scanner;
 mod wire;
 
-pub use encode::{encode, encode_object};
+pub use encode::{encode, transcode};
+pub use framing::{MessageKind, encode_object};
 pub use wire::{put_bytes, put_number};
 
 use crate::Timestamp;
-use crate::schema::{self, Field, Kind, MAX_DEPTH, MAX_VALUES, Type};
+use crate::schema::{self, Field, Kind, MAX_DEPTH, MAX_VALUES, SchemaOr, Type};
 use crate::status::Status;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -25,6 +28,9 @@ use wire::{Part, Reader};
 
 /// The content type of these bodies.
 pub const CONTENT_TYPE: &str = "application/vnd.kubernetes.protobuf";
+
+/// The content type of a watch.
+pub const WATCH_CONTENT_TYPE: &str = "application/vnd.kubernetes.protobuf;stream=watch";
 
 /// The prefix of every message.
 const MAGIC: &[u8; 4] = b"k8s\0";
@@ -154,9 +160,13 @@ pub fn decode_object(ty: &Type, envelope: &Envelope<'_>) -> Result<Value, Protob
 /// # Errors
 /// The bytes are not a message of this type.
 pub fn decode(ty: &Type, bytes: &[u8]) -> Result<Value, ProtobufError> {
-    let value = Decoder { values: 0, depth: 0 }.value(&ty.kind, ty.name, bytes)?;
-    // Protobuf has zero values for fields that JSON omits.
-    schema::decode(ty, value).map(|decoded| decoded.value).map_err(|error| ProtobufError::Value(error.to_string()))
+    Decoder { values: 0, depth: 0 }.normalized(ty, bytes)
+}
+
+/// Returns the type of the schemas in a CustomResourceDefinition.
+fn schema_props() -> &'static Type {
+    schema::find("io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.JSONSchemaProps")
+        .expect("it is in the table")
 }
 
 struct Decoder {
@@ -165,6 +175,12 @@ struct Decoder {
 }
 
 impl Decoder {
+    fn normalized(&mut self, ty: &Type, bytes: &[u8]) -> Result<Value, ProtobufError> {
+        let value = self.value(&ty.kind, ty.name, bytes)?;
+        // Protobuf has zero values for fields that JSON omits.
+        schema::decode(ty, value).map(|decoded| decoded.value).map_err(|error| ProtobufError::Value(error.to_string()))
+    }
+
     fn count(&mut self) -> Result<(), ProtobufError> {
         self.values += 1;
         if self.values > MAX_VALUES { Err(ProtobufError::TooMany) } else { Ok(()) }
@@ -245,17 +261,37 @@ impl Decoder {
                 }
             }
             Kind::Map(element) => {
-                let (key, value) = self.entry(element, name, part.bytes(name)?)?;
+                let (key, value) = self.entry(element, field, part.bytes(name)?)?;
                 if let Value::Object(entries) = map.entry(name).or_insert_with(|| Value::Object(Map::new())) {
                     entries.insert(key, value);
                 }
             }
             kind => {
-                let value = self.single(kind, name, part)?;
+                let value = self.single_or_union(kind, field, part)?;
                 map.insert(name.to_owned(), value);
             }
         }
         Ok(())
+    }
+
+    fn single_or_union(&mut self, kind: &Kind, field: &Field, part: Part<'_>) -> Result<Value, ProtobufError> {
+        let name = field.name;
+        let Some(alternative) = field.schema_or else { return self.single(kind, name, part) };
+        self.count()?;
+        let (mut schema, mut allows, mut items) = (None, None, Vec::new());
+        for part in Reader::new(part.bytes(name)?) {
+            let (number, part) = part?;
+            match (alternative, number) {
+                (SchemaOr::Bool, 2) | (SchemaOr::Schemas | SchemaOr::Strings, 1) => {
+                    schema = Some(self.normalized(schema_props(), part.bytes(name)?)?);
+                }
+                (SchemaOr::Bool, 1) => allows = Some(self.single(&Kind::Bool, name, part)?),
+                (SchemaOr::Schemas, 2) => items.push(self.normalized(schema_props(), part.bytes(name)?)?),
+                (SchemaOr::Strings, 2) => items.push(self.single(&Kind::String, name, part)?),
+                _ => {}
+            }
+        }
+        Ok(if items.is_empty() { schema.or(allows).unwrap_or_default() } else { Value::Array(items) })
     }
 
     fn single(&mut self, kind: &Kind, name: &str, part: Part<'_>) -> Result<Value, ProtobufError> {
@@ -294,13 +330,13 @@ impl Decoder {
         Ok(())
     }
 
-    fn entry(&mut self, kind: &Kind, name: &str, bytes: &[u8]) -> Result<(String, Value), ProtobufError> {
+    fn entry(&mut self, kind: &Kind, field: &Field, bytes: &[u8]) -> Result<(String, Value), ProtobufError> {
         let mut key = String::new();
         let mut value = None;
         for part in Reader::new(bytes) {
             match part? {
-                (1, part) => key = part.text(name)?,
-                (2, part) => value = Some(self.single(kind, name, part)?),
+                (1, part) => key = part.text(field.name)?,
+                (2, part) => value = Some(self.single_or_union(kind, field, part)?),
                 _ => {}
             }
         }

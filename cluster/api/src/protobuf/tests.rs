@@ -41,7 +41,7 @@ fn full(kind: &Kind, depth: usize, next: &mut i32) -> Value {
         Kind::Map(element) => json!({"k1": full(element, depth, next), "k2": full(element, depth, next)}),
         Kind::Object(_) if depth == 0 => json!({}),
         Kind::Object(id) => {
-            let fields = id.get().fields.iter().filter(|field| !field.number.is_empty());
+            let fields = id.get().fields.iter().filter(|field| !field.number.is_empty() && field.schema_or.is_none());
             fields.map(|field| (field.name.to_owned(), full(&field.kind, depth - 1, next))).collect()
         }
     }
@@ -157,6 +157,16 @@ fn what_is_no_message_is_refused() {
 }
 
 proptest! {
+    #[test]
+    fn damaged_json_never_panics(at in 0..5_000_usize, with in r#"[\[\]{}",:\\n0]{0,2}"#) {
+        let pod = ty("api.core.v1.Pod");
+        let mut json = full(&pod.kind, 3, &mut 0).to_string();
+        let at = at % json.len();
+        assert!(transcode(pod, &json.as_bytes()[..at], &mut Vec::new()).is_err());
+        json.replace_range(at..=at, &with);
+        let _ = transcode(pod, json.as_bytes(), &mut Vec::new());
+    }
+
     #[test]
     fn reading_never_panics(bytes in prop::collection::vec(any::<u8>(), 0..200), at in 0..500_usize, with in any::<u8>()) {
         let pod = ty("api.core.v1.Pod");

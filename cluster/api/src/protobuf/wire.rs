@@ -147,7 +147,29 @@ pub fn put_number(out: &mut Vec<u8>, number: u32, value: u64) {
 
 /// Appends a field with bytes, text or a message.
 pub fn put_bytes(out: &mut Vec<u8>, number: u32, bytes: &[u8]) {
-    put_tag(out, number, BYTES);
-    put_varint(out, bytes.len() as u64);
+    put_length(out, number, bytes.len());
     out.extend_from_slice(bytes);
+}
+
+pub(super) fn put_length(out: &mut Vec<u8>, number: u32, length: usize) {
+    put_tag(out, number, BYTES);
+    put_varint(out, length as u64);
+}
+
+/// Begins a field whose length is not known yet. Returns the position of its content, for [`end_field`].
+pub(super) fn begin_field(out: &mut Vec<u8>, number: u32) -> usize {
+    put_length(out, number, 0);
+    out.len()
+}
+
+/// Sets the length of a field. If that takes more than one byte, the content moves.
+pub(super) fn end_field(out: &mut Vec<u8>, start: usize) {
+    let (end, length) = (out.len(), out.len() - start);
+    out[start - 1] = length as u8;
+    if length >= 0x80 {
+        out[start - 1] |= 0x80;
+        put_varint(out, length as u64 >> 7);
+        let added = out.len() - end;
+        out[start..].rotate_right(added);
+    }
 }

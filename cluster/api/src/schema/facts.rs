@@ -1,6 +1,6 @@
 //! Parses the type table, once.
 
-use super::{Emit, Field, Kind, ListType, Type, TypeId};
+use super::{Emit, Field, Kind, ListType, SchemaOr, Type, TypeId};
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
@@ -32,6 +32,10 @@ struct Facts {
 fn facts() -> &'static Facts {
     static FACTS: OnceLock<Facts> = OnceLock::new();
     FACTS.get_or_init(|| read(TABLE))
+}
+
+pub(super) fn count() -> usize {
+    facts().types.len()
 }
 
 pub(super) fn get(id: TypeId) -> &'static Type {
@@ -122,6 +126,12 @@ fn field(row: &[&'static str], ids: &BTreeMap<&'static str, TypeId>) -> Field {
         number: present(row[12]).map(numbers).unwrap_or_default(),
         wrapped: row[13] == "!wrap",
         envelope: row[13] == "@",
+        schema_or: match row[2].trim_start_matches("map:") {
+            "schemaorbool" => Some(SchemaOr::Bool),
+            "schemaorarray" => Some(SchemaOr::Schemas),
+            "schemaorstrings" => Some(SchemaOr::Strings),
+            _ => None,
+        },
     }
 }
 

@@ -67,6 +67,15 @@ impl TypeId {
     pub fn get(self) -> &'static Type {
         facts::get(self)
     }
+
+    /// Returns the number of types, which is above every [`Self::index`].
+    pub(crate) fn count() -> usize {
+        facts::count()
+    }
+
+    pub(crate) fn index(self) -> usize {
+        usize::from(self.0)
+    }
 }
 
 /// A field of a type.
@@ -104,6 +113,16 @@ pub struct Field {
     pub wrapped: bool,
     /// True if protobuf has it only in the envelope: `apiVersion` and `kind`.
     pub envelope: bool,
+    /// Set if its value, or each value of its map, is a union in protobuf. The kind of such a value is [`Kind::Raw`].
+    pub schema_or: Option<SchemaOr>,
+}
+
+/// The alternative to a schema in a field of a CustomResourceDefinition, such as `items` or `additionalProperties`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SchemaOr {
+    Bool,
+    Schemas,
+    Strings,
 }
 
 /// The kind of a value.

@@ -3,11 +3,12 @@
 //! The continue token of a page names the revision of the list and the key at which the page ended. So any server can
 //! return the next page: the store's tree still has that revision unless it is compacted.
 
-use crate::answer::table;
 use crate::changes::facts::Selector;
 use crate::core::Core;
 use crate::model;
-use crate::reply::Reply;
+use crate::reply::items::{Item, ItemReader};
+use crate::reply::list::List;
+use crate::reply::{Reply, render};
 use crate::request::accept::Form;
 use crate::request::query::{AskedVersion, ListOptions, VersionMatch};
 use crate::request::route::Target;
@@ -18,8 +19,10 @@ use api::{Status, kinds};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
+use crd::Conversion;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
+use std::sync::Arc;
 use store::mvcc::Tree;
 use store::{KeyValue, RangeRequest, RefusedKind};
 
@@ -48,7 +51,7 @@ const TOKEN_VERSION: &str = "meta.k8s.io/v1";
 #[derive(Debug)]
 pub struct Page {
     /// Objects in order of namespace and name.
-    pub items: Vec<Stored>,
+    pub items: Vec<Item>,
     /// Revision of the list.
     pub revision: i64,
     /// Continue token for the next page; empty for the last one.
@@ -103,10 +106,19 @@ impl Core {
                 return Ok(Reply::value(410, &body));
             }
         };
-        let reply = table::reply_list(target, &page, form, self.now())?;
         // An empty list says nothing, so that `kubectl get all` stays as short as the cluster is.
         let warning = kinds::stored_only(&target.resource).filter(|_| !page.items.is_empty());
-        Ok(reply.with_warnings(warning.as_slice()))
+        Ok(self.reply_list(target, page, form).with_warnings(warning.as_slice()))
+    }
+
+    /// Returns the response with a page, in the requested form.
+    pub(crate) fn reply_list(&self, target: &Target, page: Page, form: Form) -> Reply {
+        Reply::list(List::new(self.item_reader(target), form, list_metadata(&page), page.items, self.now()))
+    }
+
+    pub(crate) fn item_reader(&self, target: &Target) -> ItemReader {
+        let (encryption, messages) = (self.config.encryption.clone(), Arc::clone(&self.messages));
+        ItemReader { target: target.clone(), encryption, messages }
     }
 
     /// Returns the objects of a collection that `options` select.
@@ -115,7 +127,10 @@ impl Core {
     /// The status for the client.
     pub async fn selected(&self, target: &Target, options: &ListOptions) -> Result<Vec<Stored>, Status> {
         match self.page(target, options).await {
-            Ok(page) => Ok(page.items),
+            Ok(page) => {
+                let reader = self.item_reader(target);
+                page.items.iter().map(|item| reader.open(item)).collect()
+            }
             Err(Failed::Status(status)) => Err(status),
             Err(Failed::PagesGone(_)) => Err(Status::expired(PAGES_GONE)),
         }
@@ -152,26 +167,52 @@ impl Core {
         let listed = if revision > 0 { revision } else { tree.revision() };
         let selector = Selector::of(options);
         let mut page = Page { items: Vec::new(), revision: listed, token: String::new(), remaining: None };
-        let mut last = None;
-        for kv in &range.kvs {
-            let Some(stored) = self.select(target, &selector, revision, kv)? else { continue };
-            if options.limit > 0 && page.items.len() == options.limit {
-                page.token = next_token(target, last, listed);
+        let mut selected: Vec<KeyValue> = Vec::new();
+        for kv in range.kvs {
+            if self.select(target, &selector, revision, &kv)?.is_none() {
+                continue;
+            }
+            if options.limit > 0 && selected.len() == options.limit {
+                page.token = next_token(target, selected.last(), listed);
                 break;
             }
-            page.items.push(stored);
-            last = Some(&kv.key);
+            selected.push(kv);
         }
         if range.more {
-            page.token = next_token(target, last, listed);
-            page.remaining = usize::try_from(range.count).ok().map(|count| count - page.items.len());
+            page.token = next_token(target, selected.last(), listed);
+            page.remaining = usize::try_from(range.count).ok().map(|count| count - selected.len());
         }
-        page.items = self.present(target, page.items).await?;
-        page.items.retain(|stored| options.selects_custom(target, stored));
+        page.items = self.items_of(target, options, selected).await?;
         Ok(page)
     }
 
+    /// Applies the selectors of custom fields, and calls conversion webhooks, whose failure must fail the request.
+    pub(crate) async fn items_of(
+        &self,
+        target: &Target,
+        options: &ListOptions,
+        kvs: Vec<KeyValue>,
+    ) -> Result<Vec<Item>, Status> {
+        let items: Vec<Item> =
+            if target.custom.as_ref().is_some_and(|it| it.kind.definition.conversion != Conversion::None) {
+                let stored = kvs.iter().map(|kv| Stored::of(&target.resource, kv)).collect();
+                self.present(target, stored).await?.into_iter().map(Item::Presented).collect()
+            } else {
+                kvs.into_iter().map(Item::Raw).collect()
+            };
+        if options.custom_fields.is_empty() {
+            return Ok(items);
+        }
+        let reader = self.item_reader(target);
+        let select =
+            |item: Item| reader.open(&item).map(|stored| options.selects_custom(target, &stored).then_some(item));
+        items.into_iter().map(select).filter_map(Result::transpose).collect()
+    }
+
     /// Returns the object in `kv` if it matches. `revision` is that of the list, or 0 for the latest.
+    ///
+    /// # Errors
+    /// 500 if it cannot be read, so that a list fails before its first byte.
     pub(crate) fn select(
         &self,
         target: &Target,
@@ -186,7 +227,11 @@ impl Core {
             return Ok(None);
         }
         let stored = self.config.encryption.open(&target.resource, kv)?;
-        Ok((selector.is_empty() || self.matches(selector, revision, &kv.key, &stored)).then_some(stored))
+        let matches = selector.is_empty() || self.matches(selector, revision, &kv.key, &stored);
+        if matches {
+            stored.check_format()?;
+        }
+        Ok(matches.then_some(stored))
     }
 
     fn matches(&self, selector: &Selector, revision: i64, key: &Bytes, stored: &Stored) -> bool {
@@ -204,7 +249,7 @@ impl Core {
     /// 500 if the object cannot be read.
     pub async fn reply(&self, code: u16, target: &Target, stored: Stored, form: Form) -> Result<Reply, Status> {
         let stored = self.present_one(target, stored).await?;
-        table::reply_object(code, target, &stored, form, self.now())
+        Ok(Reply::json(code, render::document(target, &stored, form, true, self.now())?))
     }
 }
 
@@ -250,9 +295,9 @@ pub fn span(target: &Target, options: &ListOptions) -> (Bytes, Bytes) {
 }
 
 /// Returns the token for the page after `last`.
-fn next_token(target: &Target, last: Option<&Bytes>, revision: i64) -> String {
+fn next_token(target: &Target, last: Option<&KeyValue>, revision: i64) -> String {
     let (collection, _) = keys::collection(&target.resource, &target.namespace);
-    let last = last.and_then(|key| key.strip_prefix(&collection[..])).unwrap_or_default();
+    let last = last.and_then(|kv| kv.key.strip_prefix(&collection[..])).unwrap_or_default();
     // The smallest key after `last`.
     write_token(revision, &format!("{}\0", String::from_utf8_lossy(last)))
 }
@@ -273,7 +318,7 @@ fn read_token(text: &str) -> Result<Token, Status> {
 }
 
 /// Returns the metadata of a list.
-pub fn list_metadata(page: &Page) -> Map<String, Value> {
+fn list_metadata(page: &Page) -> Map<String, Value> {
     let mut metadata = Map::new();
     metadata.insert("resourceVersion".to_owned(), page.revision.to_string().into());
     if !page.token.is_empty() {

@@ -7,6 +7,5 @@ pub mod list;
 mod metrics;
 pub mod openapi;
 pub mod openid;
-pub mod table;
 pub mod usage;
 pub mod watch;

@@ -14,24 +14,27 @@
 //! (`a_watch_tells_all_that_happens_to_what_it_selects`).
 
 use crate::answer::list::{span, too_large};
-use crate::answer::table;
-use crate::changes::event::{EventType, ObjectChange, event_type, line};
+use crate::changes::event::{EventFormat, EventType, ObjectChange, event_type};
 use crate::changes::facts::Selector;
 use crate::changes::hub::{Pull, Subscription};
 use crate::core::{Core, Held};
 use crate::model;
-use crate::reply::Reply;
-use crate::request::accept::Form;
+use crate::reply::items::{Item, ItemReader};
+use crate::reply::{Reply, render};
+use crate::request::accept::{Encoding, Form};
 use crate::request::query::{AskedVersion, ListOptions};
 use crate::request::route::Target;
 use crate::storage::stored::{Stored, write};
 use api::Status;
+use api::protobuf::{MessageKind, WATCH_CONTENT_TYPE};
 use bytes::Bytes;
 use rt::time::{Instant, sleep_until};
-use serde_json::{Value, json};
+use serde::Serialize;
+use serde_json::json;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+use store::KeyValue;
 use store::mvcc::{Span, Tree};
 use tokio::sync::mpsc;
 
@@ -45,6 +48,14 @@ const MAX_CHUNK: usize = 64 << 10;
 /// Number of existing objects that are converted together.
 const STATE_BATCH: usize = 256;
 
+/// Minimum time between two writes of a watch, for each watch of its feed. A write to a socket costs far more than the
+/// event in it, so the watches of a busy feed with many clients send batches, and together about 10,000 a second.
+const INTERVAL_PER_WATCH: Duration = Duration::from_micros(100);
+
+/// Bounds of that time. A shorter one is not worth a timer, and a longer one would slow controllers down.
+const MIN_INTERVAL: Duration = Duration::from_millis(5);
+const MAX_INTERVAL: Duration = Duration::from_millis(40);
+
 /// A watch that has begun.
 struct Watch {
     core: Arc<Core>,
@@ -53,7 +64,7 @@ struct Watch {
     news: Subscription,
     keys: Span,
     selector: Selector,
-    form: Form,
+    format: EventFormat,
     /// The first revision that is not completely sent yet.
     next: i64,
     /// Set once an event was sent: a Table has its columns only in the first one.
@@ -82,7 +93,13 @@ impl Core {
     ///
     /// # Errors
     /// The status for the client.
-    pub async fn watch(self: &Arc<Self>, target: &Target, options: &ListOptions, form: Form) -> Result<Reply, Status> {
+    pub async fn watch(
+        self: &Arc<Self>,
+        target: &Target,
+        options: &ListOptions,
+        form: Form,
+        encoding: Encoding,
+    ) -> Result<Reply, Status> {
         model::check_fields(target, &options.fields)?;
         let begin = self.begin(options).await?;
         let core = Arc::clone(self);
@@ -95,10 +112,12 @@ impl Core {
             let selector = Selector::of(&options);
             let keys = Span::new(first, end);
             let news = core.hub.subscribe(&target.resource, &selector);
-            let watch = Watch { core, target, options, news, keys, selector, form, next: 0, begun: false, chunks };
+            let format = EventFormat { resource: Arc::clone(target.addressed()), form, encoding };
+            let watch = Watch { core, target, options, news, keys, selector, format, next: 0, begun: false, chunks };
             // The reason why the watch ends matters only to the client.
             let _ = watch.run(begin).await;
         });
+        let reply = if encoding == Encoding::Protobuf { reply.of_type(WATCH_CONTENT_TYPE) } else { reply };
         Ok(reply.ending(ends_by))
     }
 
@@ -136,8 +155,8 @@ impl Watch {
         };
         match begin {
             Begin::State(tree, say_so) => {
-                self.send_state(&tree).await?;
                 self.next = tree.revision() + 1;
+                self.send_state(tree).await?;
                 if say_so {
                     self.send_bookmark(true).await?;
                 }
@@ -149,6 +168,7 @@ impl Watch {
         let mut was_cut_off = false;
         let feed = self.news.feed();
         let mut alarm = sleep_until(deadline.min(Instant::now() + bookmark_in));
+        let mut next_batch = Instant::now();
         loop {
             // Register before checking for changes, so that none in between is missed.
             let news = feed.news();
@@ -163,7 +183,6 @@ impl Watch {
             }
             tokio::select! {
                 biased;
-                () = news => {}
                 () = &mut alarm => {
                     self.send_changes().await?;
                     let connected = core.store.is_connected();
@@ -182,29 +201,53 @@ impl Watch {
                     bookmark_in = core.config.bookmark_interval;
                     alarm = sleep_until(deadline.min(now + bookmark_in));
                 }
+                // Last, so that a busy feed does not hold up bookmarks and the deadline.
+                () = news => wait_for_batch(&mut next_batch, feed.subscribers()).await,
             }
         }
     }
 
     /// Sends all existing objects as if they had just been added.
-    async fn send_state(&mut self, tree: &Tree) -> Result<(), End> {
-        let versions: Vec<_> = tree.latest(&self.keys).cloned().collect();
-        for batch in versions.chunks(STATE_BATCH) {
-            let all = batch.iter().map(|version| self.core.select(&self.target, &self.selector, 0, &version.kv));
-            let selected = all.filter_map(Result::transpose).collect();
-            let selected = self.or_end(selected).await?;
-            let presented = self.core.present(&self.target, selected).await;
-            let mut chunk = Vec::new();
-            for stored in self.or_end(presented).await? {
-                if self.options.selects_custom(&self.target, &stored) {
-                    let event = self.event(EventType::Added, &stored);
-                    chunk.extend_from_slice(&self.or_end(event).await?);
-                }
+    async fn send_state(&mut self, tree: Tree) -> Result<(), End> {
+        let selected: Result<Vec<KeyValue>, Status> = tree
+            .latest(&self.keys)
+            .filter_map(|version| {
+                let stored = self.core.select(&self.target, &self.selector, 0, &version.kv);
+                stored.map(|stored| stored.map(|_| version.kv.clone())).transpose()
+            })
+            .collect();
+        // A client that does not read must not keep the whole store and its history in memory.
+        drop(tree);
+        let mut unsent = self.or_end(selected).await?.into_iter();
+        let reader = self.core.item_reader(&self.target);
+        let kind =
+            render::message_kind(&self.target, self.format.form).filter(|_| self.format.encoding == Encoding::Protobuf);
+        let mut chunk = Vec::new();
+        while !unsent.as_slice().is_empty() {
+            let batch = unsent.by_ref().take(STATE_BATCH).collect();
+            let items = self.core.items_of(&self.target, &self.options, batch).await;
+            for item in self.or_end(items).await? {
+                let written = self.write_added(&reader, &item, kind.as_ref(), &mut chunk);
+                self.or_end(written).await?;
                 if chunk.len() >= MAX_CHUNK {
                     self.send(std::mem::take(&mut chunk).into()).await?;
                 }
             }
-            self.send(chunk.into()).await?;
+        }
+        self.send(chunk.into()).await
+    }
+
+    /// Appends the event for an existing object. `kind` is set if the watch is in protobuf.
+    fn write_added(
+        &mut self,
+        reader: &ItemReader,
+        item: &Item,
+        kind: Option<&MessageKind>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Status> {
+        match kind {
+            Some(kind) => kind.put_event(EventType::Added.name(), &reader.message(item, self.format.form, kind)?, out),
+            None => out.extend_from_slice(&self.event(EventType::Added, &reader.open(item)?)?),
         }
         Ok(())
     }
@@ -238,47 +281,41 @@ impl Watch {
                 return Err(self.end_with(status).await);
             }
             let Some(event) = self.event_of(change) else { continue };
-            let line = match self.form {
-                _ if self.target.custom.is_some() => Box::pin(self.custom_line(change, event)).await,
-                Form::Object(managed) => change.line(event, managed),
-                Form::Table(..) | Form::Metadata(_) => match change.shown(event) {
-                    Some(stored) => self.event(event, &stored),
-                    None => continue,
-                },
+            let line = match change.cached(event, &self.format).filter(|_| self.options.custom_fields.is_empty()) {
+                Some(line) => Ok(line),
+                None => Box::pin(self.encode_change(change, event)).await,
             };
             lines.push(self.or_end(line).await?);
-            self.core.counters.events.fetch_add(1, Ordering::Relaxed);
         }
-        // A single event, which is the most common case, is not copied.
-        if let [only] = &lines[..] {
-            return self.send(only.clone()).await;
+        self.core.counters.events.fetch_add(lines.len() as u64, Ordering::Relaxed);
+        // Small events are copied into one chunk. A large or single one stays shared with the other watches.
+        for batch in lines.chunk_by(are_small) {
+            self.send(if let [only] = batch { only.clone() } else { batch.concat().into() }).await?;
         }
-        let mut chunk = Vec::new();
-        for line in lines {
-            chunk.extend_from_slice(&line);
-            if chunk.len() >= MAX_CHUNK {
-                self.send(std::mem::take(&mut chunk).into()).await?;
-            }
-        }
-        self.send(chunk.into()).await
+        Ok(())
     }
 
-    /// Encodes a change of a custom object, or nothing if its selectable fields rule it out. `event` is the type that follows
-    /// from the other selectors.
-    async fn custom_line(&mut self, change: &ObjectChange, event: EventType) -> Result<Bytes, Status> {
-        let after = self.selected(change.after.as_ref().filter(|_| event != EventType::Deleted)).await?;
-        if let Some(after) = after.as_ref().filter(|_| self.options.custom_fields.is_empty()) {
-            return self.event(event, after);
-        }
-        let before = self.selected(change.before.as_ref().filter(|_| event != EventType::Added)).await?;
-        let event = event_type(before.is_some(), after.is_some());
-        match event.zip(after.or_else(|| before.map(|stored| stored.at(change.revision)))) {
-            Some((event, stored)) => self.event(event, &stored),
-            None => Ok(Bytes::new()),
+    /// Encodes a change, or nothing if the selectable fields of a custom object rule it out. `event` is the type that
+    /// follows from the other selectors.
+    async fn encode_change(&mut self, change: &ObjectChange, event: EventType) -> Result<Bytes, Status> {
+        let shown = if self.options.custom_fields.is_empty() {
+            self.selected(change.shown(event).as_ref()).await?.map(|stored| (event, stored))
+        } else {
+            let after = self.selected(change.after.as_ref().filter(|_| event != EventType::Deleted)).await?;
+            let before = self.selected(change.before.as_ref().filter(|_| event != EventType::Added)).await?;
+            let event = event_type(before.is_some(), after.is_some());
+            event.zip(after.or_else(|| before.map(|stored| stored.at(change.revision))))
+        };
+        let Some((event, stored)) = shown else { return Ok(Bytes::new()) };
+        let format = self.format.clone();
+        match format.form {
+            // Ages depend on the time, and only the first event of a watch has the columns.
+            Form::Table(..) => self.event(event, &stored),
+            Form::Object(_) | Form::Metadata(_) => change.encode_once(event, &format, || self.event(event, &stored)),
         }
     }
 
-    /// Returns a state of a custom object in the version of the watch, if its selectable fields match.
+    /// Returns a state of an object in the version of the watch, if its custom fields match.
     async fn selected(&self, state: Option<&Stored>) -> Result<Option<Stored>, Status> {
         let Some(state) = state else { return Ok(None) };
         let stored = self.core.present_one(&self.target, state.clone()).await?;
@@ -298,17 +335,16 @@ impl Watch {
     }
 
     fn event(&mut self, event: EventType, stored: &Stored) -> Result<Bytes, Status> {
-        match self.form {
-            Form::Object(managed) => line(event.name(), stored, managed),
-            Form::Table(..) | Form::Metadata(_) => Ok(self.converted(event.name(), table::whole(stored)?)),
-        }
+        let headers = !std::mem::replace(&mut self.begun, true);
+        let document = render::document(&self.target, stored, self.format.form, headers, self.core.now())?;
+        render::event(event.name(), &document, self.format.encoding)
     }
 
-    /// Encodes an event whose object has the requested form.
-    fn converted(&mut self, event: &str, object: Value) -> Bytes {
-        let headers = !std::mem::replace(&mut self.begun, true);
-        let object = table::converted(&self.target, object, self.form, headers, self.core.now());
-        as_line(&json!({"type": event, "object": object}))
+    /// Encodes an event that is not a change.
+    fn notice(&self, event: &str, object: &impl Serialize) -> Result<Bytes, Status> {
+        let mut document = Vec::new();
+        write(object, &mut document);
+        render::event(event, &document, self.format.encoding)
     }
 
     /// Returns the encoded event. If encoding failed, ends the watch, so that the client does not miss an event without
@@ -322,8 +358,8 @@ impl Watch {
 
     /// Tells the client why the watch ends.
     async fn end_with(&self, status: &Status) -> End {
-        let error = json!({"type": "ERROR", "object": status.body()});
-        self.send(as_line(&error)).await.err().unwrap_or(End::Told)
+        let error = self.notice("ERROR", &status.body()).expect("every encoding has a Status");
+        self.send(error).await.err().unwrap_or(End::Told)
     }
 
     async fn send_bookmark(&mut self, initial_events_end: bool) -> Result<(), End> {
@@ -331,10 +367,11 @@ impl Watch {
         if initial_events_end {
             metadata["annotations"] = json!({"k8s.io/initial-events-end": "true"});
         }
-        let resource = &self.target.resource;
+        let resource = self.target.addressed();
         let object = json!({"kind": resource.kind, "apiVersion": resource.api_version(), "metadata": metadata});
-        let line = self.converted("BOOKMARK", object);
-        self.send(line).await
+        let headers = !std::mem::replace(&mut self.begun, true);
+        let object = render::converted(&self.target, object, self.format.form, headers, self.core.now());
+        self.send(self.or_end(self.notice("BOOKMARK", &object)).await?).await
     }
 
     async fn send(&self, chunk: Bytes) -> Result<(), End> {
@@ -345,9 +382,21 @@ impl Watch {
     }
 }
 
-fn as_line(value: &Value) -> Bytes {
-    let mut out = Vec::new();
-    write(value, &mut out);
-    out.push(b'\n');
-    out.into()
+fn are_small(a: &Bytes, b: &Bytes) -> bool {
+    a.len() + b.len() < MAX_CHUNK
+}
+
+/// Waits until the next batch of a watch is `due`, and sets the time of the one after it. So a change that follows a
+/// quiet interval is sent at once.
+async fn wait_for_batch(due: &mut Instant, watches: u32) {
+    let interval = rt::knob("watch batch interval", INTERVAL_PER_WATCH, MIN_INTERVAL) * watches;
+    if interval < MIN_INTERVAL {
+        return;
+    }
+    let now = Instant::now();
+    if now < *due {
+        mark::sometimes!("watch waits for a batch");
+        sleep_until(*due).await;
+    }
+    *due = now.max(*due) + interval.min(MAX_INTERVAL);
 }

@@ -48,6 +48,11 @@ impl Trail {
         }
     }
 
+    /// Returns the size up to which the body of a response is recorded, if the level includes it.
+    pub fn response_limit(&self) -> Option<usize> {
+        (self.detail.level == Level::RequestResponse).then_some(MAX_RESPONSE_BYTES)
+    }
+
     /// Records the response. `json` is its body, or empty if that must not be recorded.
     pub fn set_response(&mut self, code: u16, json: &[u8]) {
         let (is_wanted, fits) = (self.detail.level == Level::RequestResponse, json.len() <= MAX_RESPONSE_BYTES);

@@ -11,14 +11,14 @@
 
 use crate::catalog::Catalog;
 use crate::storage::keys;
-use crate::storage::stored::document_of;
+use crate::storage::stored::{Stored, document_of};
 use crate::txn::pending::PendingTxn;
 use api::definition::CustomResourceDefinition;
 use api::resource::Source;
 use api::selector::Fields;
-use api::{ObjectExt, Resource, Status};
+use api::{ObjectExt, Resource, Status, document};
 use apply::Schema;
-use crd::{Definition, Version};
+use crd::{Conversion, Definition, Version};
 use serde_json::Value;
 use std::sync::{Arc, OnceLock};
 
@@ -112,7 +112,38 @@ impl PartialEq for CustomVersion {
 
 impl Eq for CustomVersion {}
 
+/// Converts an object to a version that differs only in its name and schema.
+pub fn relabel(object: &mut Value, to: &Version) {
+    object["apiVersion"] = to.api_version.clone().into();
+    to.prune(object);
+}
+
 impl CustomVersion {
+    /// Returns whether an object was stored by the present definition, in the version of its `resource`.
+    ///
+    /// # Errors
+    /// 500 if it cannot be read.
+    pub fn is_current(&self, stored: &Stored) -> Result<bool, Status> {
+        Ok(stored.revision > self.kind.since && document::after_head(&stored.resource, stored.json()?).is_some())
+    }
+
+    /// Returns a stored object in this version, for callers that cannot wait.
+    ///
+    /// # Errors
+    /// 500 if only a webhook can convert it.
+    pub fn convert_without_webhook(&self, mut object: Value) -> Result<Value, Status> {
+        let (to, definition) = (self.rules(), &self.kind.definition);
+        self.kind.conform(&mut object);
+        if object["apiVersion"] != *to.api_version {
+            if definition.conversion != Conversion::None {
+                let why = format!("{} are stored in {}; use that version", definition.name, object["apiVersion"]);
+                return Err(Status::internal(why));
+            }
+            relabel(&mut object, to);
+        }
+        Ok(object)
+    }
+
     /// Returns the rules for objects of this version.
     pub fn rules(&self) -> &Version {
         &self.kind.definition.versions[self.index]

@@ -1,8 +1,9 @@
 //! A change of one object, and the watch events for it. They are decoded and encoded once for all watches.
 
 use crate::changes::facts::{Facts, FactsCache};
+use crate::request::accept::{Encoding, Form};
 use crate::storage::encryption::Encryption;
-use crate::storage::stored::{ManagedFields, Stored};
+use crate::storage::stored::Stored;
 use api::{Resource, Status};
 use bytes::Bytes;
 use rt::lock;
@@ -22,8 +23,24 @@ pub struct ObjectChange {
     /// The error if a state cannot be decrypted. That state is then `None`.
     pub unreadable: Option<Box<Status>>,
     facts: OnceLock<[Option<Arc<Facts>>; 2]>,
-    /// Encoded events, indexed by type and by [`ManagedFields`], as far as they were requested and not released.
-    lines: Mutex<[[Option<Bytes>; 2]; 3]>,
+    /// Encoded events, as far as they were requested and not released.
+    encoded: Mutex<Vec<(EventType, EventFormat, Bytes)>>,
+}
+
+/// The format of a watch's events. Watches with equal formats share their bytes.
+#[derive(Clone, Debug)]
+pub struct EventFormat {
+    /// The resource as the client addresses it.
+    pub resource: Arc<Resource>,
+    pub form: Form,
+    pub encoding: Encoding,
+}
+
+impl PartialEq for EventFormat {
+    /// Compares addresses, because a new schema makes a new resource that is equal to the old one.
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.resource, &other.resource) && (self.form, self.encoding) == (other.form, other.encoding)
+    }
 }
 
 /// Type of an event as a watch sees it.
@@ -72,7 +89,7 @@ impl ObjectChange {
             before,
             unreadable,
             facts: OnceLock::new(),
-            lines: Default::default(),
+            encoded: Mutex::default(),
         }
     }
 
@@ -102,56 +119,41 @@ impl ObjectChange {
         }
     }
 
-    /// Returns the event as a line of a watch. It is encoded once for all watches that do not lag.
-    ///
-    /// # Errors
-    /// 500 if the object cannot be read.
-    pub fn line(&self, event: EventType, managed: ManagedFields) -> Result<Bytes, Status> {
-        let mut lines = lock(&self.lines);
-        if let Some(line) = &lines[event as usize][managed as usize] {
-            return Ok(line.clone());
-        }
-        let line = self.shown(event).map_or(Ok(Bytes::new()), |stored| line(event.name(), &stored, managed))?;
-        lines[event as usize][managed as usize] = Some(line.clone());
-        Ok(line)
+    /// Returns an event if a watch has encoded it.
+    pub fn cached(&self, event: EventType, format: &EventFormat) -> Option<Bytes> {
+        find(&lock(&self.encoded), event, format)
     }
 
-    /// Releases the encoded lines. They are encoded again on request.
-    pub fn let_lines_go(&self) {
-        *lock(&self.lines) = Default::default();
+    /// Returns an event, and calls `encode` unless another watch has done so.
+    ///
+    /// # Errors
+    /// Those of `encode`.
+    pub fn encode_once(
+        &self,
+        event: EventType,
+        format: &EventFormat,
+        encode: impl FnOnce() -> Result<Bytes, Status>,
+    ) -> Result<Bytes, Status> {
+        let mut encoded = lock(&self.encoded);
+        match find(&encoded, event, format) {
+            Some(bytes) => Ok(bytes),
+            None => encode().inspect(|bytes| encoded.push((event, format.clone(), bytes.clone()))),
+        }
+    }
+
+    /// Frees the encoded events. A watch that lags encodes them again.
+    pub fn release_events(&self) {
+        *lock(&self.encoded) = Vec::new();
     }
 }
 
-/// Encodes an event as a line.
-///
-/// # Errors
-/// 500 if the object cannot be read.
-pub fn line(event: &str, stored: &Stored, managed: ManagedFields) -> Result<Bytes, Status> {
-    let mut out = Vec::with_capacity(stored.written_bytes(managed));
-    out.extend_from_slice(format!("{{\"type\":\"{event}\",\"object\":").as_bytes());
-    stored.write(managed, &mut out)?;
-    out.extend_from_slice(b"}\n");
-    Ok(out.into())
+fn find(encoded: &[(EventType, EventFormat, Bytes)], event: EventType, format: &EventFormat) -> Option<Bytes> {
+    encoded.iter().find(|it| it.0 == event && it.1 == *format).map(|(.., bytes)| bytes.clone())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_line_that_was_let_go_is_made_again() {
-        let resource = api::resource::find("", "Pod").expect("pods");
-        let value = crate::storage::stored::encode(resource, &serde_json::json!({"metadata": {"name": "a"}}));
-        let after = Some(Stored::new(resource, value, 7));
-        let (facts, lines) = Default::default();
-        let change = ObjectChange { revision: 7, key: "k".into(), after, before: None, unreadable: None, facts, lines };
-        let made = || change.line(EventType::Added, ManagedFields::Shown).unwrap();
-        let line = made();
-        assert_eq!(made().as_ptr(), line.as_ptr());
-        change.let_lines_go();
-        assert_ne!(made().as_ptr(), line.as_ptr());
-        assert_eq!(made(), line);
-    }
 
     #[test]
     fn selections_are_entered_and_left() {

@@ -25,7 +25,7 @@ use api::Resource;
 use api::resource::{KindKey, Kinds};
 use rt::lock;
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use store::mvcc::Tree;
 use tokio::sync::Notify;
@@ -41,12 +41,15 @@ const MAX_KEPT_OF_VALUE: usize = 128;
 /// Maximum size of the objects, before and after, that a feed keeps beside its newest change.
 const MAX_KEPT_BYTES: usize = 8 << 20;
 
-/// Number of newest changes in a feed that keep their encoded lines. Most watches are no further behind.
-const MAX_KEPT_LINES: usize = 64;
+/// Number of newest changes in a feed that keep their encoded events. Most watches are no further behind.
+const MAX_KEPT_ENCODED: usize = 256;
 
 /// Maximum number of changes in one pull, unless a single revision has more, so that a watch that catches up lets
 /// others run.
 const MAX_PULLED: usize = 256;
+
+/// Size of the objects at which a pull ends. A watch whose client does not read keeps them beyond their compaction.
+const MAX_PULLED_BYTES: usize = 1 << 20;
 
 /// Maximum number of revisions that one pull reads from the tree.
 const MAX_SCANNED: usize = 10_000;
@@ -95,6 +98,7 @@ type ValueKey = (KindKey, String, String);
 pub struct Feed {
     kept: Mutex<Kept>,
     news: Notify,
+    subscribers: AtomicU32,
     /// The last revision that the feed covers, once its kind is not served any more, or in another way.
     ended_at: OnceLock<i64>,
 }
@@ -227,6 +231,7 @@ impl Hub {
             Some(key) => Arc::clone(feeds.values.entry(key.clone()).or_insert_with(new)),
             None => Arc::clone(&whole),
         };
+        feed.subscribers.fetch_add(1, Ordering::Relaxed);
         Subscription { hub: Arc::clone(self), resource: Arc::clone(resource), whole, feed, key }
     }
 
@@ -299,14 +304,21 @@ impl Feed {
         self.news.notified()
     }
 
+    /// Returns the number of watches that follow the feed.
+    pub fn subscribers(&self) -> u32 {
+        self.subscribers.load(Ordering::Relaxed)
+    }
+
     fn push(&self, change: &Arc<ObjectChange>, most: usize) {
         let mut kept = self.kept();
         kept.changes.push_back(Arc::clone(change));
         kept.bytes += change.bytes();
-        if let Some(older) = kept.changes.iter().nth_back(MAX_KEPT_LINES) {
-            older.let_lines_go();
+        if let Some(older) = kept.changes.iter().nth_back(MAX_KEPT_ENCODED) {
+            older.release_events();
         }
-        while kept.changes.len() > most || kept.bytes > MAX_KEPT_BYTES && kept.changes.len() > 1 {
+        while kept.changes.len() > most
+            || kept.bytes > rt::knob("watch feed size", MAX_KEPT_BYTES, 4 << 10) && kept.changes.len() > 1
+        {
             kept.forget_oldest();
         }
     }
@@ -343,6 +355,8 @@ impl Kept {
         if let Some(oldest) = self.changes.pop_front() {
             self.since = oldest.revision;
             self.bytes -= oldest.bytes();
+            // The feed of a quiet field value keeps the change for longer.
+            oldest.release_events();
         }
     }
 }
@@ -372,11 +386,12 @@ impl Subscription {
 
 impl Drop for Subscription {
     fn drop(&mut self) {
-        let Some(key) = &self.key else { return };
+        // While the feeds are locked, nobody can subscribe.
         let values = &mut self.hub.feeds().values;
-        // These two references are the map's and this subscription's. While the map is locked, nobody can begin to
-        // share the feed. If the feed has ended, the map may have a newer one.
-        if Arc::strong_count(&self.feed) <= 2 && values.get(key).is_some_and(|feed| Arc::ptr_eq(feed, &self.feed)) {
+        let is_last = self.feed.subscribers.fetch_sub(1, Ordering::Relaxed) == 1;
+        let Some(key) = &self.key else { return };
+        // If the feed has ended, the map may have a newer one.
+        if is_last && values.get(key).is_some_and(|feed| Arc::ptr_eq(feed, &self.feed)) {
             values.remove(key);
         }
     }
@@ -386,17 +401,23 @@ impl Drop for Subscription {
 /// revision.
 fn whole_revisions(changes: impl Iterator<Item = Arc<ObjectChange>>, last: i64) -> (Vec<Arc<ObjectChange>>, i64) {
     let mut pulled: Vec<Arc<ObjectChange>> = Vec::new();
+    let mut bytes = 0;
     for change in changes {
-        if pulled.len() >= MAX_PULLED
+        if is_full(pulled.len(), bytes)
             && let Some(before) = pulled.last()
             && before.revision != change.revision
         {
             let next = before.revision + 1;
             return (pulled, next);
         }
+        bytes += change.bytes();
         pulled.push(change);
     }
     (pulled, last + 1)
+}
+
+fn is_full(changes: usize, bytes: usize) -> bool {
+    changes >= MAX_PULLED || bytes >= rt::knob("watch pull size", MAX_PULLED_BYTES, 1)
 }
 
 /// Pulls from the tree, for a watch that is behind the feeds.
@@ -408,15 +429,18 @@ fn pull_from(tree: &Tree, resource: &Arc<Resource>, next: i64, encryption: &Encr
     }
     mark::sometimes!("watch pulls from the tree");
     let (first, end) = keys::collection(resource, "");
-    let mut pulled = Vec::new();
+    let (mut pulled, mut bytes) = (Vec::new(), 0);
     let mut last = tree.revision();
     for (scanned, (revision, changes)) in tree.changes(next).enumerate() {
-        if scanned == MAX_SCANNED || pulled.len() >= MAX_PULLED {
+        if scanned == MAX_SCANNED || is_full(pulled.len(), bytes) {
             last = revision - 1;
             break;
         }
         let meant = changes.iter().filter(|change| (&first..&end).contains(&&change.version.kv.key));
-        pulled.extend(meant.map(|change| Arc::new(ObjectChange::of(resource, revision, change, encryption))));
+        for change in meant.map(|change| ObjectChange::of(resource, revision, change, encryption)) {
+            bytes += change.bytes();
+            pulled.push(Arc::new(change));
+        }
     }
     Pull::Changes(pulled, last + 1)
 }
@@ -424,6 +448,8 @@ fn pull_from(tree: &Tree, resource: &Arc<Resource>, next: i64, encryption: &Encr
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::changes::event::{EventFormat, EventType};
+    use crate::request::accept::{Encoding, Form};
     use crate::storage::memory::MemoryStore;
     use api::selector::Fields;
     use bytes::Bytes;
@@ -465,7 +491,7 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_changes_keep_their_lines_and_older_ones_make_them_anew() {
+    fn only_the_newest_changes_keep_their_encoded_events() {
         rt::task::block_on(async {
             let (store, facts) = (MemoryStore::new(), FactsCache::default());
             let hub = Arc::new(Hub::new(&store.latest(), Arc::default(), Encryption::default()));
@@ -473,13 +499,11 @@ mod tests {
             put(&store, &["/registry/core/pods/a/first".to_owned()], "n").await;
             hub.advance(&store.latest(), &facts);
             let Pull::Changes(changes, _) = follower.pull(2, &store) else { panic!("there is one") };
-            let line = || {
-                changes[0]
-                    .line(crate::changes::event::EventType::Added, crate::storage::stored::ManagedFields::Shown)
-                    .unwrap()
-            };
+            let format =
+                EventFormat { resource: Arc::clone(pods()), form: Form::Metadata("v1"), encoding: Encoding::Json };
+            let line = || changes[0].encode_once(EventType::Added, &format, || Ok(vec![1].into())).unwrap();
             let (first, mut made_anew_after) = (line(), None);
-            for n in 1..=MAX_KEPT_LINES + 1 {
+            for n in 1..=MAX_KEPT_ENCODED + 1 {
                 put(&store, &[format!("/registry/core/pods/a/p{n}")], "n").await;
                 hub.advance(&store.latest(), &facts);
                 assert_eq!(line(), first);
@@ -487,7 +511,7 @@ mod tests {
                     made_anew_after.get_or_insert(n);
                 }
             }
-            assert_eq!(made_anew_after, Some(MAX_KEPT_LINES));
+            assert_eq!(made_anew_after, Some(MAX_KEPT_ENCODED));
         });
     }
 
@@ -526,6 +550,9 @@ mod tests {
                 assert!(kept.bytes <= MAX_KEPT_BYTES);
             }
             assert_eq!(pull_all(&follower, &mut 2, &store).len(), 20, "the others come from the store");
+            for next in [3, 19] {
+                assert!(matches!(follower.pull(next, &store), Pull::Changes(changes, _) if changes.len() == 1));
+            }
             store.compact(20).await.unwrap();
             put(&store, &["/registry/core/nodes/n".to_owned()], "").await;
             hub.advance(&store.latest(), &facts);

@@ -21,6 +21,7 @@ use crate::core::connections::Connections;
 use crate::identity::auth::{Attributes, Authenticator, Authorizer, Grant, User, forbidden};
 use crate::identity::freshness::Freshness;
 use crate::identity::oidc::Provider;
+use crate::reply::messages::MessageCache;
 use crate::request::extension::Extension;
 use crate::request::fairness::Fairness;
 use crate::request::route::Target;
@@ -70,6 +71,8 @@ pub struct Core {
     pub hub: Arc<Hub>,
     /// Cache of the fields that selectors match.
     pub facts: FactsCache,
+    /// Cache of listed objects in protobuf.
+    pub(crate) messages: Arc<MessageCache>,
     pub authenticator: Arc<dyn Authenticator>,
     pub authorizer: Arc<dyn Authorizer>,
     pub(crate) freshness: Freshness,
@@ -156,6 +159,7 @@ impl Core {
             connections: Connections::default(),
             hub,
             facts: FactsCache::default(),
+            messages: Arc::default(),
             authenticator,
             authorizer,
             extension: OnceLock::new(),

@@ -1,8 +1,9 @@
 //! Negotiation of media types: the form of the response that a client accepts, and the form of the body that it sends.
 
+use crate::request::route::Target;
 use crate::storage::stored::ManagedFields;
-use api::Status;
 use api::table::IncludeObject;
+use api::{Status, protobuf};
 
 /// The media type of YAML.
 pub const YAML: &str = "application/yaml";
@@ -23,6 +24,43 @@ pub enum Form {
 pub enum Encoding {
     Json,
     Yaml,
+    Protobuf,
+}
+
+impl Encoding {
+    pub fn content_type(self) -> &'static str {
+        match self {
+            Encoding::Json => "application/json",
+            Encoding::Yaml => YAML,
+            Encoding::Protobuf => protobuf::CONTENT_TYPE,
+        }
+    }
+}
+
+/// The content of a response, which limits its forms and encodings.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Content {
+    BuiltIn,
+    /// Custom objects have only their metadata in protobuf.
+    Custom,
+    /// A review has no Table.
+    Review,
+    /// The Status of an error has no other form.
+    Error,
+}
+
+impl Content {
+    pub fn of(target: &Target) -> Self {
+        if target.custom.is_some() { Content::Custom } else { Content::BuiltIn }
+    }
+
+    fn has(self, encoding: Encoding, form: Form) -> bool {
+        match form {
+            Form::Object(_) => encoding != Encoding::Protobuf || self != Content::Custom,
+            Form::Table(..) => encoding != Encoding::Protobuf && matches!(self, Content::BuiltIn | Content::Custom),
+            Form::Metadata(_) => self != Content::Error,
+        }
+    }
 }
 
 /// A media type that a client accepts.
@@ -45,6 +83,7 @@ impl MediaType<'_> {
         match self.name {
             "application/json" | "application/*" | "*/*" => Some(Encoding::Json),
             YAML => Some(Encoding::Yaml),
+            protobuf::CONTENT_TYPE => Some(Encoding::Protobuf),
             _ => None,
         }
     }
@@ -54,8 +93,8 @@ impl MediaType<'_> {
 pub fn media_types(accept: &str) -> Vec<MediaType<'_>> {
     let accept = if accept.trim().is_empty() { "*/*" } else { accept };
     let mut types: Vec<MediaType<'_>> = accept.split(',').map(media_type).collect();
-    // The sort is stable: types of equal quality stay in the client's order.
-    types.sort_by_key(|media| std::cmp::Reverse(media.quality));
+    // The sort is stable: types of equal quality stay in the client's order, with wildcards last.
+    types.sort_by_key(|media| (std::cmp::Reverse(media.quality), media.name.ends_with('*')));
     types
 }
 
@@ -80,37 +119,33 @@ fn thousandths(text: &str) -> u32 {
     }
 }
 
-/// Returns the best form that the client accepts and this server has. `has_table` tells whether the response can become a
-/// Table, which it cannot if its kind is a question.
+/// Returns the best form that the client accepts and this server has.
 ///
 /// # Errors
 /// 406 if the client accepts none of them.
-pub fn form(accept: &str, has_table: bool) -> Result<Form, Status> {
-    best(accept, has_table, &[Encoding::Json, Encoding::Yaml]).map(|(_, form)| form).ok_or_else(not_acceptable)
+pub fn form(accept: &str, content: Content) -> Result<Form, Status> {
+    acceptable(accept, content).next().map(|(_, form)| form).ok_or_else(not_acceptable)
 }
 
-/// Returns the form for a stream, as [`form`] does for a single response. YAML has no form for streams.
+/// Returns the best encoding and form of a watch. YAML has no form for streams.
 ///
 /// # Errors
 /// 406 if the client accepts none of them.
-pub fn stream_form(accept: &str) -> Result<Form, Status> {
-    best(accept, true, &[Encoding::Json]).map(|(_, form)| form).ok_or_else(not_acceptable)
+pub fn stream_form(accept: &str, content: Content) -> Result<(Encoding, Form), Status> {
+    acceptable(accept, content).find(|(encoding, _)| *encoding != Encoding::Yaml).ok_or_else(not_acceptable)
 }
 
-/// Returns the format of a response, whatever its form.
-pub fn encoding(accept: &str) -> Encoding {
-    // Very few clients accept YAML, so parsing the header is seldom needed.
-    if !accept.contains(YAML) {
+/// Returns the encoding that belongs to [`form`], or JSON if none is acceptable.
+pub fn encoding(accept: &str, content: Content) -> Encoding {
+    if !accept.contains(YAML) && !accept.contains(protobuf::CONTENT_TYPE) {
         return Encoding::Json;
     }
-    best(accept, true, &[Encoding::Json, Encoding::Yaml]).map_or(Encoding::Json, |(encoding, _)| encoding)
+    acceptable(accept, content).next().map_or(Encoding::Json, |(encoding, _)| encoding)
 }
 
-fn best(accept: &str, has_table: bool, known: &[Encoding]) -> Option<(Encoding, Form)> {
-    media_types(accept).iter().find_map(|media| {
-        let encoding = media.encoding().filter(|encoding| known.contains(encoding))?;
-        Some((encoding, form_of(media, has_table)?))
-    })
+fn acceptable(accept: &str, content: Content) -> impl Iterator<Item = (Encoding, Form)> {
+    let known = media_types(accept).into_iter().filter_map(|media| media.encoding().zip(form_of(&media)));
+    known.filter(move |(encoding, form)| content.has(*encoding, *form))
 }
 
 fn not_acceptable() -> Status {
@@ -138,7 +173,7 @@ impl Form {
     }
 }
 
-fn form_of(media: &MediaType<'_>, has_table: bool) -> Option<Form> {
+fn form_of(media: &MediaType<'_>) -> Option<Form> {
     let kind = media.parameter("as");
     if kind.is_empty() {
         let drops = media.parameter("drop") == "metadata.managedFields";
@@ -147,7 +182,7 @@ fn form_of(media: &MediaType<'_>, has_table: bool) -> Option<Form> {
     let version = ["v1", "v1beta1"].into_iter().find(|version| *version == media.parameter("v"))?;
     match kind {
         _ if media.parameter("g") != "meta.k8s.io" => None,
-        "Table" if has_table => Some(Form::Table(version, IncludeObject::Metadata)),
+        "Table" => Some(Form::Table(version, IncludeObject::Metadata)),
         "PartialObjectMetadata" | "PartialObjectMetadataList" => Some(Form::Metadata(version)),
         _ => None,
     }
@@ -174,7 +209,7 @@ pub enum BodyForm {
 pub fn body_form(content_type: &str) -> Result<BodyForm, Status> {
     match media_type(content_type).name {
         "" | "application/json" => Ok(BodyForm::Json),
-        "application/vnd.kubernetes.protobuf" => Ok(BodyForm::Protobuf),
+        protobuf::CONTENT_TYPE => Ok(BodyForm::Protobuf),
         YAML => Ok(BodyForm::Yaml),
         _ => Err(unsupported("application/json, application/yaml, application/vnd.kubernetes.protobuf")),
     }
@@ -232,19 +267,22 @@ mod tests {
     #[test]
     fn the_clients_order_and_quality_decide() {
         let kubectl = "application/json;as=Table;v=v1;g=meta.k8s.io,application/json;as=Table;v=v1beta1;g=meta.k8s.io,application/json";
-        assert_eq!(form(kubectl, true), Ok(Form::Table("v1", IncludeObject::Metadata)));
-        assert_eq!(form(kubectl, false), Ok(Form::Object(ManagedFields::Shown)));
-        assert_eq!(form("", true), Ok(Form::Object(ManagedFields::Shown)));
-        assert_eq!(form("application/vnd.kubernetes.protobuf, */*", true), Ok(Form::Object(ManagedFields::Shown)));
+        assert_eq!(form(kubectl, Content::BuiltIn), Ok(Form::Table("v1", IncludeObject::Metadata)));
+        assert_eq!(form(kubectl, Content::Review), Ok(Form::Object(ManagedFields::Shown)));
+        assert_eq!(form("", Content::BuiltIn), Ok(Form::Object(ManagedFields::Shown)));
+        assert_eq!(
+            form("application/vnd.kubernetes.protobuf, */*", Content::BuiltIn),
+            Ok(Form::Object(ManagedFields::Shown))
+        );
         let worse = "application/json;q=0.5, application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1;q=0.9";
-        assert_eq!(form(worse, true), Ok(Form::Metadata("v1")));
+        assert_eq!(form(worse, Content::BuiltIn), Ok(Form::Metadata("v1")));
     }
 
     #[test]
     fn what_is_not_here_is_406_or_415() {
         let codes = ["text/html", "application/cbor", "application/json;as=Table;v=v2;g=meta.k8s.io"];
-        assert!(codes.iter().all(|accept| form(accept, true).is_err_and(|status| status.code == 406)));
-        assert_eq!(form("application/json;as=Table;v=v1;g=meta.k8s.io", false).unwrap_err().code, 406);
+        assert!(codes.iter().all(|accept| form(accept, Content::BuiltIn).is_err_and(|status| status.code == 406)));
+        assert_eq!(form("application/json;as=Table;v=v1;g=meta.k8s.io", Content::Review).unwrap_err().code, 406);
         assert_eq!(body_form("text/yaml").unwrap_err().code, 415);
         assert_eq!(body_form("application/yaml"), Ok(BodyForm::Yaml));
         assert_eq!(body_form("application/json; charset=utf-8"), Ok(BodyForm::Json));
@@ -256,12 +294,12 @@ mod tests {
     fn yaml_is_written_for_whoever_takes_it_first_and_streams_never_are() {
         let yaml_first = "application/yaml, */*;q=0.5";
         assert_eq!(
-            (encoding(yaml_first), form(yaml_first, true)),
+            (encoding(yaml_first, Content::BuiltIn), form(yaml_first, Content::BuiltIn)),
             (Encoding::Yaml, Ok(Form::Object(ManagedFields::Shown)))
         );
-        assert_eq!(encoding("application/json, application/yaml"), Encoding::Json);
-        assert_eq!(encoding(""), Encoding::Json);
-        assert_eq!(stream_form(yaml_first), Ok(Form::Object(ManagedFields::Shown)));
-        assert_eq!(stream_form("application/yaml").unwrap_err().code, 406);
+        assert_eq!(encoding("application/json, application/yaml", Content::BuiltIn), Encoding::Json);
+        assert_eq!(encoding("", Content::BuiltIn), Encoding::Json);
+        assert_eq!(stream_form(yaml_first, Content::BuiltIn), Ok((Encoding::Json, Form::Object(ManagedFields::Shown))));
+        assert_eq!(stream_form("application/yaml", Content::BuiltIn).unwrap_err().code, 406);
     }
 }

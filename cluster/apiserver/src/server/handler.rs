@@ -11,15 +11,15 @@ use super::entry::{Turn, admit, readmit};
 use super::recorder::Recorder;
 use crate::access::review;
 use crate::admission::dynamic::Reviews;
-use crate::answer::{discovery, health, openapi, openid, table, usage};
+use crate::answer::{discovery, health, openapi, openid, usage};
 use crate::catalog::Catalog;
 use crate::connect::{self, Connected, ForwardedRequest, Upgraded};
 use crate::core::Core;
 use crate::identity::auth::{Peer, User};
 use crate::ids::new_uid;
 use crate::model;
-use crate::reply::{Body, Reply};
-use crate::request::accept::{self, Form};
+use crate::reply::{Body, Reply, render};
+use crate::request::accept::{self, Content, Form};
 use crate::request::body::{Expected, MAX_BODY_BYTES, Upload, too_large};
 use crate::request::extension::ExtensionRequest;
 use crate::request::query::{ListOptions, Query};
@@ -89,10 +89,12 @@ pub async fn serve(core: &Arc<Core>, peer: &Peer, request: Request<Upload>) -> (
     let call = Call { catalog, method, path, query, headers, body: Bytes::new(), is_read: false, reviews, audit };
     let verb = verb(&call, &route);
     let (kind, began) = (RequestKind::of(&route, verb, &call.query), Instant::now());
-    let encoding = accept::encoding(&call.header(header::ACCEPT));
+    let accepted = call.header(header::ACCEPT);
     let compresses = accept::takes_gzip(&call.header(header::ACCEPT_ENCODING));
     let is_pretty = matches!(call.query.text("pretty"), "1" | "t" | "T" | "true" | "True" | "TRUE");
     let mut turn = Turn::default();
+    // Held until the response is made. For a watch or a long list, that is only its beginning.
+    let mut seat = None;
     let answered = async {
         turn = admit(core, peer, &call, &route, verb).await?;
         if let Some(status) = unreadable {
@@ -109,8 +111,7 @@ pub async fn serve(core: &Arc<Core>, peer: &Peer, request: Request<Upload>) -> (
         }
         let is_read = !["system:kube-", "system:node:"].iter().any(|prefix| turn.user.name.starts_with(prefix));
         let call = Call { body: read(body, call.headers).await?, is_read, ..call };
-        // Held until the response is made. For a watch, that is only its beginning.
-        let _seat = turn.begins(core, &kind).await?;
+        seat = turn.begins(core, &kind).await?;
         let reply = match answer(core, &turn.user, &call, &route, verb).await {
             Err(status) if may_be_outdated(&route, &status) => {
                 Box::pin(again(core, &turn.user, call, &route, status)).await?
@@ -120,8 +121,12 @@ pub async fn serve(core: &Arc<Core>, peer: &Peer, request: Request<Upload>) -> (
         Ok(Connected::from(reply))
     };
     let answered = audit.observe(pin!(answered)).await.unwrap_or_else(|status| Reply::from(status).into());
+    // Only a list has much work left.
+    let seat = seat.filter(|_| matches!(answered.reply.body, Body::List(_)));
     let Connected { reply, upgraded } = audit.finish(answered).await;
+    let encoding = accept::encoding(&accepted, content(&route, reply.code));
     let reply = reply.encoded(encoding, is_pretty);
+    drop(seat);
     core.counters.answered(kind, reply.code, began.elapsed(), turn.waited + reviews.waited());
     let deprecation = match &route {
         Route::Target(Target { custom: Some(custom), .. }) => custom.rules().deprecation_warning.as_slice(),
@@ -137,6 +142,17 @@ pub(super) fn audit_id(core: &Core, headers: &HeaderMap) -> String {
     match headers.get(AUDIT_ID).and_then(|id| id.to_str().ok()).unwrap_or_default() {
         "" => new_uid(&mut core.random()),
         id => id[..id.floor_char_boundary(AUDIT_ID_BYTES)].to_owned(),
+    }
+}
+
+fn content(route: &Route, code: u16) -> Content {
+    match route {
+        _ if code >= 400 => Content::Error,
+        Route::Target(target) => Content::of(target),
+        Route::Review { .. } => Content::Review,
+        // These succeed only by a definition that this server had not seen at first.
+        Route::Nowhere | Route::Disabled(_) => Content::Custom,
+        _ => Content::BuiltIn,
     }
 }
 
@@ -322,7 +338,6 @@ async fn answer(
         Route::OpenIdKeys => openid::keys(&core.config),
         Route::Target(target) => {
             let reply = call.on(core, user, target, verb).await?;
-            let reply = reply.in_version(target.other_version());
             Ok(match kinds::on_any_request(&target.resource) {
                 Some(warning) => reply.with_warnings(&[warning.to_owned()]),
                 None => reply,
@@ -340,8 +355,8 @@ impl Call<'_> {
         texts.join(",")
     }
 
-    pub(super) fn form(&self) -> Result<Form, Status> {
-        accept::form(&self.header(header::ACCEPT), true)?.including(self.query.text("includeObject"))
+    pub(super) fn form(&self, target: &Target) -> Result<Form, Status> {
+        accept::form(&self.header(header::ACCEPT), Content::of(target))?.including(self.query.text("includeObject"))
     }
 
     async fn on(&self, core: &Arc<Core>, user: &User, target: &Target, verb: &str) -> Result<Reply, Status> {
@@ -353,12 +368,12 @@ impl Call<'_> {
             ("get", Some(Subresource::Scale)) => self.get_scale(core, target).await,
             ("get", _) => {
                 let version = crate::request::query::AskedVersion::parse(self.query.text("resourceVersion"))?;
-                let reply = core.get(target, version, self.form()?).await?;
+                let reply = core.get(target, version, self.form(target)?).await?;
                 Ok(reply.with_warnings(kinds::stored_only(&target.resource).as_slice()))
             }
             ("list", _) => {
                 let options = self.list_options(target)?;
-                core.list(target, &options, self.form()?).await
+                core.list(target, &options, self.form(target)?).await
             }
             ("watch", _) => self.watch(core, target).await,
             _ => Box::pin(self.write(core, user, target, verb)).await,
@@ -367,10 +382,10 @@ impl Call<'_> {
 
     async fn review(&self, core: &Core, user: &User, review: &Arc<Resource>, namespace: &str) -> Result<Reply, Status> {
         self.query.dry_run("CreateOptions")?;
-        let form = accept::form(&self.header(header::ACCEPT), false)?;
+        let form = accept::form(&self.header(header::ACCEPT), Content::Review)?;
         let (question, warnings) = self.decode(&Expected::object(review), "CreateOptions")?;
         let answer = review::answer(core, user, review, namespace, question).await?;
-        let answer = table::converted(&Target::collection(review, ""), answer, form, false, core.now());
+        let answer = render::converted(&Target::collection(review, ""), answer, form, false, core.now());
         Ok(Reply::value(201, &answer).with_warnings(&warnings))
     }
 
@@ -379,11 +394,12 @@ impl Call<'_> {
         if !target.name.is_empty() {
             options.fields = api::selector::Fields::equal("metadata.name", &target.name);
         }
-        let form = accept::stream_form(&self.header(header::ACCEPT))?.including(self.query.text("includeObject"))?;
-        core.watch(target, &options, form).await
+        let (encoding, form) = accept::stream_form(&self.header(header::ACCEPT), Content::of(target))?;
+        core.watch(target, &options, form.including(self.query.text("includeObject"))?, encoding).await
     }
 
     async fn get_scale(&self, core: &Arc<Core>, target: &Target) -> Result<Reply, Status> {
+        self.form(target)?;
         let version = crate::request::query::AskedVersion::parse(self.query.text("resourceVersion"))?;
         let tree = core.tree_for(version).await?;
         let stored = find(&tree, target).ok_or_else(|| Status::not_found(&target.resource, &target.name))?;

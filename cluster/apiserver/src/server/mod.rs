@@ -221,10 +221,14 @@ pub fn background(core: &Arc<Core>) -> Vec<AbortOnDrop<()>> {
         supervise("api-hub", |core| Box::pin(core.hub.run(&*core.store, &core.facts))),
         supervise("api-compactor", |core| Box::pin(history::compact_by_age(&*core.store, core.config.history))),
         supervise("api-space", |core| Box::pin(history::compact_for_room(&*core.store))),
+        supervise("api-messages", |core| Box::pin(core.messages.expire())),
         supervise("api-definitions", |core| Box::pin(reconcilers::definitions::run(core))),
         supervise("api-policies", |core| Box::pin(reconcilers::policy_status::run(core))),
         supervise("api-services", |core| Box::pin(aggregation::availability::run(core))),
     ];
+    if core.config.history.is_some() {
+        tasks.push(supervise("api-history", |core| Box::pin(history::compact_by_size(&*core.store))));
+    }
     if !core.config.names.is_empty() {
         tasks.push(supervise("api-names", |core| Box::pin(server_names::publish(&*core.store, &core.config.names))));
     }

@@ -10,6 +10,7 @@ use crate::reply::{Body, Reply};
 use crate::request::unknown;
 use admission::Annotations;
 use api::{Status, Timestamp};
+use bytes::Bytes;
 use futures::FutureExt;
 use http::request::Parts;
 use http::{HeaderMap, header};
@@ -128,14 +129,14 @@ impl<'a> Recorder<'a> {
         let Some(recording) = &self.0 else { return response };
         let Connected { mut reply, mut upgraded } = response;
         let receipt = recording.take_trail().and_then(|mut trail| {
-            trail.set_response(reply.code, recordable(recording.head.uri.path(), &reply));
+            trail.set_response(reply.code, &recordable(recording.head.uri.path(), &reply, trail.response_limit()));
             if trail.event.user.username.is_empty() {
                 return trail.end(Stage::ResponseStarted);
             }
             let started = if is_long_running(&trail.event) { trail.write(Stage::ResponseStarted) } else { None };
             if let Some(session) = upgraded.take() {
                 upgraded = Some(Box::pin(session.map(move |()| drop(trail))));
-            } else if let Body::Whole(_) = reply.body {
+            } else if let Body::Whole(_) | Body::List(_) = reply.body {
                 return trail.end(Stage::ResponseComplete).or(started);
             } else {
                 reply.body.keep_until_end(trail);
@@ -201,12 +202,13 @@ impl Drop for Recording<'_> {
 }
 
 /// Returns the body of a response if it is an object of the API, and otherwise nothing.
-fn recordable<'r>(path: &str, reply: &'r Reply) -> &'r [u8] {
+fn recordable(path: &str, reply: &Reply, list_limit: Option<usize>) -> Bytes {
     let is_object = path.trim_start_matches('/').starts_with("api") || reply.code >= 400;
     match &reply.body {
         // Even an error can quote the request.
-        Body::Whole(Some(json)) if is_object && !path.starts_with(OWN_PATHS) => json,
-        Body::Whole(_) | Body::Stream(_) | Body::ForwardedBody(_) => &[],
+        Body::Whole(Some(json)) if is_object && !path.starts_with(OWN_PATHS) => json.clone(),
+        Body::List(list) => list_limit.and_then(|limit| list.to_json(limit).ok()).unwrap_or_default().into(),
+        Body::Whole(_) | Body::Stream(_) | Body::ForwardedBody(_) => Bytes::new(),
     }
 }
 

@@ -4,11 +4,11 @@ use super::handler::Call;
 use crate::admission::attempt::Attempt;
 use crate::admission::caller::Caller;
 use crate::answer::list::Page;
-use crate::answer::table;
 use crate::core::Core;
 use crate::identity::auth::{Attributes, User};
 use crate::model;
 use crate::reply::Reply;
+use crate::reply::items::Item;
 use crate::request::accept::{self, Form};
 use crate::request::body::{self, BINDING, EVICTION, Expected};
 use crate::request::query::invalid_options;
@@ -66,7 +66,7 @@ impl Call<'_> {
     }
 
     async fn create(&self, core: &Core, caller: &Caller<'_>, target: &Target) -> Result<Reply, Status> {
-        let form = self.form()?;
+        let form = self.form(target)?;
         let dry_run = self.check_options("CreateOptions", Vec::new())?;
         let (object, mut warnings) = self.decode_object(target, "CreateOptions")?;
         if self.is_read {
@@ -120,7 +120,7 @@ impl Call<'_> {
     }
 
     async fn update(&self, core: &Core, caller: &Caller<'_>, target: &Target) -> Result<Reply, Status> {
-        let form = self.form()?;
+        let form = self.form(target)?;
         let dry_run = self.check_options("UpdateOptions", Vec::new())?;
         let (object, mut warnings) = self.decode_object(target, "UpdateOptions")?;
         if self.warns_on_update(target) {
@@ -131,7 +131,7 @@ impl Call<'_> {
     }
 
     async fn patch(&self, core: &Core, caller: &Caller<'_>, target: &Target) -> Result<Reply, Status> {
-        let form = self.form()?;
+        let form = self.form(target)?;
         let patch_form = accept::patch_form(&self.header(header::CONTENT_TYPE), target.custom.is_some())?;
         let error = match patch_form {
             None if caller.field_manager.is_empty() => {
@@ -168,7 +168,7 @@ impl Call<'_> {
     }
 
     async fn delete(&self, core: &Core, caller: &Caller<'_>, target: &Target) -> Result<Reply, Status> {
-        let form = self.form()?;
+        let form = self.form(target)?;
         let options = self.delete_options()?;
         match core.delete(target, &options, caller).await? {
             Deleted::Gone(stored) if delete::returns_object(&target.resource) => {
@@ -183,12 +183,13 @@ impl Call<'_> {
     }
 
     async fn delete_collection(&self, core: &Core, caller: &Caller<'_>, target: &Target) -> Result<Reply, Status> {
-        let form = self.form()?;
+        let form = self.form(target)?;
         let options = self.delete_options()?;
         let items = core.delete_collection(target, &self.list_options(target)?, &options, caller).await?;
         let revision = core.store.latest().revision();
+        let items = items.into_iter().map(Item::Presented).collect();
         let page = Page { items, revision, token: String::new(), remaining: None };
-        table::reply_list(target, &page, form, core.now())
+        Ok(core.reply_list(target, page, form))
     }
 
     fn delete_options(&self) -> Result<DeleteOptions, Status> {

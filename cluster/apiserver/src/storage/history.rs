@@ -1,5 +1,5 @@
-//! Compaction of the store's history: by age, and early when the quota is near. Every server does both; a later one finds the
-//! work done.
+//! Compaction of the store's history: by age, by size, and early when the quota is near. Every server does all three; a
+//! later one finds the work done.
 
 use crate::storage::store::Store;
 use rt::time::{Instant, sleep};
@@ -12,6 +12,13 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// Pause between equal warnings.
 const WARN_EVERY: Duration = Duration::from_secs(300);
 
+/// Limit of the history, unless the existing objects take more: about 15,000 updates of pods. It grows with them because
+/// the lists of a larger cluster take longer, and need their revision until the last page.
+const MAX_HISTORY_BYTES: u64 = 64 << 20;
+
+/// Pause between checks of that limit. History of this age is always kept, and a server can write 50 MB in this time.
+const LIMIT_EVERY: Duration = Duration::from_millis(250);
+
 /// Compacts history that is older than `age`, for ever.
 pub async fn compact_by_age(store: &dyn Store, age: Option<Duration>) {
     let Some(age) = age else { return };
@@ -20,6 +27,28 @@ pub async fn compact_by_age(store: &dyn Store, age: Option<Duration>) {
         sleep(age).await;
         compact(store, revision).await;
     }
+}
+
+/// Compacts the oldest history whenever there is too much, for ever.
+pub async fn compact_by_size(store: &dyn Store) {
+    loop {
+        let newest = store.latest().revision();
+        sleep(LIMIT_EVERY).await;
+        let revision = excess_ends_at(&store.latest(), newest);
+        if let Some(revision) = revision {
+            mark::sometimes!("history compacted for its size");
+            compact(store, revision).await;
+        }
+    }
+}
+
+/// Returns the revision to compact at, up to `newest`, if the history is over its limit. Three quarters of the limit
+/// remain, so that the next write does not cause another compaction.
+fn excess_ends_at(tree: &Tree, newest: i64) -> Option<i64> {
+    let history = tree.history_bytes();
+    let limit = rt::knob("history size", MAX_HISTORY_BYTES.max(tree.bytes() - history), 128 << 10);
+    (history > limit && newest > tree.compacted())
+        .then(|| first_to_free(tree, history - limit / 4 * 3, newest).unwrap_or(newest))
 }
 
 /// Warns of the quota, and compacts whenever that makes room, for ever.
@@ -61,13 +90,19 @@ fn makes_room(tree: &Tree, revision: i64, quota: u64) -> bool {
         return false;
     }
     let wanted = tree.bytes().checked_sub(quota).unwrap_or(u64::MAX).min(quota / 20);
-    let revisions = tree.changes(tree.compacted() + 1).take_while(|(at, _)| *at <= revision);
+    first_to_free(tree, wanted, revision).is_some()
+}
+
+/// Returns the first revision up to `newest` at which a compaction frees more than `wanted` bytes.
+fn first_to_free(tree: &Tree, wanted: u64, newest: i64) -> Option<i64> {
     let mut freed = 0;
-    revisions.flat_map(|(_, changes)| changes).any(|change| {
-        let superseded = change.before.iter().filter(|before| !before.removed);
-        let tombstone = Some(&change.version).filter(|version| version.removed);
-        freed += superseded.chain(tombstone).map(|version| version.bytes()).sum::<u64>();
-        freed > wanted
+    tree.changes(tree.compacted() + 1).take_while(|(at, _)| *at <= newest).find_map(|(at, changes)| {
+        for change in changes {
+            let superseded = change.before.iter().filter(|before| !before.removed);
+            let tombstone = Some(&change.version).filter(|version| version.removed);
+            freed += superseded.chain(tombstone).map(|version| version.bytes()).sum::<u64>();
+        }
+        (freed > wanted).then_some(at)
     })
 }
 
@@ -89,6 +124,17 @@ mod tests {
             writer.finish();
         }
         tree
+    }
+
+    #[test]
+    fn history_is_limited_by_a_constant_or_by_the_existing_objects() {
+        let updates = [("a", 10 << 20); 8];
+        assert_eq!(excess_ends_at(&tree(&updates[..7]), 8), None, "60 MiB");
+        let mut over = tree(&updates);
+        assert_eq!([9, 4].map(|newest| excess_ends_at(&over, newest)), [Some(5), Some(4)]);
+        over.compact(5).unwrap();
+        assert_eq!(over.history_bytes() >> 20, 40);
+        assert_eq!(excess_ends_at(&tree(&[&updates[..], &[("b", 61 << 20)]].concat()), 10), None);
     }
 
     #[test]

@@ -12,7 +12,7 @@
 //! of the crate `apply`. They are expanded only for clients that want them, and nothing else has to skip over them.
 
 use api::codec::{Decode, Document};
-use api::document::{self, head};
+use api::document;
 use api::{Resource, Status};
 use bytes::Bytes;
 use memchr::memchr;
@@ -20,6 +20,7 @@ use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess,
 use serde_json::{Map, Value};
 use std::borrow::Cow;
 use std::fmt;
+use std::io::Write;
 use std::sync::Arc;
 use store::KeyValue;
 
@@ -72,8 +73,7 @@ impl Stored {
     /// # Errors
     /// 500 if this version of the program does not know the format.
     pub fn write(&self, managed: ManagedFields, out: &mut Vec<u8>) -> Result<(), Status> {
-        let head = head(&self.resource);
-        self.write_with_head(&head, head.as_bytes(), managed, out)
+        self.write_with_head(None, managed, out)
     }
 
     /// Appends the object as an item of a list, which has no type of its own.
@@ -81,39 +81,40 @@ impl Stored {
     /// # Errors
     /// Those of [`Self::write`].
     pub fn write_item(&self, managed: ManagedFields, out: &mut Vec<u8>) -> Result<(), Status> {
-        self.write_with_head(&head(&self.resource), ITEM_HEAD, managed, out)
+        self.write_with_head(Some(ITEM_HEAD), managed, out)
     }
 
-    fn write_with_head(
-        &self,
-        stored: &str,
-        sent: &[u8],
-        managed: ManagedFields,
-        out: &mut Vec<u8>,
-    ) -> Result<(), Status> {
-        let Some(rest) = self.json()?.strip_prefix(stored.as_bytes()) else {
+    fn write_with_head(&self, head: Option<&[u8]>, managed: ManagedFields, out: &mut Vec<u8>) -> Result<(), Status> {
+        let json = self.json()?;
+        let Some(rest) = document::after_head(&self.resource, json) else {
             write(&self.decode_for_client(managed)?, out);
             return Ok(());
         };
-        out.extend_from_slice(sent);
+        // They follow the first byte, the JSON and the separator.
+        let ownership =
+            self.value.get(json.len() + 2..).filter(|_| managed == ManagedFields::Shown).unwrap_or_default();
+        // Managed fields are about five times as long in JSON.
+        out.reserve(json.len() + 5 * ownership.len() + 128);
+        out.extend_from_slice(head.unwrap_or(&json[..json.len() - rest.len()]));
         // The revision is zero only in dry runs of creates, which have no version.
         if self.revision > 0 {
-            out.extend_from_slice(format!("\"resourceVersion\":\"{}\",", self.revision).as_bytes());
+            write!(out, "\"resourceVersion\":\"{}\",", self.revision).expect("writing to memory cannot fail");
         }
-        if managed == ManagedFields::Shown && !self.ownership().is_empty() {
+        if !ownership.is_empty() {
             out.extend_from_slice(b"\"managedFields\":");
-            apply::write_json(self.ownership(), out);
+            apply::write_json(ownership, out);
             out.push(b',');
         }
         out.extend_from_slice(rest);
         Ok(())
     }
 
-    /// Returns about the number of bytes that [`Self::write`] appends.
-    pub fn written_bytes(&self, managed: ManagedFields) -> usize {
-        // Managed fields are about five times as long in JSON.
-        let expanded = if managed == ManagedFields::Shown { 4 * self.ownership().len() } else { 0 };
-        self.value.len() + expanded + 128
+    /// Checks that this version of the program knows the format, without reading the object.
+    ///
+    /// # Errors
+    /// Those of [`Self::write`].
+    pub fn check_format(&self) -> Result<(), Status> {
+        if self.value.first() == Some(&MANAGED) { Ok(()) } else { self.json().map(drop) }
     }
 
     /// Parses the object as a client gets it.
@@ -208,7 +209,8 @@ impl Stored {
         with_ownership(document_of(&self.resource, object), self.ownership())
     }
 
-    fn unknown(&self, why: impl fmt::Display) -> Status {
+    /// Returns the status for an object that cannot be read.
+    pub fn unknown(&self, why: impl fmt::Display) -> Status {
         mark::sometimes!("stored object of an unknown form");
         Status::internal(format!("cannot decode a stored object of {}: {why}", self.resource.qualified()))
     }

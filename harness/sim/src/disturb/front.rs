@@ -29,7 +29,7 @@ pub(super) const IGNORED: [&str; 2] = ["leases", "events"];
 /// The event that makes a client list again.
 const EXPIRED: &str = "{\"type\":\"ERROR\",\"object\":{\"kind\":\"Status\",\"code\":410,\"reason\":\"Expired\"}}\n";
 
-type Body = UnsyncBoxBody<Bytes, hyper::Error>;
+type Body = UnsyncBoxBody<Bytes, std::io::Error>;
 
 #[derive(Clone)]
 pub(super) struct Front {

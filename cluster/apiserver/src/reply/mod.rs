@@ -1,19 +1,26 @@
-//! Responses: a document, a stream of watch events, or the response of a backend.
+//! Responses: a document, a list, a stream of watch events, or the response of a backend.
+
+pub mod items;
+pub mod list;
+pub mod messages;
+pub mod render;
 
 use crate::audit::Trail;
-use crate::request::accept::{Encoding, YAML};
+use crate::request::accept::Encoding;
 use crate::request::extension::{ExtensionBody, ExtensionResponse};
-use api::kinds::versions::Version;
+use api::protobuf::MessageKind;
 use api::{Status, yaml};
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode, header};
 use hyper::body::{Body as HttpBody, Frame, Incoming, SizeHint};
+use list::List;
 use rt::task::{AbortOnDrop, BoxFuture};
 use rt::time::Instant;
 use serde::Serialize;
 use serde_json::Value;
 use std::fmt;
 use std::future::Future;
+use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use streams::Gzip;
@@ -38,6 +45,8 @@ pub struct Reply {
 pub enum Body {
     /// A complete body.
     Whole(Option<Bytes>),
+    /// A list, which is encoded as it is read.
+    List(Box<List>),
     /// A body that is produced bit by bit.
     Stream(Stream),
     /// A body that arrives from an agent, a pod or a service.
@@ -51,8 +60,6 @@ pub struct Stream {
     producer: BoxFuture<'static, ()>,
     ended: bool,
     chunks: mpsc::Receiver<Bytes>,
-    /// The version into which objects are converted.
-    version: Option<&'static Version>,
     trail: Option<Box<Trail>>,
 }
 
@@ -67,6 +74,17 @@ impl Reply {
         let mut body = Vec::new();
         crate::storage::stored::write(value, &mut body);
         Self::json(code, body)
+    }
+
+    /// Creates a response with a list.
+    pub fn list(list: List) -> Self {
+        Self::new(200, "application/json", Body::List(Box::new(list)))
+    }
+
+    /// Replaces the content type.
+    pub fn of_type(mut self, content_type: &'static str) -> Self {
+        self.headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
+        self
     }
 
     /// Sets the time by which a stream ends even if nobody reads it.
@@ -87,7 +105,7 @@ impl Reply {
         Self::new(code, content_type, Body::Whole(Some(body.into())))
     }
 
-    /// Creates a response with a stream. `make` gets the sender for its chunks.
+    /// Creates a response with a stream. `make` gets the sender for its chunks, and must not pass it to another task.
     pub fn stream<F>(make: impl FnOnce(mpsc::Sender<Bytes>) -> F) -> Self
     where
         F: Future<Output = ()> + Send + 'static,
@@ -98,7 +116,7 @@ impl Reply {
         Self::new(
             200,
             "application/json",
-            Body::Stream(Stream { ends_by: None, producer, ended: false, chunks, version: None, trail: None }),
+            Body::Stream(Stream { ends_by: None, producer, ended: false, chunks, trail: None }),
         )
     }
 
@@ -126,43 +144,43 @@ impl Reply {
         })
     }
 
-    /// Converts the objects in the response to a version that is not the stored one.
-    pub fn in_version(mut self, version: Option<&'static Version>) -> Self {
-        let Some(version) = version else { return self };
-        match &mut self.body {
-            Body::Whole(Some(json)) => {
-                let mut out = Vec::with_capacity(json.len());
-                write_in_version(version, json, &mut out);
-                *json = out.into();
-            }
-            Body::Stream(stream) => stream.version = Some(version),
-            Body::Whole(None) | Body::ForwardedBody(_) => {}
-        }
-        self
-    }
-
-    /// Converts a JSON document to this format, or indents it. Other bodies stay as they are.
+    /// Converts a JSON document or a list to this encoding, or indents it. Other bodies stay as they are, and so do kinds
+    /// that the encoding lacks.
     pub fn encoded(mut self, encoding: Encoding, is_pretty: bool) -> Self {
         let is_json = self.headers.get(header::CONTENT_TYPE).is_some_and(|it| it.as_bytes() == b"application/json");
-        let is_yaml = matches!(encoding, Encoding::Yaml);
-        let (true, Body::Whole(Some(json))) = (is_json && (is_yaml || is_pretty), &mut self.body) else { return self };
-        let Ok(value) = serde_json::from_slice::<serde_json::Value>(json) else { return self };
-        if is_yaml {
-            self.headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(YAML));
+        let encoded = match &mut self.body {
+            Body::List(list) => list.set_encoding(encoding, is_pretty).and_then(|it| Ok((it, list.take_if_short()?))),
+            Body::Whole(Some(json)) if is_json => match convert(json, encoding, is_pretty) {
+                Some(whole) => Ok((encoding, Some(whole))),
+                None => return self,
+            },
+            Body::Whole(_) | Body::Stream(_) | Body::ForwardedBody(_) => return self,
+        };
+        match encoded {
+            Ok((encoding, whole)) => {
+                if let Some(whole) = whole {
+                    self.body = Body::Whole(Some(whole.into()));
+                }
+                self.of_type(encoding.content_type())
+            }
+            Err(status) => Self::from(status).encoded(encoding, is_pretty),
         }
-        *json = if is_yaml { yaml::write(&value) } else { format!("{value:#}") }.into();
-        self
     }
 
-    /// Compresses a large body. The client must accept gzip.
+    /// Compresses a large body, after [`Self::encoded`]. The client must accept gzip.
     pub fn compressed(mut self) -> Self {
-        let Body::Whole(Some(bytes)) = &self.body else { return self };
-        if bytes.len() < GZIP_BYTES || self.code != 200 || self.headers.contains_key(header::CONTENT_ENCODING) {
+        if self.code != 200 || self.headers.contains_key(header::CONTENT_ENCODING) {
             return self;
         }
-        // If compression fails, the body is sent uncompressed.
-        let Ok(compressed) = Gzip::new(GZIP_LEVEL).push(bytes, true) else { return self };
-        self.body = Body::Whole(Some(compressed.into()));
+        match &mut self.body {
+            Body::List(list) => list.gzip = Some(Gzip::new(GZIP_LEVEL)),
+            Body::Whole(Some(bytes)) if bytes.len() >= GZIP_BYTES => {
+                // If compression fails, the body is sent uncompressed.
+                let Ok(compressed) = Gzip::new(GZIP_LEVEL).push(bytes, true) else { return self };
+                *bytes = compressed.into();
+            }
+            Body::Whole(_) | Body::Stream(_) | Body::ForwardedBody(_) => return self,
+        }
         self.with_header(header::CONTENT_ENCODING, "gzip").with_header(header::VARY, "Accept-Encoding")
     }
 
@@ -207,7 +225,7 @@ impl Body {
         match self {
             Body::Stream(stream) => stream.trail = Some(Box::new(trail)),
             Body::ForwardedBody(passed) => passed.trail = Some(Box::new(trail)),
-            Body::Whole(_) => {}
+            Body::Whole(_) | Body::List(_) => {}
         }
     }
 
@@ -215,6 +233,7 @@ impl Body {
     pub fn ends_by(&self) -> Option<Instant> {
         match self {
             Body::Stream(stream) => stream.ends_by,
+            Body::List(list) => Some(list.ends_by),
             Body::Whole(_) | Body::ForwardedBody(_) => None,
         }
     }
@@ -222,20 +241,25 @@ impl Body {
 
 impl HttpBody for Body {
     type Data = Bytes;
-    /// Only a forwarded body can fail, if the connection to the backend breaks.
-    type Error = hyper::Error;
+    /// The connection to a backend has broken, or an object of a list cannot be read. The response is aborted.
+    type Error = io::Error;
 
-    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
+    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<io::Result<Frame<Bytes>>>> {
         match self.get_mut() {
             Body::Whole(bytes) => Poll::Ready(bytes.take().map(|bytes| Ok(Frame::data(bytes)))),
             Body::Stream(stream) => stream.poll_chunk(cx).map(|chunk| chunk.map(|bytes| Ok(Frame::data(bytes)))),
-            Body::ForwardedBody(passed) => Pin::new(passed).poll_frame(cx),
+            Body::ForwardedBody(passed) => Pin::new(passed).poll_frame(cx).map_err(io::Error::other),
+            Body::List(list) => list.poll_chunk(cx).map_ok(|chunk| Frame::data(Bytes::from(chunk))).map_err(|status| {
+                tracing::error!("a list is aborted: {}", status.message);
+                io::Error::other(status.message)
+            }),
         }
     }
 
     fn is_end_stream(&self) -> bool {
         match self {
             Body::Whole(bytes) => bytes.is_none(),
+            Body::List(list) => list.is_sent(),
             Body::Stream(_) => false,
             Body::ForwardedBody(passed) => passed.is_end_stream(),
         }
@@ -244,51 +268,42 @@ impl HttpBody for Body {
     fn size_hint(&self) -> SizeHint {
         match self {
             Body::Whole(bytes) => SizeHint::with_exact(bytes.as_ref().map_or(0, |bytes| bytes.len() as u64)),
-            Body::Stream(_) => SizeHint::default(),
+            Body::List(_) | Body::Stream(_) => SizeHint::default(),
             Body::ForwardedBody(passed) => passed.size_hint(),
         }
     }
 }
 
 impl Stream {
-    /// Returns the next chunk, which consists of whole lines.
+    /// Never waits on the channel: only the producer sends, and each of its chunks would wake this task once more.
     fn poll_chunk(&mut self, cx: &mut Context<'_>) -> Poll<Option<Bytes>> {
-        let chunk = self.poll_produced(cx);
-        let Some(version) = self.version else { return chunk };
-        chunk.map(|chunk| {
-            let chunk = chunk?;
-            let mut out = Vec::with_capacity(chunk.len());
-            for line in chunk.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {
-                write_in_version(version, line, &mut out);
-                out.push(b'\n');
-            }
-            Some(out.into())
-        })
-    }
-
-    fn poll_produced(&mut self, cx: &mut Context<'_>) -> Poll<Option<Bytes>> {
-        loop {
-            if let Poll::Ready(chunk) = self.chunks.poll_recv(cx) {
-                return Poll::Ready(chunk);
-            }
-            if self.ended {
-                // The sender of chunks is gone with the producer.
-                return Poll::Ready(None);
-            }
-            match self.producer.as_mut().poll(cx) {
-                Poll::Ready(()) => self.ended = true,
-                // The producer may have sent a chunk before it had to wait.
-                Poll::Pending => return self.chunks.poll_recv(cx),
-            }
+        if let Ok(chunk) = self.chunks.try_recv() {
+            return Poll::Ready(Some(chunk));
+        }
+        if !self.ended {
+            self.ended = self.producer.as_mut().poll(cx).is_ready();
+        }
+        match self.chunks.try_recv() {
+            Ok(chunk) => Poll::Ready(Some(chunk)),
+            Err(_) if self.ended => Poll::Ready(None),
+            Err(_) => Poll::Pending,
         }
     }
 }
 
-/// Appends a JSON document, converted. Anything else is appended as it is.
-fn write_in_version(version: &Version, json: &[u8], out: &mut Vec<u8>) {
-    match serde_json::from_slice::<Value>(json) {
-        Ok(document) => crate::storage::stored::write(&version.document(document), out),
-        Err(_) => out.extend_from_slice(json),
+/// Returns a JSON document in an encoding, or `None` if it stays as it is.
+fn convert(json: &[u8], encoding: Encoding, is_pretty: bool) -> Option<Vec<u8>> {
+    let parsed = || serde_json::from_slice::<Value>(json).ok();
+    match encoding {
+        Encoding::Json if is_pretty => Some(format!("{:#}", parsed()?).into()),
+        Encoding::Json => None,
+        Encoding::Yaml => Some(yaml::write(&parsed()?).into()),
+        Encoding::Protobuf => {
+            let (kind, message) = MessageKind::transcode(json)?;
+            let mut body = Vec::new();
+            kind.put_object(&message, &mut body);
+            Some(body)
+        }
     }
 }
 
@@ -296,6 +311,7 @@ impl fmt::Debug for Body {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Body::Whole(bytes) => f.debug_tuple("Whole").field(bytes).finish(),
+            Body::List(_) => f.write_str("List"),
             Body::Stream(_) => f.write_str("Stream"),
             Body::ForwardedBody(_) => f.write_str("ForwardedBody"),
         }

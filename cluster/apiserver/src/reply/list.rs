@@ -1,0 +1,235 @@
+//! The body of a list, which is encoded chunk by chunk as the client reads it.
+//!
+//! **Invariant:** a list is the same document in every encoding, however many chunks it has
+//! (`a_long_list_is_streamed_in_every_form`).
+
+use super::items::{Item, ItemReader};
+use super::render::{self, meta_version};
+use crate::model;
+use crate::request::accept::{Encoding, Form};
+use api::protobuf::MessageKind;
+use api::{Status, Timestamp, table, yaml};
+use rt::time::Instant;
+use serde_json::{Map, Value, json};
+use std::task::{Context, Poll};
+use std::time::Duration;
+use streams::Gzip;
+
+/// Size at which a chunk ends. A client that does not read holds two or three chunks.
+const CHUNK_BYTES: usize = 256 << 10;
+
+/// Time in which a client must read a list, whose unsent objects outlive compaction. Upstream allows one minute.
+const READ_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// Number of items from which measuring a list can take milliseconds, and must not hold up other requests.
+const MANY_ITEMS: usize = 1_000;
+
+/// A list or a Table.
+pub struct List {
+    reader: ItemReader,
+    form: Form,
+    metadata: Map<String, Value>,
+    now: Timestamp,
+    /// The items that are not encoded yet.
+    items: std::vec::IntoIter<Item>,
+    syntax: Syntax,
+    /// Encoded bytes that are not sent yet.
+    buffer: Vec<u8>,
+    /// The bytes after the last item, until they are in the buffer.
+    tail: Vec<u8>,
+    is_first_item: bool,
+    must_yield: bool,
+    pub(super) gzip: Option<Gzip>,
+    pub(super) ends_by: Instant,
+}
+
+enum Syntax {
+    Json,
+    IndentedJson,
+    Yaml,
+    Protobuf(MessageKind),
+}
+
+impl List {
+    /// Creates a list in JSON.
+    pub fn new(reader: ItemReader, form: Form, metadata: Map<String, Value>, items: Vec<Item>, now: Timestamp) -> Self {
+        let mut list = Self {
+            reader,
+            form,
+            metadata,
+            now,
+            items: items.into_iter(),
+            syntax: Syntax::Json,
+            buffer: Vec::new(),
+            tail: b"]}".to_vec(),
+            is_first_item: true,
+            must_yield: false,
+            gzip: None,
+            ends_by: Instant::now() + READ_TIMEOUT,
+        };
+        let (empty, field) = list.without_items();
+        // The order is upstream's, so a client can read the metadata before the items.
+        let fields = ["kind", "apiVersion", "metadata", "columnDefinitions"].into_iter();
+        let fields: String = fields.filter_map(|name| Some(format!("\"{name}\":{},", empty.get(name)?))).collect();
+        list.buffer = format!("{{{fields}\"{field}\":[").into_bytes();
+        list
+    }
+
+    /// Returns the document of an empty list, and the name of its field for the items.
+    fn without_items(&self) -> (Value, &'static str) {
+        let (target, mut metadata) = (&self.reader.target, self.metadata.clone());
+        let resource = target.addressed();
+        let (api_version, kind) = match (self.form, &target.custom) {
+            (Form::Object(_), None) => (resource.api_version(), format!("{}List", resource.kind)),
+            (Form::Object(_), Some(custom)) => {
+                // Upstream's lists of custom objects always have the field.
+                metadata.entry("continue").or_insert_with(|| "".into());
+                (resource.api_version(), custom.kind.definition.names.list_kind.clone())
+            }
+            (Form::Metadata(version), _) => (meta_version(version), "PartialObjectMetadataList".to_owned()),
+            (Form::Table(version, include), _) => {
+                let mut table = table::render(&model::columns(target), true, &[], metadata.into(), include);
+                table["apiVersion"] = meta_version(version).into();
+                return (table, "rows");
+            }
+        };
+        (json!({"kind": kind, "apiVersion": api_version, "metadata": metadata, "items": []}), "items")
+    }
+
+    /// Returns the whole list in JSON, or a part that is longer than `limit`.
+    ///
+    /// # Errors
+    /// 500 if an object cannot be read.
+    pub fn to_json(&self, limit: usize) -> Result<Vec<u8>, Status> {
+        let items = self.items.as_slice().to_vec();
+        let mut copy = Self::new(self.reader.clone(), self.form, self.metadata.clone(), items, self.now);
+        copy.fill(limit)?;
+        Ok(copy.buffer)
+    }
+
+    /// Chooses the encoding, before any of the list is read. Returns JSON if the list has no form in the wanted one.
+    pub(super) fn set_encoding(&mut self, wanted: Encoding, is_pretty: bool) -> Result<Encoding, Status> {
+        let (syntax, head, tail) = match wanted {
+            Encoding::Json if !is_pretty => return Ok(wanted),
+            Encoding::Json => {
+                let (empty, field) = self.without_items();
+                let (head, tail) = self.split(format!("{empty:#}"), &format!("\n  \"{field}\":"), " [", "\n  ]");
+                (Syntax::IndentedJson, head, tail)
+            }
+            Encoding::Yaml => {
+                let (empty, field) = self.without_items();
+                let (head, tail) = self.split(yaml::write(&empty), &format!("\n{field}:"), "", "");
+                (Syntax::Yaml, head, tail)
+            }
+            Encoding::Protobuf => {
+                let Some(kind) = render::message_kind(&self.reader.target, self.form) else {
+                    return Ok(Encoding::Json);
+                };
+                let (head, tail) = kind.around_items(&self.metadata.clone().into(), self.measure(&kind)?);
+                (Syntax::Protobuf(kind), head, tail)
+            }
+        };
+        (self.syntax, self.buffer, self.tail) = (syntax, head, tail);
+        Ok(wanted)
+    }
+
+    /// Splits the text of an empty list at the `[]` after `key`, which becomes `open` and `close`. The key is unique by
+    /// its indentation.
+    fn split(&self, empty: String, key: &str, open: &str, close: &str) -> (Vec<u8>, Vec<u8>) {
+        match empty.split_once(&format!("{key} []")).filter(|_| self.has_items()) {
+            Some((before, after)) => ([before, key, open].concat().into(), [close, after].concat().into()),
+            None => (empty.into(), Vec::new()),
+        }
+    }
+
+    fn measure(&self, kind: &MessageKind) -> Result<usize, Status> {
+        let bytes = |item: &Item| self.reader.message(item, self.form, kind).map(|it| MessageKind::item_bytes(&it));
+        let sum = || self.items.as_slice().iter().map(bytes).sum::<Result<usize, Status>>();
+        if self.items.len() < MANY_ITEMS { sum() } else { rt::task::compute(sum) }
+    }
+
+    /// Encodes the first chunk, and takes it if it is the whole list.
+    pub(super) fn take_if_short(&mut self) -> Result<Option<Vec<u8>>, Status> {
+        self.fill(chunk_bytes())?;
+        Ok((!self.has_items()).then(|| std::mem::take(&mut self.buffer)))
+    }
+
+    pub(super) fn poll_chunk(&mut self, cx: &Context<'_>) -> Poll<Option<Result<Vec<u8>, Status>>> {
+        if self.is_sent() {
+            return Poll::Ready(None);
+        }
+        // A fast client would otherwise keep this thread for the whole list.
+        if std::mem::take(&mut self.must_yield) {
+            cx.waker().wake_by_ref();
+            return Poll::Pending;
+        }
+        self.must_yield = true;
+        Poll::Ready(Some(self.next_chunk()))
+    }
+
+    fn next_chunk(&mut self) -> Result<Vec<u8>, Status> {
+        mark::sometimes!("list sent in chunks");
+        if self.buffer.is_empty() {
+            // The last item ends beyond the limit.
+            self.buffer.reserve(chunk_bytes() / 8 * 9);
+        }
+        self.fill(chunk_bytes())?;
+        let (chunk, is_last) = (std::mem::take(&mut self.buffer), !self.has_items());
+        match &mut self.gzip {
+            Some(gzip) => gzip.push(&chunk, is_last).map_err(Status::internal),
+            None => Ok(chunk),
+        }
+    }
+
+    pub(super) fn is_sent(&self) -> bool {
+        !self.has_items() && self.buffer.is_empty()
+    }
+
+    fn has_items(&self) -> bool {
+        !self.items.as_slice().is_empty()
+    }
+
+    /// Encodes items until the buffer is longer than `limit` or has the end of the list.
+    fn fill(&mut self, limit: usize) -> Result<(), Status> {
+        while self.buffer.len() <= limit
+            && let Some(item) = self.items.next()
+        {
+            self.push(&item)?;
+        }
+        if !self.has_items() {
+            self.buffer.append(&mut self.tail);
+        }
+        Ok(())
+    }
+
+    fn push(&mut self, item: &Item) -> Result<(), Status> {
+        let (reader, form, now, out) = (&self.reader, self.form, self.now, &mut self.buffer);
+        if !std::mem::take(&mut self.is_first_item) && matches!(self.syntax, Syntax::Json | Syntax::IndentedJson) {
+            out.push(b',');
+        }
+        let write_json = |out: &mut Vec<u8>| render::item(&reader.target, &reader.open(item)?, form, now, out);
+        let parsed = || {
+            let mut json = Vec::new();
+            write_json(&mut json)?;
+            serde_json::from_slice::<Value>(&json).map_err(Status::internal)
+        };
+        match &self.syntax {
+            Syntax::Json => write_json(out)?,
+            Syntax::IndentedJson => {
+                out.extend_from_slice(format!("\n{:#}", parsed()?).replace('\n', "\n    ").as_bytes())
+            }
+            Syntax::Yaml => {
+                // The tail begins with the line feed of the last item.
+                out.push(b'\n');
+                out.extend_from_slice(yaml::write(&Value::Array(vec![parsed()?])).as_bytes());
+                out.pop();
+            }
+            Syntax::Protobuf(kind) => kind.put_item(&reader.message(item, form, kind)?, out),
+        }
+        Ok(())
+    }
+}
+
+fn chunk_bytes() -> usize {
+    rt::knob("list chunk size", CHUNK_BYTES, 1 << 10)
+}
