@@ -142,6 +142,7 @@ pub const LAYERS: &[Layer] = &[
         folder: "harness/real",
         may_use: &["rt", "api", "client", "faults", "mutants", "record", "workloads", "conformance"],
     },
+    Layer { folder: "harness/hosts", may_use: &[] },
     Layer { folder: "reports", may_use: &["faults", "record"] },
     Layer { folder: "harness/recovery", may_use: &["faults"] },
     Layer { folder: "harness/mockapi", may_use: &["rt", "client"] },

@@ -1,0 +1,6 @@
+//! Tests of hosts in namespaces, directly and through Debian's sshd. Most need root.
+
+mod faults;
+mod lab;
+mod processes;
+mod ssh;
