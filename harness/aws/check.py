@@ -16,6 +16,7 @@ import machines
 import models
 import policies
 import story
+import trial_hosts
 from cluster import Cluster
 from commands import CALLS, run, step
 from mock_aws import ACCOUNT, ADDRESS, PORT, REGION, URL, Mock
@@ -60,6 +61,8 @@ def main() -> None:
     cluster.script("clean-up", "--delete-data")
     module.destroy()
     assert mock.inventory() == before, mock.inventory() ^ before
+    step("the hosts of a trial are disposable only on request, and only their testbed admits SSH from outside")
+    trial_hosts.check(mock)
     step("passed")
 
 
