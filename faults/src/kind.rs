@@ -2,7 +2,7 @@
 //!
 //! A new kind is a row in the table below and a method of `Draw` that draws it. A new [`FaultAction`] also needs its
 //! effect on the simulated world, in `harness/sim/src/effects/fault_effects.rs`, and, if its row says that it can strike
-//! real processes, on those, in `harness/real/src/storm.rs`. Reports and checkers ask the row.
+//! real processes, on those, in `harness/real/src/actions.rs`. Reports and checkers ask the row.
 //!
 //! **Invariant:** a kind's number, name and place in the table never change, because ids of faults, random streams and
 //! the order of draws depend on them (`no_two_kinds_share_a_stream_and_none_depends_on_build_or_machine`).
@@ -70,12 +70,20 @@ pub enum Simulators {
 pub enum Real {
     /// There is none.
     Never,
-    /// Signals are enough.
+    /// Signals and access to their files are enough.
     Signals,
     /// Packets between the processes can be dropped.
     Network,
     /// The container runtime is a process of its own.
     Runtime,
+    /// Packets between the processes can be delayed.
+    Delay,
+    /// The data is on a file system of its own.
+    FullDisk,
+    /// The host's clock may be set.
+    Clock,
+    /// The host may be rebooted.
+    Reboot,
 }
 
 /// Declares [`Kind`] and the rows of its table. Rows are in the order in which schedules draw the kinds.
@@ -139,23 +147,23 @@ kinds! {
         Draw::partition_one_way, FaultAction::Partition { cut: Cut::Outbound | Cut::Inbound, .. },
     PartitionBridge = 4: "partition-bridge", Link, Members, Both, Network, false,
         Draw::partition_bridge, FaultAction::Partition { cut: Cut::Bridge | Cut::Thread, .. },
-    LinkLoss = 5: "link-loss", Link, Members, OnlyA, Never, true,
+    LinkLoss = 5: "link-loss", Link, Members, OnlyA, Network, true,
         Draw::link_loss, FaultAction::Loss { .. },
-    LinkDelay = 6: "link-delay", Link, Members, Both, Never, true,
+    LinkDelay = 6: "link-delay", Link, Members, Both, Delay, true,
         Draw::link_delay, FaultAction::Delay { .. },
     LinkHold = 7: "link-hold", Link, Members, Both, Never, true,
         Draw::link_hold, FaultAction::Hold { .. },
     Kill = 8: "kill", Process, Members, Both, Signals, false,
         Draw::kill, FaultAction::Kill { .. },
-    PowerLoss = 9: "power-loss", Host, Members, Both, Never, false,
+    PowerLoss = 9: "power-loss", Host, Members, Both, Reboot, false,
         Draw::power_loss, FaultAction::PowerLoss { .. },
     Pause = 10: "pause", Process, Members, Both, Signals, false,
         Draw::pause, FaultAction::Pause { .. },
-    ClockOffset = 11: "clock-offset", Clock, Members, Both, Never, false,
+    ClockOffset = 11: "clock-offset", Clock, Members, Both, Clock, false,
         Draw::clock_offset, FaultAction::ClockOffset { .. },
     ClockDrift = 12: "clock-drift", Clock, Members, Both, Never, false,
         Draw::clock_drift, FaultAction::ClockDrift { .. },
-    ClockSteps = 13: "clock-steps", Clock, Members, Both, Never, false,
+    ClockSteps = 13: "clock-steps", Clock, Members, Both, Clock, false,
         Draw::clock_steps, FaultAction::ClockSteps { .. },
     ClockFreeze = 14: "clock-freeze", Clock, Members, Both, Never, false,
         Draw::clock_freeze, FaultAction::ClockFreeze { .. },
@@ -164,12 +172,12 @@ kinds! {
         FaultAction::Disk { fault: DiskFault::WriteErrors(_) | DiskFault::SyncErrors(_) | DiskFault::ReadErrors(_), .. },
     DiskStall = 16: "disk-stall", Disk, Members, Both, Never, false,
         Draw::disk_stall, FaultAction::Disk { fault: DiskFault::Stall | DiskFault::Slow(_), .. },
-    DiskFull = 17: "disk-full", Disk, Members, Both, Never, false,
+    DiskFull = 17: "disk-full", Disk, Members, Both, FullDisk, false,
         Draw::disk_full, FaultAction::Disk { fault: DiskFault::Full, .. },
-    PartitionRing = 37: "partition-ring", Link, Members, Both, Never, false,
+    PartitionRing = 37: "partition-ring", Link, Members, Both, Network, false,
         Draw::partition_ring, FaultAction::Partition { cut: Cut::Ring, .. },
     /// A partition around all members that believe that they lead, and the one that makes them two.
-    PartitionPrimaries = 38: "partition-primaries", Link, Members, Both, Never, true,
+    PartitionPrimaries = 38: "partition-primaries", Link, Members, Both, Network, true,
         Draw::partition_primaries, FaultAction::Partition { cut: Cut::Symmetric | Cut::Peers, .. },
     LinkUnclog = 39: "link-unclog", Link, Members, Both, Never, false,
         Draw::link_unclog, FaultAction::Clog { .. },
@@ -185,15 +193,15 @@ kinds! {
         Draw::config_change, FaultAction::Reconfigure { .. },
     NodePartition = 18: "node-partition", Link, Nodes, OnlyA, Network, false,
         Draw::node_partition, FaultAction::Partition { cut: Cut::Symmetric | Cut::ControlPlane, .. },
-    NodeLink = 19: "node-link", Link, Nodes, OnlyA, Never, false,
+    NodeLink = 19: "node-link", Link, Nodes, OnlyA, Network, false,
         Draw::node_link, FaultAction::Loss { .. } | FaultAction::Delay { .. } | FaultAction::Rate { .. },
     NodeKill = 20: "node-kill", Process, Nodes, OnlyA, Signals, false,
         Draw::node_kill, FaultAction::Kill { .. },
-    NodePowerLoss = 21: "node-power-loss", Host, Nodes, OnlyA, Never, false,
+    NodePowerLoss = 21: "node-power-loss", Host, Nodes, OnlyA, Reboot, false,
         Draw::node_power_loss, FaultAction::PowerLoss { .. },
     NodePause = 22: "node-pause", Process, Nodes, OnlyA, Signals, false,
         Draw::node_pause, FaultAction::Pause { .. },
-    NodeClock = 23: "node-clock", Clock, Nodes, OnlyA, Never, false,
+    NodeClock = 23: "node-clock", Clock, Nodes, OnlyA, Clock, false,
         Draw::node_clock,
         FaultAction::ClockOffset { .. } | FaultAction::ClockDrift { .. } | FaultAction::ClockSteps { .. }
             | FaultAction::ClockJump { .. },
@@ -295,7 +303,7 @@ kinds! {
     /// Several caches of the control plane lag at once, each by another time.
     CacheSkew = 71: "cache-skew", Api, Nodes, OnlyA, Never, false,
         Draw::cache_skew, FaultAction::Slow { component: Component::Informer(_), .. },
-    DiskWipe = 72: "disk-wipe", Disk, Members, Both, Never, false,
+    DiskWipe = 72: "disk-wipe", Disk, Members, Both, Signals, false,
         Draw::disk_wipe, FaultAction::Membership { fault: MembershipFault::Wipe, .. },
     BitRot = 73: "bit-rot", Disk, Members, Both, Never, false,
         Draw::bit_rot,

@@ -105,7 +105,7 @@ impl Cluster for Senses<'_> {
             return None;
         }
         let felt = self.total(&fault.what, hosts).unwrap_or_default();
-        Some(Impact { effect: felt, ..effects::consequences(&fault.what, hosts, topology) })
+        Some(Impact { effect: felt, ..faults::consequences(&fault.what, hosts, topology) })
     }
 
     fn end(&self, active: &Active<u64>, strike: &mut Strike) -> bool {

@@ -1,9 +1,8 @@
-//! The effect of each [`FaultAction`] on the simulated world and on the availability that may be expected meanwhile.
+//! The effect of each [`FaultAction`] on the simulated world.
 
 use std::collections::BTreeMap;
 
-use faults::storm::Impact;
-use faults::{Component, ContainerFault, DiskFault, FaultAction, Ns};
+use faults::{Component, ContainerFault, FaultAction, Ns};
 
 use super::wanted::{ComponentTrouble, HostTrouble, LinkTrouble, Power, TRUE_RATE, Wanted};
 use super::{Active, Host, Topology};
@@ -151,77 +150,4 @@ pub(crate) fn next_step(active: &BTreeMap<u32, Active>, now_ns: Ns) -> Option<Ns
         _ => None,
     };
     active.values().filter_map(next_ns).min()
-}
-
-/// Delay above which a link counts as severed. Two such faults, one in each direction, add up to the heartbeat timeout.
-const SEVERING_DELAY_NS: Ns = 100_000_000;
-/// Packet loss above which a link counts as severed, because TCP then spends seconds in retransmissions.
-const SEVERING_LOSS_PERMILLE: u32 = 100;
-/// Bandwidth, in bytes per second, below which a link counts as severed: heartbeats behind a burst then arrive too
-/// late.
-const SEVERING_RATE: u64 = 1 << 20;
-/// Clock drift up to which the store guarantees to work.
-const TOLERATED_DRIFT_PERMILLE: u32 = 100;
-/// Slowdown from which on a disk counts as unusable: a sync then takes as long as an election.
-const DISABLING_SLOWNESS: u32 = 50;
-
-/// Returns the effect of a fault of these hosts on the availability that may be expected: the members that cannot be
-/// part of a serving majority, and the links between members that are unusable.
-pub(crate) fn consequences(what: &FaultAction, hosts: &[Host], topology: Topology) -> Impact<u64> {
-    let disabled = || Impact { disabled: hosts.iter().filter_map(|host| host.member()).collect(), ..Impact::default() };
-    let severed = |links: Vec<(Host, Host)>| {
-        let between_members = links.into_iter().filter_map(|(from, to)| Some((from.member()?, to.member()?)));
-        Impact { severed: between_members.collect(), ..Impact::default() }
-    };
-    match what {
-        FaultAction::Partition { cut, .. } => severed(cut_links(hosts, cut, topology)),
-        FaultAction::Loss { permille, .. } if *permille > SEVERING_LOSS_PERMILLE => {
-            severed(links_of(hosts, topology).collect())
-        }
-        FaultAction::Delay { delay_ns, jitter_ns, .. } if delay_ns + jitter_ns > SEVERING_DELAY_NS => {
-            severed(links_of(hosts, topology).collect())
-        }
-        FaultAction::Rate { bytes_per_second, .. } if *bytes_per_second < SEVERING_RATE => {
-            severed(links_of(hosts, topology).collect())
-        }
-        FaultAction::Hold { .. } => severed(links_from(hosts, topology).collect()),
-        FaultAction::Lag { .. } => severed(lagging_links(hosts, topology).collect()),
-        FaultAction::Clog { to, .. } => severed(clogged_links(hosts, *to, topology).collect()),
-        FaultAction::Kill { .. }
-        | FaultAction::Restart { .. }
-        | FaultAction::Replace { .. }
-        | FaultAction::PowerLoss { .. }
-        | FaultAction::Lost { .. }
-        | FaultAction::Pause { .. }
-        | FaultAction::Reconfigure { .. }
-        | FaultAction::Hang { component: Component::Store, .. }
-        | FaultAction::Slow { component: Component::Store, .. }
-        | FaultAction::ClockJump { .. }
-        | FaultAction::ClockFreeze { .. } => disabled(),
-        FaultAction::ClockDrift { permille, .. } if permille.abs_diff(TRUE_RATE) > TOLERATED_DRIFT_PERMILLE => {
-            disabled()
-        }
-        FaultAction::Disk { fault: DiskFault::Slow(times), .. } if *times < DISABLING_SLOWNESS => Impact::default(),
-        FaultAction::Disk { .. } => disabled(),
-        FaultAction::Membership { fault, .. } if fault.keeps_down() => disabled(),
-        FaultAction::Loss { .. }
-        | FaultAction::Delay { .. }
-        | FaultAction::Rate { .. }
-        | FaultAction::ClockOffset { .. }
-        | FaultAction::ClockSteps { .. }
-        | FaultAction::Containers { .. }
-        | FaultAction::Reset { .. }
-        | FaultAction::Fuse { .. }
-        | FaultAction::Withhold { .. }
-        | FaultAction::Expire { .. }
-        | FaultAction::Hang { .. }
-        | FaultAction::Slow { .. }
-        | FaultAction::Crash { .. }
-        | FaultAction::StandStill { .. }
-        | FaultAction::FailWrites { .. }
-        | FaultAction::Flood { .. }
-        | FaultAction::Cloud(_)
-        | FaultAction::Membership { .. }
-        | FaultAction::ClockDrift { .. } => Impact::default(),
-    }
 }

@@ -1,8 +1,7 @@
 //! Computes the state of the simulated world from the active faults and the time, as a pure function.
 //!
 //! ```text
-//! fault --faults::aim--> hosts --+--> Wanted --> actions(previous state, new state) --> the world
-//!                (fault_effects.rs)   `--> consequences: the availability that may be expected meanwhile
+//! fault --faults::aim--> hosts --fault_effects--> Wanted --> actions(previous state, new state) --> the world
 //! ```
 //!
 //! There are no counters to keep in balance. Faults of all kinds may overlap on one host or link, strike it while it is
@@ -17,7 +16,7 @@ mod tests;
 mod wanted;
 
 pub(crate) use actions::{Action, actions};
-pub(crate) use fault_effects::{consequences, next_step};
+pub(crate) use fault_effects::next_step;
 pub(crate) use faults::aim::{Host, Situation, Topology};
 pub(crate) use wanted::{ComponentTrouble, ContainerTrouble, DiskTrouble, LinkTrouble, Wanted, wanted};
 

@@ -318,8 +318,9 @@ fn all_is_well_when_every_fault_is_over() {
 
 #[test]
 fn availability_is_judged_by_what_faults_take_away() {
-    let on =
-        |what: &FaultAction| consequences(what, &resolve(what.target(), &Situation::default(), TOPOLOGY), TOPOLOGY);
+    let on = |what: &FaultAction| {
+        faults::consequences::<()>(what, &resolve(what.target(), &Situation::default(), TOPOLOGY), TOPOLOGY)
+    };
     assert_eq!(on(&kill()).disabled, [0]);
     let hang = |component| FaultAction::Hang { target: Target::Leader, component };
     assert_eq!([hang(Component::Store), hang(Component::Scheduler)].map(|what| on(&what).disabled.len()), [1, 0]);
