@@ -27,6 +27,8 @@ struct Facts<'a> {
     never_struck: Vec<&'a str>,
     /// Kinds of faults that the backend does not support.
     lacking: &'a BTreeSet<String>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    left_out: &'a BTreeMap<String, String>,
     marks: &'a BTreeMap<String, u64>,
     marks_never_reached: Vec<&'a str>,
     operations: &'a Operations,
@@ -99,6 +101,7 @@ impl Summary {
             coverage: &self.coverage,
             never_struck: self.never_struck(),
             lacking: &self.lacking,
+            left_out: &self.left_out,
             marks: &self.marks,
             marks_never_reached: self.never_reached(),
             operations: &self.operations,

@@ -35,7 +35,7 @@ pub use escape::{Escaped, esc, shortened};
 pub use failure::{Failure, failure_line};
 pub use findings::{Finding, Previous};
 pub use healing::Healing;
-pub use page::{Sample, Shrunk, Trial, document, trial_page};
+pub use page::{Sample, Shrunk, Trial, document, trial_page, trial_page_with};
 pub use run::{Run, Seeds, quoted};
 pub use situations::situations;
 pub use summary::{CRASH, Clusters, DIVERGENCE, Operations, Struck, Summary, Tally, VACUOUS_FROM, exit_code};

@@ -66,6 +66,8 @@ pub struct Summary {
     pub real: Option<BTreeSet<String>>,
     /// Names of the kinds of faults that the trials' backend does not support.
     pub lacking: BTreeSet<String>,
+    /// Faults that the hosts or the system of a real trial do not support, with the reasons.
+    pub left_out: BTreeMap<String, String>,
 }
 
 /// Name of the failure of trials in which product code panicked or whose process died.
@@ -233,6 +235,7 @@ impl Summary {
         self.not_judged.extend(other.not_judged.clone());
         self.exemptions.extend(other.exemptions.clone());
         self.real = self.real.take().or_else(|| other.real.clone());
+        self.left_out.extend(other.left_out.clone());
         self.lacking.extend(other.lacking.iter().cloned());
         self.keep_the_lowest();
     }

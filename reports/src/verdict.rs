@@ -63,6 +63,7 @@ impl Summary {
             self.subject_lines(),
             self.exemption_lines(),
             self.healing_lines(),
+            self.left_out_lines(),
         ];
         parts.iter().filter(|lines| !lines.is_empty()).map(|lines| lines.join("\n")).collect::<Vec<_>>().join("\n\n")
     }
@@ -148,6 +149,15 @@ impl Summary {
         let mut subjects: Vec<_> = subjects.into_iter().collect();
         subjects.sort_by_key(|(_, results)| results.failed.is_empty());
         subjects
+    }
+
+    /// Lists the faults that were left out, with one line for each reason.
+    pub fn left_out_lines(&self) -> Vec<String> {
+        let mut reasons: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+        for (fault, reason) in &self.left_out {
+            reasons.entry(reason).or_default().push(fault);
+        }
+        reasons.into_iter().map(|(reason, faults)| format!("Left out: {} ({reason})", faults.join(", "))).collect()
     }
 
     fn healing_lines(&self) -> Vec<String> {

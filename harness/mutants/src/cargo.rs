@@ -44,13 +44,17 @@ pub fn root() -> anyhow::Result<PathBuf> {
 /// # Errors
 /// Returns the output of cargo and the compiler.
 pub fn build_seatrial(root: &Path, profile: Profile, target_dir: &Path) -> anyhow::Result<PathBuf> {
+    build(root, "seatrial", profile, target_dir)
+}
+
+pub(crate) fn build(root: &Path, name: &str, profile: Profile, target_dir: &Path) -> anyhow::Result<PathBuf> {
     let mut command = command(root);
-    command.args(["build", "--profile", profile.name(), "--bin", "seatrial", "--target-dir"]).arg(target_dir);
+    command.args(["build", "--profile", profile.name(), "--bin", name, "--target-dir"]).arg(target_dir);
     if matches!(profile, Profile::Trial) {
         // This profile has no use for .cargo/rustc.sh, which is not executable in the copy for mutants.
         command.args(["--config", "build.rustc-wrapper=''"]);
     }
-    executable(command, "seatrial")
+    executable(command, name)
 }
 
 /// Returns a command that builds and runs a program of an operator's crate, which may be in any workspace. The build

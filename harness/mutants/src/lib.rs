@@ -45,6 +45,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
+pub use switch::BUG;
 use tabled::builder::Builder;
 use tabled::settings::object::Columns;
 use tabled::settings::{Alignment, Style};
@@ -308,6 +309,22 @@ pub fn one(name: &str, effort: SearchLimits, jobs: Option<u16>) -> anyhow::Resul
     };
     let rows = try_all(&root, &all, std::slice::from_ref(patch), &[Variant::default()], setting)?;
     rows.into_values().flatten().next().with_context(|| format!("{name} has no result"))
+}
+
+/// Builds `seaworthy` from a copy of the sources with these mutants, which the variable [`BUG`] switches on.
+///
+/// # Errors
+/// Fails if a name is unknown, or if the copy cannot be made or built.
+pub fn build_seaworthy(names: &[String]) -> anyhow::Result<PathBuf> {
+    let root = cargo::root()?;
+    let mut patches = all(&root)?;
+    patches.retain(|patch| names.contains(&patch.name));
+    if let Some(unknown) = names.iter().find(|name| !patches.iter().any(|patch| patch.name == **name)) {
+        bail!("no mutant is named {unknown}; the patches in {FOLDER} give the names");
+    }
+    let mirror = Mirror::open(&root, &root.join("target/mutants/copy"))?;
+    mirror.sync(&planted(&root, &patches).map_err(anyhow::Error::msg)?.0)?;
+    cargo::build(mirror.path(), "seaworthy", Profile::Trial, &root.join("target/mutants/target"))
 }
 
 /// Reads all patches, which must be valid.

@@ -1,10 +1,10 @@
 //! A cluster of one process for a single use: `seaworthy up` in a folder of its own.
 
 use crate::containerd;
-use crate::place::{NO_REGISTRY, NODE_SETTINGS};
 use crate::ports;
 use crate::process::{Error, LOOK_EVERY, Process, Program};
 use crate::runtime::Runtime;
+use crate::seaworthy::{NO_REGISTRY, NODE_SETTINGS};
 use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -54,7 +54,7 @@ impl FreshCluster {
                 (Runtime::Hollow, own.to_vec())
             }
             Nodes::Containerd(images) => {
-                program.before.extend(["env", NO_REGISTRY].map(OsString::from));
+                program.before.extend(["env", &format!("HTTPS_PROXY={NO_REGISTRY}")].map(OsString::from));
                 words.extend(["--image-archive".into(), images.into()]);
                 words.extend(["--root-dir".into(), folder.join("kubelet").into()]);
                 words.extend(NODE_SETTINGS.iter().flat_map(|setting| ["--node-setting".into(), setting.into()]));

@@ -1,16 +1,13 @@
 //! Parses the events of crate `mark` from the logs of processes, in which each is a JSON object on a line of its own.
 //!
 //! ```text
-//! product --mark, lead, effect, container--> stderr --> NAME.log --Tail--> lines --parse--> LogEntry { at, what }
+//! product --mark, lead, effect, container--> stderr --> lines --parse--> LogEntry { at, what }
 //! ```
 //!
 //! A process writes each line before it continues, so the log of a killed process is complete. The timestamps come from
-//! the machine's wall clock, which all processes and the trial share.
+//! the host's wall clock, so the caller converts them.
 
 use serde::Deserialize;
-use std::fs::File;
-use std::io::{self, Read};
-use std::path::Path;
 
 /// Arguments that make a process log all of these events, besides warnings.
 pub(crate) const ARGUMENTS: [&str; 4] =
@@ -55,7 +52,7 @@ pub(crate) enum Event {
 }
 
 /// The fields of all kinds of events. Those that an event does not have keep their defaults.
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
 #[serde(default)]
 struct Line {
     timestamp: String,
@@ -77,33 +74,6 @@ struct Line {
     id: String,
     code: i32,
     signal: String,
-}
-
-impl Default for Line {
-    fn default() -> Self {
-        let text = String::new;
-        Self {
-            timestamp: text(),
-            target: text(),
-            message: text(),
-            mark: text(),
-            lead: text(),
-            term: 0,
-            index: 0,
-            entry_term: 0,
-            lease: text(),
-            transitions: 0,
-            controller: text(),
-            key: text(),
-            phase: text(),
-            container: text(),
-            pod_uid: text(),
-            name: text(),
-            id: text(),
-            code: 0,
-            signal: text(),
-        }
-    }
 }
 
 /// Parses a line of a log. Returns `None` for other lines, such as most warnings.
@@ -138,77 +108,18 @@ pub(crate) fn parse(line: &str) -> Option<LogEntry> {
 }
 
 /// Parses a time such as `2025-01-02T03:04:05.678901Z` into nanoseconds since 1970.
-fn wall_ns(text: &str) -> Option<u64> {
-    let (date, time) = text.strip_suffix('Z')?.split_once('T')?;
-    let numbers = |text: &str, separator| -> Option<[u64; 3]> {
-        let parts: Vec<u64> = text.split(separator).map(str::parse).collect::<Result<_, _>>().ok()?;
-        parts.try_into().ok()
-    };
-    let [year, month, day] = numbers(date, '-')?;
-    let (clock, fraction) = time.split_once('.').unwrap_or((time, ""));
-    let [hours, minutes, seconds] = numbers(clock, ':')?;
-    let fraction: u64 = format!("{fraction:0<9}").get(..9)?.parse().ok()?;
-    // Years start in March here, so that a leap day is the last day of its year.
-    let (year, month) = if month <= 2 { (year.checked_sub(1)?, month + 9) } else { (year, month.checked_sub(3)?) };
-    let days = 365 * year + year / 4 - year / 100 + year / 400 + (153 * month + 2) / 5 + day;
-    // Days from 1 March of year 0 to 1 January 1970, counting the first.
-    let days = days.checked_sub(719_469)?;
-    Some((((days * 24 + hours) * 60 + minutes) * 60 + seconds) * 1_000_000_000 + fraction)
+pub(crate) fn wall_ns(text: &str) -> Option<u64> {
+    u64::try_from(text.parse::<api::Timestamp>().ok()?.as_nanosecond()).ok()
 }
 
-/// The new events of a log.
-#[derive(Debug, Default, PartialEq)]
-pub(crate) struct LogUpdate {
-    pub(crate) said: Vec<LogEntry>,
-    /// Messages of panics, with their locations in the source.
-    pub(crate) panics: Vec<String>,
-}
-
-impl LogUpdate {
-    fn hear(&mut self, line: &str) {
-        if line.starts_with("thread '") && line.contains("panicked at ") {
-            self.panics.push(line.to_owned());
-        }
-        self.said.extend(parse(line));
-    }
-}
-
-/// Reads the lines that are appended to a log.
-#[derive(Debug, Default)]
-pub(crate) struct Tail {
-    file: Option<File>,
-    /// The beginning of a line that is not complete yet.
-    rest: Vec<u8>,
-}
-
-impl Tail {
-    /// Returns the events logged in `path` since the last call, or none if the file does not exist.
-    ///
-    /// # Errors
-    /// Fails if the file cannot be read.
-    pub(crate) fn news(&mut self, path: &Path) -> io::Result<LogUpdate> {
-        let file = match &mut self.file {
-            Some(file) => file,
-            none => match File::open(path) {
-                Ok(file) => none.insert(file),
-                Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(LogUpdate::default()),
-                Err(error) => return Err(error),
-            },
-        };
-        file.read_to_end(&mut self.rest)?;
-        let Some(end) = self.rest.iter().rposition(|byte| *byte == b'\n') else { return Ok(LogUpdate::default()) };
-        let mut news = LogUpdate::default();
-        String::from_utf8_lossy(&self.rest[..=end]).lines().for_each(|line| news.hear(line));
-        self.rest.drain(..=end);
-        Ok(news)
-    }
+/// Returns whether a line announces a panic.
+pub(crate) fn is_panic(line: &str) -> bool {
+    line.starts_with("thread '") && line.contains("panicked at ")
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::fs::{self, OpenOptions};
-    use std::io::Write;
 
     #[test]
     fn times_are_nanoseconds_since_1970() {
@@ -256,19 +167,8 @@ mod tests {
     }
 
     #[test]
-    fn a_log_is_read_line_by_line_as_it_grows() {
-        let path = std::env::temp_dir().join(format!("real-tail-{}", std::process::id()));
-        let mut tail = Tail::default();
-        assert_eq!(tail.news(&path).unwrap(), LogUpdate::default());
-        let mut file = OpenOptions::new().create(true).append(true).open(&path).unwrap();
-        let line = r#"{"timestamp":"1970-01-01T00:00:01Z","mark":"m","target":"mark"}"#;
-        let (first, second) = line.split_at(20);
-        write!(file, "{line}\n{first}").unwrap();
-        assert_eq!(tail.news(&path).unwrap().said.len(), 1);
-        let panic = "thread 'main' (7) panicked at src/main.rs:1:1:";
-        writeln!(file, "{second}\n{panic}").unwrap();
-        let said = vec![LogEntry { wall_ns: 1_000_000_000, what: LogEvent::Mark("m".into()) }];
-        assert_eq!(tail.news(&path).unwrap(), LogUpdate { said, panics: vec![panic.to_owned()] });
-        fs::remove_file(&path).unwrap();
+    fn panics_are_recognised() {
+        assert!(is_panic("thread 'main' (7) panicked at src/main.rs:1:1:"));
+        assert!(!is_panic(r#"{"message":"a pod panicked at noon"}"#));
     }
 }

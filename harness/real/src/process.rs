@@ -48,8 +48,15 @@ pub enum Error {
         said: String,
     },
     /// Something did not appear in time.
-    #[error("there are no {what} after {} s; the logs say more", .after.as_secs())]
+    #[error("gave up waiting for {what} after {} s; the logs say more", .after.as_secs())]
     Nothing { what: String, after: Duration },
+    #[error("{name} failed while the cluster started: {cause}; its log is {log}")]
+    Start { name: String, cause: String, log: PathBuf },
+    #[error(transparent)]
+    Hosts(#[from] hosts::Error),
+    /// A host could not carry out a request, or the connection to it was lost.
+    #[error("host {host}: {cause}")]
+    Host { host: String, cause: String },
 }
 
 impl Error {
@@ -125,16 +132,6 @@ impl Process {
     /// Sends SIGTERM.
     pub fn ask_to_end(&self) {
         self.signal(Signal::TERM);
-    }
-
-    /// Sends SIGSTOP: the process does nothing until it is resumed.
-    pub fn pause(&self) {
-        self.signal(Signal::STOP);
-    }
-
-    /// Sends SIGCONT.
-    pub fn resume(&self) {
-        self.signal(Signal::CONT);
     }
 
     fn signal(&self, signal: Signal) {
@@ -224,12 +221,6 @@ mod tests {
         process.child.as_ref().expect("it runs").id()
     }
 
-    /// Returns the kernel's state of a process: `T` if it is stopped.
-    fn state(pid: u32) -> String {
-        let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap();
-        stat.rsplit_once(") ").unwrap().1.split(' ').next().unwrap().to_owned()
-    }
-
     #[test]
     fn dropping_a_process_ends_it() {
         let (_folder, mut process) = Folder::new("drop", "exec sleep 600");
@@ -250,24 +241,6 @@ mod tests {
         process.start().unwrap();
         assert!(runs(pid(&process)));
         process.check().unwrap();
-    }
-
-    #[test]
-    fn what_is_paused_stands_still_and_can_be_killed() {
-        let (_folder, mut process) = Folder::new("pause", "exec sleep 600");
-        process.start().unwrap();
-        let pid = pid(&process);
-        process.pause();
-        while state(pid) != "T" {
-            std::thread::yield_now();
-        }
-        process.resume();
-        while state(pid) == "T" {
-            std::thread::yield_now();
-        }
-        process.pause();
-        process.kill();
-        assert!(!runs(pid));
     }
 
     #[test]

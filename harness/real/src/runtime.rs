@@ -1,8 +1,7 @@
-//! The container runtimes of a trial's nodes, with what depends on them: the cluster's size, the possible faults, and
+//! The container runtimes of a trial's nodes, with what depends on them: the cluster's size and
 //! the programs that the machine needs.
 
 use crate::process::Error;
-use faults::{Kind, Real};
 use record::Cluster;
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
@@ -60,15 +59,25 @@ impl Runtime {
         }
     }
 
-    /// Returns the kinds of faults that are possible with this runtime, with partitions if there is a `network`.
-    pub fn kinds(self, network: bool) -> Vec<Kind> {
-        let possible = |kind: &Kind| match kind.row().real {
-            Real::Never => false,
-            Real::Signals => true,
-            Real::Network => network,
-            Real::Runtime => self == Runtime::Containerd,
-        };
-        Kind::all().chain(Kind::only_real()).filter(possible).collect()
+    /// Returns the cluster with this number of nodes, and no more pods on each than usual.
+    pub(crate) fn cluster_of(self, nodes: u32) -> Cluster {
+        let usual = self.cluster();
+        Cluster { nodes, pods: usual.pods * nodes.min(usual.nodes) / usual.nodes, ..usual }
+    }
+
+    /// Returns the programs that remote hosts need, with their Debian packages.
+    ///
+    /// # Errors
+    /// Fails if this machine cannot make the images.
+    pub(crate) fn remote_programs(self) -> Result<Vec<(String, String)>, Error> {
+        if self == Runtime::Hollow {
+            return Ok(Vec::new());
+        }
+        if !is_static(Path::new(BUSYBOX)) {
+            return Err(Error::Needs("images are made on this machine: apt-get install busybox-static".to_owned()));
+        }
+        let programs = PROGRAMS.into_iter().chain([(PLUGINS[0], "containernetworking-plugins")]);
+        Ok(programs.map(|(program, package)| (program.to_owned(), package.to_owned())).collect())
     }
 
     /// Checks that this machine has everything that a trial needs. Changes nothing.
@@ -135,11 +144,5 @@ mod tests {
         // The test's own program is linked dynamically.
         assert!(!is_static(&std::env::current_exe().unwrap()));
         assert!(!is_static(Path::new("/nowhere")));
-    }
-
-    #[test]
-    fn only_a_runtime_of_its_own_is_struck() {
-        assert!(!Runtime::Hollow.kinds(true).contains(&Kind::ContainerRuntime));
-        assert!(Runtime::Containerd.kinds(false).contains(&Kind::ContainerRuntime));
     }
 }

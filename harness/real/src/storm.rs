@@ -1,328 +1,185 @@
-//! Applies a schedule of faults to real processes.
+//! Decides when the faults of a schedule strike real hosts. Does no I/O.
 //!
-//! ```text
-//! faults::Storm: strikes and ends --> Storm::advance(now) --> the wanted state of each process
-//! ```
+//! A strike lasts until the hosts have reported that it is healed, which may be later than the schedule says.
 //!
-//! Does no I/O: the caller sends the signals. As in the simulator, several faults may hit a process at once. They are
-//! kills, SIGTERMs, pauses and partitions, and faults of the nodes' container runtimes.
-//!
-//! **Invariant:** after the time for faults, nothing is down or paused (`everything_is_over_when_the_faults_are`).
+//! **Invariant:** a disk is wiped only after the last wiped server votes again (`one_disk_is_wiped_at_a_time`).
 
-use crate::containerd::Ailment;
-use faults::aim::{Host, Situation, Topology, cut_links};
-use faults::storm::{Active, Cluster, Impact};
-use faults::{ContainerFault, Fault, FaultAction, Ns, Schedule, Strike};
+use crate::actions::{Action, Victims};
+use crate::clock::SECOND;
+use crate::events::{EventKind, ProcessEvent};
+use crate::logs::LogEvent;
+use faults::aim::{Host, Situation, Topology};
+use faults::storm::{Active, Cluster, Impact, Turn};
+use faults::{Fault, Kind, Ns, Schedule, Scope, Strike};
+use std::cell::RefCell;
 use std::collections::BTreeSet;
 
-/// The state that a process should be in.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Wanted {
-    /// Not running, and the way to stop it.
-    pub(crate) down: Option<Down>,
-    pub(crate) paused: bool,
-    /// The fault of the containerd next to it.
-    pub(crate) runtime: Option<Ailment>,
-}
-
-/// The way to stop a process.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Down {
-    /// SIGTERM.
-    Asked,
-    /// SIGKILL.
-    Killed,
-}
-
-/// The current state of the processes, as far as faults depend on it.
-pub(crate) struct Senses<'a> {
-    /// The member that last reported that it leads.
-    pub(crate) leader: Option<u32>,
-    /// Returns whether a process has work in progress.
-    pub(crate) busy: &'a dyn Fn(Host) -> bool,
-    /// Returns whether a process is running.
-    pub(crate) runs: &'a dyn Fn(Host) -> bool,
-}
+/// Shortest lease of a wipe. The server must not start again before its host has received the request to wipe.
+const SHORTEST_WIPE_NS: Ns = SECOND;
 
 /// The faults of a trial.
-#[derive(Debug)]
 pub(crate) struct Storm {
-    faults: faults::Storm<Effect>,
-    faults_ns: Ns,
-    /// True if the network supports partitions.
-    has_network: bool,
+    faults: faults::Storm<Vec<(usize, Action)>>,
+    victims: Victims,
+    /// [`State::voters`] at the last wipe.
+    wiped_among: RefCell<Vec<u64>>,
 }
 
-/// The effect of a fault on the processes that it hits.
-#[derive(Debug)]
-struct Effect {
-    does: Does,
-    /// Directed links on which all packets are lost.
-    cut: Vec<(Host, Host)>,
+/// The current state of the cluster, as far as faults depend on it.
+pub(crate) struct State<'a> {
+    pub(crate) situation: Situation,
+    /// The IDs of the members when all servers last agreed that each of them votes; empty before that.
+    pub(crate) voters: Vec<u64>,
+    /// The machines that are rebooting.
+    pub(crate) down: BTreeSet<usize>,
+    /// The ids of the faults that are still in force on some machine.
+    pub(crate) unhealed: BTreeSet<u32>,
+    pub(crate) is_busy: &'a dyn Fn(Host) -> bool,
 }
 
-/// The effect of a fault on a process.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Does {
-    Cut,
-    Pause,
-    Down(Down),
-    Runtime(Ailment),
-}
-
-impl Does {
-    /// Returns the effect of a fault on real processes, or `None` if real processes do not support it.
-    fn of(what: &FaultAction) -> Option<Self> {
-        match what {
-            FaultAction::Kill { .. } => Some(Does::Down(Down::Killed)),
-            FaultAction::Restart { .. } => Some(Does::Down(Down::Asked)),
-            FaultAction::Pause { .. } => Some(Does::Pause),
-            FaultAction::Containers { fault, .. } => match fault {
-                ContainerFault::RuntimeDown => Some(Does::Runtime(Ailment::Down)),
-                // A stopped process answers late, or never to clients that do not wait long enough.
-                ContainerFault::RuntimeMute | ContainerFault::RuntimeLate(_) | ContainerFault::RuntimeFlaky => {
-                    Some(Does::Runtime(Ailment::Hangs))
-                }
-                ContainerFault::Crash
-                | ContainerFault::OutOfMemory
-                | ContainerFault::Hang
-                | ContainerFault::Unready
-                | ContainerFault::Flap
-                | ContainerFault::IgnoreTerm
-                | ContainerFault::Slow(_)
-                | ContainerFault::NoPulls => None,
-            },
-            FaultAction::Partition { .. } => Some(Does::Cut),
-            // The rows of the kinds say what else is possible: see `every_kind_for_real_processes_has_an_effect`.
-            _ => None,
-        }
-    }
+/// A fault to inject now.
+pub(crate) struct Injection {
+    pub(crate) fault: u32,
+    pub(crate) for_ns: Ns,
+    pub(crate) actions: Vec<(usize, Action)>,
 }
 
 impl Storm {
-    /// Takes over the faults of a schedule, as [`faults::Storm::new`] does.
-    pub(crate) fn new(schedule: &Schedule, topology: Topology, faults_ns: Ns, has_network: bool) -> Self {
-        Self { faults: faults::Storm::new(schedule, topology, faults_ns), faults_ns, has_network }
+    pub(crate) fn new(schedule: &Schedule, victims: Victims, faults_ns: Ns) -> Self {
+        let faults = faults::Storm::new(schedule, victims.placement.topology(), faults_ns);
+        Self { faults, victims, wiped_among: RefCell::default() }
     }
 
-    /// Schedules the faults that waited for this mark.
-    pub(crate) fn said(&mut self, at_ns: Ns, member: u32, said: &str) {
-        self.faults.marked(at_ns, member, said);
-    }
-
-    /// Starts and ends all faults that are due.
-    pub(crate) fn advance(&mut self, now_ns: Ns, senses: &Senses<'_>) {
-        let left_ns = self.faults_ns.saturating_sub(now_ns);
-        self.faults.advance(now_ns, &Processes { senses, left_ns, has_network: self.has_network });
-    }
-
-    /// Returns the directed links on which all packets are currently lost.
-    pub(crate) fn cut(&self) -> BTreeSet<(Host, Host)> {
-        self.faults.active().values().flat_map(|active| &active.effect.cut).copied().collect()
-    }
-
-    /// Returns the state that a process should be in now.
-    pub(crate) fn wanted(&self, host: Host) -> Wanted {
-        let mut wanted = Wanted::default();
-        for active in self.faults.active().values().filter(|active| active.hosts.contains(&host)) {
-            match active.effect.does {
-                Does::Down(down) => wanted.down = wanted.down.max(Some(down)),
-                Does::Cut => {}
-                Does::Pause => wanted.paused = true,
-                Does::Runtime(ailment) => wanted.runtime = wanted.runtime.max(Some(ailment)),
-            }
+    /// Schedules the faults that waited for this event.
+    pub(crate) fn observe(&mut self, event: &ProcessEvent) {
+        if let (Host::Member(member), EventKind::Logged(LogEvent::Mark(mark))) = (event.host, &event.what) {
+            self.faults.marked(event.at_ns, member, mark);
         }
-        wanted
     }
 
-    /// Returns all faults that struck, in order of time.
+    /// Ends the strikes that are healed, and returns the faults that are due.
+    pub(crate) fn advance(&mut self, now_ns: Ns, state: &State<'_>) -> Vec<Injection> {
+        let turns =
+            self.faults.advance(now_ns, &Machines { state, victims: &self.victims, wiped_among: &self.wiped_among });
+        let injection = |turn| match turn {
+            Turn::Struck(strike) => {
+                let Active { fault, effect, .. } = self.faults.active().get(&strike.fault)?;
+                let shortest_ns = if fault.kind == Kind::DiskWipe { SHORTEST_WIPE_NS } else { 0 };
+                Some(Injection { fault: fault.id, for_ns: fault.for_ns.max(shortest_ns), actions: effect.clone() })
+            }
+            Turn::Healed(_) => None,
+        };
+        turns.into_iter().filter_map(injection).collect()
+    }
+
+    pub(crate) fn is_active(&self) -> bool {
+        !self.faults.active().is_empty()
+    }
+
+    /// Returns all strikes in order of time. A fault of a server's machine has a second strike for the node on it.
     pub(crate) fn into_strikes(self) -> Vec<Strike> {
-        self.faults.into_strikes()
+        let placement = &self.victims.placement;
+        let of_nodes = |strike: &Strike| {
+            let kind = match strike.kind.row().scope {
+                Scope::Link => Kind::NodeLink,
+                Scope::Clock => Kind::NodeClock,
+                Scope::Host => Kind::NodePowerLoss,
+                Scope::Api | Scope::Process | Scope::Disk | Scope::Container => return None,
+            };
+            let machines = strike.members.iter().map(|member| placement.machine(Host::Member(*member)));
+            let nodes: Vec<u32> = machines.filter_map(|machine| placement.node_on(machine)).collect();
+            let (members, disabled, severed) = <_>::default();
+            (!nodes.is_empty()).then(|| Strike { kind, nodes, members, disabled, severed, ..strike.clone() })
+        };
+        self.faults
+            .into_strikes()
+            .iter()
+            .flat_map(|strike| [Some(strike.clone()), of_nodes(strike)])
+            .flatten()
+            .collect()
     }
 }
 
-/// The processes that faults strike.
-struct Processes<'a> {
-    senses: &'a Senses<'a>,
-    /// Time that is left for faults.
-    left_ns: Ns,
-    has_network: bool,
+struct Machines<'a> {
+    state: &'a State<'a>,
+    victims: &'a Victims,
+    wiped_among: &'a RefCell<Vec<u64>>,
 }
 
-impl Cluster for Processes<'_> {
-    type Effect = Effect;
+impl Cluster for Machines<'_> {
+    type Effect = Vec<(usize, Action)>;
 
     fn situation(&self) -> Situation {
-        Situation { leader: self.senses.leader, ..Situation::default() }
+        self.state.situation.clone()
     }
 
     fn is_busy(&self, host: Host) -> bool {
-        (self.senses.busy)(host)
+        (self.state.is_busy)(host)
     }
 
-    fn begin(&self, fault: &Fault, hosts: &[Host], topology: Topology) -> Option<Impact<Effect>> {
-        let does = Does::of(&fault.what)?;
-        // On a busy machine, any fault may come too late.
-        if fault.for_ns > self.left_ns || does == Does::Cut && !self.has_network {
+    fn begin(&self, fault: &Fault, hosts: &[Host], topology: Topology) -> Option<Impact<Self::Effect>> {
+        let effect = self.victims.actions(&fault.what, hosts).filter(|actions| !actions.is_empty())?;
+        if hosts.iter().any(|host| self.state.down.contains(&self.victims.placement.machine(*host))) {
             return None;
         }
-        let cut = match &fault.what {
-            FaultAction::Partition { cut, .. } => cut_links(hosts, cut, topology),
-            _ => Vec::new(),
-        };
-        let severed = cut.iter().filter_map(|(from, to)| Some((from.member()?, to.member()?))).collect();
-        let members = hosts.iter().filter_map(|host| host.member());
-        let disabled = if does == Does::Cut { Vec::new() } else { members.collect() };
-        Some(Impact { effect: Effect { does, cut }, disabled, severed })
+        // A wiped server returns with a new ID.
+        let voters = &self.state.voters;
+        if fault.kind == Kind::DiskWipe && (hosts.len() > 1 || self.wiped_among.replace(voters.clone()) == *voters) {
+            return None;
+        }
+        Some(Impact { effect, ..faults::consequences(&fault.what, hosts, topology) })
     }
 
-    /// A process that received SIGTERM gets the time that it needs to end.
-    fn end(&self, active: &Active<Effect>, _: &mut Strike) -> bool {
-        let runs = || active.hosts.iter().any(|host| (self.senses.runs)(*host));
-        !(active.effect.does == Does::Down(Down::Asked) && runs())
+    fn end(&self, active: &Active<Self::Effect>, _: &mut Strike) -> bool {
+        !self.state.unhealed.contains(&active.fault.id)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::runtime::Runtime;
-    use faults::{Cut, Hosts, Kind, Swarm, Target, Trigger};
+    use crate::actions::tests::victims;
+    use faults::{FaultAction, MembershipFault, Target, Trigger};
 
-    const TOPOLOGY: Topology = Topology { members: 3, client_hosts: 0, nodes: 2 };
-    const LEADER: Host = Host::Member(2);
-
-    fn fault(id: u32, when: Trigger, for_ns: Ns, what: FaultAction) -> Fault {
-        Fault { id, kind: Kind::Kill, when, for_ns, what }
+    /// Returns a storm in which a fault strikes for 5 ns at each of the triggers.
+    fn storm(kind: Kind, what: &FaultAction, triggers: &[Trigger]) -> Storm {
+        let fault = |(id, when): (u32, &Trigger)| Fault { id, kind, when: when.clone(), for_ns: 5, what: what.clone() };
+        Storm::new(&Schedule { faults: (0..).zip(triggers).map(fault).collect() }, victims(), 100)
     }
 
-    fn storm(faults: Vec<Fault>) -> Storm {
-        Storm::new(&Schedule { faults }, TOPOLOGY, 100, true)
-    }
-
-    fn advance(storm: &mut Storm, now_ns: Ns, runs: bool) {
-        storm.advance(now_ns, &Senses { leader: Some(2), busy: &|_| true, runs: &|_| runs });
-    }
-
-    fn down(storm: &Storm, host: Host) -> Option<Down> {
-        storm.wanted(host).down
+    fn calm() -> State<'static> {
+        let (situation, voters, down, unhealed) = <_>::default();
+        State { situation, voters, down, unhealed, is_busy: &|_| true }
     }
 
     #[test]
-    fn a_kill_keeps_the_leader_of_that_time_down() {
-        let mut storm = storm(vec![fault(7, Trigger::At(10), 5, FaultAction::Kill { target: Target::Leader })]);
-        advance(&mut storm, 9, true);
-        assert_eq!(down(&storm, LEADER), None);
-        advance(&mut storm, 11, true);
-        assert_eq!(down(&storm, LEADER), Some(Down::Killed));
-        assert_eq!(down(&storm, Host::Member(0)), None);
-        advance(&mut storm, 16, false);
-        assert_eq!(storm.wanted(LEADER), Wanted::default());
-        let strikes = storm.into_strikes();
-        assert_eq!((strikes[0].from_ns, strikes[0].until_ns, &strikes[0].members[..]), (11, 16, &[2][..]));
+    fn a_reboot_lasts_until_the_machine_is_back_and_strikes_its_node() {
+        let what = FaultAction::PowerLoss { target: Target::Member(0) };
+        let mut storm = storm(Kind::PowerLoss, &what, &[10, 20].map(Trigger::At));
+        assert_eq!(storm.advance(10, &calm())[0].actions, [(0, Action::Reboot)]);
+        assert!(storm.advance(20, &State { down: [0].into(), unhealed: [0].into(), ..calm() }).is_empty());
+        storm.advance(130, &calm());
+        let strikes: Vec<_> =
+            storm.into_strikes().into_iter().map(|it| (it.kind, it.until_ns, it.disabled, it.nodes)).collect();
+        assert_eq!(strikes, [(Kind::PowerLoss, 130, vec![0], vec![]), (Kind::NodePowerLoss, 130, vec![], vec![0])]);
     }
 
     #[test]
-    fn every_kind_for_real_processes_has_an_effect() {
-        let swarm = Swarm { kinds: Runtime::Containerd.kinds(true), on_permille: 1000, ..Swarm::default() };
-        let hosts = Hosts { members: 3, client_hosts: 0, nodes: 5, zones: 1 };
-        for fault in (0..50).flat_map(|seed| faults::draw(&swarm, seed, hosts, 60_000_000_000).faults) {
-            assert!(Does::of(&fault.what).is_some(), "{fault:?}");
-        }
-    }
-
-    #[test]
-    fn who_is_asked_to_end_is_waited_for() {
-        let mut storm = storm(vec![fault(7, Trigger::At(10), 5, FaultAction::Restart { target: Target::Node(1) })]);
-        advance(&mut storm, 10, true);
-        advance(&mut storm, 30, true);
-        assert_eq!(down(&storm, Host::Node(1)), Some(Down::Asked));
-        advance(&mut storm, 31, false);
-        assert_eq!(down(&storm, Host::Node(1)), None);
-        assert_eq!(storm.into_strikes()[0].until_ns, 31);
-    }
-
-    #[test]
-    fn faults_of_one_process_add_up() {
-        let target = || Target::Nodes(vec![0, 9]);
-        let mut storm = storm(vec![
-            fault(1, Trigger::At(10), 50, FaultAction::Pause { target: target() }),
-            fault(2, Trigger::At(20), 10, FaultAction::Kill { target: target() }),
-            fault(3, Trigger::At(20), 10, FaultAction::Restart { target: target() }),
-        ]);
-        advance(&mut storm, 20, true);
-        let wanted = |down| Wanted { down, paused: true, runtime: None };
-        assert_eq!(storm.wanted(Host::Node(0)), wanted(Some(Down::Killed)));
-        advance(&mut storm, 30, false);
-        assert_eq!(storm.wanted(Host::Node(0)), wanted(None));
-        assert_eq!(storm.into_strikes()[0].nodes, [0], "there is no tenth node");
-    }
-
-    #[test]
-    fn a_runtime_is_struck_without_its_agent() {
-        let fault = |id, for_ns, fault| {
-            let what = FaultAction::Containers { target: Target::Node(1), fault };
-            Fault { id, kind: Kind::ContainerRuntime, when: Trigger::At(10), for_ns, what }
-        };
-        let mut storm = storm(vec![
-            fault(1, 50, ContainerFault::RuntimeLate(5)),
-            fault(2, 10, ContainerFault::RuntimeDown),
-            fault(3, 50, ContainerFault::Crash),
-        ]);
-        let wanted = |runtime| Wanted { runtime: Some(runtime), ..Wanted::default() };
-        advance(&mut storm, 10, true);
-        assert_eq!(storm.wanted(Host::Node(1)), wanted(Ailment::Down));
-        advance(&mut storm, 20, true);
-        assert_eq!(storm.wanted(Host::Node(1)), wanted(Ailment::Hangs));
-        assert_eq!(storm.into_strikes().len(), 2, "nobody makes a real container crash");
-    }
-
-    #[test]
-    fn partitions_cut_links_and_disable_nobody() {
-        let what = || FaultAction::Partition { side: Target::Leader, cut: Cut::Outbound };
-        let mut storm = storm(vec![fault(1, Trigger::At(10), 5, what())]);
-        advance(&mut storm, 10, true);
-        let from_leader = [Host::Member(0), Host::Member(1), Host::Node(0), Host::Node(1)].map(|to| (LEADER, to));
-        assert_eq!(storm.cut(), from_leader.into());
-        assert_eq!(storm.wanted(LEADER), Wanted::default());
-        advance(&mut storm, 15, true);
-        assert!(storm.cut().is_empty());
-        let strikes = storm.into_strikes();
-        assert_eq!((&strikes[0].disabled[..], &strikes[0].severed[..]), (&[][..], &[(2, 0), (2, 1)][..]));
-        let mut still =
-            Storm::new(&Schedule { faults: vec![fault(1, Trigger::At(10), 5, what())] }, TOPOLOGY, 100, false);
-        advance(&mut still, 10, true);
-        assert!(still.cut().is_empty() && still.into_strikes().is_empty());
+    fn one_disk_is_wiped_at_a_time() {
+        let what = FaultAction::Membership { target: Target::Leader, fault: MembershipFault::Wipe };
+        let mut storm = storm(Kind::DiskWipe, &what, &[10, 20, 20, 30, 40].map(Trigger::At));
+        let mut wipes =
+            |now_ns, voters: &[u64]| storm.advance(now_ns, &State { voters: voters.into(), ..calm() }).len();
+        assert_eq!([wipes(10, &[]), wipes(20, &[1, 2, 3]), wipes(30, &[1, 2, 3]), wipes(40, &[2, 3, 4])], [0, 1, 0, 1]);
     }
 
     #[test]
     fn a_fault_waits_for_its_mark() {
-        let when = Trigger::Marked { from: 10, mark: "vote granted".into(), delay_ns: 3 };
-        let mut storm = storm(vec![fault(1, when, 5, FaultAction::Kill { target: Target::Marked })]);
-        storm.said(9, 0, "vote granted");
-        storm.said(12, 0, "torn tail cut");
-        advance(&mut storm, 20, true);
-        assert_eq!(down(&storm, Host::Member(0)), None);
-        storm.said(21, 1, "vote granted");
-        advance(&mut storm, 23, true);
-        assert_eq!(down(&storm, Host::Member(1)), None);
-        advance(&mut storm, 24, true);
-        assert_eq!(down(&storm, Host::Member(1)), Some(Down::Killed));
-    }
-
-    #[test]
-    fn everything_is_over_when_the_faults_are() {
-        let when = || Trigger::Marked { from: 10, mark: "m".into(), delay_ns: 0 };
-        let mut storm = storm(vec![
-            fault(1, Trigger::At(95), 6, FaultAction::Kill { target: Target::Leader }),
-            fault(2, when(), 20, FaultAction::Kill { target: Target::Leader }),
-            fault(3, when(), 5, FaultAction::Pause { target: Target::Leader }),
-        ]);
-        storm.said(90, 1, "m");
-        advance(&mut storm, 95, true);
-        assert_eq!(storm.wanted(LEADER), Wanted { paused: true, ..Wanted::default() });
-        advance(&mut storm, 100, true);
-        assert_eq!(storm.wanted(LEADER), Wanted::default());
-        assert_eq!(storm.into_strikes().len(), 1);
+        let when = Trigger::Marked { from: 10, mark: "vote granted".into(), delay_ns: 0 };
+        let mut storm = storm(Kind::Kill, &FaultAction::Kill { target: Target::Marked }, &[when]);
+        assert!(storm.advance(20, &calm()).is_empty());
+        let what = EventKind::Logged(LogEvent::Mark("vote granted".into()));
+        storm.observe(&ProcessEvent { at_ns: 21, host: Host::Member(1), what });
+        assert_eq!(storm.advance(22, &calm())[0].actions[0].0, 1);
     }
 }

@@ -1,7 +1,7 @@
 //! Observes the containers of a node through its containerd, independently of the agent.
 //!
 //! ```text
-//! containerd ── events: created, started, ended ──▶ Witness ── LogEntry { at, what } ──▶ Field ──▶ happenings
+//! containerd ── events: created, started, ended ──▶ Witness ── events ──▶ Supervisor
 //!            ── listings: events missed meanwhile ──▶ │
 //! the container's own log: time of SIGTERM ───────────┘
 //! ```
@@ -10,18 +10,18 @@
 //! ([`crate::images`]), to which containerd adds the time, and an exit code of 137 means SIGKILL.
 //!
 //! **Invariant:** a container starts once and ends once, however often that is reported
-//! (`what_is_told_twice_happened_once`).
+//! (`repeated_reports_count_once`).
 
-use crate::clock;
-use crate::containerd::Containerd;
+use crate::clock::Clock;
 use crate::grpc::Connection;
 use crate::images::{ASKED, LISTENS};
-use crate::logs::{Event, LogEntry, LogEvent};
-use api::Timestamp;
+use crate::logs::{self, Event, LogEvent};
+use faults::Ns;
+use hosts::{HeldFile, Host};
 use rt::task::AbortOnDrop;
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::io::{self, Read};
+use std::io;
+use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -48,102 +48,122 @@ const STATUS: &str = "runtime.v1.RuntimeService/ContainerStatus";
 
 /// Observes the containerd of one node until it is dropped.
 pub(crate) struct Witness {
-    said: Arc<Mutex<Vec<LogEntry>>>,
+    events: Arc<Mutex<Vec<(Ns, LogEvent)>>>,
     _task: AbortOnDrop<()>,
 }
 
 impl Witness {
     /// Starts to observe, as soon as there is a containerd.
-    pub(crate) fn start(containerd: Containerd) -> Self {
-        let said: Arc<Mutex<Vec<LogEntry>>> = Arc::default();
-        let into = said.clone();
+    pub(crate) fn start(host: Host, socket: &Path, clock: Clock) -> Result<Self, hosts::Error> {
+        let events: Arc<Mutex<Vec<(Ns, LogEvent)>>> = Arc::default();
+        let into = events.clone();
+        let node = Node { socket: host.forward(socket)?.to_string_lossy().into_owned(), host, clock };
         let task = rt::task::spawn("witness", async move {
-            let mut story = Story::default();
+            let mut seen = Containers::default();
             loop {
-                if let Some(socket) = containerd.socket() {
-                    // It returns when the connection breaks, which is normal: faults kill containerd.
-                    drop(listen(&socket, &mut story, &into).await);
-                }
+                // It returns when the connection breaks, which is normal: faults kill containerd.
+                drop(listen(&node, &mut seen, &into).await);
                 rt::time::sleep(AGAIN).await;
             }
         });
-        Self { said, _task: task.abort_on_drop() }
+        Ok(Self { events, _task: task.abort_on_drop() })
     }
 
     /// Returns the events since the last call.
-    pub(crate) fn news(&self) -> Vec<LogEntry> {
-        std::mem::take(&mut rt::lock(&self.said))
+    pub(crate) fn take_events(&self) -> Vec<(Ns, LogEvent)> {
+        std::mem::take(&mut rt::lock(&self.events))
     }
 }
 
-async fn listen(socket: &str, story: &mut Story, into: &Mutex<Vec<LogEntry>>) -> io::Result<()> {
-    let connection = Connection::open(socket).await?;
+/// The host whose containerd is observed.
+struct Node {
+    host: Host,
+    /// A socket on the testbed that leads to containerd.
+    socket: String,
+    clock: Clock,
+}
+
+impl Node {
+    /// Converts a reading of the host's wall clock to trial time.
+    fn time_of(&self, wall_ns: u64) -> Ns {
+        let now = Instant::now();
+        self.clock.of(self.host.instant_of(wall_ns, now).min(now))
+    }
+}
+
+async fn listen(node: &Node, seen: &mut Containers, into: &Mutex<Vec<(Ns, LogEvent)>>) -> io::Result<()> {
+    let connection = Connection::open(&node.socket).await?;
     let filters = ["create", "start", "exit"].map(|topic| format!(r#"namespace==k8s.io,topic=="/tasks/{topic}""#));
     let mut events = connection.stream(SUBSCRIBE, &proto::SubscribeRequest { filters: filters.to_vec() }).await?;
     let mut listed: Option<Instant> = None;
     loop {
         if listed.is_none_or(|listed| listed.elapsed() >= LIST_EVERY) {
-            list(&connection, story, listed.is_none()).await?;
+            list(node, &connection, seen, listed.is_none()).await?;
             listed = Some(Instant::now());
+            seen.read_logs(node);
         }
         if let Ok(event) = rt::time::timeout(WRITTEN_WITHIN, events.next::<proto::Envelope>()).await {
             let Some(event) = event? else { return Ok(()) };
-            hear(&connection, story, event).await?;
+            handle(node, &connection, seen, event).await?;
         }
-        story.read_logs();
-        rt::lock(into).append(&mut story.said);
+        seen.read_logs(node);
+        rt::lock(into).append(&mut seen.events);
     }
 }
 
 /// Handles an event. Sandboxes have the same events as containers, but CRI knows no container with their ids.
-async fn hear(connection: &Connection, story: &mut Story, event: proto::Envelope) -> io::Result<()> {
-    let at_ns = event.timestamp.map(proto::Time::ns).unwrap_or_default();
+async fn handle(node: &Node, connection: &Connection, seen: &mut Containers, event: proto::Envelope) -> io::Result<()> {
+    let wall_ns = event.timestamp.map(proto::Time::ns).unwrap_or_default();
     let value = event.event.unwrap_or_default().value;
     if event.topic == "/tasks/exit" {
         let exit: proto::TaskExit = prost::Message::decode(value.as_slice()).map_err(io::Error::other)?;
         // Commands that were run in a container have their own ids.
         if exit.id == exit.container_id {
-            story.ended(&exit.id, exit.exited_at.map_or(at_ns, proto::Time::ns), exit.exit_status.cast_signed());
+            seen.ended(
+                &exit.id,
+                node.time_of(exit.exited_at.map_or(wall_ns, proto::Time::ns)),
+                exit.exit_status.cast_signed(),
+            );
         }
         return Ok(());
     }
     let task: proto::Task = prost::Message::decode(value.as_slice()).map_err(io::Error::other)?;
-    if !story.containers.contains_key(&task.container_id)
+    if !seen.containers.contains_key(&task.container_id)
         && let Some(status) = status(connection, &task.container_id).await?
     {
-        story.learn(status);
+        seen.learn(status);
     }
     if event.topic == "/tasks/start" {
-        story.started(&task.container_id, at_ns);
+        seen.started(&task.container_id, node.time_of(wall_ns));
     }
     Ok(())
 }
 
 /// Finds changes that no event reported. On a new connection (`anew`), these are all changes since the last one.
-async fn list(connection: &Connection, story: &mut Story, anew: bool) -> io::Result<()> {
+async fn list(node: &Node, connection: &Connection, seen: &mut Containers, anew: bool) -> io::Result<()> {
     // A runtime that has just started refuses the call, which does not mean that there are no containers.
     let list: Option<proto::Containers> = connection.call(LIST, &()).await?;
     let list = list.ok_or(io::ErrorKind::NotConnected)?;
     for it in &list.containers {
-        if story.containers.get(&it.id).is_none_or(|known| known.is_behind(it.state))
+        if seen.containers.get(&it.id).is_none_or(|known| known.is_behind(it.state))
             && let Some(status) = status(connection, &it.id).await?
         {
             let (id, started_ns, ended_ns) = (status.id.clone(), status.started_at, status.finished_at);
             let code = status.exit_code;
-            story.learn(status);
+            seen.learn(status);
             if let Ok(started_ns @ 1..) = u64::try_from(started_ns) {
-                story.started(&id, started_ns);
+                seen.started(&id, node.time_of(started_ns));
             }
             if let Ok(ended_ns @ 1..) = u64::try_from(ended_ns) {
-                story.ended(&id, ended_ns, code);
+                seen.ended(&id, node.time_of(ended_ns), code);
             }
         }
     }
     if anew {
-        let now_ns = clock::wall_ns();
+        let now_ns = node.clock.now_ns();
         let is_listed = |id: &String| list.containers.iter().any(|it| it.id == *id);
-        let gone: Vec<String> = story.containers.keys().filter(|id| !is_listed(id)).cloned().collect();
-        gone.iter().for_each(|id| story.ended(id, now_ns, UNKNOWN));
+        let gone: Vec<String> = seen.containers.keys().filter(|id| !is_listed(id)).cloned().collect();
+        gone.iter().for_each(|id| seen.ended(id, now_ns, UNKNOWN));
     }
     Ok(())
 }
@@ -156,18 +176,19 @@ async fn status(connection: &Connection, id: &str) -> io::Result<Option<proto::C
 
 /// The known containers of a node.
 #[derive(Default)]
-struct Story {
+struct Containers {
     containers: BTreeMap<String, Known>,
-    said: Vec<LogEntry>,
+    events: Vec<(Ns, LogEvent)>,
 }
 
 struct Known {
     pod_uid: String,
     name: String,
     grace: Duration,
-    log_path: String,
+    /// `None` once the log is opened.
+    log_path: Option<String>,
     /// Opened at the start, because the agent may remove the log as soon as the container has ended.
-    log: Option<File>,
+    log: Option<HeldFile>,
     started_ns: Option<u64>,
     /// The instant at which the end was reported, its time, and the exit code.
     ended: Option<(Instant, u64, i32)>,
@@ -184,7 +205,7 @@ impl Known {
     }
 }
 
-impl Story {
+impl Containers {
     fn learn(&mut self, status: proto::ContainerStatus) {
         let proto::ContainerStatus { id, mut labels, annotations, log_path, .. } = status;
         let grace_s = annotations.get(GRACE_PERIOD).and_then(|text| text.parse().ok()).unwrap_or(DEFAULT_GRACE_S);
@@ -193,7 +214,7 @@ impl Story {
             pod_uid: label("io.kubernetes.pod.uid"),
             name: label("io.kubernetes.container.name"),
             grace: Duration::from_secs(grace_s),
-            log_path,
+            log_path: Some(log_path),
             log: None,
             started_ns: None,
             ended: None,
@@ -203,61 +224,59 @@ impl Story {
     fn started(&mut self, id: &str, at_ns: u64) {
         let Some(known) = self.containers.get_mut(id).filter(|known| known.started_ns.is_none()) else { return };
         known.started_ns = Some(at_ns);
-        known.log = File::open(&known.log_path).ok();
-        self.say(id, at_ns, Event::Started);
-        self.say_exit(id);
+        self.report(id, at_ns, Event::Started);
+        self.report_exit(id);
     }
 
     fn ended(&mut self, id: &str, at_ns: u64, code: i32) {
         let Some(known) = self.containers.get_mut(id).filter(|known| known.ended.is_none()) else { return };
         known.ended = Some((Instant::now(), at_ns, code));
-        self.say_exit(id);
+        self.report_exit(id);
     }
 
     /// Reports an exit once the start is known too, and not before it. A short program exits before containerd has
     /// announced its start.
-    fn say_exit(&mut self, id: &str) {
+    fn report_exit(&mut self, id: &str) {
         if let Some(&Known { started_ns: Some(started_ns), ended: Some((_, at_ns, code)), .. }) =
             self.containers.get(id)
         {
-            self.say(id, at_ns.max(started_ns), Event::Exited(code));
+            self.report(id, at_ns.max(started_ns), Event::Exited(code));
         }
     }
 
-    /// Reads which signals containers received, from the logs of those that ended a while ago.
-    fn read_logs(&mut self) {
-        let mut heard = Vec::new();
+    /// Opens the logs of containers that have started. Reads which signals those received that ended a while ago.
+    fn read_logs(&mut self, node: &Node) {
+        let mut received = Vec::new();
         for (id, known) in &mut self.containers {
+            if let Some(path) = known.log_path.take_if(|_| known.started_ns.is_some()) {
+                known.log = Some(node.host.hold(Path::new(&path)));
+            }
             let Some((_, at_ns, code)) = known.ended.filter(|(told, _, _)| told.elapsed() >= WRITTEN_WITHIN) else {
                 continue;
             };
-            let Some(mut log) = known.log.take() else { continue };
-            let mut text = String::new();
             // A log that cannot be read shows no signals.
-            drop(log.read_to_string(&mut text));
-            heard.extend(
-                signals(&text, at_ns, code, known.grace).into_iter().map(|(at_ns, kill)| (id.clone(), at_ns, kill)),
-            );
+            let Some(Ok(log)) = known.log.take().map(|log| rt::task::compute(|| log.read())) else { continue };
+            let signals = signals(&String::from_utf8_lossy(&log), |it| node.time_of(it), at_ns, code, known.grace);
+            received.extend(signals.into_iter().map(|(at_ns, kill)| (id.clone(), at_ns, kill)));
         }
-        for (id, at_ns, kill) in heard {
-            self.say(&id, at_ns, Event::Signalled { kill });
+        for (id, at_ns, kill) in received {
+            self.report(&id, at_ns, Event::Signalled { kill });
         }
     }
 
-    fn say(&mut self, id: &str, wall_ns: u64, event: Event) {
+    fn report(&mut self, id: &str, at_ns: Ns, event: Event) {
         let Some(Known { pod_uid, name, .. }) = self.containers.get(id) else { return };
         let what = LogEvent::Container { event, pod_uid: pod_uid.clone(), name: name.clone(), id: id.to_owned() };
-        self.said.push(LogEntry { wall_ns, what });
+        self.events.push((at_ns, what));
     }
 }
 
 /// Returns the signals that a container received, each with its time and whether it was SIGKILL, from its log and exit
 /// code.
-fn signals(log: &str, ended_ns: u64, code: i32, grace: Duration) -> Vec<(u64, bool)> {
+fn signals(log: &str, time_of: impl Fn(u64) -> Ns, ended_ns: u64, code: i32, grace: Duration) -> Vec<(u64, bool)> {
     let when = |text: &str| {
         let line = log.lines().find(|line| line.ends_with(text))?;
-        let at: Timestamp = line.split(' ').next()?.parse().ok()?;
-        u64::try_from(at.as_nanosecond()).ok()
+        logs::wall_ns(line.split(' ').next()?).map(&time_of)
     };
     let asked = when(ASKED).map(|at_ns| (at_ns.min(ended_ns), false));
     // Before a program handles SIGTERM, the kernel does not deliver it, so nobody knows whether it was sent.
@@ -378,43 +397,43 @@ mod tests {
     const SECOND_NS: u64 = 1_000_000_000;
 
     #[test]
-    fn what_is_told_twice_happened_once() {
-        let mut story = Story::default();
+    fn repeated_reports_count_once() {
+        let mut seen = Containers::default();
         let status = proto::ContainerStatus { id: "a".to_owned(), ..proto::ContainerStatus::default() };
         // A sandbox, which was never learned of.
-        story.started("pause", 1);
+        seen.started("pause", 1);
         for at_ns in [2, 3] {
-            story.learn(status.clone());
-            story.started("a", at_ns);
+            seen.learn(status.clone());
+            seen.started("a", at_ns);
         }
-        story.ended("a", 4, 0);
-        story.ended("a", 5, UNKNOWN);
-        assert!(!story.containers["a"].is_behind(proto::RUNNING));
-        assert_eq!(said(&story), [(2, Event::Started), (4, Event::Exited(0))]);
+        seen.ended("a", 4, 0);
+        seen.ended("a", 5, UNKNOWN);
+        assert!(!seen.containers["a"].is_behind(proto::RUNNING));
+        assert_eq!(events(&seen), [(2, Event::Started), (4, Event::Exited(0))]);
     }
 
     #[test]
     fn a_container_does_not_exit_before_it_starts() {
-        let mut story = Story::default();
-        story.learn(proto::ContainerStatus { id: "a".to_owned(), ..proto::ContainerStatus::default() });
-        story.ended("a", 4, 0);
-        story.started("a", 5);
-        assert_eq!(said(&story), [(5, Event::Started), (5, Event::Exited(0))]);
+        let mut seen = Containers::default();
+        seen.learn(proto::ContainerStatus { id: "a".to_owned(), ..proto::ContainerStatus::default() });
+        seen.ended("a", 4, 0);
+        seen.started("a", 5);
+        assert_eq!(events(&seen), [(5, Event::Started), (5, Event::Exited(0))]);
     }
 
-    fn said(story: &Story) -> Vec<(u64, Event)> {
-        let event = |said: &LogEntry| match &said.what {
-            LogEvent::Container { event, .. } => (said.wall_ns, *event),
+    fn events(seen: &Containers) -> Vec<(u64, Event)> {
+        let event = |(at_ns, what): &(Ns, LogEvent)| match what {
+            LogEvent::Container { event, .. } => (*at_ns, *event),
             other => panic!("{other:?}"),
         };
-        story.said.iter().map(event).collect()
+        seen.events.iter().map(event).collect()
     }
 
     /// Checks the signals of a container that began to handle SIGTERM at 1 s and has 20 s of grace, in seconds; `-9` for SIGKILL.
     fn check(log: &str, ended_s: u64, code: i32, expected: &str) {
         let log = log.replace("ASKED", ASKED);
         let log = format!("1970-01-01T01:00:01.5+01:00 stdout F {LISTENS}\n{log}");
-        let signals = signals(&log, ended_s * SECOND_NS, code, Duration::from_secs(20));
+        let signals = signals(&log, |wall_ns| wall_ns, ended_s * SECOND_NS, code, Duration::from_secs(20));
         let signals: Vec<String> = signals
             .into_iter()
             .map(|(at_ns, kill)| format!("{}{}", at_ns / SECOND_NS, if kill { " -9" } else { "" }))

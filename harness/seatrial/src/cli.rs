@@ -3,6 +3,7 @@
 use crate::shard::Shard;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, Parser, Subcommand, ValueEnum};
+use faults::Kind;
 pub use mutants::cli::{Backend, Mutants, Policy, jobs};
 use real::Runtime;
 use record::StrikeKind;
@@ -58,7 +59,7 @@ pub enum Command {
     Merge(crate::merge::Arguments),
     /// Plant known bugs in a copy of the product, and check that the trials find them
     Mutants(Mutants),
-    /// Kill, pause and restart real processes under load, and check their history
+    /// Inject faults into real processes under load, here or on other machines, and check their history
     Real(Real),
     /// Test an operator built with kube-rs against a simulated cluster
     Operator(Operator),
@@ -86,12 +87,6 @@ pub enum Command {
     /// Write the log of one trial, for `determinism`
     #[command(hide = true)]
     Log(Log),
-    /// Run the cluster of a trial, for `real`
-    #[command(hide = true)]
-    RealTrial {
-        /// The file that describes the trial
-        order: PathBuf,
-    },
     /// Run another program that ends when this one's parent does, for `real`
     #[command(hide = true)]
     Tether {
@@ -468,6 +463,19 @@ fn runtime() -> impl TypedValueParser<Value = Runtime> {
         .map(|name| Runtime::ALL.into_iter().find(|runtime| runtime.name() == name).unwrap_or_default())
 }
 
+/// Returns a parser for the name of a kind of fault that can strike real hosts.
+fn real_kind() -> impl TypedValueParser<Value = Kind> {
+    PossibleValuesParser::new(real::kinds().into_iter().map(Kind::name))
+        .try_map(|name| real::kinds().into_iter().find(|kind| kind.name() == name).ok_or("no such kind"))
+}
+
+/// The orchestrators that `real` can test.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+pub enum System {
+    #[default]
+    Seaworthy,
+}
+
 /// Returns a parser for the name of a kind of strike.
 fn strike_kind() -> impl TypedValueParser<Value = StrikeKind> {
     PossibleValuesParser::new(StrikeKind::ALL.map(StrikeKind::name))
@@ -483,17 +491,15 @@ Examples:
   cargo trial real --minutes 10              an orchestrator: three servers, five nodes and users
   cargo trial real --minutes 5 --runtime containerd
                                              the same with three nodes and real containers, as root
+  cargo trial real --minutes 10 --hosts hosts.toml --dry-run
+                                             check machines over SSH, and print the faults that would strike them
 
-With --minutes, servers and agents are killed, terminated, paused and resumed, and then run for two minutes without faults. Only
-guarantees that can be observed from outside are checked; the verdict names the others. At the end, the simulator runs a trial with
-the same faults, and the output shows whether the two agree.
-
-As root, and with Debian's packages iproute2 and nftables, each process has its own network namespace, and partitions silently
-drop packets between them. Otherwise, and always with --runtime containerd, all processes share one network without partitions.
-
-With --runtime containerd, each node has its own containerd, which is killed and paused too and reports which containers really
-ran. This needs root and Debian's packages containerd, runc, containernetworking-plugins, iptables and busybox-static. Containers,
-mounts and the pod network are removed at the end, even after a failure or Ctrl-C.")]
+With --minutes, a cluster runs under faults and then for two minutes without. Faults that the hosts do not support are listed as
+left out: partitions, loss, delay and full disks need root, and clock steps and reboots need --hosts. Each host heals its faults and
+removes its processes by itself, even if this program is killed. See docs/real-trials.md.")]
+#[command(group = clap::ArgGroup::new("uses_hosts").args(["minutes", "clean"]))]
+#[command(group = clap::ArgGroup::new("store").args(["kills", "rate", "seconds"]).multiple(true)
+    .conflicts_with_all(["system", "hosts", "faults", "mutants", "dry_run", "clean", "keep"]))]
 pub struct Real {
     /// Test a whole orchestrator instead of a store, and inject faults for this many minutes
     #[arg(long, value_name = "M", conflicts_with_all = ["kills", "rate", "seconds"], value_parser = clap::value_parser!(u32).range(1..=1_000))]
@@ -501,6 +507,27 @@ pub struct Real {
     /// Container runtime of the nodes: `hollow` for programs in memory, `containerd` for real containers
     #[arg(long, value_name = "RUNTIME", default_value = Runtime::Hollow.name(), requires_if(Runtime::Containerd.name(), "minutes"), value_parser = runtime())]
     pub runtime: Runtime,
+    /// Orchestrator to test
+    #[arg(long, value_enum, default_value_t, requires = "minutes")]
+    pub system: System,
+    /// TOML file with disposable machines to use over SSH [default: hosts on this machine]
+    #[arg(long, value_name = "FILE", requires = "uses_hosts")]
+    pub hosts: Option<PathBuf>,
+    /// Kinds of fault to inject [default: all]
+    #[arg(long, value_name = "KIND,...", value_delimiter = ',', requires = "minutes", value_parser = real_kind())]
+    pub faults: Vec<Kind>,
+    /// Bugs to plant in `seaworthy`, or to switch on in a --program that has them
+    #[arg(long, value_name = "NAME,...", value_delimiter = ',', requires = "minutes")]
+    pub mutants: Vec<String>,
+    /// Check the hosts and print the plan, without changing anything
+    #[arg(long, requires = "minutes", conflicts_with_all = ["json", "clean"])]
+    pub dry_run: bool,
+    /// Remove what an earlier run has left on the machines of --hosts, and run no trial
+    #[arg(long, requires = "hosts")]
+    pub clean: bool,
+    /// Keep the record, report and logs even if the trial holds
+    #[arg(long, requires = "minutes")]
+    pub keep: bool,
     /// Number of times to kill and restart a random member
     #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub kills: u32,

@@ -52,22 +52,23 @@ const BUSY_NS: Ns = 1_000_000_000;
 /// Fails if a build or the machine does not work, if a member ends by itself before there is anything to judge, or
 /// after an interrupt.
 pub fn real(arguments: &Real) -> anyhow::Result<Exit> {
-    // Checked before anything is built, which takes minutes.
-    arguments.runtime.check()?;
-    let path = match &arguments.program {
-        Some(path) => path.clone(),
-        None => cargo::build_seaworthy(&cargo::root()?)?,
-    };
-    if !path.is_file() {
+    if let Some(path) = arguments.program.as_ref().filter(|path| !path.is_file()) {
         eprintln!(
             "error: no program at {}; pass the path of a seaworthy binary, or omit --program to build one",
             path.display()
         );
         return Ok(Exit::USAGE);
     }
-    if let Some(minutes) = arguments.minutes {
-        return orchestra::real(arguments, minutes, path);
+    if let Some(file) = arguments.hosts.as_ref().filter(|_| arguments.clean) {
+        return orchestra::clean(file);
     }
+    if let Some(minutes) = arguments.minutes {
+        return orchestra::real(arguments, minutes);
+    }
+    let path = match &arguments.program {
+        Some(path) => path.clone(),
+        None => cargo::build_seaworthy(&cargo::root()?)?,
+    };
     let own = machine::this_program()?;
     let program = Program { path, before: vec![own.into(), "tether".into(), "--".into()] };
     let folder = arguments.out.join(format!("real-{}", std::process::id()));

@@ -97,7 +97,6 @@ fn dispatch(command: Command) -> anyhow::Result<Exit> {
         Command::Measure => bench::worker().map(|()| Exit::HELD),
         Command::Attempt => shrink::worker().map(|()| Exit::HELD),
         Command::Log(arguments) => replay::log(&arguments),
-        Command::RealTrial { order } => orchestra::worker(&order).map(|()| Exit::HELD),
         Command::Tether { command } => Err(real::tether(&command).into()),
     }
 }

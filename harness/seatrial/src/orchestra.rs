@@ -1,168 +1,157 @@
-//! `real --minutes`: runs a whole orchestrator of real processes, and judges it by what can be observed from outside.
+//! `real --minutes`: runs a whole orchestrator on real hosts, and judges it.
 //!
 //! ```text
-//! Order ──▶ `seatrial real-trial`: servers, agents, users, faults ──▶ Record ──▶ checkers ──▶ reports
-//!                             the simulator, with the same faults ──▶ Record ──▶ checkers ──▶ do both agree?
+//! Order ──▶ Plan ──▶ real::run: servers, nodes, users, faults ──▶ Record ──▶ checkers ──▶ reports
+//!                         the simulator, with the same faults ──▶ Record ──▶ checkers ──▶ do both agree?
 //! ```
-//!
-//! A child process runs the cluster, so that this one can remove its containers and network however it ends.
 
-use crate::cli::Real;
+use crate::cli::{self, Real};
 use crate::exit::Exit;
 use crate::machine;
 use crate::output::Output;
 use crate::trial::{self, BUILD, JudgedTrial};
 use anyhow::{Context, bail};
-use real::{NOT_JUDGED, Order, RECORD_FILE, Runtime};
+use hosts::{HostsFile, Inventory};
+use mutants::cargo;
+use real::{NOT_JUDGED, Order, Plan, System};
 use record::{Config, Guarantee, Record, Verdict};
 use reports::Summary;
 use std::collections::BTreeMap;
 use std::fs;
-use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Command, ExitStatus, Stdio};
 use std::time::Duration;
-
-/// Interval between checks whether the trial is over.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
 
 /// Scenario from which the simulated store gets its clients' load, since the trial itself has none.
 const LIKE: &str = "squall";
 
-/// Runs a trial with the `seaworthy` binary at `program` and judges it. Prints the result, and whether the simulator
-/// agrees.
+/// Runs a trial and judges it. Prints the result, and whether the simulator agrees.
 ///
 /// # Errors
-/// Fails if a build or the machine does not work, if the cluster does not become ready, or after an interrupt.
-pub fn real(arguments: &Real, minutes: u32, program: PathBuf) -> anyhow::Result<Exit> {
-    let own = machine::this_program()?;
-    let folder = arguments.out.join(format!("real-{}", std::process::id()));
-    let runtime = arguments.runtime;
-    let config = real::config(minutes, runtime);
-    let network = network(runtime);
-    let order = Order {
-        program,
-        before: vec![own.display().to_string(), "tether".to_owned(), "--".to_owned()],
-        folder: folder.clone(),
-        runtime,
-        network,
-        seed: arguments.seed,
-        schedule: real::faults(&config, runtime, network.is_some(), arguments.seed),
-        config,
-    };
-    let begun_ns = machine::cpu_ns();
-    let status = run_order(&own, &order)?;
-    if !status.is_some_and(|status| status.success()) {
-        // The program may have ended before it could do this itself.
-        real::remove_network(&order);
-        real::end_containers(&order)?;
+/// Fails if a build or a host does not work, if the cluster does not become ready, or after an interrupt.
+pub fn real(arguments: &Real, minutes: u32) -> anyhow::Result<Exit> {
+    let mut order = order(arguments, minutes)?;
+    // Before the build, which takes minutes.
+    let mut plan = Plan::new(&order)?;
+    let left_out = Summary { left_out: plan.left_out.clone(), ..Summary::default() }.left_out_lines().join("\n");
+    if arguments.dry_run {
+        println!("{plan}\n{left_out}\nThis was a dry run: nothing was changed.");
+        return Ok(Exit::HELD);
     }
-    let Some(status) = status else {
-        fs::remove_dir_all(&folder).with_context(|| format!("cannot remove {}", folder.display()))?;
-        bail!("interrupted");
-    };
-    if !status.success() {
-        bail!("the trial could not run; its data and logs are in {}", folder.display());
+    if plan.schedule.faults.is_empty() {
+        bail!("no fault would strike; choose other --faults, another --seed or other hosts\n{left_out}");
     }
-    let path = folder.join(RECORD_FILE);
-    let mut record = record::read(&path, "").context("cannot read the trial's record")?;
-    BUILD.clone_into(&mut record.build);
+    if let (System::Seaworthy { program, .. }, None) = (&mut order.system, &arguments.program) {
+        *program = build(&arguments.mutants)?;
+        plan = Plan::new(&order)?;
+    }
+    let (begun_ns, left_out) = (machine::cpu_ns(), plan.left_out.clone());
+    let mut record = run(&order, plan)?;
     assess(&mut record);
     let mut summary = Summary::of(&record, machine::cpu_ns() - begun_ns);
     NOT_JUDGED.iter().for_each(|(guarantees, why)| summary.leave_out(guarantees, why));
-    summary.of_real_processes(&runtime.kinds(network.is_some()));
-    let output = Output::of(arguments.json, arguments.verbose);
-    let with = match runtime {
-        Runtime::Hollow => String::new(),
-        Runtime::Containerd => format!(" --runtime {}", runtime.name()),
+    order.kinds.retain(|kind| !left_out.contains_key(kind.name()));
+    summary.of_real_processes(&order.kinds);
+    summary.left_out = left_out;
+    report(arguments, &order.folder, &record, &summary)
+}
+
+/// Removes the leftovers of earlier runs from the machines of a hosts file.
+///
+/// # Errors
+/// Fails if the file is invalid, or a machine cannot be reached or is in use.
+pub fn clean(file: &Path) -> anyhow::Result<Exit> {
+    hosts::clean(&HostsFile::read(file)?)?;
+    println!("The hosts of {} are clean.", file.display());
+    Ok(Exit::HELD)
+}
+
+/// Returns the trial that the flags ask for. Without `--program`, the path of `seaworthy` is still empty.
+fn order(arguments: &Real, minutes: u32) -> anyhow::Result<Order> {
+    let program = arguments.program.as_deref().map(|path| given_program(path, &arguments.mutants)).transpose()?;
+    let system = match arguments.system {
+        cli::System::Seaworthy => System::Seaworthy { program: program.unwrap_or_default() },
     };
-    let repeat = format!("{} real --minutes {minutes}{with} --seed {}", crate::invocation::command(), arguments.seed);
-    output.summary(&summary, &summary.headline(), &|_| repeat.clone());
+    let inventory = match &arguments.hosts {
+        Some(file) => Inventory::Remote(HostsFile::read(file)?),
+        None => real::local_hosts(arguments.runtime),
+    };
+    let folder = arguments.out.join(format!("real-{}", std::process::id()));
+    let mut order = Order::new(system, arguments.runtime, inventory, minutes, arguments.seed, folder);
+    order.mutants.clone_from(&arguments.mutants);
+    Ok(if arguments.faults.is_empty() { order } else { order.with_kinds(&arguments.faults) })
+}
+
+/// Returns the absolute path of a program. Fails if it lacks one of the mutants, which would otherwise seem to survive.
+fn given_program(path: &Path, mutants: &[String]) -> anyhow::Result<PathBuf> {
+    for name in mutants {
+        let bytes = fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
+        if !String::from_utf8_lossy(&bytes).contains(name) {
+            bail!("{} has no mutant named {name}; omit --program to build one that has", path.display());
+        }
+    }
+    Ok(std::path::absolute(path)?)
+}
+
+fn build(mutants: &[String]) -> anyhow::Result<PathBuf> {
+    if mutants.is_empty() { cargo::build_seaworthy(&cargo::root()?) } else { mutants::build_seaworthy(mutants) }
+}
+
+/// Runs a trial, and returns its record without verdicts.
+///
+/// # Errors
+/// Fails if the trial cannot run, and after an interrupt, which also removes its folder.
+pub fn run(order: &Order, plan: Plan) -> anyhow::Result<Record> {
+    let done = rt::task::block_on(async {
+        tokio::select! {
+            biased;
+            () = rt::task::shutdown_signal() => None,
+            done = real::run(order, plan) => Some(done),
+        }
+    });
+    let folder = order.folder.display();
+    let Some(done) = done else {
+        fs::remove_dir_all(&order.folder).with_context(|| format!("cannot remove {folder}"))?;
+        bail!("interrupted");
+    };
+    let record = done.with_context(|| format!("the trial in {folder} could not run"))?;
+    Ok(Record { build: BUILD.to_owned(), ..record })
+}
+
+/// Prints the verdict and that of the simulator. Keeps the folder, with the record and a page, if either is a failure.
+fn report(arguments: &Real, folder: &Path, record: &Record, summary: &Summary) -> anyhow::Result<Exit> {
+    let output = Output::of(arguments.json, arguments.verbose);
+    let words = std::env::args_os().skip(1).map(|word| reports::quoted(&word.to_string_lossy()));
+    let repeat = format!("{} {}", crate::invocation::command(), words.collect::<Vec<_>>().join(" "));
+    output.summary(summary, &summary.headline(), &|_| repeat.clone());
     if record.slack_ns > real::SLACK_NS {
         let seconds = Duration::from_nanos(record.slack_ns).as_secs_f64();
-        output.line(&format!(
-            "this machine was busy: checkers allowed {seconds:.1} s between a change and its observation"
-        ));
+        output
+            .line(&format!("samples were late: checkers allowed {seconds:.1} s between a change and its observation"));
     }
     // The verdict cuts long descriptions, and a real trial does not repeat.
-    if let Some(line) = reports::failure_line(&record, &repeat) {
+    if let Some(line) = reports::failure_line(record, &repeat) {
         output.line(&line);
     }
 
-    let simulated = simulated(&order)?;
+    let simulated = simulated(record)?;
     output.line(&compare(&record.verdicts, &simulated.record.verdicts));
     if let Some(line) = reports::failure_line(&simulated.record, "the same command") {
         output.line(&format!("in the simulator: {line}"));
     }
-    let exit = match Exit::of(&summary) {
+    let exit = match Exit::of(summary) {
         Exit::HELD => Exit::of(&Summary::of(&simulated.record, simulated.cost.cpu_ns)),
         failed => failed,
     };
-    if exit == Exit::HELD {
-        fs::remove_dir_all(&folder).with_context(|| format!("cannot remove {}", folder.display()))?;
+    if exit == Exit::HELD && !arguments.keep {
+        fs::remove_dir_all(folder).with_context(|| format!("cannot remove {}", folder.display()))?;
     } else {
-        record::write(&path, &record).with_context(|| format!("cannot write {}", path.display()))?;
-        eprintln!("the record and the processes' data and logs are in {}", folder.display());
+        crate::run::write(folder, "record", record, None)?;
+        let page = folder.join("report.html");
+        fs::write(&page, reports::trial_page_with(record, summary, &repeat))
+            .with_context(|| format!("cannot write {}", page.display()))?;
+        eprintln!("the record, the report and the logs are in {}", folder.display());
     }
     Ok(exit)
-}
-
-/// Returns the number of the network for a trial's processes, if this machine can have one. Nodes with real containers
-/// have networks of their own, which remain connected to the machine's.
-fn network(runtime: Runtime) -> Option<u32> {
-    if runtime == Runtime::Containerd {
-        return None;
-    }
-    if let Some(why) = real::network_lacks() {
-        eprintln!("{why}");
-        return None;
-    }
-    Some(std::process::id())
-}
-
-/// Runs an order in a process that ends with this one. Returns its exit status, or `None` after an interrupt.
-fn run_order(own: &Path, order: &Order) -> anyhow::Result<Option<ExitStatus>> {
-    let (folder, path) = (&order.folder, order.folder.join("order.json"));
-    fs::create_dir_all(folder).with_context(|| format!("cannot create {}", folder.display()))?;
-    fs::write(&path, serde_json::to_vec(order)?).with_context(|| format!("cannot write {}", path.display()))?;
-    let mut command = Command::new(own);
-    command.args(["tether", "--"]).arg(own).arg("real-trial").arg(&path);
-    // In a process group of its own, because an interrupt at the terminal is for this program, which then ends that
-    // one.
-    let mut child = command.stdin(Stdio::null()).process_group(0).spawn().context("cannot run real-trial")?;
-    let ended = rt::task::block_on(async {
-        tokio::select! {
-            biased;
-            () = rt::task::shutdown_signal() => None,
-            ended = async {
-                loop {
-                    match child.try_wait() {
-                        Ok(None) => rt::time::sleep(LOOK_EVERY).await,
-                        ended => break ended,
-                    }
-                }
-            } => Some(ended),
-        }
-    });
-    match ended {
-        Some(ended) => ended.context("cannot wait for real-trial"),
-        None => {
-            // Its own processes end with it.
-            child.kill().and_then(|()| child.wait()).context("cannot stop real-trial")?;
-            Ok(None)
-        }
-    }
-}
-
-/// Runs the trial that the order at `path` describes, and writes the record next to it.
-///
-/// # Errors
-/// Fails if a file cannot be read or written, or the cluster does not become ready.
-pub fn worker(path: &Path) -> anyhow::Result<()> {
-    let text = fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
-    let order: Order = serde_json::from_slice(&text).with_context(|| format!("cannot parse {}", path.display()))?;
-    let record = real::run(&order)?;
-    record::write(&order.folder.join(RECORD_FILE), &record).context("cannot write the record")
 }
 
 /// Judges a trial with real processes, without the guarantees that cannot be judged there.
@@ -173,11 +162,11 @@ fn assess(record: &mut Record) {
 
 /// Runs the same trial in the simulator, with the same users, cluster and faults, and with clients of the store in
 /// addition.
-fn simulated(order: &Order) -> anyhow::Result<JudgedTrial> {
+fn simulated(real: &Record) -> anyhow::Result<JudgedTrial> {
     let like = sim::scenario(LIKE).with_context(|| format!("the built-in scenario {LIKE} is missing"))?;
-    let config = Config { rate: like.rate, keys: like.keys, ..order.config.clone() };
-    let trial = sim::trial(Config { faults: false, ..config.clone() }, order.seed);
-    Ok(trial::judged(sim::Trial { config, schedule: order.schedule.clone(), ..trial }))
+    let config = Config { rate: like.rate, keys: like.keys, ..real.config.clone() };
+    let trial = sim::trial(Config { faults: false, ..config.clone() }, real.seed);
+    Ok(trial::judged(sim::Trial { config, schedule: real.schedule.clone(), ..trial }))
 }
 
 /// Describes whether the simulator agrees on each guarantee that both runs have put to the test.

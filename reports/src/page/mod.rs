@@ -13,7 +13,7 @@ mod verdict;
 #[cfg(test)]
 mod webdriver;
 
-pub use trial::{Sample, Shrunk, Trial, trial_page};
+pub use trial::{Sample, Shrunk, Trial, trial_page, trial_page_with};
 
 use crate::Report;
 use crate::escape::{esc, shortened};

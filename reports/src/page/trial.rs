@@ -59,6 +59,12 @@ impl Sample {
 
 /// Returns a page about one judged trial, failed or not. `repeat` is the command that repeats it.
 pub fn trial_page(record: &Record, repeat: &str) -> String {
+    trial_page_with(record, &Summary::of(record, 0), repeat)
+}
+
+/// Returns the [`trial_page`] with a summary that says more than the record does.
+pub fn trial_page_with(record: &Record, summary: &Summary, repeat: &str) -> String {
+    let time = if summary.real.is_some() { "of real time" } else { "simulated" };
     let failure = Failure::first_of(record);
     let title = match &failure {
         Some(Failure { what, at_ns, .. }) => format!("{what} failed at {} of seed {}", at(*at_ns), record.seed),
@@ -67,7 +73,7 @@ pub fn trial_page(record: &Record, repeat: &str) -> String {
     let tone = if failure.is_some() { "bad" } else { "good" };
     let (heading, scenario, build) = (esc(&title), esc(&record.config.scenario), esc(&record.build));
     let mut body = format!(
-        "<header class=\"{tone}\">\n<h1>{heading}</h1>\n<p>Scenario <b>{scenario}</b>, seed {}, {} simulated, build \
+        "<header class=\"{tone}\">\n<h1>{heading}</h1>\n<p>Scenario <b>{scenario}</b>, seed {}, {} {time}, build \
          <code>{build}</code></p>\n</header>\n<section>\n",
         record.seed,
         at(record.ended_ns)
@@ -79,7 +85,7 @@ pub fn trial_page(record: &Record, repeat: &str) -> String {
     let trial = Trial { timeline: Timeline::of(record), shrunk: None };
     picture(&mut body, &trial);
     body.push_str("</section>\n");
-    verdict(&mut body, &Summary::of(record, 0));
+    verdict(&mut body, summary);
     verdicts(&mut body, &record.verdicts);
     document(&title, &body)
 }

@@ -16,6 +16,9 @@ pub(super) fn verdict(out: &mut String, summary: &Summary) {
         healing(out, summary);
     }
     out.push_str("</div>\n");
+    for line in summary.left_out_lines() {
+        let _ = writeln!(out, "<p class=\"note\">{}</p>", esc(&line));
+    }
 }
 
 fn subjects(out: &mut String, summary: &Summary) {

@@ -23,7 +23,7 @@ impl Folder {
         Ended::from(&output)
     }
 
-    fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         fs::read_dir(&self.0).unwrap().next().is_none()
     }
 }

@@ -5,4 +5,5 @@
 mod commands;
 mod docs;
 mod drill;
+mod real;
 mod shards;

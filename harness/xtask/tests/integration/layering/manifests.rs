@@ -140,7 +140,7 @@ pub const LAYERS: &[Layer] = &[
     },
     Layer {
         folder: "harness/real",
-        may_use: &["rt", "api", "client", "faults", "mutants", "record", "workloads", "conformance"],
+        may_use: &["rt", "api", "client", "faults", "hosts", "mutants", "record", "workloads", "conformance"],
     },
     Layer { folder: "harness/hosts", may_use: &[] },
     Layer { folder: "reports", may_use: &["faults", "record"] },

@@ -9,13 +9,15 @@
 //!
 //! **Invariant:** each revision is reported once (`the_first_server_to_show_a_revision_tells_it`).
 
-use crate::clock::Clock;
+use crate::clock::{Clock, SECOND};
+use crate::process::name;
 use client::{Client, ClientConfig, JSON, Method};
 use faults::Ns;
-use record::{Cached, KeyValue, Observation, SAMPLE_NS, WatchEvent};
+use record::{Cached, KeyValue, Observation, Panic, Record, SAMPLE_NS, WatchEvent};
+use rt::task::AbortOnDrop;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -26,9 +28,19 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 /// Interval between samples of the queues. A key that waits too long does so for minutes.
 const QUEUES_EVERY: Duration = Duration::from_secs(5);
 
+/// Largest tolerance, however late changes were seen: with more, checkers would excuse real failures.
+const MOST_SLACK_NS: Ns = 10 * SECOND;
+
+/// Samples all servers until it is finished or dropped.
+pub(crate) struct Sampler {
+    shared: Shared,
+    servers: Vec<Server>,
+    tasks: Vec<AbortOnDrop<()>>,
+}
+
 /// The samples so far. Clones share them.
 #[derive(Clone)]
-pub(crate) struct Sampler {
+struct Shared {
     seen: Arc<Mutex<Samples>>,
     clock: Clock,
 }
@@ -36,18 +48,18 @@ pub(crate) struct Sampler {
 /// A server to sample.
 #[derive(Clone)]
 pub(crate) struct Server {
-    pub(crate) member: u32,
+    member: u32,
     client: Client,
 }
 
 /// The samples of all servers.
 #[derive(Debug, Default)]
 pub(crate) struct Samples {
-    pub(crate) observations: Vec<Observation>,
+    observations: Vec<Observation>,
     /// The most keys and the longest wait of each queue, by process, component and queue.
-    pub(crate) queues: BTreeMap<String, (u64, Ns)>,
+    queues: BTreeMap<String, (u64, Ns)>,
     /// The longest time that may have passed between a change and its observation.
-    pub(crate) longest_delay_ns: Ns,
+    longest_delay_ns: Ns,
     /// The last time at which a server was asked that then had no revision after the last reported one.
     complete_ns: Ns,
     /// The last revision that was reported.
@@ -55,6 +67,12 @@ pub(crate) struct Samples {
     /// Per member, the last Raft index that it was seen to have applied, and the time at which that index was first
     /// seen.
     applied: BTreeMap<u32, (u64, Ns)>,
+    /// The time of the request for each state, by member and time of the response.
+    requested: BTreeMap<(u32, Ns), Ns>,
+    /// The caches at the end, by server and component.
+    caches: BTreeMap<String, Cached>,
+    /// The servers that did not answer at the end.
+    silent: Vec<u32>,
 }
 
 /// The response to a request for a server's history.
@@ -105,15 +123,17 @@ struct Known {
 }
 
 impl Server {
-    /// Returns the server with index `member`, with the credentials of `admin`.
-    pub(crate) fn new(admin: &ClientConfig, member: u32) -> Self {
-        let endpoints = admin.endpoints.get(member as usize).cloned().into_iter().collect();
-        let config = ClientConfig { endpoints, request_timeout: TIMEOUT, max_attempts: 1, ..admin.clone() };
-        Self { member, client: Client::new(config).with_limits(TIMEOUT, 1) }
+    /// Returns one server for each endpoint of `admin`.
+    pub(crate) fn all(admin: &ClientConfig) -> Vec<Self> {
+        let server = |(member, endpoint): (u32, &String)| {
+            let config = ClientConfig { endpoints: vec![endpoint.clone()], ..admin.clone() };
+            Self { member, client: Client::new(config).with_limits(TIMEOUT, 1) }
+        };
+        (0..).zip(&admin.endpoints).map(server).collect()
     }
 
     /// Sends a GET request. Returns `None` if the server does not answer it with a valid response.
-    async fn ask<T: DeserializeOwned>(&self, path: &str) -> Option<T> {
+    pub(crate) async fn ask<T: DeserializeOwned>(&self, path: &str) -> Option<T> {
         let answer = self.client.request(Method::GET, path, JSON, Vec::new().into()).await.ok()?;
         if answer.code != 200 {
             return None;
@@ -123,7 +143,7 @@ impl Server {
 
     /// Returns the cached objects of each component, by the names of the server and the component, or `None` if the
     /// server does not answer.
-    pub(crate) async fn caches(&self) -> Option<BTreeMap<String, Cached>> {
+    async fn caches(&self) -> Option<BTreeMap<String, Cached>> {
         let known: BTreeMap<String, Known> = self.ask("/debug/caches").await?;
         let name = |component: String| format!("s{}/{component}", self.member + 1);
         let cached = |known: Known| Cached { prefixes: known.prefixes, objects: known.objects };
@@ -132,28 +152,61 @@ impl Server {
 }
 
 impl Sampler {
-    pub(crate) fn new(clock: Clock) -> Self {
-        Self { seen: Arc::default(), clock }
+    pub(crate) fn start(admin: &ClientConfig, clock: Clock) -> Self {
+        let (shared, servers) = (Shared { seen: Arc::default(), clock }, Server::all(admin));
+        let tasks = servers.iter().flat_map(|server| {
+            [
+                rt::task::spawn("history", shared.clone().follow(server.clone())).abort_on_drop(),
+                rt::task::spawn("queues", shared.clone().follow_queues(server.clone())).abort_on_drop(),
+            ]
+        });
+        Self { tasks: tasks.collect(), shared, servers }
     }
 
+    /// Returns whether the member was seen to apply something within the last `ns` nanoseconds.
+    pub(crate) fn at_work(&self, member: u32, ns: Ns) -> bool {
+        let last = self.shared.seen().applied.get(&member).map(|(_, at_ns)| *at_ns);
+        last.is_some_and(|last_ns| last_ns + ns >= self.shared.clock.now_ns())
+    }
+
+    /// Samples the final state, and returns all samples.
+    pub(crate) async fn finish(self) -> Samples {
+        let Self { shared, servers, tasks } = self;
+        drop(tasks);
+        for server in &servers {
+            shared.sample_queues(server).await;
+            let caches = server.caches().await.unwrap_or_default();
+            shared.seen().caches.extend(caches);
+        }
+        // After the caches, so that the history includes everything that they contain.
+        for server in &servers {
+            if !shared.sample(server).await {
+                shared.seen().silent.push(server.member);
+            }
+        }
+        std::mem::take(&mut shared.seen())
+    }
+}
+
+impl Shared {
     /// Samples a server's history forever.
-    pub(crate) async fn follow(self, server: Server) {
+    async fn follow(self, server: Server) {
         loop {
-            self.look(&server).await;
+            self.sample(&server).await;
             rt::time::sleep(Duration::from_nanos(SAMPLE_NS)).await;
         }
     }
 
     /// Samples a server's queues forever.
-    pub(crate) async fn follow_queues(self, server: Server) {
+    async fn follow_queues(self, server: Server) {
         loop {
-            self.look_at_queues(&server).await;
+            self.sample_queues(&server).await;
             rt::time::sleep(QUEUES_EVERY).await;
         }
     }
 
     /// Samples a server's history until nothing new is left. Returns whether the server answered.
-    pub(crate) async fn look(&self, server: &Server) -> bool {
+    async fn sample(&self, server: &Server) -> bool {
         loop {
             let path = format!("/debug/history/{}", self.seen().revision + 1);
             let asked_ns = self.clock.now_ns();
@@ -165,7 +218,7 @@ impl Sampler {
     }
 
     /// Samples a server's queues once.
-    pub(crate) async fn look_at_queues(&self, server: &Server) {
+    async fn sample_queues(&self, server: &Server) {
         let Some(view) = server.ask::<View>("/debug/view").await else { return };
         let mut seen = self.seen();
         for (component, queues) in view.queues {
@@ -177,23 +230,38 @@ impl Sampler {
         }
     }
 
-    /// Returns whether the member was seen to apply something within the last `ns` nanoseconds.
-    pub(crate) fn at_work(&self, member: u32, ns: Ns) -> bool {
-        let last = self.seen().applied.get(&member).map(|(_, at_ns)| *at_ns);
-        last.is_some_and(|last_ns| last_ns + ns >= self.clock.now_ns())
-    }
-
-    /// Removes and returns all samples so far.
-    pub(crate) fn take(&self) -> Samples {
-        std::mem::take(&mut self.seen())
-    }
-
     fn seen(&self) -> MutexGuard<'_, Samples> {
         rt::lock(&self.seen)
     }
 }
 
 impl Samples {
+    /// Adds the samples to a record that has the starts and ends of the servers.
+    pub(crate) fn fill(mut self, record: &mut Record) {
+        self.drop_ambiguous_states(&record.observations);
+        record.observations.append(&mut self.observations);
+        record.observations.sort_by_key(Observation::at_ns);
+        record.cluster.end.queues = self.queues;
+        record.cluster.end.caches = self.caches;
+        record.slack_ns = self.longest_delay_ns.clamp(record.slack_ns, MOST_SLACK_NS);
+        for member in self.silent {
+            let message = "it does not answer, although no fault is active".to_owned();
+            record.panics.push(Panic { at_ns: record.ended_ns, host: name("s", member), message });
+        }
+    }
+
+    /// Drops the states during whose request the server ended or started, because either process may have answered.
+    fn drop_ambiguous_states(&mut self, others: &[Observation]) {
+        let change = |it: &Observation| {
+            if let Observation::Process { at_ns, member, .. } = *it { Some((member, at_ns)) } else { None }
+        };
+        let changes: BTreeSet<(u32, Ns)> = others.iter().filter_map(change).collect();
+        self.observations.retain(|observation| {
+            let Observation::State { at_ns, member, .. } = *observation else { return true };
+            changes.range((member, self.requested[&(member, at_ns)])..=(member, at_ns)).next().is_none()
+        });
+    }
+
     /// Adds a server's response to a request that took the time `asked`. Returns whether the server has more revisions to show.
     fn take(&mut self, asked: Range<Ns>, member: u32, History { store, changes }: History) -> bool {
         let at_ns = asked.end;
@@ -211,6 +279,7 @@ impl Samples {
             self.complete_ns = self.complete_ns.max(asked.start);
         }
         if store.applied != before {
+            self.requested.insert((member, at_ns), asked.start);
             self.applied.insert(member, (store.applied, at_ns));
             if let Ok(hash) = u64::from_str_radix(&store.state_hash, 16) {
                 let (revision, applied) = (store.revision, store.applied);
@@ -277,6 +346,15 @@ mod tests {
         assert!(!seen.take(7..7, 1, history(9, 4, 4..=4)));
         assert!(!seen.take(8..8, 2, history(7, 2, 2..=2)));
         assert_eq!(shapes(&mut seen), ["8 s2 at 7: r2 #255"]);
+    }
+
+    #[test]
+    fn a_state_that_arrives_after_a_restart_is_dropped() {
+        let mut seen = Samples::default();
+        seen.take(1..9, 0, history(8, 2, 2..=2));
+        seen.take(1..9, 1, history(8, 2, 2..=2));
+        seen.drop_ambiguous_states(&[Observation::Process { at_ns: 5, member: 0, up: true }]);
+        assert_eq!(shapes(&mut seen), ["9 s0 r2", "9 s1 at 8: r2 #255"]);
     }
 
     #[test]

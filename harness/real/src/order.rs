@@ -1,0 +1,148 @@
+//! The description of a trial of an orchestrator on real hosts.
+//!
+//! **Invariant:** the schedule depends neither on the system nor on what the hosts can do
+//! (`the_schedule_depends_only_on_seed_and_size`).
+
+use crate::actions::is_supported;
+use crate::clock::SECOND;
+use crate::placement::{LOCAL_SERVERS, Placement};
+use crate::process::name;
+use crate::runtime::Runtime;
+use crate::schedule;
+use crate::system::System;
+use faults::{Kind, Ns, Real, Schedule, Swarm};
+use hosts::Inventory;
+use record::{Cluster, Config};
+use std::path::PathBuf;
+
+/// Quiet time after the faults: longer than convergence may take, with time to observe it.
+const CALM_NS: Ns = 110 * SECOND;
+
+/// The system, hosts, workload and faults of a trial.
+#[derive(Clone, Debug)]
+pub struct Order {
+    pub system: System,
+    pub runtime: Runtime,
+    pub inventory: Inventory,
+    /// Absolute path of a new folder for logs, and for the data of local hosts.
+    pub folder: PathBuf,
+    /// Seed of the workload and the schedule.
+    pub seed: u64,
+    pub config: Config,
+    /// The kinds of faults that were asked for.
+    pub kinds: Vec<Kind>,
+    pub schedule: Schedule,
+    /// Planted bugs to switch on in Seaworthy's processes.
+    pub mutants: Vec<String>,
+}
+
+impl Order {
+    /// Returns a trial with this many minutes of faults of all [`kinds`].
+    pub fn new(
+        system: System,
+        runtime: Runtime,
+        inventory: Inventory,
+        minutes: u32,
+        seed: u64,
+        folder: PathBuf,
+    ) -> Self {
+        let topology = Placement::of(&inventory).topology();
+        let config = Config {
+            scenario: "real orchestrator".to_owned(),
+            members: topology.members,
+            one_more_permille: 0,
+            freeze_minority_permille: 0,
+            client_hosts: 1,
+            faults_ns: Ns::from(minutes) * 60 * SECOND,
+            calm_ns: CALM_NS,
+            rate: 0,
+            keys: 0,
+            faults: true,
+            cluster: Some(runtime.cluster_of(topology.nodes)),
+            backend: <_>::default(),
+            rules: None,
+            tests: None,
+            habits: None,
+            themed: false,
+        };
+        let (folder, schedule) = (std::path::absolute(&folder).unwrap_or(folder), Schedule::default());
+        Self { system, runtime, inventory, folder, seed, config, kinds: Vec::new(), schedule, mutants: Vec::new() }
+            .with_kinds(&kinds())
+    }
+
+    /// Draws the schedule from these kinds: of each at least one attack, and at most one per minute.
+    #[must_use]
+    pub fn with_kinds(self, chosen: &[Kind]) -> Self {
+        let kinds: Vec<Kind> = kinds().into_iter().filter(|kind| chosen.contains(kind)).collect();
+        let faults_ns = self.config.faults_ns;
+        let most = u32::try_from(faults_ns / (60 * SECOND)).unwrap_or(u32::MAX);
+        let own_permille = kinds.iter().map(|kind| (*kind, 1000)).collect();
+        let swarm = Swarm { kinds: kinds.clone(), most, own_permille, ..Swarm::default() };
+        let Cluster { nodes, zones, .. } = self.cluster();
+        let hosts = faults::Hosts { members: self.config.members, client_hosts: 0, nodes, zones };
+        let mut schedule = faults::draw(&swarm, self.seed, hosts, faults_ns);
+        if self.runtime == Runtime::Containerd && kinds.contains(&Kind::NodeKill) {
+            schedule::kill_agents_alone(&mut schedule, nodes, faults_ns);
+        }
+        // An attack may bring faults of other kinds.
+        schedule.faults.retain(|fault| kinds.contains(&fault.kind) && is_supported(&fault.what));
+        schedule.faults.sort_by_key(|fault| fault.when.earliest());
+        Self { kinds, schedule, ..self }
+    }
+
+    pub(crate) fn cluster(&self) -> Cluster {
+        self.config.cluster.clone().unwrap_or_else(|| self.runtime.cluster())
+    }
+
+    /// Returns the path, on the testbed, of the archive with the images that pods use.
+    pub(crate) fn images(&self) -> PathBuf {
+        self.folder.join("images.tar")
+    }
+}
+
+/// Returns the kinds of faults that can strike real hosts.
+pub fn kinds() -> Vec<Kind> {
+    Kind::all().chain(Kind::only_real()).filter(|kind| kind.row().real != Real::Never).collect()
+}
+
+/// Returns hosts on this machine, one for each server and node. They are namespaces, unless the nodes are hollow and this
+/// machine or user cannot make any.
+pub fn local_hosts(runtime: Runtime) -> Inventory {
+    let servers = (0..LOCAL_SERVERS).map(|server| name("s", server));
+    let names: Vec<String> = servers.chain((0..runtime.cluster().nodes).map(|node| name("n", node))).collect();
+    let namespaces = Inventory::Local(names.clone());
+    if runtime == Runtime::Hollow && hosts::check(&namespaces, &hosts::Needs::default()).is_err() {
+        return Inventory::Loopback(names);
+    }
+    namespaces
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+    use std::collections::BTreeSet;
+
+    /// Returns ten minutes on three servers and two hollow nodes.
+    pub(crate) fn order(inventory: fn(Vec<String>) -> Inventory, seed: u64) -> Order {
+        let inventory = inventory(["s1", "s2", "s3", "n1", "n2"].map(str::to_owned).into());
+        Order::new(System::Seaworthy { program: PathBuf::new() }, Runtime::Hollow, inventory, 10, seed, "out".into())
+    }
+
+    fn drawn(order: &Order) -> BTreeSet<Kind> {
+        order.schedule.faults.iter().map(|fault| fault.kind).collect()
+    }
+
+    #[test]
+    fn the_schedule_depends_only_on_seed_and_size() {
+        assert_eq!(order(Inventory::Local, 1).schedule, order(Inventory::Loopback, 1).schedule);
+        assert_ne!(order(Inventory::Local, 1).schedule, order(Inventory::Local, 2).schedule);
+    }
+
+    #[test]
+    fn a_schedule_has_the_chosen_kinds_and_no_others() {
+        let all: BTreeSet<Kind> = (1..4).flat_map(|seed| drawn(&order(Inventory::Local, seed))).collect();
+        assert_eq!(all, kinds().into_iter().collect());
+        let chosen = [Kind::DiskWipe, Kind::NodeKill];
+        assert_eq!(drawn(&order(Inventory::Local, 1).with_kinds(&chosen)), chosen.into());
+    }
+}

@@ -1,0 +1,82 @@
+//! The system under test. Each has a module that says what it needs of the hosts, and starts its daemons on them.
+
+use crate::order::Order;
+use crate::process::Error;
+use crate::seaworthy;
+use crate::supervisor::Supervisor;
+use client::ClientConfig;
+use faults::Kind;
+use faults::aim::Host;
+use rt::task::BoxFuture;
+use std::path::PathBuf;
+
+/// An orchestrator, with the paths of its programs on the testbed.
+#[derive(Clone, Debug)]
+pub enum System {
+    Seaworthy { program: PathBuf },
+}
+
+impl System {
+    pub(crate) fn needs(&self) -> hosts::Needs {
+        match self {
+            System::Seaworthy { program } => seaworthy::needs(program),
+        }
+    }
+
+    /// Returns the reason why this system is spared a kind of fault.
+    pub(crate) fn lacks(&self, _kind: Kind) -> Option<&'static str> {
+        match self {
+            System::Seaworthy { .. } => None,
+        }
+    }
+
+    /// Installs the system and starts its daemons. The nodes need not be ready yet.
+    pub(crate) async fn start(&self, order: &Order, supervisor: &mut Supervisor) -> Result<Installation, Error> {
+        match self {
+            System::Seaworthy { program } => seaworthy::start(program, order, supervisor).await,
+        }
+    }
+}
+
+/// The ways into a system that has started.
+pub(crate) struct Installation {
+    /// The administrator's credentials, with one endpoint for each server, in order.
+    pub(crate) admin: ClientConfig,
+    /// The containerd of each node; empty for hollow nodes.
+    pub(crate) runtimes: Vec<NodeRuntime>,
+    /// `None` if the servers log who leads the store.
+    pub(crate) store_leader: Option<LeaderQuery>,
+}
+
+/// Asks for the index of the server whose member leads the store.
+pub(crate) type LeaderQuery = Box<dyn Fn() -> BoxFuture<'static, Option<u32>> + Send + Sync>;
+
+/// The containerd of a node.
+pub(crate) struct NodeRuntime {
+    /// Path of its socket on the host.
+    pub(crate) socket: PathBuf,
+    pub(crate) victim: hosts::Victim,
+}
+
+/// A process of the system. It is started again after it exits, and after a reboot.
+pub(crate) struct Daemon {
+    /// Unique in the trial; also the name of its log.
+    pub(crate) name: String,
+    /// The server or node that it belongs to.
+    pub(crate) owner: Host,
+    pub(crate) command: hosts::Command,
+    pub(crate) role: Role,
+    /// True if neither an exit nor a slow stop fails the trial.
+    pub(crate) may_exit: bool,
+}
+
+/// The part of a daemon in kills, restarts and pauses of its owner.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Role {
+    /// Struck. The record shows its owner as up while it runs, so each owner has one.
+    Main,
+    /// Struck together with the main daemon.
+    Companion,
+    /// Spared.
+    Support,
+}
