@@ -4,6 +4,7 @@
 #   kubernetes.sh install             installs it from conda-forge, with micromamba
 #   kubernetes.sh DIRECTORY [PORT]    writes DIRECTORY/kubeconfig, and DIRECTORY/ready once it serves
 #
+# SERVERS=3 starts three API servers and three members of etcd, with ports that are 10 apart.
 # Run it under isolated.sh: webhooks, APIServices and probes make a cluster connect to the addresses that objects name.
 set -euo pipefail
 
@@ -73,28 +74,37 @@ start() { # NAME COMMAND...
     echo $! >"$1.pid"
 }
 
-clients=http://127.0.0.1:$((port + 1)) peers=http://127.0.0.1:$((port + 2))
+ports=$(seq "$port" 10 $((port + 10 * (${SERVERS:-1} - 1))))
+endpoints=$(for own in $ports; do echo "http://127.0.0.1:$((own + 1))"; done | paste -sd,)
+members=$(for own in $ports; do echo "$own=http://127.0.0.1:$((own + 2))"; done | paste -sd,)
 # etcd 3.4 tells its progress only on a timer. If that is slow, watches without a version time out.
-ETCD_EXPERIMENTAL_WATCH_PROGRESS_NOTIFY_INTERVAL=1s start etcd "$etcd" --data-dir etcd --quota-backend-bytes 8000000000 \
-    --listen-client-urls "$clients" --advertise-client-urls "$clients" \
-    --listen-peer-urls "$peers" --initial-advertise-peer-urls "$peers" --initial-cluster "default=$peers"
-start apiserver "$programs/bin/kube-apiserver" --etcd-servers "$clients" \
-    --bind-address "$address" --advertise-address "$address" --secure-port "$port" --endpoint-reconciler-type "$reconciler" \
-    --tls-cert-file server.crt --tls-private-key-file server.key --client-ca-file ca.crt \
-    --kubelet-client-certificate admin.crt --kubelet-client-key admin.key \
-    --proxy-client-cert-file proxy.crt --proxy-client-key-file proxy.key \
-    --requestheader-client-ca-file ca.crt --requestheader-allowed-names front-proxy-client \
-    --requestheader-username-headers X-Remote-User --requestheader-group-headers X-Remote-Group \
-    --requestheader-extra-headers-prefix X-Remote-Extra- \
-    --authorization-mode Node,RBAC --enable-admission-plugins NodeRestriction --allow-privileged \
-    --service-cluster-ip-range 10.96.0.0/16 --enable-aggregator-routing \
-    --service-account-issuer https://kubernetes.default.svc.cluster.local \
-    --service-account-key-file accounts.key --service-account-signing-key-file accounts.key
+[[ $("$etcd" --version) != *"Version: 3.4."* ]] || export ETCD_EXPERIMENTAL_WATCH_PROGRESS_NOTIFY_INTERVAL=1s
+for own in $ports; do
+    [ "$own" = "$port" ] && suffix= || suffix=-$own
+    clients=http://127.0.0.1:$((own + 1)) peers=http://127.0.0.1:$((own + 2))
+    start "etcd$suffix" "$etcd" --name "$own" --data-dir "etcd$suffix" --quota-backend-bytes 8000000000 \
+        --listen-client-urls "$clients" --advertise-client-urls "$clients" \
+        --listen-peer-urls "$peers" --initial-advertise-peer-urls "$peers" --initial-cluster "$members"
+    start "apiserver$suffix" "$programs/bin/kube-apiserver" --etcd-servers "$endpoints" \
+        --bind-address "$address" --advertise-address "$address" --secure-port "$own" --endpoint-reconciler-type "$reconciler" \
+        --tls-cert-file server.crt --tls-private-key-file server.key --client-ca-file ca.crt \
+        --kubelet-client-certificate admin.crt --kubelet-client-key admin.key \
+        --proxy-client-cert-file proxy.crt --proxy-client-key-file proxy.key \
+        --requestheader-client-ca-file ca.crt --requestheader-allowed-names front-proxy-client \
+        --requestheader-username-headers X-Remote-User --requestheader-group-headers X-Remote-Group \
+        --requestheader-extra-headers-prefix X-Remote-Extra- \
+        --authorization-mode Node,RBAC --enable-admission-plugins NodeRestriction --allow-privileged \
+        --service-cluster-ip-range 10.96.0.0/16 --enable-aggregator-routing \
+        --service-account-issuer https://kubernetes.default.svc.cluster.local \
+        --service-account-key-file accounts.key --service-account-signing-key-file accounts.key
+done
 
-is_ready() { curl -sf --noproxy '*' --cacert ca.crt --cert admin.crt --key admin.key "https://$address:$port/readyz" >/dev/null; }
-until is_ready; do
-    kill -0 "${pids[1]}" 2>/dev/null && [ $SECONDS -lt 300 ] || { echo "kube-apiserver did not start: see $dir/apiserver.log" >&2; exit 1; }
-    sleep 0.2
+is_ready() { curl -sf --noproxy '*' --cacert ca.crt --cert admin.crt --key admin.key "https://$address:$1/readyz" >/dev/null; }
+for own in $ports; do
+    until is_ready "$own"; do
+        kill -0 "${pids[1]}" 2>/dev/null && [ $SECONDS -lt 300 ] || { echo "kube-apiserver did not start: see the logs in $dir" >&2; exit 1; }
+        sleep 0.2
+    done
 done
 
 # Client rate limits are lifted, so that a comparison of speed measures work instead of a default.

@@ -104,7 +104,8 @@ fn compare(arguments: &Arguments) -> anyhow::Result<Outcome> {
     if let Some(program) = arguments.program.as_ref().filter(|program| !is_program(program)) {
         bail!("{} is not an executable file; leave out --program to build seaworthy", program.display());
     }
-    let kubernetes = find_kubernetes(arguments.kubernetes.clone(), parts)?;
+    let kubernetes =
+        find_kubernetes(arguments.kubernetes.clone(), parts.iter().flat_map(|part| part.describe().1).copied())?;
     check_machine()?;
     let scripts = root.join("harness/compare");
     let out = arguments.out.clone().unwrap_or_else(|| root.join("target/compare"));
@@ -137,8 +138,11 @@ fn compare(arguments: &Arguments) -> anyhow::Result<Outcome> {
     Ok(worst)
 }
 
-/// Returns the directory whose `bin` has the programs that these parts need. The default is that of kubernetes.sh.
-fn find_kubernetes(given: Option<PathBuf>, parts: &[Part]) -> anyhow::Result<PathBuf> {
+/// Returns the directory whose `bin` has the control plane and these other programs. The default is that of kubernetes.sh.
+pub fn find_kubernetes(
+    given: Option<PathBuf>,
+    others: impl IntoIterator<Item = &'static str>,
+) -> anyhow::Result<PathBuf> {
     let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
     let cache = variable("XDG_CACHE_HOME").unwrap_or_else(|| variable("HOME").unwrap_or_default().join(".cache"));
     let directory = given.or_else(|| variable("KUBERNETES_PROGRAMS")).unwrap_or_else(|| cache.join("kubernetes-1.34"));
@@ -148,7 +152,7 @@ fn find_kubernetes(given: Option<PathBuf>, parts: &[Part]) -> anyhow::Result<Pat
     }
     let bin = directory.join("bin");
     let control_plane = ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"];
-    for name in control_plane.iter().chain(parts.iter().flat_map(|part| part.describe().1)) {
+    for name in control_plane.into_iter().chain(others) {
         ensure!(
             is_program(&bin.join(name)),
             "{} has no program {name}; run `harness/compare/kubernetes.sh install`, or name another directory with --kubernetes",
@@ -158,7 +162,8 @@ fn find_kubernetes(given: Option<PathBuf>, parts: &[Part]) -> anyhow::Result<Pat
     Ok(directory)
 }
 
-fn is_program(path: &Path) -> bool {
+/// Returns whether `path` is an executable file.
+pub fn is_program(path: &Path) -> bool {
     path.metadata().is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0)
 }
 

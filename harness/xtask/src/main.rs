@@ -2,6 +2,7 @@
 //! emulated machine with systemd.
 
 mod aws;
+mod benchmark;
 mod ci;
 mod compare;
 mod dist;
@@ -42,6 +43,9 @@ enum Task {
     /// Compare Seaworthy with real Kubernetes, in a network of their own
     #[command(after_help = compare::HELP, override_usage = "cargo compare [OPTIONS] [PART]...")]
     Compare(compare::Arguments),
+    /// Measure the speed and memory of Seaworthy beside real Kubernetes
+    #[command(after_help = benchmark::HELP, override_usage = "cargo benchmark [OPTIONS] [STEP]...")]
+    Benchmark(benchmark::Arguments),
     /// Build a release archive: a static binary, systemd units, manual pages and shell completions
     #[command(after_help = "Example:\n  cargo run -p xtask -- dist    # target/dist/seaworthy-VERSION-ARCH.tar.gz")]
     Dist,
@@ -99,6 +103,7 @@ fn main() -> ExitCode {
     let done = match Arguments::parse().task {
         Task::Ci { only, list, once } => ci::check(&only, list, once),
         Task::Compare(arguments) => return compare::run(&arguments),
+        Task::Benchmark(arguments) => return benchmark::run(&arguments),
         Task::Dist => root().and_then(|root| dist::make(&root, false)).map(|_| true),
         Task::Guest { power_cut, archive, quickly } => {
             root().and_then(|root| guest::test(&root, archive, quickly, power_cut))

@@ -1,0 +1,126 @@
+package main
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+
+	"k8s.io/client-go/rest"
+)
+
+const (
+	jsonType     = "application/json"
+	protobufType = "application/vnd.kubernetes.protobuf,application/json" // as client-go asks
+	core         = "/api/v1/namespaces/default/"
+)
+
+// client has an HTTP/2 connection of its own, as each node and controller has. It decodes as little as it can, because it shares
+// the processors with the server.
+type client struct {
+	run      *run
+	http     http.Client
+	host     string
+	token    string
+	accept   string
+	response bytes.Buffer
+}
+
+// newClient spreads clients over the servers by their numbers.
+func (r *run) newClient(number int) (*client, error) {
+	tls, err := rest.TLSConfigFor(r.config)
+	if err != nil {
+		return nil, err
+	}
+	transport := &http.Transport{TLSClientConfig: tls, ForceAttemptHTTP2: true, DisableCompression: true}
+	host := r.hosts[number%len(r.hosts)]
+	return &client{run: r, http: http.Client{Transport: transport}, host: host, token: r.config.BearerToken, accept: jsonType}, nil
+}
+
+// newClients returns clients that have connected.
+func (r *run) newClients(count int) ([]*client, error) {
+	clients := make([]*client, count)
+	return clients, together(count, func(i int) (err error) {
+		if clients[i], err = r.newClient(i); err != nil {
+			return err
+		}
+		return clients[i].send("GET", core+"configmaps?limit=1", nil)
+	})
+}
+
+// open returns once a successful response has begun.
+func (c *client) open(method, path string, body []byte) (io.ReadCloser, error) {
+	request, err := http.NewRequestWithContext(c.run.ctx, method, c.host+path, bytes.NewReader(body))
+	if err != nil {
+		return nil, err
+	}
+	request.Header.Set("Accept", c.accept)
+	if method == "PATCH" {
+		request.Header.Set("Content-Type", "application/merge-patch+json")
+	} else if body != nil {
+		request.Header.Set("Content-Type", jsonType)
+	}
+	if c.token != "" {
+		request.Header.Set("Authorization", "Bearer "+c.token)
+	}
+	response, err := c.http.Do(request)
+	if err != nil {
+		return nil, err
+	}
+	if response.StatusCode >= 300 {
+		defer response.Body.Close()
+		reason, _ := io.ReadAll(io.LimitReader(response.Body, 300))
+		return nil, fmt.Errorf("%s %s: %s: %s", method, path, response.Status, reason)
+	}
+	return response.Body, nil
+}
+
+// send discards the response. It may be called concurrently.
+func (c *client) send(method, path string, body []byte) error {
+	return c.copy(io.Discard, method, path, body)
+}
+
+// do returns the response, which is valid until the next call.
+func (c *client) do(method, path string, body []byte) ([]byte, error) {
+	c.response.Reset()
+	err := c.copy(&c.response, method, path, body)
+	return c.response.Bytes(), err
+}
+
+func (c *client) copy(to io.Writer, method, path string, body []byte) error {
+	response, err := c.open(method, path, body)
+	if err != nil {
+		return err
+	}
+	defer response.Close()
+	_, err = io.Copy(to, response)
+	return err
+}
+
+func (c *client) get(path string, into any) error {
+	response, err := c.do("GET", path, nil)
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal(response, into)
+}
+
+// field returns the first string of this name in compact JSON.
+func field(document []byte, name string) string {
+	_, rest, _ := bytes.Cut(document, []byte(`"`+name+`":"`))
+	value, _, _ := bytes.Cut(rest, []byte(`"`))
+	return string(value)
+}
+
+// share divides numbered requests among clients.
+func share(clients []*client, count int, request func(c *client, number int) error) error {
+	return together(len(clients), func(i int) error {
+		for number := i; number < count; number += len(clients) {
+			if err := request(clients[i], number); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}

@@ -1,0 +1,138 @@
+//! Measures Seaworthy beside real Kubernetes: `cargo benchmark`. This module checks the arguments and builds the programs. The Go
+//! program in harness/bench does the rest, in a network namespace of its own.
+
+use crate::compare::{find_kubernetes, is_program};
+use crate::machine::{self, Program};
+use crate::{cargo, ci, root};
+use anyhow::{Context, bail, ensure};
+use clap::{Args, ValueEnum};
+use std::convert::Infallible;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf, absolute};
+use std::process::{Command, ExitCode};
+
+pub const HELP: &str = "\
+Needs root and Go. `harness/compare/kubernetes.sh install` installs Kubernetes.
+
+Exit codes:
+  0  every step ran, whether or not it met its aims
+  1  a step failed; the table has the results of the others
+  2  invalid usage, or a program is missing
+
+Examples:
+  cargo benchmark
+  cargo benchmark requests watch --size full --program /usr/local/bin/seaworthy
+  cargo benchmark nodes --nodes 300";
+
+const TOOLS: [Program; 5] =
+    [("unshare", "util-linux"), ("ip", "iproute2"), ("openssl", "openssl"), ("curl", "curl"), ("go", "golang-go")];
+
+#[derive(Args)]
+pub struct Arguments {
+    /// The steps to run [default: all but `nodes`]
+    #[arg(value_name = "STEP")]
+    steps: Vec<Step>,
+    /// Amount of work
+    #[arg(long, default_value = "short")]
+    size: Size,
+    /// Numbers of hollow nodes for the step `nodes`
+    #[arg(long, value_name = "N,N", value_delimiter = ',', default_value = "100,300,1000", requires = "steps")]
+    #[arg(value_parser = clap::value_parser!(u16).range(1..=5000))]
+    nodes: Vec<u16>,
+    /// Measure this seaworthy instead of building one in the profile `release`
+    #[arg(long, value_name = "FILE")]
+    program: Option<PathBuf>,
+    /// Directory with the programs of Kubernetes in its bin/ [default: ~/.cache/kubernetes-1.34]
+    #[arg(long, value_name = "DIR")]
+    kubernetes: Option<PathBuf>,
+    /// Directory in which each run gets a new directory for data, logs and results [default: target/bench]
+    #[arg(long, value_name = "DIR")]
+    out: Option<PathBuf>,
+}
+
+#[derive(Clone, Copy, PartialEq, ValueEnum)]
+enum Step {
+    /// Creates, gets, updates, patches and deletes by 1, 16 and 128 clients
+    Requests,
+    /// Memory, lists and informers with 10,000 pods
+    Pods,
+    /// Events at 500 watchers
+    Watch,
+    /// Memory after 1,000 updates of 1 MB
+    Large,
+    /// 3,000 pods of one Deployment created and bound
+    Rollout,
+    /// 500 pods on 10 hollow nodes against 5,000 on 100
+    Growth,
+    /// Requests to three servers
+    Servers,
+    /// Requests with etcd as the store of both systems
+    Etcd,
+    /// Latencies while hollow nodes fill with pods, for five minutes at each number of nodes
+    Nodes,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+enum Size {
+    /// A fiftieth of the objects and nodes: shows only that the steps work
+    Smoke,
+    /// One round, with 2 seconds for each verb
+    Short,
+    /// Three rounds, with 5 seconds for each verb
+    Full,
+}
+
+/// Replaces this process by the benchmark. Returns only if that cannot start.
+pub fn run(arguments: &Arguments) -> ExitCode {
+    let Err(error) = start(arguments);
+    eprintln!("error: {error:#}");
+    ExitCode::from(2)
+}
+
+fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
+    let root = root()?;
+    if let Some(program) = arguments.program.as_ref().filter(|program| !is_program(program)) {
+        bail!("{} is not an executable file; leave out --program to build seaworthy", program.display());
+    }
+    if let Some(why) = machine::lacks(&TOOLS) {
+        bail!(why);
+    }
+    let chosen = &arguments.steps;
+    let is_chosen = |step: &&Step| if chosen.is_empty() { **step != Step::Nodes } else { chosen.contains(step) };
+    let steps: Vec<&Step> = Step::value_variants().iter().filter(is_chosen).collect();
+    let scripts = root.join("harness/compare");
+    let mut command = Command::new(scripts.join("isolated.sh"));
+    if steps.iter().any(|step| !matches!(step, Step::Growth | Step::Nodes)) {
+        command.env("KUBERNETES_PROGRAMS", find_kubernetes(arguments.kubernetes.clone(), [])?);
+        // conda-forge has only etcd 3.4, with which kube-apiserver cannot serve consistent lists from its cache.
+        command.env("ETCD", build_go(&root, "etcd", "go.etcd.io/etcd/server/v3")?);
+    }
+    command.arg(build_go(&root, "bench", ".")?);
+    let program = arguments.program.clone().map_or_else(|| build_release(&root), Ok)?;
+    let out = arguments.out.clone().unwrap_or_else(|| root.join("target/bench"));
+    let nodes: Vec<String> = arguments.nodes.iter().map(u16::to_string).collect();
+    command.arg("-program").arg(absolute(program)?).arg("-out").arg(absolute(out)?);
+    command.arg("-script").arg(scripts.join("kubernetes.sh"));
+    command.args(["-size", &name(&arguments.size), "-nodes", &nodes.join(",")]).args(steps.into_iter().map(name));
+    Err(command.exec()).context("cannot run isolated.sh")
+}
+
+fn build_go(root: &Path, name: &str, package: &str) -> anyhow::Result<PathBuf> {
+    eprintln!("building {name}");
+    let program = root.join("target/bench/bin").join(name);
+    let mut go = Command::new("go");
+    go.current_dir(root.join("harness/bench")).args(["build", "-buildvcs=false", "-o"]).arg(&program).arg(package);
+    let status = go.status().context("cannot run go")?;
+    ensure!(status.success(), "cannot build {name}; harness/bench/go.mod names the version of Go that it needs");
+    Ok(program)
+}
+
+fn build_release(root: &Path) -> anyhow::Result<PathBuf> {
+    let status = cargo(root).args(["build", "--release", "-p", "seaworthy"]).status().context("cannot run cargo")?;
+    ensure!(status.success(), "cannot build seaworthy");
+    Ok(ci::program("../release/seaworthy"))
+}
+
+fn name(value: &impl ValueEnum) -> String {
+    value.to_possible_value().expect("no variant is skipped").get_name().to_owned()
+}
