@@ -12,7 +12,7 @@ use crate::schedule;
 use crate::system::System;
 use faults::{Kind, Ns, Real, Schedule, Swarm};
 use hosts::Inventory;
-use record::{Cluster, Config};
+use record::{Cluster, Config, Vantage};
 use std::path::PathBuf;
 
 /// Quiet time after the faults: longer than convergence may take, with time to observe it.
@@ -34,6 +34,7 @@ pub struct Order {
     pub schedule: Schedule,
     /// Planted bugs to switch on in Seaworthy's processes.
     pub mutants: Vec<String>,
+    pub vantage: Vantage,
 }
 
 impl Order {
@@ -66,8 +67,19 @@ impl Order {
             themed: false,
         };
         let (folder, schedule) = (std::path::absolute(&folder).unwrap_or(folder), Schedule::default());
-        Self { system, runtime, inventory, folder, seed, config, kinds: Vec::new(), schedule, mutants: Vec::new() }
-            .with_kinds(&kinds())
+        Self {
+            system,
+            runtime,
+            inventory,
+            folder,
+            seed,
+            config,
+            kinds: Vec::new(),
+            schedule,
+            mutants: Vec::new(),
+            vantage: Vantage::Inside,
+        }
+        .with_kinds(&kinds())
     }
 
     /// Draws the schedule from these kinds: of each at least one attack, and at most one per minute.
@@ -88,6 +100,17 @@ impl Order {
         schedule.faults.retain(|fault| kinds.contains(&fault.kind) && is_supported(&fault.what));
         schedule.faults.sort_by_key(|fault| fault.when.earliest());
         Self { kinds, schedule, ..self }
+    }
+
+    /// Observes the system only through its API and container runtimes, and adds the users that test the API's consistency.
+    #[must_use]
+    pub fn judged_from_outside(mut self) -> Self {
+        self.config.habits = Some(crate::outside::habits(&self.config, self.seed));
+        let vantage = match self.system {
+            System::Seaworthy { .. } => Vantage::Outside,
+            System::Kubernetes { .. } => Vantage::Kubernetes,
+        };
+        Self { vantage, ..self }
     }
 
     pub(crate) fn cluster(&self) -> Cluster {

@@ -33,7 +33,7 @@ const PROGRAMS: [(&str, &str); 4] =
     [("containerd", "containerd"), ("runc", "runc"), ("iptables", "iptables"), ("tar", "tar")];
 
 /// Possible paths of a CNI plug-in that stands for all of them.
-const PLUGINS: [&str; 4] =
+pub(crate) const PLUGINS: [&str; 4] =
     ["/usr/lib/cni/ptp", "/opt/cni/bin/ptp", "/usr/libexec/cni/ptp", "/usr/local/libexec/cni/ptp"];
 
 /// Folders of system programs. They need not be in `PATH`.

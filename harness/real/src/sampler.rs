@@ -29,7 +29,7 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 const QUEUES_EVERY: Duration = Duration::from_secs(5);
 
 /// Largest tolerance, however late changes were seen: with more, checkers would excuse real failures.
-const MOST_SLACK_NS: Ns = 10 * SECOND;
+pub(crate) const MOST_SLACK_NS: Ns = 10 * SECOND;
 
 /// Samples all servers until it is finished or dropped.
 pub(crate) struct Sampler {
@@ -244,10 +244,7 @@ impl Samples {
         record.cluster.end.queues = self.queues;
         record.cluster.end.caches = self.caches;
         record.slack_ns = self.longest_delay_ns.clamp(record.slack_ns, MOST_SLACK_NS);
-        for member in self.silent {
-            let message = "it does not answer, although no fault is active".to_owned();
-            record.panics.push(Panic { at_ns: record.ended_ns, host: name("s", member), message });
-        }
+        report_silent(record, &self.silent);
     }
 
     /// Drops the states during whose request the server ended or started, because either process may have answered.
@@ -287,6 +284,14 @@ impl Samples {
             }
         }
         self.revision > known && self.revision < store.revision
+    }
+}
+
+/// Fails a trial for each server that did not answer at its end.
+pub(crate) fn report_silent(record: &mut Record, members: &[u32]) {
+    for member in members {
+        let message = "it does not answer, although no fault is active".to_owned();
+        record.panics.push(Panic { at_ns: record.ended_ns, host: name("s", *member), message });
     }
 }
 

@@ -1,5 +1,6 @@
 //! The system under test. Each has a module that says what it needs of the hosts, and starts its daemons on them.
 
+use crate::kubernetes;
 use crate::order::Order;
 use crate::process::Error;
 use crate::seaworthy;
@@ -13,20 +14,30 @@ use std::path::PathBuf;
 /// An orchestrator, with the paths of its programs on the testbed.
 #[derive(Clone, Debug)]
 pub enum System {
-    Seaworthy { program: PathBuf },
+    Seaworthy {
+        program: PathBuf,
+    },
+    /// Upstream Kubernetes, from the directory of its programs.
+    Kubernetes {
+        programs: PathBuf,
+    },
 }
 
 impl System {
-    pub(crate) fn needs(&self) -> hosts::Needs {
+    pub(crate) fn needs(&self) -> Result<hosts::Needs, Error> {
         match self {
-            System::Seaworthy { program } => seaworthy::needs(program),
+            System::Seaworthy { program } => Ok(seaworthy::needs(program)),
+            System::Kubernetes { programs } => kubernetes::needs(programs),
         }
     }
 
     /// Returns the reason why this system is spared a kind of fault.
-    pub(crate) fn lacks(&self, _kind: Kind) -> Option<&'static str> {
+    pub(crate) fn lacks(&self, kind: Kind) -> Option<&'static str> {
         match self {
             System::Seaworthy { .. } => None,
+            System::Kubernetes { .. } => {
+                (kind == Kind::DiskWipe).then_some("a member of etcd must be replaced by hand")
+            }
         }
     }
 
@@ -34,6 +45,7 @@ impl System {
     pub(crate) async fn start(&self, order: &Order, supervisor: &mut Supervisor) -> Result<Installation, Error> {
         match self {
             System::Seaworthy { program } => seaworthy::start(program, order, supervisor).await,
+            System::Kubernetes { programs } => kubernetes::start(programs, order, supervisor).await,
         }
     }
 }

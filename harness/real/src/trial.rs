@@ -19,6 +19,7 @@ use crate::events::{self, RecordParts};
 use crate::images;
 use crate::leadership::Leadership;
 use crate::order::Order;
+use crate::outside::Observer;
 use crate::plan::Plan;
 use crate::process::{Error, name};
 use crate::runtime::Runtime;
@@ -30,7 +31,7 @@ use api::core::v1::Node;
 use client::{Client, ClientConfig, ListOptions};
 use faults::aim::Host;
 use faults::{Ns, Schedule};
-use record::{ClusterHistory, FORMAT, Guarantee, Record, Strike};
+use record::{ClusterHistory, FORMAT, Guarantee, Record, Strike, Vantage};
 use rt::task::AbortOnDrop;
 use std::time::{Duration, Instant};
 use workloads::{RecordedHistory, Recorder, cluster};
@@ -77,14 +78,14 @@ pub async fn run(order: &Order, plan: Plan) -> Result<Record, Error> {
     let Installation { admin, runtimes, store_leader } = start(order, &mut supervisor).await?;
 
     let clock = supervisor.begin(&runtimes)?;
-    let sampler = Sampler::start(&admin, clock);
+    let source = Source::start(order.vantage, &admin, clock).await?;
     let leadership = Leadership::follow(&admin, store_leader, &schedule);
     let recorder = Recorder::new(move || clock.now_ns(), |_| {});
     let users = users(order, &recorder, admin);
     let runtimes = runtimes.into_iter().map(|runtime| runtime.victim).collect();
     let victims = Victims { placement, daemons: supervisor.victims(), runtimes };
     let storm = Storm::new(&schedule, victims, order.config.faults_ns);
-    let at_work = |member| sampler.at_work(member, BUSY_NS);
+    let at_work = |member| source.at_work(member);
     let strikes = inject_faults(order, storm, &mut supervisor, &leadership, clock, &at_work).await?;
     drop(leadership);
 
@@ -94,11 +95,47 @@ pub async fn run(order: &Order, plan: Plan) -> Result<Record, Error> {
         rt::time::sleep(TURN).await;
     }
     drop(users);
-    let samples = sampler.finish().await;
+    let fill = source.finish().await;
     let (history, ended_ns) = (recorder.finish(), clock.now_ns());
     let mut record = record(order, schedule, strikes, supervisor.stop().await?, history, ended_ns);
-    samples.fill(&mut record);
+    fill(&mut record);
     Ok(record)
+}
+
+/// The source of the history of objects.
+enum Source {
+    Store(Sampler),
+    Api(Observer, Vantage),
+}
+
+impl Source {
+    async fn start(vantage: Vantage, admin: &ClientConfig, clock: Clock) -> Result<Self, Error> {
+        Ok(match vantage {
+            Vantage::Inside => Self::Store(Sampler::start(admin, clock)),
+            Vantage::Outside | Vantage::Kubernetes => Self::Api(Observer::start(admin, clock).await?, vantage),
+        })
+    }
+
+    fn at_work(&self, member: u32) -> bool {
+        match self {
+            Self::Store(sampler) => sampler.at_work(member, BUSY_NS),
+            Self::Api(observer, _) => observer.at_work(member, BUSY_NS),
+        }
+    }
+
+    /// Reads the final state, and returns a function that adds all observations to a record.
+    async fn finish(self) -> Box<dyn FnOnce(&mut Record)> {
+        match self {
+            Self::Store(sampler) => {
+                let samples = sampler.finish().await;
+                Box::new(|record| samples.fill(record))
+            }
+            Self::Api(observer, vantage) => {
+                let seen = observer.finish().await;
+                Box::new(move |record| seen.fill(record, vantage))
+            }
+        }
+    }
 }
 
 /// Starts the system, and waits until every node is ready.

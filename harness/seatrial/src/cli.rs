@@ -474,6 +474,7 @@ fn real_kind() -> impl TypedValueParser<Value = Kind> {
 pub enum System {
     #[default]
     Seaworthy,
+    Kubernetes,
 }
 
 /// Returns a parser for the name of a kind of strike.
@@ -505,11 +506,20 @@ pub struct Real {
     #[arg(long, value_name = "M", conflicts_with_all = ["kills", "rate", "seconds"], value_parser = clap::value_parser!(u32).range(1..=1_000))]
     pub minutes: Option<u32>,
     /// Container runtime of the nodes: `hollow` for programs in memory, `containerd` for real containers
-    #[arg(long, value_name = "RUNTIME", default_value = Runtime::Hollow.name(), requires_if(Runtime::Containerd.name(), "minutes"), value_parser = runtime())]
+    #[arg(long, value_name = "RUNTIME", default_value = Runtime::Hollow.name(), default_value_if("system", "kubernetes", Runtime::Containerd.name()), requires_if(Runtime::Containerd.name(), "minutes"), value_parser = runtime())]
     pub runtime: Runtime,
     /// Orchestrator to test
     #[arg(long, value_enum, default_value_t, requires = "minutes")]
     pub system: System,
+    /// Directory with etcd and the programs of Kubernetes [default: where `harness/compare/kubernetes.sh install` puts them]
+    #[arg(long, value_name = "DIR", requires = "system")]
+    pub programs: Option<PathBuf>,
+    /// Judge Seaworthy as Kubernetes is judged: only by clients, watches and containers
+    #[arg(long, requires = "minutes")]
+    pub outside: bool,
+    /// Judge the record of an earlier trial again, list its violations, and run no trial
+    #[arg(long, value_name = "FILE", exclusive = true)]
+    pub judge: Option<PathBuf>,
     /// TOML file with disposable machines to use over SSH [default: hosts on this machine]
     #[arg(long, value_name = "FILE", requires = "uses_hosts")]
     pub hosts: Option<PathBuf>,

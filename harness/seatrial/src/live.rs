@@ -62,6 +62,9 @@ pub fn real(arguments: &Real) -> anyhow::Result<Exit> {
     if let Some(file) = arguments.hosts.as_ref().filter(|_| arguments.clean) {
         return orchestra::clean(file);
     }
+    if let Some(record) = &arguments.judge {
+        return orchestra::judge(record);
+    }
     if let Some(minutes) = arguments.minutes {
         return orchestra::real(arguments, minutes);
     }

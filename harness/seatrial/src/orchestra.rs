@@ -48,11 +48,33 @@ pub fn real(arguments: &Real, minutes: u32) -> anyhow::Result<Exit> {
     let mut record = run(&order, plan)?;
     assess(&mut record);
     let mut summary = Summary::of(&record, machine::cpu_ns() - begun_ns);
-    NOT_JUDGED.iter().for_each(|(guarantees, why)| summary.leave_out(guarantees, why));
+    not_judged(&record).iter().for_each(|(guarantees, why)| summary.leave_out(guarantees, why));
     order.kinds.retain(|kind| !left_out.contains_key(kind.name()));
     summary.of_real_processes(&order.kinds);
     summary.left_out = left_out;
     report(arguments, &order.folder, &record, &summary)
+}
+
+/// Judges a saved record with the present checkers, because a real trial cannot be repeated.
+///
+/// # Errors
+/// Fails if the record cannot be read.
+pub fn judge(path: &Path) -> anyhow::Result<Exit> {
+    let mut record = match record::read(path, BUILD) {
+        Err(record::ReadError::OtherBuild { found, .. }) => record::read(path, &found)?,
+        read => read?,
+    };
+    assess(&mut record);
+    let print = |at_ns, what: &str, text: &str| {
+        println!("{what} at {:.1} s: {text}", Duration::from_nanos(at_ns).as_secs_f64())
+    };
+    for Verdict { guarantee, violations, .. } in &record.verdicts {
+        violations.iter().for_each(|it| print(it.at_ns, &guarantee.to_string(), &it.text));
+    }
+    record.panics.iter().for_each(|it| print(it.at_ns, &it.host, &it.message));
+    let summary = Summary::of(&record, 0);
+    println!("{}", summary.headline());
+    Ok(Exit::of(&summary))
 }
 
 /// Removes the leftovers of earlier runs from the machines of a hosts file.
@@ -69,6 +91,10 @@ pub fn clean(file: &Path) -> anyhow::Result<Exit> {
 fn order(arguments: &Real, minutes: u32) -> anyhow::Result<Order> {
     let program = arguments.program.as_deref().map(|path| given_program(path, &arguments.mutants)).transpose()?;
     let system = match arguments.system {
+        cli::System::Kubernetes => kubernetes(arguments)?,
+        cli::System::Seaworthy if arguments.programs.is_some() => {
+            bail!("--programs needs --system kubernetes; for Seaworthy use --program")
+        }
         cli::System::Seaworthy => System::Seaworthy { program: program.unwrap_or_default() },
     };
     let inventory = match &arguments.hosts {
@@ -78,7 +104,35 @@ fn order(arguments: &Real, minutes: u32) -> anyhow::Result<Order> {
     let folder = arguments.out.join(format!("real-{}", std::process::id()));
     let mut order = Order::new(system, arguments.runtime, inventory, minutes, arguments.seed, folder);
     order.mutants.clone_from(&arguments.mutants);
+    if arguments.outside || arguments.system == cli::System::Kubernetes {
+        order = order.judged_from_outside();
+    }
     Ok(if arguments.faults.is_empty() { order } else { order.with_kinds(&arguments.faults) })
+}
+
+fn kubernetes(arguments: &Real) -> anyhow::Result<System> {
+    let conflicts = [
+        (arguments.hosts.is_some(), "runs only on local hosts; omit --hosts"),
+        (arguments.runtime == real::Runtime::Hollow, "runs real containers; omit --runtime"),
+        (arguments.program.is_some(), "has several programs; name their directory with --programs"),
+        (!arguments.mutants.is_empty(), "has no planted bugs; omit --mutants"),
+    ];
+    if let Some((_, why)) = conflicts.iter().find(|(applies, _)| *applies) {
+        bail!("--system kubernetes {why}");
+    }
+    Ok(System::Kubernetes { programs: kubernetes_programs(arguments.programs.as_deref())? })
+}
+
+/// Returns the absolute path of the given directory, or else of the one that `harness/compare/kubernetes.sh` installs.
+///
+/// # Errors
+/// Fails if neither is known.
+pub fn kubernetes_programs(given: Option<&Path>) -> anyhow::Result<PathBuf> {
+    let variable = |name: &str| std::env::var_os(name).map(PathBuf::from);
+    let cache = variable("XDG_CACHE_HOME").or_else(|| Some(variable("HOME")?.join(".cache")));
+    let installed = variable("KUBERNETES_PROGRAMS").or_else(|| Some(cache?.join("kubernetes-1.34")));
+    let programs = given.map(Path::to_owned).or_else(|| Some(installed?.join("bin")));
+    Ok(std::path::absolute(programs.context("name the directory of Kubernetes' programs with --programs")?)?)
 }
 
 /// Returns the absolute path of a program. Fails if it lacks one of the mutants, which would otherwise seem to survive.
@@ -133,15 +187,18 @@ fn report(arguments: &Real, folder: &Path, record: &Record, summary: &Summary) -
         output.line(&line);
     }
 
-    let simulated = simulated(record)?;
-    output.line(&compare(&record.verdicts, &simulated.record.verdicts));
-    if let Some(line) = reports::failure_line(&simulated.record, "the same command") {
-        output.line(&format!("in the simulator: {line}"));
+    let mut exit = Exit::of(summary);
+    // The simulator runs only Seaworthy.
+    if record.cluster.vantage != record::Vantage::Kubernetes {
+        let simulated = simulated(record)?;
+        output.line(&compare(&record.verdicts, &simulated.record.verdicts));
+        if let Some(line) = reports::failure_line(&simulated.record, "the same command") {
+            output.line(&format!("in the simulator: {line}"));
+        }
+        if exit == Exit::HELD {
+            exit = Exit::of(&Summary::of(&simulated.record, simulated.cost.cpu_ns));
+        }
     }
-    let exit = match Exit::of(summary) {
-        Exit::HELD => Exit::of(&Summary::of(&simulated.record, simulated.cost.cpu_ns)),
-        failed => failed,
-    };
     if exit == Exit::HELD && !arguments.keep {
         fs::remove_dir_all(folder).with_context(|| format!("cannot remove {}", folder.display()))?;
     } else {
@@ -157,7 +214,13 @@ fn report(arguments: &Real, folder: &Path, record: &Record, summary: &Summary) -
 /// Judges a trial with real processes, without the guarantees that cannot be judged there.
 fn assess(record: &mut Record) {
     checkers::assess(record);
-    record.verdicts.retain(|verdict| !NOT_JUDGED.iter().any(|(guarantees, _)| guarantees.contains(&verdict.guarantee)));
+    let left_out = not_judged(record);
+    record.verdicts.retain(|verdict| !left_out.iter().any(|(guarantees, _)| guarantees.contains(&verdict.guarantee)));
+}
+
+/// Returns the guarantees that the checkers do not leave out by themselves, as they do from outside.
+fn not_judged(record: &Record) -> &'static [(&'static [Guarantee], &'static str)] {
+    if record.cluster.vantage.is_inside() { &NOT_JUDGED } else { &[] }
 }
 
 /// Runs the same trial in the simulator, with the same users, cluster and faults, and with clients of the store in

@@ -1,0 +1,198 @@
+//! Lists and watches one resource at one API server.
+
+use super::Seen;
+use super::history::{Change, Versions};
+use crate::clock::Clock;
+use api::codec::Decode;
+use api::resource::Resource;
+use client::{Client, JSON, Method};
+use record::{
+    ApiChange, ApiEvent, ApiRead, ApiWatch, Exchange, Exchanged, Freshness, ListPage, ObjectFilter, Selection,
+};
+use serde::Deserialize;
+use serde_json::Value;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+/// Pause before the next attempt. The other servers show the changes meanwhile.
+pub(super) const RETRY: Duration = Duration::from_millis(500);
+
+/// Silence after which a watch counts as dead. Kubernetes sends a bookmark every minute.
+const IDLE: Duration = Duration::from_secs(75);
+
+/// Status code for a revision that a server no longer has.
+const GONE: u16 = 410;
+
+/// The status code of a failed request, or 0 without a valid response.
+type Failure = u16;
+
+#[derive(Clone)]
+pub(super) struct Follower {
+    pub(super) member: u32,
+    pub(super) client: Client,
+    pub(super) resource: Arc<Resource>,
+    pub(super) clock: Clock,
+    pub(super) seen: Arc<Mutex<Seen>>,
+}
+
+/// The objects of a resource at one revision.
+#[derive(Clone)]
+pub(super) struct Listing {
+    pub(super) revision: i64,
+    items: Vec<Value>,
+}
+
+impl Listing {
+    fn versions(&self) -> Versions {
+        self.items.iter().map(identify).collect()
+    }
+}
+
+impl Follower {
+    /// Records the changes after a revision, forever.
+    pub(super) async fn follow(self, mut after: i64) {
+        loop {
+            if self.watch(&mut after).await == Err(GONE)
+                && let Ok(revision) = self.catch_up().await
+            {
+                after = revision;
+            }
+            rt::time::sleep(RETRY).await;
+        }
+    }
+
+    async fn watch(&self, after: &mut i64) -> Result<(), Failure> {
+        let path =
+            format!("{}?watch=true&allowWatchBookmarks=true&resourceVersion={after}", self.resource.path("", ""));
+        let mut lines = self.client.lines(&path, IDLE).await.map_err(|error| error.code())?;
+        let mut slot = None;
+        while let Some(Ok(line)) = lines.next_line().await
+            && let Ok(mut event) = Value::from_json(&line)
+            && let Some(object) = event.get_mut("object").map(Value::take).filter(Value::is_object)
+        {
+            let change =
+                ApiChange::deserialize(&event["type"]).map_err(|_| u16::deserialize(&object["code"]).unwrap_or(0))?;
+            let (name, revision) = identify(&object);
+            match change {
+                ApiChange::Added | ApiChange::Modified => self.add(&name, revision, Some(object)),
+                ApiChange::Deleted => self.add(&name, revision, None),
+                ApiChange::Bookmark => {}
+            }
+            self.reach(revision);
+            let watches = &mut self.seen().watches;
+            let slot = *slot.get_or_insert_with(|| {
+                let (events, bookmarks) = (Vec::new(), Vec::new());
+                watches.push((0, ApiWatch { selection: self.selection(), after: *after, events, bookmarks }));
+                watches.len() - 1
+            });
+            if let Some((at_ns, watch)) = watches.get_mut(slot) {
+                *at_ns = self.clock.now_ns();
+                watch.events.push(ApiEvent { change, name, revision });
+            }
+            *after = revision;
+        }
+        Ok(())
+    }
+
+    /// Finds the changes that no server's watch has shown, and returns the revision from which to watch.
+    ///
+    /// A restarted kube-apiserver refuses to watch from before its start, but still lists at earlier revisions. So a
+    /// bisection finds each change, except those of an object that both came and went meanwhile.
+    async fn catch_up(&self) -> Result<i64, Failure> {
+        let current = self.read().await?;
+        while self.reached() < current.revision && !self.knows(&current) {
+            let (mut known, mut unknown) = (self.reached(), current.clone());
+            while known + 1 < unknown.revision {
+                let middle = i64::midpoint(known, unknown.revision);
+                match self.list(&format!("?resourceVersion={middle}&resourceVersionMatch=Exact")).await {
+                    Ok(listing) if !self.knows(&listing) => unknown = Listing { revision: middle, ..listing },
+                    Ok(_) | Err(GONE) => known = middle,
+                    Err(failure) => return Err(failure),
+                }
+            }
+            self.adopt(unknown);
+        }
+        self.reach(current.revision);
+        Ok(current.revision)
+    }
+
+    /// Makes a consistent list, and records it for the checkers.
+    pub(super) async fn read(&self) -> Result<Listing, Failure> {
+        let freshness = Freshness::Current(self.clock.now_ns());
+        let listing = self.list("").await?;
+        let found = ListPage { revision: listing.revision, items: listing.versions().into_iter().collect() };
+        let content = Exchanged::Read(ApiRead { selection: self.selection(), freshness, found });
+        self.seen().reads.push(Exchange { at_ns: self.clock.now_ns(), content });
+        Ok(listing)
+    }
+
+    pub(super) async fn list(&self, query: &str) -> Result<Listing, Failure> {
+        let path = self.resource.path("", "") + query;
+        let answer = self.client.request(Method::GET, &path, JSON, Vec::new().into()).await.map_err(|it| it.code())?;
+        if answer.code != 200 {
+            return Err(answer.code);
+        }
+        let list = Value::from_json(&answer.body).map_err(|_| 0_u16)?;
+        let items = list["items"].as_array().into_iter().flatten().filter(|it| it.is_object()).cloned().collect();
+        Ok(Listing { revision: identify(&list).1, items })
+    }
+
+    /// Returns whether the history agrees with a listing.
+    pub(super) fn knows(&self, listing: &Listing) -> bool {
+        self.seen().history.versions(&self.prefix(), listing.revision) == listing.versions()
+    }
+
+    /// Adds the changes that make the history agree with a listing.
+    pub(super) fn adopt(&self, listing: Listing) {
+        let mut known = self.seen().history.versions(&self.prefix(), listing.revision);
+        for object in listing.items {
+            let (name, revision) = identify(&object);
+            known.remove(&name);
+            self.add(&name, revision, Some(object));
+        }
+        known.keys().for_each(|name| self.add(name, listing.revision, None));
+        self.reach(listing.revision);
+    }
+
+    fn add(&self, name: &str, revision: i64, object: Option<Value>) {
+        let object = object.map(|mut object| {
+            // Events have these fields, and the items of a list may not.
+            object["apiVersion"] = self.resource.api_version().into();
+            object["kind"] = (*self.resource.kind).into();
+            object.sort_all_objects();
+            object.to_string()
+        });
+        let (mut seen, now_ns) = (self.seen(), self.clock.now_ns());
+        seen.history.add(now_ns, self.member, revision, Change { key: self.prefix() + name, object });
+        seen.heard_ns.insert(self.member, now_ns);
+    }
+
+    fn reached(&self) -> i64 {
+        self.seen().reached.get(&self.prefix()).copied().unwrap_or(0)
+    }
+
+    fn reach(&self, revision: i64) {
+        self.seen().reached.entry(self.prefix()).and_modify(|it| *it = revision.max(*it)).or_insert(revision);
+    }
+
+    /// Returns the prefix of the resource's keys, as Seaworthy's store has them and checkers expect them.
+    fn prefix(&self) -> String {
+        let group = if self.resource.group.is_empty() { "core" } else { &self.resource.group };
+        format!("/registry/{group}/{}/", self.resource.plural)
+    }
+
+    fn selection(&self) -> Selection {
+        Selection { prefix: self.prefix(), filter: ObjectFilter::All }
+    }
+
+    fn seen(&self) -> MutexGuard<'_, Seen> {
+        rt::lock(&self.seen)
+    }
+}
+
+/// Returns an object's name, after its namespace if it has one, and its revision.
+fn identify(object: &Value) -> (String, i64) {
+    let field = |name: &str| object["metadata"][name].as_str().filter(|text| !text.is_empty());
+    let names: Vec<&str> = ["namespace", "name"].into_iter().filter_map(field).collect();
+    (names.join("/"), field("resourceVersion").and_then(|text| text.parse().ok()).unwrap_or(0))
+}
