@@ -21,6 +21,7 @@ use crate::leadership::Leadership;
 use crate::order::Order;
 use crate::outside::Observer;
 use crate::plan::Plan;
+use crate::probes::Probes;
 use crate::process::{Error, name};
 use crate::runtime::Runtime;
 use crate::sampler::Sampler;
@@ -100,6 +101,28 @@ pub async fn run(order: &Order, plan: Plan) -> Result<Record, Error> {
     let mut record = record(order, schedule, strikes, supervisor.stop().await?, history, ended_ns);
     fill(&mut record);
     Ok(record)
+}
+
+/// Runs the faults of an order under the probes of [`recovery`], without users and without a record.
+///
+/// # Errors
+/// As [`run`]. Also fails if the probes' Service does not work before the faults, or an API server after them.
+pub async fn probe(order: &Order, plan: Plan) -> Result<(Vec<Strike>, recovery::ProbeLog), Error> {
+    let Plan { schedule, placement, checked, .. } = plan;
+    let folder = &order.folder;
+    std::fs::create_dir_all(folder).map_err(Error::machine(format!("cannot create {}", folder.display())))?;
+    let mut supervisor = Supervisor::new(checked.open(folder)?, placement.clone(), folder);
+    let Installation { admin, store_leader, .. } = start(order, &mut supervisor).await?;
+    let probes = Probes::deploy(&admin, &mut supervisor).await?;
+
+    let clock = supervisor.begin(&[])?;
+    let leadership = Leadership::follow(&admin, store_leader, &schedule);
+    let victims = Victims { placement, daemons: supervisor.victims(), runtimes: Vec::new() };
+    let storm = Storm::new(&schedule, victims, order.config.faults_ns);
+    let probing = rt::task::spawn("probes", probes.clone().run(clock, recovery::deletions(&schedule))).abort_on_drop();
+    let strikes = inject_faults(order, storm, &mut supervisor, &leadership, clock, &|_| true).await?;
+    drop(probing);
+    Ok((strikes, probes.finish(&mut supervisor).await?))
 }
 
 /// The source of the history of objects.

@@ -61,6 +61,8 @@ pub enum Command {
     Mutants(Mutants),
     /// Inject faults into real processes under load, here or on other machines, and check their history
     Real(Real),
+    /// Give Seaworthy and Kubernetes the same faults, and compare how they recover
+    Recovery(crate::comparison::Options),
     /// Test an operator built with kube-rs against a simulated cluster
     Operator(Operator),
     /// List the rare situations marked in the product's source

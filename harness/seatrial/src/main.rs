@@ -12,6 +12,7 @@
 mod bench;
 mod both;
 mod cli;
+mod comparison;
 mod determinism;
 mod diff;
 mod difference;
@@ -81,6 +82,7 @@ fn dispatch(command: Command) -> anyhow::Result<Exit> {
         Command::Mutants(arguments) => mutants::mutants(&arguments).map(Exit::from),
         Command::Operator(arguments) => operator::operator(&arguments),
         Command::Real(arguments) => live::real(&arguments),
+        Command::Recovery(options) => comparison::compare(&options),
         Command::Marks => {
             for (text, place) in MARKS {
                 println!("{text:<48} {place}");

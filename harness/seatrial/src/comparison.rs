@@ -1,0 +1,120 @@
+//! `recovery`: gives Seaworthy and Kubernetes the same faults on local hosts, and compares how they recover.
+//!
+//! ```text
+//! each round ─▶ a new cluster of each system, side by side ─▶ SYSTEM-ROUND.json ─▶ comparison.{md,json,svg}
+//! ```
+
+use crate::exit::Exit;
+use crate::orchestra::kubernetes_programs;
+use anyhow::{Context, anyhow};
+use clap::{Args, value_parser};
+use mutants::cargo;
+use real::{Order, Plan, Runtime, System};
+use recovery::{Comparison, Run};
+use std::path::{Path, PathBuf};
+use std::{fs, thread};
+
+#[derive(Debug, Args)]
+pub struct Options {
+    /// Number of rounds; each takes ten minutes and has one fault of each family
+    #[arg(long, value_name = "N", default_value_t = 2, value_parser = value_parser!(u32).range(1..=100))]
+    rounds: u32,
+    /// Number of rounds to run at once; each has two clusters
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = value_parser!(u8).range(1..=16))]
+    jobs: u8,
+    /// Path of a `seaworthy` binary [default: a development build by cargo]
+    #[arg(long, value_name = "FILE")]
+    program: Option<PathBuf>,
+    /// Directory with etcd and the programs of Kubernetes [default: where `harness/compare/kubernetes.sh install` puts them]
+    #[arg(long, value_name = "DIR")]
+    programs: Option<PathBuf>,
+    /// Report on these saved runs instead of starting clusters
+    #[arg(long, value_name = "FILE", num_args = 1.., conflicts_with_all = ["rounds", "jobs", "program", "programs"])]
+    from: Vec<PathBuf>,
+    /// Directory in which to create a directory for the runs, logs and reports
+    #[arg(long, value_name = "DIR", default_value = "target/trials")]
+    out: PathBuf,
+}
+
+/// Prints the table and writes the reports. The exit code tells whether an acknowledged write was lost.
+///
+/// # Errors
+/// Fails if the machine is unfit, a cluster does not work without faults, or a file cannot be read or written.
+pub fn compare(options: &Options) -> anyhow::Result<Exit> {
+    let folder = options.out.join(format!("recovery-{}", std::process::id()));
+    let paths = if options.from.is_empty() { run_rounds(options, &folder)? } else { options.from.clone() };
+    let comparison = Comparison::of(&paths.iter().map(|path| read(path)).collect::<anyhow::Result<Vec<_>>>()?);
+    print!("{}", comparison.table());
+    fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
+    write(&folder.join("comparison.md"), &comparison.table())?;
+    write(&folder.join("comparison.json"), &serde_json::to_string_pretty(&comparison)?)?;
+    write(&folder.join("comparison.svg"), &comparison.chart())?;
+    eprintln!("the table, the samples and the chart are in {}", folder.display());
+    Ok(if comparison.has_lost_writes() { Exit::SAFETY } else { Exit::HELD })
+}
+
+/// Returns the paths of the saved runs.
+fn run_rounds(options: &Options, folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
+    let kubernetes = System::Kubernetes { programs: kubernetes_programs(options.programs.as_deref())? };
+    // Before the build, which takes minutes.
+    Plan::new(&order(&kubernetes, 1, folder))?;
+    let program = match &options.program {
+        Some(path) => fs::canonicalize(path)
+            .with_context(|| format!("no program at {}; omit --program to build one", path.display()))?,
+        None => cargo::build_seaworthy(&cargo::root()?)?,
+    };
+    let systems = [System::Seaworthy { program }, kubernetes];
+    let rounds = (1..=options.rounds).map(|round| systems.each_ref().map(|system| order(system, round, folder)));
+    let mut paths = Vec::new();
+    for batch in rounds.collect::<Vec<_>>().chunks(options.jobs.into()) {
+        let orders = batch.as_flattened();
+        let plans = orders.iter().map(Plan::new).collect::<Result<Vec<_>, _>>()?;
+        let results: Vec<_> = thread::scope(|scope| {
+            let threads: Vec<_> =
+                orders.iter().zip(plans).map(|(order, plan)| scope.spawn(|| run(order, plan))).collect();
+            threads.into_iter().map(|thread| thread.join().map_err(|_| anyhow!("a run panicked"))?).collect()
+        });
+        let advice = || format!("the comparison is incomplete; --from reports on the runs in {}", folder.display());
+        paths.extend(results.into_iter().collect::<anyhow::Result<Vec<_>>>().with_context(advice)?);
+    }
+    Ok(paths)
+}
+
+fn order(system: &System, round: u32, folder: &Path) -> Order {
+    let (runtime, folder) = (Runtime::Containerd, folder.join(format!("{}-{round}", name(system).to_lowercase())));
+    let mut order = Order::new(system.clone(), runtime, real::local_hosts(runtime), 1, round.into(), folder);
+    order.schedule = recovery::schedule(round);
+    order.kinds = order.schedule.faults.iter().map(|fault| fault.kind).collect();
+    (order.config.faults_ns, order.config.calm_ns) = (recovery::DURATION_NS, 0);
+    order
+}
+
+fn name(system: &System) -> &'static str {
+    match system {
+        System::Seaworthy { .. } => "Seaworthy",
+        System::Kubernetes { .. } => "Kubernetes",
+    }
+}
+
+/// Runs a round on one system, and returns the path under which it is saved.
+fn run(order: &Order, plan: Plan) -> anyhow::Result<PathBuf> {
+    for (kind, reason) in &plan.left_out {
+        eprintln!("left out: {kind}: {reason}");
+    }
+    // The hosts clean up by themselves when this process ends, so an interrupt needs no handler.
+    let (strikes, probes) = rt::task::block_on(real::probe(order, plan))
+        .inspect_err(|error| eprintln!("{}: {error}", order.folder.display()))?;
+    let path = order.folder.with_extension("json");
+    write(&path, &serde_json::to_string(&Run { system: name(&order.system).to_owned(), strikes, probes })?)?;
+    Ok(path)
+}
+
+fn read(path: &Path) -> anyhow::Result<Run> {
+    let bytes = fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
+    serde_json::from_slice(&bytes)
+        .with_context(|| format!("{} is not a saved run, such as seaworthy-1.json", path.display()))
+}
+
+fn write(path: &Path, text: &str) -> anyhow::Result<()> {
+    fs::write(path, text).with_context(|| format!("cannot write {}", path.display()))
+}
