@@ -31,14 +31,13 @@ pub trait Connection: Send + Sync {
     fn compact(&self, revision: i64) -> BoxFuture<'_, Result<(), ClientError>>;
 
     /// Watches the keys from the first up to the second, beginning with the changes of `revision`.
-    fn watch(
-        &self,
-        keys: (Bytes, Bytes),
-        revision: i64,
-    ) -> BoxFuture<'_, Result<(Box<dyn Watch>, Progress), ClientError>>;
+    fn watch(&self, keys: (Bytes, Bytes), revision: i64) -> BoxFuture<'_, Result<OpenWatch, ClientError>>;
 }
 
-/// An open watch.
+/// The two halves of a watch.
+pub type OpenWatch = (Box<dyn Watch>, Progress);
+
+/// The receiving half of a watch.
 pub trait Watch: Send {
     /// Returns the next update. An error ends the watch: it is `Compacted` if the next changes are gone.
     fn next(&mut self) -> BoxFuture<'_, Result<Update, ClientError>>;

@@ -1,6 +1,6 @@
 //! A cluster's part of etcd, through one connection. Keys here lack the prefix, and revisions include the offset.
 
-use crate::connection::{Connection, MemberStatus, Progress, Update, Watch};
+use crate::connection::{Connection, MemberStatus, OpenWatch, Update, Watch};
 use crate::error::unavailable;
 use crate::records::{self, ALL, MARKER, Marker};
 use crate::{Config, Error, version};
@@ -166,7 +166,7 @@ impl Keyspace {
         within(WRITE_TIMEOUT, self.connection.compact(self.etcd_revision(revision))).await
     }
 
-    pub(crate) async fn watch(&self, revision: i64) -> Result<(Box<dyn Watch>, Progress), ClientError> {
+    pub(crate) async fn watch(&self, revision: i64) -> Result<OpenWatch, ClientError> {
         let (mut first, mut end) = ALL;
         self.add_prefix([&mut first, &mut end]);
         within(SILENCE, self.connection.watch((first, end), self.etcd_revision(revision))).await

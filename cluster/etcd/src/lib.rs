@@ -27,7 +27,7 @@ mod session;
 mod snapshot;
 mod version;
 
-pub use connection::{Connection, Dialer, MemberStatus, Progress, Update, Watch};
+pub use connection::{Connection, Dialer, MemberStatus, OpenWatch, Progress, Update, Watch};
 pub use error::Error;
 pub use handle::EtcdStore;
 pub use mirror::{Config, Mirror, Remember, ServerConfig};

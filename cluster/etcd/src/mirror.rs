@@ -104,7 +104,6 @@ fn spawn<F: Future<Output = Error> + Send + 'static>(
                 _ = store.until(|state| state.stopped.clone()) => {}
                 reason = task(store.clone()) => store.stop(reason),
             }
-            std::future::pending().await
         }
     })
 }

@@ -1,13 +1,13 @@
 //! Starts a server's cloud controllers.
 
 use crate::control::{CONTROLLERS, ControlConfig};
+use crate::store_handle::StoreHandle;
 use client::leader::LeaderHandle;
 use client::{JSON, Method, Servers};
 use cloudcontrol::{Host, LEASE, NAMES};
 use rt::task::AbortOnDrop;
 use std::sync::Arc;
 use std::time::Duration;
-use store::server::Local;
 
 /// Time limit for another server's `/readyz`.
 const READY_TIMEOUT: Duration = Duration::from_secs(2);
@@ -15,7 +15,7 @@ const READY_TIMEOUT: Duration = Duration::from_secs(2);
 /// Returns their task, or `None` if none of them runs.
 pub(crate) fn start(
     config: &ControlConfig,
-    store: Local,
+    store: StoreHandle,
     servers: &Servers,
     handle: Arc<LeaderHandle<()>>,
 ) -> Option<AbortOnDrop<()>> {
@@ -32,7 +32,7 @@ pub(crate) fn start(
 }
 
 /// Returns the number of servers if all of them vote and are ready.
-async fn ready_servers(config: Arc<ControlConfig>, store: Local) -> Option<usize> {
+async fn ready_servers(config: Arc<ControlConfig>, store: StoreHandle) -> Option<usize> {
     let roster = store.roster();
     for member in roster.members.values() {
         let client = config.client(CONTROLLERS, &Servers::pinned(vec![member.address.client.clone()]));

@@ -4,6 +4,7 @@ use crate::admin::Areas;
 use crate::debug_endpoints::DebugEndpoints;
 use crate::disabled::{self, Disabled};
 use crate::known_servers;
+use crate::store_handle::StoreHandle;
 use api::ObjectExt;
 use apiserver::{
     AllowAll, ApiServer, Attributes, Authenticator, Authorizer, ClusterAuthorizer, StartError, Store, TokenConfig, User,
@@ -18,7 +19,6 @@ use scheduler::{Profiles, SchedulerConfig, SchedulerHandle};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use store::server::{Local, Member};
 use telemetry::{Kind, Registry, Text};
 
 /// Namespace of the Leases by which controllers and schedulers elect their leaders.
@@ -52,7 +52,7 @@ pub struct ControlConfig {
     /// The handlers of the paths under `/seaworthy/`.
     pub(crate) areas: Areas,
     /// Returns the store as the API server sees it, given that of this process. For trials, in which this view may lag.
-    pub view: Arc<dyn Fn(Local) -> Arc<dyn Store> + Send + Sync>,
+    pub view: Arc<dyn Fn(StoreHandle) -> Arc<dyn Store> + Send + Sync>,
     /// True if there is no other server, and the previous process of this one has certainly ended. Then each role
     /// starts as soon as the role that it depends on is ready, and does not wait for a Lease to expire: the cluster is
     /// ready seconds sooner.
@@ -131,7 +131,7 @@ impl ControlConfig {
             cloud: None,
             access: Access::Vouched(Arc::new(AllowAll)),
             areas: Areas::default(),
-            view: Arc::new(|local| Arc::new(local)),
+            view: Arc::new(|store| store.shared()),
             sole: false,
         }
     }
@@ -156,21 +156,21 @@ impl ControlConfig {
 }
 
 impl Control {
-    pub(crate) async fn start(mut config: ControlConfig, store: &Member) -> Result<Self, StartError> {
+    pub(crate) async fn start(mut config: ControlConfig, store: StoreHandle) -> Result<Self, StartError> {
         config.controllers.load_balancers &= config.cloud.is_none();
         config.api.ingress = !config.disabled.contains(disabled::INGRESS);
         config.api.local_storage = !config.disabled.contains(disabled::LOCAL_STORAGE);
         let authenticator = config.authenticator();
         if config.sole {
-            while !store.local().has_leader() {
+            while !store.has_leader() {
                 sleep(LOOK_EVERY).await;
             }
         }
         let servers = Servers::pinned(config.api_servers.clone());
-        let publishing = known_servers::publish(store.local(), &config, servers.clone());
-        let authorizer = Arc::new(ClusterAuthorizer::new(Arc::new(store.local())));
+        let publishing = known_servers::publish(store.clone(), &config, servers.clone());
+        let authorizer = Arc::new(ClusterAuthorizer::new(store.shared()));
         let asked = Arc::clone(&authorizer);
-        let view = (config.view)(store.local());
+        let view = (config.view)(store.clone());
         let api = ApiServer::start(config.api.clone(), view, authenticator, authorizer).await?;
 
         let mut driver = DriverConfig::new(config.lease(CONTROLLERS), &config.name);
@@ -183,7 +183,7 @@ impl Control {
             Components { controllers: driver.view.clone(), scheduler: scheduler_config.handle.clone(), metrics };
         if let Access::Shown { .. } = config.access {
             api.extend(Arc::new(DebugEndpoints {
-                store: store.local(),
+                store: store.clone(),
                 components: components.clone(),
                 api: Arc::downgrade(api.core()),
                 areas: config.areas.clone(),
@@ -213,11 +213,11 @@ impl Control {
             rt::task::supervise("scheduler", move || scheduler::run(scheduler_config.clone(), client.clone()))
         });
 
-        let local = store.local();
+        let local = store.clone();
         let purging = rt::task::supervise("purge", move || crate::reencryption::purge_on_request(local.clone()));
 
         let cloud = Arc::default();
-        let managing = crate::cloud_controllers::start(&config, store.local(), &servers, Arc::clone(&cloud));
+        let managing = crate::cloud_controllers::start(&config, store.clone(), &servers, Arc::clone(&cloud));
         let _tasks = [purging, controllers].into_iter().chain(scheduling).chain([publishing]).chain(managing).collect();
         Ok(Self { api, components, cloud, _tasks })
     }

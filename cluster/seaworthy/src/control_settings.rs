@@ -5,6 +5,7 @@ use crate::addresses::{NODE_BITS, PodRange, range};
 use crate::control::{Access, CONTROLLERS, ControlConfig, SCHEDULER};
 use crate::keys::{ClusterSecrets, KeyAuthenticator};
 use crate::process_error::ProcessError;
+use crate::store_handle::StoreHandle;
 use apiserver::{AdmissionPlugins, Build, ServiceCidr};
 use rt::net::TcpListener;
 use rt::time::Timestamp;
@@ -13,7 +14,6 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
-use store::server::Local;
 
 /// Group of administrators.
 pub(crate) const MASTERS: &str = "system:masters";
@@ -75,7 +75,7 @@ impl ControlSettings<'_> {
     pub(crate) fn config(
         self,
         shared: &ClusterSecrets,
-        store: Local,
+        store: StoreHandle,
         now: Timestamp,
     ) -> Result<ControlConfig, TlsError> {
         let gateway = self.gateway();
@@ -143,7 +143,7 @@ fn names(control: &ControlConfig, listen: IpAddr, further: &[String]) -> Vec<Str
     names
 }
 
-fn access(shared: &ClusterSecrets, store: Local, now: Timestamp) -> Result<Access, TlsError> {
+fn access(shared: &ClusterSecrets, store: StoreHandle, now: Timestamp) -> Result<Access, TlsError> {
     let mut components: BTreeMap<&'static str, ClientTls> = BTreeMap::new();
     for name in [CONTROLLERS, SCHEDULER] {
         components.insert(name, shared.authority.client(&format!("system:{name}"), None, now)?);

@@ -6,6 +6,7 @@
 //! provisional      present until the store has an ID        cluster.json       the servers, see `membership`
 //! keys.json, ...   the keys that servers share, see `keys`
 //! kubeconfig       what kubectl needs                       store/             the store's member
+//! etcd.json        instead of store/, see `backend`
 //! agent.json       an agent's certificates                  nodes/NAME/        a node's state
 //! ```
 //!

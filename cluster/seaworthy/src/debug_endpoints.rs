@@ -11,13 +11,13 @@
 use crate::admin::{Areas, json};
 use crate::control::{ComponentView, Components};
 use crate::status;
+use crate::store_handle::StoreHandle;
 use api::Status;
 use apiserver::{BoxFuture, Extension, ExtensionBody, ExtensionRequest, ExtensionResponse};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::sync::Weak;
 use std::time::Duration;
-use store::server::{Local, MemberView};
 use store::types::{Event, EventKind};
 
 /// Path of the history, without the revision.
@@ -28,7 +28,7 @@ const REVISIONS_AT_ONCE: usize = 500;
 
 /// Serves the endpoints in the module's documentation.
 pub(crate) struct DebugEndpoints {
-    pub(crate) store: Local,
+    pub(crate) store: StoreHandle,
     /// The controllers and the scheduler.
     pub(crate) components: Components,
     /// The API server, which owns this.
@@ -103,7 +103,7 @@ struct Known {
     objects: BTreeMap<String, i64>,
 }
 
-#[derive(Serialize)]
+#[derive(Default, Serialize)]
 struct StoreView {
     member: u64,
     term: u64,
@@ -129,7 +129,23 @@ struct ApiView {
 }
 
 impl StoreView {
-    fn of(view: &MemberView) -> Self {
+    fn of(store: &StoreHandle) -> Self {
+        let StoreHandle::Embedded(local) = store else {
+            let tree = store.latest();
+            return Self {
+                member: store.member(),
+                role: "Stateless".to_owned(),
+                applied: tree.revision().unsigned_abs(),
+                format: store.format().number(),
+                revision: tree.revision(),
+                compacted_revision: tree.compacted(),
+                state_hash: format!("{:016x}", tree.hash()),
+                keys: tree.len(),
+                bytes: tree.bytes(),
+                ..Self::default()
+            };
+        };
+        let view = local.view();
         Self {
             member: view.member,
             term: view.term,
@@ -180,8 +196,8 @@ impl DebugEndpoints {
     }
 
     fn history(&self, from: i64) -> Result<History, Status> {
-        let store = StoreView::of(&self.store.view());
-        let mut revisions = self.store.changes(from, REVISIONS_AT_ONCE);
+        let store = StoreView::of(&self.store);
+        let mut revisions = store::watch::changes(&self.store.latest(), from, REVISIONS_AT_ONCE);
         for event in revisions.iter_mut().flat_map(|(_, events)| events) {
             event.kv.value = self.encryption.plaintext(&event.kv)?;
         }
@@ -203,7 +219,7 @@ impl DebugEndpoints {
         };
         let queues = |component: ComponentView| component.queues.into_iter().map(queue).collect();
         ServerView {
-            store: StoreView::of(&self.store.view()),
+            store: StoreView::of(&self.store),
             api: ApiView {
                 connections: api.connections,
                 open_watches: api.open_watches,

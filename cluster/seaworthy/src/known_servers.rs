@@ -7,6 +7,7 @@
 
 use crate::control::ControlConfig;
 use crate::files;
+use crate::store_handle::StoreHandle;
 use apiserver::ServerList;
 use client::{Learned, Servers};
 use rt::disk::Dir;
@@ -17,7 +18,6 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use store::roster::Roster;
-use store::server::Local;
 
 /// File in a node's directory.
 const FILE: &str = "servers.json";
@@ -32,7 +32,7 @@ const READ_EVERY: Duration = Duration::from_millis(100);
 const SAVE_RETRY: Duration = Duration::from_secs(5);
 
 /// Passes the roster on to a server's API server, its controllers and its own clients, at once and whenever it changes.
-pub(crate) fn publish(store: Local, control: &ControlConfig, own: Servers) -> AbortOnDrop<()> {
+pub(crate) fn publish(store: StoreHandle, control: &ControlConfig, own: Servers) -> AbortOnDrop<()> {
     let (list, ports, reload) =
         (control.api.servers.clone(), control.controllers.server_ports.clone(), control.reload.clone());
     let own_ports = ports.get();

@@ -1,12 +1,13 @@
-//! Starts a [`Server`] on a real machine, for both `up` and `server`.
+//! Starts a server on a real machine, for both `up` and `server`.
 //!
 //! ```text
-//! keys ─▶ the store's member ─▶ settings, endpoints, background tasks ─▶ control plane ─▶ kubeconfig, tokens
+//! keys ─▶ the store ─▶ settings, endpoints, background tasks ─▶ control plane ─▶ kubeconfig, tokens
 //! ```
 
 use crate::admin::join::Join;
+use crate::backend::Backend;
 use crate::backup::{Origin, Snapshots, Source};
-use crate::control::ControlConfig;
+use crate::control::{Control, ControlConfig};
 use crate::control_settings::{ControlSettings, MASTERS};
 use crate::credential_files::CredentialFiles;
 use crate::data_dir::{DataDir, Purpose};
@@ -18,14 +19,15 @@ use crate::nodes::Nodes;
 use crate::options::ServerOptions;
 use crate::process_error::ProcessError;
 use crate::renewal;
-use crate::server::{Server, ServerError};
+use crate::server::ServerError;
 use crate::status::StatusEndpoint;
+use crate::store_handle::StoreHandle;
 use crate::up::NoJoining;
 use cloud::aws::Aws;
 use rt::task::AbortOnDrop;
 use rt::time::Timestamp;
 use std::net::{IpAddr, SocketAddr};
-use store::server::{Local, Member, MemberConfig};
+use store::server::{Member, MemberConfig, StopReason};
 use tokio::sync::{Mutex, mpsc};
 
 /// A server that is about to start.
@@ -51,12 +53,12 @@ pub(crate) struct Launch<'a> {
 }
 
 /// A running server with its background tasks. Dropping it stops them at once, like a kill.
-#[derive(Debug)]
 pub(crate) struct Launched {
     tasks: Vec<AbortOnDrop<()>>,
     /// Carries the error of a task that ends the server.
     failures: (mpsc::Sender<ClusterError>, Mutex<mpsc::Receiver<ClusterError>>),
-    pub(crate) server: Server,
+    control: Control,
+    pub(crate) backend: Backend,
     pub(crate) shared: ClusterSecrets,
     // Dropped last, because it holds the lock.
     pub(crate) data: DataDir,
@@ -68,7 +70,7 @@ impl Launch<'_> {
     /// # Errors
     /// Nothing runs if this fails.
     pub(crate) async fn start(self, data: DataDir) -> Result<Launched, ProcessError> {
-        if self.stage == Stage::StoreLost && self.known.others.is_empty() {
+        if self.stage == Stage::StoreLost && self.known.others.is_empty() && self.options.etcd.is_none() {
             return Err(ClusterError::StoreMissing(data.dir.path().to_owned()).into());
         }
         let aws = match &self.options.aws {
@@ -84,12 +86,12 @@ impl Launch<'_> {
             api_server: self.known.own.api.clone(),
         };
 
-        let member = Member::start(self.store_config(&shared, now)?).await.map_err(ServerError::from)?;
-        let (tracker, sole) = self.track(&member, &data).await?;
-        let mut control = self.control_config(&shared, member.local(), &tracker.known(), sole, now)?;
+        let backend = self.backend(&data, &shared, now).await?;
+        let (tracker, sole) = self.track(&backend, &data).await?;
+        let mut control = self.control_config(&shared, backend.store(), &tracker.known(), sole, now)?;
 
         if self.purpose == Purpose::Server {
-            let nodes = Nodes { store: member.local(), authority: shared.authority.clone(), api: control.api.clone() };
+            let nodes = Nodes { store: backend.store(), authority: shared.authority.clone(), api: control.api.clone() };
             control.areas.add("nodes", nodes.clone());
             control.areas.add("join", Join { shared: shared.clone(), nodes });
         } else {
@@ -98,20 +100,20 @@ impl Launch<'_> {
         }
         control.areas.add("members", tracker.clone());
 
-        let keys = Follower::new(shared.clone(), member.local(), credentials.clone());
+        let keys = Follower::new(shared.clone(), backend.store(), credentials.clone());
         control.areas.add("keys", keys.clone());
         let encryption = control.api.encryption.clone();
 
         let mut tasks = vec![rt::task::spawn("certificates", renewal::run(shared.authority.clone())).abort_on_drop()];
-        tasks.extend(aws.as_ref().and_then(|(settings, aws)| settings.equip(aws, &mut control, member.local())));
+        tasks.extend(aws.as_ref().and_then(|(settings, aws)| settings.equip(aws, &mut control, backend.store())));
         let bucket = aws.as_ref().and_then(|(settings, aws)| Some((settings.bucket.as_ref()?, aws)));
         tasks.extend(
-            bucket.map(|(bucket, aws)| bucket.publish(aws, member.local(), shared.clone(), &mut control.areas)),
+            bucket.map(|(bucket, aws)| bucket.publish(aws, backend.store(), shared.clone(), &mut control.areas)),
         );
         let bucket = bucket.map(|(bucket, aws)| aws.bucket(&bucket.name));
 
         let origin = Origin { is_up: self.purpose == Purpose::Up, server: self.known.own, ranges: self.known.ranges };
-        let snapshots = Snapshots::new(Source { store: member.local(), shared: shared.clone(), origin });
+        let snapshots = Snapshots::new(Source { store: backend.store(), shared: shared.clone(), origin });
         tasks.extend(self.options.snapshots.clone().map(|schedule| snapshots.schedule(schedule, bucket)));
         control.areas.add("snapshot", snapshots);
 
@@ -119,32 +121,40 @@ impl Launch<'_> {
         let tls = shared.authority.client("seaworthy-status", Some(MASTERS), now)?;
         control.areas.add("status", StatusEndpoint { tracker: tracker.clone(), areas: control.areas.clone(), tls });
 
-        let server = Server::on(member, Some(control)).await?;
+        // The control plane of a sole server waits for its store.
+        let control = tokio::select! {
+            biased;
+            control = Control::start(control, backend.store()) => control.map_err(ServerError::from)?,
+            error = backend.stopped() => return Err(error),
+        };
         credentials.write(&shared).await?;
         tasks.push(rt::task::supervise("keys", move || keys.clone().run(encryption.clone())));
         let (sender, receiver) = mpsc::channel(1);
-        let mut launched = Launched { tasks, failures: (sender, Mutex::new(receiver)), server, shared, data };
+        let mut launched = Launched { tasks, failures: (sender, Mutex::new(receiver)), control, backend, shared, data };
         launched.guard("roster", tracker.follow());
         Ok(launched)
     }
 
     /// Checks that the store belongs to the directory, and records its roster. Also returns whether the server is the
     /// whole cluster.
-    async fn track(&self, member: &Member, data: &DataDir) -> Result<(Tracker, bool), ProcessError> {
+    async fn track(&self, backend: &Backend, data: &DataDir) -> Result<(Tracker, bool), ProcessError> {
         let (known, closed, problem) = (self.known.clone(), self.closed.clone(), self.problem.clone());
-        let tracker = Tracker::new(member.local(), data.dir.clone(), known, closed, problem);
+        let tracker = Tracker::new(backend.store(), data.dir.clone(), known, closed, problem);
         tracker.update().await?;
         data.dedicate(self.purpose).await?;
         let sole = tokio::select! {
             biased;
-            reason = member.stopped() => return Err(ServerError::from(reason).into()),
+            error = backend.stopped() => return Err(error),
             sole = tracker.is_sole() => sole,
         };
         tracker.update().await?;
         Ok((tracker, sole))
     }
 
-    fn store_config(&self, shared: &ClusterSecrets, now: Timestamp) -> Result<MemberConfig, ProcessError> {
+    async fn backend(&self, data: &DataDir, shared: &ClusterSecrets, now: Timestamp) -> Result<Backend, ProcessError> {
+        if let Some(etcd) = self.options.etcd.clone() {
+            return Backend::on_etcd(etcd, data.dir.clone(), &self.known.own, self.stage, &shared.keyring()).await;
+        }
         let (own, mut store) = (&self.known.own, self.store.clone());
         // The store's clients are the API servers, each in the process of its member.
         store.listen_client = None;
@@ -152,13 +162,13 @@ impl Launch<'_> {
         store.quota_bytes = self.options.quota_bytes.unwrap_or(store.quota_bytes);
         store.peer_tls = shared.authority.peer(&own.name, &[host(&own.peer).to_owned()], now)?;
         store.validate().map_err(|error| ProcessError::Config(error.to_string()))?;
-        Ok(store)
+        Ok(Backend::Embedded(Member::start(store).await.map_err(ServerError::from)?))
     }
 
     fn control_config(
         &self,
         shared: &ClusterSecrets,
-        store: Local,
+        store: StoreHandle,
         known: &KnownCluster,
         sole: bool,
         now: Timestamp,
@@ -208,13 +218,25 @@ impl Launched {
         self.tasks.push(rt::task::spawn(name, guard).abort_on_drop());
     }
 
+    /// Stops gracefully: hands leadership over and gives pending requests a moment to finish.
+    pub(crate) async fn shutdown(&self) -> StopReason {
+        self.control.shutdown().await;
+        self.backend.shutdown().await
+    }
+
     /// Waits until the server cannot continue, and returns the reason. Cancel safe.
     pub(crate) async fn failed(&self) -> ProcessError {
         let mut failures = self.failures.1.lock().await;
         tokio::select! {
             biased;
-            reason = self.server.stopped() => ServerError::from(reason).into(),
+            error = self.backend.stopped() => error,
             Some(error) = failures.recv() => error.into(),
         }
+    }
+}
+
+impl std::fmt::Debug for Launched {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Launched").field("data", &self.data).finish_non_exhaustive()
     }
 }

@@ -17,6 +17,7 @@ mod agent;
 mod agent_keys;
 mod agent_process;
 pub mod aws;
+mod backend;
 pub mod backup;
 pub mod boot;
 mod claim;
@@ -49,6 +50,7 @@ mod runtime;
 mod server;
 mod server_process;
 mod status;
+mod store_handle;
 mod up;
 
 pub use apiserver::{AdmissionPluginError, AdmissionPlugins, Build, OidcConfig, ServiceCidr, ServiceCidrError};
@@ -81,4 +83,5 @@ pub use runtime::{
 pub use server::{Server, ServerConfig, ServerError};
 pub use server_process::{ServerAddress, ServerProcess, ServerProcessConfig};
 pub use status::{ClusterStatus, MemberStatus, ServerStatus};
+pub use store_handle::StoreHandle;
 pub use up::{Up, UpConfig};

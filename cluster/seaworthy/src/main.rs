@@ -14,6 +14,7 @@ mod aws_args;
 mod commands;
 mod config_file;
 mod containers;
+mod etcd_args;
 mod issuer_args;
 mod kv;
 mod logs;

@@ -2,6 +2,7 @@
 
 use crate::audit_args::AuditArgs;
 use crate::config_file::{ServerFile, Setting, Source};
+use crate::etcd_args::EtcdArgs;
 use crate::issuer_args::IssuerArgs;
 use crate::oidc_args::OidcArgs;
 use crate::snapshot_args::ScheduleArgs;
@@ -43,6 +44,8 @@ pub struct OptionArgs {
     pub oidc: OidcArgs,
     #[command(flatten)]
     pub issuer: IssuerArgs,
+    #[command(flatten)]
+    pub etcd: EtcdArgs,
 }
 
 impl OptionArgs {
@@ -67,7 +70,12 @@ impl OptionArgs {
             setting.read(|names| names.split(',').try_for_each(|name| disabled.insert(name.trim())))?;
         }
         let oidc = self.oidc.config(file.take_oidc(), source, &read)?;
+        let etcd = self.etcd.config(file, source, &read)?;
+        if etcd.is_some() && quota.is_some() {
+            return Err("--quota-bytes is for the embedded store; set etcd's --quota-backend-bytes instead".to_owned());
+        }
         Ok(ServerOptions {
+            etcd,
             quota_bytes: quota.map(|setting| setting.read(bytes)).transpose()?,
             max_requests_in_flight: in_flight.map(|setting| setting.read(requests)).transpose()?,
             admission_plugins: plugins.map(|setting| setting.read(str::parse)).transpose()?.unwrap_or_default(),

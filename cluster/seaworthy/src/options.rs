@@ -7,6 +7,8 @@ use apiserver::{AdmissionPlugins, AuditConfig, Build, IssuerConfig, OidcConfig};
 /// Settings of a store's member and its control plane, none of which is required.
 #[derive(Clone, Debug, Default)]
 pub struct ServerOptions {
+    /// The etcd that holds the state instead of an embedded store.
+    pub etcd: Option<etcd::Config>,
     /// Bytes of keys and values above which the store only accepts requests that free space; `None` for its default.
     pub quota_bytes: Option<u64>,
     /// Approximate number of requests that the API server handles at once; `None` for the default.

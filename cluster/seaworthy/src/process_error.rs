@@ -34,6 +34,9 @@ pub enum ProcessError {
     /// The server cannot be part of its cluster.
     #[error(transparent)]
     Cluster(#[from] ClusterError),
+    /// The external etcd cannot be used.
+    #[error(transparent)]
+    Etcd(#[from] etcd::Error),
     /// The cloud cannot be used.
     #[error(transparent)]
     Cloud(#[from] cloud::Error),
@@ -67,6 +70,6 @@ impl ProcessError {
             self,
             Self::Server(ServerError::Store(StartError::Refused(_)) | ServerError::Stopped(StopReason::Refused(_)))
                 | Self::Cluster(ClusterError::ForeignStore(_) | ClusterError::StoreMissing(_))
-        )
+        ) || matches!(self, Self::Etcd(error) if error.is_refusal())
     }
 }

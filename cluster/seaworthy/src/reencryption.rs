@@ -9,18 +9,17 @@
 //!
 //! Each step follows from the store's content, so any server can continue after an interruption.
 
+use crate::store_handle::StoreHandle;
 use api::Status;
-use apiserver::{ENCRYPTION_KEY, Encryption, Store};
+use apiserver::{ENCRYPTION_KEY, Encryption};
 use rt::time::{Instant, sleep};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 use store::mvcc::Tree;
-use store::server::Local;
 use store::{
-    ClientError, Compare, CompareResult, CompareTarget, KeyValue, PutRequest, RefusedKind, Request, RequestOp,
-    TxnRequest,
+    ClientError, Compare, CompareResult, CompareTarget, KeyValue, PutRequest, RefusedKind, RequestOp, TxnRequest,
 };
 
 /// Store key of the [`Purge`].
@@ -61,7 +60,7 @@ struct Purge {
 ///
 /// # Errors
 /// The store is unavailable or full, or a Secret cannot be decrypted. The steps taken so far are kept.
-pub(crate) async fn advance(store: &Local, encryption: &Encryption) -> Result<Progress, Status> {
+pub(crate) async fn advance(store: &StoreHandle, encryption: &Encryption) -> Result<Progress, Status> {
     let deadline = Instant::now() + TURN;
     loop {
         let tree = store.tree().await.map_err(failed)?;
@@ -91,7 +90,12 @@ pub(crate) async fn advance(store: &Local, encryption: &Encryption) -> Result<Pr
 }
 
 /// Rewrites Secrets concurrently. One that does not fit into the quota is left for the next pass.
-async fn rewrite(store: &Local, encryption: &Encryption, tree: &Tree, secrets: &[KeyValue]) -> Result<(), Status> {
+async fn rewrite(
+    store: &StoreHandle,
+    encryption: &Encryption,
+    tree: &Tree,
+    secrets: &[KeyValue],
+) -> Result<(), Status> {
     let mut writes = Vec::new();
     for secret in secrets {
         writes.push(
@@ -107,8 +111,8 @@ async fn rewrite(store: &Local, encryption: &Encryption, tree: &Tree, secrets: &
     }
     match no_space {
         // The replaced values count until they are compacted.
-        Some(_) if store.latest().compacted() < store.revision() => {
-            store.compact(store.revision()).await.map_err(failed)
+        Some(_) if store.latest().compacted() < store.latest().revision() => {
+            store.compact(store.latest().revision()).await.map_err(failed)
         }
         Some(error) => Err(failed(error)),
         None => Ok(()),
@@ -116,7 +120,7 @@ async fn rewrite(store: &Local, encryption: &Encryption, tree: &Tree, secrets: &
 }
 
 /// Purges this member's files whenever a rotation asks for it, for ever.
-pub(crate) async fn purge_on_request(store: Local) {
+pub(crate) async fn purge_on_request(store: StoreHandle) {
     let (mut pause, mut purged) = (POLL, 0);
     loop {
         sleep(pause).await;
@@ -131,20 +135,19 @@ pub(crate) async fn purge_on_request(store: Local) {
 }
 
 /// `purged` is the last rotation for which this process has purged.
-async fn purge_if_asked(store: &Local, purged: &mut i64) -> Result<(), ClientError> {
-    let asked = |tree: &Tree| Purge::read(tree).filter(|purge| !purge.done.contains(&store.view().member));
+async fn purge_if_asked(store: &StoreHandle, purged: &mut i64) -> Result<(), ClientError> {
+    let asked = |tree: &Tree| Purge::read(tree).filter(|purge| !purge.done.contains(&store.member()));
     // The local tree of a restarted member may show a request that it has answered, so a current one decides.
     while asked(&store.latest()).is_some()
         && let Ok(tree) = store.tree().await
         && let Some(mut purge) = asked(&tree)
     {
         if *purged == purge.rotation {
-            purge.done.insert(store.view().member);
+            purge.done.insert(store.member());
             commit(store.clone(), purge.replace(&tree)).await?;
         } else {
             drop(tree);
             store.purge().await?;
-            tracing::info!("removed old versions of Secrets from the store's files");
             *purged = purge.rotation;
         }
     }
@@ -185,8 +188,8 @@ fn revision_of(tree: &Tree, key: &str) -> i64 {
 }
 
 /// Sends a transaction, also over the quota. Callers see in the next tree whether its comparisons held.
-async fn commit(store: Local, txn: TxnRequest) -> Result<(), ClientError> {
-    store.request_from_reserve(Request::Txn(txn)).await.map(drop)
+async fn commit(store: StoreHandle, txn: TxnRequest) -> Result<(), ClientError> {
+    store.txn_from_reserve(txn).await.map(drop)
 }
 
 fn failed(error: impl fmt::Display) -> Status {

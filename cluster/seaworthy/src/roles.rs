@@ -62,6 +62,11 @@ pub fn server_config(
     let services = one(args.service_cidr, file.service_cidr).map(|setting| setting.read(str::parse)).transpose()?;
     let format =
         scalar(args.store_format, file.store_format).map(|setting| setting.read(str::parse::<Format>)).transpose()?;
+    if options.etcd.is_some() && (format.is_some() || options.aws.as_ref().is_some_and(|aws| aws.bucket.is_some())) {
+        return Err(
+            "--store-format and --aws-bucket need the embedded store; leave them out with --etcd-endpoints".to_owned()
+        );
+    }
     let names = Setting::all(args.tls_names, file.tls_name, source);
     Ok(ServerProcessConfig {
         data_dir: data_dir(one(args.data_dir, file.data_dir), given, "server")?,

@@ -1,6 +1,7 @@
 //! A server: a member of the store, and the control plane on it.
 
 use crate::control::{ComponentView, Control, ControlConfig};
+use crate::store_handle::StoreHandle;
 use rt::task::BoxFuture;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -42,16 +43,25 @@ impl Server {
     /// # Errors
     /// Fails if the configuration, the data directory or a port cannot be used.
     pub fn start(config: ServerConfig) -> BoxFuture<'static, Result<Self, ServerError>> {
-        Box::pin(async move { Self::on(Member::start(config.store).await?, config.control).await })
+        Box::pin(Self::on(config, None))
     }
 
-    /// Starts the other roles on a running member.
-    pub(crate) async fn on(store: Member, control: Option<ControlConfig>) -> Result<Self, ServerError> {
-        let control = match control {
+    /// Starts a member, and beside it a control plane on etcd. For trials, in which the members stand in for etcd's.
+    ///
+    /// # Errors
+    /// Those of [`Self::start`].
+    pub fn start_on_etcd(config: ServerConfig, etcd: etcd::EtcdStore) -> BoxFuture<'static, Result<Self, ServerError>> {
+        Box::pin(Self::on(config, Some(StoreHandle::Etcd(etcd))))
+    }
+
+    async fn on(config: ServerConfig, handle: Option<StoreHandle>) -> Result<Self, ServerError> {
+        let store = Member::start(config.store).await?;
+        let handle = handle.unwrap_or_else(|| StoreHandle::Embedded(store.local()));
+        let control = match config.control {
             // The control plane of a sole server waits for its store.
             Some(config) => tokio::select! {
                 biased;
-                control = Control::start(config, &store) => Some(control?),
+                control = Control::start(config, handle) => Some(control?),
                 reason = store.stopped() => return Err(reason.into()),
             },
             None => None,

@@ -1,4 +1,4 @@
-//! A server as a process of its own: one of up to seven.
+//! A server as a process of its own: one of up to seven, or of any number on etcd.
 //!
 //! ```text
 //! s1: authority, tokens, made at its first start ◀─ join, with the token ── s2, s3
@@ -123,6 +123,7 @@ impl ServerProcess {
 
             let data = DataDir::open(&config.data_dir, Purpose::Server).await?;
             let stage = Stage::enter(&data.dir, !config.join.is_empty()).await?;
+            crate::backend::check_kind(&config.data_dir, stage, config.options.etcd.is_some()).await?;
             let bootstrap = Bootstrap { config: &config, own: &own, dir: &data.dir, stage };
             let Bootstrapped { list, known, problem } = bootstrap.run(last).await?;
             problem.iter().for_each(|problem| tracing::warn!("{problem}"));
@@ -145,7 +146,7 @@ impl ServerProcess {
             let mut launched = launch.start(data).await?;
             let tls = launched.shared.authority.client("seaworthy-probe", None, Timestamp::now())?;
             let is_unconfirmed = stage.is_provisional() && config.token.is_none();
-            launched.guard("strangers", strangers::watch(others, tls, launched.server.store().local(), is_unconfirmed));
+            launched.guard("strangers", strangers::watch(others, tls, launched.backend.store(), is_unconfirmed));
 
             let tokens = [Role::Server, Role::Agent].map(|role| format!("{}/{}", config.data_dir, token_file(role)));
             Ok(Self { launched, kubeconfig, tokens })
@@ -170,7 +171,7 @@ impl ServerProcess {
     /// Stops gracefully: hands leadership over and gives pending requests a moment to finish. Everything is durable
     /// when this returns.
     pub async fn shutdown(&self) -> StopReason {
-        self.launched.server.shutdown().await
+        self.launched.shutdown().await
     }
 }
 
@@ -187,7 +188,7 @@ async fn store_config(
     store.format = config.store_format;
     let listen = config.listen_peer.as_ref().unwrap_or(&own.peer);
     // Single servers of older releases never listened there, so several on one machine may have the same address.
-    let error = if list.len() == 1 { free_address(listen).await.err() } else { None };
+    let error = if list.len() == 1 && config.options.etcd.is_none() { free_address(listen).await.err() } else { None };
     let closed = error.map(|error| format!("{} takes no further servers, because it {error}", own.name));
     closed.iter().for_each(|why| tracing::warn!("{why}"));
     store.listen_peer = closed.is_none().then(|| listen.clone());

@@ -115,6 +115,8 @@ impl Up {
             // Begins with a check that changes nothing: a port in use must not leave a directory behind.
             let listen = free_address(&config.listen).await?;
             let data = DataDir::open(&config.data_dir, Purpose::Up).await?;
+            let stage = Stage::enter(&data.dir, false).await?;
+            crate::backend::check_kind(&config.data_dir, stage, config.options.etcd.is_some()).await?;
             let address = reached_at(listen);
             let api_server = address.to_string();
             let kubeconfig = config.kubeconfig.clone().unwrap_or_else(|| format!("{}/kubeconfig", config.data_dir));
@@ -125,7 +127,7 @@ impl Up {
             let launch = Launch {
                 purpose: Purpose::Up,
                 known: KnownCluster::new(own, Vec::new(), ranges, KnownCluster::read(&config.data_dir).await?),
-                stage: Stage::enter(&data.dir, false).await?,
+                stage,
                 closed: None,
                 problem: None,
                 store: store_config(&data),
@@ -200,7 +202,7 @@ impl Up {
             for agent in self.agents {
                 agent.shutdown().await;
             }
-            self.launched.server.shutdown().await
+            self.launched.shutdown().await
         })
     }
 }

@@ -7,11 +7,11 @@ use faults::WriteFailure;
 use rt::lock;
 use rt::random::Random;
 use rt::watch;
+use seaworthy::StoreHandle;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use store::mvcc::Tree;
-use store::server::Local;
 use store::{ClientError, RefusedKind, TxnRequest, TxnResponse};
 
 /// Longest delay of a slow or late write: less than users wait for a request of unknown outcome before they clean up.
@@ -41,7 +41,7 @@ impl ViewFault {
     }
 
     /// Returns the view of a new process.
-    pub(crate) fn over(&self, local: Local) -> Arc<dyn Store> {
+    pub(crate) fn over(&self, local: StoreHandle) -> Arc<dyn Store> {
         let random = Mutex::new(rt::random::stream("failing writes"));
         Arc::new(View { local, fault: self.clone(), kept: Mutex::default(), random })
     }
@@ -52,7 +52,7 @@ impl ViewFault {
 }
 
 struct View {
-    local: Local,
+    local: StoreHandle,
     fault: ViewFault,
     /// The tree that is shown while the view stands still.
     kept: Mutex<Option<Tree>>,
@@ -60,22 +60,22 @@ struct View {
 }
 
 /// [`Store::txn`] or [`Store::txn_from_reserve`].
-type Commit = for<'a> fn(&'a Local, TxnRequest) -> BoxFuture<'a, Result<TxnResponse, ClientError>>;
+type Commit = for<'a> fn(&'a dyn Store, TxnRequest) -> BoxFuture<'a, Result<TxnResponse, ClientError>>;
 
 impl View {
     fn write(&self, txn: TxnRequest, commit: Commit) -> BoxFuture<'_, Result<TxnResponse, ClientError>> {
         let failure = self.fault.writes.draw(&txn, &mut lock(&self.random));
-        let Some(failure) = failure else { return commit(&self.local, txn) };
+        let Some(failure) = failure else { return commit(&*self.local, txn) };
         let (local, delay) = (self.local.clone(), lock(&self.random).jitter(LONGEST_DELAY));
         let delayed = move |txn| async move {
             rt::time::sleep(delay).await;
-            commit(&local, txn).await
+            commit(&*local, txn).await
         };
         Box::pin(async move {
             match failure {
                 WriteFailure::Refused => return Err(ClientError::Refused(RefusedKind::NoSpace)),
                 WriteFailure::Lost => {}
-                WriteFailure::Unanswered => drop(commit(&self.local, txn).await?),
+                WriteFailure::Unanswered => drop(commit(&*self.local, txn).await?),
                 WriteFailure::Slow => return delayed(txn).await,
                 WriteFailure::Late => drop(rt::task::spawn("late-write", delayed(txn))),
             }
@@ -86,11 +86,11 @@ impl View {
 
 impl Store for View {
     fn txn(&self, txn: TxnRequest) -> BoxFuture<'_, Result<TxnResponse, ClientError>> {
-        self.write(txn, Store::txn)
+        self.write(txn, |store, txn| store.txn(txn))
     }
 
     fn txn_from_reserve(&self, txn: TxnRequest) -> BoxFuture<'_, Result<TxnResponse, ClientError>> {
-        self.write(txn, Store::txn_from_reserve)
+        self.write(txn, |store, txn| store.txn_from_reserve(txn))
     }
 
     fn quota_bytes(&self) -> u64 {
@@ -99,7 +99,7 @@ impl Store for View {
 
     fn tree(&self) -> BoxFuture<'_, Result<Tree, ClientError>> {
         let failure = self.fault.writes.draw_for_read(&mut lock(&self.random));
-        let Some(failure) = failure else { return Store::tree(&self.local) };
+        let Some(failure) = failure else { return self.local.tree() };
         let delay = lock(&self.random).jitter(LONGEST_DELAY);
         Box::pin(async move {
             match failure {
@@ -107,7 +107,7 @@ impl Store for View {
                     Err(ClientError::Unavailable("the store did not answer".to_owned()))
                 }
                 WriteFailure::Slow | WriteFailure::Late => {
-                    let tree = Store::tree(&self.local).await;
+                    let tree = self.local.tree().await;
                     rt::time::sleep(delay).await;
                     tree
                 }
@@ -132,7 +132,7 @@ impl Store for View {
     fn newer(&self, seen: i64) -> BoxFuture<'_, Result<(), ClientError>> {
         Box::pin(async move {
             loop {
-                Store::newer(&self.local, seen).await?;
+                self.local.newer(seen).await?;
                 if !self.fault.is_still() {
                     return Ok(());
                 }
@@ -160,10 +160,10 @@ impl Store for View {
     }
 
     fn lease(&self, ttl_seconds: i64) -> BoxFuture<'_, Result<i64, ClientError>> {
-        Store::lease(&self.local, ttl_seconds)
+        self.local.lease(ttl_seconds)
     }
 
     fn compact(&self, revision: i64) -> BoxFuture<'_, Result<(), ClientError>> {
-        Store::compact(&self.local, revision)
+        self.local.compact(revision)
     }
 }

@@ -2,7 +2,7 @@
 
 mod messages;
 
-use crate::connection::{Connection, Dialer, MemberStatus, Progress, Update, Watch};
+use crate::connection::{Connection, Dialer, MemberStatus, OpenWatch, Progress, Update, Watch};
 use crate::error::{FULL, unavailable};
 use bytes::Bytes;
 use grpc::{CallError, Channel, ChannelOptions, Responses, code};
@@ -87,7 +87,7 @@ impl Connection for Channel {
         &self,
         (key, range_end): (Bytes, Bytes),
         start_revision: i64,
-    ) -> BoxFuture<'_, Result<(Box<dyn Watch>, Progress), ClientError>> {
+    ) -> BoxFuture<'_, Result<OpenWatch, ClientError>> {
         Box::pin(async move {
             let (mut requests, responses) = self.stream("etcdserverpb.Watch/Watch").await.map_err(classify)?;
             let create = Some(WatchCreateRequest { key, range_end, start_revision });

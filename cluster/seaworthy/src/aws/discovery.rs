@@ -1,11 +1,11 @@
 //! Publishes the two documents by which STS verifies the tokens of service accounts.
 
+use crate::store_handle::StoreHandle;
 use client::Backoff;
 use cloud::aws::Bucket;
 use rt::time::{Instant, sleep};
 use serde_json::{Value, json};
 use std::time::Duration;
-use store::server::Local;
 
 const CONFIGURATION: &str = ".well-known/openid-configuration";
 const KEYS: &str = "openid/v1/jwks";
@@ -17,12 +17,12 @@ const POLL: Duration = Duration::from_secs(1);
 const REFRESH: Duration = Duration::from_secs(300);
 
 /// Keeps the bucket current while this server leads the store. A server that is cut off may have retired keys.
-pub(super) async fn run(bucket: Bucket, api: apiserver::Config, store: Local) {
+pub(super) async fn run(bucket: Bucket, api: apiserver::Config, store: StoreHandle) {
     let (mut backoff, mut random) = (Backoff::new(POLL, REFRESH), rt::random::stream("aws-discovery"));
     let mut published: Option<(Vec<Value>, Instant)> = None;
     loop {
         sleep(POLL).await;
-        let leads = store.has_leader() && store.view().leader == store.view().member;
+        let leads = store.leads();
         let Some(keys) = apiserver::public_keys(&api).ok().filter(|_| leads) else { continue };
         if published.as_ref().is_some_and(|(last, at)| *last == keys && at.elapsed() < REFRESH) {
             continue;

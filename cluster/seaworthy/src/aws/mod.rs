@@ -13,11 +13,11 @@ pub use node::NodeSettings;
 
 use crate::boot::BucketSettings;
 use crate::control::{Access, ControlConfig};
+use crate::store_handle::StoreHandle;
 use cloud::aws::{Aws, Config};
 use instances::InstanceAuthenticator;
 use rt::task::AbortOnDrop;
 use std::sync::Arc;
-use store::server::Local;
 
 /// The settings of a server on AWS.
 #[derive(Clone, Debug)]
@@ -38,7 +38,7 @@ impl ServerSettings {
     }
 
     /// Adds AWS to a control plane's configuration, and starts to publish the discovery documents if that is wanted.
-    pub(crate) fn equip(&self, aws: &Aws, control: &mut ControlConfig, store: Local) -> Option<AbortOnDrop<()>> {
+    pub(crate) fn equip(&self, aws: &Aws, control: &mut ControlConfig, store: StoreHandle) -> Option<AbortOnDrop<()>> {
         let (Access::Shown { authenticator, .. } | Access::Vouched(authenticator)) = &mut control.access;
         *authenticator = Arc::new(InstanceAuthenticator::new(authenticator.clone(), aws, &self.node_roles));
         control.cloud = Some(cloudcontrol::Config::new(Arc::new(aws.clone())));

@@ -49,7 +49,7 @@ pub(crate) async fn restore_from_bucket(
     let key = format!("{SNAPSHOT_TOKENS}{}", verify(&path, &[]).await?.header.token_fingerprint);
     let token = bucket.get(&key).await?.and_then(|text| String::from_utf8_lossy(&text).parse().ok());
     let missing = || BackupError::Refused(format!("the bucket lacks the server token of {name}; upload it as {key}"));
-    restore_as(Some(server), &path, &[token.ok_or_else(missing)?], data_dir, None).await?;
+    restore_as(Some(server), &path, &[token.ok_or_else(missing)?], data_dir, None, None).await?;
     rt::fs::remove_file(&path).await.map_err(at(&path))
 }
 

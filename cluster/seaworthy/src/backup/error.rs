@@ -39,6 +39,9 @@ pub enum BackupError {
     /// The list of known servers cannot be read or written.
     #[error(transparent)]
     Servers(#[from] ProcessError),
+    /// The external etcd cannot be read or written.
+    #[error(transparent)]
+    Etcd(#[from] etcd::Error),
     /// The store cannot be read or written.
     #[error(transparent)]
     Store(#[from] store::server::StartError),

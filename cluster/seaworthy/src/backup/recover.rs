@@ -107,7 +107,7 @@ impl Recovery {
                 dir.rename(STORE, &aside).await.map_err(io)?;
             }
             dir.sync().await.map_err(io)?;
-            let cluster = successor::create(&dir, known, survivor.state, &survivor.roster).await?;
+            let cluster = successor::create(&dir, known, survivor.state, &survivor.roster, None).await?;
             successor::finish(&dir).await?;
             Ok(cluster)
         })
@@ -118,6 +118,11 @@ impl Recovery {
 async fn lock(data_dir: &str) -> Result<DirLock, BackupError> {
     let names = names_in(data_dir).await?;
     let has = |wanted| names.iter().any(|name| name == wanted);
+    if has(crate::backend::IDENTITY_FILE) {
+        return Err(BackupError::Refused(format!(
+            "{data_dir} belongs to a cluster in etcd, whose servers need no majority; repair etcd, or restore a snapshot"
+        )));
+    }
     if !(has(UNFINISHED) || (has(VERSION) && has(STORE))) {
         return Err(BackupError::Refused(format!(
             "{data_dir} holds no server's store; set --data-dir to that of a surviving server, or restore a snapshot"

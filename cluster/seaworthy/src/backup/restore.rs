@@ -30,7 +30,7 @@ pub struct Restored {
 }
 
 /// Restores the snapshot at `path` into a data directory that is new, empty, or left by an interrupted restore. The encryption
-/// keys go to `key_file`, if there is one. `tokens` must not be empty.
+/// keys go to `key_file` and the state to `etcd`, if they are given. `tokens` must not be empty.
 ///
 /// # Errors
 /// Fails without writing anything if the snapshot, the token or the directory is unsuitable. After any other error, the call
@@ -40,8 +40,9 @@ pub fn restore<'a>(
     tokens: &'a [JoinToken],
     data_dir: &'a str,
     key_file: Option<&'a str>,
+    etcd: Option<&'a etcd::Config>,
 ) -> BoxFuture<'a, Result<Restored, BackupError>> {
-    Box::pin(restore_as(None, path, tokens, data_dir, key_file))
+    Box::pin(restore_as(None, path, tokens, data_dir, key_file, etcd))
 }
 
 /// Restores like [`restore`]. The directory belongs to `server`, by default to the one that took the snapshot.
@@ -51,6 +52,7 @@ pub(super) async fn restore_as(
     tokens: &[JoinToken],
     data_dir: &str,
     key_file: Option<&str>,
+    etcd: Option<&etcd::Config>,
 ) -> Result<Restored, BackupError> {
     assert!(!tokens.is_empty(), "a restore needs a token");
     require_unused(data_dir).await?;
@@ -67,7 +69,9 @@ pub(super) async fn restore_as(
     keyring.write(&dir, key_file.map(file::absolute).transpose()?.as_deref()).await?;
     let (is_up, ranges) = (origin.is_up, origin.ranges);
     let known = KnownCluster::new(server.cloned().unwrap_or(origin.server), Vec::new(), ranges, None);
-    let cluster = successor::create(&dir, known, state, &Roster { family, generation, ..Roster::default() }).await?;
+    let former = Roster { family, generation, ..Roster::default() };
+    let etcd = etcd.map(|etcd| (etcd, snapshot.authority.as_str()));
+    let cluster = successor::create(&dir, known, state, &former, etcd).await?;
     // Written last, so that versions which do not know the marker refuse the directory too.
     let purpose = if is_up { Purpose::Up } else { Purpose::Server };
     files::replace(&dir, VERSION, purpose.format()).await.map_err(at(data_dir))?;

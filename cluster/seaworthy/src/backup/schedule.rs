@@ -130,15 +130,8 @@ impl Schedule {
 
     async fn take(&self, source: &Source, stem: &str) -> Result<Last, BackupError> {
         let capture = source.capture().await?;
-        let mut file = NewFile::create(&self.dir, &file_name(stem, &capture.header), stem).await?;
-        let writing = async {
-            for chunk in capture.chunks() {
-                file.append(chunk).await?;
-            }
-            Ok(())
-        }
-        .await;
-        let saved = file.finish(writing, std::slice::from_ref(&capture.token)).await?;
+        let file = NewFile::create(&self.dir, &file_name(stem, &capture.header), stem).await?;
+        let saved = capture.write(file).await?;
         tracing::info!(file = saved.file, bytes = saved.bytes, "saved and verified a snapshot");
         Ok(Last { snapshot: saved, token: capture.token, is_settled: false })
     }

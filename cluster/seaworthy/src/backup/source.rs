@@ -3,18 +3,20 @@
 //! The payload is one line of JSON with the [`Preamble`], followed by the state in the store's own encoding.
 
 use super::BackupError;
+use super::file::{NewFile, Verified};
 use super::format::{self, FormatError, Header};
 use crate::admin::LastSnapshot;
 use crate::identity::{self, IdentityError};
 use crate::join::{JoinToken, Role};
 use crate::keys::{ClusterSecrets, Keyring};
 use crate::membership::{Named, Ranges};
+use crate::store_handle::StoreHandle;
 use bytes::Bytes;
 use client::clock::wall;
 use serde::{Deserialize, Serialize};
-use store::server::Local;
+use store::roster::Roster;
 use store::state::{Pinned, StateMachine};
-use store::{ClientError, PutRequest, Request};
+use store::{ClientError, PutRequest, RequestOp, TxnRequest};
 
 /// Key of the [`LastSnapshot`] in the store, where it outlives the server that took it.
 pub(super) const LAST_SNAPSHOT: &[u8] = b"/seaworthy/last-snapshot";
@@ -25,7 +27,7 @@ const ATTEMPTS: usize = 8;
 /// A running server of which snapshots are taken.
 #[derive(Clone)]
 pub(crate) struct Source {
-    pub(crate) store: Local,
+    pub(crate) store: StoreHandle,
     pub(crate) shared: ClusterSecrets,
     pub(crate) origin: Origin,
 }
@@ -63,23 +65,7 @@ impl Source {
     pub(super) async fn capture(&self) -> Result<Capture, BackupError> {
         let unix_seconds = wall().as_second();
         let (keyring, state) = self.pin().await?;
-        let token = keyring.token(Role::Server).map_err(IdentityError::from)?;
-        let roster = self.store.roster();
-        let header = Header {
-            cluster_id: self.cluster_id(),
-            server: self.origin.server.name.clone(),
-            unix_seconds,
-            revision: state.revision(),
-            keys: state.tree().len(),
-            store_bytes: state.tree().bytes(),
-            store_format: state.formats().agreed().number(),
-            authority: token.hash.clone(),
-            token_fingerprint: format::fingerprint(&token),
-            salt: identity::secret(),
-        };
-        let preamble =
-            Preamble { origin: self.origin.clone(), keyring, family: roster.family, generation: roster.generation };
-        Ok(Capture { header, token, preamble, state })
+        Capture::new(self.origin.clone(), keyring, &self.store.roster(), state, unix_seconds)
     }
 
     /// A key is used only after all servers have it, and dropped only when no data needs it. So a keyring that is the same
@@ -103,7 +89,8 @@ impl Source {
     pub(super) async fn record(&self, snapshot: &LastSnapshot) -> Result<(), ClientError> {
         let value = serde_json::to_vec(snapshot).expect("a record is plain data").into();
         let put = PutRequest { key: LAST_SNAPSHOT.into(), value, lease: 0, prev_kv: false };
-        self.store.request_from_reserve(Request::Put(put)).await.map(drop)
+        let txn = TxnRequest { success: vec![RequestOp::Put(put)], ..TxnRequest::default() };
+        self.store.txn_from_reserve(txn).await.map(drop)
     }
 
     pub(super) fn last_recorded(&self) -> Option<LastSnapshot> {
@@ -112,6 +99,42 @@ impl Source {
 }
 
 impl Capture {
+    pub(super) fn new(
+        origin: Origin,
+        keyring: Keyring,
+        roster: &Roster,
+        state: Pinned,
+        unix_seconds: i64,
+    ) -> Result<Self, BackupError> {
+        let token = keyring.token(Role::Server).map_err(IdentityError::from)?;
+        let header = Header {
+            cluster_id: format!("{:016x}", roster.cluster),
+            server: origin.server.name.clone(),
+            unix_seconds,
+            revision: state.revision(),
+            keys: state.tree().len(),
+            store_bytes: state.tree().bytes(),
+            store_format: state.formats().agreed().number(),
+            authority: token.hash.clone(),
+            token_fingerprint: format::fingerprint(&token),
+            salt: identity::secret(),
+        };
+        let preamble = Preamble { origin, keyring, family: roster.family, generation: roster.generation };
+        Ok(Self { header, token, preamble, state })
+    }
+
+    /// Writes the snapshot to a file, and verifies it.
+    pub(super) async fn write(&self, mut file: NewFile) -> Result<Verified, BackupError> {
+        let writing = async {
+            for chunk in self.chunks() {
+                file.append(chunk).await?;
+            }
+            Ok(())
+        }
+        .await;
+        file.finish(writing, std::slice::from_ref(&self.token)).await
+    }
+
     /// Returns the bytes of the snapshot. Other tasks keep running while a chunk is computed.
     pub(super) fn chunks(&self) -> Box<dyn Iterator<Item = Bytes> + Send + '_> {
         let line = serde_json::to_string(&self.preamble).expect("keys are plain data") + "\n";

@@ -9,15 +9,17 @@
 use super::error::{BackupError, at};
 use super::file::{absolute, names_in, path_in};
 use super::source::LAST_SNAPSHOT;
+use crate::backend;
 use crate::data_dir::UNFINISHED;
 use crate::membership::KnownCluster;
 use bytes::Bytes;
 use client::clock::wall;
 use rt::disk::Dir;
+use rt::time::Timestamp;
 use std::io::ErrorKind;
 use store::DeleteRangeRequest;
 use store::command::{Action, Command};
-use store::roster::Roster;
+use store::roster::{Roster, random_id};
 use store::state::StateMachine;
 
 /// Name of the store's directory in a data directory.
@@ -37,12 +39,14 @@ pub struct Successor {
     pub revision: i64,
 }
 
-/// Creates the store of the only server of a new cluster. The directory must be locked and marked as unfinished.
+/// Creates the store of the only server of a new cluster. The directory must be locked and marked as unfinished. With
+/// `etcd`, the state goes there, for servers whose certificate authority has the given hash.
 pub(super) async fn create(
     dir: &Dir,
     known: KnownCluster,
     mut state: StateMachine,
     former: &Roster,
+    etcd: Option<(&etcd::Config, &str)>,
 ) -> Result<Successor, BackupError> {
     let store = path_in(dir, STORE);
     match rt::fs::remove_dir_all(&absolute(&store)?).await {
@@ -54,11 +58,24 @@ pub(super) async fn create(
     delete(&mut state, apiserver::api_server_keys());
     delete(&mut state, (LAST_SNAPSHOT.into(), Bytes::new()));
     let revision = first_revision(state.revision(), wall().as_microsecond());
-    let margin = revision - state.revision();
-    let roster = store::restore::create(&store, (&known.own).into(), state, former, margin).await?;
+    let interrupted = backend::read_identity(dir.path()).await?;
+    let (cluster_id, revision) = if let Some((etcd, authority)) = etcd {
+        // The ID lets a repeated command tell its own keys from those of another cluster.
+        let identity = interrupted.unwrap_or_else(|| etcd::Identity { cluster: random_id(), ..Default::default() });
+        backend::write_identity(dir.clone(), identity).await.map_err(at(dir.path()))?;
+        let (family, generation) = (former.family, former.next_generation(Timestamp::now()));
+        let roster = Roster { cluster: identity.cluster, family, generation, next_id: 1, ..Roster::default() };
+        (identity.cluster, etcd::restore(etcd, &state, roster, authority.to_owned(), revision).await?)
+    } else {
+        if interrupted.is_some() {
+            dir.remove(backend::IDENTITY_FILE).await.map_err(at(dir.path()))?;
+        }
+        let margin = revision - state.revision();
+        (store::restore::create(&store, (&known.own).into(), state, former, margin).await?.cluster, revision)
+    };
     // A server that knows no others takes the Leases of controllers and scheduler at once.
     KnownCluster::new(known.own, Vec::new(), known.ranges, None).write(dir).await?;
-    Ok(Successor { cluster_id: roster.cluster, former_revision, revision })
+    Ok(Successor { cluster_id, former_revision, revision })
 }
 
 /// Returns a revision above any that clients have seen.

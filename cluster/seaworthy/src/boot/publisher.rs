@@ -7,6 +7,7 @@ use crate::admin::{self, Area, Areas, Report};
 use crate::join::Role;
 use crate::keys::{ClusterSecrets, Keyring};
 use crate::kubeconfig::{self, KubeconfigCredentials};
+use crate::store_handle::StoreHandle;
 use api::Status;
 use apiserver::{ExtensionRequest, ExtensionResponse};
 use cloud::aws::{Aws, Bucket};
@@ -14,7 +15,6 @@ use rt::Live;
 use rt::task::{AbortOnDrop, BoxFuture};
 use rt::time::{sleep, timeout};
 use std::time::Duration;
-use store::server::Local;
 
 /// Interval between checks for a quorum or for new keys.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -34,7 +34,7 @@ impl BucketSettings {
     pub(crate) fn publish(
         &self,
         aws: &Aws,
-        store: Local,
+        store: StoreHandle,
         shared: ClusterSecrets,
         areas: &mut Areas,
     ) -> AbortOnDrop<()> {
@@ -50,7 +50,7 @@ impl BucketSettings {
 struct Publisher {
     bucket: Bucket,
     api_address: String,
-    store: Local,
+    store: StoreHandle,
     shared: ClusterSecrets,
     failure: Live<Option<String>>,
 }

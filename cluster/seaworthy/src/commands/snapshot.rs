@@ -3,6 +3,7 @@
 use super::output::{OutputArgs, size};
 use super::{ClusterArgs, Failure};
 use crate::config_file::{ServerFile, Setting};
+use crate::etcd_args::EtcdArgs;
 use crate::roles::TOKEN_VARIABLE;
 use crate::{given, read, say};
 use clap::{Args, Subcommand};
@@ -27,13 +28,8 @@ pub struct SnapshotArgs {
 
 #[derive(Debug, Subcommand)]
 enum SnapshotCommand {
-    /// Save a snapshot of a running cluster.
-    Save {
-        /// File to create; it must not exist.
-        file: String,
-        #[command(flatten)]
-        cluster: ClusterArgs,
-    },
+    /// Save a snapshot of a cluster.
+    Save(SaveArgs),
     /// Describe a snapshot and check it for damage; with a token, also check that it decrypts.
     Status {
         #[command(flatten)]
@@ -43,6 +39,19 @@ enum SnapshotCommand {
     },
     /// Create the data directory of a new cluster from a snapshot. Run this for one server; the others join it.
     Restore(RestoreArgs),
+}
+
+#[derive(Debug, Args)]
+struct SaveArgs {
+    /// File to create; it must not exist.
+    file: String,
+    /// Read the data directory of a stopped server, and its etcd if it has one, instead of asking a running server.
+    #[arg(long, conflicts_with = "kubeconfig")]
+    offline: bool,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+    #[command(flatten)]
+    etcd: EtcdArgs,
 }
 
 #[derive(Debug, Args)]
@@ -64,16 +73,18 @@ struct RestoreArgs {
     /// File to which the keys that encrypt Secrets are added. [default: encryption-keys in the data directory]
     #[arg(long, value_name = "FILE")]
     encryption_key_file: Option<String>,
-    /// Configuration file of a server, to take data-dir, token-file and encryption-key-file from.
+    /// Configuration file of a server, to take data-dir, token-file, encryption-key-file and etcd from.
     #[arg(long, value_name = "FILE")]
     config: Option<String>,
+    #[command(flatten)]
+    etcd: EtcdArgs,
 }
 
 /// Runs a subcommand.
 pub async fn run(args: SnapshotArgs) -> Result<(), Failure> {
     match args.command {
-        SnapshotCommand::Save { file, cluster } => {
-            let saved = describe(&backup::save(&cluster.connect().await?, &file).await?);
+        SnapshotCommand::Save(args) => {
+            let saved = describe(&save(args).await?);
             Ok(say(&format!(
                 "{saved}\n\nA restore needs this file and the present server token, which is the file server-token in a \
                  server's data directory.\nCopy both off the servers, and keep them apart."
@@ -87,9 +98,20 @@ pub async fn run(args: SnapshotArgs) -> Result<(), Failure> {
     }
 }
 
+async fn save(args: SaveArgs) -> Result<Verified, Failure> {
+    if !args.offline {
+        return Ok(backup::save(&args.cluster.connect().await?, &args.file).await?);
+    }
+    let source = given(args.cluster.config.as_deref()).map_err(Failure::Usage)?.source;
+    let etcd =
+        source.parse().and_then(|mut file| args.etcd.config(&mut file, &source, read)).map_err(Failure::Usage)?;
+    Ok(backup::save_offline(&args.cluster.data_dir().await?, etcd.as_ref(), &args.file).await?)
+}
+
 async fn restore(args: RestoreArgs) -> Result<(), Failure> {
     let given = given(args.config.as_deref()).map_err(Failure::Usage)?;
-    let file: ServerFile = given.source.parse().map_err(Failure::Usage)?;
+    let mut file: ServerFile = given.source.parse().map_err(Failure::Usage)?;
+    let etcd = args.etcd.config(&mut file, &given.source, read).map_err(Failure::Usage)?;
     let value = |flag, file| Setting::of(flag, file, &given.source).map(|setting| setting.value);
     let data_dir = value(args.data_dir, file.data_dir)
         .ok_or_else(|| Failure::Usage("name the data directory to create with --data-dir".to_owned()))?;
@@ -102,8 +124,8 @@ async fn restore(args: RestoreArgs) -> Result<(), Failure> {
     }
     let key_file = value(args.encryption_key_file, file.encryption_key_file);
     let Restored { snapshot, cluster, is_up, pods, services } =
-        backup::restore(&args.snapshot.file, &tokens, &data_dir, key_file.as_deref()).await?;
-    let steps = if is_up {
+        backup::restore(&args.snapshot.file, &tokens, &data_dir, key_file.as_deref(), etcd.as_ref()).await?;
+    let mut steps = if is_up {
         let runtime = if pods.is_hollow() { "" } else { " --runtime containerd" };
         format!(
             "Next, start the cluster, with any other flags that it had:
@@ -112,6 +134,9 @@ async fn restore(args: RestoreArgs) -> Result<(), Failure> {
     } else {
         next_steps(&data_dir, &format!(" --name {} --address HOST", snapshot.server), "HOST:6443")
     };
+    if etcd.is_some() {
+        steps.push_str("\nGive every server the same --etcd flags as this command.");
+    }
     Ok(say(&format!(
         "Restored the snapshot that cluster {} took at {} into {data_dir}.
 {}

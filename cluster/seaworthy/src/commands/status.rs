@@ -4,7 +4,7 @@ use super::output::{OutputArgs, size, table};
 use super::{ClusterArgs, Failure};
 use clap::Args;
 use seaworthy::{ClusterStatus, MemberStatus, ServerStatus};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 const EXAMPLES: &str = "\
 One running server is enough. Exits with status 0 if all is well, 1 if something needs attention or no server answers, and 2
@@ -42,9 +42,15 @@ fn text(status: &ClusterStatus) -> String {
         format!("{}, revision {}, {} {}", time(last.unix_seconds), last.revision, size(last.bytes), last.file)
     });
     let format = servers().map(|server| server.store_format).max().unwrap_or(0);
+    let etcd: BTreeSet<&str> = servers().filter_map(|server| server.etcd.as_deref()).collect();
+    let store = if etcd.is_empty() {
+        format!("Leader:         {}", status.leader.as_deref().unwrap_or("none"))
+    } else {
+        format!("etcd:           {}", Vec::from_iter(etcd).join(", "))
+    };
     let mut lines = vec![
         format!("Cluster:        {}, store format {format}", status.cluster_id),
-        format!("Leader:         {}", status.leader.as_deref().unwrap_or("none")),
+        store,
         format!("Last snapshot:  {}", snapshot.trim_end()),
         format!("Certificates:   {}\n", ends.join(", ")),
         table(["ID", "NAME", "ROLE", "API", "STATUS", "APPLIED", "LAG", "SPACE"], status.members.iter().map(row)),
@@ -67,7 +73,10 @@ fn row(MemberStatus { member, lag, status }: &MemberStatus) -> [String; 8] {
         state.to_owned(),
         cell(|server| server.applied.to_string()),
         lag.map_or("-".to_owned(), |lag| lag.to_string()),
-        cell(|server| format!("{} of {}", size(server.bytes), size(server.quota_bytes))),
+        cell(|server| match server.quota_bytes {
+            0 => size(server.bytes),
+            quota => format!("{} of {}", size(server.bytes), size(quota)),
+        }),
     ]
 }
 

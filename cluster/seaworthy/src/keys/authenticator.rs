@@ -7,21 +7,21 @@ use super::keyring::{Fingerprint, KeyKind, Keyring};
 use super::shared::ClusterSecrets;
 use crate::control_settings::MASTERS;
 use crate::join::Role;
+use crate::store_handle::StoreHandle;
 use api::Status;
 use apiserver::{Authenticator, ConnectionInfo, Credentials, User};
 use rt::Live;
 use std::sync::Arc;
-use store::server::Local;
 
 pub(crate) struct KeyAuthenticator {
     shared: ClusterSecrets,
-    store: Local,
+    store: StoreHandle,
     /// The valid tokens, with the revision of the manifest and the keyring that they follow from.
     cached: Live<(i64, Arc<Keyring>, Arc<Credentials>)>,
 }
 
 impl KeyAuthenticator {
-    pub(crate) fn new(shared: ClusterSecrets, store: Local) -> Self {
+    pub(crate) fn new(shared: ClusterSecrets, store: StoreHandle) -> Self {
         Self { shared, store, cached: Live::default() }
     }
 

@@ -59,6 +59,13 @@ impl Keyring {
         }
     }
 
+    /// Reads all keys of a data directory. Changes nothing.
+    pub(crate) async fn read(dir: &Dir) -> Result<Self, IdentityError> {
+        let (files, mut keyring) = (KeyFiles::locate(dir, None).await?, Self::read_identities(dir).await?);
+        keyring.complete(&files.encryption_keys().await?);
+        files.require_encryption_keys(&keyring).map(|()| keyring)
+    }
+
     /// Writes all keys durably. An interrupted call can be repeated.
     pub(crate) async fn write(&self, dir: &Dir, key_file: Option<&str>) -> Result<(), IdentityError> {
         KeyFiles::locate(dir, key_file).await?.save(self).await

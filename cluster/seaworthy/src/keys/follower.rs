@@ -9,6 +9,7 @@ use super::manifest::{Entry, Manifest, Members, Phase, Refusal};
 use super::shared::{ClusterSecrets, fetch};
 use crate::credential_files::CredentialFiles;
 use crate::reencryption::{self, Progress};
+use crate::store_handle::StoreHandle;
 use api::Status;
 use apiserver::Encryption;
 use rt::Live;
@@ -17,8 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use store::Format;
 use store::mvcc::Tree;
-use store::server::Local;
-use store::types::{Compare, CompareResult, CompareTarget, PutRequest, Request, RequestOp, Response, TxnRequest};
+use store::types::{Compare, CompareResult, CompareTarget, PutRequest, RequestOp, TxnRequest};
 
 /// Key of the manifest in the store.
 const MANIFEST: &str = "/seaworthy/keys";
@@ -36,7 +36,7 @@ const MAX_ATTEMPTS: usize = 32;
 #[derive(Clone)]
 pub(crate) struct Follower {
     pub(super) shared: ClusterSecrets,
-    pub(super) store: Local,
+    pub(super) store: StoreHandle,
     pub(super) credentials: CredentialFiles,
     /// The reason why this server's keys or files are behind, for the operator.
     pub(super) problem: Live<Option<String>>,
@@ -47,7 +47,7 @@ pub(crate) struct Follower {
 }
 
 impl Follower {
-    pub(crate) fn new(shared: ClusterSecrets, store: Local, credentials: CredentialFiles) -> Self {
+    pub(crate) fn new(shared: ClusterSecrets, store: StoreHandle, credentials: CredentialFiles) -> Self {
         Self {
             shared,
             store,
@@ -106,7 +106,7 @@ impl Follower {
             let entry = manifest.entries.remove(&KIND).filter(|entry| entry.slot == *self.shared.keyring().slot(KIND));
             entry.filter(|entry| entry.phase == Phase::Switched && entry.waiting(&self.members()).is_empty())
         };
-        if due(manifest(&self.store.latest())?).is_none() || self.store.view().leader != self.members().own {
+        if due(manifest(&self.store.latest())?).is_none() || !self.store.leads() {
             return Ok(None);
         }
         let Some(before) = due(self.read().await?.0) else { return Ok(None) };
@@ -223,22 +223,29 @@ impl Follower {
         let put = RequestOp::Put(PutRequest { key: MANIFEST.into(), value, ..PutRequest::default() });
         let txn = TxnRequest { compare: vec![unchanged], success: vec![put], failure: Vec::new() };
         // A full store must not keep a leaked token alive.
-        let response = self.store.request_from_reserve(Request::Txn(txn)).await.map_err(unavailable)?;
-        Ok(matches!(response, Response::Txn(txn) if txn.succeeded))
+        Ok(self.store.txn_from_reserve(txn).await.map_err(unavailable)?.succeeded)
     }
 
     pub(super) fn members(&self) -> Members {
         let roster = self.store.roster();
         let names = roster.members.iter().map(|(id, member)| (*id, member.address.name.clone())).collect();
-        Members { cluster: roster.cluster, own: self.store.view().member, names }
+        Members { cluster: roster.cluster, own: self.store.member(), names }
     }
 
     /// Returns the addresses of the other API servers, beginning with those whose members were heard lately.
     fn others(&self) -> Vec<String> {
-        let (roster, own, heard) = (self.store.roster(), self.store.view().member, self.store.health().members);
+        let (roster, own, heard) = (self.store.roster(), self.store.member(), self.store.running());
         let mut others: Vec<_> = roster.members.iter().filter(|(id, _)| **id != own).collect();
-        others.sort_by_key(|(id, _)| !heard.contains_key(id));
+        others.sort_by_key(|(id, _)| !heard.contains(id));
         others.into_iter().map(|(_, member)| member.address.client.clone()).collect()
+    }
+}
+
+impl Keyring {
+    /// Returns whether this has all keys that are in use in a tree.
+    pub(crate) fn is_current_in(&self, tree: &Tree) -> bool {
+        let has = |entry: &Entry| entry.slot.current.iter().all(|key| self.keys.contains_key(key));
+        manifest(tree).is_ok_and(|manifest| manifest.entries.values().all(has))
     }
 }
 

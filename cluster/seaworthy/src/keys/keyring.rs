@@ -107,7 +107,7 @@ pub(crate) struct Keyring {
     /// The hashes by which join tokens pinned the dropped authorities.
     former_authorities: BTreeSet<String>,
     /// True once the cluster has a manifest. From then on, other servers may replace a token.
-    pub(super) published: bool,
+    pub(crate) published: bool,
 }
 
 impl Keyring {
@@ -221,8 +221,13 @@ impl Keyring {
 
     /// Returns whether the hash of a public key, as in a join token, is that of a present or former authority of this cluster.
     pub(crate) fn recognizes(&self, hash: &str) -> bool {
-        self.former_authorities.contains(hash)
-            || self.trusted(KeyKind::Authority).any(|pem| public_key_hash(pem).is_ok_and(|own| own == hash))
+        self.authority_hashes().any(|own| own == hash)
+    }
+
+    /// Returns the hashes of the trusted authorities, and then those of the dropped ones.
+    pub(crate) fn authority_hashes(&self) -> impl Iterator<Item = String> {
+        let trusted = self.trusted(KeyKind::Authority).filter_map(|pem| public_key_hash(pem).ok());
+        trusted.chain(self.former_authorities.iter().cloned())
     }
 
     /// Returns whether the required keys are there and match their fingerprints.

@@ -53,6 +53,14 @@ impl Bootstrap<'_> {
         let mut ranges = config.ranges(last.as_ref().map(|last| last.ranges).unwrap_or_default());
         if self.stage != Stage::Member && !config.join.is_empty() && !apis.is_empty() {
             let invitation = self.invitation(apis).await?;
+            if invitation.etcd != config.options.etcd.is_some() {
+                let advice = if invitation.etcd {
+                    "is in etcd; give this server the same"
+                } else {
+                    "has an embedded store; leave out the"
+                };
+                return Err(ProcessError::Config(format!("the cluster {advice} --etcd flags")));
+            }
             ranges = invitation.ranges;
             if config.ranges(ranges) != ranges {
                 let Ranges { pods, services } = ranges;

@@ -51,6 +51,8 @@ pub enum MemberRole {
     Learner,
     /// Configured on a server that has not joined yet, which cannot know more.
     Listed,
+    /// Takes no part, because the state is in an external etcd.
+    Stateless,
 }
 
 /// A request to remove a member.
@@ -72,6 +74,8 @@ pub struct Removal {
 pub(super) struct Invitation {
     pub(super) servers: Vec<Named>,
     pub(super) ranges: Ranges,
+    #[serde(default)]
+    pub(super) etcd: bool,
 }
 
 impl MemberRole {
@@ -82,6 +86,7 @@ impl MemberRole {
             MemberRole::Voter => "voter",
             MemberRole::Learner => "learner",
             MemberRole::Listed => "listed",
+            MemberRole::Stateless => "stateless",
         }
     }
 }
@@ -113,17 +118,22 @@ impl Tracker {
         if self.store.has_leader() {
             drop(timeout(CATCH_UP_TIMEOUT, self.store.tree()).await);
         }
-        let (roster, view, own) = (self.store.roster(), self.store.view(), self.known().own);
+        let (roster, own) = (self.store.roster(), self.known().own);
+        let (member, leader) = (self.store.member(), self.store.leader());
         let is_listed = !roster.is_agreed() && self.store.joining().is_some();
         let info = |(&id, entry): (&u64, &RosterEntry)| {
-            let server = Named::from(&entry.address);
+            // The roster of `up` has no real addresses.
+            let server = if id == member { own.clone() } else { Named::from(&entry.address) };
             if is_listed {
                 return MemberInfo { id: 0, server, role: MemberRole::Listed };
             }
-            let follower = if entry.voter { MemberRole::Voter } else { MemberRole::Learner };
-            let role = if id == view.leader { MemberRole::Leader } else { follower };
-            // The roster of `up` has no real addresses.
-            MemberInfo { id, server: if id == view.member { own.clone() } else { server }, role }
+            let role = match entry.voter {
+                _ if self.store.is_etcd() => MemberRole::Stateless,
+                _ if id == leader => MemberRole::Leader,
+                true => MemberRole::Voter,
+                false => MemberRole::Learner,
+            };
+            MemberInfo { id, server, role }
         };
         MemberList {
             cluster_id: format!("{:016x}", roster.cluster),
@@ -136,11 +146,14 @@ impl Tracker {
             return Err(refused(why.clone()));
         }
         let servers = self.members().await.members.into_iter().map(|member| member.server).collect();
-        Ok(Invitation { servers, ranges: self.known().ranges })
+        Ok(Invitation { servers, ranges: self.known().ranges, etcd: self.store.is_etcd() })
     }
 
     async fn remove(&self, RemoveRequest { member: wanted }: RemoveRequest) -> Result<Removal, Status> {
         if let Err(error) = self.store.tree().await {
+            if self.store.is_etcd() {
+                return Err(Status::unavailable(error.to_string()));
+            }
             return Err(Status::unavailable(format!(
                 "only a majority of the servers can remove one ({error}). Start them, or run `seaworthy recover` on a \
                  survivor if they are lost"

@@ -67,6 +67,9 @@ impl Stage {
 }
 
 async fn has_store(dir: &Dir) -> Result<bool, ProcessError> {
+    if crate::backend::read_identity(dir.path()).await?.is_some() {
+        return Ok(true);
+    }
     let file = format!("{}/store/VERSION", dir.path());
     Ok(files::peek(&file).await.map_err(|error| ProcessError::Io { file, error })?.is_some())
 }

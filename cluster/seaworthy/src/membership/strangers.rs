@@ -4,13 +4,13 @@
 //! cluster, but never change its directory.
 
 use super::{ClusterError, Named};
+use crate::store_handle::StoreHandle;
 use client::{Client, ClientConfig, JSON, Method};
 use rt::net::TcpStream;
 use rt::time::{sleep, timeout};
 use rt::tls::ClientTls;
 use std::io::ErrorKind;
 use std::time::Duration;
-use store::server::Local;
 
 /// Time limit of a probe. A first start waits this long for servers whose machines are off.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -35,12 +35,12 @@ pub(super) async fn check_none_runs(others: &[Named]) -> Result<(), ClusterError
 pub(crate) async fn watch(
     others: Vec<Named>,
     tls: ClientTls,
-    store: Local,
+    store: StoreHandle,
     is_unconfirmed: bool,
 ) -> Result<(), ClusterError> {
     let mut strangers = Vec::new();
     while !store.has_leader() {
-        judge(&strangers, others.len(), is_unconfirmed && store.view().member == 0)?;
+        judge(&strangers, others.len(), is_unconfirmed && store.member() == 0)?;
         sleep(INTERVAL).await;
         strangers = find(&others, Some(&tls)).await;
     }

@@ -2,11 +2,11 @@
 
 use super::{ClusterError, KnownCluster, Stage};
 use crate::process_error::ProcessError;
+use crate::store_handle::StoreHandle;
 use rt::disk::Dir;
 use rt::time::{sleep, timeout};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use store::server::Local;
 
 /// Interval between checks of the roster, which cost no I/O.
 const INTERVAL: Duration = Duration::from_millis(200);
@@ -20,7 +20,7 @@ const ELECTION_TIMEOUT: Duration = Duration::from_secs(10);
 /// A running server's knowledge of its cluster. Clones share it.
 #[derive(Clone)]
 pub(crate) struct Tracker {
-    pub(crate) store: Local,
+    pub(crate) store: StoreHandle,
     /// The reason why no server can join this one, if there is one.
     pub(super) closed: Option<String>,
     /// A mistake in the configuration that does not stop the server.
@@ -40,7 +40,7 @@ struct State {
 impl Tracker {
     /// Creates a tracker. Nothing is saved before [`Self::update`].
     pub(crate) fn new(
-        store: Local,
+        store: StoreHandle,
         dir: Dir,
         known: KnownCluster,
         closed: Option<String>,
@@ -78,7 +78,7 @@ impl Tracker {
     /// # Errors
     /// Fails if the store is of another cluster than the directory.
     pub(crate) async fn update(&self) -> Result<(), ClusterError> {
-        let (member, roster) = (self.store.view().member, self.store.roster());
+        let (member, roster) = (self.store.member(), self.store.roster());
         let known = {
             let mut state = rt::lock(&self.state);
             let known = state.known.updated(&roster, member);

@@ -16,6 +16,7 @@ use crate::admin::{Area, json, not_found, parse};
 use crate::control_settings::SERVER_NAMES;
 use crate::identity::{Authority, secret};
 use crate::join::{JoinRequest, Keys, node_user};
+use crate::store_handle::StoreHandle;
 use api::Status;
 use apiserver::machines::{Machine, TAG_ATTRIBUTE, TAG_SUFFIX, tag_of};
 use apiserver::{BoxFuture, ExtensionRequest, ExtensionResponse, ServerNames, User, node_alias};
@@ -25,7 +26,6 @@ use rt::tls::{Pair, TlsError, verify_past_client};
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 use store::Format;
-use store::server::Local;
 
 /// Longest revision of the authorities that a node may store: that of a SHA-256 hash.
 const MAX_TRUST_BYTES: usize = 64;
@@ -33,7 +33,7 @@ const MAX_TRUST_BYTES: usize = 64;
 /// The nodes of a cluster, as one server admits them.
 #[derive(Clone)]
 pub(crate) struct Nodes {
-    pub(crate) store: Local,
+    pub(crate) store: StoreHandle,
     pub(crate) authority: Authority,
     pub(crate) api: apiserver::Config,
 }

@@ -1,6 +1,7 @@
 //! Reads and changes the records of machines in the store.
 
 use super::ownership::Name;
+use crate::store_handle::StoreHandle;
 use api::core::v1::Node;
 use api::{ObjectExt, Status};
 use apiserver::machines::{Machine, is_registered};
@@ -8,10 +9,7 @@ use apiserver::object_key;
 use bytes::Bytes;
 use rt::time::Timestamp;
 use store::mvcc::Tree;
-use store::server::Local;
-use store::{
-    ClientError, Compare, CompareResult, CompareTarget, Format, PutRequest, Request, RequestOp, Response, TxnRequest,
-};
+use store::{ClientError, Compare, CompareResult, CompareTarget, Format, PutRequest, RequestOp, TxnRequest};
 
 /// Time for which a name is kept for a machine that has joined but not registered its Node. Shorter than the store's history.
 const RESERVED_SECONDS: u64 = 120;
@@ -24,7 +22,7 @@ const ATTEMPTS: usize = 5;
 /// # Errors
 /// Those of `decide`, and 503 if the store fails. Repeating the change is safe.
 pub(super) async fn update(
-    store: &Local,
+    store: &StoreHandle,
     node: &str,
     decide: impl Fn(&Name) -> Result<Machine, Status>,
 ) -> Result<Machine, Status> {
@@ -55,10 +53,10 @@ pub(super) async fn update(
         };
         // Anybody with the agents' token can add names, so only existing nodes may use the room above the quota.
         let response = match machine.revoked || is_in_use {
-            true => store.request_from_reserve(Request::Txn(txn)).await,
-            false => store.request(Request::Txn(txn)).await,
+            true => store.txn_from_reserve(txn).await,
+            false => store.txn(txn).await,
         };
-        if matches!(response.map_err(failed)?, Response::Txn(done) if done.succeeded) {
+        if response.map_err(failed)?.succeeded {
             return Ok(machine);
         }
     }

@@ -2,19 +2,32 @@
 
 use super::{ServerStatus, problems};
 use crate::admin::Report;
+use crate::store_handle::StoreHandle;
 use rt::time::Timestamp;
 use store::roster::Roster;
-use store::server::{Health, Local, MemberView, SyncTimes};
+use store::server::{Health, MemberView, SyncTimes};
 use telemetry::{Histogram, Kind, Text, exponential};
 
 /// Adds the metrics to the response to a scrape.
-pub(crate) fn write(out: &mut Text, store: &Local, report: Report) {
-    let (status, health) = (ServerStatus::of(store, report), store.health());
-    member(out, &store.view());
-    server(out, &status, &health);
-    members(out, status.id, &store.roster(), &health);
+pub(crate) fn write(out: &mut Text, store: &StoreHandle, report: Report) {
+    let status = ServerStatus::of(store, report);
+    server(out, &status);
     upkeep(out, &status.report);
-    syncs(out, &health.syncs);
+    match store {
+        StoreHandle::Embedded(local) => {
+            let health = local.health();
+            member(out, &local.view());
+            space_and_alarms(out, &status, &health);
+            members(out, status.id, &local.roster(), &health);
+            syncs(out, &health.syncs);
+        }
+        // An external etcd exports the metrics named `etcd_` itself.
+        StoreHandle::Etcd(_) => {
+            out.gauge("seaworthy_etcd_connected", "1 if this server follows etcd.", u8::from(store.is_connected()));
+            out.gauge("seaworthy_etcd_revision", "The revision that this server has reached.", status.revision);
+            out.gauge("apiserver_storage_size_bytes", "Size of etcd's database file.", status.bytes);
+        }
+    }
 }
 
 fn member(out: &mut Text, view: &MemberView) {
@@ -29,19 +42,22 @@ fn member(out: &mut Text, view: &MemberView) {
     out.gauge("etcd_debugging_mvcc_compact_revision", "Last compacted revision.", view.compacted_revision.max(0));
 }
 
-fn server(out: &mut Text, status: &ServerStatus, health: &Health) {
+fn server(out: &mut Text, status: &ServerStatus) {
     let problems = problems::of_server(status, Timestamp::now()).len();
+    out.gauge("seaworthy_store_format", "The store format in use.", status.store_format);
+    out.gauge("seaworthy_server_problems", "Conditions of this server that need attention.", problems);
+    let mut family = out.family("seaworthy_cluster_info", Kind::Gauge, "The IDs of the cluster and of this member.");
+    family.sample(&[("cluster_id", &status.cluster_id), ("id", &status.id.to_string())], 1);
+}
+
+fn space_and_alarms(out: &mut Text, status: &ServerStatus, health: &Health) {
     let is_full = health.members.get(&status.id).is_some_and(|own| own.disk_full);
     out.gauge("etcd_server_quota_backend_bytes", "The store's quota.", status.quota_bytes);
     out.gauge("etcd_mvcc_db_total_size_in_bytes", "Bytes that count towards the quota.", status.bytes);
-    out.gauge("seaworthy_store_format", "The store format in use.", status.store_format);
     out.gauge("seaworthy_store_disk_full", "1 if the disk is full.", u8::from(is_full));
     out.gauge("seaworthy_store_diverged_members", "Members with another state hash.", status.diverged.len());
-    out.gauge("seaworthy_server_problems", "Conditions of this server that need attention.", problems);
     let name = "etcd_server_leader_changes_seen_total";
     out.counter(name, "Times that this process has found a new leader.", health.leader_changes);
-    let mut family = out.family("seaworthy_cluster_info", Kind::Gauge, "The IDs of the cluster and of this member.");
-    family.sample(&[("cluster_id", &status.cluster_id), ("id", &status.id.to_string())], 1);
 }
 
 fn members(out: &mut Text, own: u64, roster: &Roster, health: &Health) {

@@ -12,6 +12,7 @@ mod problems;
 
 use crate::admin::{self, AdminClient, Area, Areas, LastSnapshot, Report};
 use crate::membership::{MemberInfo, MemberList, MemberRole, Tracker};
+use crate::store_handle::StoreHandle;
 use api::Status;
 use apiserver::{BoxFuture, ExtensionRequest, ExtensionResponse};
 use client::ClientConfig;
@@ -19,7 +20,6 @@ use rt::time::{Timestamp, timeout};
 use rt::tls::ClientTls;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
-use store::server::Local;
 
 /// Time limit for the status of another server, which answers from memory.
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -72,25 +72,48 @@ pub struct ServerStatus {
     pub quota_bytes: u64,
     /// IDs of the members whose state has another hash than this one's.
     pub diverged: Vec<u64>,
+    /// Address and version of the member of an external etcd that it uses. The size and the quota are then that member's.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub etcd: Option<String>,
     #[serde(flatten)]
     pub report: Report,
 }
 
 impl ServerStatus {
-    fn of(store: &Local, report: Report) -> Self {
-        let view = store.view();
-        Self {
-            cluster_id: format!("{:016x}", view.cluster),
-            id: view.member,
+    fn of(store: &StoreHandle, report: Report) -> Self {
+        let common = Self {
+            id: store.member(),
             unready: store.unready(),
-            store_format: view.format.number(),
-            term: view.term,
-            applied: view.applied,
-            revision: view.revision,
-            bytes: view.bytes,
-            quota_bytes: store.quota_bytes(),
-            diverged: store.health().diverged,
+            store_format: store.format().number(),
+            revision: store.latest().revision(),
             report,
+            ..Self::default()
+        };
+        match store {
+            StoreHandle::Embedded(local) => {
+                let view = local.view();
+                Self {
+                    cluster_id: format!("{:016x}", view.cluster),
+                    term: view.term,
+                    applied: view.applied,
+                    bytes: view.bytes,
+                    quota_bytes: local.quota_bytes(),
+                    diverged: local.health().diverged,
+                    ..common
+                }
+            }
+            StoreHandle::Etcd(etcd) => {
+                let member = etcd.status();
+                let (bytes, quota_bytes) = member.as_ref().map_or((0, 0), |(_, it)| (it.bytes, it.quota_bytes));
+                Self {
+                    cluster_id: format!("{:016x}", etcd.roster().cluster),
+                    applied: common.revision.unsigned_abs(),
+                    bytes,
+                    quota_bytes,
+                    etcd: member.map(|(endpoint, status)| format!("{endpoint} ({})", status.version)),
+                    ..common
+                }
+            }
         }
     }
 }

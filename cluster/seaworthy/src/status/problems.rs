@@ -60,8 +60,10 @@ pub(super) fn of_server(server: &ServerStatus, now: Timestamp) -> Vec<String> {
     problems.extend(server.diverged.iter().map(|id| {
         format!("alarm: its data differs from that of member {id}; save a snapshot of each, then replace the wrong one")
     }));
-    let percent = server.bytes.saturating_mul(100) / server.quota_bytes.max(1);
-    if percent >= QUOTA_PERCENT {
+    let percent = server.bytes.saturating_mul(100).checked_div(server.quota_bytes).unwrap_or(0);
+    if percent >= QUOTA_PERCENT && server.etcd.is_some() {
+        problems.push(format!("etcd uses {percent}% of its quota; compact and defragment it, or raise the quota"));
+    } else if percent >= QUOTA_PERCENT {
         problems.push(format!("the store uses {percent}% of its quota; delete objects, or raise --quota-bytes"));
     }
     for (name, end) in &server.report.certificates {

@@ -9,6 +9,7 @@ mod codecs;
 mod components;
 mod docs;
 mod encryption;
+mod external_etcd;
 mod fixture;
 mod kept;
 mod membership;

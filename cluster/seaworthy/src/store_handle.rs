@@ -1,0 +1,114 @@
+//! A server's store: a member in its process, or an external etcd.
+
+use apiserver::Store;
+use etcd::EtcdStore;
+use std::ops::Deref;
+use std::sync::Arc;
+use store::ClientError;
+use store::roster::Roster;
+use store::server::{Local, MembershipError};
+use store::state::Pinned;
+
+/// A [`Store`] with the roster of its servers. Clones refer to the same store.
+#[derive(Clone)]
+pub enum StoreHandle {
+    Embedded(Local),
+    Etcd(EtcdStore),
+}
+
+impl Deref for StoreHandle {
+    type Target = dyn Store;
+
+    fn deref(&self) -> &Self::Target {
+        match self {
+            Self::Embedded(local) => local,
+            Self::Etcd(etcd) => etcd,
+        }
+    }
+}
+
+impl StoreHandle {
+    pub(crate) fn shared(&self) -> Arc<dyn Store> {
+        match self.clone() {
+            Self::Embedded(local) => Arc::new(local),
+            Self::Etcd(etcd) => Arc::new(etcd),
+        }
+    }
+
+    pub(crate) fn is_etcd(&self) -> bool {
+        matches!(self, Self::Etcd(_))
+    }
+
+    pub(crate) fn roster(&self) -> Arc<Roster> {
+        match self {
+            Self::Embedded(local) => local.roster(),
+            Self::Etcd(etcd) => etcd.roster(),
+        }
+    }
+
+    /// Returns this server's ID, or 0 until it has one.
+    pub(crate) fn member(&self) -> u64 {
+        match self {
+            Self::Embedded(local) => local.view().member,
+            Self::Etcd(etcd) => etcd.member(),
+        }
+    }
+
+    /// Returns the IDs of the servers that were heard of lately.
+    pub(crate) fn running(&self) -> Vec<u64> {
+        match self {
+            Self::Embedded(local) => local.health().members.into_keys().collect(),
+            Self::Etcd(etcd) => etcd.running(),
+        }
+    }
+
+    /// Returns whether this server is in touch with the store's leader.
+    pub(crate) fn has_leader(&self) -> bool {
+        match self {
+            Self::Embedded(local) => local.has_leader(),
+            Self::Etcd(etcd) => etcd.is_connected(),
+        }
+    }
+
+    /// Returns the ID of the server that does the work for which one is enough, or 0. Servers may disagree for a moment.
+    pub(crate) fn leader(&self) -> u64 {
+        match self {
+            Self::Embedded(local) => local.view().leader,
+            Self::Etcd(etcd) => etcd.running().first().copied().unwrap_or(0),
+        }
+    }
+
+    pub(crate) fn leads(&self) -> bool {
+        self.has_leader() && self.leader() == self.member()
+    }
+
+    /// Returns the whole state, including every write that was acknowledged before this call.
+    pub(crate) async fn pinned(&self) -> Result<Pinned, ClientError> {
+        match self {
+            Self::Embedded(local) => local.pinned().await,
+            Self::Etcd(etcd) => etcd.pinned().await.map_err(|error| ClientError::Unavailable(error.to_string())),
+        }
+    }
+
+    /// Removes this server's old versions of Secrets.
+    pub(crate) async fn purge(&self) -> Result<(), ClientError> {
+        match self {
+            Self::Embedded(local) => {
+                local.purge().await?;
+                tracing::info!("removed old versions of Secrets from the store's files");
+            }
+            Self::Etcd(etcd) => {
+                etcd.compact(etcd.latest().revision()).await?;
+                tracing::warn!("etcd keeps old versions of Secrets until it is compacted and defragmented");
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn remove_member(&self, id: u64) -> Result<(), MembershipError> {
+        match self {
+            Self::Embedded(local) => local.remove_member(id).await,
+            Self::Etcd(etcd) => etcd.remove_member(id).await,
+        }
+    }
+}
