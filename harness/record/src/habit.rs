@@ -105,6 +105,8 @@ macro_rules! habit_table {
             /// The nodes are instances of a simulated cloud; instead of the usual users, pods need more or fewer nodes, and
             /// claims and load balancers come, change and go.
             Cloud "cloud" Named => cloud::start;
+            /// Servers keep their state in a model of etcd, and the clients of the store are its other users.
+            Etcd "etcd" Named;
         }
     };
 }

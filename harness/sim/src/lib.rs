@@ -29,6 +29,7 @@ mod disks;
 pub mod disturb;
 mod effects;
 mod encryption;
+mod external;
 mod files;
 mod kernels;
 mod listener;
@@ -170,6 +171,7 @@ fn schedule(config: &Config, seed: u64) -> Schedule {
     faults.extend(faults::freeze(freeze_minority_permille, seed, hosts(config), faults_ns, calm_ns));
     // Each kind has its own random stream, so the remaining faults are the same with every backend.
     faults.retain(|fault| !config.backend.lacks().contains(&fault.kind));
+    faults.retain(|fault| !external::is_used(config) || external::allows(fault.kind));
     faults.sort_by_key(|fault| (fault.when.earliest(), fault.id));
     Schedule { faults }
 }

@@ -3,9 +3,9 @@
 //! A rolling upgrade needs only one build: members begin as if they read only an earlier format, and each is killed and
 //! restarted with the newest.
 
-use crate::Trial;
 use crate::effects::Host;
 use crate::stage::{Process, Stage, panic_record};
+use crate::{Trial, external};
 use faults::{FaultAction, Ns};
 use rt::lock;
 use seaworthy::{Server, ServerConfig, ServerError};
@@ -50,10 +50,18 @@ impl Stage {
         let settings = lock(&self.settings)[member as usize];
         let store = settings.store(&self.config, self.launch(member, format).await?);
         let control = self.control_config(member).map(|control| settings.control(&self.config, control));
-        let running = Arc::new(Server::start(ServerConfig { store, control }).await?);
+        let mirror = external::is_used(&self.config).then(|| external::connect(self.config.members, member));
+        let running = Arc::new(match &mirror {
+            Some(mirror) => Server::start_on_etcd(ServerConfig { store, control }, mirror.store()).await?,
+            None => Server::start(ServerConfig { store, control }).await?,
+        });
         running.extend_api(Arc::new(crate::metrics::ExternalMetrics));
         *lock(&self.running[member as usize]) = Some(running.clone());
-        let why = running.stopped().await;
+        let why = tokio::select! {
+            biased;
+            why = running.stopped() => why,
+            Some(error) = async { Some(mirror.as_ref()?.stopped().await) } => panic!("the server stops: {error}"),
+        };
         match &why {
             // The member was downgraded after the newer format was in use, which a hand-written schedule may do. An
             // administrator would upgrade it again, as the error message says.

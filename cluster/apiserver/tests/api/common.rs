@@ -29,10 +29,32 @@ pub struct Answer {
     pub text: String,
 }
 
+/// Returns a store in memory, or a new prefix of the etcd at `SEAWORTHY_TEST_ETCD` (`host:port`).
+async fn new_store() -> Arc<dyn Store> {
+    let Ok(endpoint) = std::env::var("SEAWORTHY_TEST_ETCD") else { return Arc::new(MemoryStore::new()) };
+    let (dialer, prefix) = (Arc::new(etcd::Remote::default()), format!("/test-{}", store::roster::random_id()));
+    let config = etcd::Config { dialer, endpoints: vec![endpoint], prefix, compaction_interval: None };
+    let server = etcd::ServerConfig {
+        address: store::roster::MemberAddress::new("test", "", ""),
+        identity: etcd::Identity::default(),
+        remember: Box::new(|_| Box::pin(async { Ok(()) })),
+        authorities: vec![String::new()],
+        may_found: true,
+    };
+    let (mirror, began) = (etcd::Mirror::start(config, server), rt::time::Instant::now());
+    let store = mirror.store();
+    rt::task::spawn("etcd", async move { mirror.stopped().await });
+    while store.running().is_empty() {
+        assert!(began.elapsed() < Duration::from_secs(30), "{:?}", store.unready());
+        rt::time::sleep(Duration::from_millis(10)).await;
+    }
+    Arc::new(store)
+}
+
 impl Api {
     /// Creates a server over a new store that has the namespaces `default` and `a`.
     pub async fn new() -> Self {
-        let api = Self::over(Arc::new(MemoryStore::new()));
+        let api = Self::over(new_store().await);
         for name in ["default", "a"] {
             let body = format!(r#"{{"metadata":{{"name":"{name}"}}}}"#);
             assert_eq!(api.call("POST", "/api/v1/namespaces", &body).await.code, 201);

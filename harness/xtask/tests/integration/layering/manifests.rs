@@ -79,11 +79,13 @@ pub const LAYERS: &[Layer] = &[
             "cri",
             "hollow",
             "plugins",
+            "etcd",
             "linux",
         ],
     },
     Layer { folder: "harness/simulator", may_use: &["rt", "linux"] },
     Layer { folder: "harness/simcloud", may_use: &["rt", "cloud"] },
+    Layer { folder: "harness/simetcd", may_use: &["rt", "store", "etcd"] },
     Layer {
         folder: "harness/drill",
         may_use: &[
@@ -134,6 +136,8 @@ pub const LAYERS: &[Layer] = &[
             "scripts",
             "simulator",
             "simcloud",
+            "simetcd",
+            "etcd",
             "cloud",
             "cloudcontrol",
         ],
@@ -187,7 +191,7 @@ pub const LAYERS: &[Layer] = &[
 ];
 
 /// Crates outside cluster/ that the tests of the product may use.
-const TEST_SUPPORT: &[&str] = &["features", "mockapi", "simcloud", "simulator"];
+const TEST_SUPPORT: &[&str] = &["features", "mockapi", "simcloud", "simetcd", "simulator"];
 
 /// External crates that only `rt` may depend on. They bring their own sockets, clocks, threads or randomness, or an
 /// order that differs between runs.

@@ -1,0 +1,42 @@
+//! Trials on an external etcd. The members of the store stand in for etcd's, and the store's clients are its other users,
+//! which write and compact. Control planes reach it only over the network.
+
+use crate::nodes::api_server;
+use crate::stage::client_address;
+use etcd::{Identity, Mirror, ServerConfig};
+use faults::Kind;
+use record::{Config, Habit};
+use std::sync::Arc;
+use std::time::Duration;
+use store::roster::MemberAddress;
+
+/// Short enough that a server which was cut off has to list again.
+const COMPACTION_INTERVAL: Duration = Duration::from_secs(20);
+
+pub(crate) fn is_used(config: &Config) -> bool {
+    config.habits.as_ref().is_some_and(|habits| habits.contains(&Habit::Etcd))
+}
+
+/// Returns whether a kind of fault applies. Store formats do not, and servers stop if the data in etcd is replaced.
+pub(crate) fn allows(kind: Kind) -> bool {
+    !matches!(kind, Kind::RollingUpgrade | Kind::Restore | Kind::WrongDirectory)
+}
+
+/// Connects a member's control plane, which prefers the next member of the store to its own.
+pub(crate) fn connect(members: u32, member: u32) -> Mirror {
+    let config = etcd::Config {
+        dialer: Arc::new(simetcd::Model),
+        endpoints: (1..=members).map(|step| client_address((member + step) % members)).collect(),
+        // Checkers find the objects under the same keys as in other trials.
+        prefix: String::new(),
+        compaction_interval: Some(COMPACTION_INTERVAL),
+    };
+    let server = ServerConfig {
+        address: MemberAddress::new(&format!("s{}", member + 1), "", &api_server(member)),
+        identity: Identity { disk: u64::from(member) + 1, ..Identity::default() },
+        remember: Box::new(|_| Box::pin(async { Ok(()) })),
+        authorities: vec![String::new()],
+        may_found: true,
+    };
+    Mirror::start(config, server)
+}

@@ -1,0 +1,138 @@
+//! A model of etcd. Its members are those of the embedded store, which has etcd's data model, so every fault of a store's
+//! trial strikes it too. This crate adds etcd's way of reporting the progress of a watch.
+//!
+//! It has no wire format, TLS or alarms.
+//!
+//! **Invariant:** the model and a real etcd pass the same tests (`requests_have_etcds_results`,
+//! `a_watch_reports_progress_only_after_its_events`); `real.sh` runs them on the real one.
+
+use bytes::Bytes;
+use etcd::{Connection, Dialer, MemberStatus, OpenWatch, Progress, Update, Watch};
+use rt::task::BoxFuture;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+use store::mvcc::TO_THE_END;
+use store::{
+    Client, ClientConfig, ClientError, CompactRequest, LeaseGrantRequest, LeaseTimeToLiveRequest, RangeRequest,
+    RangeResponse, RefusedKind, TxnRequest, TxnResponse, WatchRequest, WatchResponse, Watcher,
+};
+use tokio::sync::Notify;
+
+/// Longer than any timeout of the caller, which has to notice silence by itself.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// The dialer of the model. Endpoints are the client addresses of members.
+#[derive(Debug)]
+pub struct Model;
+
+impl Dialer for Model {
+    fn dial<'a>(&'a self, endpoint: &'a str) -> BoxFuture<'a, Result<Arc<dyn Connection>, ClientError>> {
+        let config = ClientConfig {
+            request_timeout: PATIENCE,
+            attempt_timeout: PATIENCE,
+            watch_idle: PATIENCE,
+            // A backoff that outlasts the request turns the client's retries off.
+            backoff: 2 * PATIENCE,
+            backoff_max: 2 * PATIENCE,
+            ..ClientConfig::default()
+        };
+        let member = Member { client: Client::new(vec![endpoint.to_owned()], config), endpoint: endpoint.to_owned() };
+        Box::pin(async { Ok(Arc::new(member) as Arc<dyn Connection>) })
+    }
+}
+
+struct Member {
+    client: Client,
+    endpoint: String,
+}
+
+impl Connection for Member {
+    fn status(&self) -> BoxFuture<'_, Result<MemberStatus, ClientError>> {
+        Box::pin(async move {
+            let status = self.client.status(&self.endpoint).await?;
+            if status.leader == 0 {
+                return Err(ClientError::Unavailable("etcdserver: no leader".to_owned()));
+            }
+            Ok(MemberStatus { version: "3.6.0".to_owned(), bytes: status.bytes, ..MemberStatus::default() })
+        })
+    }
+
+    fn range(&self, request: RangeRequest) -> BoxFuture<'_, Result<RangeResponse, ClientError>> {
+        Box::pin(self.client.range(request))
+    }
+
+    fn txn(&self, request: TxnRequest) -> BoxFuture<'_, Result<TxnResponse, ClientError>> {
+        Box::pin(async move { Ok(TxnResponse { responses: Vec::new(), ..self.client.txn(request).await? }) })
+    }
+
+    fn grant(&self, ttl_s: i64) -> BoxFuture<'_, Result<i64, ClientError>> {
+        Box::pin(async move { Ok(self.client.lease_grant(LeaseGrantRequest { id: 0, ttl_s }).await?.id) })
+    }
+
+    fn time_to_live(&self, id: i64) -> BoxFuture<'_, Result<i64, ClientError>> {
+        Box::pin(async move {
+            match self.client.lease_time_to_live(LeaseTimeToLiveRequest { id, keys: false }).await {
+                Err(ClientError::Refused(RefusedKind::LeaseNotFound)) => Ok(-1),
+                response => Ok(response?.ttl_s),
+            }
+        })
+    }
+
+    fn compact(&self, revision: i64) -> BoxFuture<'_, Result<(), ClientError>> {
+        Box::pin(async move { self.client.compact(CompactRequest { revision }).await.map(drop) })
+    }
+
+    fn watch(
+        &self,
+        (first, end): (Bytes, Bytes),
+        start_revision: i64,
+    ) -> BoxFuture<'_, Result<OpenWatch, ClientError>> {
+        let (key, range_end) = (Bytes::from_static(b"\0"), TO_THE_END.into());
+        let all = self.client.watch(WatchRequest { key, range_end, start_revision, ..WatchRequest::default() });
+        let asked = Arc::new(Notify::new());
+        let watch = Filtered { all, keys: first..end, reached: None, asked: Arc::clone(&asked) };
+        Box::pin(async { Ok((Box::new(watch) as Box<dyn Watch>, Box::new(move || asked.notify_one()) as Progress)) })
+    }
+}
+
+/// A watch of all keys that passes on some, and so knows its progress.
+struct Filtered {
+    all: Watcher,
+    keys: Range<Bytes>,
+    reached: Option<i64>,
+    asked: Arc<Notify>,
+}
+
+impl Watch for Filtered {
+    fn next(&mut self) -> BoxFuture<'_, Result<Update, ClientError>> {
+        Box::pin(async move {
+            loop {
+                let response = tokio::select! {
+                    biased;
+                    response = self.all.next() => response?,
+                    () = self.asked.notified() => match self.reached {
+                        Some(revision) => return Ok(Update::Progress(revision)),
+                        None => continue,
+                    },
+                };
+                match response {
+                    WatchResponse::Events { revision, mut events, .. } => {
+                        self.reached = Some(revision);
+                        events.retain(|event| self.keys.contains(&event.kv.key));
+                        if !events.is_empty() {
+                            return Ok(Update::Events(events));
+                        }
+                    }
+                    WatchResponse::Progress { revision } => self.reached = Some(revision),
+                    WatchResponse::Canceled { compact_revision: 0, reason } => {
+                        return Err(ClientError::Unavailable(reason));
+                    }
+                    WatchResponse::Canceled { compact_revision, .. } => {
+                        return Err(RefusedKind::Compacted(compact_revision).into());
+                    }
+                }
+            }
+        })
+    }
+}
