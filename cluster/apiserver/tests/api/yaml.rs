@@ -92,8 +92,8 @@ fn lists_tables_and_failures_are_answered_in_yaml_and_watches_are_not() {
         assert!(missing.text.contains("\nmessage: configmaps \"x\" not found\n"), "{}", missing.text);
         let watch = api.send("GET", &format!("{MAPS}?watch=1"), &[TAKEN], b"").await;
         assert_eq!(watch.code, 406);
-        // A client that accepts anything gets JSON.
+        // As in Kubernetes, a named type comes before a wildcard.
         let any = api.send("GET", MAPS, &[("accept", "*/*, application/yaml")], b"").await;
-        assert_eq!(any.headers["content-type"], "application/json");
+        assert_eq!(any.headers["content-type"], "application/yaml");
     });
 }

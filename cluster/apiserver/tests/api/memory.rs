@@ -1,0 +1,108 @@
+//! Bounds on the memory of lists, watches and history.
+
+use crate::common::Api;
+use crate::protobuf::{JSON, in_protobuf};
+use bytes::Bytes;
+use http_body_util::BodyExt;
+use rt::task::block_on;
+use serde_json::{Value, json};
+use std::sync::Arc;
+use store::mvcc::Span;
+use store::{PutRequest, RequestOp, TxnRequest};
+use zlib_rs::{InflateConfig, ReturnCode, decompress_slice};
+
+const SECRETS: &str = "/api/v1/namespaces/a/secrets";
+
+async fn with_large_secrets() -> Api {
+    let api = Api::new().await;
+    for n in 0..7 {
+        let annotations = json!({"large": "x".repeat(100_000), "lines": "\nitems: []\n\n"});
+        api.create(SECRETS, &json!({"metadata": {"name": format!("s{n}"), "annotations": annotations}})).await;
+    }
+    api
+}
+
+/// Reads a list that must come in small chunks.
+async fn streamed(api: &Api, query: &str, accept: &str, compression: &str) -> Vec<u8> {
+    let headers = [("accept", accept), ("accept-encoding", compression)];
+    let mut body = api.open("GET", &[SECRETS, query].concat(), &headers, b"").await.into_body();
+    let mut chunks = Vec::new();
+    while let Some(frame) = body.frame().await {
+        chunks.push(frame.expect("no error").into_data().expect("data"));
+    }
+    assert!(chunks.len() > 2 && chunks.iter().all(|chunk| chunk.len() < 400_000), "{accept}");
+    chunks.concat()
+}
+
+/// Writes a key that is no object.
+async fn put(api: &Api, value: Bytes) {
+    let put = RequestOp::Put(PutRequest { key: "k".into(), value, ..PutRequest::default() });
+    api.store.txn(TxnRequest { success: vec![put], ..TxnRequest::default() }).await.expect("the store works");
+}
+
+#[test]
+fn a_long_list_is_streamed_in_every_form() {
+    block_on(async {
+        let api = with_large_secrets().await;
+        let forms = [
+            ("", "items"),
+            (";as=PartialObjectMetadataList;g=meta.k8s.io;v=v1beta1", "items"),
+            (";as=Table;g=meta.k8s.io;v=v1", "rows"),
+        ];
+        for (form, field) in forms {
+            let json = streamed(&api, "", &[JSON, form].concat(), "").await;
+            let pretty = streamed(&api, "?pretty=1", &[JSON, form].concat(), "").await;
+            let yaml = streamed(&api, "", &["application/yaml", form].concat(), "").await;
+            let gzip = streamed(&api, "", &[JSON, form].concat(), "gzip").await;
+            let mut room = vec![0; 2 * json.len()];
+            let (inflated, code) = decompress_slice(&mut room, &gzip, InflateConfig { window_bits: 31 });
+            assert_eq!(code, ReturnCode::Ok);
+
+            let parse = |json: &[u8]| serde_json::from_slice::<Value>(json).unwrap();
+            let mut lists =
+                [parse(&json), parse(&pretty), api::yaml::parse(&yaml, 1 << 22).unwrap().0, parse(inflated)];
+            assert!(pretty == format!("{:#}", lists[1]).as_bytes() && yaml == api::yaml::write(&lists[2]).as_bytes());
+            for row in lists.iter_mut().filter_map(|list| list.get_mut("rows")?.as_array_mut()).flatten() {
+                // The last cell is the age.
+                row["cells"].as_array_mut().unwrap().pop();
+            }
+            assert_eq!(lists[0][field].as_array().unwrap().len(), 7);
+            assert!(lists.iter().all(|list| *list == lists[0]), "{form}");
+            if field == "items" {
+                assert!(
+                    streamed(&api, "", &[api::protobuf::CONTENT_TYPE, form].concat(), "").await == in_protobuf(&json)
+                );
+            }
+        }
+    });
+}
+
+#[test]
+fn a_list_that_fails_midway_is_aborted() {
+    block_on(async {
+        let api = with_large_secrets().await;
+        let body = api.open("GET", SECRETS, &[], b"").await.into_body();
+        api.core.config.encryption.set(Some("another"), []);
+        assert!(body.collect().await.is_err());
+    });
+}
+
+#[test]
+fn a_large_history_is_freed_although_clients_do_not_read() {
+    block_on(async {
+        let api = with_large_secrets().await;
+        let value = Bytes::from(vec![0; 1 << 20]);
+        put(&api, value.clone()).await;
+        let first = Arc::downgrade(api.store.latest().latest(&Span::Key("k".into())).next().unwrap());
+        let mut watch = api.watch(&format!("{SECRETS}?watch=1")).await;
+        assert_eq!(watch.events(1).await, ["ADDED s0"]);
+        let list = api.open("GET", SECRETS, &[], b"").await.into_body();
+        for _ in 0..70 {
+            put(&api, value.clone()).await;
+        }
+        let is_freed = || first.strong_count() == 0 && api.store.latest().history_bytes() <= 64 << 20;
+        api.until("/api/v1/nodes?limit=1&resourceVersion=2", |answer| answer.code == 410 && is_freed()).await;
+        assert_eq!(watch.events(6).await[5], "ADDED s6");
+        assert!(list.collect().await.unwrap().to_bytes().ends_with(b"}]}"));
+    });
+}
