@@ -257,6 +257,41 @@ jobs:
             target/compare/*/recordings.bin
           retention-days: 30
 
+  etcd:
+    runs-on: ubuntu-latest
+    timeout-minutes: 90
+    container:
+      image: rust:1-bookworm
+      options: --privileged
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-go@v5
+        with:
+          go-version-file: harness/bench/go.mod
+          cache: false
+      - name: Packages, kubectl and etcd
+        # Servers must refuse Debian's etcd.
+        run: |
+          apt-get update -qq && apt-get install -qq --no-install-recommends e2fsprogs etcd-server iproute2 nftables
+          curl -fsSLo /usr/local/bin/kubectl https://dl.k8s.io/release/v1.35.0/bin/linux/amd64/kubectl
+          chmod +x /usr/local/bin/kubectl
+          go build -C harness/bench -o "$PWD/target/bench/bin/etcd" go.etcd.io/etcd/server/v3
+      - name: Tests on a real etcd
+        run: harness/simetcd/real.sh target/bench/bin/etcd /usr/bin/etcd
+      - name: Three members under faults
+        if: ${{ !cancelled() }}
+        env:
+          SEED: ${{ inputs.seed }}
+        run: cargo trial real --minutes 10 --seed "${SEED:-$(date -u +%Y%m%d)}" --etcd target/bench/bin/etcd --out target/nightly
+      - uses: actions/upload-artifact@v4
+        if: failure()
+        with:
+          name: etcd
+          path: |
+            target/etcd-*/*.log
+            target/nightly
+          retention-days: 30
+
   upgrade:
     runs-on: ubuntu-latest
     timeout-minutes: 90

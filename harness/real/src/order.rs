@@ -148,7 +148,14 @@ pub(crate) mod tests {
     /// Returns ten minutes on three servers and two hollow nodes.
     pub(crate) fn order(inventory: fn(Vec<String>) -> Inventory, seed: u64) -> Order {
         let inventory = inventory(["s1", "s2", "s3", "n1", "n2"].map(str::to_owned).into());
-        Order::new(System::Seaworthy { program: PathBuf::new() }, Runtime::Hollow, inventory, 10, seed, "out".into())
+        Order::new(
+            System::Seaworthy { program: PathBuf::new(), etcd: None },
+            Runtime::Hollow,
+            inventory,
+            10,
+            seed,
+            "out".into(),
+        )
     }
 
     fn drawn(order: &Order) -> BTreeSet<Kind> {

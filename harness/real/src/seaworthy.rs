@@ -1,10 +1,11 @@
 //! Starts Seaworthy's servers and agents on the hosts of a trial, with TLS and tokens as in production.
 
+use crate::etcd::{self, Etcd};
 use crate::order::Order;
 use crate::process::{Error, name};
 use crate::runtime::Runtime;
 use crate::supervisor::Supervisor;
-use crate::system::{Daemon, Installation, NodeRuntime, Role};
+use crate::system::{Daemon, Installation, LeaderQuery, NodeRuntime, Role};
 use crate::{containerd, logs, ports};
 use client::ClientConfig;
 use faults::aim::Host::{Member, Node};
@@ -38,10 +39,21 @@ const AGENT_TOKEN: &str = "agent-token";
 /// A server's configuration file, in its host's directory.
 const SERVER_CONFIG: &str = "server.toml";
 
-pub(crate) fn needs(program: &Path) -> Needs {
+pub(crate) fn needs(program: &Path, etcd: Option<&Path>) -> Result<Needs, Error> {
     // The hosts are also checked before the program is built.
     let binaries = program.exists().then(|| program.to_owned()).into_iter().collect();
-    Needs { binaries, ports: vec![PEER_PORT, API_PORT], ..Needs::default() }
+    let mut needs = Needs { binaries, ports: vec![PEER_PORT, API_PORT], ..Needs::default() };
+    if let Some(etcd) = etcd {
+        if !etcd.is_file() {
+            return Err(Error::Needs(format!(
+                "{} is not a file; set --etcd to the path of an etcd program",
+                etcd.display()
+            )));
+        }
+        needs.binaries.push(etcd.to_owned());
+        needs.ports.extend(etcd::PORTS.into_iter().filter(|port| *port != PEER_PORT));
+    }
+    Ok(needs)
 }
 
 /// Returns the data directory of the server on a host.
@@ -53,9 +65,18 @@ fn agent_dir(host: &Host) -> PathBuf {
     host.dir().join("agent")
 }
 
-pub(crate) async fn start(program: &Path, order: &Order, supervisor: &mut Supervisor) -> Result<Installation, Error> {
+pub(crate) async fn start(
+    program: &Path,
+    etcd: Option<&Path>,
+    order: &Order,
+    supervisor: &mut Supervisor,
+) -> Result<Installation, Error> {
     let (servers, nodes) = (supervisor.servers(), supervisor.nodes());
-    let setup = Setup::install(program, order, &servers, &nodes)?;
+    let mut setup = Setup::install(program, order, &servers, &nodes)?;
+    let store_leader = match etcd {
+        Some(etcd) => Some(setup.start_etcd(etcd, supervisor).await?),
+        None => None,
+    };
     let first = &servers[0];
     first.write(&first.dir().join(SERVER_CONFIG), b"")?;
     supervisor.start(setup.server(0, first));
@@ -82,7 +103,7 @@ pub(crate) async fn start(program: &Path, order: &Order, supervisor: &mut Superv
         let socket = supervisor.until("the configuration of containerd", socket).await?;
         runtimes.push(NodeRuntime { socket, victim: Victim::WithArgument(config) });
     }
-    Ok(Installation { admin: setup.admin(first)?, runtimes, store_leader: None })
+    Ok(Installation { admin: setup.admin(first)?, runtimes, store_leader })
 }
 
 async fn wait_for_file(supervisor: &mut Supervisor, host: &Host, path: &Path) -> Result<Vec<u8>, Error> {
@@ -99,6 +120,8 @@ struct Setup<'a> {
     peers: Vec<String>,
     apis: Vec<String>,
     pod_cidr: String,
+    /// The flags of each server for an external etcd; empty without one.
+    etcd_flags: Vec<Vec<String>>,
 }
 
 impl<'a> Setup<'a> {
@@ -124,7 +147,24 @@ impl<'a> Setup<'a> {
             Runtime::Hollow => format!("127.{}.0.0/16", 1 + std::process::id() % 120),
             Runtime::Containerd => "10.244.0.0/16".to_owned(),
         };
-        Ok(Self { order, programs, peers: addresses(0), apis: addresses(1), pod_cidr })
+        Ok(Self { order, programs, peers: addresses(0), apis: addresses(1), pod_cidr, etcd_flags: Vec::new() })
+    }
+
+    /// Starts etcd. Each server prefers the next host's member, so that a fault of one host makes another server fail over.
+    async fn start_etcd(&mut self, program: &Path, supervisor: &mut Supervisor) -> Result<LeaderQuery, Error> {
+        if let Inventory::Loopback(_) = self.order.inventory {
+            return Err(Error::Needs(
+                "--etcd needs an address for each server; run as root, or use --hosts".to_owned(),
+            ));
+        }
+        let (etcd, servers) = (Etcd::start(program, supervisor).await?, supervisor.servers());
+        let mut urls: Vec<String> = servers.iter().map(Etcd::client_url).collect();
+        for host in &servers {
+            urls.rotate_left(1);
+            let flags = [format!("--etcd-endpoints={}", urls.join(",")), "--etcd-compaction-interval=1m".to_owned()];
+            self.etcd_flags.push(etcd.client_flags(host)?.into_iter().chain(flags).collect());
+        }
+        Ok(etcd.leader_query())
     }
 
     fn command(&self, host: &Host, subcommand: &str, data_dir: &Path) -> Command {
@@ -137,6 +177,7 @@ impl<'a> Setup<'a> {
         let mut command = self.command(host, "server", &server_dir(host));
         command = command.args(["--name", &own, "--pod-cidr", &self.pod_cidr]);
         command = command.arg("--config").arg(host.dir().join(SERVER_CONFIG));
+        command = command.args(self.etcd_flags.get(member as usize).into_iter().flatten());
         for (index, (peer, api)) in (0..).zip(self.peers.iter().zip(&self.apis)) {
             command = command.arg("--server").arg(format!("{}={peer},{api}", name("s", index)));
         }

@@ -16,17 +16,17 @@ use std::path::PathBuf;
 pub enum System {
     Seaworthy {
         program: PathBuf,
+        /// The etcd that holds the state instead of the embedded store.
+        etcd: Option<PathBuf>,
     },
     /// Upstream Kubernetes, from the directory of its programs.
-    Kubernetes {
-        programs: PathBuf,
-    },
+    Kubernetes { programs: PathBuf },
 }
 
 impl System {
     pub(crate) fn needs(&self) -> Result<hosts::Needs, Error> {
         match self {
-            System::Seaworthy { program } => Ok(seaworthy::needs(program)),
+            System::Seaworthy { program, etcd } => seaworthy::needs(program, etcd.as_deref()),
             System::Kubernetes { programs } => kubernetes::needs(programs),
         }
     }
@@ -34,8 +34,8 @@ impl System {
     /// Returns the reason why this system is spared a kind of fault.
     pub(crate) fn lacks(&self, kind: Kind) -> Option<&'static str> {
         match self {
-            System::Seaworthy { .. } => None,
-            System::Kubernetes { .. } => {
+            System::Seaworthy { etcd: None, .. } => None,
+            System::Seaworthy { etcd: Some(_), .. } | System::Kubernetes { .. } => {
                 (kind == Kind::DiskWipe).then_some("a member of etcd must be replaced by hand")
             }
         }
@@ -44,7 +44,7 @@ impl System {
     /// Installs the system and starts its daemons. The nodes need not be ready yet.
     pub(crate) async fn start(&self, order: &Order, supervisor: &mut Supervisor) -> Result<Installation, Error> {
         match self {
-            System::Seaworthy { program } => seaworthy::start(program, order, supervisor).await,
+            System::Seaworthy { program, etcd } => seaworthy::start(program, etcd.as_deref(), order, supervisor).await,
             System::Kubernetes { programs } => kubernetes::start(programs, order, supervisor).await,
         }
     }

@@ -516,6 +516,9 @@ pub struct Real {
     /// Directory with etcd and the programs of Kubernetes [default: where `harness/compare/kubernetes.sh install` puts them]
     #[arg(long, value_name = "DIR", requires = "system")]
     pub programs: Option<PathBuf>,
+    /// Keep Seaworthy's state in this etcd program, with a member on each server; implies --outside
+    #[arg(long, value_name = "FILE", requires = "minutes")]
+    pub etcd: Option<PathBuf>,
     /// Judge Seaworthy as Kubernetes is judged: only by clients, watches and containers
     #[arg(long, requires = "minutes")]
     pub outside: bool,

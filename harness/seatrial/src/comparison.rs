@@ -15,6 +15,12 @@ use std::path::{Path, PathBuf};
 use std::{fs, thread};
 
 #[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  cargo trial recovery                       two rounds, as root
+  cargo trial recovery --rounds 8 --jobs 4 --program target/release/seaworthy
+  cargo trial recovery --from seaworthy-1.json kubernetes-1.json
+
+Use an idle machine with two cores for each job. See docs/comparison.md.")]
 pub struct Options {
     /// Number of rounds; each takes ten minutes and has one fault of each family
     #[arg(long, value_name = "N", default_value_t = 2, value_parser = value_parser!(u32).range(1..=100))]
@@ -63,7 +69,7 @@ fn run_rounds(options: &Options, folder: &Path) -> anyhow::Result<Vec<PathBuf>> 
             .with_context(|| format!("no program at {}; omit --program to build one", path.display()))?,
         None => cargo::build_seaworthy(&cargo::root()?)?,
     };
-    let systems = [System::Seaworthy { program }, kubernetes];
+    let systems = [System::Seaworthy { program, etcd: None }, kubernetes];
     let rounds = (1..=options.rounds).map(|round| systems.each_ref().map(|system| order(system, round, folder)));
     let mut paths = Vec::new();
     for batch in rounds.collect::<Vec<_>>().chunks(options.jobs.into()) {

@@ -95,7 +95,9 @@ fn order(arguments: &Real, minutes: u32) -> anyhow::Result<Order> {
         cli::System::Seaworthy if arguments.programs.is_some() => {
             bail!("--programs needs --system kubernetes; for Seaworthy use --program")
         }
-        cli::System::Seaworthy => System::Seaworthy { program: program.unwrap_or_default() },
+        cli::System::Seaworthy => {
+            System::Seaworthy { program: program.unwrap_or_default(), etcd: arguments.etcd.clone() }
+        }
     };
     let inventory = match &arguments.hosts {
         Some(file) => Inventory::Remote(HostsFile::read(file)?),
@@ -104,7 +106,7 @@ fn order(arguments: &Real, minutes: u32) -> anyhow::Result<Order> {
     let folder = arguments.out.join(format!("real-{}", std::process::id()));
     let mut order = Order::new(system, arguments.runtime, inventory, minutes, arguments.seed, folder);
     order.mutants.clone_from(&arguments.mutants);
-    if arguments.outside || arguments.system == cli::System::Kubernetes {
+    if arguments.outside || arguments.etcd.is_some() || arguments.system == cli::System::Kubernetes {
         order = order.judged_from_outside();
     }
     Ok(if arguments.faults.is_empty() { order } else { order.with_kinds(&arguments.faults) })
@@ -115,6 +117,7 @@ fn kubernetes(arguments: &Real) -> anyhow::Result<System> {
         (arguments.hosts.is_some(), "runs only on local hosts; omit --hosts"),
         (arguments.runtime == real::Runtime::Hollow, "runs real containers; omit --runtime"),
         (arguments.program.is_some(), "has several programs; name their directory with --programs"),
+        (arguments.etcd.is_some(), "takes etcd from --programs; omit --etcd"),
         (!arguments.mutants.is_empty(), "has no planted bugs; omit --mutants"),
     ];
     if let Some((_, why)) = conflicts.iter().find(|(applies, _)| *applies) {
