@@ -322,7 +322,7 @@ jobs:
       - name: Packages
         run: >
           apt-get update -qq && apt-get install -qq --no-install-recommends containerd runc containernetworking-plugins
-          iptables nftables iproute2 busybox-static debootstrap e2fsprogs qemu-system-x86 buildah
+          iptables nftables iproute2 busybox-static debootstrap e2fsprogs qemu-system-x86 openssh-client buildah
       - name: kubectl
         run: |
           curl -fsSLo /usr/local/bin/kubectl https://dl.k8s.io/release/v1.35.0/bin/linux/amd64/kubectl
@@ -338,6 +338,13 @@ jobs:
       - name: A campaign as an Indexed Job
         if: always()
         run: cargo build --bin seaworthy --bin seatrial && harness/seatrial/tests/campaign.sh target/debug
+      - name: Clock steps and hard reboots over SSH
+        if: always()
+        run: |
+          cargo fetch
+          cargo run -p xtask -- hosts -- cargo test -p hosts -- --ignored
+          cargo run -p xtask -- hosts -- cargo trial-optimised real --minutes 3 --faults clock-steps,power-loss \
+            --hosts target/guest/hosts/hosts.toml --out target/nightly
       - name: New machines that become a cluster
         if: always()
         run: cargo run -p xtask -- first-boot

@@ -18,7 +18,7 @@ packages=systemd,systemd-sysv,dbus,udev,kmod,iproute2,busybox-static,containerd,
 # The second provides what cloud-init needs, under a name that debootstrap does not resolve.
 packages+=,cloud-init,python3-cffi-backend,curl
 # As in Debian's images for EC2.
-packages+=,awscli
+packages+=,awscli,openssh-server,sudo
 debootstrap --variant=minbase --include=$packages $suite "$root" "$mirror" >"$folder/disk.log" 2>&1 || {
   tail "$folder/disk.log" >&2
   exit 1
@@ -85,16 +85,16 @@ StandardError=inherit
 [Install]
 WantedBy=multi-user.target
 UNIT
-# cloud-init's modules for what this machine lacks, such as locales and ssh, would only cost time.
+# cloud-init's modules for what this machine does not use, such as locales, would only cost time.
 cat >"$root/etc/cloud/cloud.cfg.d/99_guest.cfg" <<'CONFIG'
 datasource_list: [NoCloud]
 cloud_init_modules: [bootcmd, write-files, set_hostname, update_hostname]
 cloud_config_modules: [runcmd]
 cloud_final_modules: [scripts-vendor, scripts-user]
 CONFIG
-# What would only cost time: a node has a containerd of its own, and nobody logs in.
+# What would only cost time: a node has a containerd of its own, and a test that needs sshd starts it.
 chroot "$root" systemctl -q enable systemd-networkd guest
-chroot "$root" systemctl -q mask containerd getty.target timers.target e2scrub_reap modprobe@drm modprobe@efi_pstore
+chroot "$root" systemctl -q mask containerd ssh getty.target timers.target e2scrub_reap modprobe@drm modprobe@efi_pstore
 touch "$root"/{etc,var}/.updated
 rm -rf "$root"/var/lib/apt/lists/* "$root"/var/cache/apt/* "$root"/usr/share/{doc,man,locale}/*
 

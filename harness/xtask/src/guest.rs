@@ -26,7 +26,7 @@ const RECIPE: &str = "disk.sh";
 /// The machine. A busy host takes three times as long as an idle one.
 const SIZE: Size = Size { processors: 2, memory_mib: 2048, limit_s: 1200 };
 /// Name on the second disk of the script that the machine runs.
-const TEST: &str = "test.sh";
+pub const TEST: &str = "test.sh";
 /// Size of the second disk. The archive and kubectl fill a third of it.
 const FILES_BYTES: u64 = 256 << 20;
 /// CPU model without instructions that are slow to emulate: with those of `max`, programs take twice as long.
@@ -97,6 +97,14 @@ pub fn prepare(root: &Path, archive: Option<PathBuf>, quickly: bool) -> anyhow::
         Some(archive) => archive,
         None => timed("archive", || dist::make(root, quickly))?,
     };
+    Ok(Parts { folder: image(root)?, archive, kubectl })
+}
+
+/// Returns the folder with the disk and the kernel, which it creates if they are missing or outdated.
+///
+/// # Errors
+/// Fails if they cannot be created.
+pub fn image(root: &Path) -> anyhow::Result<PathBuf> {
     let folder = root.join("target/guest");
     let recipe =
         fs::read(root.join(SOURCES).join(RECIPE)).context("cannot read the script that builds the disk image")?;
@@ -106,7 +114,7 @@ pub fn prepare(root: &Path, archive: Option<PathBuf>, quickly: bool) -> anyhow::
         timed("disk", || dist::run(Command::new(root.join(SOURCES).join(RECIPE)).arg(&folder)))?;
         fs::write(folder.join(RECIPE), recipe)?;
     }
-    Ok(Parts { folder, archive, kubectl })
+    Ok(folder)
 }
 
 /// Creates a machine's second disk, with the files that a test needs. The machine runs `script`.
@@ -123,10 +131,18 @@ pub fn pack(root: &Path, parts: &Parts, script: &str) -> anyhow::Result<PathBuf>
     for file in [&sources.join("pods.yaml"), &parts.folder.join("busybox.tar"), &parts.archive, &parts.kubectl] {
         dist::copy(file, &files.join(file.file_name().unwrap_or_default()))?;
     }
-    fs::File::create(&disk)?.set_len(FILES_BYTES)?;
-    dist::run(Command::new("mkfs.ext4").args(["-q", "-F", "-d"]).arg(&files).arg(&disk))?;
+    format(&files, &disk)?;
     fs::remove_dir_all(files)?;
     Ok(disk)
+}
+
+/// Creates a second disk with the contents of a folder.
+///
+/// # Errors
+/// Fails if the disk cannot be created.
+pub fn format(files: &Path, disk: &Path) -> anyhow::Result<()> {
+    fs::File::create(disk)?.set_len(FILES_BYTES)?;
+    dist::run(Command::new("mkfs.ext4").args(["-q", "-F", "-d"]).arg(files).arg(disk))
 }
 
 /// Returns the command that emulates a machine, which has no network yet. Its standard output is that of the test, and

@@ -8,6 +8,7 @@ mod compare;
 mod dist;
 mod first_boot;
 mod guest;
+mod hosts;
 mod machine;
 
 use anyhow::Context;
@@ -72,6 +73,13 @@ enum Task {
         #[arg(long, conflicts_with = "archive")]
         quickly: bool,
     },
+    /// Run a command beside three emulated machines that it reaches by SSH
+    #[command(after_help = hosts::HELP)]
+    Hosts {
+        /// The command and its arguments
+        #[arg(last = true, required = true)]
+        command: Vec<OsString>,
+    },
     /// Test the OpenTofu module and the program against a mock of AWS, in a network namespace without a way out
     #[command(
         after_help = "Needs root.\n\nExample:\n  harness/aws/install.sh target/aws-tools\n  cargo run -p xtask -- aws --machines"
@@ -109,6 +117,7 @@ fn main() -> ExitCode {
             root().and_then(|root| guest::test(&root, archive, quickly, power_cut))
         }
         Task::FirstBoot { archive, quickly } => root().and_then(|root| first_boot::test(&root, archive, quickly)),
+        Task::Hosts { command } => root().and_then(|root| hosts::run(&root, &command)),
         Task::Aws(options) => root().and_then(|root| aws::test(&root, options)),
     };
     match done {

@@ -2,5 +2,6 @@
 
 mod faults;
 mod lab;
+mod machines;
 mod processes;
 mod ssh;

@@ -78,7 +78,9 @@ fn commands_of_this_project_are_understood() {
         commands::of(&format!("cargo {alias}")).into_iter().map(move |words| [vec![alias.to_owned()], words].concat())
     });
     for words in tasks.chain(checks) {
-        let output = Command::new(env!("CARGO_BIN_EXE_xtask")).args(&words).arg("--help").output().unwrap();
+        // After `--`, the flag would belong to another command, and the task would run.
+        let own = words.iter().take_while(|word| *word != "--");
+        let output = Command::new(env!("CARGO_BIN_EXE_xtask")).args(own).arg("--help").output().unwrap();
         if !output.status.success() {
             wrong.push(format!("{}: {}", words.join(" "), String::from_utf8_lossy(&output.stderr)));
         }

@@ -177,6 +177,7 @@ pub const LAYERS: &[Layer] = &[
             "checkers",
             "workloads",
             "sim",
+            "hosts",
             "real",
             "recovery",
             "reports",
