@@ -23,8 +23,8 @@ use crd::Conversion;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use std::sync::Arc;
-use store::mvcc::Tree;
-use store::{KeyValue, RangeRequest, RefusedKind};
+use store::mvcc::{Span, Tree};
+use store::{KeyValue, RefusedKind};
 
 /// Upstream's message when the remaining pages of a list are compacted.
 const PAGES_GONE: &str = "The provided continue parameter is too old to display a consistent list result. You can start a \
@@ -35,7 +35,7 @@ const PAGES_GONE: &str = "The provided continue parameter is too old to display 
 /// Upstream's message when a version is compacted.
 const VERSION_GONE: &str = "The resourceVersion for the provided list is too old.";
 
-/// The end of a page. The format is upstream's; clients return the token unchanged.
+/// The end of a page. The format extends upstream's; clients return the token unchanged.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 struct Token {
     v: String,
@@ -43,6 +43,9 @@ struct Token {
     rv: i64,
     /// First key of the next page, without the collection's prefix.
     start: String,
+    /// Number of objects from `start` on, so that only the first page has to count them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    remaining: Option<usize>,
 }
 
 const TOKEN_VERSION: &str = "meta.k8s.io/v1";
@@ -159,29 +162,28 @@ impl Core {
             let (collection, _) = keys::collection(&target.resource, &target.namespace);
             [&collection[..], token.start.as_bytes()].concat().into()
         });
-        let unfiltered = options.selects_all();
-        let limit = if unfiltered && options.limit > 0 { options.limit as i64 } else { 0 };
-        let range =
-            tree.range(&RangeRequest { key: first, range_end: end, limit, revision, ..RangeRequest::default() });
-        let range = range.map_err(|kind| gone(kind, token.as_ref()))?;
         let listed = if revision > 0 { revision } else { tree.revision() };
-        let selector = Selector::of(options);
+        let (span, selector) = (Span::new(first, end), Selector::of(options));
         let mut page = Page { items: Vec::new(), revision: listed, token: String::new(), remaining: None };
         let mut selected: Vec<KeyValue> = Vec::new();
-        for kv in range.kvs {
-            if self.select(target, &selector, revision, &kv)?.is_none() {
-                continue;
+        {
+            let mut kvs = tree.at(&span, revision).map_err(|kind| gone(kind, token.as_ref()))?;
+            while let Some(kv) = kvs.next() {
+                let is_full = options.limit > 0 && selected.len() == options.limit;
+                if is_full && options.selects_all() {
+                    let counted = token.as_ref().and_then(|token| token.remaining?.checked_sub(selected.len()));
+                    page.remaining = counted.or_else(|| Some(1 + kvs.by_ref().count()));
+                } else if self.select(target, &selector, revision, kv)?.is_none() {
+                    continue;
+                }
+                if is_full {
+                    page.token = next_token(target, selected.last(), &page);
+                    break;
+                }
+                selected.push(kv.clone());
             }
-            if options.limit > 0 && selected.len() == options.limit {
-                page.token = next_token(target, selected.last(), listed);
-                break;
-            }
-            selected.push(kv);
         }
-        if range.more {
-            page.token = next_token(target, selected.last(), listed);
-            page.remaining = usize::try_from(range.count).ok().map(|count| count - selected.len());
-        }
+        drop(tree);
         page.items = self.items_of(target, options, selected).await?;
         Ok(page)
     }
@@ -237,6 +239,8 @@ impl Core {
     fn matches(&self, selector: &Selector, revision: i64, key: &Bytes, stored: &Stored) -> bool {
         if revision == 0 {
             self.facts.matches(selector, key, stored)
+        } else if let Some(facts) = self.facts.cached(key, stored.revision) {
+            selector.matches(&facts)
         } else {
             // Old states must not replace current ones in the cache.
             crate::changes::facts::Facts::read(stored).is_ok_and(|facts| selector.matches(&facts))
@@ -270,7 +274,7 @@ fn gone(kind: RefusedKind, token: Option<&Token>) -> Failed {
     match (kind, token) {
         (RefusedKind::Compacted(_), Some(token)) => {
             mark::sometimes!("pages of a list were compacted");
-            Failed::PagesGone(write_token(-1, &token.start))
+            Failed::PagesGone(write_token(-1, &token.start, None))
         }
         (RefusedKind::Compacted(_), None) => Failed::Status(Status::expired(VERSION_GONE)),
         (kind, _) => Failed::Status(crate::storage::store::status(kind.into())),
@@ -295,15 +299,15 @@ pub fn span(target: &Target, options: &ListOptions) -> (Bytes, Bytes) {
 }
 
 /// Returns the token for the page after `last`.
-fn next_token(target: &Target, last: Option<&KeyValue>, revision: i64) -> String {
+fn next_token(target: &Target, last: Option<&KeyValue>, page: &Page) -> String {
     let (collection, _) = keys::collection(&target.resource, &target.namespace);
     let last = last.and_then(|kv| kv.key.strip_prefix(&collection[..])).unwrap_or_default();
     // The smallest key after `last`.
-    write_token(revision, &format!("{}\0", String::from_utf8_lossy(last)))
+    write_token(page.revision, &format!("{}\0", String::from_utf8_lossy(last)), page.remaining)
 }
 
-fn write_token(rv: i64, start: &str) -> String {
-    let token = Token { v: TOKEN_VERSION.to_owned(), rv, start: start.to_owned() };
+fn write_token(rv: i64, start: &str, remaining: Option<usize>) -> String {
+    let token = Token { v: TOKEN_VERSION.to_owned(), rv, start: start.to_owned(), remaining };
     let mut json = Vec::new();
     write(&token, &mut json);
     URL_SAFE_NO_PAD.encode(json)
@@ -336,8 +340,8 @@ mod tests {
 
     #[test]
     fn tokens_are_read_back_and_foreign_ones_refused() {
-        let token = read_token(&write_token(7, "a/b\0")).unwrap();
-        assert_eq!(token, Token { v: TOKEN_VERSION.to_owned(), rv: 7, start: "a/b\0".to_owned() });
+        let token = read_token(&write_token(7, "a/b\0", None)).unwrap();
+        assert_eq!(token, Token { v: TOKEN_VERSION.to_owned(), rv: 7, start: "a/b\0".to_owned(), remaining: None });
         for foreign in ["x", "", "e30", &URL_SAFE_NO_PAD.encode(br#"{"v":"meta.k8s.io/v2","rv":1,"start":"a"}"#)] {
             assert_eq!(read_token(foreign).unwrap_err().code, 400);
         }

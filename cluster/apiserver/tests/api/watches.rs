@@ -150,6 +150,7 @@ fn pages_are_of_one_version() {
                 ));
             }
             let Some(token) = page["metadata"]["continue"].as_str() else { break };
+            assert_eq!(page["metadata"]["remainingItemCount"], 7 - names.len());
             // Any server can return the next page.
             page = Api::over(api.store.clone()).call("GET", &format!("{PATH}?limit=3&continue={token}"), "").await.body;
         }

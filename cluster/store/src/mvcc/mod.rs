@@ -121,20 +121,29 @@ impl Tree {
         self.slots(span).filter(|version| !version.removed)
     }
 
+    /// Returns every key of `span` that existed at `revision`, in order; 0 means the latest.
+    ///
+    /// # Errors
+    /// [`RefusedKind::Compacted`] and [`RefusedKind::FutureRevision`].
+    pub fn at<'a>(&'a self, span: &'a Span, revision: i64) -> Result<impl Iterator<Item = &'a KeyValue>, RefusedKind> {
+        self.check_revision(revision)?;
+        let historical = revision > 0 && revision < self.revision;
+        let versions = self
+            .slots(span)
+            .filter_map(move |latest| if historical { self.as_of(latest, revision) } else { Some(latest) });
+        Ok(versions.filter(|version| !version.removed).map(|version| &version.kv))
+    }
+
     /// Answers a read. The header contains the latest revision, whichever revision was read.
     ///
     /// # Errors
     /// [`RefusedKind::Compacted`] and [`RefusedKind::FutureRevision`].
     pub fn range(&self, request: &RangeRequest) -> Result<RangeResponse, RefusedKind> {
-        self.check_revision(request.revision)?;
         let span = Span::new(request.key.clone(), request.range_end.clone());
         let mut response = RangeResponse::default();
         response.header.revision = self.revision;
         let limit = if request.limit > 0 { request.limit } else { i64::MAX };
-        let historical = request.revision > 0 && request.revision < self.revision;
-        for latest in self.slots(&span) {
-            let found = if historical { self.as_of(latest, request.revision) } else { Some(latest) };
-            let Some(version) = found.filter(|version| !version.removed) else { continue };
+        for kv in self.at(&span, request.revision)? {
             response.count += 1;
             if request.count_only {
                 continue;
@@ -143,7 +152,7 @@ impl Tree {
                 response.more = true;
                 continue;
             }
-            let mut kv = version.kv.clone();
+            let mut kv = kv.clone();
             if request.keys_only {
                 kv.value = Bytes::new();
             }
