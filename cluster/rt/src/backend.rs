@@ -197,6 +197,10 @@ pub trait File: Send + Sync {
     async fn allocate(&self, len: u64) -> io::Result<()>;
     async fn set_len(&self, len: u64) -> io::Result<()>;
     async fn sync_data(&self) -> io::Result<()>;
+    async fn write_and_sync(&self, offset: u64, data: Bytes) -> io::Result<io::Result<()>> {
+        self.write_at(offset, data).await?;
+        Ok(self.sync_data().await)
+    }
 }
 
 /// The backend of [`fs`](crate::fs). `path` is the file that a call reads, creates or changes.

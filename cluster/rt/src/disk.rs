@@ -193,6 +193,14 @@ impl File {
     pub async fn sync_data(&self) -> io::Result<()> {
         self.0.sync_data().await
     }
+
+    /// Does [`File::write_at`] and then [`File::sync_data`], with half as many switches between threads.
+    ///
+    /// # Errors
+    /// The outer error is the write's, and the inner one is the sync's. Only a write may be tried again.
+    pub async fn write_and_sync(&self, offset: u64, data: Bytes) -> io::Result<io::Result<()>> {
+        self.0.write_and_sync(offset, data).await
+    }
 }
 
 /// Checks that `name` is a single path component, so that no operation leaves its directory.

@@ -1,6 +1,6 @@
 //! The real disk: positional I/O on the runtime's threads for blocking work.
 //!
-//! Each operation is one system call on a blocking thread, because a sync takes milliseconds and a page fault can too.
+//! Each operation runs on a blocking thread, because a sync takes milliseconds and a page fault can too.
 //! If its caller is dropped, the operation continues with its own buffers, and the next operation on the same file may
 //! overtake it.
 //!
@@ -189,6 +189,11 @@ impl backend::File for File {
     async fn sync_data(&self) -> io::Result<()> {
         let file = self.file.clone();
         operate(move || file.sync_data()).await
+    }
+
+    async fn write_and_sync(&self, offset: u64, data: Bytes) -> io::Result<io::Result<()>> {
+        let file = self.file.clone();
+        operate(move || file.write_all_at(&data, offset).map(|()| file.sync_data().map_err(used_up))).await
     }
 }
 

@@ -7,7 +7,7 @@
 //! background: prepare ───────> next segment, ready before it is needed <── spare <── release of old segments
 //! ```
 //!
-//! - [`Wal::append`] writes, and [`Wal::sync`] makes durable; one sync covers all appends before it. A crash between
+//! - [`Wal::append`] buffers, and [`Wal::sync`] writes all appends before it and makes them durable. A crash between
 //!   the two may lose any part of the unsynced records, but never a synced one.
 //! - An entry invalidates all earlier entries at its index and after it, so a log is truncated by appending.
 //! - Segments have their full size and are zeroed or recycled before use, so appending never needs space. Preparing the
@@ -36,7 +36,7 @@ pub use error::WalError;
 use raft::{Entry, HardState, Index, SnapshotMeta};
 use record::{HEAD_BYTES, Head, Kind, record_bytes};
 use replay::{Log, Replayed};
-use rt::disk::{Dir, File};
+use rt::disk::Dir;
 use rt::task::{AbortOnDrop, JoinError};
 use rt::time::sleep;
 pub(crate) use segment::remove_if_there;
@@ -222,7 +222,7 @@ impl Wal {
         Ok((wal, Recovered { hard_state, entries }))
     }
 
-    /// Appends a hard state and entries with one write. They are durable after the next [`Wal::sync`].
+    /// Appends a hard state and entries. They are buffered until the segment is full, and durable after the next [`Wal::sync`].
     ///
     /// The entries must have no gaps, and the first may be at most one after the last in the log. Earlier entries at
     /// its index and after it become invalid.
@@ -252,7 +252,7 @@ impl Wal {
             self.add(Kind::HardState, hard_state).await?;
             self.hard_state = *hard_state;
         }
-        self.flush().await
+        Ok(())
     }
 
     /// Makes everything appended so far durable.
@@ -265,7 +265,12 @@ impl Wal {
             return Ok(());
         }
         let file = self.current.file.clone();
-        self.complete(file.sync_data()).await?;
+        match self.take_buffer() {
+            Some((offset, data)) => {
+                self.complete(async { write_in_place(|| file.write_and_sync(offset, data.clone())).await? }).await?;
+            }
+            None => self.complete(file.sync_data()).await?,
+        }
         self.current.position.synced = self.current.position.offset;
         Ok(())
     }
@@ -440,15 +445,21 @@ impl Wal {
         };
     }
 
-    /// Writes the encoded records.
-    async fn flush(&mut self) -> Result<(), WalError> {
-        if self.buffer.is_empty() {
-            return Ok(());
-        }
-        let data: Bytes = self.buffer.split().freeze();
-        let offset = u64::from(self.current.position.offset) - data.len() as u64;
+    /// Writes the buffered records without making them durable.
+    ///
+    /// # Errors
+    /// [`WalError::Io`]: final.
+    pub async fn flush(&mut self) -> Result<(), WalError> {
+        self.check_open()?;
+        let Some((offset, data)) = self.take_buffer() else { return Ok(()) };
         let file = self.current.file.clone();
-        self.complete(write_in_place(&file, offset, data)).await
+        self.complete(write_in_place(|| file.write_at(offset, data.clone()))).await
+    }
+
+    /// Takes the encoded records, and returns them with their offset in the segment.
+    fn take_buffer(&mut self) -> Option<(u64, Bytes)> {
+        let offset = u64::from(self.current.position.offset) - self.buffer.len() as u64;
+        (!self.buffer.is_empty()).then(|| (offset, self.buffer.split().freeze()))
     }
 
     /// Runs a disk operation. If it fails, or the caller is dropped before it ends, the log is closed, because the
@@ -470,10 +481,10 @@ impl Wal {
 
 /// Writes to a file whose space is already allocated. Some file systems need more space all the same, because they copy
 /// on write or because of a quota. Then this waits: nothing is lost, and nothing can be acknowledged meanwhile.
-async fn write_in_place(file: &File, offset: u64, data: Bytes) -> io::Result<()> {
+async fn write_in_place<T, F: Future<Output = io::Result<T>>>(write: impl Fn() -> F) -> io::Result<T> {
     let mut told = false;
     loop {
-        match file.write_at(offset, data.clone()).await {
+        match write().await {
             Err(error) if error.kind() == io::ErrorKind::StorageFull => {
                 if !told {
                     tracing::warn!(%error, "cannot write to the log; waiting for disk space");

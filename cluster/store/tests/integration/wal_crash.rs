@@ -148,6 +148,7 @@ async fn append(wal: &mut Wal, truth: &Shared, random: &mut Random) -> Result<()
     truth.lock().unwrap().states.extend(states);
     loop {
         match wal.append(hard_state.as_ref(), &entries).await {
+            Ok(()) if random.chance(500) => return wal.flush().await,
             Err(WalError::NoSpace) => wait_for_space(wal, truth).await,
             other => return other,
         }
@@ -322,8 +323,7 @@ fn after_an_error_the_log_is_closed_for_good() {
                 rt::time::sleep(Duration::from_millis(1)).await;
             }
             world.set_disk(host, fault);
-            let appended = wal.append(None, &entry(index)).await;
-            assert_eq!(appended.is_ok(), fault.sync_error_permille == all);
+            wal.append(None, &entry(index)).await.unwrap();
             assert!(wal.sync().await.is_err());
             world.set_disk(host, faults);
             for result in [wal.sync().await, wal.append(None, &entry(index + 1)).await, wal.release(0).await] {
