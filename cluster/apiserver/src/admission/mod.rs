@@ -260,7 +260,8 @@ fn taint_until_ready(node: &mut Value) {
 pub fn label_place(tree: &Tree, pod: &mut Value) {
     let node = pod.pointer("/spec/nodeName").and_then(Value::as_str).unwrap_or_default();
     let nodes = resource::find("", "Node").expect("Nodes are in the table of resources");
-    let Some(node) = tree.get(&keys::object(nodes, "", node)).and_then(|kv| Stored::of(nodes, kv).decode().ok()) else {
+    let stored = tree.get(&keys::object(nodes, "", node)).map(|kv| Stored::of(nodes, kv));
+    let Some(node) = stored.and_then(|node| node.pick(&["metadata.labels"]).ok()) else {
         return;
     };
     let of_node = node.pointer("/metadata/labels");

@@ -25,9 +25,9 @@ pub struct Introduction {
 
 /// Returns the group that a user is in because of a certificate that was issued before the cluster had roles.
 pub fn group_of_older(tree: &Tree, user: &User, valid_from: Option<rt::time::Timestamp>) -> Option<&'static str> {
+    let issued = valid_from?.unix_ns / 1_000_000_000 + i64::try_from(CERTIFICATES_BACKDATED.as_secs()).ok()?;
     let kv = tree.get(keys::INTRODUCTION.as_bytes())?;
     let upgraded = serde_json::from_slice::<Introduction>(&kv.value).ok()?.upgraded?;
-    let issued = valid_from?.unix_ns / 1_000_000_000 + i64::try_from(CERTIFICATES_BACKDATED.as_secs()).ok()?;
     let group = if node_name(user).is_some() { NODES_BEFORE_ROLES } else { BEFORE_ROLES };
     (issued <= upgraded).then_some(group)
 }

@@ -152,10 +152,13 @@ impl Target {
 /// Parses a path in the percent-encoded form that a request has.
 pub fn parse(catalog: &Catalog, path: &str) -> Route {
     let path = split_proxy(path).map_or(path, |(own, _)| own);
-    let Some(parts) = path.trim_matches('/').split('/').map(unescape_text).collect::<Option<Vec<String>>>() else {
-        return Route::Nowhere;
-    };
-    let parts: Vec<&str> = parts.iter().map(String::as_str).collect();
+    let mut parts: Vec<&str> = path.trim_matches('/').split('/').collect();
+    let unescaped: Option<Vec<String>>;
+    if path.contains('%') {
+        unescaped = parts.iter().copied().map(unescape_text).collect();
+        let Some(unescaped) = &unescaped else { return Route::Nowhere };
+        parts = unescaped.iter().map(String::as_str).collect();
+    }
     if let ["apis", group, version, ..] | ["openapi", "v3", "apis", group, version] = parts[..]
         && let Some(service) = catalog.aggregated(group, version)
     {

@@ -4,11 +4,14 @@ use crate::core::Held;
 use crate::identity::auth::Peer;
 use crate::server::Listener;
 use crate::server::cluster::serve as answer;
+use crate::server::handler::AUDIT_ID;
+use api::Timestamp;
+use http::HeaderValue;
 use http_body_util::BodyExt;
 use rt::http::{Answer, Connections};
 use rt::net::TcpStream;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// Time after which a connection without requests is closed: longer than clients keep idle connections.
@@ -52,9 +55,10 @@ pub(crate) async fn serve(front: Listener, stream: TcpStream, address: SocketAdd
         async move {
             let (mut response, upgraded) = answer(&core, started, &peer, request.map(BodyExt::boxed_unsync)).await;
             // hyper's own header would show the machine's time in a trial.
-            if let Ok(date) = http::HeaderValue::try_from(core.now().strftime("%a, %d %b %Y %H:%M:%S GMT").to_string())
-            {
-                response.headers_mut().entry(http::header::DATE).or_insert(date);
+            response.headers_mut().entry(http::header::DATE).or_insert_with(|| date(core.now()));
+            if let Some(id) = response.headers_mut().get_mut(AUDIT_ID) {
+                // Keeps IDs out of HTTP/2's table of headers, from which they would evict those that repeat.
+                id.set_sensitive(true);
             }
             Answer { ends_by: response.body().ends_by(), response, upgraded }
         }
@@ -66,5 +70,27 @@ pub(crate) async fn serve(front: Listener, stream: TcpStream, address: SocketAdd
     };
     if let Err(error) = served {
         tracing::debug!(%error, "a client's connection ended");
+    }
+}
+
+/// Returns the header `Date`, which is formatted once a second.
+fn date(now: Timestamp) -> HeaderValue {
+    static LAST: Mutex<Option<(i64, HeaderValue)>> = Mutex::new(None);
+    let format = || HeaderValue::try_from(now.strftime("%a, %d %b %Y %H:%M:%S GMT").to_string()).expect("it is ASCII");
+    let mut last = rt::lock(&LAST);
+    last.take_if(|(second, _)| *second != now.as_second());
+    last.get_or_insert_with(|| (now.as_second(), format())).1.clone()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_date_follows_the_clock_both_ways() {
+        for second in [37, 37, 38, 36] {
+            let now = format!("1994-11-06T08:49:{second}Z").parse().unwrap();
+            assert_eq!(date(now), format!("Sun, 06 Nov 1994 08:49:{second} GMT"));
+        }
     }
 }

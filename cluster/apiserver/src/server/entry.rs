@@ -14,7 +14,10 @@ use crate::storage::store::still_joining;
 use api::Status;
 use api::resource::Subresource;
 use api::selector::Fields;
+use http::HeaderValue;
 use rt::time::{Instant, Timestamp};
+use std::collections::BTreeMap;
+use std::sync::Mutex;
 use std::time::Duration;
 use telemetry::Metric;
 
@@ -51,16 +54,23 @@ impl Turn {
     }
 
     /// Adds headers to a response that name the FlowSchema and the level, as upstream does.
-    pub(super) fn describe(&self, reply: Reply) -> Reply {
+    pub(super) fn describe(&self, mut reply: Reply) -> Reply {
         if !self.is_known {
             return reply;
         }
         let (level, schema) =
             self.queue.as_ref().map_or(("exempt", "exempt"), |(level, flow)| (level.name(), flow.schema()));
+        reply.headers.append(fairness::FLOW_SCHEMA, uid_header("FlowSchema", schema));
+        reply.headers.append(fairness::PRIORITY_LEVEL, uid_header("PriorityLevelConfiguration", level));
         reply
-            .with_header(fairness::FLOW_SCHEMA, &fairness::uid("FlowSchema", schema))
-            .with_header(fairness::PRIORITY_LEVEL, &fairness::uid("PriorityLevelConfiguration", level))
     }
+}
+
+/// Computes each of the few UIDs once.
+fn uid_header(kind: &'static str, name: &'static str) -> HeaderValue {
+    static HEADERS: Mutex<BTreeMap<(&str, &str), HeaderValue>> = Mutex::new(BTreeMap::new());
+    let compute = || HeaderValue::try_from(fairness::uid(kind, name)).expect("a UID is ASCII");
+    rt::lock(&HEADERS).entry((name, kind)).or_insert_with(compute).clone()
 }
 
 /// Authenticates and authorizes a request.

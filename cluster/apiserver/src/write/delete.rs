@@ -509,7 +509,7 @@ enum Kept {
 
 /// Returns upstream's response to the deletion of an object that is gone, for kinds that it does not return themselves.
 pub fn gone(stored: &Stored) -> Result<Value, Status> {
-    let object = stored.decode()?;
+    let object = stored.pick(&["metadata.name", "metadata.uid"])?;
     let resource = &stored.resource;
     let mut details = Map::new();
     details.insert("name".to_owned(), meta_text(&object, "name").into());
