@@ -44,37 +44,16 @@ pub fn raise_open_files() {
     let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, maximum: limit.maximum });
 }
 
-/// Keeps the process's memory close to what it uses, whatever it used before. Call it first in `main`.
-///
-/// glibc would keep what large objects once took, and put small objects that live long between them, so that their pages
-/// could never be returned. Large objects get pages of their own instead, and free memory is returned twice a minute.
-#[cfg(target_env = "gnu")]
-#[expect(unsafe_code, reason = "libc is spoken to in no other way")]
-pub fn give_memory_back() {
-    const EVERY: std::time::Duration = std::time::Duration::from_secs(30);
-    /// `M_MMAP_THRESHOLD` of `malloc.h`.
-    const MMAP_THRESHOLD: i32 = -3;
-    const LARGE_BYTES: i32 = 256 << 10;
-    unsafe extern "C" {
-        fn malloc_trim(pad: usize) -> i32;
-        fn mallopt(parameter: i32, value: i32) -> i32;
-    }
-    // SAFETY: it may be called at any time, by any thread.
-    unsafe { mallopt(MMAP_THRESHOLD, LARGE_BYTES) };
-    let give_back = || {
-        loop {
-            std::thread::sleep(EVERY);
-            // SAFETY: as above.
-            unsafe { malloc_trim(0) };
-        }
-    };
-    // Without the thread the process uses more memory, and works as well.
-    drop(std::thread::Builder::new().name("memory".to_owned()).spawn(give_back));
+/// Returns this process's limit of open files and connections.
+pub fn open_files_limit() -> u64 {
+    rustix::process::getrlimit(rustix::process::Resource::Nofile).current.unwrap_or(u64::MAX)
 }
 
-/// Does nothing: the allocators of other systems return memory by themselves.
-#[cfg(not(target_env = "gnu"))]
-pub fn give_memory_back() {}
+/// Has the threads of [`task::block_on`] call `release` at intervals. An allocator with a heap for each thread can return free
+/// memory to the system only on that thread. Call it once, first in `main`.
+pub fn give_memory_back(release: fn()) {
+    real::RELEASE_MEMORY.get_or_init(|| release);
+}
 
 /// Locks `mutex`, even if a panic has poisoned it. That panic has ended its task or process and was reported there; the
 /// tasks that go on must not fail with it. Code that panics while it holds a lock therefore has to leave valid data.

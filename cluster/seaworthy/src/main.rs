@@ -8,6 +8,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 use store::server::{MemberConfig, StopReason};
 
+mod allocator;
 mod args;
 mod audit_args;
 mod aws_args;
@@ -38,13 +39,13 @@ const FAILED: u8 = 1;
 const REFUSED: u8 = 3;
 
 fn main() -> ExitCode {
+    allocator::configure();
     let cli = args::Cli::parse();
     let level = if matches!(cli.command, args::Command::Up(_) | args::Command::Admin(_)) { "warn" } else { "info" };
     if let Err(error) = logs::start(cli.log_format, cli.log.as_deref().unwrap_or(level)) {
         return fail(USAGE, &error);
     }
     rt::raise_open_files();
-    rt::give_memory_back();
     match cli.command {
         args::Command::Up(arguments) => match up_command::up_config(arguments, homes(), read) {
             Ok(mut config) => {

@@ -12,12 +12,18 @@ use crate::task::{BoxFuture, JoinError, downcast};
 use crate::time::nanoseconds;
 use async_trait::async_trait;
 use rustix::rand::{GetRandomFlags, getrandom};
+use std::convert::Infallible;
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, LazyLock};
+use std::sync::{Arc, LazyLock, OnceLock};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant, SystemTime};
 use tokio::signal::unix::{SignalKind, signal};
+
+/// Interval at which free memory returns to the system.
+const RELEASE_EVERY: Duration = Duration::from_secs(10);
+
+pub(crate) static RELEASE_MEMORY: OnceLock<fn()> = OnceLock::new();
 
 pub(crate) struct Real;
 
@@ -142,7 +148,28 @@ pub(crate) fn block_on(poll: &mut dyn FnMut(&mut Context<'_>) -> Poll<()>) {
         .enable_all()
         .build()
         .expect("a program that cannot have threads cannot begin")
-        .block_on(std::future::poll_fn(poll));
+        .block_on(async {
+            tokio::select! {
+                biased;
+                () = std::future::poll_fn(poll) => {}
+                never = release_memory() => match never {},
+            }
+        });
+}
+
+async fn release_memory() -> Infallible {
+    let Some(&release) = RELEASE_MEMORY.get() else { return std::future::pending().await };
+    loop {
+        tokio::time::sleep(RELEASE_EVERY).await;
+        release();
+        for _ in 0..tokio::runtime::Handle::current().metrics().num_workers() {
+            tokio::spawn(async move {
+                release();
+                // A task cannot choose its worker. Occupying this one makes idle workers take the other tasks.
+                std::thread::sleep(Duration::from_millis(1));
+            });
+        }
+    }
 }
 
 /// Runs system calls on a blocking thread.

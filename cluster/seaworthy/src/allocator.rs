@@ -1,0 +1,55 @@
+//! The program's allocator. Objects of the API consist of many small allocations, for which mimalloc is much faster than the
+//! allocators of glibc and musl.
+
+#![expect(unsafe_code, reason = "mimalloc and madvise have only C interfaces")]
+
+use std::ffi::{c_int, c_void};
+
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+const MADV_NOHUGEPAGE: c_int = 15;
+
+unsafe extern "C" {
+    /// The signature of version 2, which numbers arenas from 1.
+    fn mi_arena_area(arena: c_int, size: *mut usize) -> *mut c_void;
+    fn madvise(start: *mut c_void, size: usize, advice: c_int) -> c_int;
+}
+
+/// Keeps the resident memory close to the memory in use. Call it first in `main`.
+pub fn configure() {
+    // The first allocation creates the first arena.
+    drop(std::hint::black_box(Box::new(0_u8)));
+    avoid_huge_pages();
+    rt::give_memory_back(|| {
+        avoid_huge_pages();
+        // SAFETY: any thread may call it at any time, and it touches only free memory.
+        unsafe { libmimalloc_sys::mi_collect(true) };
+    });
+}
+
+/// Each thread's heap would take at least one huge page, and the kernel would fill returned memory again to form huge pages.
+/// mimalloc's own option disables them for the whole process, which containers would inherit.
+fn avoid_huge_pages() {
+    for arena in 1.. {
+        let mut size = 0;
+        // SAFETY: it returns null for a number without an arena.
+        let start = unsafe { mi_arena_area(arena, &raw mut size) };
+        if start.is_null() {
+            return;
+        }
+        // SAFETY: this advice changes no content. It fails only on kernels without huge pages.
+        unsafe { madvise(start, size, MADV_NOHUGEPAGE) };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_first_arena_holds_allocations() {
+        let (value, mut size) = (Box::new(0_u8), 0);
+        // SAFETY: as in `avoid_huge_pages`.
+        let start = unsafe { super::mi_arena_area(1, &raw mut size) }.addr();
+        assert!((start..start + size).contains(&(&raw const *value).addr()));
+    }
+}
