@@ -13,11 +13,11 @@ use hyper::body::Incoming;
 use hyper::client::conn::http1::{self, SendRequest};
 use rt::net::TcpStream;
 use rt::task::AbortOnDrop;
-use rt::time::{Instant, timeout};
+use rt::time::{Instant, sleep, timeout};
 use rt::tls::ClientTls;
 use rt::watch;
 use std::io;
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::Semaphore;
 
@@ -25,6 +25,10 @@ use tokio::sync::Semaphore;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time after which an idle connection is closed, before servers or middleboxes drop it, which happens after minutes.
 const IDLE_LIMIT: Duration = Duration::from_secs(60);
+/// Number of idle connections that outlast a burst. Each takes a file descriptor in a server that may have thousands of nodes.
+const LASTING_CONNECTIONS: usize = 1;
+/// Time without use after which the other connections of a burst are closed.
+const BURST_LIMIT: Duration = Duration::from_secs(1);
 /// Limit of concurrent exchanges per endpoint. Further ones would only wait in the server instead of here. As many
 /// connections may be idle, so that a burst does not pay for its TLS handshakes again and again.
 const CONNECTIONS: usize = 64;
@@ -129,7 +133,9 @@ impl Connection {
 pub(crate) struct Pool {
     address: String,
     tls: ClientTls,
-    idle: Mutex<Vec<Connection>>,
+    /// The least recently used connection comes first.
+    idle: Arc<Mutex<Vec<Connection>>>,
+    trimming: Mutex<Option<AbortOnDrop<()>>>,
     permits: Semaphore,
     silent: watch::Sender<Option<Instant>>,
 }
@@ -153,8 +159,8 @@ impl Silence {
 
 impl Pool {
     pub(crate) fn new(address: String, tls: ClientTls) -> Self {
-        let (idle, permits) = (Mutex::default(), Semaphore::new(CONNECTIONS));
-        Self { address, tls, idle, permits, silent: watch::Sender::new(None) }
+        let (idle, permits) = (Arc::default(), Semaphore::new(CONNECTIONS));
+        Self { address, tls, idle, trimming: Mutex::default(), permits, silent: watch::Sender::new(None) }
     }
 
     /// Returns a receiver that reports when the endpoint stops answering.
@@ -216,6 +222,12 @@ impl Pool {
         if !is_refused && !connection.sender.is_closed() && idle.len() < CONNECTIONS {
             idle.push(connection);
         }
+        if idle.len() > LASTING_CONNECTIONS {
+            let mut trimming = rt::lock(&self.trimming);
+            if trimming.as_ref().is_none_or(AbortOnDrop::is_finished) {
+                *trimming = Some(rt::task::spawn("client-pool", trim(Arc::clone(&self.idle))).abort_on_drop());
+            }
+        }
         Ok(response)
     }
 
@@ -231,6 +243,17 @@ impl Pool {
 
     fn lock(&self) -> MutexGuard<'_, Vec<Connection>> {
         rt::lock(&self.idle)
+    }
+}
+
+/// Closes the connections that a burst has left, and ends when there are none.
+async fn trim(idle: Arc<Mutex<Vec<Connection>>>) {
+    while rt::lock(&idle).len() > LASTING_CONNECTIONS {
+        sleep(BURST_LIMIT / 2).await;
+        let mut idle = rt::lock(&idle);
+        while idle.len() > LASTING_CONNECTIONS && idle[0].used.elapsed() >= BURST_LIMIT {
+            idle.remove(0);
+        }
     }
 }
 

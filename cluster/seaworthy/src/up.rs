@@ -34,7 +34,7 @@ use client::{Client, ClientConfig, ListOptions};
 use kubelet::Registration;
 use rt::task::BoxFuture;
 use rt::time::{Timestamp, sleep};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -177,15 +177,16 @@ impl Up {
             loop {
                 match self.admin.list::<Node>("", &ListOptions::default()).await {
                     Ok(nodes) => {
-                        let is_there =
-                            |name: &String| nodes.items.iter().any(|node| node.name() == *name && is_node_ready(node));
-                        if self.nodes.iter().all(is_there) {
+                        let ready: BTreeSet<&str> =
+                            nodes.items.iter().filter(|node| is_node_ready(node)).map(|node| node.name()).collect();
+                        if self.nodes.iter().all(|name| ready.contains(name.as_str())) {
                             return;
                         }
                     }
                     Err(error) => tracing::debug!(%error, "cannot list nodes yet"),
                 }
-                sleep(LOOK_EVERY).await;
+                // The cost of a list grows with the number of nodes.
+                sleep(LOOK_EVERY.max(Duration::from_millis(self.nodes.len() as u64))).await;
             }
         })
     }

@@ -28,6 +28,7 @@ pub fn up_config(
     if runtime.is_real() && args.hollow_nodes.is_some() {
         return Err("--hollow-nodes cannot be combined with real containers: this machine is the only node".to_owned());
     }
+    check_open_files(args.hollow_nodes.unwrap_or(0), rt::open_files_limit())?;
     let (pods, listen) =
         if runtime.is_real() { (PodRange::real(), "0.0.0.0:6443") } else { (PodRange::default(), "127.0.0.1:6443") };
     Ok(UpConfig {
@@ -42,6 +43,18 @@ pub fn up_config(
         options: args.options.options(&mut ServerFile::default(), &Source::default(), read)?,
         data_dir,
     })
+}
+
+/// Refuses more hollow nodes than the process has file descriptors for.
+fn check_open_files(nodes: u32, limit: u64) -> Result<(), String> {
+    // An idle node has both ends of four connections, a listener and three directories. A busy one opens more connections.
+    let (idle, busy) = (u64::from(nodes) * 12, u64::from(nodes) * 20);
+    if idle <= limit {
+        return Ok(());
+    }
+    Err(format!(
+        "{nodes} hollow nodes need about {busy} open files, and the limit is {limit}; raise it with `ulimit -n {busy}`, or use fewer nodes"
+    ))
 }
 
 /// Prints a kubeconfig with a new certificate, and on standard error which rights the user has.
@@ -166,6 +179,12 @@ Press Ctrl-C to stop the cluster; run the same command again to resume it."
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn hollow_nodes_need_open_files() {
+        assert_eq!(check_open_files(1_000, 20_000), Ok(()));
+        assert!(check_open_files(100, 1_024).unwrap_err().contains("ulimit -n 2000"));
+    }
 
     #[test]
     fn data_is_kept_where_the_users_data_is() {

@@ -45,6 +45,20 @@ fn every_verb_works_over_one_connection() {
 }
 
 #[test]
+fn one_connection_outlasts_a_burst() {
+    block_on(async {
+        let api = Api::start().await;
+        let client = api.client();
+        let get = async || assert!(client.get::<ConfigMap>("default", "a").await.unwrap_err().is_not_found());
+        tokio::join!(get(), get(), get());
+        assert_eq!(api.state().connections, 3);
+        rt::time::sleep(Duration::from_secs(3)).await;
+        tokio::join!(get(), get(), get());
+        assert_eq!(api.state().connections, 5);
+    });
+}
+
+#[test]
 fn headers_of_the_caller_keep_all_their_values() {
     block_on(async {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
