@@ -43,13 +43,16 @@ pub(crate) async fn cluster(server: Arc<Server>, client: Client) -> Infallible {
         }
         let changes = subscription.next().await;
         let caches = following.caches();
-        for key in slices.follow(&changes) {
+        let touched = slices.follow(&changes);
+        // The first update must not delay the zone's completion.
+        let period = if is_complete { slices.batch_period(&touched) } else { Duration::ZERO };
+        for key in touched {
             let service = caches.get::<Service>(&key.0, &key.1);
             // Locked for one Service at a time, so that questions do not wait for all.
             lock(&server.zone).update(&key, service.map(|service| &**service), slices.of(&key));
         }
         is_complete = true;
-        sleep(SYNC_EVERY).await;
+        sleep(period.max(SYNC_EVERY)).await;
     }
 }
 

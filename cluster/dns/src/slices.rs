@@ -6,12 +6,18 @@ use api::discovery::v1::EndpointSlice;
 use client::Change;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// Namespace and name of a Service.
 pub type ServiceKey = (String, String);
 
 /// Label of a slice with the name of its Service.
 const SERVICE_NAME: &str = "kubernetes.io/service-name";
+
+/// Batch period for each endpoint. Updating a Service takes microseconds for each of its endpoints, however few have changed.
+const PERIOD_PER_ENDPOINT: Duration = Duration::from_micros(100);
+/// Number of endpoints at which the period is longest: one second, as kube-proxy's `minSyncPeriod`.
+const MOST_ENDPOINTS: u32 = 10_000;
 
 /// EndpointSlices by Service, then by their own names.
 ///
@@ -54,6 +60,13 @@ impl Slices {
         concerned
     }
 
+    /// Returns the time for which to collect changes after an update of these Services, so that the rollout of a large one
+    /// takes only a few percent of a core.
+    pub fn batch_period(&self, updated: &BTreeSet<ServiceKey>) -> Duration {
+        let endpoints: usize = updated.iter().flat_map(|key| self.of(key)).map(|slice| slice.endpoints.len()).sum();
+        PERIOD_PER_ENDPOINT * u32::try_from(endpoints).unwrap_or(u32::MAX).min(MOST_ENDPOINTS)
+    }
+
     /// Returns the slices of a Service, in order of name.
     pub fn of(&self, key: &ServiceKey) -> impl Iterator<Item = &EndpointSlice> + Clone {
         self.0.get(key).into_iter().flat_map(|slices| slices.values().map(|slice| &**slice))
@@ -68,6 +81,18 @@ fn service_of_slice(slice: &EndpointSlice) -> Option<ServiceKey> {
 mod tests {
     use super::*;
     use crate::testing::{service_of, slice_of};
+
+    #[test]
+    fn the_batch_period_grows_with_the_endpoints_up_to_a_second() {
+        let (key, service) = service_of("a None");
+        let periods = [10, 3_000, 20_000].map(|count| {
+            let slice = EndpointSlice { endpoints: vec![<_>::default(); count], ..slice_of(&service, "") };
+            let mut slices = Slices::default();
+            assert_eq!(slices.change(&"s".into(), None, Some(Arc::new(slice))).count(), 1);
+            slices.batch_period(&[key.clone()].into()).as_millis()
+        });
+        assert_eq!(periods, [1, 300, 1_000]);
+    }
 
     #[test]
     fn a_slice_may_move_and_go() {

@@ -189,6 +189,7 @@ async fn follow(config: &ProxyConfig, client: Client) {
         if config.machine.is_some() {
             touched.extend(tables.set_reserved(Reserved::new(&caches, observed.borrow_and_update().clone())));
         }
+        let period = slices.batch_period(&touched).max(SYNC_EVERY);
         for key in touched {
             let reported = tables.conflicts(&key);
             let service = caches.get::<Service>(&key.0, &key.1);
@@ -216,7 +217,7 @@ async fn follow(config: &ProxyConfig, client: Client) {
                 }
             }
         }
-        rt::time::sleep(SYNC_EVERY.saturating_sub(started.elapsed())).await;
+        rt::time::sleep(period.saturating_sub(started.elapsed())).await;
     }
 }
 
