@@ -260,7 +260,7 @@ impl Selection {
 
 impl Endpoint {
     /// Returns what policies need to know of a pod; `None` if they do not apply to it: it uses its node's network, or
-    /// is finished.
+    /// is finished. The pod has only the fields of [`client::Client::with_network_view`].
     pub(crate) fn of(pod: &Pod, node: &str) -> Option<Endpoint> {
         let spec = pod.spec.as_ref()?;
         if spec.host_network == Some(true) || api::pod::is_terminal(pod) {

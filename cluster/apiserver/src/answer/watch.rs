@@ -311,7 +311,9 @@ impl Watch {
         match format.form {
             // Ages depend on the time, and only the first event of a watch has the columns.
             Form::Table(..) => self.event(event, &stored),
-            Form::Object(_) | Form::Metadata(_) => change.encode_once(event, &format, || self.event(event, &stored)),
+            Form::Object(_) | Form::Metadata(_) | Form::Network => {
+                change.encode_once(event, &format, || self.event(event, &stored))
+            }
         }
     }
 

@@ -3,6 +3,7 @@
 pub mod items;
 pub mod list;
 pub mod messages;
+mod network;
 pub mod render;
 
 use crate::audit::Trail;

@@ -17,6 +17,8 @@ pub enum Form {
     Table(&'static str, IncludeObject),
     /// Only the metadata, in this version of `meta.k8s.io`.
     Metadata(&'static str),
+    /// The fields of a pod that NetworkPolicies depend on. Objects of other kinds lack only their managed fields.
+    Network,
 }
 
 /// The format of a document.
@@ -58,6 +60,7 @@ impl Content {
         match form {
             Form::Object(_) => encoding != Encoding::Protobuf || self != Content::Custom,
             Form::Table(..) => encoding != Encoding::Protobuf && matches!(self, Content::BuiltIn | Content::Custom),
+            Form::Network => encoding == Encoding::Json,
             Form::Metadata(_) => self != Content::Error,
         }
     }
@@ -168,7 +171,7 @@ impl Form {
                     known.ok_or_else(|| Status::bad_request(format!("unrecognized includeObject value: {include}")))?;
                 Ok(Form::Table(version, known))
             }
-            Form::Object(_) | Form::Metadata(_) => Ok(self),
+            Form::Object(_) | Form::Metadata(_) | Form::Network => Ok(self),
         }
     }
 }
@@ -176,6 +179,9 @@ impl Form {
 fn form_of(media: &MediaType<'_>) -> Option<Form> {
     let kind = media.parameter("as");
     if kind.is_empty() {
+        if media.parameter("view") == "network" {
+            return Some(Form::Network);
+        }
         let drops = media.parameter("drop") == "metadata.managedFields";
         return Some(Form::Object(if drops { ManagedFields::Dropped } else { ManagedFields::Shown }));
     }

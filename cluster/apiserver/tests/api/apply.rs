@@ -78,6 +78,26 @@ fn managed_fields_outlast_a_binding_and_a_deletion_and_leave_out_what_admission_
 }
 
 #[test]
+fn the_network_view_of_a_pod_has_only_the_fields_that_policies_need() {
+    block_on(async {
+        let api = Api::new().await;
+        let (pods, view) = ("/api/v1/namespaces/a/pods", "application/json;view=network");
+        let ports = json!([{"name": "http", "containerPort": 80, "protocol": "TCP"}]);
+        let spec = json!({"nodeName": "n", "containers": [{"name": "c", "image": "i", "ports": ports}]});
+        let pod = json!({"metadata": {"name": "p", "labels": {"a": "b"}, "annotations": {"c": "d"}}, "spec": spec});
+        api.call("POST", pods, &pod.to_string()).await;
+        let status = json!({"phase": "Running", "podIP": "10.0.0.1", "podIPs": [{"ip": "10.0.0.1"}]});
+        let whole = api.call("PATCH", &format!("{pods}/p/status"), &json!({"status": status}).to_string()).await.body;
+        let expected = json!({"kind": "Pod", "apiVersion": "v1", "status": status,
+            "metadata": {"name": "p", "namespace": "a", "labels": {"a": "b"},
+                "uid": whole["metadata"]["uid"], "resourceVersion": whole["metadata"]["resourceVersion"]},
+            "spec": {"nodeName": "n", "containers": [{"name": "c", "ports": ports}]}});
+        assert_eq!(api.send("GET", pods, &[("accept", view)], b"").await.body["items"][0], expected);
+        assert_eq!(api.watch_as(&format!("{pods}?watch=true"), view).await.next().await.unwrap()["object"], expected);
+    });
+}
+
+#[test]
 fn a_client_that_drops_managed_fields_neither_gets_nor_destroys_them() {
     block_on(async {
         let api = Api::new().await;
