@@ -29,6 +29,9 @@ const CONFLICTS: u32 = 5;
 const RETRY_BASE: Duration = Duration::from_millis(500);
 /// Longest wait after a failure: the kubelet's status manager runs every 10 seconds.
 const RETRY_LIMIT: Duration = Duration::from_secs(10);
+/// Time that the status of a pending pod waits for a newer one. A pod that starts has several in quick succession.
+/// An address is never held back, because the NetworkPolicies of other nodes need it.
+const PENDING_DELAY: Duration = Duration::from_millis(200);
 
 /// The queue of statuses to write.
 pub(super) struct Writer {
@@ -45,6 +48,17 @@ struct Job {
     delete: bool,
     not_before: Duration,
     failures: u32,
+    /// Time at which the writer first saw a status of this pod in the queue.
+    queued: Option<Duration>,
+}
+
+impl Job {
+    fn due(&self) -> Duration {
+        let is_starting =
+            !self.delete && self.status.phase.as_deref() == Some("Pending") && self.status.pod_ip.is_none();
+        let delayed = self.queued.filter(|_| is_starting).map(|queued| queued + PENDING_DELAY);
+        self.not_before.max(delayed.unwrap_or_default())
+    }
 }
 
 /// The outcome of a write.
@@ -65,8 +79,9 @@ impl Writer {
             let mut jobs = self.lock();
             let before = jobs.remove(pod.uid());
             let delete = delete || before.as_ref().is_some_and(|job| job.delete);
+            let queued = before.as_ref().and_then(|job| job.queued);
             let (not_before, failures) = before.map_or((Duration::ZERO, 0), |job| (job.not_before, job.failures));
-            let job = Job { number, pod: pod.clone(), status, delete, not_before, failures };
+            let job = Job { number, pod: pod.clone(), status, delete, not_before, failures, queued };
             jobs.insert(pod.uid().to_owned(), job);
         }
         self.changed.notify_one();
@@ -83,11 +98,12 @@ impl Writer {
 
     /// Returns the next job that is due, or the time when one will be.
     fn next(&self, now: Duration) -> Result<(String, Job), Option<Duration>> {
-        let jobs = self.lock();
-        let due = jobs.iter().filter(|(_, job)| job.not_before <= now).min_by_key(|(_, job)| job.number);
+        let mut jobs = self.lock();
+        jobs.values_mut().for_each(|job| job.queued = job.queued.or(Some(now)));
+        let due = jobs.iter().filter(|(_, job)| job.due() <= now).min_by_key(|(_, job)| job.number);
         match due {
             Some((uid, job)) => Ok((uid.clone(), job.clone())),
-            None => Err(jobs.values().map(|job| job.not_before).min()),
+            None => Err(jobs.values().map(Job::due).min()),
         }
     }
 
@@ -244,5 +260,24 @@ async fn confirm(client: &Client, pod: Arc<Pod>) -> Outcome {
             Ok(Some(_)) | Err(_) => Outcome::Failed,
         },
         Err(_) => Outcome::Failed,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_pending_status_waits_and_newer_ones_do_not_prolong_that() {
+        let writer = Writer::new();
+        let next_after = |number, phase: &str, now| {
+            let status = PodStatus { phase: Some(phase.to_owned()), ..PodStatus::default() };
+            writer.put(number, &Arc::default(), status, false);
+            writer.next(now).map(|(_, job)| job.number)
+        };
+        assert_eq!(next_after(1, "Pending", Duration::ZERO), Err(Some(PENDING_DELAY)));
+        assert_eq!(next_after(2, "Pending", PENDING_DELAY / 2), Err(Some(PENDING_DELAY)));
+        assert_eq!(next_after(3, "Running", PENDING_DELAY / 2), Ok(3));
+        assert_eq!(next_after(4, "Pending", PENDING_DELAY), Ok(4));
     }
 }
