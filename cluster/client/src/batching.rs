@@ -15,7 +15,7 @@ const FREE_READS: usize = 64;
 /// Further free reads for each independent write. A plan that creates hundreds of pods is a batch already.
 const READS_PER_WRITE: usize = 100;
 /// Period for each further object. A plan takes microseconds for one, so a busy key uses a few percent of a core.
-const PERIOD_PER_READ: Duration = Duration::from_micros(100);
+const PERIOD_PER_READ: Duration = Duration::from_micros(250);
 /// Longest period. Kubernetes' Job controller and kube-proxy always batch for this long.
 const LONGEST_PERIOD: Duration = Duration::from_secs(1);
 
@@ -64,7 +64,7 @@ mod tests {
 
     #[test]
     fn ten_times_the_objects_take_no_more_plans() {
-        assert_eq!([plans(1_000, 0), plans(10_000, 0)], [11, 11]);
+        assert_eq!([plans(400, 0), plans(4_000, 0)], [5, 5]);
     }
 
     #[test]
