@@ -50,7 +50,9 @@ fn concerned(caches: &Caches, item: Item<'_>) -> Vec<Key> {
     let leaving = now.is_none_or(Item::is_terminating);
     if leaving {
         // Those in other namespaces too, which are spared only while their owner exists.
-        keys.extend(caches.owned(item.uid()).map(|(resource, metadata)| key_of(Item { resource, metadata })));
+        let dependents = caches.owned(item.uid()).map(|(resource, metadata)| Item { resource, metadata });
+        // The plan of a terminating object does not depend on its owners.
+        keys.extend(dependents.filter(|dependent| !dependent.is_terminating()).map(key_of));
     }
     // An owner that waits for its dependents or orphans them needs to know what happens to them.
     for reference in item.owners() {
