@@ -34,12 +34,13 @@ const EXEMPTIONS: &[(&[Guarantee], Exemption)] = {
     &[
         (&[C1, C7, C12], Unseen("the store is behind the API, where C73 to C75 take its place")),
         (&[C3, C4, C5, C6, C9, C10, C80], Unseen("needs access to the store")),
-        (&[C8, C40, C41, C66, C81], Unseen("needs the caches, queues or requests of components")),
+        (&[C8, C29, C40, C41, C66, C81], Unseen("needs the caches, queues or requests of components")),
         (&[C11, C11B], Unseen("needs the beliefs of leaders, and Kubernetes does not fence them")),
         (&[C26, C56, C62, C63, C64, C65], Unseen("needs the mounts, files or packet filters of nodes")),
         (&[C43, C44, C46, C52], Unseen("needs the simulator's callers")),
         (&[C68, C69], Unseen("needs the exact times of containers")),
         (&[C45], NotPromised("it has no load balancer of its own")),
+        (&[C28], Weaker("a cluster IP is freed by a later write")),
     ]
 };
 

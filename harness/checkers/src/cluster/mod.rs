@@ -41,7 +41,7 @@ use crate::log::Log;
 use crate::table::{CHECKERS, Checker};
 use facts::{PodLife, Timeline};
 use faults::Ns;
-use record::{Cluster, Guarantee, Outage, Record, SAMPLE_NS, Verdict};
+use record::{Cluster, Exemption, Guarantee, Outage, Record, SAMPLE_NS, Verdict};
 use std::collections::BTreeSet;
 
 /// A trial of an orchestrator, in the form that its checkers need.
@@ -82,6 +82,11 @@ impl World<'_> {
     /// Returns the longest time until a change in the store is observed.
     pub(crate) fn sample_ns(&self) -> Ns {
         SAMPLE_NS + self.record.slack_ns
+    }
+
+    /// Returns whether the system under test promises only a part of a guarantee. [`record::Vantage`] says which part.
+    pub(crate) fn is_weaker(&self, guarantee: Guarantee) -> bool {
+        matches!(self.record.cluster.vantage.exemption(guarantee), Some(Exemption::Weaker(_)))
     }
 
     /// Returns whether a node may have acted at this time on changes that a restore has undone.

@@ -79,10 +79,8 @@ fn balancer(setup: &Setup<'_>, host: &Host) -> Result<Command, Error> {
     let config = format!(
         "global
   maxconn 256
-  log stdout format iso daemon notice
 listen api
   bind 127.0.0.1:{API_PORT}
-  log global
   timeout connect 2s
   timeout client 1h
   timeout server 1h

@@ -5,7 +5,7 @@ use super::history::{Change, Versions};
 use crate::clock::Clock;
 use api::codec::Decode;
 use api::resource::Resource;
-use client::{Client, JSON, Method};
+use client::{Client, JSON, Lines, Method};
 use record::{
     ApiChange, ApiEvent, ApiRead, ApiWatch, Exchange, Exchanged, Freshness, ListPage, ObjectFilter, Selection,
 };
@@ -30,6 +30,8 @@ type Failure = u16;
 pub(super) struct Follower {
     pub(super) member: u32,
     pub(super) client: Client,
+    /// Held while a watch of this server is opened. A burst of TLS handshakes can keep a server from starting.
+    pub(super) turn: Arc<tokio::sync::Mutex<()>>,
     pub(super) resource: Arc<Resource>,
     pub(super) clock: Clock,
     pub(super) seen: Arc<Mutex<Seen>>,
@@ -64,7 +66,7 @@ impl Follower {
     async fn watch(&self, after: &mut i64) -> Result<(), Failure> {
         let path =
             format!("{}?watch=true&allowWatchBookmarks=true&resourceVersion={after}", self.resource.path("", ""));
-        let mut lines = self.client.lines(&path, IDLE).await.map_err(|error| error.code())?;
+        let mut lines = self.open(&path).await?;
         let mut slot = None;
         while let Some(Ok(line)) = lines.next_line().await
             && let Ok(mut event) = Value::from_json(&line)
@@ -92,6 +94,15 @@ impl Follower {
             *after = revision;
         }
         Ok(())
+    }
+
+    async fn open(&self, path: &str) -> Result<Lines, Failure> {
+        let _turn = self.turn.lock().await;
+        let opened = self.client.lines(path, IDLE).await.map_err(|error| error.code());
+        if opened.as_ref().is_err_and(|code| *code != GONE) {
+            rt::time::sleep(RETRY).await;
+        }
+        opened
     }
 
     /// Finds the changes that no server's watch has shown, and returns the revision from which to watch.

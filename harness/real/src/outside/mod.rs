@@ -29,6 +29,21 @@ use workloads::habits::Habits;
 /// Time limit of a list, and for watches to catch up at the end. Generous, because the machine may be busy.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
+/// The API groups that the users of real trials affect. Each resource costs a connection to each server.
+const GROUPS: [&str; 11] = [
+    "",
+    "apps",
+    "autoscaling",
+    "batch",
+    "coordination.k8s.io",
+    "discovery.k8s.io",
+    "networking.k8s.io",
+    "policy",
+    "rbac.authorization.k8s.io",
+    "scheduling.k8s.io",
+    "storage.k8s.io",
+];
+
 /// Habits that every trial has, because they take the place of the store's own clients.
 const API_HABITS: [Habit; 4] = [Habit::Watchers, Habit::ConditionalWrites, Habit::PagedLists, Habit::CompetingAppliers];
 
@@ -37,7 +52,7 @@ pub(crate) fn habits(config: &Config, seed: u64) -> BTreeSet<Habit> {
     Habit::ALL.iter().copied().filter(|habit| Habits::of(config, seed).has(*habit)).chain(API_HABITS).collect()
 }
 
-/// Watches all built-in resources at all servers until it is dropped.
+/// Watches the resources of [`GROUPS`], except Events, at all servers until it is dropped.
 pub(crate) struct Observer {
     followers: Vec<Follower>,
     tasks: Vec<AbortOnDrop<()>>,
@@ -72,13 +87,19 @@ impl Observer {
             let config = ClientConfig { endpoints: endpoints.to_vec(), ..admin.clone() };
             Client::new(config).with_limits(TIMEOUT, attempts).with_managed_fields()
         };
-        let servers: Vec<Client> = admin.endpoints.chunks(1).map(|one| client(one, 1)).collect();
+        let servers: Vec<(Client, Arc<_>)> =
+            admin.endpoints.chunks(1).map(|one| (client(one, 1), Arc::default())).collect();
         let any = client(&admin.endpoints, admin.max_attempts);
         let (mut followers, mut starts, seen) = (Vec::new(), Vec::new(), Arc::<Mutex<Seen>>::default());
-        // No checker reads Events, and they are many.
-        for resource in Kinds::built_in().stored().filter(|it| it.plural != "events") {
-            let lister =
-                Follower { member: 0, client: any.clone(), resource: resource.clone(), clock, seen: seen.clone() };
+        for resource in Kinds::built_in().stored().filter(|it| it.plural != "events" && GROUPS.contains(&&*it.group)) {
+            let lister = Follower {
+                member: 0,
+                client: any.clone(),
+                turn: Arc::default(),
+                resource: resource.clone(),
+                clock,
+                seen: seen.clone(),
+            };
             let listing = match lister.list("").await {
                 Ok(listing) => listing,
                 // Another version of Kubernetes has other resources.
@@ -87,8 +108,8 @@ impl Observer {
                     return Err(Error::Nothing { what: format!("a list of {}", resource.plural), after: TIMEOUT });
                 }
             };
-            for (client, member) in servers.iter().cloned().zip(0..) {
-                followers.push(Follower { member, client, ..lister.clone() });
+            for ((client, turn), member) in servers.iter().cloned().zip(0..) {
+                followers.push(Follower { member, client, turn, ..lister.clone() });
                 starts.push(listing.revision);
             }
             rt::lock(&seen).first = listing.revision;

@@ -26,7 +26,9 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         let holds = |object: &Option<std::rc::Rc<Object>>| object.as_deref().map(held).unwrap_or_default();
         let (before, after) = (holds(&commit.old), holds(&commit.new));
         for ip in before.difference(&after).filter_map(|what| what.strip_prefix("cluster IP ")) {
-            if timeline.at_revision(&format!("{IP_ADDRESSES}{ip}"), commit.revision).is_some() {
+            if !world.is_weaker(Guarantee::C28)
+                && timeline.at_revision(&format!("{IP_ADDRESSES}{ip}"), commit.revision).is_some()
+            {
                 let text = format!("{key} let go of {ip} at revision {}, but it stays reserved", commit.revision);
                 findings.violated(commit.at_ns, text);
             }
