@@ -25,16 +25,18 @@ impl Endpoints {
     pub(crate) fn current(&mut self, servers: &Servers) -> Option<(usize, Arc<Pool>)> {
         let changes = servers.address_changes();
         if self.address_changes.replace(changes) != Some(changes) {
-            self.update(servers.addresses());
+            self.update(servers);
         }
         self.pools.front().cloned()
     }
 
-    fn update(&mut self, addresses: Vec<String>) {
+    fn update(&mut self, servers: &Servers) {
+        let addresses = servers.addresses();
         self.pools.retain(|(_, pool)| addresses.iter().any(|address| address == pool.address()));
         for address in addresses {
             if self.pools.iter().all(|(_, pool)| pool.address() != address) {
-                self.pools.push_back((self.next_number, Arc::new(Pool::new(address, self.tls.clone()))));
+                let silent = servers.silence_of(&address);
+                self.pools.push_back((self.next_number, Arc::new(Pool::new(address, self.tls.clone(), silent))));
                 self.next_number += 1;
             }
         }

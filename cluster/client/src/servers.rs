@@ -7,11 +7,13 @@
 //! **Invariant:** a client never returns to an earlier generation (`an_earlier_generation_never_counts_again`).
 
 use crate::client::{Client, ClientConfig};
+use crate::transport::SilenceSender;
 use mark::sometimes;
 use rt::lock;
 use rt::task::BoxFuture;
 use rt::time::sleep;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::Notify;
@@ -59,6 +61,7 @@ struct State {
     restores: u64,
     /// Counts restores too.
     rewinds: u64,
+    silences: BTreeMap<String, Arc<SilenceSender>>,
 }
 
 impl Servers {
@@ -152,6 +155,14 @@ impl Servers {
     /// Records that an informer found objects or revisions that went back.
     pub(crate) fn note_rewind(&self) {
         self.change(|state| state.rewinds += 1);
+    }
+
+    /// Returns the sender on which all clients report timeouts at `address`. A client that only watches has no requests of its
+    /// own by which to notice that its server is gone.
+    pub(crate) fn silence_of(&self, address: &str) -> Arc<SilenceSender> {
+        let silences = &mut lock(&self.0.state).silences;
+        silences.retain(|_, sender| Arc::strong_count(sender) > 1);
+        Arc::clone(silences.entry(address.to_owned()).or_default())
     }
 
     pub(crate) fn generation(&self) -> Option<u64> {

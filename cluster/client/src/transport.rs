@@ -137,8 +137,11 @@ pub(crate) struct Pool {
     idle: Arc<Mutex<Vec<Connection>>>,
     trimming: Mutex<Option<AbortOnDrop<()>>>,
     permits: Semaphore,
-    silent: watch::Sender<Option<Instant>>,
+    silent: Arc<SilenceSender>,
 }
+
+/// Sender of the time since which an endpoint has not answered.
+pub(crate) type SilenceSender = watch::Sender<Option<Instant>>;
 
 /// Receiver of the time since which an endpoint has not answered, for its watches.
 #[derive(Clone)]
@@ -158,9 +161,9 @@ impl Silence {
 }
 
 impl Pool {
-    pub(crate) fn new(address: String, tls: ClientTls) -> Self {
+    pub(crate) fn new(address: String, tls: ClientTls, silent: Arc<SilenceSender>) -> Self {
         let (idle, permits) = (Arc::default(), Semaphore::new(CONNECTIONS));
-        Self { address, tls, idle, trimming: Mutex::default(), permits, silent: watch::Sender::new(None) }
+        Self { address, tls, idle, trimming: Mutex::default(), permits, silent }
     }
 
     /// Returns a receiver that reports when the endpoint stops answering.

@@ -173,11 +173,13 @@ fn whoever_is_told_to_wait_for_long_is_told_so_instead() {
 fn watches_leave_a_server_that_does_not_answer_others() {
     block_on(async {
         let api = Api::start().await;
-        let client = api.client();
+        let servers = client::Servers::new(vec![api.address.clone()]);
+        let [client, other] =
+            ["a", "b"].map(|name| Client::with_servers(ClientConfig::new(Vec::new(), name), &servers));
         let mut watch = client.watch::<ConfigMap>("", &WatchOptions::default()).await.unwrap();
         assert!(matches!(watch.next().await, Some(Ok(WatchEvent::Bookmark(_)))));
         api.fault("GET", Fault::Hang);
-        let asked = client.with_limits(Duration::from_millis(300), 1);
+        let asked = other.with_limits(Duration::from_millis(300), 1);
         let ask = async { asked.get::<ConfigMap>("default", "a").await.unwrap_err() };
         let (error, ended) = tokio::join!(ask, rt::time::timeout(Duration::from_secs(10), watch.next()));
         assert!(matches!(error, Error::Unreachable(_)), "{error:?}");
