@@ -1,4 +1,4 @@
-//! Follows which servers lead and vote, so that faults can aim at them. No checker relies on it.
+//! Follows which servers lead and vote, so that faults can aim at them.
 
 use crate::events::{EventKind, ProcessEvent};
 use crate::logs::LogEvent;
@@ -19,6 +19,9 @@ const POLL_EVERY: Duration = Duration::from_millis(500);
 
 /// Time limit for reading a Lease, after which another server is asked.
 const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Each attempt waits for up to two seconds.
+const ROSTER_ATTEMPTS: u32 = 5;
 
 /// The last known leaders and voters. Polls until it is dropped.
 #[derive(Default)]
@@ -111,14 +114,24 @@ struct Member {
     role: String,
 }
 
+/// Returns whether every server is a voter. Asks several times, because a busy server may answer too late.
+pub(crate) async fn all_vote(admin: &ClientConfig) -> bool {
+    for _ in 0..ROSTER_ATTEMPTS {
+        if agreed_voters(Server::all(admin)).await.is_some() {
+            return true;
+        }
+    }
+    false
+}
+
 /// Returns the IDs of the members if all servers list the same ones, one for each server, and all of them vote.
 async fn agreed_voters(servers: Vec<Server>) -> Option<Vec<u64>> {
     let mut agreed = None;
     for server in &servers {
         let Roster { members } = server.ask("/seaworthy/members").await?;
         let ids: Vec<u64> = members.iter().map(|member| member.id).collect();
-        let all_vote = members.iter().all(|member| matches!(member.role.as_str(), "leader" | "voter"));
-        if !all_vote || ids.len() != servers.len() || *agreed.get_or_insert_with(|| ids.clone()) != ids {
+        let are_voters = members.iter().all(|member| matches!(member.role.as_str(), "leader" | "voter"));
+        if !are_voters || ids.len() != servers.len() || *agreed.get_or_insert_with(|| ids.clone()) != ids {
             return None;
         }
     }

@@ -60,7 +60,11 @@ fn select(order: &Order, placement: &Placement, lacks: Lacks<'_>) -> (Schedule, 
     let of_kind = |kind: Kind| Some((kind.name().to_owned(), obstacle(order, placement, lacks, kind)?));
     let of_fault = |fault: &Fault| {
         let is_delay = matches!(fault.what, FaultAction::Delay { .. });
-        of_kind(fault.kind).or_else(|| of_kind(Kind::LinkDelay).filter(|_| is_delay))
+        let lacks_mark = matches!(fault.when, Trigger::Marked { .. }) && !order.system.has_marks();
+        let of_mark = || (format!("{} at a mark", fault.kind.name()), "etcd logs no marks".to_owned());
+        of_kind(fault.kind)
+            .or_else(|| of_kind(Kind::LinkDelay).filter(|_| is_delay))
+            .or_else(|| lacks_mark.then(of_mark))
     };
     let mut left_out: BTreeMap<String, String> = order.kinds.iter().copied().filter_map(of_kind).collect();
     left_out.extend(order.schedule.faults.iter().filter_map(of_fault));
@@ -141,6 +145,18 @@ mod tests {
     fn a_kind_is_left_out_if_any_possible_target_lacks_it() {
         assert_eq!(without(1, Capability::Clock, |_| {}).1, "clock-offset clock-steps container-runtime");
         assert_eq!(without(4, Capability::Reboot, |_| {}).1, "container-runtime node-power-loss");
+    }
+
+    #[test]
+    fn kubernetes_gets_the_same_faults_except_those_listed() {
+        let ours = order(Inventory::Local, 1);
+        let system = crate::System::Kubernetes { programs: "bin".into() };
+        let theirs = Order::new(system, ours.runtime, ours.inventory.clone(), 10, 1, "out".into());
+        let plan = |order: &Order| select(order, &Placement::of(&order.inventory), &|_, _| None);
+        let (mut expected, (schedule, left_out)) = (plan(&ours).0, plan(&theirs));
+        expected.faults.retain(|fault| fault.kind != Kind::DiskWipe && matches!(fault.when, Trigger::At(_)));
+        assert_eq!(schedule, expected);
+        assert!(left_out.contains_key("disk-wipe") && left_out.contains_key("kill at a mark"), "{left_out:?}");
     }
 
     #[test]

@@ -41,6 +41,11 @@ impl System {
         }
     }
 
+    /// Returns whether the store logs the marks that some faults wait for.
+    pub(crate) fn has_marks(&self) -> bool {
+        matches!(self, System::Seaworthy { etcd: None, .. })
+    }
+
     /// Installs the system and starts its daemons. The nodes need not be ready yet.
     pub(crate) async fn start(&self, order: &Order, supervisor: &mut Supervisor) -> Result<Installation, Error> {
         match self {

@@ -17,7 +17,7 @@ use crate::actions::Victims;
 use crate::clock::{Clock, SECOND};
 use crate::events::{self, RecordParts};
 use crate::images;
-use crate::leadership::Leadership;
+use crate::leadership::{self, Leadership};
 use crate::order::Order;
 use crate::outside::Observer;
 use crate::plan::Plan;
@@ -31,8 +31,8 @@ use crate::system::Installation;
 use api::core::v1::Node;
 use client::{Client, ClientConfig, ListOptions};
 use faults::aim::Host;
-use faults::{Ns, Schedule};
-use record::{ClusterHistory, FORMAT, Guarantee, Record, Strike, Vantage};
+use faults::{Kind, Ns, Schedule};
+use record::{ClusterHistory, FORMAT, Guarantee, Panic, Record, Strike, Vantage};
 use rt::task::AbortOnDrop;
 use std::time::{Duration, Instant};
 use workloads::{RecordedHistory, Recorder, cluster};
@@ -82,7 +82,7 @@ pub async fn run(order: &Order, plan: Plan) -> Result<Record, Error> {
     let source = Source::start(order.vantage, &admin, clock).await?;
     let leadership = Leadership::follow(&admin, store_leader, &schedule);
     let recorder = Recorder::new(move || clock.now_ns(), |_| {});
-    let users = users(order, &recorder, admin);
+    let users = users(order, &recorder, admin.clone());
     let runtimes = runtimes.into_iter().map(|runtime| runtime.victim).collect();
     let victims = Victims { placement, daemons: supervisor.victims(), runtimes };
     let storm = Storm::new(&schedule, victims, order.config.faults_ns);
@@ -96,9 +96,11 @@ pub async fn run(order: &Order, plan: Plan) -> Result<Record, Error> {
         rt::time::sleep(TURN).await;
     }
     drop(users);
+    let outsider = check_rejoined(&admin, &strikes, clock).await;
     let fill = source.finish().await;
     let (history, ended_ns) = (recorder.finish(), clock.now_ns());
     let mut record = record(order, schedule, strikes, supervisor.stop().await?, history, ended_ns);
+    record.panics.extend(outsider);
     fill(&mut record);
     Ok(record)
 }
@@ -241,6 +243,13 @@ async fn inject_faults(
         rt::time::sleep(TURN).await;
     }
     Ok(storm.into_strikes())
+}
+
+/// Returns a failure if the last server that was wiped has not taken its place again.
+async fn check_rejoined(admin: &ClientConfig, strikes: &[Strike], clock: Clock) -> Option<Panic> {
+    let wiped = *strikes.iter().rfind(|strike| strike.kind == Kind::DiskWipe)?.members.first()?;
+    let message = "its disk was wiped, and the servers do not agree that all of them vote again".to_owned();
+    (!leadership::all_vote(admin).await).then(|| Panic { at_ns: clock.now_ns(), host: name("s", wiped), message })
 }
 
 /// Builds the record from what the hosts and the users saw until `ended_ns`.

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 const SEATRIAL: &str = env!("CARGO_BIN_EXE_seatrial");
 
 /// A storm whose first faults come early and last long.
-const STORM: [&str; 7] = ["real", "--minutes", "1", "--faults", "node-pause,node-partition", "--seed", "1"];
+const STORM: [&str; 7] = ["real", "--minutes", "1", "--faults", "node-pause,node-partition", "--seed", "20"];
 
 /// Time after which a test gives up on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(120);
