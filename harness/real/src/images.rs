@@ -51,7 +51,7 @@ exit 1
 "#;
 
 /// Serves one connection: any HTTP/1.1 request, or one gRPC health check as soon as the HEADERS frame of its call has
-/// arrived.
+/// arrived. The SETTINGS frame goes out at once, because Go's client waits for it.
 const ANSWER: &str = r#"#!/bin/sh
 read -r method rest
 if [ "$method" != PRI ]; then
@@ -60,6 +60,8 @@ if [ "$method" != PRI ]; then
   exit
 fi
 bytes() { dd bs=1 count="$1" 2>/dev/null; }
+exec 3<"${0%/*}/healthy"
+bytes 9 <&3
 bytes 8 >/dev/null
 while :; do
   set -- $(bytes 9 | hexdump -v -e '1/1 "%d "')
@@ -67,7 +69,7 @@ while :; do
   bytes $(($1 * 65536 + $2 * 256 + $3)) >/dev/null
   [ "$4" != 1 ] || break
 done
-cat "${0%/*}/healthy"
+cat <&3
 exec cat >/dev/null
 "#;
 
@@ -215,7 +217,7 @@ mod tests {
         let frames = [&[0, 0, 6, 4, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0], &[0, 0, 1, 1, 4, 0, 0, 0, 1, 0x83][..], &[0; 14]];
         let call = [b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", &frames.concat()[..]].concat();
         assert_eq!(image.answer(&call), healthy());
-        assert!(image.answer(&call[..40]).is_empty());
+        assert_eq!(image.answer(&call[..40]), healthy()[..9]);
     }
 
     #[test]
