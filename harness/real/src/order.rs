@@ -110,6 +110,7 @@ impl Order {
             System::Seaworthy { .. } => Vantage::Outside,
             System::Kubernetes { .. } => Vantage::Kubernetes,
         };
+        self.config.calm_ns += vantage.backoff_ns();
         Self { vantage, ..self }
     }
 

@@ -1,6 +1,7 @@
 //! The evidence that a trial has, and the guarantees that cannot be judged with it.
 
 use crate::Guarantee::{self, *};
+use faults::Ns;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -41,6 +42,7 @@ const EXEMPTIONS: &[(&[Guarantee], Exemption)] = {
         (&[C68, C69], Unseen("needs the exact times of containers")),
         (&[C45], NotPromised("it has no load balancer of its own")),
         (&[C28], Weaker("a cluster IP is freed by a later write")),
+        (&[C72], Weaker("Endpoints without a Service may be deleted")),
     ]
 };
 
@@ -48,6 +50,15 @@ impl Vantage {
     /// Returns true for the default, which records omit.
     pub fn is_inside(&self) -> bool {
         *self == Self::Inside
+    }
+
+    /// Returns the time after a fault that does not count towards the bounds of liveness. Components of Kubernetes wait up
+    /// to a minute before they retry a failed watch.
+    pub fn backoff_ns(self) -> Ns {
+        match self {
+            Self::Inside | Self::Outside => 0,
+            Self::Kubernetes => 60_000_000_000,
+        }
     }
 
     /// Returns the exemption that applies to a guarantee, if any.

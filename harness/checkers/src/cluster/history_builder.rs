@@ -38,6 +38,11 @@ impl ClusterHistoryBuilder {
         Self { record, now_s: 1, revision: 1, keys: BTreeMap::new() }
     }
 
+    pub(crate) fn on_kubernetes(&mut self) -> &mut Self {
+        self.record.cluster.vantage = record::Vantage::Kubernetes;
+        self
+    }
+
     /// Moves the current time to `s` seconds after the start.
     pub(crate) fn at(&mut self, s: u64) -> &mut Self {
         assert!(s >= self.now_s, "history goes on");

@@ -34,7 +34,7 @@ impl Knowledge {
         let strikes = world.record.strikes.iter().filter(|strike| !strike.members.is_empty() || disturbs(strike));
         let strikes = strikes.map(|strike| {
             let until_ns = if strike.is_frozen(ended_ns) { strike.from_ns } else { strike.until_ns };
-            (strike.from_ns, until_ns)
+            (strike.from_ns, until_ns + world.record.cluster.vantage.backoff_ns())
         });
         let mut troubles: Vec<(Ns, Ns)> = strikes.chain(restarts.map(|at_ns| (at_ns, at_ns))).collect();
         // The end of the trial ends the last calm.

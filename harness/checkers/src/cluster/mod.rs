@@ -71,7 +71,7 @@ impl World<'_> {
     pub(crate) fn with<T>(record: &Record, log: &Log<'_>, read: impl FnOnce(&World<'_>) -> T) -> Option<T> {
         let cluster = record.config.cluster.as_ref()?;
         let written_ns = record.cluster.writes.iter().map(|write| write.completed_ns).max().unwrap_or(0);
-        let quiet_ns = record.last_healed_ns().max(written_ns);
+        let quiet_ns = (record.last_healed_ns() + record.cluster.vantage.backoff_ns()).max(written_ns);
         let commits = &objects::commits(log, SAMPLE_NS + record.slack_ns);
         let timeline = Timeline::new(commits);
         let (lives, fences, frozen) = (facts::pod_lives(&timeline), facts::fences(log), record.frozen_members());

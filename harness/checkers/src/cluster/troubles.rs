@@ -17,6 +17,7 @@ impl Troubles {
                 strikes.filter(|it| !it.members.is_empty() || node.is_some_and(|node| it.nodes.contains(&node)));
             // The other members have to do without a frozen minority.
             let strikes = strikes.map(|it| (it.from_ns, if it.is_frozen(ended_ns) { it.from_ns } else { it.until_ns }));
+            let strikes = strikes.map(|(from_ns, until_ns)| (from_ns, until_ns + record.cluster.vantage.backoff_ns()));
             // The history before a restore is incomplete.
             let undone = record.membership.restores.last().map(|restore| (0, restore.at_ns));
             let mut troubles: Vec<(Ns, Ns)> = strikes.chain(undone).chain(outages(record, node)).collect();
@@ -76,5 +77,7 @@ mod tests {
             |node, from_s, until_s| troubles.longest_calm_ns(node, seconds(from_s), seconds(until_s)) / seconds(1);
         assert_eq!([calm_s(None, 90, 300), calm_s(Some(0), 90, 300), calm_s(Some(1), 90, 300)], [180, 100, 100]);
         assert_eq!([calm_s(Some(1), 105, 110), calm_s(Some(1), 160, 205), calm_s(Some(2), 10, 50)], [0, 5, 40]);
+        let with_backoff = Troubles::new(&history.on_kubernetes().record, 3);
+        assert_eq!(with_backoff.longest_calm_ns(None, seconds(90), seconds(300)), seconds(120));
     }
 }

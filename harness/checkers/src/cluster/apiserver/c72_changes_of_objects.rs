@@ -50,6 +50,13 @@ fn is_removal_unwanted(world: &World<'_>, commit: &Commit) -> bool {
     if SHORT_LIVED.contains(&resource) || commit.key.contains(record::CUSTOM_GROUP) {
         return false;
     }
+    // Kubernetes' controller deletes Endpoints without a Service when it starts.
+    if resource == "endpoints"
+        && world.is_weaker(Guarantee::C72)
+        && world.timeline.at_revision(&format!("/registry/core/services/{name}"), commit.revision).is_none()
+    {
+        return false;
+    }
     let earlier = world.timeline.history(&commit.key).iter().rev().skip_while(|it| it.revision >= commit.revision);
     let mut unowned = earlier.take_while(|it| it.new.as_ref().is_some_and(|new| owners_of(new.metadata()).is_empty()));
     let Some(creation) = unowned.find(|it| it.creates()) else { return false };
@@ -221,5 +228,6 @@ mod tests {
             removed(cause).passes(check, Guarantee::C72, 0);
         }
         removed("services default/b").flags(check, "was removed at revision 3");
+        removed("services default/b").on_kubernetes().passes(check, Guarantee::C72, 0);
     }
 }
