@@ -292,6 +292,42 @@ jobs:
             target/nightly
           retention-days: 30
 
+  benchmark:
+    runs-on: ubuntu-latest
+    timeout-minutes: 90
+    container:
+      image: rust:1-bookworm
+      options: --privileged
+    steps:
+      - uses: actions/checkout@v4
+      - uses: mamba-org/setup-micromamba@v2
+      - uses: actions/setup-go@v5
+        with:
+          go-version-file: harness/bench/go.mod
+          cache: false
+      - name: Format, vet and tests
+        working-directory: harness/bench
+        env:
+          GOFLAGS: -buildvcs=false
+        run: gofmt -l . | diff /dev/null - && go vet . && go test .
+      - name: Packages and Kubernetes
+        run: |
+          apt-get update -qq
+          apt-get install -qq --no-install-recommends iproute2
+          harness/compare/kubernetes.sh install
+      - name: Speed and memory beside Kubernetes
+        run: |
+          cargo benchmark >> "$GITHUB_STEP_SUMMARY"
+          cargo benchmark nodes --nodes 300 >> "$GITHUB_STEP_SUMMARY"
+      - uses: actions/upload-artifact@v4
+        if: always()
+        with:
+          name: benchmark
+          path: |
+            target/bench
+            !target/bench/bin
+          retention-days: 30
+
   upgrade:
     runs-on: ubuntu-latest
     timeout-minutes: 90
