@@ -207,3 +207,55 @@ fn identify(object: &Value) -> (String, i64) {
     let names: Vec<&str> = ["namespace", "name"].into_iter().filter_map(field).collect();
     (names.join("/"), field("resourceVersion").and_then(|text| text.parse().ok()).unwrap_or(0))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use api::core::v1::Node;
+    use client::ClientConfig;
+    use serde_json::json;
+    use std::io::{BufRead, BufReader, Write};
+    use std::net::{TcpListener, TcpStream};
+
+    /// Returns the nodes at a revision: `a` changes at 12 and 15, and `b` goes at 13.
+    fn nodes(revision: i64) -> Versions {
+        let a = [15, 12, 2].into_iter().find(|it| *it <= revision).map(|it| ("a".to_owned(), it));
+        a.into_iter().chain((revision < 13).then(|| ("b".to_owned(), 3))).collect()
+    }
+
+    /// Answers lists of these nodes. The current revision is 20.
+    fn serve(mut stream: &TcpStream) {
+        for line in BufReader::new(stream).lines().map_while(Result::ok).filter(|line| line.starts_with("GET")) {
+            let revision = line.split(['=', '&']).nth(1).map_or(20, |text| text.parse().unwrap());
+            let object = |(name, revision): (String, i64)| json!({"metadata": {"name": name, "resourceVersion": revision.to_string()}});
+            let mut list = object((String::new(), revision));
+            list["items"] = nodes(revision).into_iter().map(object).collect();
+            let response = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{list}", list.to_string().len());
+            stream.write_all(response.as_bytes()).unwrap();
+        }
+    }
+
+    #[test]
+    fn lists_recover_each_change_that_all_watches_missed() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let config = ClientConfig::new(vec![listener.local_addr().unwrap().to_string()], "test");
+        std::thread::spawn(move || {
+            listener.incoming().flatten().for_each(|it| drop(std::thread::spawn(move || serve(&it))))
+        });
+        rt::task::block_on(async {
+            let follower = Follower {
+                member: 0,
+                client: Client::new(config),
+                turn: Arc::default(),
+                resource: api::resource::of::<Node>().clone(),
+                clock: Clock::begin(),
+                seen: Arc::default(),
+            };
+            follower.adopt(follower.list("?resourceVersion=10&resourceVersionMatch=Exact").await.unwrap());
+            assert_eq!(follower.catch_up().await, Ok(20));
+            for revision in 10..=20 {
+                assert_eq!(follower.seen().history.versions(&follower.prefix(), revision), nodes(revision));
+            }
+        });
+    }
+}
