@@ -328,6 +328,44 @@ jobs:
             !target/bench/bin
           retention-days: 30
 
+  kubernetes:
+    runs-on: ubuntu-latest
+    timeout-minutes: 90
+    container:
+      image: rust:1-bookworm
+      options: --privileged
+    steps:
+      - uses: actions/checkout@v4
+      - uses: mamba-org/setup-micromamba@v2
+      - uses: actions/setup-go@v5
+        with:
+          go-version-file: harness/bench/go.mod
+          cache: false
+      - name: Packages, Kubernetes and etcd
+        run: |
+          apt-get update -qq
+          apt-get install -qq --no-install-recommends containerd runc containernetworking-plugins iproute2 iptables nftables \
+            busybox-static e2fsprogs haproxy
+          programs=$(harness/compare/kubernetes.sh install)
+          rm "$programs/etcd"
+          go build -C harness/bench -o "$programs/etcd" go.etcd.io/etcd/server/v3
+          # The five seeds whose alarms the docs explain take turns.
+          echo "SEED=$(($(date -u +%-j) % 5 + 1))" >> "$GITHUB_ENV"
+      - name: Kubernetes under faults
+        run: cargo trial real --minutes 3 --seed "$SEED" --system kubernetes --out target/nightly
+      - name: Seaworthy under the same faults, from outside
+        if: ${{ !cancelled() }}
+        run: cargo trial real --minutes 3 --seed "$SEED" --runtime containerd --outside --out target/nightly
+      - uses: actions/upload-artifact@v4
+        if: failure()
+        with:
+          name: kubernetes
+          path: |
+            target/nightly/*/*.log
+            target/nightly/*/record.json
+            target/nightly/*/report.html
+          retention-days: 30
+
   upgrade:
     runs-on: ubuntu-latest
     timeout-minutes: 90
