@@ -82,7 +82,7 @@ impl Summary {
         }
     }
 
-    fn exemption_lines(&self) -> Vec<String> {
+    pub(crate) fn exemption_lines(&self) -> Vec<String> {
         let mut reasons: BTreeMap<&str, Vec<String>> = BTreeMap::new();
         for (guarantee, why) in &self.exemptions {
             reasons.entry(why).or_default().push(guarantee.to_string());

@@ -16,7 +16,7 @@ pub(super) fn verdict(out: &mut String, summary: &Summary) {
         healing(out, summary);
     }
     out.push_str("</div>\n");
-    for line in summary.left_out_lines() {
+    for line in summary.left_out_lines().into_iter().chain(summary.exemption_lines()) {
         let _ = writeln!(out, "<p class=\"note\">{}</p>", esc(&line));
     }
 }
