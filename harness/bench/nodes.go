@@ -44,6 +44,7 @@ func nodes(r *run, count int) error {
 	spent, err := r.measure(func() error { return f.fill(count) })
 	f.report(count * density)
 	r.record("CPU while pods start", "% of a core", 100*float64(spent.server)/float64(spent.wall))
+	r.settle()
 	r.idle(fmt.Sprintf("idle with %d pods", count*density), idleTime)
 	if err != nil {
 		return err

@@ -45,8 +45,12 @@ func pods(r *run) error {
 	r.settle()
 	r.idle(fmt.Sprintf("idle with %d pods", count), r.requestTime, podMemory)
 	for _, encoding := range encodings {
-		for _, limit := range []int{0, r.scaled(500)} {
-			if err := r.lists(encoding, limit); err != nil {
+		// The first list has a row of its own, because a server may keep what it has encoded.
+		for _, test := range []struct {
+			name           string
+			limit, repeats int
+		}{{"first list", 0, 1}, {"repeated list", 0, 5}, {"repeated list by pages", r.scaled(500), 5}} {
+			if err := r.lists(test.name+" in "+encoding.name, encoding.accept, test.limit, test.repeats); err != nil {
 				return err
 			}
 		}
@@ -57,13 +61,12 @@ func pods(r *run) error {
 
 func podName(number int) string { return fmt.Sprintf("pod-%05d", number) }
 
-func (r *run) lists(encoding encoding, limit int) error {
-	const repeats = 5
+func (r *run) lists(name, accept string, limit, repeats int) error {
 	c, err := r.newClient(0)
 	if err != nil {
 		return err
 	}
-	c.accept = encoding.accept
+	c.accept = accept
 	size := 0
 	spent, err := r.measure(func() (err error) {
 		for i := 0; i < repeats && err == nil; i++ {
@@ -74,14 +77,11 @@ func (r *run) lists(encoding encoding, limit int) error {
 	if err != nil {
 		return err
 	}
-	name := "list in " + encoding.name
-	if limit > 0 {
-		name += fmt.Sprint(", pages of ", limit)
-	} else {
+	if repeats == 1 {
 		r.record(name+": size", "MB", float64(size)/1e6)
 	}
-	r.record(name, "ms", milliseconds(spent.wall/repeats))
-	r.record(name+": server CPU", "ms", milliseconds(spent.server/repeats), listCPU)
+	r.record(name, "ms", milliseconds(spent.wall)/float64(repeats))
+	r.record(name+": server CPU", "ms", milliseconds(spent.server)/float64(repeats), listCPU)
 	return nil
 }
 
