@@ -130,6 +130,9 @@ impl Keyspace {
     }
 
     pub(crate) async fn txn(&self, mut txn: TxnRequest) -> Result<TxnResponse, ClientError> {
+        if !txn.success.iter().chain(&txn.failure).all(stays_inside) {
+            return Err(RefusedKind::InvalidArgument("a key must begin with a slash".to_owned()).into());
+        }
         // Without room for the marker, the transaction's own comparisons tell this cluster from any other.
         if txn.compare.len() < MAX_TXN_OPS {
             txn.compare.push(records::changed_at((MARKER, Bytes::new()), self.marked_at + self.offset));
@@ -205,6 +208,15 @@ impl Keyspace {
 /// Adds the member and the remedy to the error of a request.
 pub(crate) fn failure_at(endpoint: &str, error: &Error) -> ClientError {
     unavailable(format!("cannot use etcd at {endpoint}: {error}; check etcd's health and the --etcd flags"))
+}
+
+/// Returns whether an operation changes only keys of [`ALL`]. Others would belong to a longer prefix, and to another user.
+fn stays_inside(operation: &RequestOp) -> bool {
+    match operation {
+        RequestOp::Range(_) => true,
+        RequestOp::Put(put) => put.key.starts_with(b"/"),
+        RequestOp::DeleteRange(delete) => delete.key.starts_with(b"/") && delete.range_end <= ALL.1,
+    }
 }
 
 fn all(revision: i64) -> RangeRequest {

@@ -1,7 +1,7 @@
 //! A model of etcd. Its members are those of the embedded store, which has etcd's data model, so every fault of a store's
 //! trial strikes it too. This crate adds etcd's way of reporting the progress of a watch.
 //!
-//! It has no wire format, TLS or alarms.
+//! It has no wire format, TLS or alarms, and takes requests that are up to 64 KiB larger than etcd's limit.
 //!
 //! **Invariant:** the model and a real etcd pass the same tests (`requests_have_etcds_results`,
 //! `a_watch_reports_progress_only_after_its_events`); `real.sh` runs them on the real one.

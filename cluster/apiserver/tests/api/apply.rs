@@ -53,7 +53,9 @@ fn an_apply_that_changes_nothing_writes_nothing_even_if_the_server_fills_in_defa
         let first = api.apply(path, &service).await;
         let revision = api.store.latest().revision();
         assert_eq!(api.apply(path, &service).await.body, first.body);
-        assert_eq!(api.store.latest().revision(), revision);
+        let tree = api.store.latest();
+        let mut changes = tree.changes(revision + 1).flat_map(|(_, changes)| changes);
+        assert!(changes.all(|change| change.version.kv.key.starts_with(b"/meta/")), "only heartbeats on etcd");
     });
 }
 

@@ -54,7 +54,16 @@ async fn new_store() -> Arc<dyn Store> {
 impl Api {
     /// Creates a server over a new store that has the namespaces `default` and `a`.
     pub async fn new() -> Self {
-        let api = Self::over(new_store().await);
+        Self::with_namespaces(new_store().await).await
+    }
+
+    /// Does the same as [`Self::new`], but never on etcd, whose revision also rises without a request.
+    pub async fn in_memory() -> Self {
+        Self::with_namespaces(Arc::new(MemoryStore::new())).await
+    }
+
+    async fn with_namespaces(store: Arc<dyn Store>) -> Self {
+        let api = Self::over(store);
         for name in ["default", "a"] {
             let body = format!(r#"{{"metadata":{{"name":"{name}"}}}}"#);
             assert_eq!(api.call("POST", "/api/v1/namespaces", &body).await.code, 201);

@@ -13,8 +13,7 @@ use zlib_rs::{InflateConfig, ReturnCode, decompress_slice};
 
 const SECRETS: &str = "/api/v1/namespaces/a/secrets";
 
-async fn with_large_secrets() -> Api {
-    let api = Api::new().await;
+async fn with_large_secrets(api: Api) -> Api {
     for n in 0..7 {
         let annotations = json!({"large": "x".repeat(100_000), "lines": "\nitems: []\n\n"});
         api.create(SECRETS, &json!({"metadata": {"name": format!("s{n}"), "annotations": annotations}})).await;
@@ -36,14 +35,14 @@ async fn streamed(api: &Api, query: &str, accept: &str, compression: &str) -> Ve
 
 /// Writes a key that is no object.
 async fn put(api: &Api, value: Bytes) {
-    let put = RequestOp::Put(PutRequest { key: "k".into(), value, ..PutRequest::default() });
+    let put = RequestOp::Put(PutRequest { key: "/k".into(), value, ..PutRequest::default() });
     api.store.txn(TxnRequest { success: vec![put], ..TxnRequest::default() }).await.expect("the store works");
 }
 
 #[test]
 fn a_long_list_is_streamed_in_every_form() {
     block_on(async {
-        let api = with_large_secrets().await;
+        let api = with_large_secrets(Api::in_memory().await).await;
         let forms = [
             ("", "items"),
             (";as=PartialObjectMetadataList;g=meta.k8s.io;v=v1beta1", "items"),
@@ -80,7 +79,7 @@ fn a_long_list_is_streamed_in_every_form() {
 #[test]
 fn a_list_that_fails_midway_is_aborted() {
     block_on(async {
-        let api = with_large_secrets().await;
+        let api = with_large_secrets(Api::new().await).await;
         let body = api.open("GET", SECRETS, &[], b"").await.into_body();
         api.core.config.encryption.set(Some("another"), []);
         assert!(body.collect().await.is_err());
@@ -90,10 +89,10 @@ fn a_list_that_fails_midway_is_aborted() {
 #[test]
 fn a_large_history_is_freed_although_clients_do_not_read() {
     block_on(async {
-        let api = with_large_secrets().await;
+        let api = with_large_secrets(Api::new().await).await;
         let value = Bytes::from(vec![0; 1 << 20]);
         put(&api, value.clone()).await;
-        let first = Arc::downgrade(api.store.latest().latest(&Span::Key("k".into())).next().unwrap());
+        let first = Arc::downgrade(api.store.latest().latest(&Span::Key("/k".into())).next().unwrap());
         let mut watch = api.watch(&format!("{SECRETS}?watch=1")).await;
         assert_eq!(watch.events(1).await, ["ADDED s0"]);
         let list = api.open("GET", SECRETS, &[], b"").await.into_body();

@@ -40,7 +40,9 @@ fn a_watch_tells_all_that_happens_to_what_it_selects() {
         assert_eq!(ones.events(4).await, ["ADDED c", "MODIFIED c", "DELETED c", "ADDED d"]);
         assert_eq!(named.events(3).await, ["ADDED d", "MODIFIED d", "DELETED d"]);
         let gone = ones.next().await.unwrap();
-        assert_eq!((show(&gone), version(&gone["object"])), ("DELETED d".to_owned(), version(&entered) + 1));
+        let tree = api.store.latest();
+        let (deleted, _) = tree.changes(version(&entered)).find(|(_, changes)| changes[0].version.removed).unwrap();
+        assert_eq!((show(&gone), version(&gone["object"])), ("DELETED d".to_owned(), deleted));
         assert_eq!(gone["object"]["data"]["k"], "2", "the last state is shown");
     });
 }
@@ -206,8 +208,10 @@ fn versions_are_honoured() {
         );
         let newer = api.call("GET", &format!("{PATH}?resourceVersion={at}"), "").await;
         assert_eq!(newer.body["items"][0]["data"]["k"], "2");
-        let far = api.call("GET", &format!("{PATH}?resourceVersion=9999"), "").await;
-        expect!["504 Timeout: Timeout: Too large resource version: 9999, current: 5"].assert_eq(&brief(&far));
+        let far = api.call("GET", &format!("{PATH}?resourceVersion=9999999"), "").await;
+        let expected =
+            |current| format!("504 Timeout: Timeout: Too large resource version: 9999999, current: {current}");
+        assert!((at + 1..=api.store.latest().revision()).any(|current| brief(&far) == expected(current)), "{far:?}");
         let any = api.call("GET", &format!("{PATH}/c?resourceVersion=0"), "").await;
         assert_eq!(any.body["data"]["k"], "2");
     });

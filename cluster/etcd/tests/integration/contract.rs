@@ -37,7 +37,9 @@ fn requests_have_etcds_results() {
 
         let success = (0..=MAX_TXN_OPS).flat_map(|number| put(format!("other{number}"), "").success).collect();
         let large = |bytes| put("other", vec![0; bytes]);
-        for txn in [TxnRequest { success, ..TxnRequest::default() }, large(MAX_REQUEST_BYTES), large(3 << 20)] {
+        for txn in
+            [TxnRequest { success, ..TxnRequest::default() }, large(MAX_REQUEST_BYTES + (64 << 10)), large(3 << 20)]
+        {
             let result = etcd.other.txn(txn).await;
             assert!(matches!(result, Err(Refused(RefusedKind::InvalidArgument(_)))), "{result:?}");
         }

@@ -13,6 +13,7 @@ use store::{ClientError, Compare, CompareResult, CompareTarget, KeyValue, TxnReq
 fn reads_are_linearizable_beside_other_users() {
     run(async |etcd| {
         let (a, b) = tokio::join!(join(&etcd.config, "a"), join(&etcd.config, "b"));
+        assert!(matches!(a.store().txn(put("-other/k", "")).await, Err(ClientError::Refused(_))));
         for _ in 0..30 {
             let written = a.store().txn(put("/k", "")).await.unwrap().header.revision;
             let foreign = etcd.write(put(etcd.key("-other/k"), "")).await;

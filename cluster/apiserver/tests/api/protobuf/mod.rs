@@ -98,7 +98,7 @@ async fn first_chunk(api: &Api, path: &str, accept: &str) -> Bytes {
 #[test]
 fn responses_are_the_same_in_both_encodings() {
     block_on(async {
-        let api = Api::new().await;
+        let api = Api::in_memory().await;
         let template: Value = serde_json::from_str(&pod("p")).unwrap();
         let controller = json!({"metadata": {"name": "r"}, "spec": {"template": template}});
         api.create("/api/v1/namespaces/a/replicationcontrollers", &controller).await;
