@@ -101,7 +101,7 @@ fn a_watch_ends_when_it_wants_to_and_when_compaction_overtakes_it() {
         );
         assert_eq!(show(&error), format!("ERROR too old resource version: 3 ({})", revision - 1));
         assert!(old.next().await.is_none());
-        let far = fresh.call("GET", &format!("{PATH}?watch=1&resourceVersion=9999"), "").await;
+        let far = fresh.call("GET", &format!("{PATH}?watch=1&resourceVersion=9999999"), "").await;
         assert_eq!((far.code, &far.body["details"]["causes"][0]["reason"]), (504, &json!("ResourceVersionTooLarge")));
     });
 }
