@@ -42,6 +42,7 @@ const EXEMPTIONS: &[(&[Guarantee], Exemption)] = {
         (&[C68, C69], Unseen("needs the exact times of containers")),
         (&[C45], NotPromised("it has no load balancer of its own")),
         (&[C28], Weaker("a cluster IP is freed by a later write")),
+        (&[C35], Weaker("a restarted kubelet rejects pods that no longer suit its node")),
         (&[C72], Weaker("Endpoints without a Service may be deleted")),
     ]
 };

@@ -30,8 +30,8 @@ const FAULTY_IMAGES: [&str; 3] = ["hollow/crash", "hollow/fail", "hollow/hang"];
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C35);
     let timeline = &world.timeline;
-    let lives = &world.lives;
-    let by_uid: BTreeMap<&str, &PodLife<'_>> = lives.iter().map(|life| (life.uid, life)).collect();
+    let by_uid: BTreeMap<&str, &PodLife<'_>> =
+        world.lives.iter().filter(|life| !is_rejected(world, life)).map(|life| (life.uid, life)).collect();
     for outage in outages(world) {
         let (from_ns, until_ns) = (outage.down_ns.saturating_sub(CONVERGE_NS), outage.judged_until_ns());
         let here: Vec<Kind> = world.strikes_on_node(outage.node, from_ns, until_ns).map(|strike| strike.kind).collect();
@@ -60,7 +60,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         }
         if alone || stays_ready(timeline, outage.node, from_ns, until_ns) {
             findings.tested(1);
-            pod_readiness(&outage, lives, world.sample_ns(), &mut findings);
+            pod_readiness(world, &outage, &mut findings);
         }
     }
     findings.verdict()
@@ -200,6 +200,12 @@ fn containers(
     }
 }
 
+/// Returns whether a restarted kubelet of Kubernetes has rejected a pod that no longer suits its node. C70 checks the reason.
+fn is_rejected(world: &World<'_>, life: &PodLife<'_>) -> bool {
+    let mut reasons = life.versions.iter().filter_map(|it| it.pod.status.as_ref()?.reason.as_deref());
+    world.is_weaker(Guarantee::C35) && reasons.any(|reason| matches!(reason, "TaintToleration" | "NodeAffinity"))
+}
+
 /// Returns whether a container is an ephemeral one, or an init container other than a sidecar, and was sent no signal.
 fn ends_by_itself(world: &World<'_>, life: &PodLife<'_>, ended: &Container) -> bool {
     let Some(spec) = life.born().pod.spec.as_deref() else { return false };
@@ -265,17 +271,17 @@ fn stays_ready(timeline: &Timeline<'_>, node: u32, from_ns: Ns, until_ns: Ns) ->
     history[begin..].iter().take_while(|commit| commit.at_ns <= until_ns).all(|commit| is_ready(commit))
 }
 
-fn pod_readiness(outage: &Outage, lives: &[PodLife<'_>], sample_ns: Ns, findings: &mut Findings) {
+fn pod_readiness(world: &World<'_>, outage: &Outage, findings: &mut Findings) {
     let times = outage.down_ns..=outage.judged_until_ns();
     let name = node_name(outage.node);
-    for life in lives {
+    for life in world.lives.iter().filter(|life| !is_rejected(world, life)) {
         for pair in life.versions.windows(2) {
             let (old, new) = (pair[0], pair[1]);
             if times.contains(&new.at_ns)
                 && pod_node(new.pod) == name
                 && is_ready(old.pod)
                 && !is_ready(new.pod)
-                && stays(life, outage, new.at_ns + 2 * sample_ns)
+                && stays(life, outage, new.at_ns + 2 * world.sample_ns())
             {
                 let text = format!("{}, and {} became unready at revision {}", outage.says(), life.key, new.revision);
                 findings.violated(new.at_ns, text);
@@ -321,6 +327,17 @@ mod tests {
         builder.at(270).exits(0, "ua", "web", "c1", 1);
         put_pod(&mut builder, false);
         builder.passes(check, Guarantee::C35, 3);
+    }
+
+    #[test]
+    fn only_kubernetes_may_reject_a_running_pod() {
+        let mut builder = builder();
+        builder.at(205).exits(0, "ua", "web", "c1", 143).on_kubernetes().flags(check, "ended with 143");
+        let status = r#""phase":"Failed","reason":"TaintToleration""#;
+        builder.put("core/pods/default/a", &pod("a", "ua", r#""nodeName":"n1""#, status));
+        builder.passes(check, Guarantee::C35, 3);
+        builder.record.cluster.vantage = record::Vantage::Outside;
+        assert!(!builder.read(check).violations.is_empty());
     }
 
     #[test]
