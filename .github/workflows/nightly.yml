@@ -352,14 +352,21 @@ jobs:
           # The five seeds whose alarms the docs explain take turns.
           echo "SEED=$(($(date -u +%-j) % 5 + 1))" >> "$GITHUB_ENV"
       - name: Kubernetes under faults
-        run: cargo trial real --minutes 3 --seed "$SEED" --system kubernetes --out target/nightly
+        # Kubernetes has races that violate safety (exit code 10). The job reports them without failing.
+        run: |
+          cargo trial real --minutes 3 --seed "$SEED" --system kubernetes --out target/nightly || {
+            [ $? = 10 ] || exit 1
+            echo "::warning::Kubernetes violated a guarantee; compare the job's summary with docs/judging-kubernetes.md"
+            cargo trial real --judge target/nightly/*/record.json | sed 's/^/- /' >> "$GITHUB_STEP_SUMMARY"
+          }
       - name: Seaworthy under the same faults, from outside
         if: ${{ !cancelled() }}
         run: cargo trial real --minutes 3 --seed "$SEED" --runtime containerd --outside --out target/nightly
       - uses: actions/upload-artifact@v4
-        if: failure()
+        if: always()
         with:
           name: kubernetes
+          if-no-files-found: ignore
           path: |
             target/nightly/*/*.log
             target/nightly/*/record.json
@@ -412,13 +419,15 @@ jobs:
       - name: A campaign as an Indexed Job
         if: always()
         run: cargo build --bin seaworthy --bin seatrial && harness/seatrial/tests/campaign.sh target/debug
+      # With this seed the steps come first: faults are skipped while a host reboots.
       - name: Clock steps and hard reboots over SSH
         if: always()
         run: |
           cargo fetch
+          cargo build --release --bin seaworthy && strip -o target/seaworthy target/release/seaworthy
           cargo run -p xtask -- hosts -- cargo test -p hosts -- --ignored
-          cargo run -p xtask -- hosts -- cargo trial-optimised real --minutes 3 --faults clock-steps,power-loss \
-            --hosts target/guest/hosts/hosts.toml --out target/nightly
+          cargo run -p xtask -- hosts -- cargo trial real --minutes 1 --seed 20 --outside --program target/seaworthy \
+            --faults clock-offset,clock-steps,power-loss --hosts target/guest/hosts/hosts.toml --out target/nightly
       - name: New machines that become a cluster
         if: always()
         run: cargo run -p xtask -- first-boot
