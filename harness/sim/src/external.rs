@@ -11,7 +11,7 @@ use std::time::Duration;
 use store::roster::MemberAddress;
 
 /// Short enough that a server which was cut off has to list again.
-const COMPACTION_INTERVAL: Duration = Duration::from_secs(20);
+const COMPACTION_INTERVAL: Duration = Duration::from_secs(2);
 
 pub(crate) fn is_used(config: &Config) -> bool {
     config.habits.as_ref().is_some_and(|habits| habits.contains(&Habit::Etcd))
