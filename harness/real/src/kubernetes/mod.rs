@@ -33,6 +33,9 @@ const API_PORT: u16 = 6443;
 /// The class of the workloads' claims. Kubernetes has no provisioner, so its volumes are created in advance.
 const STORAGE_CLASS: &str = "local-path";
 
+/// A class that a user creates, for one claim at a time. Every tenth volume has it.
+const LATE_CLASS: &str = "late";
+
 /// Time of faults for which each node gets one volume. Users create claims less often.
 const VOLUME_EVERY_NS: u64 = 6_000_000_000;
 
@@ -146,7 +149,7 @@ fn storage(nodes: impl Iterator<Item = u32>, volumes: u64) -> Vec<(&'static str,
     let volume = |node: String, index: u64| {
         let on_node = json!({"key": "kubernetes.io/hostname", "operator": "In", "values": [node]});
         let spec = json!({
-            "storageClassName": STORAGE_CLASS,
+            "storageClassName": if index % 10 == 1 { LATE_CLASS } else { STORAGE_CLASS },
             "accessModes": [if index == 0 { "ReadWriteOncePod" } else { "ReadWriteOnce" }],
             "capacity": {"storage": "1Gi"},
             "hostPath": {"path": format!("/var/lib/volumes/{index}"), "type": "DirectoryOrCreate"},

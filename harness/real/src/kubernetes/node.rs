@@ -109,8 +109,6 @@ fn kubelet(setup: &Setup<'_>, host: &Host, name: &str) -> Result<Command, Error>
         "resolvConf": "",
         // The rest keeps the kubelet from changing the machine, and from reacting to its other users.
         "protectKernelDefaults": true,
-        "cgroupsPerQOS": false,
-        "enforceNodeAllocatable": [],
         "oomScoreAdj": 0,
         "evictionHard": {"memory.available": "0%"},
         "imageGCHighThresholdPercent": 100,
