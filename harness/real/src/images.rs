@@ -6,6 +6,8 @@
 //! | `hollow/web:VERSION` | answers HTTP requests and gRPC health checks on port 8080; exits with 0 on SIGTERM |
 //! | `hollow/job:1` | exits with `HOLLOW_EXIT_CODE` after `HOLLOW_RUN_MS`; with 143 on SIGTERM |
 //! | `hollow/sleep:1` | serves nothing; runs until SIGTERM |
+//! | `hollow/crash:1`, `hollow/fail:1` | serves nothing; exits with 1 after 1 s or 5 s |
+//! | `hollow/hang:1` | the same as `hollow/sleep:1`, so its probes fail |
 //! | `busybox:1` | exits immediately |
 //! | `hollow/missing:VERSION` | does not exist |
 //!
@@ -122,14 +124,17 @@ fn write(folder: &Path, versions: u32, archive: &Path) -> io::Result<()> {
     tar(&root, &layer, &["."])?;
     let diff_id = format!("sha256:{}", digest(&fs::read(&layer)?));
     let web = (1..=versions).map(|version| format!("docker.io/hollow/web:{version}"));
+    let hollow = |name: &str| format!("docker.io/hollow/{name}:1");
     let images = [
-        ("config.json", None, web.chain(["docker.io/hollow/job:1".to_owned()]).collect()),
-        ("sleep.json", Some("HOLLOW_SERVES_NOTHING=1"), vec!["docker.io/hollow/sleep:1".to_owned()]),
-        ("busybox.json", Some("HOLLOW_RUN_MS=0"), vec!["docker.io/library/busybox:1".to_owned()]),
+        ("config.json", "", web.chain([hollow("job")]).collect()),
+        ("sleep.json", "HOLLOW_SERVES_NOTHING=1", vec![hollow("sleep"), hollow("hang")]),
+        ("crash.json", "HOLLOW_RUN_MS=1000 HOLLOW_EXIT_CODE=1", vec![hollow("crash")]),
+        ("fail.json", "HOLLOW_RUN_MS=5000 HOLLOW_EXIT_CODE=1", vec![hollow("fail")]),
+        ("busybox.json", "HOLLOW_RUN_MS=0", vec!["docker.io/library/busybox:1".to_owned()]),
     ];
     let mut manifest = Vec::new();
-    for (file, variable, names) in &images {
-        let environment: Vec<&str> = ["PATH=/bin"].into_iter().chain(*variable).collect();
+    for (file, variables, names) in &images {
+        let environment: Vec<&str> = ["PATH=/bin"].into_iter().chain(variables.split_whitespace()).collect();
         let config = json!({
             "architecture": if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" },
             "os": "linux",

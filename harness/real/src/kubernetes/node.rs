@@ -53,8 +53,8 @@ fn containerd(host: &Host, index: u32) -> Result<Command, Error> {
     let plugins =
         json!([{"type": "ptp", "ipam": addresses}, {"type": "portmap", "capabilities": {"portMappings": true}}]);
     write(host, "cni/pods.conflist", &json!({"cniVersion": "1.0.0", "name": "pods", "plugins": plugins}).to_string())?;
-    // The pull of a missing image fails at once, at a closed port.
-    write(host, "registries/docker.io/hosts.toml", r#"server = "http://127.0.0.1:1""#)?;
+    // The pull of a missing image fails at once, at a closed port. containerd 1.6 ignores a file without `[host]`.
+    write(host, "registries/docker.io/hosts.toml", "server = 'http://127.0.0.1:1'\n[host]\n")?;
     let plugins = PLUGINS.into_iter().map(Path::new).find(|plugin| plugin.exists()).and_then(Path::parent);
     let (plugins, dir) = (plugins.unwrap_or(Path::new("")).display(), host.dir().display());
     let config = format!(
