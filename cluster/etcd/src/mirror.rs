@@ -61,6 +61,7 @@ impl Mirror {
         Self { registration: spawn("etcd-registration", &store, registration::run), _tasks, store }
     }
 
+    /// Returns a handle to the store that this mirror feeds.
     pub fn store(&self) -> EtcdStore {
         self.store.clone()
     }

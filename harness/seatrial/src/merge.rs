@@ -14,15 +14,17 @@ use std::path::{Path, PathBuf};
 /// Limit on the ranges of missing shards that a message names.
 const MAX_NAMED: usize = 50;
 
-/// Arguments of `merge`.
-#[derive(Debug, clap::Args)]
-#[command(after_help = "\
+const EXAMPLES: &str = "\
 Examples:
   cargo trial run --scenario squall --seeds 100 --shard 0/2 --out shards/0
   cargo trial run --scenario squall --seeds 100 --shard 1/2 --out shards/1
   cargo trial merge shards/0 shards/1 --out report
 
-The exit code is that of the whole campaign, or 2 if a shard is missing, repeated, or from another build or campaign.")]
+The exit code is that of the whole campaign, or 2 if a shard is missing, repeated, or from another build or campaign.";
+
+/// Arguments of `merge`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = EXAMPLES)]
 pub struct Arguments {
     /// The --out directory of each shard of `run`, `scripts` or `nightly`
     #[arg(value_name = "DIR", required = true)]

@@ -30,6 +30,7 @@ pub enum Encoding {
 }
 
 impl Encoding {
+    /// Returns the media type for `Content-Type`.
     pub fn content_type(self) -> &'static str {
         match self {
             Encoding::Json => "application/json",
@@ -52,6 +53,7 @@ pub enum Content {
 }
 
 impl Content {
+    /// Returns the kind of content that a resource has.
     pub fn of(target: &Target) -> Self {
         if target.custom.is_some() { Content::Custom } else { Content::BuiltIn }
     }

@@ -4,6 +4,7 @@
 use bytes::Bytes;
 use store::{CompareResult, CompareTarget, EventKind};
 
+/// The state of the member that responds.
 #[derive(prost::Message)]
 pub struct ResponseHeader {
     #[prost(int64, tag = "3")]
@@ -27,6 +28,7 @@ pub struct KeyValue {
     pub lease: i64,
 }
 
+/// A read of a range of keys.
 #[derive(prost::Message)]
 pub struct RangeRequest {
     #[prost(bytes = "bytes", tag = "1")]
@@ -45,6 +47,7 @@ pub struct RangeRequest {
     pub count_only: bool,
 }
 
+/// The keys of a range.
 #[derive(prost::Message)]
 pub struct RangeResponse {
     #[prost(message, required, tag = "1")]
@@ -57,6 +60,7 @@ pub struct RangeResponse {
     pub count: i64,
 }
 
+/// A write of one key.
 #[derive(prost::Message)]
 pub struct PutRequest {
     #[prost(bytes = "bytes", tag = "1")]
@@ -67,6 +71,7 @@ pub struct PutRequest {
     pub lease: i64,
 }
 
+/// A deletion of a range of keys.
 #[derive(prost::Message)]
 pub struct DeleteRangeRequest {
     #[prost(bytes = "bytes", tag = "1")]
@@ -75,6 +80,7 @@ pub struct DeleteRangeRequest {
     pub range_end: Bytes,
 }
 
+/// An operation of a transaction.
 #[derive(prost::Message)]
 pub struct RequestOp {
     #[prost(message, optional, tag = "1")]
@@ -85,6 +91,7 @@ pub struct RequestOp {
     pub delete_range: Option<DeleteRangeRequest>,
 }
 
+/// A condition of a transaction.
 #[derive(prost::Message)]
 pub struct Compare {
     #[prost(int32, tag = "1")]
@@ -107,6 +114,7 @@ pub struct Compare {
     pub range_end: Bytes,
 }
 
+/// A transaction.
 #[derive(prost::Message)]
 pub struct TxnRequest {
     #[prost(message, repeated, tag = "1")]
@@ -117,6 +125,7 @@ pub struct TxnRequest {
     pub failure: Vec<RequestOp>,
 }
 
+/// The outcome of a transaction.
 #[derive(prost::Message)]
 pub struct TxnResponse {
     #[prost(message, required, tag = "1")]
@@ -125,6 +134,7 @@ pub struct TxnResponse {
     pub succeeded: bool,
 }
 
+/// A granted lease.
 #[derive(prost::Message)]
 pub struct LeaseResponse {
     #[prost(int64, tag = "2")]
@@ -133,6 +143,7 @@ pub struct LeaseResponse {
     pub ttl: i64,
 }
 
+/// A client's message on a watch stream.
 #[derive(prost::Message)]
 pub struct WatchRequest {
     #[prost(message, optional, tag = "1")]
@@ -141,6 +152,7 @@ pub struct WatchRequest {
     pub progress: Option<()>,
 }
 
+/// The start of a watch.
 #[derive(prost::Message)]
 pub struct WatchCreateRequest {
     #[prost(bytes = "bytes", tag = "1")]
@@ -151,6 +163,7 @@ pub struct WatchCreateRequest {
     pub start_revision: i64,
 }
 
+/// The events, progress or end of a watch.
 #[derive(prost::Message)]
 pub struct WatchResponse {
     #[prost(message, required, tag = "1")]
@@ -167,6 +180,7 @@ pub struct WatchResponse {
     pub events: Vec<Event>,
 }
 
+/// A change of one key.
 #[derive(prost::Message)]
 pub struct Event {
     #[prost(bool, tag = "1")]
@@ -175,6 +189,7 @@ pub struct Event {
     pub kv: KeyValue,
 }
 
+/// The status of a member.
 #[derive(prost::Message)]
 pub struct StatusResponse {
     #[prost(string, tag = "2")]
