@@ -262,7 +262,7 @@ fn every_component_and_every_moment_can_be_struck_alone() {
             faults.push(Fault { id: faults.len() as u32, kind: Kind::CrashPoint, when, for_ns: SECOND / 2, what });
         }
     }
-    let config = Config { freeze_minority_permille: 0, ..shorter("squall", healed_s + 24, 20) };
+    let config = Config { freeze_minority_permille: 0, ..shorter("squall", healed_s + 60, 20) };
     let record = run(Trial { schedule: Schedule { faults }, ..trial(config, 9) }).record;
     assert_eq!(record.panics, []);
     let fault = |id: u32| &record.schedule.faults[id as usize];
