@@ -116,8 +116,7 @@ fn a_server_with_a_full_disk_is_not_ready_and_recovers() {
 
     fs::remove_file(filler).unwrap();
     cluster.ready("s1");
-    // An attempt to allocate that began on the full disk can still fail after this.
-    until("writes are accepted", || write(&cluster, 1).0 == 201);
+    assert_eq!(write(&cluster, 1).0, 201);
     let log = fs::read_to_string(cluster.path("mounted/audit.log")).unwrap();
     let events: Vec<Value> = log.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     assert_eq!(events.last().unwrap()["responseStatus"]["code"], 201);

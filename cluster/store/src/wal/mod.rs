@@ -112,6 +112,8 @@ pub struct Wal {
     current_last_index: Index,
     older: VecDeque<Older>,
     next: Next,
+    /// Whether the last attempt to prepare a segment found no space. It stays set during the next attempt.
+    lacks_space: bool,
     has_spare: bool,
     /// Sequence number of the first segment after the last [`Wal::cut`]. Earlier ones are not recycled.
     clean_from: u64,
@@ -198,6 +200,7 @@ impl Wal {
             current_last_index,
             older: older.collect(),
             next: mended.next.map_or(Next::Starved, Next::Ready),
+            lacks_space: false,
             has_spare: mended.has_spare,
             clean_from: 0,
             buffer: BytesMut::new(),
@@ -331,7 +334,7 @@ impl Wal {
     /// one; callers should refuse requests where they can.
     pub fn is_starved(&mut self) -> bool {
         self.look_at_next();
-        matches!(self.next, Next::Starved)
+        self.lacks_space || matches!(self.next, Next::Starved)
     }
 
     /// Returns whether the next segment is ready.
@@ -430,6 +433,7 @@ impl Wal {
     }
 
     fn settle_next(&mut self, done: Result<Result<Segment, WalError>, JoinError>) {
+        self.lacks_space = matches!(done, Ok(Err(WalError::NoSpace)));
         self.next = match done {
             Ok(Ok(segment)) => Next::Ready(segment),
             Ok(Err(WalError::NoSpace)) => Next::Starved,

@@ -354,6 +354,7 @@ fn a_full_disk_leaves_the_current_segment_and_the_next_and_is_tried_again() {
         // Two segments of 8 KiB hold fifteen entries each.
         assert_eq!(index, 31);
         wal.prepare_next();
+        assert!(wal.is_starved(), "an attempt is not yet a success");
         rt::time::sleep(Duration::from_millis(10)).await;
         assert!(wal.is_starved());
         world.set_disk(host, DiskFaults::default());
