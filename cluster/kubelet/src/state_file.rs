@@ -9,7 +9,6 @@
 //! **Invariant:** after a power loss, the content is that of the last write that returned, or of the one under way
 //! (`an_intent_is_durable_before_a_container_starts`).
 
-use bytes::Bytes;
 use mark::sometimes;
 use rt::disk::Dir;
 use rt::task::BoxFuture;
@@ -72,20 +71,9 @@ impl StateFile {
     /// Any error of the disk. The file then holds the old content or the new one, and the write may be tried again.
     pub fn write<'a>(&'a self, content: &'a [u8]) -> BoxFuture<'a, io::Result<()>> {
         Box::pin(async move {
-            let unfinished = format!("{}.tmp", self.name);
-            // Create a new file each time: after a failed sync, the old one cannot be trusted.
-            match self.dir.remove(&unfinished).await {
-                Ok(()) => {}
-                Err(error) if error.kind() == ErrorKind::NotFound => {}
-                Err(error) => return Err(error),
-            }
-            let file = self.dir.create(&unfinished).await?;
             let mut bytes = format!("{HEADER}{:08x}\n", crc32c::crc32c(content)).into_bytes();
             bytes.extend_from_slice(content);
-            file.write_at(0, Bytes::from(bytes)).await?;
-            file.sync_data().await?;
-            self.dir.rename(&unfinished, &self.name).await?;
-            self.dir.sync().await
+            self.dir.replace(&self.name, &format!("{}.tmp", self.name), bytes).await
         })
     }
 }

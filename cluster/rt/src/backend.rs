@@ -185,6 +185,12 @@ pub trait Dir: Send + Sync {
     async fn rename(&self, from: &str, to: &str) -> io::Result<()>;
     async fn remove(&self, name: &str) -> io::Result<()>;
     async fn sync(&self) -> io::Result<()>;
+    async fn replace(&self, name: &str, unfinished: &str, data: Bytes) -> io::Result<()> {
+        self.remove(unfinished).await.or_else(crate::disk::ignore_not_found)?;
+        self.create(unfinished).await?.write_and_sync(0, data).await??;
+        self.rename(unfinished, name).await?;
+        self.sync().await
+    }
     fn path(&self) -> &str;
 }
 

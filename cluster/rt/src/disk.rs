@@ -129,6 +129,18 @@ impl Dir {
         self.0.sync().await
     }
 
+    /// Replaces or creates the file `name` durably: writes and syncs a new file `unfinished`, renames it, and syncs the
+    /// directory. One task at a time may use these names.
+    ///
+    /// # Errors
+    /// Those of the file system. The file then has the old content or the new one. The call may be repeated, because it
+    /// never reuses a file whose sync has failed.
+    pub async fn replace(&self, name: &str, unfinished: &str, data: impl Into<Bytes>) -> io::Result<()> {
+        plain(name)?;
+        plain(unfinished)?;
+        self.0.replace(name, unfinished, data.into()).await
+    }
+
     /// Returns the path of this directory, for messages.
     pub fn path(&self) -> &str {
         self.0.path()
@@ -209,6 +221,10 @@ fn plain(name: &str) -> io::Result<()> {
         return Err(io::Error::new(io::ErrorKind::InvalidInput, format!("{name:?} is not a plain file name")));
     }
     Ok(())
+}
+
+pub(crate) fn ignore_not_found(error: io::Error) -> io::Result<()> {
+    if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) }
 }
 
 impl fmt::Debug for Dir {

@@ -2,7 +2,6 @@
 //!
 //! Like all files that `rt` writes, only their owner can read them (mode 0600).
 
-use bytes::Bytes;
 use rt::disk::Dir;
 use std::io::{self, ErrorKind};
 
@@ -45,17 +44,7 @@ pub(crate) async fn replace(dir: &Dir, name: &str, text: &str) -> io::Result<()>
         // The process that renamed it may have ended before its sync.
         return dir.sync().await;
     }
-    let unfinished = format!(".{name}.tmp");
-    match dir.remove(&unfinished).await {
-        Ok(()) => {}
-        Err(error) if error.kind() == ErrorKind::NotFound => {}
-        Err(error) => return Err(error),
-    }
-    let file = dir.create(&unfinished).await?;
-    file.write_at(0, Bytes::copy_from_slice(text.as_bytes())).await?;
-    file.sync_data().await?;
-    dir.rename(&unfinished, name).await?;
-    dir.sync().await
+    dir.replace(name, &format!(".{name}.tmp"), text.to_owned()).await
 }
 
 /// Splits a path into its directory and its last part.

@@ -188,12 +188,7 @@ impl DataDir {
     }
 
     async fn write(&self, name: &str, text: String) -> io::Result<()> {
-        remove_if_there(&self.dir, UNFINISHED).await?;
-        let file = self.dir.create(UNFINISHED).await?;
-        file.write_at(0, text).await?;
-        file.sync_data().await?;
-        self.dir.rename(UNFINISHED, name).await?;
-        self.dir.sync().await
+        self.dir.replace(name, UNFINISHED, text).await
     }
 }
 

@@ -9,6 +9,7 @@
 
 use super::blocking;
 use crate::backend;
+use crate::disk::ignore_not_found;
 use async_trait::async_trait;
 use bytes::Bytes;
 use rustix::io::Errno;
@@ -33,6 +34,8 @@ pub(super) struct Dir {
     path: Arc<str>,
     /// Kept open, so that syncing the directory works even if the process has reached its limit of open files.
     handle: Arc<fs::File>,
+    /// Held until a replacement ends. One whose caller was dropped would otherwise rename the next one's incomplete file.
+    replacing: Arc<tokio::sync::Mutex<()>>,
 }
 
 struct File {
@@ -47,14 +50,12 @@ impl Dir {
             create_durably(&target)?;
             fs::File::open(target)
         });
-        Ok(Dir { path, handle: Arc::new(handle.await?) })
+        Ok(Dir { path, handle: Arc::new(handle.await?), replacing: Arc::default() })
     }
 
     async fn open_with(&self, name: &str, create: bool) -> io::Result<Arc<dyn backend::File>> {
         let path = self.join(name);
-        let mut options = fs::OpenOptions::new();
-        options.read(true).write(true).create_new(create).mode(FILE_MODE);
-        let file = operate(move || options.open(path)).await?;
+        let file = operate(move || open_file(&path, create)).await?;
         Ok(Arc::new(File { file: Arc::new(file) }))
     }
 
@@ -72,7 +73,7 @@ impl backend::Dir for Dir {
             Err(error) if error.kind() != ErrorKind::AlreadyExists || !target.is_dir() => Err(error),
             Err(_) | Ok(()) => fs::File::open(target),
         });
-        Ok(Arc::new(Dir { path, handle: Arc::new(handle.await?) }))
+        Ok(Arc::new(Dir { path, handle: Arc::new(handle.await?), replacing: Arc::default() }))
     }
 
     async fn lock(&self, name: &str) -> io::Result<backend::Lock> {
@@ -128,6 +129,22 @@ impl backend::Dir for Dir {
     async fn sync(&self) -> io::Result<()> {
         let handle = Arc::clone(&self.handle);
         operate(move || handle.sync_all()).await
+    }
+
+    /// Uses one switch to a blocking thread. A switch for each step costs about as much as the steps.
+    async fn replace(&self, name: &str, unfinished: &str, data: Bytes) -> io::Result<()> {
+        let (path, unfinished, handle) = (self.join(name), self.join(unfinished), Arc::clone(&self.handle));
+        let replacing = Arc::clone(&self.replacing).lock_owned().await;
+        operate(move || {
+            let _replacing = replacing;
+            fs::remove_file(&unfinished).or_else(ignore_not_found)?;
+            let file = open_file(&unfinished, true)?;
+            file.write_all_at(&data, 0)?;
+            file.sync_data()?;
+            fs::rename(unfinished, path)?;
+            handle.sync_all()
+        })
+        .await
     }
 
     fn path(&self) -> &str {
@@ -214,6 +231,10 @@ fn create_durably(path: &Path) -> io::Result<()> {
         other => other?,
     }
     fs::File::open(parent)?.sync_all()
+}
+
+fn open_file(path: &Path, create: bool) -> io::Result<fs::File> {
+    fs::OpenOptions::new().read(true).write(true).create_new(create).mode(FILE_MODE).open(path)
 }
 
 fn create_dir(path: &Path) -> io::Result<()> {

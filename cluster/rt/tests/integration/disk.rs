@@ -53,6 +53,34 @@ fn allocated_space_is_zeros_and_what_was_there_stays() {
 }
 
 #[test]
+fn a_file_is_replaced_whole_despite_the_remains_of_a_crash() {
+    with(|dir| async move {
+        dir.replace("f", "f.tmp", "the first text").await?;
+        dir.create("f.tmp").await?.write_at(0, "half of a long").await?;
+        dir.replace("f", "f.tmp", "new").await?;
+        assert_eq!(dir.open_file("f").await?.read_at(0, 100).await?, b"new");
+        assert_eq!(dir.list().await?, ["f"]);
+        Ok(())
+    });
+}
+
+#[test]
+fn a_replacement_whose_caller_was_dropped_does_not_disturb_the_next() {
+    with(|dir| async move {
+        for _ in 0..50 {
+            tokio::select! {
+                biased;
+                done = dir.replace("f", "f.tmp", "old") => done?,
+                () = std::future::ready(()) => {}
+            }
+            dir.replace("f", "f.tmp", "new").await?;
+            assert_eq!(dir.open_file("f").await?.read_at(0, 100).await?, b"new");
+        }
+        Ok(())
+    });
+}
+
+#[test]
 fn names_are_plain_and_there_once() {
     with(|dir| async move {
         dir.create("f").await?;
