@@ -45,7 +45,7 @@ fn every_verb_works_over_one_connection() {
 }
 
 #[test]
-fn one_connection_outlasts_a_burst() {
+fn two_connections_outlast_a_burst() {
     block_on(async {
         let api = Api::start().await;
         let client = api.client();
@@ -54,7 +54,7 @@ fn one_connection_outlasts_a_burst() {
         assert_eq!(api.state().connections, 3);
         rt::time::sleep(Duration::from_secs(3)).await;
         tokio::join!(get(), get(), get());
-        assert_eq!(api.state().connections, 5);
+        assert_eq!(api.state().connections, 4);
     });
 }
 
