@@ -17,6 +17,7 @@ use crate::answer::list::{span, too_large};
 use crate::changes::event::{EventFormat, EventType, ObjectChange, event_type};
 use crate::changes::facts::Selector;
 use crate::changes::hub::{Pull, Subscription};
+use crate::changes::pacing::Pacing;
 use crate::core::{Core, Held};
 use crate::model;
 use crate::reply::items::{Item, ItemReader};
@@ -47,14 +48,6 @@ const MAX_CHUNK: usize = 64 << 10;
 
 /// Number of existing objects that are converted together.
 const STATE_BATCH: usize = 256;
-
-/// Minimum time between two writes of a watch, for each watch of its feed. A write to a socket costs far more than the
-/// event in it, so the watches of a busy feed with many clients send batches, and together about 10,000 a second.
-const INTERVAL_PER_WATCH: Duration = Duration::from_micros(100);
-
-/// Bounds of that time. A shorter one is not worth a timer, and a longer one would slow controllers down.
-const MIN_INTERVAL: Duration = Duration::from_millis(5);
-const MAX_INTERVAL: Duration = Duration::from_millis(40);
 
 /// A watch that has begun.
 struct Watch {
@@ -168,7 +161,7 @@ impl Watch {
         let mut was_cut_off = false;
         let feed = self.news.feed();
         let mut alarm = sleep_until(deadline.min(Instant::now() + bookmark_in));
-        let mut next_batch = Instant::now();
+        let (began, mut pacing) = (Instant::now(), Pacing::default());
         loop {
             // Register before checking for changes, so that none in between is missed.
             let news = feed.news();
@@ -202,7 +195,13 @@ impl Watch {
                     alarm = sleep_until(deadline.min(now + bookmark_in));
                 }
                 // Last, so that a busy feed does not hold up bookmarks and the deadline.
-                () = news => wait_for_batch(&mut next_batch, feed.subscribers()).await,
+                () = news => {
+                    let watches = rt::knob("weight of a watch", 1, 200) * feed.subscribers();
+                    if let Some(due) = pacing.next_write(began.elapsed(), watches) {
+                        mark::sometimes!("watch waits for a batch");
+                        sleep_until(began + due).await;
+                    }
+                }
             }
         }
     }
@@ -386,19 +385,4 @@ impl Watch {
 
 fn are_small(a: &Bytes, b: &Bytes) -> bool {
     a.len() + b.len() < MAX_CHUNK
-}
-
-/// Waits until the next batch of a watch is `due`, and sets the time of the one after it. So a change that follows a
-/// quiet interval is sent at once.
-async fn wait_for_batch(due: &mut Instant, watches: u32) {
-    let interval = rt::knob("watch batch interval", INTERVAL_PER_WATCH, MIN_INTERVAL) * watches;
-    if interval < MIN_INTERVAL {
-        return;
-    }
-    let now = Instant::now();
-    if now < *due {
-        mark::sometimes!("watch waits for a batch");
-        sleep_until(*due).await;
-    }
-    *due = now.max(*due) + interval.min(MAX_INTERVAL);
 }

@@ -3,3 +3,4 @@
 pub mod event;
 pub mod facts;
 pub mod hub;
+pub mod pacing;
