@@ -26,7 +26,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time after which an idle connection is closed, before servers or middleboxes drop it, which happens after minutes.
 const IDLE_LIMIT: Duration = Duration::from_secs(60);
 /// Number of idle connections that outlast a burst. Each takes a file descriptor in a server that may have thousands of nodes.
-/// A node writes a pod's status and its Events at the same time, and with one would pay for a TLS handshake for each pod.
+/// A node writes a pod's status and its Events at the same time, so a single connection would cost a TLS handshake per pod.
 const LASTING_CONNECTIONS: usize = 2;
 /// Time without use after which the other connections of a burst are closed.
 const BURST_LIMIT: Duration = Duration::from_secs(1);

@@ -131,7 +131,7 @@ impl backend::Dir for Dir {
         operate(move || handle.sync_all()).await
     }
 
-    /// Uses one switch to a blocking thread. A switch for each step costs about as much as the steps.
+    /// Takes the steps of the default method, which the simulator tests, with only one switch to a blocking thread.
     async fn replace(&self, name: &str, unfinished: &str, data: Bytes) -> io::Result<()> {
         let (path, unfinished, handle) = (self.join(name), self.join(unfinished), Arc::clone(&self.handle));
         let replacing = Arc::clone(&self.replacing).lock_owned().await;
