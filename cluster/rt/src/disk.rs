@@ -121,6 +121,14 @@ impl Dir {
         self.0.remove(name).await
     }
 
+    /// Like [`Self::remove`], but a missing file is no error.
+    ///
+    /// # Errors
+    /// Those of the file system.
+    pub async fn remove_if_exists(&self, name: &str) -> io::Result<()> {
+        self.remove(name).await.or_else(ignore_not_found)
+    }
+
     /// Makes the present names in this directory durable.
     ///
     /// # Errors

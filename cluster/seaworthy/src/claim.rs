@@ -102,13 +102,8 @@ pub(crate) async fn release(dir: &str, mounts: &dyn linux::mounts::Mounts) -> io
     let Some(root) = files::read(&own, ROOT).await? else { return Ok(()) };
     let folders = folders(Some(&root).filter(|root| **root != Folders::default().root).map(String::as_str));
     kubelet::remove_pods(&folders, mounts).await?;
-    for (dir, name) in [(Dir::open(&root).await?, OWNER), (own, ROOT)] {
-        match dir.remove(name).await {
-            Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
-            _ => {}
-        }
-    }
-    Ok(())
+    Dir::open(&root).await?.remove_if_exists(OWNER).await?;
+    own.remove_if_exists(ROOT).await
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@
 
 use crate::refusal::{REMEDY, Refusal};
 use crate::roster::random_id;
-use crate::wal::{Identity, remove_if_there};
+use crate::wal::Identity;
 use rt::disk::{Dir, DirLock};
 use std::io::{self, ErrorKind};
 
@@ -170,7 +170,7 @@ impl DataDir {
 
     /// Forgets the directory's number before the member votes, so that nothing can claim its ID a second time.
     async fn end_joining(&self) -> io::Result<()> {
-        remove_if_there(&self.dir, JOINING).await?;
+        self.dir.remove_if_exists(JOINING).await?;
         self.dir.sync().await
     }
 

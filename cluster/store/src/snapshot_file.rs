@@ -13,7 +13,6 @@
 //! **Invariant:** loading returns exactly what was saved, or an error (`each_flipped_bit_and_each_cut_is_noticed`).
 
 use crate::refusal::REMEDY;
-use crate::wal::remove_if_there;
 use bytes::{BufMut, Bytes, BytesMut};
 use raft::SnapshotMeta;
 use rt::disk::{Dir, File};
@@ -81,7 +80,7 @@ impl SnapshotDir {
     pub async fn open(dir: Dir) -> Result<SnapshotDir, SnapshotError> {
         let cleaned = async {
             for name in dir.list().await?.iter().filter(|name| name.starts_with(UNFINISHED)) {
-                remove_if_there(&dir, name).await?;
+                dir.remove_if_exists(name).await?;
             }
             dir.sync().await
         };

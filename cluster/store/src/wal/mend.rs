@@ -2,7 +2,7 @@
 
 use super::record::{HEAD_BYTES, Head, Position};
 use super::replay::{Linked, Replay, Replayed};
-use super::segment::{self, Segment, prepare, remove_if_there};
+use super::segment::{self, Segment, prepare};
 use super::{Identity, WalConfig, WalError};
 use raft::SnapshotMeta;
 use rt::disk::Dir;
@@ -53,7 +53,7 @@ pub async fn take_over(
     tail: Option<Linked>,
     prepared: Option<Head>,
 ) -> Result<Mended, WalError> {
-    remove_if_there(dir, segment::UNFINISHED).await.map_err(WalError::Io)?;
+    dir.remove_if_exists(segment::UNFINISHED).await.map_err(WalError::Io)?;
     let has_spare = keep_spare(dir, config.segment_bytes).await.map_err(WalError::Io)?;
     let next = match prepared {
         // Entries that fit into a segment of the configured size may not fit into this one.

@@ -39,7 +39,6 @@ use replay::{Log, Replayed};
 use rt::disk::Dir;
 use rt::task::{AbortOnDrop, JoinError};
 use rt::time::sleep;
-pub(crate) use segment::remove_if_there;
 use segment::{Segment, prepare};
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
@@ -112,7 +111,7 @@ pub struct Wal {
     current_last_index: Index,
     older: VecDeque<Older>,
     next: Next,
-    /// Whether the last attempt to prepare a segment found no space. It stays set during the next attempt.
+    /// True if the last attempt to prepare a segment found no space. It stays set during the next attempt.
     lacks_space: bool,
     has_spare: bool,
     /// Sequence number of the first segment after the last [`Wal::cut`]. Earlier ones are not recycled.

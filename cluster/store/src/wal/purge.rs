@@ -1,6 +1,6 @@
 //! Removal of everything that a log has written so far, including its remains in recycled segments.
 
-use super::segment::{SPARE, remove_if_there};
+use super::segment::SPARE;
 use super::{Wal, WalError};
 use raft::Index;
 
@@ -13,7 +13,7 @@ impl Wal {
         // The prepared segment may be a recycled one, so only the one after it is certainly clean.
         self.roll().await?;
         let dir = self.dir.clone();
-        self.complete(remove_if_there(&dir, SPARE)).await?;
+        self.complete(dir.remove_if_exists(SPARE)).await?;
         self.roll().await?;
         self.flush().await?;
         self.clean_from = self.current.head.sequence;

@@ -46,7 +46,7 @@ pub async fn prepare(dir: Dir, head: Head, recycle: bool) -> Result<Segment, Wal
     match make(&dir, head, recycle).await {
         Ok(file) => Ok(Segment { file, head, position: Position::first(head.salt()) }),
         Err(error) if error.kind() == ErrorKind::StorageFull => {
-            remove_if_there(&dir, UNFINISHED).await.map_err(WalError::Io)?;
+            dir.remove_if_exists(UNFINISHED).await.map_err(WalError::Io)?;
             Err(WalError::NoSpace)
         }
         Err(error) => Err(WalError::Io(error)),
@@ -59,7 +59,7 @@ async fn make(dir: &Dir, head: Head, recycle: bool) -> io::Result<File> {
         dir.sync().await?;
         (SPARE, dir.open_file(SPARE).await?)
     } else {
-        remove_if_there(dir, UNFINISHED).await?;
+        dir.remove_if_exists(UNFINISHED).await?;
         let file = dir.create(UNFINISHED).await?;
         file.allocate(u64::from(head.segment_bytes)).await?;
         (UNFINISHED, file)
@@ -69,15 +69,4 @@ async fn make(dir: &Dir, head: Head, recycle: bool) -> io::Result<File> {
     dir.rename(from, &name(head.sequence)).await?;
     dir.sync().await?;
     Ok(file)
-}
-
-/// Removes a file if it exists.
-///
-/// # Errors
-/// Any other error of the file system.
-pub async fn remove_if_there(dir: &Dir, name: &str) -> io::Result<()> {
-    match dir.remove(name).await {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        other => other,
-    }
 }
