@@ -31,7 +31,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 /// Prefix of the paths for joining the cluster.
-const JOIN: &str = "/seaworthy/join/";
+pub(crate) const JOIN: &str = "/seaworthy/join/";
 
 /// Group of the identities under which nodes run their network.
 const NODE_NETWORKS: &str = "seaworthy:node-networks";

@@ -6,7 +6,7 @@ use super::follower::{manifest, revision};
 use super::keyring::{Fingerprint, KeyKind, Keyring};
 use super::shared::ClusterSecrets;
 use crate::control_settings::MASTERS;
-use crate::join::Role;
+use crate::join::{JOIN, Role};
 use crate::store_handle::StoreHandle;
 use api::Status;
 use apiserver::{Authenticator, ConnectionInfo, Credentials, User};
@@ -58,13 +58,15 @@ impl Authenticator for KeyAuthenticator {
     }
 
     fn needs_current_state(&self, token: &str, path: &str) -> bool {
-        // Status and metrics must work without a majority, and so must the joins that precede the founding.
+        // Status and metrics must work without a majority.
         let is_guarded = path.starts_with("/api")
             || path.starts_with("/debug/history/")
             || (path.starts_with("/seaworthy/") && !path.starts_with("/seaworthy/status"));
         let keyring = self.shared.keyring();
-        is_guarded
-            && (keyring.published || revision(&self.store.latest()) > 0)
-            && keyring.keys.contains_key(&Fingerprint::of(token))
+        // The founders of an embedded store fetch their keys before any of them has an ID. A missing manifest alone proves
+        // nothing, because this server may have stopped before the others wrote it.
+        let is_founders_join =
+            path.starts_with(JOIN) && !keyring.published && !self.store.is_etcd() && self.store.member() == 0;
+        is_guarded && !is_founders_join && keyring.keys.contains_key(&Fingerprint::of(token))
     }
 }

@@ -106,7 +106,7 @@ pub(crate) struct Keyring {
     pub(super) retired: Vec<Fingerprint>,
     /// The hashes by which join tokens pinned the dropped authorities.
     former_authorities: BTreeSet<String>,
-    /// True once the cluster has a manifest. From then on, other servers may replace a token.
+    /// True once these keys have followed a manifest, which proves that the cluster exists.
     pub(crate) published: bool,
 }
 

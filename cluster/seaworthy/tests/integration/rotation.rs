@@ -13,11 +13,16 @@ fn read(cluster: &Cluster, file: &str) -> String {
     fs::read_to_string(cluster.path(file)).unwrap_or_default()
 }
 
-/// Returns the status code of a request that every known user may send, over a new connection; 0 without a response.
+/// Returns the status code of a request that every known user may send.
 fn code(config: &ClientConfig) -> u16 {
+    code_of_request(config, Method::GET, "/api", "")
+}
+
+/// Returns the status code of a request over a new connection; 0 without a response.
+fn code_of_request(config: &ClientConfig, method: Method, path: &str, body: &'static str) -> u16 {
     block_on(async {
         let client = Client::new(ClientConfig { max_attempts: 1, ..config.clone() });
-        let response = client.request(Method::GET, "/api", JSON, Vec::new().into()).await;
+        let response = client.request(method, path, JSON, body.into()).await;
         response.map_or_else(|error| error.code(), |response| response.code)
     })
 }
@@ -115,6 +120,21 @@ fn tokens_and_the_encryption_key_rotate_on_all_servers() {
     let stored = cluster.log("s1") + &String::from_utf8_lossy(&bytes);
     assert!(stored.contains("/seaworthy/keys"));
     assert!(new.iter().chain([&read(&cluster, "s1/encryption-keys")]).all(|key| !stored.contains(key.trim())));
+}
+
+#[test]
+fn a_lone_server_accepts_no_token_even_if_it_never_saw_the_manifest() {
+    let mut cluster = Cluster::new("no-manifest");
+    // Format 3 has no manifest, and neither has any cluster in its first moments.
+    cluster.found(&SERVERS, "--store-format 3");
+    SERVERS.into_iter().for_each(|server| cluster.kill(server));
+    cluster.restart("s3");
+    until("s3 listens", || cluster.request("s3", "GET", "/version", "").0 == 200);
+
+    let [admin, server, _] = tokens(&cluster, "s3");
+    let joiner = ClientConfig { token: Some(Token(server)), ..cluster.client_config("s3") };
+    let join = code_of_request(&joiner, Method::POST, "/seaworthy/join/server", r#"{"name": "s1"}"#);
+    assert_eq!([code_of_token(&cluster, "s3", &admin), join], [503; 2]);
 }
 
 #[test]
