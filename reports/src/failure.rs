@@ -1,5 +1,6 @@
 //! The first failure of a trial, and the line that reports it.
 
+use crate::findings::titled;
 use record::{Ns, Record, Side};
 use serde::{Deserialize, Serialize};
 
@@ -41,7 +42,7 @@ impl Failure {
     /// Returns a line with the failure, its simulated time, the seed, and `repeat`, the command that repeats the trial.
     pub fn line(&self, repeat: &str) -> String {
         let Self { seed, what, at_ns, text } = self;
-        let text = text.replace('\n', " ");
+        let (what, text) = (titled(what), text.replace('\n', " "));
         let seconds = *at_ns as f64 / 1e9;
         format!("{what} failed at {seconds:.3} s of seed {seed}: {text}; repeat it with: {repeat}")
     }
@@ -78,7 +79,7 @@ mod tests {
         violated(&mut record, Guarantee::C2, 13_000_000_000, "lost");
         assert_eq!(
             failure_line(&record, "cargo trial replay --seed 17").unwrap(),
-            "C7 failed at 12.346 s of seed 17: a gap; repeat it with: cargo trial replay --seed 17"
+            "C7 (store watches) failed at 12.346 s of seed 17: a gap; repeat it with: cargo trial replay --seed 17"
         );
     }
 }

@@ -89,8 +89,13 @@ pub(crate) fn sentence(what: &str) -> &'static str {
     match what {
         CRASH => "Product code panicked, or a worker died.",
         DIVERGENCE => "Two runs of the same seed differed.",
-        _ => guarantee(what).map_or("", |id| id.guaranteed().text),
+        _ => Guarantee::find(what).map_or("", |id| id.guaranteed().text),
     }
+}
+
+/// Returns the id of a guarantee with its name, or any other failure as it is.
+pub fn titled(what: &str) -> String {
+    Guarantee::find(what).map_or_else(|| what.to_owned(), Guarantee::titled)
 }
 
 /// Returns the seeds of a finding as text for reports.
@@ -98,10 +103,6 @@ pub(crate) fn seeds(finding: &Finding) -> String {
     let seeds: Vec<String> = finding.seeds.iter().map(u64::to_string).collect();
     let more = if finding.trials > seeds.len() as u64 { " and more" } else { "" };
     format!("{}{more}", seeds.join(", "))
-}
-
-fn guarantee(what: &str) -> Option<Guarantee> {
-    record::GUARANTEES.iter().map(|g| g.id).find(|id| id.to_string() == what)
 }
 
 /// Compares a run with the previous one. Returns all findings of both, new ones first.

@@ -1,14 +1,11 @@
 //! A run as Markdown, for the summary page of a CI job.
 
 use crate::Report;
-use crate::escape::{md, shortened};
+use crate::escape::md;
 use crate::findings::{self, News};
 use crate::summary::Operations;
 use crate::table::percent;
 use std::fmt::Write;
-
-/// Maximum number of characters of a failure's description. The full text is in the record.
-const MAX_TEXT: usize = 300;
 
 /// Maximum number of failing seeds that are listed with their commands. The HTML page has more.
 const MAX_FAILURES: usize = 10;
@@ -72,7 +69,7 @@ impl Report<'_> {
         }
         out.push_str("### Failures\n\n");
         for failure in failures.iter().take(MAX_FAILURES) {
-            let (what, text, seed) = (md(&failure.what), md(&shortened(&failure.text, MAX_TEXT)), failure.seed);
+            let (what, text, seed) = (md(&findings::titled(&failure.what)), md(&failure.text), failure.seed);
             let _ = writeln!(out, "**{what}** at {:.3} s of seed {seed}: {text}\n", failure.at_ns as f64 / 1e9);
             let _ = writeln!(out, "```sh\n{}\n{}\n```\n", self.run.replay(seed), self.run.shrink(seed));
         }
@@ -142,7 +139,7 @@ mod tests {
 
             ### Failures
 
-            **C2** at 41.318 s of seed 2: a \| b \# &lt;b&gt;"lost"&lt;/b&gt; \`x\` &#64;all
+            **C2 \(durability\)** at 41.318 s of seed 2: a \| b \# &lt;b&gt;"lost"&lt;/b&gt; \`x\` &#64;all
 
             ```sh
             cargo trial replay --seed 2 --rate 40

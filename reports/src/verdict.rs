@@ -1,7 +1,7 @@
 //! The verdict of a run: failures, guarantees by subject, and the time to heal. The terminal and the page show the same rows.
 //!
-//! **Invariant:** however much failed, the text fits one screen. Only a command may be wider, because it is never cut
-//! (`the_worst_run_fits_one_screen`).
+//! **Invariant:** however much failed, the text fits one screen. Only the message of a failure and its command may be
+//! wider, because they are never cut (`the_worst_run_fits_one_screen`).
 
 use crate::escape::{one_line, shortened};
 use crate::findings;
@@ -12,8 +12,12 @@ use crate::timeline::at;
 use record::{GUARANTEES, Guarantee, Scope, Subject};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Width of a screen, in characters.
+/// Width and height of a screen, in characters.
 const COLUMNS: usize = 100;
+const LINES: usize = 32;
+
+/// Width of the last column of a row.
+const TEXT_COLUMNS: usize = COLUMNS - 28;
 
 /// Maximum number of failures that are shown with their commands.
 const MAX_FAILURES: usize = 3;
@@ -29,19 +33,37 @@ pub(crate) struct Results {
     pub not_judged: Vec<Guarantee>,
 }
 
+/// The way in which a list shows guarantees.
+#[derive(Clone, Copy)]
+pub(crate) enum Naming {
+    Titles,
+    /// Without names, for a verdict that is too long otherwise.
+    Ids,
+}
+
 impl Results {
     /// Returns how many held, such as `7 of 9`.
     pub fn share(&self) -> String {
         format!("{} of {}", self.held.len(), self.held.len() + self.failed.len() + self.not_judged.len())
     }
 
-    /// Names those that did not hold.
-    pub fn exceptions(&self) -> String {
-        let list = |(label, ids): (&str, &Vec<Guarantee>)| {
-            (!ids.is_empty()).then(|| ids.iter().fold(label.to_owned(), |text, id| format!("{text} {id}")))
-        };
-        let lists = [("FAILED:", &self.failed), ("not judged:", &self.not_judged)];
-        lists.into_iter().filter_map(list).collect::<Vec<_>>().join("; ")
+    /// Names those that did not hold, in lines that fit into a row.
+    pub fn exceptions(&self, naming: Naming) -> Vec<String> {
+        let mut lines: Vec<String> = Vec::new();
+        for (label, ids) in [("FAILED:", &self.failed), ("not judged:", &self.not_judged)] {
+            for (index, id) in ids.iter().enumerate() {
+                let item = match naming {
+                    Naming::Titles => id.titled(),
+                    Naming::Ids => id.to_string(),
+                };
+                match lines.last_mut() {
+                    Some(line) if index > 0 && line.len() + item.len() < TEXT_COLUMNS => *line += &format!(" {item}"),
+                    _ if index > 0 => lines.push(format!("  {item}")),
+                    _ => lines.push(format!("{label} {item}")),
+                }
+            }
+        }
+        lines
     }
 }
 
@@ -57,15 +79,18 @@ impl Summary {
             (self.simulated_ns / 1_000_000_000, if self.real.is_some() { "real" } else { "simulated" });
         let plural = if faults == 1 { "" } else { "s" };
         let head = line(colour, &format!("{headline} ({faults} fault{plural} in {seconds} s of {time} time)"));
-        let parts = [
-            vec![head],
-            self.failure_lines(repeat),
-            self.subject_lines(),
-            self.exemption_lines(),
-            self.healing_lines(),
-            self.left_out_lines(),
-        ];
-        parts.iter().filter(|lines| !lines.is_empty()).map(|lines| lines.join("\n")).collect::<Vec<_>>().join("\n\n")
+        let text = |naming| {
+            let parts = [
+                vec![head.clone()],
+                self.failure_lines(repeat),
+                self.subject_lines(naming),
+                self.exemption_lines(),
+                self.healing_lines(),
+                self.left_out_lines(),
+            ];
+            paragraphs(&parts)
+        };
+        Some(text(Naming::Titles)).filter(|it| it.lines().count() <= LINES).unwrap_or_else(|| text(Naming::Ids))
     }
 
     /// Returns the overall result in one line.
@@ -92,7 +117,7 @@ impl Summary {
 
     fn failure_lines(&self, repeat: &dyn Fn(u64) -> String) -> Vec<String> {
         let examples = self.examples();
-        let lines = examples.iter().flat_map(|(seed, text)| [line(RED, text), format!("  {}", repeat(*seed))]);
+        let lines = examples.iter().flat_map(|(seed, text)| [format!("{RED}{text}{PLAIN}"), format!("  {}", repeat(*seed))]);
         lines.chain(self.other_failures().map(|text| line("", &text))).collect()
     }
 
@@ -105,7 +130,8 @@ impl Summary {
         });
         let mut kinds = BTreeSet::new();
         let recorded = self.failures.iter().filter(|it| kinds.insert(&it.what)).map(|it| {
-            (it.seed, format!("{} failed at {} of seed {}: {}", it.what, at(it.at_ns), it.seed, one_line(&it.text)))
+            let what = findings::titled(&it.what);
+            (it.seed, format!("{what} failed at {} of seed {}: {}", at(it.at_ns), it.seed, one_line(&it.text)))
         });
         lost.chain(recorded).take(MAX_FAILURES).collect()
     }
@@ -121,10 +147,12 @@ impl Summary {
         (!seeds.is_empty()).then(|| format!("Other failing seeds: {}{more}", seeds.join(" ")))
     }
 
-    fn subject_lines(&self) -> Vec<String> {
-        let rows = self.subjects().into_iter().map(|(subject, results)| {
+    pub(crate) fn subject_lines(&self, naming: Naming) -> Vec<String> {
+        let rows = self.subjects().into_iter().flat_map(|(subject, results)| {
             let colour = if results.failed.is_empty() { "" } else { RED };
-            row(colour, &format!("  {}", subject.name()), &results.share(), &results.exceptions())
+            let mut lines = results.exceptions(naming).into_iter();
+            let first = row(colour, &format!("  {}", subject.name()), &results.share(), &lines.next().unwrap_or_default());
+            [first].into_iter().chain(lines.map(move |text| row(colour, "", "", &text)))
         });
         [row(BOLD, "Guarantees", "held", "")].into_iter().chain(rows).collect()
     }
@@ -160,7 +188,7 @@ impl Summary {
         reasons.into_iter().map(|(reason, faults)| format!("Left out: {} ({reason})", faults.join(", "))).collect()
     }
 
-    fn healing_lines(&self) -> Vec<String> {
+    pub(crate) fn healing_lines(&self) -> Vec<String> {
         let head = (!self.healing.is_empty()).then(|| row(BOLD, "Time to heal", "faults", "median (longest)"));
         let families = self.families().into_iter();
         let rows = families.map(|(name, it)| row("", &format!("  {name}"), &it.faults.to_string(), &it.describe()));
@@ -179,6 +207,11 @@ impl Summary {
         let count: u64 = self.healing.values().map(|it| it.unfinished).sum();
         (count > 0).then(|| format!("Outages that outlasted their trial and are not in these times: {count}"))
     }
+}
+
+/// Joins groups of lines, with an empty line between them.
+pub(crate) fn paragraphs(parts: &[Vec<String>]) -> String {
+    parts.iter().filter(|lines| !lines.is_empty()).map(|lines| lines.join("\n")).collect::<Vec<_>>().join("\n\n")
 }
 
 fn row(colour: &str, name: &str, figure: &str, text: &str) -> String {
@@ -229,12 +262,13 @@ mod tests {
 
             crash of seed 4: Product code panicked, or a worker died.
               cargo trial replay --seed 4
-            C2 failed at 5.000 s of seed 2: a write was lost
+            C2 (durability) failed at 5.000 s of seed 2: a write was lost
               cargo trial replay --seed 2
             Other failing seeds: 3
 
             Guarantees           held
-              store           8 of 10  FAILED: C2; not judged: C7
+              store           8 of 10  FAILED: C2 (durability)
+                                       not judged: C7 (store watches)
 
             Time to heal       faults  median (longest)
               lost nodes            3  pods ran elsewhere after 71 s (79 s)
@@ -262,7 +296,9 @@ mod tests {
             summary.add(&trial, 1);
         }
         let text = text(&summary);
-        assert!(text.lines().count() <= 32 && text.lines().all(|line| line.chars().count() <= COLUMNS), "{text}");
+        let (messages, others): (Vec<_>, Vec<_>) = text.lines().partition(|line| line.contains("löng"));
+        assert!(text.lines().count() <= LINES && others.iter().all(|line| line.chars().count() <= COLUMNS), "{text}");
+        assert!(!messages.is_empty() && messages.iter().all(|line| line.matches("löng").count() == 100), "{text}");
         assert!(!text.split_once("Guarantees").unwrap().1.contains('…'), "no result is cut: {text}");
     }
 }

@@ -16,7 +16,7 @@ pub(crate) enum Checker {
 }
 
 macro_rules! checkers {
-    ($($(#[$doc:meta])* $id:ident $subject:ident $side:ident $(($bound:ident))? $text:literal
+    ($($(#[$doc:meta])* $id:ident $name:literal $subject:ident $side:ident $(($bound:ident))? $text:literal
         => $scope:ident $(($check:expr))?;)*) => {
         /// All checkers, in order of [`Guarantee`].
         pub(crate) const CHECKERS: &[(Guarantee, Checker)] = &[$((Guarantee::$id, Checker::$scope $(($check))?),)*];

@@ -8,7 +8,7 @@ use std::fmt;
 macro_rules! guarantees {
     (@bound) => { None };
     (@bound $bound:ident) => { Some($bound) };
-    ($($(#[doc = $doc:literal])* $id:ident $subject:ident $side:ident $(($bound:ident))? $text:literal
+    ($($(#[doc = $doc:literal])* $id:ident $name:literal $subject:ident $side:ident $(($bound:ident))? $text:literal
         => $scope:ident $(($check:expr))?;)*) => {
         /// The id of a guarantee in code, records and reports.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -19,6 +19,7 @@ macro_rules! guarantees {
         /// All guarantees, in order of [`Guarantee`].
         pub const GUARANTEES: &[GuaranteeRow] = &[$(GuaranteeRow {
             id: Guarantee::$id,
+            name: $name,
             text: $text,
             details: concat!($($doc),*).trim_ascii(),
             side: Side::$side,
@@ -60,6 +61,16 @@ impl Guarantee {
     pub fn guaranteed(self) -> &'static GuaranteeRow {
         &GUARANTEES[self as usize]
     }
+
+    /// Returns the guarantee with this id, such as `C11b`.
+    pub fn find(id: &str) -> Option<Self> {
+        GUARANTEES.iter().map(|row| row.id).find(|it| it.to_string() == id)
+    }
+
+    /// Returns the id with the name, such as `C2 (durability)`.
+    pub fn titled(self) -> String {
+        format!("{self} ({})", self.guaranteed().name)
+    }
 }
 
 impl fmt::Display for Guarantee {
@@ -76,6 +87,8 @@ impl fmt::Display for Guarantee {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct GuaranteeRow {
     pub id: Guarantee,
+    /// A word or two that reports show beside the id.
+    pub name: &'static str,
     /// The promise, in one sentence.
     pub text: &'static str,
     /// The full promise, in Markdown.
@@ -156,6 +169,7 @@ mod tests {
         for g in GUARANTEES {
             assert_eq!(g.id.guaranteed(), g);
             assert!(g.text.ends_with('.') && g.text.matches('.').count() == 1, "{} is one sentence", g.id);
+            assert!(g.name.len() <= 18 && GUARANTEES.iter().filter(|it| it.name == g.name).count() == 1, "{}", g.id);
             assert!(g.text.len() <= 58, "{}: the report's table fits a terminal of 120 columns", g.id);
             assert_eq!(g.bound_ns.is_some(), g.side == Side::Liveness, "{}: what is late needs a bound", g.id);
         }

@@ -119,7 +119,7 @@ fn a_page_says_what_failed_first_and_how_to_repeat_it() {
     let order = [
         "4 of 20 trials failed",
         "Scenario store --rate 40 , seeds 1 to 20, started 2026-11-26 21:23:13 UTC",
-        "C2 failed at 55.000 s of seed 3:",
+        "C2 (durability) failed at 55.000 s of seed 3:",
         "store 7 of 10 FAILED: C2 C6; not judged: C12",
         "Time to heal",
         "C2 seed 3 at 55.000 s:",

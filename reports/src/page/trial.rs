@@ -5,6 +5,7 @@ use super::document;
 use super::verdict::verdict;
 use crate::escape::{esc, shortened};
 use crate::failure::Failure;
+use crate::findings::titled;
 use crate::run::Run;
 use crate::summary::Summary;
 use crate::timeline::{Timeline, at};
@@ -67,7 +68,7 @@ pub fn trial_page_with(record: &Record, summary: &Summary, repeat: &str) -> Stri
     let time = if summary.real.is_some() { "of real time" } else { "simulated" };
     let failure = Failure::first_of(record);
     let title = match &failure {
-        Some(Failure { what, at_ns, .. }) => format!("{what} failed at {} of seed {}", at(*at_ns), record.seed),
+        Some(Failure { what, at_ns, .. }) => format!("{} failed at {} of seed {}", titled(what), at(*at_ns), record.seed),
         None => format!("Seed {} held", record.seed),
     };
     let tone = if failure.is_some() { "bad" } else { "good" };
@@ -94,7 +95,7 @@ pub fn trial_page_with(record: &Record, summary: &Summary, repeat: &str) -> Stri
 pub(super) fn failed(out: &mut String, run: &Run, failure: &Failure, drawn: Option<&Trial>, open: bool) {
     let Failure { seed, what, at_ns, text } = failure;
     let open = if open { " open" } else { "" };
-    let (what, name, headline) = (esc(what), format!("seed {seed}"), esc(shortened(text, MAX_HEADLINE)));
+    let (what, name, headline) = (esc(titled(what)), format!("seed {seed}"), esc(shortened(text, MAX_HEADLINE)));
     let _ = writeln!(
         out,
         "<details class=\"trial\" id=\"seed-{seed}\"{open}>\n<summary><span class=\"pill bad\">{what}</span> \

@@ -3,6 +3,7 @@
 use super::tables::shares;
 use crate::escape::esc;
 use crate::summary::{Summary, Tally};
+use crate::verdict::Naming;
 use std::fmt::Write;
 
 /// Writes the guarantees by subject and the times to heal, side by side.
@@ -34,7 +35,7 @@ fn subjects(out: &mut String, summary: &Summary) {
             subject.name(),
             results.share(),
             shares(Tally { held, failed, vacuous, ..Tally::default() }),
-            results.exceptions()
+            results.exceptions(Naming::Titles).join(" ")
         );
     }
     out.push_str("</tbody></table></section>\n");
