@@ -2,7 +2,7 @@
 
 use crate::aim::{Host, Topology, clogged_links, cut_links, lagging_links, links_from, links_of};
 use crate::storm::Impact;
-use crate::{Component, DiskFault, FaultAction, Ns};
+use crate::{Component, DiskFault, FaultAction, Kind, Needs, Ns, Scope};
 
 /// Delay above which a link counts as severed. Two such faults, one in each direction, add up to the heartbeat timeout.
 const SEVERING_DELAY_NS: Ns = 100_000_000;
@@ -72,5 +72,32 @@ pub fn consequences<E: Default>(what: &FaultAction, hosts: &[Host], topology: To
         | FaultAction::Cloud(_)
         | FaultAction::Membership { .. }
         | FaultAction::ClockDrift { .. } => Impact::default(),
+    }
+}
+
+impl Kind {
+    /// Returns whether a fault that neither disables nor disconnects the store's leader can still depose it.
+    pub fn strains_store(self) -> bool {
+        // Raft reads no wall clock, and a store that hangs counts as disabled.
+        self.row().needs == Needs::Members && !matches!(self, Kind::ClockOffset | Kind::ClockSteps | Kind::ComponentHang)
+    }
+
+    /// Returns whether a fault of a node can end running containers. Hollow ones end with a real agent's process.
+    pub fn stops_containers(self) -> bool {
+        self.row().scope == Scope::Host
+            || matches!(self, Kind::ContainerCrash | Kind::ContainerSick | Kind::NodeKill | Kind::NodeRestart)
+    }
+
+    /// Returns whether a fault of a node can make pods unready, by their probes or by the node's heartbeats.
+    pub fn makes_unready(self) -> bool {
+        match self.row().scope {
+            Scope::Link | Scope::Host | Scope::Disk | Scope::Clock => true,
+            Scope::Container => !matches!(self, Kind::ImagePull | Kind::ContainerSlow),
+            Scope::Api => matches!(self, Kind::CredentialsExpired | Kind::ApiWrites),
+            Scope::Process => !matches!(
+                self,
+                Kind::Informers | Kind::Informer | Kind::NodePods | Kind::NodeStatus | Kind::NodeProxy
+            ),
+        }
     }
 }

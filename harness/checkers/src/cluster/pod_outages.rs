@@ -7,7 +7,7 @@ use super::facts::{PodLife, controller_uid, is_active, is_ready};
 use super::nodes::c38_failover::{at, loses_nodes, replica_set_key, wants};
 use super::runs::instances;
 use super::{Object, Pod, World};
-use faults::Ns;
+use faults::{Kind, Ns};
 use record::{Outage, Recovery};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -16,6 +16,8 @@ use std::ops::Range;
 struct Uptime<'a> {
     life: &'a PodLife<'a>,
     times: Range<Ns>,
+    /// True if the exit of a container ended it, and not a status.
+    has_exited: bool,
 }
 
 /// Returns an outage for each fault and each ReplicaSet that lost a pod to it. Leaves out ReplicaSets that were scaled or
@@ -48,10 +50,11 @@ fn uptimes<'a>(world: &World<'_>, life: &'a PodLife<'a>) -> Vec<Uptime<'a>> {
             run.map_or(0, |run| run.until_ns)
         });
         let until_ns = exits.fold(next_ns, Ns::min);
+        let has_exited = until_ns < next_ns;
         match uptimes.last_mut() {
             _ if until_ns <= from_ns => {}
-            Some(last) if last.times.end == from_ns => last.times.end = until_ns,
-            Some(_) | None => uptimes.push(Uptime { life, times: from_ns..until_ns }),
+            Some(last) if last.times.end == from_ns => (last.times.end, last.has_exited) = (until_ns, has_exited),
+            Some(_) | None => uptimes.push(Uptime { life, times: from_ns..until_ns, has_exited }),
         }
     }
     uptimes
@@ -63,7 +66,8 @@ fn outage(world: &World<'_>, owner: &str, uptimes: &[Uptime<'_>], ended: &Uptime
     // A deletion is observed up to one sample after the exit that it causes.
     let pod = at(ended.life, down_ns + world.sample_ns()).filter(|pod| is_active(pod))?;
     let node = world.node_of(pod)?;
-    let strikes = world.record.strikes.iter().enumerate();
+    let can_cause = if ended.has_exited { Kind::stops_containers } else { Kind::makes_unready };
+    let strikes = world.record.strikes.iter().enumerate().filter(|(_, it)| can_cause(it.kind));
     let (strike, cause) = strikes
         .filter(|(_, it)| it.nodes.contains(&node) && (it.from_ns..=it.until_ns + world.sample_ns()).contains(&down_ns))
         .max_by_key(|(_, it)| (loses_nodes(it.kind), it.from_ns))?;
@@ -100,7 +104,6 @@ mod tests {
     use crate::cluster::facts::node_name;
     use crate::cluster::history_builder::ClusterHistoryBuilder;
     use crate::history_builder::seconds;
-    use record::Kind;
     use serde_json::json;
 
     fn scale(history: &mut ClusterHistoryBuilder, replicas: u32) {
@@ -145,6 +148,13 @@ mod tests {
         check(&history, Recovery::PodsReady, None);
         report_ready(history.at(60), "a", 0);
         check(&history, Recovery::PodsReady, Some(60));
+    }
+
+    #[test]
+    fn an_exit_is_not_credited_to_a_fault_that_stops_no_container() {
+        for kind in [Kind::WatchCut, Kind::NodeProxy, Kind::NodeLink, Kind::ImagePull] {
+            assert_eq!(history(kind).read(outages), [], "{kind:?}");
+        }
     }
 
     #[test]

@@ -41,9 +41,10 @@ fn outage(record: &Record, leader: &Leader, until_ns: Option<Ns>) -> Option<Outa
     let deposed_ns = leader.stepped_down_ns.or(until_ns)?;
     let disrupts = |strike: &Strike| !strike.disabled.is_empty() || !strike.severed.is_empty();
     let hits = |strike: &Strike| strike.members.contains(&leader.member);
+    let can_depose = |strike: &Strike| disrupts(strike) || (hits(strike) && strike.kind.strains_store());
     let strikes = record.strikes.iter().enumerate();
     let (strike, cause) = strikes
-        .filter(|(_, it)| it.from_ns <= deposed_ns && it.until_ns >= leader.worked_ns && (disrupts(it) || hits(it)))
+        .filter(|(_, it)| it.from_ns <= deposed_ns && it.until_ns >= leader.worked_ns && can_depose(it))
         .min_by_key(|(_, it)| (!disrupts(it), !hits(it), it.from_ns.abs_diff(leader.worked_ns)))?;
     Some(Outage { strike, recovery: Recovery::Election, from_ns: cause.from_ns.max(leader.worked_ns), until_ns })
 }
@@ -54,12 +55,12 @@ mod tests {
     use crate::history_builder::{HistoryBuilder, seconds};
     use record::Kind;
 
-    /// Member 0 leads and commits until 9 s. Its clock is wrong from 8 s on, and it is paused from 10 s on.
+    /// Member 0 leads and commits until 9 s. Its clock drifts from 8 s on, and it is paused from 10 s on.
     fn history() -> HistoryBuilder {
         let mut history = HistoryBuilder::new();
         history.leads(0, seconds(1), 1);
         history.commits(0, seconds(9), 1, 5, 1);
-        history.strike(Kind::ClockOffset, seconds(8), seconds(30)).members = vec![0];
+        history.strike(Kind::ClockDrift, seconds(8), seconds(30)).members = vec![0];
         history.disabled(0, seconds(10), seconds(20));
         history
     }
@@ -76,6 +77,17 @@ mod tests {
         assert_eq!(outages(&history.record), [election(1, 10, None)]);
         history.leads(1, seconds(12), 2);
         assert_eq!(outages(&history.record), [election(1, 10, Some(12))]);
+    }
+
+    #[test]
+    fn an_election_is_not_credited_to_a_fault_that_spares_the_store() {
+        for kind in [Kind::ApiOverload, Kind::WatchCut, Kind::Controllers, Kind::ClockOffset] {
+            let mut history = history();
+            history.record.strikes[0].kind = kind;
+            history.commits(0, seconds(25), 1, 6, 1);
+            history.leads(1, seconds(40), 2);
+            assert_eq!(outages(&history.record), [], "{kind:?}");
+        }
     }
 
     #[test]
