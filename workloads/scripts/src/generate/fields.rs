@@ -19,7 +19,8 @@ struct Pools {
 
 #[derive(Deserialize)]
 struct Section {
-    skip: BTreeSet<String>,
+    /// Fields that get no values, by the reason.
+    skip: BTreeMap<String, BTreeSet<String>>,
     values: BTreeMap<String, Vec<Value>>,
 }
 
@@ -50,7 +51,13 @@ fn pool(target: Target, ty: &Type, field: &Field) -> Option<&'static Vec<Value>>
 }
 
 fn is_skipped(target: Target, ty: &Type, field: &Field) -> bool {
-    names(ty, field).iter().any(|name| sections(target).iter().any(|it| it.skip.contains(name)))
+    let names = names(ty, field);
+    sections(target).iter().flat_map(|it| it.skip.values()).any(|fields| names.iter().any(|it| fields.contains(it)))
+}
+
+/// Returns whether a field is always there, so that only its content changes.
+fn is_frame(field: &Field) -> bool {
+    matches!(field.name, "metadata" | "spec" | "template" | "jobTemplate")
 }
 
 /// Returns whether there are values for a field.
@@ -71,8 +78,7 @@ fn is_settable(target: Target, ty: &Type, field: &Field) -> bool {
 pub fn sites(target: Target, ty: &'static Type, value: &Value, parent: &str) -> Vec<Site> {
     let mut found = Vec::new();
     for field in ty.fields.iter().filter(|field| !is_skipped(target, ty, field)) {
-        let is_frame = matches!(field.name, "metadata" | "spec" | "template" | "jobTemplate");
-        if !is_frame && is_settable(target, ty, field) {
+        if !is_frame(field) && is_settable(target, ty, field) {
             found.push(Site { parent: parent.to_owned(), ty, field });
         }
         let Some(inner) = value.get(field.name).filter(|_| pool(target, ty, field).is_none()) else { continue };
@@ -160,4 +166,65 @@ pub fn strategic_diff(ty: &Type, old: &Value, new: &Value) -> Value {
         }
     }
     patch
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::{Object, TABLE, kind_and_name};
+    use super::*;
+
+    const TARGET: Target = Target::Simulator;
+
+    /// The fields that scripts can come to, as `Type.field`.
+    #[derive(Default)]
+    struct Fields {
+        walked: BTreeSet<&'static str>,
+        wanted: BTreeSet<String>,
+        with_values: BTreeSet<String>,
+    }
+
+    impl Fields {
+        fn of_type(&mut self, ty: &'static Type) {
+            if !self.walked.insert(ty.name) {
+                return;
+            }
+            self.want(ty);
+            for field in ty.fields.iter().filter(|it| is_frame(it) || is_settable(TARGET, ty, it)) {
+                self.with_values.insert(names(ty, field).remove(0));
+                match (object_type(field), pool(TARGET, ty, field)) {
+                    (Some(inner), Some(values)) => values.iter().for_each(|it| self.of_value(inner, it)),
+                    (Some(inner), None) => self.of_type(inner),
+                    (None, _) => {}
+                }
+            }
+        }
+
+        /// Inside the value of a pool, only the fields that it spells out are set.
+        fn of_value(&mut self, ty: &'static Type, value: &Value) {
+            self.want(ty);
+            value.as_array().into_iter().flatten().for_each(|item| self.of_value(ty, item));
+            for (name, inner) in value.as_object().into_iter().flatten() {
+                let field = ty.field(name).unwrap_or_else(|| panic!("{} has no field {name}", ty.name));
+                self.with_values.insert(names(ty, field).remove(0));
+                object_type(field).into_iter().for_each(|ty| self.of_value(ty, inner));
+            }
+        }
+
+        fn want(&mut self, ty: &Type) {
+            let fields = ty.fields.iter().filter(|it| !is_skipped(TARGET, ty, it));
+            self.wanted.extend(fields.map(|it| names(ty, it).remove(0)));
+        }
+    }
+
+    #[test]
+    fn every_field_has_values_or_a_reason() {
+        let written = TABLE.subjects.iter().flat_map(|it| &it.objects).flatten().map(String::as_str).chain(["Node"]);
+        let mut fields = Fields::default();
+        for (kind, name) in written.map(kind_and_name).filter(|(kind, _)| kind.definition().is_none()) {
+            fields.of_type(Object::new(kind, name, json!({})).ty());
+        }
+        let missing: Vec<_> = fields.wanted.difference(&fields.with_values).collect();
+        assert!(fields.wanted.contains("NodeSelectorTerm.matchFields"));
+        assert!(missing.is_empty(), "give these values, or a reason under `skip`, in pools.yml: {missing:#?}");
+    }
 }

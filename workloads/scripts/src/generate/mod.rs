@@ -29,6 +29,8 @@ const STEPS: usize = 9;
 const ATTEMPTS: usize = 40;
 /// Values to try for a field, so that fields with few valid values get their turn.
 const VALUES: usize = 4;
+/// Share of the edits that validation is meant to refuse, in thousandths.
+const REFUSED_PERMILLE: u32 = 100;
 /// Time in which controllers notice a lost node, and collect the pods of a deleted one.
 const NODE_WAIT_S: u64 = 80;
 /// Time in which Kubernetes empties a namespace, in several rounds.
@@ -72,6 +74,7 @@ struct Subject {
 struct Usage {
     examples: Vec<Value>,
     makes: Vec<String>,
+    labels: BTreeMap<String, Vec<String>>,
     weight: Option<u64>,
     wait: u64,
 }
@@ -207,8 +210,15 @@ impl Generator {
         let value = if values.is_empty() { Value::Null } else { pick(&mut self.random, values).clone() };
         let (verb, body) = match verb {
             "create" => return self.create(index),
+            "edit" if self.random.chance(REFUSED_PERMILLE) => {
+                (Verb::Patch, self.change(&object, |new| object.refused_edit(new))?)
+            }
             "edit" => (Verb::Patch, self.change(&object.clone(), |new| object.edit(new))?),
-            "revert" if object.exists => (Verb::Patch, object.edit(&object.previous.clone())?),
+            "relabel" => {
+                let labels = usage(self.objects[object.maker?].kind).labels.get(&object.kind.name)?;
+                (Verb::Patch, json!({"metadata": {"labels": {pick(&mut self.random, labels): value}}}))
+            }
+            "revert" if object.exists && !object.previous.is_null() => (Verb::Patch, object.edit(&object.previous.clone())?),
             "own" => {
                 let (owner, reference) = self.owner(index)?;
                 object.owner = Some(owner);
@@ -367,7 +377,7 @@ fn can_rest(object: &Object, new: &Value) -> bool {
 }
 
 fn usage(kind: &kinds::Kind) -> &'static Usage {
-    static NONE: Usage = Usage { examples: Vec::new(), makes: Vec::new(), weight: None, wait: 0 };
+    static NONE: Usage = Usage { examples: Vec::new(), makes: Vec::new(), labels: BTreeMap::new(), weight: None, wait: 0 };
     TABLE.kinds.get(&kind.name).unwrap_or(&NONE)
 }
 
@@ -410,6 +420,37 @@ mod tests {
                 assert!(object.stored.is_object() || object.kind.definition().is_some(), "{action}");
             }
         }
+    }
+
+    #[test]
+    fn some_edits_are_refused_and_some_change_the_labels_of_controllers() {
+        let scripts: String = (0..150).map(|seed| generate(seed, Target::Simulator).to_string()).collect();
+        let patches: Vec<_> = scripts.lines().filter(|line| line.contains("- patch ")).collect();
+        // Kubernetes refuses any change of these fields of a pod.
+        let immutable = ["nodeSelector", "hostname", "volumes", "resources", "ports", "initContainers"];
+        assert!(patches.iter().any(|it| it.contains("patch Pod/") && immutable.iter().any(|field| it.contains(field))));
+        assert!(patches.iter().any(|it| it.contains(r#"-hash":"other""#) || it.contains(r#"-hash":null"#)));
+    }
+
+    #[test]
+    fn every_label_that_kubernetes_sets_is_edited() {
+        let edited: BTreeSet<_> = TABLE.kinds.values().flat_map(|it| &it.labels).collect();
+        let is_edited = |kind: &str, label: &str| {
+            edited.iter().any(|(other, labels)| *other == kind && labels.iter().any(|it| it == label))
+        };
+        let mut missing = BTreeSet::new();
+        for packed in crate::Packed::built_in().iter().step_by(3) {
+            let recording = packed.unpack().unwrap();
+            let own = recording.script.to_string() + include_str!("../kinds.yaml");
+            for (title, facts) in recording.changes.iter().flat_map(|it| &it.objects) {
+                let kind = title.split('/').next().unwrap();
+                let fields = facts.iter().flat_map(|it| it.lines()).filter_map(|it| it.split('\t').next());
+                let labels = fields.filter_map(|it| it.strip_prefix("metadata.labels."));
+                let set = labels.filter(|label| !own.contains(label) && !is_edited(kind, label));
+                missing.extend(set.filter(|_| !kinds::all()[kind].global).map(|label| format!("{kind} {label}")));
+            }
+        }
+        assert!(missing.is_empty(), "add these under `labels` in subjects.yml: {missing:#?}");
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! The generator's estimate of an object in the cluster, which lets it choose changes that the server accepts.
+//! The generator's estimate of an object in the cluster, which tells it whether the server accepts a change.
 
 use super::fields::strategic_diff;
 use crate::kinds::Kind;
@@ -62,6 +62,21 @@ impl Object {
 
     /// Changes the state, and returns the body of that `patch`, if it is valid and makes a difference.
     pub fn edit(&mut self, new: &Value) -> Option<Value> {
+        let written = self.written(&self.patched(self.stored.clone(), new)?, Some(&self.stored))?;
+        (written != self.stored).then(|| {
+            let patch = self.patch_to(new);
+            self.previous = std::mem::replace(&mut self.stored, written);
+            patch
+        })
+    }
+
+    /// Returns the body of the `patch` to this state, if validation refuses it. Another server may accept it.
+    pub fn refused_edit(&self, new: &Value) -> Option<Value> {
+        let patched = self.patched(self.stored.clone(), new).filter(|it| self.stays_on_own_nodes(it))?;
+        self.written(&patched, Some(&self.stored)).is_none().then(|| self.patch_to(new))
+    }
+
+    fn patch_to(&self, new: &Value) -> Value {
         let mut patch = strategic_diff(self.ty(), &self.stored, new);
         // Admission has added these to a pod, and they cannot be removed.
         if let Some(Value::Array(tolerations)) = patch.pointer_mut("/spec/tolerations") {
@@ -71,11 +86,7 @@ impl Object {
                 ),
             );
         }
-        let written = self.written(&self.patched(self.stored.clone(), new)?, Some(&self.stored))?;
-        (written != self.stored).then(|| {
-            self.previous = std::mem::replace(&mut self.stored, written);
-            shortened(self.kind, patch)
-        })
+        shortened(self.kind, patch)
     }
 
     fn patched(&self, base: Value, new: &Value) -> Option<Value> {
@@ -97,8 +108,12 @@ impl Object {
         };
         let mut written = replaced(&written.ok()?, STORY, "$story");
         api::patch::merge(&mut written, json!({"metadata": {"generation": null}, "status": null}));
-        let pod = self.kind.pod.as_ref().map(|path| path.split('.').fold(&written, |value, key| &value[key]));
-        pod.is_none_or(|pod| pod["nodeSelector"]["story"].is_string()).then_some(written)
+        self.stays_on_own_nodes(&written).then_some(written)
+    }
+
+    fn stays_on_own_nodes(&self, object: &Value) -> bool {
+        let pod = self.kind.pod.as_ref().map(|path| path.split('.').fold(object, |value, key| &value[key]));
+        pod.is_none_or(|pod| pod["nodeSelector"]["story"].is_string())
     }
 }
 

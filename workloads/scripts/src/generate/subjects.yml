@@ -74,6 +74,7 @@ subjects:
 
 # examples: a new object starts from one of these.
 # makes:    the objects that controllers create for it.
+# labels:   the labels that controllers set on those objects, by kind (`every_label_that_kubernetes_sets_is_edited`).
 # weight:   how often steps act on it; by default 14 for kinds with pods, and 6 for others.
 # wait:     seconds that controllers may take to react when it or one of those objects ends.
 kinds:
@@ -81,14 +82,19 @@ kinds:
   Deployment:
     examples: [{replicas: 2}, {replicas: 2, strategy: {type: Recreate}}, {replicas: 3, strategy: {rollingUpdate: {maxSurge: 1, maxUnavailable: 1}}}]
     makes: ["Pod/$name-*:1", Pod/$name-*, "ReplicaSet/$name-*:1"]
+    labels: {Pod: [pod-template-hash], ReplicaSet: [pod-template-hash]}
   ReplicaSet: &replicas {examples: [{replicas: 2}], makes: ["Pod/$name-*:1", Pod/$name-*]}
   ReplicationController: *replicas
   StatefulSet:
     examples: [{replicas: 2}, {replicas: 3}, {replicas: 2, podManagementPolicy: Parallel}]
     makes: [Pod/$name-0, Pod/$name-1, "ControllerRevision/$name-*:1", "PersistentVolumeClaim/data-$name-*"]
+    labels:
+      Pod: [controller-revision-hash, statefulset.kubernetes.io/pod-name, apps.kubernetes.io/pod-index]
+      ControllerRevision: [controller.kubernetes.io/hash]
   DaemonSet:
     examples: [{}, {updateStrategy: {rollingUpdate: {maxSurge: 1, maxUnavailable: 0}}}]
     makes: ["Pod/$name-*:1", Pod/$name-*, "ControllerRevision/$name-*:1"]
+    labels: {Pod: [controller-revision-hash, pod-template-generation], ControllerRevision: [controller-revision-hash]}
   Job:
     examples:
     - {parallelism: 2, backoffLimit: 1}
@@ -97,13 +103,19 @@ kinds:
     - {completions: 3, parallelism: 2, completionMode: Indexed, backoffLimit: 2}
     - {completions: 3, parallelism: 2, completionMode: Indexed, backoffLimitPerIndex: 1}
     makes: ["Pod/$name-*:1", Pod/$name-*]
+    labels:
+      Pod: &job [batch.kubernetes.io/controller-uid, batch.kubernetes.io/job-name, batch.kubernetes.io/job-completion-index, controller-uid, job-name]
     wait: 22
   CronJob:
     examples: [{status: {lastScheduleTime: "2020-01-01T00:00:00Z"}, jobTemplate: {spec: {backoffLimit: 0}}}]
     makes: ["Job/$name-*:1", "Pod/$name-*:1"]
+    labels: {Job: *job, Pod: *job}
   Service:
-    examples: [{}, {ports: [{name: a, port: 80, targetPort: http}]}, {clusterIP: None}, {selector: null}]
+    examples: [{}, {ports: [{name: a, port: 80, targetPort: http}]}, {clusterIP: None}, {selector: null}, {type: ExternalName, externalName: a.example.com}]
     makes: [Endpoints/$name, EndpointSlice/$name-*]
+    labels:
+      Endpoints: [endpoints.kubernetes.io/managed-by, service.kubernetes.io/headless]
+      EndpointSlice: [endpointslice.kubernetes.io/managed-by, endpoints.kubernetes.io/managed-by, kubernetes.io/service-name, service.kubernetes.io/headless]
   Endpoints: {examples: [{subsets: [{addresses: [{ip: 192.0.2.1}], ports: [{port: 80}]}]}]}
   PodDisruptionBudget: {examples: [{minAvailable: 1}, {minAvailable: 50%}, {maxUnavailable: 1}]}
   ResourceQuota: {examples: [{hard: {pods: "3"}}, {hard: {pods: "9", services: "1", requests.storage: 2Gi}}]}
@@ -125,12 +137,14 @@ simulator:
   PersistentVolume: {csi: {driver: disks.example.com}}
 
 # Sequences of actions on one object, each a verb and its possible values. Other steps can come between them.
-# Besides the verbs of scripts there are `edit` (change a field), `revert` (undo the last edit), `own` (add an owner), `delete-owner`
-# and `release` (patch all objects that the pattern may have matched). Scripts that look for races prefer the sequences with `races`.
+# Besides the verbs of scripts there are `edit` (change a field), `revert` (undo the last edit), `own` (add an owner), `delete-owner`,
+# `relabel` (set or remove a label that a controller set) and `release` (patch all objects that the pattern may have matched).
+# Scripts that look for races prefer the sequences with `races`.
 sequences:
 - {weight: 20, actions: [[edit]]}
 - {weight: 5, actions: [[edit], [revert]]}
 - {weight: 1, actions: [[own]]}
+- {weight: 6, kinds: [Pod, ReplicaSet, ControllerRevision, Job, Endpoints, EndpointSlice], actions: [[relabel, null, other]]}
 - {weight: 1, races: true, actions: [[own], [delete-owner, null, {propagationPolicy: Foreground}, {propagationPolicy: Orphan}], [own]]}
 - {weight: 1, races: true, only: simulator, actions: [[clear], [delete, {gracePeriodSeconds: 0}], [create]]}
 - {weight: 1, actions: [[patch, {metadata: {ownerReferences: null}}]], kinds: [Pod, ReplicaSet, ControllerRevision, EndpointSlice]}
