@@ -109,8 +109,9 @@ impl MemberLoop {
     /// Brings the links in line with the roster, and sends each member a report.
     pub(super) fn report(&mut self) {
         let roster = self.shared.roster();
-        // Earlier releases close a connection on which they receive a report.
-        let may_report = roster.is_agreed() || !self.is_listed;
+        // Earlier releases close a connection on which they receive a report. But a member that has moved must report
+        // before it knows its roster to be committed: the leader can tell it so only at the new address.
+        let may_report = roster.is_agreed() || !self.may_have_old_peers;
         if roster.is_agreed() || self.is_listed {
             for id in roster.members.keys() {
                 self.contacts.members.entry(*id).or_default();

@@ -79,6 +79,8 @@ pub struct MemberLoop {
     pub(super) id: NodeId,
     /// The member was founded before rosters, so the configured list applies until its log has one.
     pub(super) is_listed: bool,
+    /// At its start, nothing showed that all members run a release with rosters.
+    pub(super) may_have_old_peers: bool,
     pub(super) inbox: mpsc::Sender<Input>,
     pub(super) contacts: Contacts,
     /// The commit index at each tick of the last half second, oldest first. A learner that has the first has caught up.
@@ -111,6 +113,7 @@ pub struct MemberLoop {
 /// The parts from which a loop is built.
 pub struct Parts {
     pub is_listed: bool,
+    pub may_have_old_peers: bool,
     pub roster: Roster,
     pub inbox: mpsc::Sender<Input>,
     /// Raft, restored from the log.
@@ -128,11 +131,12 @@ pub struct Parts {
 impl MemberLoop {
     /// Creates a loop that has not started.
     pub fn new(parts: Parts) -> Self {
-        let Parts { is_listed, roster, inbox, raft, shared, links, log, snapshots } = parts;
+        let Parts { is_listed, may_have_old_peers, roster, inbox, raft, shared, links, log, snapshots } = parts;
         let mut random = rt::random::stream("member");
         let mut member = Self {
             id: raft.id(),
             is_listed,
+            may_have_old_peers,
             inbox,
             contacts: Contacts::default(),
             recent_commits: [raft.commit(); 5],

@@ -21,6 +21,8 @@ pub struct Opened {
     pub snapshot_index: Index,
     /// The newest roster that is known to be committed, or else one of version 0.
     pub roster: Roster,
+    /// True if the log has a roster, committed or not. A leader proposes one only after all members have been upgraded.
+    pub has_logged_roster: bool,
 }
 
 /// Gives a directory without an owner to `owner`, with an empty log after `state`.
@@ -54,6 +56,7 @@ pub async fn open(data: &DataDir, owner: Owner, config: &MemberConfig) -> Result
         None => listed(&owner, &founders(&owner, config, &meta, &recovered.entries)?),
     };
     check_name(&owner, &roster, config)?;
+    let has_logged_roster = rosters(&recovered.entries).next().is_some();
     let mut hard_state = recovered.hard_state;
     if hard_state.term < meta.term {
         // A leader's snapshot was saved just before a crash, and its term is not in the log yet. So this member did not
@@ -80,7 +83,7 @@ pub async fn open(data: &DataDir, owner: Owner, config: &MemberConfig) -> Result
         ..usual
     };
     let raft = Raft::new(limits, restored);
-    Ok(Opened { owner, wal, snapshot_dir, raft, state, snapshot_index, roster })
+    Ok(Opened { owner, wal, snapshot_dir, raft, state, snapshot_index, roster, has_logged_roster })
 }
 
 /// Loads the newest snapshot, or returns the empty state.

@@ -195,6 +195,28 @@ fn one_member_or_all_can_move_to_other_addresses() {
 }
 
 #[test]
+fn a_member_can_move_before_its_disk_shows_that_the_first_roster_is_committed() {
+    for host in 1..=3 {
+        with_cluster(5, of_format_3, move |cluster| async move {
+            cluster.agree().await;
+            (1..=3).for_each(|host| cluster.replace(host, Format::ROSTER));
+            sleep(s(1)).await;
+            while !cluster.member(host).local().roster().is_agreed() {
+                sleep(ms(1)).await;
+            }
+            cluster.configure(host, |config| {
+                config.listen_peer = Some("0.0.0.0:3000".to_owned());
+                config.members.get_mut(&host).unwrap().peer = format!("s{host}:3000");
+            });
+            cluster.restart(host);
+            sleep(s(10)).await;
+            let roster = cluster.member(host % 3 + 1).local().roster();
+            assert_eq!(roster.members[&host].address.peer, format!("s{host}:3000"));
+        });
+    }
+}
+
+#[test]
 fn the_name_or_the_directory_of_a_running_member_is_refused() {
     with_cluster(6, small, |cluster| async move {
         cluster.agree().await;
