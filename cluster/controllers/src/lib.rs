@@ -128,7 +128,7 @@ pub fn all(config: &Config) -> Vec<Box<dyn Controller>> {
         Box::new(tokens::Tokens::new(config)),
         Box::new(deployment::deployments()),
         Box::new(disruption::Budgets::default()),
-        Box::new(endpointslice::ENDPOINTS),
+        Box::new(endpointslice::endpoints::EndpointsController::default()),
         Box::new(endpointslice::MIRRORS),
         Box::new(endpointslice::SLICES),
         Box::new(garbage::ROW),

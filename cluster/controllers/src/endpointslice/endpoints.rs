@@ -7,7 +7,7 @@ use crate::{lag, pod};
 use api::core::v1::{EndpointAddress, EndpointPort, EndpointSubset, Endpoints, Pod, Service};
 use api::service::is_headless;
 use api::{ObjectExt, ObjectMeta};
-use client::{Caches, Key, Now, Plan, Watch, Write};
+use client::{Caches, Controller, Key, Now, Plan, Watch, Write};
 use std::collections::{BTreeMap, BTreeSet};
 
 const MANAGED_BY: &str = "endpoints.kubernetes.io/managed-by";
@@ -17,7 +17,40 @@ const OVER_CAPACITY: &str = "endpoints.kubernetes.io/over-capacity";
 /// Limit on addresses per object, as upstream: the whole object goes to every watcher at each change.
 const MAX_ADDRESSES: usize = 1000;
 
-pub(super) fn watches() -> Vec<Watch> {
+/// The controller.
+#[derive(Default)]
+pub struct EndpointsController {
+    /// For Endpoints that are missing, the revision of their cache when that was first seen.
+    missing: BTreeMap<Key, i64>,
+}
+
+impl Controller for EndpointsController {
+    fn name(&self) -> &'static str {
+        MANAGER
+    }
+
+    fn watches(&self) -> Vec<Watch> {
+        watches()
+    }
+
+    fn reconcile(&mut self, caches: &Caches, key: &Key, now: Now) -> Plan {
+        let (plan, earlier) = (reconcile(caches, key, now), self.missing.remove(key));
+        let creates = !plan.writes.is_empty() && caches.get::<Endpoints>(&key.namespace, &key.name).is_none();
+        let revision = earlier.unwrap_or_else(|| caches.revision(Endpoints::resource()));
+        // The API server deletes Endpoints together with their Service, and either cache may hear of it first.
+        if creates && caches.revision(Service::resource()) < revision {
+            self.missing.insert(key.clone(), revision);
+            return lag::wait_for([Service::resource().clone()], revision);
+        }
+        plan
+    }
+
+    fn restart(&mut self) {
+        self.missing.clear();
+    }
+}
+
+fn watches() -> Vec<Watch> {
     let ours = |endpoints: &Endpoints| {
         let manager = endpoints.labels().get(MANAGED_BY);
         manager.filter(|manager| *manager == MANAGER).map(|_| Key::of(endpoints)).into_iter().collect()

@@ -30,10 +30,6 @@ use client::{Caches, Key, Now, Plan, Row, Watch};
 /// The controller of EndpointSlices.
 pub const SLICES: Row = Row { name: "endpoint-slice-controller", watches: watch_slices, reconcile: reconcile_slices };
 
-/// The controller of Endpoints.
-pub const ENDPOINTS: Row =
-    Row { name: "endpoint-controller", watches: endpoints::watches, reconcile: endpoints::reconcile };
-
 /// The controller of EndpointSlices that mirror Endpoints.
 pub const MIRRORS: Row =
     Row { name: "endpoint-slice-mirroring-controller", watches: mirror::watches, reconcile: mirror::reconcile };

@@ -349,6 +349,29 @@ fn endpoints_go_with_their_service_and_foreign_ones_stay() {
     expect![""].assert_eq(&fake.settle(|caches, _| endpoints::reconcile(caches, &key, now())));
 }
 
+#[test]
+fn endpoints_do_not_come_back_while_the_deletion_of_their_service_is_on_its_way() {
+    let (mut fake, mut controller) = (world(service(|_| ()), "r"), endpoints::EndpointsController::default());
+    let mut plan =
+        |caches: &Caches| client::Controller::reconcile(&mut controller, caches, &Key::new("default", "web"), now());
+    expect!["create endpoints default/web"].assert_eq(&fake.settle(|caches, _| plan(caches)));
+    let ahead_of_services = |fake: &mut Fake, change: fn(&mut Fake)| {
+        let services = std::mem::take(fake.caches.store_mut::<Service>());
+        change(fake);
+        *fake.caches.store_mut::<Service>() = services;
+    };
+    ahead_of_services(&mut fake, |fake| fake.remove::<Endpoints>("default", "web"));
+    let waiting = plan(&fake.caches);
+    assert!(waiting.writes.is_empty());
+    // The revision to wait for stays, or busy Endpoints of other Services would postpone the creation for ever.
+    ahead_of_services(&mut fake, |fake| {
+        drop(fake.put(Endpoints { metadata: metadata("default", "b"), subsets: None }))
+    });
+    assert_eq!(plan(&fake.caches).needs[0].1, waiting.needs[0].1);
+    fake.change::<Service>("default", "web", |_| ());
+    assert_eq!(plan(&fake.caches).writes.len(), 1);
+}
+
 /// Creates hand-written Endpoints of `web`. Each subset is `port address ...`; a `-` marks unready addresses.
 fn by_hand(subsets: &str) -> Endpoints {
     let subset = |text: &str| {
