@@ -191,8 +191,8 @@ macro_rules! guarantee_table { ($with:ident) => { $with! {
     /// An autoscaler keeps its bounds, and does not undo a rise within its stabilisation window.
     C54 "autoscalers" Workloads Safety "An autoscaler keeps its bounds and does not flap."
         => Cluster(workloads::c54_autoscalers::check);
-    /// While all nodes are ready, a StatefulSet, DaemonSet or Job reaches its goal or keeps moving. CronJobs keep
-    /// ticking, and finished Jobs expire.
+    /// While all nodes are ready, a StatefulSet, DaemonSet or Job reaches its goal or keeps moving. A deleted pod
+    /// that a user's finalizer holds is replaced, except by a StatefulSet. CronJobs keep ticking, and finished Jobs expire.
     C55 "workload progress" Workloads Liveness(CONVERGE_NS) "StatefulSets, DaemonSets and Jobs never stand still."
         => Cluster(workloads::c55_workloads_progress::check);
     /// A container finds in its volume what the container before it has written, on whichever node.

@@ -28,7 +28,8 @@ fn the_docs_list_every_guarantee() {
     for row in GUARANTEES {
         let exemption = Vantage::Kubernetes.exemption(row.id).map(|it| format!(" *({it})*")).unwrap_or_default();
         let line = format!("| {} | {} | {}{exemption} |\n", row.id, row.name, row.details);
-        *tables.entry(row.subject.name()).or_insert_with(|| "| id | name | guarantee |\n|---|---|---|\n".to_owned()) += &line;
+        *tables.entry(row.subject.name()).or_insert_with(|| "| id | name | guarantee |\n|---|---|---|\n".to_owned()) +=
+            &line;
     }
     check("docs/guarantees.md", &tables);
 }

@@ -6,9 +6,12 @@ use crate::cluster::facts::{
     pod_phase, skew_ns, taints,
 };
 use crate::cluster::objects::Parts;
-use crate::cluster::workload_facts::{can_run, controller_of, images, images_exist, is_going, min_ready_ns};
+use crate::cluster::workload_facts::{
+    can_run, controller_of, has_foreign_finalizer, images, images_exist, is_going, min_ready_ns,
+};
 use crate::cluster::{Node, Pod, World};
 use crate::findings::Findings;
+use api::ObjectMeta;
 use faults::Ns;
 use record::{CONVERGE_NS, Guarantee, Verdict};
 use std::collections::BTreeSet;
@@ -24,7 +27,7 @@ const ELECTED_NS: Ns = 40 * SECOND_NS;
 
 /// Checks at the end of a trial that each workload has reached its goal, or has gained or lost a pod within the last
 /// [`CONVERGE_NS`]. Nothing is judged unless all nodes are ready and untainted, because another one rightly holds up its pods and volumes.
-/// Workloads that wait for a back-off are not judged either.
+/// Workloads that wait for a back-off or for a user are not judged either: a restore can undo the removal of a finalizer.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C55);
     let (timeline, ended_ns) = (&world.timeline, world.record.ended_ns);
@@ -42,13 +45,18 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     let recent = world.commits.iter().filter(|it| it.at_ns + CONVERGE_NS > ended_ns && (it.creates() || it.removes()));
     let moving: BTreeSet<&str> = recent.filter_map(|it| controller_uid(it.pods().1.or(it.pods().0)?)).collect();
     for prefix in [STATEFUL_SETS, DAEMON_SETS, JOBS] {
-        for workload in last(prefix).filter_map(|it| it.excerpt()).filter(|it| !moving.contains(it.uid())) {
+        let workloads = last(prefix).filter_map(|it| it.excerpt());
+        for workload in workloads.filter(|it| !moving.contains(it.uid()) && !is_held(&it.metadata)) {
             let Some(spec) = workload.spec.as_ref().filter(|spec| !spec.suspend && can_run(Some(&spec.template)))
             else {
                 continue;
             };
-            let pods: Vec<&Pod> =
-                last(PODS).filter_map(|it| it.pod()).filter(|it| controller_uid(it) == Some(workload.uid())).collect();
+            let own = last(PODS).filter_map(|it| it.pod()).filter(|it| controller_uid(it) == Some(workload.uid()));
+            let (held, pods): (Vec<&Pod>, Vec<&Pod>) = own.partition(|pod| is_held(&pod.metadata));
+            // Other controllers replace such a pod under another name.
+            if prefix == STATEFUL_SETS && !held.is_empty() {
+                continue;
+            }
             let failed = pods.iter().filter(|pod| pod_phase(pod) == "Failed").count();
             let is_late = failed >= LONG_BACKOFF || (failed > 0 && skew_ns(world.record, ended_ns) > 0);
             // A pod that became ready by a clock that was ahead becomes available that much later.
@@ -102,6 +110,10 @@ fn judge_timers(world: &World<'_>, findings: &mut Findings) {
             findings.violated(ended_ns, format!("{} has missed its last tick", commit.key));
         }
     }
+}
+
+fn is_held(metadata: &ObjectMeta) -> bool {
+    is_going(metadata) && has_foreign_finalizer(metadata)
 }
 
 fn is_backing_off(pod: &Pod) -> bool {
@@ -160,6 +172,22 @@ mod tests {
         ends("apps/StatefulSet", 2, "v2", 5).flags(check, "stands still");
         ends("apps/DaemonSet", 0, "v1", 5).flags(check, "stands still");
         ends("batch/Job", 0, "v2", 5).flags(check, "stands still");
+    }
+
+    #[test]
+    fn a_pod_that_a_user_holds_blocks_only_a_stateful_set() {
+        let with_ended = |kind: &str, name: &str, finalizers: &[&str]| {
+            let mut history = ends(kind, 1, "v2", 5);
+            let metadata = json!({"deletionTimestamp": "2023-11-14T22:13:56Z", "finalizers": finalizers});
+            let spec = json!({"nodeName": "n1", "containers": [{"name": "c", "image": "v2"}]});
+            let pod = json!({"metadata": metadata, "spec": spec, "status": {"phase": "Succeeded"}});
+            history.object("core/pods", name, Some(&format!("{kind}/w")), pod);
+            history
+        };
+        with_ended("apps/DaemonSet", "old", &["example.com/backup"]).passes(check, Guarantee::C55, 1);
+        with_ended("apps/DaemonSet", "old", &[]).flags(check, "stands still");
+        with_ended("apps/DaemonSet", "w-0", &["example.com/backup"]).flags(check, "stands still");
+        with_ended("apps/StatefulSet", "w-0", &["example.com/backup"]).passes(check, Guarantee::C55, 0);
     }
 
     #[test]
