@@ -120,6 +120,7 @@ Examples:
   cargo trial mutants                        all of harness/mutants/patches, except rounds
   cargo trial mutants vote-not-persisted     a single mutant
   cargo trial mutants --round 7              a set of fresh bugs, by the default search only
+  cargo trial mutants --save                 keep each result in the repository
   cargo trial mutants --resume               continue an interrupted board
   cargo trial mutants --budget 300 --shrink  five CPU minutes for each, then reduce the failures
   cargo trial mutants --check                only check that every patch applies
@@ -169,6 +170,9 @@ pub struct Mutants {
     /// Reuse results already on the board if neither the sources nor the patch have changed
     #[arg(long)]
     pub resume: bool,
+    /// Write each mutant's result to harness/mutants/patches/results.tsv, beside those of the others
+    #[arg(long, conflicts_with_all = ["compare", "policy", "backend", "check"])]
+    pub save: bool,
     /// Shrink the first failing trial of each mutant found, and show how many faults it still needs
     #[arg(long)]
     pub shrink: bool,

@@ -27,6 +27,7 @@ pub mod cli;
 mod compare;
 mod mirror;
 pub mod patch;
+mod results;
 mod run;
 mod search;
 pub mod sources;
@@ -206,10 +207,15 @@ pub fn mutants(arguments: &Mutants) -> anyhow::Result<Outcome> {
     if !cannot.is_empty() {
         eprintln!("skipped, because turmoil supports only the store: {}", cannot.join(", "));
     }
+    let sources = source_hash(&root)?;
     let mut rows = try_all(&root, &all, &patches, &variants, setting)?;
     if let [variant] = variants[..] {
         let rows = rows.remove(&variant).unwrap_or_default();
         let score = BoardSummary::of(&rows);
+        if arguments.save {
+            let names: Vec<&str> = all.iter().map(|patch| patch.name.as_str()).collect();
+            results::save(&root.join(FOLDER).join(results::FILE), &rows, &names, &sources)?;
+        }
         println!("{}", if arguments.json { board::json(&rows, &score)? } else { board::table(&rows) });
         return Ok(if score.good() { Outcome::Good } else { Outcome::NotGood });
     }
