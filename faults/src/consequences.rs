@@ -79,7 +79,8 @@ impl Kind {
     /// Returns whether a fault that neither disables nor disconnects the store's leader can still depose it.
     pub fn strains_store(self) -> bool {
         // Raft reads no wall clock, and a store that hangs counts as disabled.
-        self.row().needs == Needs::Members && !matches!(self, Kind::ClockOffset | Kind::ClockSteps | Kind::ComponentHang)
+        self.row().needs == Needs::Members
+            && !matches!(self, Kind::ClockOffset | Kind::ClockSteps | Kind::ComponentHang)
     }
 
     /// Returns whether a fault of a node can end running containers. Hollow ones end with a real agent's process.
@@ -94,10 +95,9 @@ impl Kind {
             Scope::Link | Scope::Host | Scope::Disk | Scope::Clock => true,
             Scope::Container => !matches!(self, Kind::ImagePull | Kind::ContainerSlow),
             Scope::Api => matches!(self, Kind::CredentialsExpired | Kind::ApiWrites),
-            Scope::Process => !matches!(
-                self,
-                Kind::Informers | Kind::Informer | Kind::NodePods | Kind::NodeStatus | Kind::NodeProxy
-            ),
+            Scope::Process => {
+                !matches!(self, Kind::Informers | Kind::Informer | Kind::NodePods | Kind::NodeStatus | Kind::NodeProxy)
+            }
         }
     }
 }

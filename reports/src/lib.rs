@@ -5,6 +5,7 @@
 //!                   a failed Record -> failure_line, Timeline
 //!                   any Record -> situations, to compare policies
 //! Run, Summary, Previous -> Report -> report.json, junit.xml, summary.md;  with Timelines -> index.html
+//! Alarms, Summary -> Triage -> the summary and the page of a whole night
 //! ```
 //!
 //! A [`Summary`] stays small, however many trials it covers, and the order of merging does not matter. This crate
@@ -28,18 +29,20 @@ mod situations;
 mod summary;
 mod table;
 mod timeline;
+mod triage;
 mod verdict;
 
 pub use coverage::{Component, Coverage, Phase};
 pub use escape::{Escaped, esc, shortened};
 pub use failure::{Failure, failure_line};
-pub use findings::{Finding, Previous};
+pub use findings::{Finding, Previous, titled};
 pub use healing::Healing;
 pub use page::{Sample, Shrunk, Trial, document, trial_page, trial_page_with};
 pub use run::{Run, Seeds, quoted};
 pub use situations::situations;
 pub use summary::{CRASH, Clusters, DIVERGENCE, Operations, Struck, Summary, Tally, VACUOUS_FROM, exit_code};
 pub use timeline::Timeline;
+pub use triage::{Alarm, Alarms, Group, GroupKey, Reduction, Standing, Triage};
 
 /// The data of a report: a run, its summary, and the previous run.
 #[derive(Clone, Copy, Debug)]

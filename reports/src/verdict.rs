@@ -22,7 +22,7 @@ const TEXT_COLUMNS: usize = COLUMNS - 28;
 /// Maximum number of failures that are shown with their commands.
 const MAX_FAILURES: usize = 3;
 
-const BOLD: &str = "\u{1b}[1m";
+pub(crate) const BOLD: &str = "\u{1b}[1m";
 
 /// The guarantees of one subject, by their result over all trials.
 #[derive(Debug, Default)]
@@ -117,7 +117,8 @@ impl Summary {
 
     fn failure_lines(&self, repeat: &dyn Fn(u64) -> String) -> Vec<String> {
         let examples = self.examples();
-        let lines = examples.iter().flat_map(|(seed, text)| [format!("{RED}{text}{PLAIN}"), format!("  {}", repeat(*seed))]);
+        let lines =
+            examples.iter().flat_map(|(seed, text)| [format!("{RED}{text}{PLAIN}"), format!("  {}", repeat(*seed))]);
         lines.chain(self.other_failures().map(|text| line("", &text))).collect()
     }
 
@@ -147,11 +148,12 @@ impl Summary {
         (!seeds.is_empty()).then(|| format!("Other failing seeds: {}{more}", seeds.join(" ")))
     }
 
-    pub(crate) fn subject_lines(&self, naming: Naming) -> Vec<String> {
+    fn subject_lines(&self, naming: Naming) -> Vec<String> {
         let rows = self.subjects().into_iter().flat_map(|(subject, results)| {
             let colour = if results.failed.is_empty() { "" } else { RED };
             let mut lines = results.exceptions(naming).into_iter();
-            let first = row(colour, &format!("  {}", subject.name()), &results.share(), &lines.next().unwrap_or_default());
+            let first =
+                row(colour, &format!("  {}", subject.name()), &results.share(), &lines.next().unwrap_or_default());
             [first].into_iter().chain(lines.map(move |text| row(colour, "", "", &text)))
         });
         [row(BOLD, "Guarantees", "held", "")].into_iter().chain(rows).collect()
@@ -188,7 +190,7 @@ impl Summary {
         reasons.into_iter().map(|(reason, faults)| format!("Left out: {} ({reason})", faults.join(", "))).collect()
     }
 
-    pub(crate) fn healing_lines(&self) -> Vec<String> {
+    fn healing_lines(&self) -> Vec<String> {
         let head = (!self.healing.is_empty()).then(|| row(BOLD, "Time to heal", "faults", "median (longest)"));
         let families = self.families().into_iter();
         let rows = families.map(|(name, it)| row("", &format!("  {name}"), &it.faults.to_string(), &it.describe()));
@@ -210,7 +212,7 @@ impl Summary {
 }
 
 /// Joins groups of lines, with an empty line between them.
-pub(crate) fn paragraphs(parts: &[Vec<String>]) -> String {
+fn paragraphs(parts: &[Vec<String>]) -> String {
     parts.iter().filter(|lines| !lines.is_empty()).map(|lines| lines.join("\n")).collect::<Vec<_>>().join("\n\n")
 }
 

@@ -372,13 +372,16 @@ Examples:
   cargo trial nightly --minutes 60
   cargo trial nightly --minutes 60 --seed 20260131           repeat the trials of an earlier night
   cargo trial nightly --seed 20260131 --shard 0/4 --retry yesterday/failing.toml
-  cargo trial nightly --minutes 240 --mutants 25 --out night
+  cargo trial nightly --minutes 240 --baseline last-green/seatrial --out night
   cargo trial nightly --minutes 10 --scenario store,workloads/scenarios/blackout.toml
 
 Begins with a canary: a trial on disks that lose synced data, which must fail. If it passes, the testbed is broken: nothing else
-runs, and the exit code is 1. After the canary come the seeds listed in harness/seatrial/regressions.toml, then new ones.")]
+runs, and the exit code is 1. After the canary come the seeds listed in harness/seatrial/regressions.toml, then new ones.
+
+The results are in DIR/index.html and DIR/summary.md. Failures set the exit code, as for `run`; leads and changes do not.
+docs/nightly.md describes them.")]
 pub struct Nightly {
-    /// Wall-clock time in minutes, after which no new trials start
+    /// Wall-clock time in minutes, after which no new trials start; shrinking may add a tenth, or at least 3 minutes
     #[arg(long, value_name = "M", default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..=10_000))]
     pub minutes: u64,
     /// Number to derive new seeds from, such as the date [default: random, and printed]
@@ -390,10 +393,16 @@ pub struct Nightly {
     /// Also run the seeds in this file: the failing.toml of an earlier night
     #[arg(long, value_name = "FILE")]
     pub retry: Option<PathBuf>,
-    /// Scenarios to run, with equal shares of the CPU time; `scripts` stands for generated scripts
+    /// The seatrial of an earlier build, such as that of the last green night; a lead that it does not raise is a failure
+    #[arg(long, value_name = "PROGRAM")]
+    pub baseline: Option<PathBuf>,
+    /// Replay the recordings of this file, which `cargo compare` wrote, instead of the built-in ones; differences are leads
+    #[arg(long, value_name = "FILE")]
+    pub recordings: Option<PathBuf>,
+    /// Scenarios to run, with equal shares of the CPU time; `scripts` stands for recorded and generated scripts
     #[arg(long, value_name = "NAME|FILE.toml,...", value_delimiter = ',', default_values_t = ["store", "squall", "deployments", crate::search::NAME].map(String::from))]
     pub scenario: Vec<String>,
-    /// Percentage of the time to reserve for mutants
+    /// Percentage of the time to reserve for a sample of the mutants; `mutants` runs the whole board
     #[arg(long, value_name = "PERCENT", default_value_t = 0, value_parser = clap::value_parser!(u8).range(0..=90))]
     pub mutants: u8,
     /// Number of worker processes [default: one per core]

@@ -69,7 +69,7 @@ pub fn merge(arguments: &Arguments) -> anyhow::Result<Exit> {
     match results.try_fold(first, add)? {
         Results::Run(trials) => trials.conclude(Some(out), output),
         Results::Scripts(report) => report.conclude(out, output),
-        Results::Nightly(night) => night.conclude_merged(out, output),
+        Results::Nightly(night) => night.conclude(out, *verbose, false),
     }
 }
 

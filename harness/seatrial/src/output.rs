@@ -11,6 +11,8 @@ pub enum Output {
     /// The tables of all guarantees and faults, and then the verdict.
     Verbose,
     Json,
+    /// Nothing, for the parts of a night, which has one summary.
+    Quiet,
 }
 
 impl Output {
@@ -32,11 +34,16 @@ impl Output {
             }
             Self::Verbose => println!("{}\n\n{}\n", summary.tables(true), summary.verdict(headline, repeat)),
             Self::Json => println!("{}", summary.json()),
+            Self::Quiet => {}
         }
     }
 
     /// Prints a line for people. With JSON it goes to standard error, because standard output is for programs.
     pub fn line(self, line: &str) {
-        if self == Self::Json { eprintln!("{line}") } else { println!("{line}") }
+        match self {
+            Self::Verdict | Self::Verbose => println!("{line}"),
+            Self::Json => eprintln!("{line}"),
+            Self::Quiet => {}
+        }
     }
 }

@@ -14,6 +14,7 @@ mod verdict;
 mod webdriver;
 
 pub use trial::{Sample, Shrunk, Trial, trial_page, trial_page_with};
+pub(crate) use verdict::verdict;
 
 use crate::Report;
 use crate::escape::{esc, shortened};
@@ -30,7 +31,7 @@ impl Report<'_> {
     pub fn page(&self, trials: &[Trial], sample: Option<&Sample>) -> String {
         let mut body = String::new();
         self.head(&mut body);
-        verdict::verdict(&mut body, self.summary);
+        verdict(&mut body, self.summary);
         self.failures_html(&mut body, trials);
         if let Some(sample) = sample.filter(|_| trials.is_empty()) {
             sample.write(&mut body, self.run);

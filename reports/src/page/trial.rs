@@ -1,8 +1,7 @@
 //! A single trial on a page: its failure, the command to repeat it, its timeline, and the last events before the
 //! failure.
 
-use super::document;
-use super::verdict::verdict;
+use super::{document, verdict};
 use crate::escape::{esc, shortened};
 use crate::failure::Failure;
 use crate::findings::titled;
@@ -68,7 +67,9 @@ pub fn trial_page_with(record: &Record, summary: &Summary, repeat: &str) -> Stri
     let time = if summary.real.is_some() { "of real time" } else { "simulated" };
     let failure = Failure::first_of(record);
     let title = match &failure {
-        Some(Failure { what, at_ns, .. }) => format!("{} failed at {} of seed {}", titled(what), at(*at_ns), record.seed),
+        Some(Failure { what, at_ns, .. }) => {
+            format!("{} failed at {} of seed {}", titled(what), at(*at_ns), record.seed)
+        }
         None => format!("Seed {} held", record.seed),
     };
     let tone = if failure.is_some() { "bad" } else { "good" };

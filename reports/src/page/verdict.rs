@@ -7,7 +7,7 @@ use crate::verdict::Naming;
 use std::fmt::Write;
 
 /// Writes the guarantees by subject and the times to heal, side by side.
-pub(super) fn verdict(out: &mut String, summary: &Summary) {
+pub(crate) fn verdict(out: &mut String, summary: &Summary) {
     if summary.trials == 0 {
         return;
     }

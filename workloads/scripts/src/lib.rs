@@ -28,7 +28,7 @@ pub use recording::{Packed, Recording};
 pub use script::{Action, Script, Step, Verb, stories};
 pub use shrink::shrink;
 pub use stand_in::StandIn;
-pub use summary::{Difference, Summary};
+pub use summary::{Difference, Summary, subject};
 
 /// The reason why a script could not be read or played.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]

@@ -176,6 +176,11 @@ impl Player {
         summary
     }
 
+    /// Adds the course of each step to later summaries: the values that statuses took, and the times that changed.
+    pub fn keep_course(&self) {
+        lock(&self.feed.state).view.course = Some(BTreeSet::new());
+    }
+
     /// Returns the present objects of a kind whose full names match a pattern, oldest first.
     pub fn find(&self, kind: &str, pattern: &str) -> Vec<Arc<Value>> {
         lock(&self.feed.state).view.find(kind, pattern)

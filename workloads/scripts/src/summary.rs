@@ -75,9 +75,36 @@ impl Summary {
     }
 }
 
+impl Difference {
+    /// Returns the kind and the field, without names.
+    pub fn subject(&self) -> String {
+        subject(self.object.split('/').next().unwrap_or_default(), &self.field)
+    }
+}
+
+/// Returns a kind and a field in the form by which differences are grouped: without names and items of lists.
+pub fn subject(kind: &str, field: &str) -> String {
+    // The fields of responses and creations end in the name of an object.
+    let field = if matches!(kind, "Response" | "Created") { field.split('/').next().unwrap_or(field) } else { field };
+    let parts = field.split('[').map(|part| part.split_once(']').map_or(part, |(_, after)| after));
+    format!("{kind} {}", parts.collect::<String>().trim_start_matches('.'))
+}
+
 impl fmt::Display for Difference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { step, object, field, expected, found } = self;
         write!(f, "step {step}: {object} {field}: expected {expected}, found {found}")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_subject_has_no_names() {
+        assert_eq!(subject("Pod", "status.containerStatuses[main].ready"), "Pod status.containerStatuses.ready");
+        assert_eq!(subject("Node", ".spec.taints[0]"), "Node spec.taints");
+        assert_eq!(subject("Response", "patch Pod/web-*:1"), "Response patch Pod");
     }
 }

@@ -43,6 +43,15 @@ pub(crate) struct View {
     selected: BTreeMap<String, Vec<usize>>,
     responses: Vec<(String, u16)>,
     created_pods: Vec<String>,
+    /// The course of the current step as (object, field, value), if it is kept.
+    pub course: Option<BTreeSet<(String, String, String)>>,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Detail {
+    Repeatable,
+    /// With messages and times.
+    Full,
 }
 
 struct Entry {
@@ -57,7 +66,10 @@ impl View {
 
     pub(crate) fn observe(&mut self, observation: Observation) {
         match observation {
-            Observation::Step(step) => (self.step, self.responses, self.created_pods) = (step, Vec::new(), Vec::new()),
+            Observation::Step(step) => {
+                (self.step, self.responses, self.created_pods) = (step, Vec::new(), Vec::new());
+                self.course.iter_mut().for_each(BTreeSet::clear);
+            }
             Observation::Changed(event) if event["kind"] == "Event" => {
                 let field = format!("{}.{}", text(&event["involvedObject"]["kind"]), text(&event["reason"]));
                 self.events.insert((field, text(&event["type"]).to_owned()));
@@ -65,6 +77,10 @@ impl View {
             Observation::Changed(object) => {
                 if !self.born.contains_key(uid(&object)) {
                     self.register(&object);
+                }
+                if let Some(mut course) = self.course.take() {
+                    course.extend(self.course_of(&object));
+                    self.course = Some(course);
                 }
                 self.objects.insert(uid(&object).to_owned(), Entry { object, facts: OnceLock::new() });
             }
@@ -128,7 +144,26 @@ impl View {
         }
         self.responses.iter().for_each(|(action, code)| summary.add("Response", action, &code.to_string()));
         self.created_pods.iter().for_each(|name| summary.add("Created", &format!("Pod/{}", self.mask(name)), "1"));
+        self.course.iter().flatten().for_each(|(title, field, value)| summary.add(title, field, value));
         summary
+    }
+
+    /// Returns what a new version of an object changes: values of its status, messages too, and times.
+    fn course_of(&self, object: &Value) -> Vec<(String, String, String)> {
+        let leaves = |object: &Value| BTreeSet::from_iter(self.leaves(object, Detail::Full));
+        let before = self.objects.get(uid(object)).map(|it| leaves(&it.object)).unwrap_or_default();
+        let title = format!("{} during the step", self.title(object));
+        let change = |line: &String| {
+            let (field, value) = line.split_once('\t')?;
+            let had_value = || before.iter().any(|it| it.split('\t').next() == Some(field));
+            let value = if is_time(value) && had_value() {
+                "ANOTHER TIME".to_owned()
+            } else {
+                field.starts_with("status.").then(|| self.mask(value))?
+            };
+            Some((title.clone(), field.to_owned(), value))
+        };
+        leaves(object).difference(&before).filter_map(change).collect()
     }
 
     pub(crate) fn has_seen(&self, object: &Value) -> bool {
@@ -140,25 +175,37 @@ impl View {
     }
 
     fn facts(&self, object: &Value) -> (String, Arc<str>) {
-        let mut lines = vec![format!("{EXISTS}\tsince step {}", self.born.get(uid(object)).unwrap_or(&0))];
+        let mut lines = self.leaves(object, Detail::Repeatable);
+        lines.push(format!("{EXISTS}\tsince step {}", self.born.get(uid(object)).unwrap_or(&0)));
+        lines.sort_unstable();
+        (self.title(object), lines.join("\n").into())
+    }
+
+    fn title(&self, object: &Value) -> String {
+        format!("{}/{}", text(&object["kind"]), self.mask(name(object)))
+    }
+
+    /// Returns lines of `FIELD\tVALUE`.
+    fn leaves(&self, object: &Value, detail: Detail) -> Vec<String> {
+        let mut lines = Vec::new();
         for (key, value) in object.as_object().into_iter().flatten() {
             if key != "kind" && key != "apiVersion" {
-                self.flatten(value, &mut key.clone(), &object["metadata"]["generation"], &mut lines);
+                self.flatten(value, &mut key.clone(), &object["metadata"]["generation"], detail, &mut lines);
             }
         }
-        lines.sort_unstable();
-        (format!("{}/{}", text(&object["kind"]), self.mask(name(object))), lines.join("\n").into())
+        lines
     }
 
     /// Lists the leaves of a value. Lists have no order, and their items go by their names or types.
-    fn flatten(&self, value: &Value, path: &mut String, generation: &Value, lines: &mut Vec<String>) {
+    fn flatten(&self, value: &Value, path: &mut String, generation: &Value, detail: Detail, lines: &mut Vec<String>) {
         let length = path.len();
         match value {
             Value::Object(map) => {
-                for (key, inner) in map.iter().filter(|(key, _)| !UNREPEATABLE.contains(&key.as_str())) {
+                let is_kept = |key: &str| !UNREPEATABLE.contains(&key) || (key == "message" && detail == Detail::Full);
+                for (key, inner) in map.iter().filter(|(key, _)| is_kept(key)) {
                     path.push('.');
                     path.push_str(&self.mask(key));
-                    self.flatten(inner, path, generation, lines);
+                    self.flatten(inner, path, generation, detail, lines);
                     path.truncate(length);
                 }
             }
@@ -167,12 +214,13 @@ impl View {
                     let label =
                         [&item["targetRef"]["name"], &item["name"], &item["type"]].into_iter().find_map(Value::as_str);
                     path.extend(["[", self.mask(label.unwrap_or_default()).as_str(), "]"]);
-                    self.flatten(item, path, generation, lines);
+                    self.flatten(item, path, generation, detail, lines);
                     path.truncate(length);
                 }
             }
             Value::Null => {}
             Value::String(string) if string.is_empty() => {}
+            Value::String(time) if detail == Detail::Full && is_time(time) => lines.push(format!("{path}\t{time}")),
             Value::String(string) => lines.push(format!("{path}\t{}", self.mask(string))),
             Value::Number(_) if path.ends_with("observedGeneration") => {
                 lines.push(format!("{path}\t{}", if value == generation { "current" } else { "old" }));
@@ -186,7 +234,7 @@ impl View {
         let has = |at: usize, byte: u8| string.as_bytes().get(at) == Some(&byte);
         if string.len() == 36 && [8, 13, 18, 23].iter().all(|at| has(*at, b'-')) {
             return self.born.get(string).map_or("UID".to_owned(), |step| format!("UID{step}"));
-        } else if has(4, b'-') && has(10, b'T') && has(13, b':') {
+        } else if is_time(string) {
             return "TIME".to_owned();
         } else if string.starts_with("10.") && string.parse::<Ipv4Addr>().is_ok() {
             return "ADDRESS".to_owned();
@@ -204,6 +252,10 @@ impl View {
         }
         masked
     }
+}
+
+fn is_time(string: &str) -> bool {
+    matches!(string.as_bytes(), [_, _, _, _, b'-', _, _, _, _, _, b'T', _, _, b':', ..])
 }
 
 pub(crate) fn uid(object: &Value) -> &str {

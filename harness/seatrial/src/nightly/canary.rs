@@ -78,7 +78,7 @@ pub fn sing(out: &Path) -> anyhow::Result<Result<String, String>> {
     if let Some(why) = died {
         return Ok(Err(format!("the canary's worker did not respond: {why}")));
     }
-    let exit = begun.trials(&config, &results).conclude(Some(out), Output::Verdict)?;
+    let exit = begun.trials(&config, &results).conclude(Some(out), Output::Quiet)?;
     Ok(heard(&results, exit, out))
 }
 

@@ -27,18 +27,22 @@ struct File {
     known: Vec<Known>,
 }
 
-/// Returns the built-in seeds and those of a file, each once.
+/// Returns the seeds of a file.
 ///
 /// # Errors
 /// Fails if the file cannot be read or parsed.
-pub fn read(file: Option<&Path>) -> anyhow::Result<Vec<Known>> {
-    let parse = |text: &str| anyhow::Ok(toml::from_str::<File>(text)?.known);
-    let mut known = parse(BUILT_IN).context("harness/seatrial/regressions.toml is damaged")?;
-    if let Some(path) = file {
-        let more = std::fs::read_to_string(path).map_err(Into::into).and_then(|text| parse(&text));
-        known.extend(more.with_context(|| format!("cannot read {} as the {FILE} of a night", path.display()))?);
-    }
-    Ok(distinct(known))
+pub fn read(path: &Path) -> anyhow::Result<Vec<Known>> {
+    let known = std::fs::read_to_string(path).map_err(Into::into).and_then(|text| parse(&text));
+    known.with_context(|| format!("cannot read {} as the {FILE} of a night", path.display()))
+}
+
+/// Returns these seeds and the built-in ones, each once.
+pub fn with_built_in(known: Vec<Known>) -> Vec<Known> {
+    distinct([parse(BUILT_IN).expect("a test reads regressions.toml"), known].concat())
+}
+
+fn parse(text: &str) -> anyhow::Result<Vec<Known>> {
+    Ok(toml::from_str::<File>(text)?.known)
 }
 
 /// Writes [`FILE`] into a directory.
@@ -61,7 +65,7 @@ mod tests {
 
     #[test]
     fn every_known_seed_has_a_scenario_and_a_reason() {
-        let all = read(None).expect("the file can be read");
+        let all = with_built_in(Vec::new());
         assert!(!all.is_empty());
         for Known { scenario, seed, reason } in all {
             assert!(scenario == crate::search::NAME || sim::scenario(&scenario).is_some(), "seed {seed}: {scenario}");

@@ -3,15 +3,16 @@
 //!
 //! ```text
 //! canary: a trial that must fail -----------------> held? the alarm is silent, and nothing else is believed
-//! generated scripts ------------------------------> the report of `scripts`                      in DIR/scripts
+//! recorded and generated scripts -----------------> failures and leads, the report of `scripts`  in DIR/scripts
 //! known seeds, then fresh ones of each scenario --> pool -> per scenario: the report of `run`    in DIR/SCENARIO
-//! a sample of the mutants, if asked for ----------> board
-//!                                                     '-> nightly.json, summary.md, failing.toml in DIR, exit code
+//! shrinking, and a sample of the mutants if asked for
+//!                                  '-> index.html, summary.md, nightly.json, failing.toml in DIR, exit code
 //! ```
 //!
 //! **Invariant:** scenarios get equal shares of the CPU time, whatever their trials cost
 //! (`the_scenario_that_has_had_least_is_next`).
 
+mod alarms;
 mod canary;
 mod known;
 mod report;
@@ -21,11 +22,12 @@ pub use results::Night;
 
 use crate::cli::{self, NIGHTS, Nightly, Setting};
 use crate::exit::Exit;
-use crate::output::Output;
 use crate::pool::{self, JobResult, WorkerPool};
 use crate::run::{self, Job, RunStart, TrialResult};
+use crate::search::{Baseline, NightScripts};
 use crate::shard::{self, Campaign, Results, Shard};
 use crate::{interrupt, machine, search, trial};
+use alarms::Retried;
 use anstream::println;
 use anyhow::Context;
 use known::Known;
@@ -33,6 +35,7 @@ use mutants::SearchLimits;
 use mutants::cli::MUTANT_BUDGET_S;
 use record::Config;
 use report::Report;
+use reports::Alarms;
 use rt::lock;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -43,6 +46,9 @@ use std::time::{Duration, Instant};
 
 /// Distance between the fresh seeds of two successive nights: more than a night can run.
 const SEEDS_PER_NIGHT: u64 = 1 << 20;
+
+/// Minimum of the time for shrinking, which is a tenth of the night. One squall takes about a minute of CPU time.
+const LEAST_FOR_SHRINKING: Duration = Duration::from_secs(180);
 
 /// Minimum time for starting another mutant, which takes minutes to build.
 const LEAST_FOR_A_MUTANT: Duration = Duration::from_secs(240);
@@ -57,8 +63,13 @@ pub fn nightly(arguments: &Nightly) -> anyhow::Result<Exit> {
     let seed = arguments.seed.map_or_else(drawn, Ok)?;
     let whole = Duration::from_secs(minutes * 60);
     let for_trials = whole - whole * u32::from(arguments.mutants) / 100;
-    let mut schedule = match Schedule::new(arguments, seed, begun + for_trials) {
-        Ok(schedule) => schedule,
+    let inputs = || {
+        let baseline = arguments.baseline.as_deref().map(Baseline::open).transpose()?;
+        NightScripts { nightly: arguments, baseline: None }.check()?;
+        anyhow::Ok((Schedule::new(arguments, seed, begun + for_trials)?, baseline))
+    };
+    let (mut schedule, baseline) = match inputs() {
+        Ok(inputs) => inputs,
         Err(error) => {
             eprintln!("error: {error:#}");
             return Ok(Exit::USAGE);
@@ -67,7 +78,9 @@ pub fn nightly(arguments: &Nightly) -> anyhow::Result<Exit> {
     let has_scripts = arguments.scenario.iter().any(|it| it == search::NAME);
     let for_scripts = has_scripts.then(|| for_trials / (schedule.scenarios.len() as u32 + 1));
     let configs: Vec<&Config> = schedule.scenarios.iter().map(|it| &it.config).collect();
-    let inputs = (configs, has_scripts, &schedule.known, arguments.mutants);
+    let recordings = arguments.recordings.as_ref().map(fs::read).transpose()?.map(rt::hash::fnv64);
+    let build = baseline.as_ref().map(|it| &it.build);
+    let inputs = (configs, has_scripts, &schedule.known, arguments.mutants, build, recordings);
     let campaign = Campaign::new(format!("nightly --seed {seed} --minutes {minutes}"), &inputs);
     let known_scripts = schedule.restrict(arguments.shard.unwrap_or_default());
 
@@ -76,30 +89,35 @@ pub fn nightly(arguments: &Nightly) -> anyhow::Result<Exit> {
     println!("seed {seed}; repeat this run with: {} {}{share}", crate::invocation::command(), campaign.description);
     fs::create_dir_all(out).with_context(|| format!("cannot create {}", out.display()))?;
     shard::begin(out)?;
-    println!("running the canary, which must fail:");
     let report = Report { canary: canary::sing(&out.join("canary"))?, ..Report::new(seed) };
     // If something ends this command early, the report on disk is that of a failed night.
     report.write(out)?;
     let mut night = match report.canary {
-        Ok(canary) => Night { seed, canary, ..Night::default() },
+        Ok(canary) => Night { seed, canary, baseline: baseline.clone(), ..Night::default() },
         Err(why) => {
             println!("THE CANARY DID NOT FAIL: {why}; no result of this testbed can be trusted");
             return Ok(Exit::FAILED);
         }
     };
+    println!("the canary failed, as it must");
 
-    if has_scripts || !known_scripts.is_empty() {
-        night.scripts = Some(search::for_a_night(arguments, known_scripts, seed * SEEDS_PER_NIGHT, for_scripts, stop)?);
+    let scripts = NightScripts { nightly: arguments, baseline: baseline.as_ref() };
+    if has_scripts || !known_scripts.is_empty() || recordings.is_some() {
+        let report = scripts.run(&known_scripts, seed * SEEDS_PER_NIGHT, for_scripts, stop)?;
+        schedule.retried.add_scripts(&mut night.alarms, &report);
+        night.scripts = Some(report);
     }
-    for it in run_all(arguments, schedule, stop)? {
+    for it in run_all(arguments, schedule, &mut night.alarms, stop)? {
         night.add(since.trials(&it.config, &it.results), it.spent_ns);
     }
-    night.report_scenarios(out, Output::of(false, arguments.verbose))?;
+    // Ctrl-C after this point only skips work that changes no result.
     let interrupted = stop.load(Ordering::Relaxed);
-    if arguments.mutants > 0 && !interrupted {
-        night.mutants = Some(sample(arguments, seed, begun + whole)?);
+    let for_shrinking = LEAST_FOR_SHRINKING.max(whole / 10);
+    alarms::shrink_all(&mut night.alarms, &scripts, night.scripts.as_ref(), for_shrinking, stop);
+    if arguments.mutants > 0 && !stop.load(Ordering::Relaxed) {
+        night.mutants = Some(sample(arguments, seed, Instant::now() + (whole - for_trials))?);
     }
-    let exit = night.conclude(out, interrupted)?;
+    let exit = night.conclude(out, arguments.verbose, interrupted)?;
     let Some(shard) = arguments.shard.filter(|_| !interrupted) else { return Ok(exit) };
     shard::finish(out, shard, campaign, Results::Nightly(night), exit)
 }
@@ -139,6 +157,7 @@ struct Schedule {
     shard: Shard,
     scenarios: Vec<ScenarioTrials>,
     known: Vec<Known>,
+    retried: Retried,
     deadline: Instant,
 }
 
@@ -149,13 +168,9 @@ impl Schedule {
         let names: BTreeSet<&str> = arguments.scenario.iter().map(String::as_str).collect();
         let scenarios = names.into_iter().filter(|it| *it != search::NAME).map(ScenarioTrials::new);
         let scenarios = scenarios.collect::<anyhow::Result<_>>()?;
-        Ok(Self {
-            night,
-            shard: Shard::default(),
-            scenarios,
-            known: known::read(arguments.retry.as_deref())?,
-            deadline,
-        })
+        let earlier = arguments.retry.as_deref().map(known::read).transpose()?.unwrap_or_default();
+        let retried = Retried(earlier.iter().map(|it| (it.scenario.clone(), it.seed)).collect());
+        Ok(Self { night, shard: Shard::default(), scenarios, known: known::with_built_in(earlier), retried, deadline })
     }
 
     /// Restricts the schedule to a shard, and adds the scenarios of known seeds that get no fresh ones. Returns the
@@ -221,7 +236,12 @@ struct NightlyState {
     under_way: BTreeMap<u64, (usize, u64, Instant)>,
 }
 
-fn run_all(arguments: &Nightly, schedule: Schedule, stop: &AtomicBool) -> anyhow::Result<Vec<ScenarioTrials>> {
+fn run_all(
+    arguments: &Nightly,
+    schedule: Schedule,
+    alarms: &mut Alarms,
+    stop: &AtomicBool,
+) -> anyhow::Result<Vec<ScenarioTrials>> {
     let program = machine::this_program()?;
     let hung_after = schedule.scenarios.iter().map(|trials| run::hung_after(&trials.config)).max().unwrap_or_default();
     let pool = WorkerPool { slots: cli::jobs(arguments.jobs), hung_after, stop };
@@ -243,21 +263,23 @@ fn run_all(arguments: &Nightly, schedule: Schedule, stop: &AtomicBool) -> anyhow
         |number, done| {
             let mut state = lock(&state);
             let Some((at, seed, since)) = state.under_way.remove(&number) else { return ControlFlow::Continue(()) };
-            let trials = &mut state.schedule.scenarios[at];
-            let (told, spent_ns) = match done {
+            let Schedule { scenarios, retried, .. } = &mut state.schedule;
+            let trials = &mut scenarios[at];
+            let (told, spent_ns, death) = match done {
                 JobResult::Answered(told) => {
                     let TrialResult { summary, .. } = &told;
                     let spent_ns = summary.cpu_ns;
-                    (told, spent_ns)
+                    (told, spent_ns, None)
                 }
                 JobResult::Died(why) => {
                     let waited_ns = u64::try_from(since.elapsed().as_nanos()).unwrap_or(u64::MAX);
-                    (run::died(&Job::of_seed(&trials.config, seed, &arguments.out), &why), waited_ns)
+                    (run::died(&Job::of_seed(&trials.config, seed, &arguments.out), &why), waited_ns, Some(why))
                 }
             };
             if let Some(line) = &told.headline {
                 println!("{}: {line}", trials.config.scenario);
             }
+            retried.add_trial(alarms, &trials.config, seed, &told, death);
             trials.spent_ns += spent_ns;
             trials.results.insert(seed, told);
             ControlFlow::Continue(())
@@ -360,6 +382,7 @@ mod tests {
             shard: Shard::default(),
             scenarios: vec![trials("store")],
             known,
+            retried: Retried::default(),
             deadline,
         };
         let known = [("calm", 450), ("calm", 451), ("renamed", 2), ("scripts", 4)];

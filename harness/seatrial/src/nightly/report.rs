@@ -1,15 +1,13 @@
-//! The report of a night: for the terminal, as JSON for machines, and as Markdown for a page of CI.
+//! The report of a night: as JSON for machines, and as the input of the summary and the page.
 
 use crate::exit::Exit;
 use crate::report::write_file;
-use crate::trial;
+use crate::search::Baseline;
+use crate::{invocation, trial};
 use mutants::{BoardSummary, Row};
-use reports::{Finding, Seeds, Summary};
+use reports::{Alarms, Finding, Summary, Triage};
 use serde::Serialize;
 use std::path::Path;
-
-/// Limit on the ranges of seeds that the page names for one kind of failure.
-const NAMED_SEEDS: usize = 10;
 
 /// The report of a night.
 #[derive(Debug, Serialize)]
@@ -19,12 +17,17 @@ pub struct Report {
     /// The failure that the canary has reported, or the reason why it was silent.
     #[serde(serialize_with = "either")]
     pub canary: Result<String, String>,
+    pub baseline: Option<Baseline>,
+    pub alarms: Alarms,
     pub scenarios: Vec<Scenario>,
     pub scripts: Option<crate::search::Report>,
     /// The mutants that were tried, with their score.
     pub mutants: Option<(BoardSummary, Vec<Row>)>,
     #[serde(serialize_with = "code")]
     pub exit: Exit,
+    /// The trials of all scenarios together.
+    #[serde(skip)]
+    pub summary: Summary,
 }
 
 /// The summary of a scenario's trials. Their full report is in a folder of its own.
@@ -66,77 +69,83 @@ impl Report {
     /// Returns the report of a night that has not begun. It shows a failure until the night is over.
     pub fn new(seed: u64) -> Self {
         let canary = Err("it has not run yet".to_owned());
-        Self { seed, canary, scenarios: Vec::new(), scripts: None, mutants: None, exit: Exit::FAILED }
+        Self {
+            seed,
+            canary,
+            baseline: None,
+            alarms: Alarms::default(),
+            scenarios: Vec::new(),
+            scripts: None,
+            mutants: None,
+            exit: Exit::FAILED,
+            summary: Summary::default(),
+        }
     }
 
-    /// Writes `nightly.json` and `summary.md`.
+    /// Writes `nightly.json`, `summary.md` and `index.html`.
     ///
     /// # Errors
     /// Returns errors of the file system.
     pub fn write(&self, out: &Path) -> anyhow::Result<()> {
+        let triage = self.triage(out);
         write_file(&out.join("nightly.json"), &serde_json::to_string_pretty(self)?)?;
-        write_file(&out.join("summary.md"), &self.markdown())
+        write_file(&out.join("summary.md"), &triage.markdown())?;
+        write_file(&out.join("index.html"), &triage.page())
     }
 
-    /// Formats the report for a terminal.
-    pub fn text(&self) -> String {
-        let mut lines = vec![String::new(), format!("night {}", self.seed)];
-        lines.extend(self.scenarios.iter().map(|it| {
-            format!("{:<34} {:>6} trials, {:>6} held, {:>8.1} CPU s", it.name, it.trials, it.held, it.cpu_s)
+    /// Returns the report for people.
+    pub fn triage(&self, out: &Path) -> Triage<'_> {
+        let with_pages = self.scenarios.iter().filter(|it| it.trials > 0);
+        Triage {
+            seed: self.seed,
+            exit_code: self.exit.code(),
+            notes: self.notes(),
+            alarms: &self.alarms,
+            tables: self.tables(),
+            pages: with_pages.map(|it| (it.name.clone(), super::folder(&it.name))).collect(),
+            summary: &self.summary,
+            program: invocation::command(),
+            directory: out.display().to_string(),
+        }
+    }
+
+    fn notes(&self) -> Vec<String> {
+        if let Err(why) = &self.canary {
+            return vec![format!("THE CANARY DID NOT FAIL: {why}. No result of this testbed can be trusted.")];
+        }
+        if self.exit == Exit::FAILED {
+            return vec!["The night has not ended, or ended with an error; see its output.".to_owned()];
+        }
+        let mut notes = vec![format!("Build {}. The canary failed, as it must.", trial::BUILD)];
+        notes.extend(self.baseline.as_ref().map(|Baseline { build, has_traces, .. }| match has_traces {
+            true => format!("The baseline is build {build}."),
+            false => format!("The baseline is build {build}, which is too old to list changes in behaviour."),
         }));
-        lines.extend(self.scripts.iter().map(|it| format!("scripts: {}", it.headline())));
+        let idle = self.scenarios.iter().filter(|it| it.trials == 0);
+        notes.extend(idle.map(|it| format!("No time was left for a trial of {}; increase --minutes.", it.name)));
         if let Some((score, _)) = &self.mutants {
-            lines.push(format!("mutants: {} of {} found", score.found, score.mutants));
+            let BoardSummary { found, mutants, flagged, controls, broken, .. } = score;
+            notes.push(format!(
+                "{found} of {mutants} mutants found, {flagged} of {controls} controls flagged, {broken} broken."
+            ));
         }
-        lines.push(format!("canary: {}", if self.canary.is_ok() { "failed, as it must" } else { "DID NOT FAIL" }));
-        lines.push(format!("exit code: {}", self.exit.code()));
-        lines.join("\n")
+        notes
     }
 
-    /// Formats the report for a page.
-    fn markdown(&self) -> String {
-        let verdict = if self.exit == Exit::HELD { "all guarantees held" } else { "failed" };
-        let mut lines = vec![
-            format!("## Night {}: {verdict} (exit code {})", self.seed, self.exit.code()),
-            String::new(),
-            match &self.canary {
-                Ok(_) => "The canary failed, as it must: the checkers detect disks that lose synced data.".to_owned(),
-                Err(why) => format!(
-                    "**The canary did not fail**: {why}. Nothing else was run, and no result of this testbed can be trusted."
-                ),
-            },
-            String::new(),
-            "| scenario | trials | held | crashed | CPU s | simulated s |".to_owned(),
-            "|---|---:|---:|---:|---:|---:|".to_owned(),
+    fn tables(&self) -> Vec<Vec<Vec<String>>> {
+        let table = |header: &[&str], rows| [vec![header.iter().copied().map(String::from).collect()], rows].concat();
+        let scenarios =
+            self.scenarios.iter().map(|Scenario { name, trials, held, crashed, cpu_s, simulated_s, .. }| {
+                let [trials, held, crashed] = [trials, held, crashed].map(u64::to_string);
+                vec![name.clone(), trials, held, crashed, format!("{cpu_s:.1}"), format!("{simulated_s:.0}")]
+            });
+        let mutants = self.mutants.iter().flat_map(|(_, rows)| rows).map(|it| vec![it.name.clone(), it.result()]);
+        let tables = [
+            table(&["scenario", "trials", "held", "crashed", "CPU s", "simulated s"], scenarios.collect()),
+            self.scripts.iter().flat_map(crate::search::Report::table).map(Vec::from).collect(),
+            table(&["mutant", "result"], mutants.collect()),
         ];
-        lines.extend(self.scenarios.iter().map(|it| {
-            let Scenario { name, trials, held, crashed, cpu_s, simulated_s, .. } = it;
-            format!("| {name} | {trials} | {held} | {crashed} | {cpu_s:.1} | {simulated_s:.0} |")
-        }));
-        lines.push(String::new());
-        for it in &self.scenarios {
-            lines.extend(it.findings.iter().map(|finding| {
-                let seeds = Seeds::of(finding.seeds.iter().copied()).named(NAMED_SEEDS);
-                format!("- {}: {} in {} of {} trials; seeds: {seeds}", it.name, finding.what, finding.trials, it.trials)
-            }));
-        }
-        lines.push(String::new());
-        for it in &self.scenarios {
-            lines.extend(it.failures.iter().map(|failure| format!("- {}, {}", it.name, failure.replace('\n', " "))));
-            lines.extend(
-                it.lost_seeds.iter().map(|seed| format!("- {}, seed {seed}: crashed or not deterministic", it.name)),
-            );
-        }
-        lines.extend(self.scripts.iter().map(|it| format!("\nScripts: {}", it.headline())));
-        if let Some((score, rows)) = &self.mutants {
-            lines.push(format!(
-                "\n{} of {} mutants found, {} of {} controls flagged, {} broken",
-                score.found, score.mutants, score.flagged, score.controls, score.broken
-            ));
-            lines.extend(rows.iter().map(|row| format!("- {}: {}", row.name, row.result())));
-        }
-        lines.push(String::new());
-        lines.join("\n")
+        tables.into_iter().filter(|it| it.len() > 1).collect()
     }
 }
 
@@ -164,26 +173,21 @@ mod tests {
         let json: serde_json::Value =
             serde_json::from_slice(&serde_json::to_vec(&report).expect("JSON")).expect("JSON");
         assert_eq!((&json["exit"], &json["canary"]["heard"]), (&1.into(), &false.into()));
-        assert!(report.markdown().contains("**The canary did not fail**"));
-        assert!(report.text().contains("canary: DID NOT FAIL"));
+        let triage = report.triage(Path::new("night"));
+        for text in [triage.text(), triage.markdown(), triage.page()] {
+            assert!(
+                text.contains("THE CANARY DID NOT FAIL") && text.contains("Night 7: failed (exit code 1)"),
+                "{text}"
+            );
+        }
     }
 
     #[test]
-    fn what_failed_and_what_never_answered_is_on_the_page() {
-        let mut summary = Summary::crashed(9);
-        let (what, text) = ("C2".to_owned(), "lost\n17".to_owned());
-        summary.failures.push(reports::Failure { seed: 3, what, at_ns: 5, text });
-        let scenarios = vec![Scenario::of("store", &summary, 1_500_000_000)];
+    fn the_summary_counts_the_trials_of_each_scenario() {
+        let scenarios = vec![Scenario::of("store", &Summary::crashed(9), 1_500_000_000)];
         let report = Report { canary: Ok("C1 failed".into()), scenarios, exit: Exit::SAFETY, ..Report::new(7) };
-        let page = report.markdown();
-        for line in [
-            "| store | 1 | 0 | 1 | 1.5 | 0 |",
-            "- store: crash in 1 of 1 trials; seeds: 9",
-            "- store, seed 3: C2: lost 17",
-            "- store, seed 9: crashed or not deterministic",
-        ] {
-            assert!(page.lines().any(|it| it == line), "{line}\n{page}");
-        }
+        let page = report.triage(Path::new("night")).markdown();
+        assert!(page.lines().any(|it| it == "| store | 1 | 0 | 1 | 1.5 | 0 |"), "{page}");
         assert!(page.starts_with("## Night 7: failed (exit code 10)"), "{page}");
     }
 }

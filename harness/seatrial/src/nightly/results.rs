@@ -7,11 +7,11 @@ use crate::exit::Exit;
 use crate::output::Output;
 use crate::report::Trials;
 use crate::search;
-use anstream::println;
+use anstream::{print, println};
 use anyhow::Context;
 use mutants::{BoardSummary, Row};
 use record::{Guarantee, Scope};
-use reports::{Summary, VACUOUS_FROM};
+use reports::{Alarms, Summary, VACUOUS_FROM};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -26,6 +26,8 @@ pub struct Night {
     pub(super) scenarios: Vec<(Trials, u64)>,
     pub(super) scripts: Option<search::Report>,
     pub(super) mutants: Option<Vec<Row>>,
+    pub(super) baseline: Option<search::Baseline>,
+    pub(super) alarms: Alarms,
 }
 
 impl Night {
@@ -47,6 +49,7 @@ impl Night {
             (Some(_), None) => {}
             (None, more) => self.scripts = more,
         }
+        self.alarms.merge(other.alarms);
         if let Some(rows) = other.mutants {
             self.mutants.get_or_insert_default().extend(rows);
         }
@@ -59,52 +62,49 @@ impl Night {
         all.flat_map(|(directory, files)| files.into_iter().map(move |it| Path::new(&directory).join(it))).collect()
     }
 
-    /// Prints and writes all reports, and returns the exit code.
+    /// Writes all reports, prints the summary, and returns the exit code. With `verbose`, also prints each scenario's.
     ///
     /// # Errors
     /// Returns errors of the file system.
-    pub fn conclude_merged(&self, out: &Path, output: Output) -> anyhow::Result<Exit> {
+    pub fn conclude(&self, out: &Path, verbose: bool, interrupted: bool) -> anyhow::Result<Exit> {
+        let output = if verbose { Output::Verbose } else { Output::Quiet };
         if let Some(scripts) = &self.scripts {
             let out = out.join(search::NAME);
             std::fs::create_dir_all(&out).with_context(|| format!("cannot create {}", out.display()))?;
             scripts.conclude(&out, output)?;
         }
-        self.report_scenarios(out, output)?;
-        self.conclude(out, false)
-    }
-
-    /// Prints and writes the report of each scenario, as `run` does.
-    pub(super) fn report_scenarios(&self, out: &Path, output: Output) -> anyhow::Result<()> {
-        for (trials, _) in &self.scenarios {
-            println!("\n{}:", trials.run.scenario);
-            if trials.summary.trials == 0 {
-                println!("no time was left for a trial; increase --minutes");
-            } else {
-                trials.conclude(Some(&out.join(folder(&trials.run.scenario))), output)?;
-            }
+        for (trials, _) in self.scenarios.iter().filter(|(it, _)| it.summary.trials > 0) {
+            output.line(&format!("\n{}:", trials.run.scenario));
+            trials.conclude(Some(&out.join(folder(&trials.run.scenario))), output)?;
         }
-        Ok(())
-    }
-
-    /// Prints and writes the overall report, and returns the exit code.
-    pub(super) fn conclude(&self, out: &Path, interrupted: bool) -> anyhow::Result<Exit> {
         let scenarios =
             self.scenarios.iter().map(|(it, spent_ns)| Scenario::of(&it.run.scenario, &it.summary, *spent_ns));
         let report = Report {
             seed: self.seed,
             canary: Ok(self.canary.clone()),
+            baseline: self.baseline.clone(),
+            alarms: self.alarms.clone(),
             scenarios: scenarios.collect(),
             scripts: self.scripts.clone(),
             mutants: self.mutants.clone().map(|rows| (BoardSummary::of(&rows), rows)),
             exit: self.exit(interrupted),
+            summary: self.summary(),
         };
         report.write(out)?;
         // The file may be that of `--retry`, and hold seeds that an interrupted night did not reach.
         if !interrupted {
             known::write(out, self.failing())?;
         }
-        println!("{}", report.text());
+        print!("\n{}", report.triage(out).text());
+        println!("\nreport: {}", out.join("index.html").display());
         Ok(report.exit)
+    }
+
+    /// Adds up the trials of all scenarios.
+    fn summary(&self) -> Summary {
+        let mut merged = Summary::default();
+        self.scenarios.iter().for_each(|(it, _)| merged.merge(&it.summary));
+        merged
     }
 
     fn failing(&self) -> Vec<Known> {
@@ -124,8 +124,7 @@ impl Night {
     }
 
     fn exit(&self, interrupted: bool) -> Exit {
-        let mut merged = Summary::default();
-        self.scenarios.iter().for_each(|(it, _)| merged.merge(&it.summary));
+        let merged = self.summary();
         let trials = match exit_of(&merged) {
             _ if interrupted => Exit::of_some(&merged),
             // A scenario that had no time for a trial has not held.
@@ -154,6 +153,7 @@ fn exit_of(merged: &Summary) -> Exit {
 
 #[cfg(test)]
 mod tests {
+    use super::super::Retried;
     use super::*;
 
     #[test]
@@ -177,24 +177,29 @@ mod tests {
     fn equal_failures_of_shards_are_grouped_and_kept_for_the_next_night() {
         let shard = |seed| {
             let run = reports::Run { scenario: "store".into(), ..reports::Run::default() };
-            let trials = Trials { run, summary: Summary::crashed(seed), sample: None };
-            Night { seed: 7, scenarios: vec![(trials, 0)], ..Night::default() }
+            let (config, mut alarms) = (sim::scenario("store").unwrap(), Alarms::default());
+            let died = crate::run::died(&crate::run::Job::of_seed(&config, seed, Path::new("")), "killed");
+            Retried::default().add_trial(&mut alarms, &config, seed, &died, Some("killed".into()));
+            let trials = Trials { run, summary: died.summary, sample: None };
+            Night { seed: 7, scenarios: vec![(trials, 0)], alarms, ..Night::default() }
         };
         let mut night = shard(9_000_004);
         night.merge(shard(9_000_001));
         assert!(night.files().contains(Path::new("store/9000001.log")));
         let out = std::env::temp_dir().join(format!("seatrial-night-{}", std::process::id()));
-        assert_eq!(night.conclude_merged(&out, Output::Verdict).unwrap(), Exit::CRASH);
+        assert_eq!(night.conclude(&out, false, false).unwrap(), Exit::CRASH);
         let page = std::fs::read_to_string(out.join("summary.md")).unwrap();
-        assert!(page.contains("- store: crash in 2 of 2 trials; seeds: 9000001, 9000004"), "{page}");
+        for part in ["crash in store&#58; 2 cases", "seed 9000001: killed", "replay --seed 9000004 --scenario store"] {
+            assert!(page.contains(part), "{part}\n{page}");
+        }
         let kept = || {
-            let known = known::read(Some(&out.join(known::FILE))).unwrap();
+            let known = known::read(&out.join(known::FILE)).unwrap();
             known.iter().filter(|it| it.reason == "crash in night 7").map(|it| it.seed).collect::<Vec<_>>()
         };
         assert_eq!(kept(), [9_000_001, 9_000_004]);
-        Night::default().conclude(&out, true).unwrap();
+        Night::default().conclude(&out, false, true).unwrap();
         assert_eq!(kept().len(), 2, "an interrupted night forgets none");
-        Night::default().conclude(&out, false).unwrap();
+        Night::default().conclude(&out, false, false).unwrap();
         assert!(kept().is_empty());
         std::fs::remove_dir_all(&out).unwrap();
     }

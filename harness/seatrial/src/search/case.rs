@@ -1,14 +1,17 @@
 //! One script under one oracle, and the workers that check it.
 
+use super::baseline::{Baseline, Source};
 use crate::pool;
 use anyhow::Context;
 use clap::ValueEnum;
+use record::Guarantee;
 use scripts::{Packed, Recording, Script, Target};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, to_value};
 use sim::disturb::{self, Disturbance, Finding};
 use sim::small;
+use sim::small::changes::{self, Build};
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
@@ -29,10 +32,12 @@ pub enum Oracle {
     Rest,
     /// One failed or delayed call does not change the result
     Disturbance,
+    /// Each step goes as in the build of --baseline
+    Baseline,
 }
 
 impl Oracle {
-    pub const ALL: [Self; 3] = [Self::Kubernetes, Self::Rest, Self::Disturbance];
+    pub const ALL: [Self; 4] = [Self::Kubernetes, Self::Rest, Self::Disturbance, Self::Baseline];
 }
 
 impl fmt::Display for Oracle {
@@ -94,7 +99,7 @@ impl FromStr for Case {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let expected = "expected kubernetes/NUMBER, rest/SEED or disturbance/SEED/DISTURBANCE, as named by a failure";
+        let expected = "expected kubernetes/NUMBER, rest/SEED, disturbance/SEED/DISTURBANCE or baseline/SEED, as named by a failure";
         let mut parts = text.splitn(3, '/');
         let oracle = parts.next().and_then(|it| Oracle::from_str(it, false).ok()).ok_or(expected)?;
         let seed = parts.next().and_then(|it| it.parse().ok()).ok_or(expected)?;
@@ -125,12 +130,57 @@ impl TryFrom<String> for Case {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Failure {
     pub case: Case,
-    /// The ID of a guarantee, or [`PANIC`].
+    /// The ID of a guarantee, [`PANIC`] or [`changes::CHANGE`].
     pub cause: String,
     pub detail: String,
+    /// The kind and field that differ, if a comparison failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub subject: Option<String>,
+    /// The result of the same case in the baseline, if that was asked.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub baseline: Option<InBaseline>,
+}
+
+/// The result of a failing case in the baseline.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum InBaseline {
+    Fails,
+    Holds,
+    /// It could not play the script, for this reason.
+    Unknown(String),
 }
 
 impl Failure {
+    fn new(case: &Case, small::Failure { cause, detail, subject }: small::Failure) -> Self {
+        Self { case: case.clone(), cause, detail, subject, baseline: None }
+    }
+
+    /// Returns whether it comes from a comparison that also raises harmless alarms. The built-in recordings do not:
+    /// their differences have been read, and are listed.
+    pub fn may_be_harmless(&self, has_fresh_recordings: bool) -> bool {
+        match Guarantee::find(&self.cause) {
+            Some(Guarantee::C82) => has_fresh_recordings,
+            guarantee => matches!(guarantee, Some(Guarantee::C83 | Guarantee::C84)),
+        }
+    }
+
+    /// Returns whether the baseline is known not to raise it.
+    pub fn is_regression(&self) -> bool {
+        self.baseline == Some(InBaseline::Holds)
+    }
+
+    /// Returns the detail, and the result in the baseline.
+    pub fn message(&self) -> String {
+        let detail = &self.detail;
+        match &self.baseline {
+            None => detail.clone(),
+            Some(InBaseline::Fails) => format!("{detail}\nThe baseline raises this too."),
+            Some(InBaseline::Holds) => format!("{detail}\nThe baseline does not raise this."),
+            Some(InBaseline::Unknown(why)) => format!("{detail}\nNot compared, because {why}"),
+        }
+    }
+
     /// Returns the names of the files for its shrunk script, and for that script's kubectl commands.
     pub fn files(&self) -> [PathBuf; 2] {
         let Self { case, cause, .. } = self;
@@ -149,6 +199,7 @@ pub struct Check {
     pub recordings: Option<PathBuf>,
     /// Limit on the disturbances.
     pub disturbances: usize,
+    pub baseline: Option<Baseline>,
 }
 
 /// The result of a check.
@@ -162,7 +213,8 @@ pub struct Checked {
 impl Checked {
     /// Returns the result of a check whose worker did not answer.
     pub fn died(case: &Case, detail: String) -> Self {
-        Self { runs: 1, failures: vec![Failure { case: case.clone(), cause: PANIC.to_owned(), detail }] }
+        let failure = small::Failure { cause: PANIC.to_owned(), detail, subject: None };
+        Self { runs: 1, failures: vec![Failure::new(case, failure)] }
     }
 }
 
@@ -174,6 +226,8 @@ pub enum Job {
     Replay(Recording, u64),
     Rest(Script, small::Run),
     Disturbed(Script, disturb::Run),
+    /// A script, and the seed of its simulation.
+    Trace(Script, u64),
 }
 
 /// Does the job that arrives on standard input.
@@ -190,36 +244,59 @@ fn answer(job: &Job) -> anyhow::Result<Value> {
         Job::Replay(recording, seed) => to_value(replay_once(recording, *seed)),
         Job::Rest(script, run) => to_value(small::play(script, run, checkers::judge_script)),
         Job::Disturbed(script, run) => to_value(disturb::play(script, run, checkers::judge_script)),
+        Job::Trace(script, seed) => to_value(changes::trace(script, *seed)),
     }?)
 }
 
-fn check(Check { case, script, recordings, disturbances }: &Check) -> anyhow::Result<Checked> {
-    let mut simulations = Simulations { runs: 0, error: None };
-    let plain = |small::Failure { cause, detail }| Failure { case: case.clone(), cause, detail };
-    let failures = match case.oracle {
+fn check(Check { case, script, recordings, disturbances, baseline }: &Check) -> anyhow::Result<Checked> {
+    let mut simulations = Simulations { runs: 0, others: 0, error: None };
+    let (script, plain) = (case.script(script.as_slice()), |failure| Failure::new(case, failure));
+    let mut failures: Vec<Failure> = match case.oracle {
         Oracle::Kubernetes => {
             replay(&case.recording(recordings.as_deref())?, &mut simulations).into_iter().map(plain).collect()
         }
         Oracle::Rest => {
-            let script = case.script(script.as_slice());
             let mut play = |run: &small::Run| simulations.run(&Job::Rest(script.clone(), run.clone()));
             small::check(case.seed, &mut play).into_iter().map(plain).collect()
         }
         Oracle::Disturbance => {
-            let script = case.script(script.as_slice());
             let mut play = |run: &disturb::Run| simulations.run(&Job::Disturbed(script.clone(), run.clone()));
             let findings = match &case.disturbance {
                 Some(only) => Vec::from_iter(disturb::check(&script, case.seed, only, &mut play)),
                 None => disturb::search(&script, case.seed, *disturbances, &mut play),
             };
-            let failure = |Finding { disturbance, cause, detail }| {
-                let detail = format!("{}\n{detail}", disturbance.describe());
-                Failure { case: Case { disturbance: Some(disturbance), ..case.clone() }, cause, detail }
+            let failure = |Finding { disturbance, failure }| {
+                let detail = format!("{}\n{}", disturbance.describe(), failure.detail);
+                Failure::new(
+                    &Case { disturbance: Some(disturbance), ..case.clone() },
+                    small::Failure { detail, ..failure },
+                )
             };
             findings.into_iter().map(failure).collect()
         }
+        Oracle::Baseline => {
+            let baseline = baseline.as_ref().context("no baseline was given")?;
+            let mut play = |build, seed| match build {
+                Build::This => simulations.run(&Job::Trace(script.clone(), seed)),
+                // An earlier build may lack a kind or a verb of the script.
+                Build::Baseline => baseline.trace(&script, seed).inspect(|_| simulations.others += 1).ok(),
+            };
+            changes::check(case.seed, &mut play).into_iter().map(plain).collect()
+        }
     };
-    simulations.error.map_or(Ok(Checked { runs: simulations.runs, failures }), Err)
+    let source = match recordings.as_deref().filter(|_| case.oracle == Oracle::Kubernetes) {
+        Some(path) => Source::Recordings(path),
+        None => Source::Script(&script),
+    };
+    for failure in failures.iter_mut().filter(|it| it.may_be_harmless(recordings.is_some())) {
+        failure.baseline = baseline.as_ref().map(|it| match it.raises(&failure.cause, &failure.case, &source) {
+            Ok(true) => InBaseline::Fails,
+            Ok(false) => InBaseline::Holds,
+            Err(error) => InBaseline::Unknown(format!("{error:#}")),
+        });
+    }
+    let Simulations { runs, others, error } = simulations;
+    error.map_or(Ok(Checked { runs: runs + others, failures }), Err)
 }
 
 /// Returns the failure of a recording. A difference counts only if no seed gives the recorded result.
@@ -236,12 +313,10 @@ fn replay(recording: &Recording, simulations: &mut Simulations) -> Option<small:
 
 fn replay_once(recording: &Recording, seed: u64) -> Option<small::Failure> {
     match small::replay(seed, recording) {
-        Ok(differences) if differences.is_empty() => None,
-        Ok(differences) => {
-            let lines: Vec<_> = differences.iter().map(ToString::to_string).collect();
-            let detail = format!("{} ends otherwise on Kubernetes\n{}", recording.script.name, lines.join("\n"));
-            Some(small::Failure { cause: record::Guarantee::C82.to_string(), detail })
-        }
+        Ok(differences) => small::Failure::of_differences(Guarantee::C82, &differences).map(|it| {
+            let detail = format!("{} ends otherwise on Kubernetes\n{}", recording.script.name, it.detail);
+            small::Failure { detail, ..it }
+        }),
         Err(failure) => Some(failure),
     }
 }
@@ -249,6 +324,8 @@ fn replay_once(recording: &Recording, seed: u64) -> Option<small::Failure> {
 /// The simulations of one check.
 struct Simulations {
     runs: u64,
+    /// Those of the baseline.
+    others: u64,
     error: Option<anyhow::Error>,
 }
 

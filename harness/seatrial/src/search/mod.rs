@@ -1,14 +1,18 @@
-//! `scripts`: plays scripts in the simulator under three oracles, and shrinks those that fail.
+//! `scripts`: plays scripts in the simulator under several oracles, and shrinks those that fail.
 //!
 //! ```text
 //! seeds ─▶ cases ─▶ pool ─▶ worker: one case ─▶ a process for each of its simulations
 //!                     └─▶ failures by cause ─▶ the first of each is shrunk ─▶ script, kubectl commands, reports
 //! ```
 
+mod baseline;
 mod case;
+mod night;
 mod report;
 
+pub use baseline::Baseline;
 pub use case::{log, worker};
+pub use night::NightScripts;
 pub use report::Report;
 
 use crate::exit::Exit;
@@ -17,6 +21,7 @@ use crate::pool::{self, CpuTime, JobResult, WorkerPool};
 use crate::progress::Progress;
 use crate::report::write_file;
 use crate::shard::{self, Campaign, Results, Shard};
+use crate::shrink::Deadline;
 use crate::{cli, interrupt, machine, trial};
 use anstream::{print, println};
 use anyhow::Context;
@@ -49,6 +54,7 @@ Examples:
   cargo trial scripts --case rest/17           repeat and shrink one failure
   cargo trial scripts --seed 17 --print yaml > mine.yaml
   cargo trial scripts --file mine.yaml
+  cargo trial scripts --oracle baseline --baseline old/seatrial --seconds 300
 
 docs/scripts.md describes scripts and oracles. The exit code is 10 if a script fails, and 12 after a panic.";
 
@@ -68,7 +74,7 @@ pub struct Scripts {
     /// Wall-clock time after which no further script starts
     #[arg(long, value_name = "T", value_parser = clap::value_parser!(u64).range(1..))]
     seconds: Option<u64>,
-    /// Oracles to use [default: all]
+    /// Oracles to use [default: all; `baseline` only with --baseline]
     #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
     oracle: Vec<Oracle>,
     /// Maximum number of disturbances for each script
@@ -80,6 +86,9 @@ pub struct Scripts {
     /// Replay the recordings of this file, which `cargo compare` wrote, instead of the built-in ones
     #[arg(long, value_name = "FILE", conflicts_with = "file")]
     recordings: Option<PathBuf>,
+    /// The seatrial of an earlier build, to compare with
+    #[arg(long, value_name = "PROGRAM")]
+    baseline: Option<PathBuf>,
     /// Run only this case, as named by a failure
     #[arg(long, conflicts_with_all = ["seed", "count", "oracle"])]
     case: Option<Case>,
@@ -117,6 +126,8 @@ enum Form {
     Kubectl,
     /// The events and objects of the first script's run without restarts or disturbances
     Log,
+    /// The result and the course of each of its steps, as JSON
+    Trace,
 }
 
 /// Runs the command.
@@ -124,7 +135,8 @@ enum Form {
 /// # Errors
 /// Fails if the machine cannot start workers or write files.
 pub fn command(arguments: &Scripts) -> anyhow::Result<Exit> {
-    let search = match Search::new(arguments) {
+    let baseline = arguments.baseline.as_deref().map(Baseline::open).transpose();
+    let search = match baseline.and_then(|it| Search::new(arguments, it.as_ref())) {
         Ok(search) => search,
         Err(error) => {
             eprintln!("error: {error:#}");
@@ -142,34 +154,13 @@ pub fn command(arguments: &Scripts) -> anyhow::Result<Exit> {
                 print!("{}", log(&script, case.seed)?);
                 break;
             }
+            Form::Trace => {
+                println!("{}", serde_json::to_string(&sim::small::changes::trace(&script, case.seed))?);
+                break;
+            }
         }
     }
     Ok(Exit::HELD)
-}
-
-/// Plays generated scripts for `nightly`: those of `known` seeds, and if a time is given, those from `seed` on.
-///
-/// # Errors
-/// Fails if the machine cannot start workers or write files.
-pub fn for_a_night(
-    nightly: &cli::Nightly,
-    known: Vec<u64>,
-    seed: u64,
-    time: Option<Duration>,
-    stop: &AtomicBool,
-) -> anyhow::Result<Report> {
-    let arguments = Scripts {
-        seed: Some(seed),
-        seconds: time.map(|it| it.as_secs()),
-        shard: nightly.shard,
-        disturbances: sim::disturb::DEFAULT_LIMIT,
-        jobs: nightly.jobs,
-        out: nightly.out.join(NAME),
-        ..Scripts::default()
-    };
-    let search = Search::new(&arguments)?;
-    let seeds = if time.is_some() { search.seeds.clone() } else { seed..seed };
-    Search { known, seeds, ..search }.run(stop)
 }
 
 struct Search<'a> {
@@ -177,6 +168,7 @@ struct Search<'a> {
     /// The scripts of `--file`, if it is given.
     file: Vec<Script>,
     oracles: Vec<Oracle>,
+    baseline: Option<Baseline>,
     /// Seeds that have failed before. They come first, and the time limit does not apply to them.
     known: Vec<u64>,
     seeds: Range<u64>,
@@ -185,7 +177,7 @@ struct Search<'a> {
 }
 
 impl<'a> Search<'a> {
-    fn new(arguments: &'a Scripts) -> anyhow::Result<Self> {
+    fn new(arguments: &'a Scripts, baseline: Option<&Baseline>) -> anyhow::Result<Self> {
         let read = |path: &Path| -> anyhow::Result<_> {
             let scripts = Script::parse(&std::fs::read_to_string(path)?)?;
             anyhow::ensure!(!scripts.is_empty(), "it has no script; `--print yaml` shows examples");
@@ -206,7 +198,14 @@ impl<'a> Search<'a> {
         };
         let case = arguments.case.as_ref();
         let chosen = case.map_or(arguments.oracle.clone(), |it| vec![it.oracle]);
-        let oracles: Vec<_> = Oracle::ALL.into_iter().filter(|it| chosen.is_empty() || chosen.contains(it)).collect();
+        let compares = baseline.is_some_and(|it| it.has_traces);
+        if chosen.contains(&Oracle::Baseline) && !compares {
+            anyhow::ensure!(baseline.is_none(), "the baseline is too old to compare its behaviour; name a later build");
+            anyhow::bail!("the oracle `baseline` needs an earlier build; name its seatrial with --baseline");
+        }
+        let is_chosen =
+            |it: &Oracle| chosen.contains(it) || (chosen.is_empty() && (*it != Oracle::Baseline || compares));
+        let oracles: Vec<_> = Oracle::ALL.into_iter().filter(is_chosen).collect();
         let count = match arguments.count {
             Some(count) => count,
             None if case.is_some() => 1,
@@ -218,7 +217,8 @@ impl<'a> Search<'a> {
         };
         let first = case.map(|it| it.seed).or(arguments.seed).unwrap_or(1);
         let end = first.checked_add(count).context("the seed is too large; choose a smaller one")?;
-        let search = Self { arguments, file, oracles, known: Vec::new(), seeds: first..end, recordings };
+        let baseline = baseline.cloned();
+        let search = Self { arguments, file, oracles, baseline, known: Vec::new(), seeds: first..end, recordings };
         if search.cases().next().is_none() {
             anyhow::ensure!(search.file.is_empty(), "the scripts of a file have no recordings; choose another oracle");
             anyhow::bail!("there is no recording {first}; their numbers are 1 to {recordings}");
@@ -229,7 +229,7 @@ impl<'a> Search<'a> {
     fn script(&self, case: &Case) -> anyhow::Result<Script> {
         Ok(match case.oracle {
             Oracle::Kubernetes => case.recording(self.arguments.recordings.as_deref())?.script,
-            Oracle::Rest | Oracle::Disturbance => case.script(&self.file),
+            Oracle::Rest | Oracle::Disturbance | Oracle::Baseline => case.script(&self.file),
         })
     }
 
@@ -253,7 +253,8 @@ impl<'a> Search<'a> {
         let limit = seconds.map_or_else(|| format!("--count {}", end - start), |it| format!("--seconds {it}"));
         let scripts: Vec<String> = self.file.iter().map(Script::to_string).collect();
         let recordings = recordings.as_ref().map(std::fs::read).transpose()?.map(rt::hash::fnv64);
-        let inputs = (end, &self.oracles, disturbances, until_failure, scripts, recordings);
+        let baseline = self.baseline.as_ref().map(|it| &it.build);
+        let inputs = (end, &self.oracles, disturbances, until_failure, scripts, recordings, baseline);
         let campaign = Campaign::new(format!("{NAME} --seed {start} {limit}"), &inputs);
         shard::finish(out, shard, campaign, Results::Scripts(report), exit)
     }
@@ -272,10 +273,8 @@ impl<'a> Search<'a> {
         report.conclude(out, output)?;
         for failures in report.by_cause().values().take(if *no_shrink { 0 } else { MAX_SHRUNK }) {
             output.line(&format!("\nreducing {} ({}); Ctrl-C skips this", failures[0].case, failures[0].cause));
-            let (script, Failure { case, detail, .. }) = self.shrink(failures[0].clone(), stop)?;
+            let (script, Failure { case, detail, .. }) = self.shrink(failures[0], Deadline { at: None, stop })?;
             let [yaml, shell] = failures[0].files().map(|name| out.join(name));
-            write_file(&yaml, &script.to_string())?;
-            write_file(&shell, &scripts::kubectl(&script))?;
             let again = report.repeat_from(Some(&yaml.to_string_lossy()), &case);
             output.line(&format!("{script}{detail}\nrepeat it with: {again}"));
             output.line(&format!("as manifests and kubectl commands: {}", shell.display()));
@@ -296,7 +295,7 @@ impl<'a> Search<'a> {
         let checks = cases().map(|case| self.check(case.of_file(&self.file).cloned(), case));
         self.on_workers(checks, stop, |oracle, checked, cpu_ns| {
             if let Some(first) = checked.failures.first().filter(|_| report.failures.is_empty()) {
-                progress.suspend(|| eprintln!("{} failed: {}", first.case, first.cause));
+                progress.suspend(|| eprintln!("{} raised {}", first.case, reports::titled(&first.cause)));
             }
             report.add(oracle, checked);
             (report.cpu_s, report.took_s) = (trial::seconds(cpu_ns), begun.elapsed().as_secs_f64());
@@ -314,7 +313,14 @@ impl<'a> Search<'a> {
     }
 
     fn check(&self, script: Option<Script>, case: Case) -> Check {
-        Check { case, script, recordings: self.arguments.recordings.clone(), disturbances: self.arguments.disturbances }
+        let Scripts { recordings, disturbances, .. } = self.arguments;
+        Check {
+            case,
+            script,
+            recordings: recordings.clone(),
+            disturbances: *disturbances,
+            baseline: self.baseline.clone(),
+        }
     }
 
     /// Calls `each` with the result of every check, and the CPU time of all so far.
@@ -343,24 +349,34 @@ impl<'a> Search<'a> {
         pool::run_metered(worker, pool, &cpu_time, jobs, done).context("cannot start a worker")
     }
 
-    /// Returns the smallest script that fails for the same cause, and its failure.
-    fn shrink(&self, mut failure: Failure, stop: &AtomicBool) -> anyhow::Result<(Script, Failure)> {
-        let script = self.script(&failure.case)?;
-        // A smaller script would need a new recording.
-        if failure.case.oracle == Oracle::Kubernetes {
-            return Ok((script, failure));
-        }
+    /// Returns the smallest script that fails for the same cause, and its failure. Writes the script's files.
+    fn shrink(&self, original: &Failure, deadline: Deadline<'_>) -> anyhow::Result<(Script, Failure)> {
+        let (mut script, mut failure) = (self.script(&original.case)?, original.clone());
         let (mut candidates, mut result) = (0..MAX_CANDIDATES, Ok(()));
-        let script = scripts::shrink(script, |script, removed| {
-            let case = failure.case.without_step(removed);
-            let Some(case) = case.filter(|_| result.is_ok() && candidates.next().is_some()) else { return false };
-            let mut same = None;
-            result = self.on_workers(std::iter::once(self.check(Some(script.clone()), case)), stop, |_, checked, _| {
-                same = checked.failures.into_iter().find(|it| it.cause == failure.cause);
-                ControlFlow::Continue(())
+        // A smaller script would need a new recording.
+        if failure.case.oracle != Oracle::Kubernetes {
+            script = scripts::shrink(script, |script, removed| {
+                let may_try = result.is_ok() && !deadline.has_passed() && candidates.next().is_some();
+                let Some(case) = failure.case.without_step(removed).filter(|_| may_try) else { return false };
+                let mut check = self.check(Some(script.clone()), case);
+                // A smaller script must not turn a regression into an alarm that the baseline raises too.
+                check.baseline.take_if(|_| check.case.oracle != Oracle::Baseline && !original.is_regression());
+                let is_same =
+                    |it: &Failure| it.cause == original.cause && it.is_regression() == original.is_regression();
+                let mut same = None;
+                result = self.on_workers(std::iter::once(check), deadline.stop, |_, checked, _| {
+                    same = checked.failures.into_iter().find(is_same);
+                    ControlFlow::Continue(())
+                });
+                same.map(|same| failure = same).is_some()
             });
-            same.map(|same| failure = same).is_some()
-        });
-        result.map(|()| (script, failure))
+        }
+        result?;
+        let out = &self.arguments.out;
+        std::fs::create_dir_all(out).with_context(|| format!("cannot create {}", out.display()))?;
+        let [yaml, shell] = original.files().map(|name| out.join(name));
+        write_file(&yaml, &script.to_string())?;
+        write_file(&shell, &scripts::kubectl(&script))?;
+        Ok((script, failure))
     }
 }

@@ -9,7 +9,9 @@ use crate::{invocation, machine};
 use anstream::println;
 use mutants::RunSummary;
 use reports::junit::{self, Suite, Verdict};
+use reports::{Standing, titled};
 use serde::{Deserialize, Serialize};
+use sim::small::changes::CHANGE;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
@@ -24,6 +26,9 @@ pub struct Report {
     file: Option<String>,
     /// The path of `--recordings`.
     recordings: Option<String>,
+    /// The path of `--baseline`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    baseline: Option<String>,
     /// Number of scripts under each oracle.
     scripts: BTreeMap<Oracle, u64>,
     /// Number of simulations under each oracle.
@@ -32,13 +37,30 @@ pub struct Report {
     pub(super) cpu_s: f64,
     pub(super) interrupted: bool,
     pub(super) failures: Vec<Failure>,
+    /// The alarms that do not fail a night. Outside a night, all are failures.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    leads: Vec<Failure>,
 }
 
 impl Report {
     pub(super) fn new(arguments: &Scripts) -> Self {
-        let [file, recordings] =
-            [&arguments.file, &arguments.recordings].map(|it| Some(it.as_ref()?.display().to_string()));
-        Self { begun_unix_s: machine::unix_s(), file, recordings, ..Self::default() }
+        let [file, recordings, baseline] = [&arguments.file, &arguments.recordings, &arguments.baseline]
+            .map(|it| Some(it.as_ref()?.display().to_string()));
+        Self { begun_unix_s: machine::unix_s(), file, recordings, baseline, ..Self::default() }
+    }
+
+    /// Turns changes into leads, and the alarms that may be harmless, unless the baseline does not raise them.
+    pub(super) fn set_leads_apart(&mut self) {
+        let is_lead = |it: &mut Failure| {
+            it.cause == CHANGE || (it.may_be_harmless(self.recordings.is_some()) && !it.is_regression())
+        };
+        self.leads.extend(self.failures.extract_if(.., is_lead));
+    }
+
+    /// Returns the failures, and then the leads with their standing.
+    pub fn alarms(&self) -> impl Iterator<Item = (&Failure, Option<Standing>)> {
+        let standing = |it: &Failure| if it.cause == CHANGE { Standing::Change } else { Standing::Lead };
+        self.failures.iter().map(|it| (it, None)).chain(self.leads.iter().map(move |it| (it, Some(standing(it)))))
     }
 
     pub(super) fn add(&mut self, oracle: Oracle, checked: Checked) {
@@ -56,12 +78,15 @@ impl Report {
         self.took_s = self.took_s.max(other.took_s);
         self.cpu_s += other.cpu_s;
         self.failures.extend(other.failures);
+        self.leads.extend(other.leads);
         self.sort();
     }
 
     /// Makes the report independent of the order in which results arrived.
     pub(super) fn sort(&mut self) {
-        self.failures.sort_by_key(|it| (it.case.seed, it.case.oracle));
+        for list in [&mut self.failures, &mut self.leads] {
+            list.sort_by_key(|it| (it.case.seed, it.case.oracle));
+        }
     }
 
     pub(super) fn cases(&self) -> u64 {
@@ -74,9 +99,9 @@ impl Report {
         self.by_cause().into_iter().map(|(cause, failures)| (cause.to_owned(), seeds(failures))).collect()
     }
 
-    /// Returns the names of the files that the failures may have.
+    /// Returns the names of the files that the failures and leads may have.
     pub fn files(&self) -> BTreeSet<PathBuf> {
-        self.failures.iter().flat_map(Failure::files).collect()
+        self.alarms().flat_map(|(it, _)| it.files()).collect()
     }
 
     /// Prints the results, writes them into an existing directory, and returns the exit code.
@@ -87,7 +112,11 @@ impl Report {
         let json = serde_json::to_string_pretty(self)?;
         write_file(&out.join("report.json"), &json)?;
         write_file(&out.join("junit.xml"), &self.junit())?;
-        println!("{}", if output == Output::Json { json } else { self.verdict() });
+        if output == Output::Json {
+            println!("{json}")
+        } else {
+            output.line(&self.verdict())
+        }
         Ok(self.exit())
     }
 
@@ -97,12 +126,19 @@ impl Report {
 
     /// Returns the command that runs a case, with the script of a file if one is given.
     pub(super) fn repeat_from(&self, file: Option<&str>, case: &Case) -> String {
-        let (flag, path) = match case.oracle {
-            Oracle::Kubernetes => ("recordings", self.recordings.as_deref()),
-            Oracle::Rest | Oracle::Disturbance => ("file", file),
+        format!("{} {}", invocation::command(), self.arguments(file, case))
+    }
+
+    /// Returns the same without the program.
+    pub fn arguments(&self, file: Option<&str>, case: &Case) -> String {
+        let flag = |flag, path: Option<&str>| path.map(|it| format!(" --{flag} {}", reports::quoted(it)));
+        let sources = match case.oracle {
+            Oracle::Kubernetes => [flag("recordings", self.recordings.as_deref()), None],
+            Oracle::Rest | Oracle::Disturbance => [flag("file", file), None],
+            Oracle::Baseline => [flag("file", file), flag("baseline", self.baseline.as_deref())],
         };
-        let source = path.map(|it| format!(" --{flag} {}", reports::quoted(it))).unwrap_or_default();
-        format!("{} scripts{source} --case {}", invocation::command(), reports::quoted(&case.to_string()))
+        let sources: String = sources.into_iter().flatten().collect();
+        format!("scripts{sources} --case {}", reports::quoted(&case.to_string()))
     }
 
     /// Returns the exit code. A failure counts more than an interruption.
@@ -122,7 +158,7 @@ impl Report {
     }
 
     /// Returns the result in one line.
-    pub fn headline(&self) -> String {
+    fn headline(&self) -> String {
         let causes: Vec<_> = self.by_cause().into_keys().collect();
         let result = match self.exit() {
             Exit::HELD => "all held".to_owned(),
@@ -135,7 +171,7 @@ impl Report {
     pub(super) fn verdict(&self) -> String {
         let mut lines = Vec::new();
         for (cause, failures) in self.by_cause() {
-            let Failure { case, detail, .. } = failures[0];
+            let (cause, case, detail) = (titled(cause), &failures[0].case, failures[0].message());
             lines.push(format!(
                 "{cause} in {case}:\n  {}\n  repeat it with: {}",
                 detail.replace('\n', "\n  "),
@@ -147,20 +183,29 @@ impl Report {
             }
             lines.push(String::new());
         }
-        lines.push("oracle       scripts  simulations  failures".to_owned());
-        for (oracle, scripts) in &self.scripts {
-            let failures = self.failures.iter().filter(|it| it.case.oracle == *oracle).count();
-            lines.push(format!("{oracle:<12} {scripts:>7} {:>12} {failures:>9}", self.runs[oracle]));
+        for [oracle, scripts, runs, failures, _] in self.table() {
+            lines.push(format!("{oracle:<12} {scripts:>7} {runs:>12} {failures:>9}"));
         }
         lines.push(self.headline());
         lines.join("\n")
+    }
+
+    /// Returns a header, and a row for each oracle.
+    pub fn table(&self) -> Vec<[String; 5]> {
+        let row = |(oracle, scripts): (&Oracle, &u64)| {
+            let count = |list: &[Failure]| list.iter().filter(|it| it.case.oracle == *oracle).count().to_string();
+            let runs = self.runs[oracle].to_string();
+            [oracle.to_string(), scripts.to_string(), runs, count(&self.failures), count(&self.leads)]
+        };
+        let header = ["oracle", "scripts", "simulations", "failures", "leads"].map(String::from);
+        [header].into_iter().chain(self.scripts.iter().map(row)).collect()
     }
 
     /// Returns a test case for each failure, and for each oracle that has none.
     fn junit(&self) -> String {
         let held = self.scripts.keys().filter(|oracle| self.failures.iter().all(|it| it.case.oracle != **oracle));
         let held = held.map(|it| junit::Case { class: "oracles", name: it.to_string(), verdict: Verdict::Passed });
-        let failed = self.failures.iter().map(|Failure { case, cause, detail }| {
+        let failed = self.failures.iter().map(|Failure { case, cause, detail, .. }| {
             let verdict = Verdict::Failure(
                 cause.clone(),
                 format!("{cause} in {case}"),
@@ -187,6 +232,34 @@ impl Report {
             failed: self.failures.iter().filter(|it| Some(&it.case) == first).map(|it| it.cause.clone()).collect(),
             trial: first.map(Case::to_string),
             ..RunSummary::default()
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::case::InBaseline;
+    use super::*;
+
+    /// Returns the exit code of a night with one alarm.
+    fn exit(cause: &str, baseline: Option<InBaseline>, recordings: Option<&str>) -> u8 {
+        let (case, cause) = ("rest/1".parse().unwrap(), cause.to_owned());
+        let failures = vec![Failure { case, cause, detail: String::new(), subject: None, baseline }];
+        let mut report = Report { failures, recordings: recordings.map(String::from), ..Report::default() };
+        assert_ne!(report.exit(), Exit::HELD, "outside a night, every alarm is a failure");
+        report.set_leads_apart();
+        assert_eq!(report.alarms().count(), 1);
+        assert_eq!(report.failing().is_empty(), report.exit() == Exit::HELD, "only failures are retried");
+        report.exit().code()
+    }
+
+    #[test]
+    fn comparisons_give_leads_unless_the_baseline_lacks_them() {
+        assert_eq!(["C82", "C85", "C48", PANIC].map(|cause| exit(cause, None, None)), [10, 10, 10, 12]);
+        assert_eq!(["C83", "C84", CHANGE].map(|cause| exit(cause, None, None)), [0, 0, 0]);
+        for cause in ["C82", "C83", "C84"] {
+            let results = [InBaseline::Fails, InBaseline::Unknown("old".into()), InBaseline::Holds];
+            assert_eq!(results.map(|it| exit(cause, Some(it), Some("fresh.bin"))), [0, 0, 10]);
         }
     }
 }

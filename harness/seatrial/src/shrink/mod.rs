@@ -15,18 +15,19 @@ use crate::exit::Exit;
 use crate::pool::{self, JobResult, WorkerPool};
 use crate::trial::{self, BUILD, CRASH};
 use crate::{machine, replay, run};
-use anstream::{print, println};
+use anstream::println;
 use anyhow::Context;
 use faults::Ns;
 use indicatif::{ProgressBar, ProgressStyle};
 use record::{CASE_FORMAT, Case, Config};
 use reduce::{Attempt, StopReason};
+use reports::Reduction;
 use std::collections::BTreeSet;
 use std::io::IsTerminal;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::AtomicBool;
-use std::time::Duration;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
 
 /// Shrinks a trial and prints what is left of it.
 ///
@@ -46,28 +47,68 @@ pub fn shrink(arguments: &Shrink) -> anyhow::Result<Exit> {
         slots: cli::jobs(arguments.jobs),
         orders: arguments.orders,
         tries_left: arguments.tries,
+        // Ctrl-C ends this process and its workers; the best case so far is on disk.
+        deadline: Deadline { at: None, stop: &AtomicBool::new(false) },
         out: out.clone(),
-        bar: bar(),
+        bar: Some(bar()),
     };
-    let Some(first) = shrinking.fails(&case)? else {
-        shrinking.bar.finish_and_clear();
+    let shrunk = shrinking.run(&case, failed_ns);
+    shrinking.bar.iter().for_each(ProgressBar::finish_and_clear);
+    let Some((best, is_minimal)) = shrunk? else {
         println!("{} does not fail when the trial is repeated: nothing to shrink", case.fails);
         return Ok(Exit::DIVERGENCE);
     };
-    let case = Case { executor_seed: first, ..case };
-    shrinking.keep(&case, "the original trial")?;
-    let begun = case.clone();
-    let (best, stopped) = reduce::reduce(case, failed_ns, &mut shrinking);
-    shrinking.bar.finish_and_clear();
-    let ended = match stopped {
-        Ok(()) => "nothing more can be removed",
-        Err(StopReason::Spent) => "increase --tries to reduce it further",
-        Err(StopReason::Failed(error)) => return Err(error),
-    };
-    print!("{}", comparison(&begun, &best));
+    let ended = if is_minimal { "nothing more can be removed" } else { "increase --tries to reduce it further" };
+    println!("from {}\nto   {}", size(&case), schedule(&best));
     println!("{} tries; {ended}", arguments.tries - shrinking.tries_left);
     println!("repeat it with: {} replay {}", crate::invocation::command(), reports::quoted(&out.to_string_lossy()));
     Ok(Exit::HELD)
+}
+
+/// Shrinks the trial `STEM.json` of a night's directory to `STEM.toml`. Returns `None` if it left no record, or does not
+/// fail again.
+///
+/// # Errors
+/// Fails if the machine cannot start workers or write files.
+pub fn for_a_night(
+    directory: &Path,
+    stem: &str,
+    fails: &String,
+    jobs: Option<u16>,
+    deadline: Deadline<'_>,
+) -> anyhow::Result<Option<Reduction>> {
+    let Ok((case, failed_ns)) = failing(&directory.join(format!("{stem}.json")), Some(fails)) else { return Ok(None) };
+    let file = format!("{stem}.toml");
+    let mut shrinking = Shrinking {
+        program: machine::this_program()?,
+        slots: cli::jobs(jobs),
+        orders: NIGHT_ORDERS,
+        tries_left: u32::MAX,
+        deadline,
+        out: directory.join(&file),
+        bar: None,
+    };
+    let reduction = |(best, is_minimal)| Reduction { text: schedule(&best), repeat: "replay".into(), file, is_minimal };
+    Ok(shrinking.run(&case, failed_ns)?.map(reduction))
+}
+
+/// The moment at which shrinking stops, unless Ctrl-C comes first.
+#[derive(Clone, Copy)]
+pub struct Deadline<'a> {
+    pub at: Option<Instant>,
+    pub stop: &'a AtomicBool,
+}
+
+impl Deadline<'_> {
+    pub fn has_passed(self) -> bool {
+        self.stop.load(Ordering::Relaxed) || self.at.is_some_and(|at| Instant::now() >= at)
+    }
+
+    /// Returns the end of the first of several equal parts of the remaining time.
+    pub fn share(self, parts: u32) -> Self {
+        let now = Instant::now();
+        Self { at: self.at.map(|at| now + at.saturating_duration_since(now) / parts), ..self }
+    }
 }
 
 /// Reads a failing trial from a file. Returns it with its failure, which is the requested one or the gravest, and with
@@ -107,19 +148,22 @@ pub fn failing(path: &Path, asked: Option<&String>) -> Result<(Case, Option<Ns>)
     Ok((case, failed_ns))
 }
 
-struct Shrinking {
+struct Shrinking<'a> {
     program: PathBuf,
     slots: usize,
     orders: u64,
     tries_left: u32,
+    deadline: Deadline<'a>,
     out: PathBuf,
-    bar: ProgressBar,
+    /// Shows the progress, if somebody watches.
+    bar: Option<ProgressBar>,
 }
 
-impl Attempt for Shrinking {
+impl Attempt for Shrinking<'_> {
     fn attempt(&mut self, case: &Case, change: &str) -> Result<Option<u64>, StopReason> {
-        self.tries_left = self.tries_left.checked_sub(1).ok_or(StopReason::Spent)?;
-        self.bar.set_message(format!("{} left; trying: {change}", self.tries_left));
+        self.tries_left =
+            self.tries_left.checked_sub(1).filter(|_| !self.deadline.has_passed()).ok_or(StopReason::Spent)?;
+        self.bar.iter().for_each(|bar| bar.set_message(format!("{} left; trying: {change}", self.tries_left)));
         let failed = self.fails(case).map_err(StopReason::Failed)?;
         if let Some(executor_seed) = failed {
             self.keep(&Case { executor_seed, ..case.clone() }, change).map_err(StopReason::Failed)?;
@@ -128,15 +172,26 @@ impl Attempt for Shrinking {
     }
 }
 
-impl Shrinking {
+impl Shrinking<'_> {
+    /// Returns the smallest case, and whether nothing more can be removed. Returns `None` if the case does not fail.
+    fn run(&mut self, case: &Case, failed_ns: Option<Ns>) -> anyhow::Result<Option<(Case, bool)>> {
+        let Some(executor_seed) = self.fails(case)? else { return Ok(None) };
+        let case = Case { executor_seed, ..case.clone() };
+        self.keep(&case, "the original trial")?;
+        match reduce::reduce(case, failed_ns, self) {
+            (best, Ok(())) => Ok(Some((best, true))),
+            (best, Err(StopReason::Spent)) => Ok(Some((best, false))),
+            (_, Err(StopReason::Failed(error))) => Err(error),
+        }
+    }
+
     /// Tries the known order of ready tasks and a few more, and returns one in which the requested failure occurs.
     fn fails(&self, case: &Case) -> anyhow::Result<Option<u64>> {
         let orders = (0..self.orders).map(|n| case.executor_seed.wrapping_add(n));
         let jobs = orders.map(|executor_seed| (executor_seed, Case { executor_seed, ..case.clone() }));
-        let worker = || machine::command(&self.program, "attempt");
-        // Ctrl-C ends this process and its workers; the best case so far is on disk.
-        let (hung_after, stop) = (HUNG.max(run::hung_after(&case.config)), AtomicBool::new(false));
-        let pool = WorkerPool { slots: self.slots, hung_after, stop: &stop };
+        let worker = || machine::worker(&self.program, "attempt");
+        let hung_after = HUNG.max(run::hung_after(&case.config));
+        let pool = WorkerPool { slots: self.slots, hung_after, stop: self.deadline.stop };
         let mut found: Option<u64> = None;
         pool::run(worker, pool, jobs, |executor_seed, done: JobResult<BTreeSet<String>>| {
             let fails = match done {
@@ -157,10 +212,13 @@ impl Shrinking {
     fn keep(&self, best: &Case, change: &str) -> anyhow::Result<()> {
         best.write(&self.out).with_context(|| format!("cannot write {}", self.out.display()))?;
         let line = format!("{} still fails with {}: {change}", best.fails, size(best));
-        self.bar.suspend(|| eprintln!("{line}"));
+        self.bar.iter().for_each(|bar| bar.suspend(|| eprintln!("{line}")));
         Ok(())
     }
 }
+
+/// Orders of ready tasks for each smaller trial of a night. With less time than `shrink`, it gains more from more trials.
+const NIGHT_ORDERS: u64 = 2;
 
 /// Minimum of the time after which a worker counts as hung.
 const HUNG: Duration = Duration::from_secs(300);
@@ -193,12 +251,12 @@ fn size(case: &Case) -> String {
     format!("{} faults of {} kinds, {seconds:.0} s, {} operations/s{pods}", case.faults.len(), kinds.len(), config.rate)
 }
 
-/// Compares the trial before and after shrinking, and lists the faults that are left.
-fn comparison(begun: &Case, best: &Case) -> String {
-    let mut text = format!("from {}\nto   {}\n", size(begun), size(best));
-    for fault in &best.faults {
+/// Describes the size of a trial, and lists its faults.
+fn schedule(case: &Case) -> String {
+    let mut text = size(case);
+    for fault in &case.faults {
         text += &format!(
-            "  {:<20} at {:.3} s for {:.3} s: {:?}\n",
+            "\n  {:<20} at {:.3} s for {:.3} s: {:?}",
             fault.kind.name(),
             trial::seconds(fault.when.earliest()),
             trial::seconds(fault.for_ns),

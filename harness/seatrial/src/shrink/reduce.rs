@@ -23,7 +23,7 @@ pub trait Attempt {
 /// The reason for an end before everything was tried.
 #[derive(Debug)]
 pub enum StopReason {
-    /// The maximum number of trials was reached.
+    /// The maximum number of trials, or the deadline, was reached.
     Spent,
     /// A trial could not be run.
     Failed(anyhow::Error),

@@ -34,7 +34,6 @@ struct State {
     calls: Vec<Vec<Call>>,
     /// The store at the beginning of each step.
     trees: Vec<Tree>,
-    starts: usize,
     random: Random,
 }
 
@@ -62,7 +61,7 @@ pub(super) enum Obstacle {
 
 impl Interceptor {
     pub(crate) fn new(run: Run) -> Self {
-        let state = State { calls: Vec::new(), trees: Vec::new(), starts: 0, random: Random::from_seed(run.seed) };
+        let state = State { calls: Vec::new(), trees: Vec::new(), random: Random::from_seed(run.seed) };
         Self { run, state: state.into(), struck: SetOnce::new(), crashed: SetOnce::new(), released: SetOnce::new() }
     }
 
@@ -71,16 +70,10 @@ impl Interceptor {
         let mut state = lock(&self.state);
         state.calls.push(Vec::new());
         state.trees.push(tree);
-        state.starts = 0;
     }
 
     pub(crate) fn calls(&self) -> Vec<Vec<Call>> {
         lock(&self.state).calls.clone()
-    }
-
-    /// Returns the number of containers that have started in this step.
-    pub fn starts(&self) -> usize {
-        lock(&self.state).starts
     }
 
     /// Records a call, and returns its fate.
@@ -158,12 +151,9 @@ impl Interceptor {
         let timeout = RuntimeError::Unanswered("context deadline exceeded".into());
         // A refused start or command counts as a failure of the container, which rightly changes the result.
         let refusal = if is_start || name == "exec" { timeout.clone() } else { RuntimeError::Refused("busy".into()) };
-        [(fate.before, refusal, false), (fate.after, timeout, is_start)].map(|(obstacle, error, has_started)| {
+        [(fate.before, refusal), (fate.after, timeout)].map(|(obstacle, error)| {
             let this = Arc::clone(self);
-            Box::pin(async move {
-                lock(&this.state).starts += usize::from(has_started);
-                this.pass(obstacle).await.then_some(()).ok_or(error)
-            }) as CallPhase
+            Box::pin(async move { this.pass(obstacle).await.then_some(()).ok_or(error) }) as CallPhase
         })
     }
 }

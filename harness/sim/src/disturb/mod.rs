@@ -18,10 +18,11 @@ mod tests;
 pub use disturbance::Disturbance;
 pub use run::{Outcome, Run, play};
 
-use crate::small::NEVER_PULLS;
+use crate::small::{Failure, NEVER_PULLS};
 use disturbance::{Effect, USER};
+use record::Guarantee;
 use run::{RESPONSE, Variant};
-use scripts::{Difference, Model, Script, Summary, Verb};
+use scripts::{Action, Difference, Model, Script, Summary, Verb};
 use serde::{Deserialize, Serialize};
 
 /// Disturbances per script. Further ones find less than the first ones of another script.
@@ -41,10 +42,8 @@ const SHOWN: usize = 8;
 pub struct Finding {
     /// The disturbance.
     pub disturbance: Disturbance,
-    /// The ID of the guarantee, or `panic`.
-    pub cause: String,
     /// The differences or the violation.
-    pub detail: String,
+    pub failure: Failure,
 }
 
 /// A function that calls [`play`], usually in a new process. It returns `None` to end the search.
@@ -75,7 +74,11 @@ fn applies(script: &Script, calm: &Outcome, Disturbance { step, call, nth, effec
     let loses_images = matches!(effect, Effect::RestartBefore | Effect::RestartAfter)
         && call.component.contains('@')
         && script.steps.iter().flat_map(|step| &step.actions).any(|it| it.to_string().contains(NEVER_PULLS));
+    // An agent that the script stops during the hold never gets the response, so the call is not merely late.
+    let stops_agent = |it: &Action| it.body == "lost" && call.component.ends_with(&format!("@{}", it.name));
+    let is_cut_short = effect.held_steps() > 0 && steps.iter().flat_map(|step| &step.actions).any(stops_agent);
     calls[0].iter().filter(|it| *it == call).count() >= *nth
+        && !is_cut_short
         && !loses_images
         && (call.component != USER || *effect != Effect::HoldCommit || is_atomic())
 }
@@ -86,24 +89,24 @@ fn judge(seed: u64, calm: &Outcome, disturbance: &Disturbance, play: &mut Play<'
     let steps = calm.calls.len().min(disturbance.step + 1 + if held > 0 { held } else { LATER_STEPS });
     let run = Run { disturbance: Some(disturbance.clone()), variant: Variant::Disturbed, ..Run::calm(seed, steps) };
     let disturbed = play(&run)?;
+    let finding = |failure| Finding { disturbance: disturbance.clone(), failure };
+    // A difference is only a lead, and must not hide a failure.
+    if let Some(failure) =
+        disturbed.failures.iter().find(|it| calm.failures.iter().all(|known| known.cause != it.cause))
+    {
+        return Some(Some(finding(failure.clone())));
+    }
     // Joined steps have one summary, which the first calm run lacks.
     let model = if held > 0 { &play(&Run { variant: Variant::Calm, ..run.clone() })? } else { calm };
     let first = disturbed.summaries.iter().find_map(|(steps, found)| {
         let expected = model.summaries.get(steps).filter(|it| !differences(it, found).is_empty())?;
         Some((*steps, expected, found))
     });
-    let finding = |cause: &str, detail| Finding { disturbance: disturbance.clone(), cause: cause.to_owned(), detail };
-    if let Some((steps, expected, found)) = first {
-        let run = Run { steps, ..run };
-        let left = unexplained(&run, disturbance, expected, found, play)?;
-        let left = repeated(&run, left, found, play)?;
-        if !left.is_empty() {
-            let lines: Vec<_> = left.iter().take(SHOWN).map(ToString::to_string).collect();
-            return Some(Some(finding("C83", lines.join("\n"))));
-        }
-    }
-    let failure = disturbed.failures.into_iter().find(|it| calm.failures.iter().all(|known| known.cause != it.cause));
-    Some(failure.map(|it| finding(&it.cause, it.detail)))
+    let Some((steps, expected, found)) = first else { return Some(None) };
+    let run = Run { steps, ..run };
+    let left = unexplained(&run, disturbance, expected, found, play)?;
+    let left = repeated(&run, left, found, play)?;
+    Some(Failure::of_differences(Guarantee::C83, &left[..left.len().min(SHOWN)]).map(finding))
 }
 
 /// Returns the differences of `found` in the objects on which all calm runs agree.

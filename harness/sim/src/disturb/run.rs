@@ -117,7 +117,7 @@ impl Performance {
         self.player.rest(QUIET).await?;
         let (mut done, disturbance) = (0, self.run.disturbance.as_ref());
         while done < self.run.steps {
-            let revision = self.cluster.store.latest().revision();
+            let (revision, starts) = (self.cluster.store.latest().revision(), self.cluster.starts());
             self.interceptor.begin_step(self.cluster.store.latest());
             if let Some(disturbance) = disturbance.filter(|it| it.step == done) {
                 let joined = &script.steps[done..=done + disturbance.effect.held_steps()];
@@ -133,7 +133,7 @@ impl Performance {
                 if self.run.variant == Variant::Disturbed && !self.interceptor.struck.initialized() {
                     break;
                 }
-                summaries.insert(done, self.summary(revision));
+                summaries.insert(done, self.summary(revision, starts));
             }
         }
         Ok(())
@@ -184,9 +184,10 @@ impl Performance {
         std::future::pending().await
     }
 
-    /// Summarises the state, with the numbers of creations, deletions and container starts after `revision`.
-    fn summary(&self, revision: i64) -> Summary {
-        let mut counts = BTreeMap::from([("containers started".to_owned(), self.interceptor.starts())]);
+    /// Summarises the state, with the numbers of creations and deletions after `revision`, and of the container
+    /// starts after the first `starts`.
+    fn summary(&self, revision: i64, starts: usize) -> Summary {
+        let mut counts = BTreeMap::from([("containers started".to_owned(), self.cluster.starts() - starts)]);
         for change in self.cluster.store.latest().changes(revision + 1).flat_map(|(_, changes)| changes) {
             let key = String::from_utf8_lossy(&change.version.kv.key);
             let plural = key.strip_prefix("/registry/").and_then(|rest| rest.split('/').nth(1));

@@ -17,7 +17,7 @@ fn verdict(effect: &str, phase: fn(&Run) -> &'static str) -> (Option<String>, us
         let calls = vec![vec![disturbance.call.clone()]; 2];
         Some(Outcome { calls, summaries: [(2, summary)].into(), failures: Vec::new() })
     });
-    (finding.map(|it| it.detail), runs)
+    (finding.map(|it| it.failure.detail), runs)
 }
 
 fn fails_if(condition: bool) -> &'static str {
@@ -79,6 +79,32 @@ fn holds_keep_a_pod_from_starting_and_failures_do_not() {
         }
         assert_eq!(outcome.failures, [], "{text}");
     }
+}
+
+#[test]
+fn a_start_counts_even_if_the_agent_does_not_live_to_see_it() {
+    let script = Script::parse("a: {steps: [create ReplicaSet/web: {replicas: 3}]}").expect("a script").remove(0);
+    for nth in 1..=6 {
+        let disturbance = format!("1:kubelet@n1:update:pods.status:{nth}:restart-after").parse().ok();
+        let outcome =
+            play(&script, &Run { disturbance, variant: Variant::Disturbed, ..Run::calm(1, 1) }, |_| Vec::new());
+        let counts = &outcome.summaries[&1].objects["Count"];
+        assert!(counts.contains(&"containers started\t3".into()), "{nth}: {counts:?}");
+    }
+}
+
+#[test]
+fn no_call_is_held_until_its_agent_is_stopped() {
+    let holds = |next: &str| {
+        let script = Script::parse(&format!("a: {{steps: [create Pod/a: {{}}, {next}]}}")).expect("a script").remove(0);
+        let disturbance: Disturbance = "1:kubelet@n1:get:configmaps:1:hold".parse().expect("valid");
+        applies(
+            &script,
+            &Outcome { calls: vec![vec![disturbance.call.clone()]; 2], ..Outcome::default() },
+            &disturbance,
+        )
+    };
+    assert_eq!(["turn Node/n1: lost", "turn Node/n2: lost", "turn Node/n1: ready"].map(holds), [false, true, true]);
 }
 
 #[test]

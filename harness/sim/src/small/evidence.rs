@@ -81,6 +81,10 @@ impl Evidence {
         lock(&self.observer).saw(event);
     }
 
+    pub(super) fn starts(&self) -> usize {
+        lock(&self.observer).sights().iter().filter(|it| matches!(it, ClusterEvent::Started(_))).count()
+    }
+
     /// Returns true if a container on the node has received a signal and still runs.
     pub(super) fn is_stopping(&self, node: u32) -> bool {
         let observer = lock(&self.observer);

@@ -49,8 +49,6 @@ const CONTROLLERS_FORGET: &[&[&str]] = &[
     &["patch CronJob", "timeZone"],
     // The age of a user's taint, which has no `timeAdded`.
     &["taints", "NoExecute", "tolerationSeconds"],
-    // The time since which a pod's node is missing.
-    &[r#""nodeName":"$story-n2""#],
     // The time since which a volume waits to be detached by force.
     &["lost", "olumeClaim"],
     &["delete Node", "olumeClaim"],
@@ -119,21 +117,25 @@ pub fn check(seed: u64, play: &mut dyn FnMut(&Run) -> Option<Outcome>) -> Vec<Fa
         }
         let restarted = play(0, &calm.pause.components)?;
         let step = calm.pause.after_step;
+        let placed = |it: Failure| {
+            Failure::new(it.cause, format!("with steps 1 to {step} and a restart of all components: {}", it.detail))
+        };
+        let mut failures: Vec<_> = restarted.failures.into_iter().map(placed).collect();
         if calm.pause.difference(&restarted.pause).is_some() {
             for component in &calm.pause.components {
-                let Some(difference) = calm.pause.difference(&play(0, &[*component])?.pause) else { continue };
+                let Some((subject, difference)) = calm.pause.difference(&play(0, &[*component])?.pause) else {
+                    continue;
+                };
                 let mut repeats =
                     |variation| play(variation, &[])?.pause.difference(&play(variation, &[*component])?.pause);
                 if (1..=CONFIRMATIONS).all(|variation| repeats(variation).is_some()) {
                     let detail = format!("a restart of {component} after step {step} matters: {difference}");
-                    return Some(vec![Failure::new(Guarantee::C84, detail)]);
+                    failures.push(Failure { subject: Some(subject), ..Failure::new(Guarantee::C84, detail) });
+                    break;
                 }
             }
         }
-        let placed = |it: Failure| {
-            Failure::new(it.cause, format!("with steps 1 to {step} and a restart of all components: {}", it.detail))
-        };
-        Some(restarted.failures.into_iter().map(placed).collect())
+        Some(failures)
     };
     failures().unwrap_or_default()
 }
@@ -196,7 +198,12 @@ async fn perform(
 }
 
 /// Performs a step. A script may keep the cluster busy without end, as with a StatefulSet whose pods all exit.
-async fn comes_to_rest(cluster: &Cluster, player: &Player, number: usize, step: &Step) -> Result<bool, Failure> {
+pub(super) async fn comes_to_rest(
+    cluster: &Cluster,
+    player: &Player,
+    number: usize,
+    step: &Step,
+) -> Result<bool, Failure> {
     let limit = cluster.store.latest().revision() + MAX_WRITES;
     let rest = async {
         player.act(number, step).await?;
@@ -236,6 +243,10 @@ impl Pause {
 
     async fn observe(&mut self, cluster: &Cluster, restarts: &[Component]) {
         self.components = vec![Component::ApiServer, Component::Controllers, Component::Scheduler];
+        // As in Kubernetes, a new leader waits again before it collects the pods of a missing node.
+        if has_pod_without_node(cluster) {
+            self.components.retain(|it| *it != Component::Controllers);
+        }
         for node in (0..).take(cluster.agents.hosts().len()) {
             // Like the kubelet, an agent that starts grants a whole grace period again.
             if cluster.agents.is_lost(node) {
@@ -252,15 +263,14 @@ impl Pause {
             cluster.world.sleep_ns(SECOND / 2).await;
         }
         cluster.world.sleep_until_ns(begun_ns + self.length_s * SECOND).await;
-        let (tree, events) = (cluster.store.latest(), Span::new(EVENTS.into(), format!("{EVENTS}~").into()));
-        self.reasons = tree.latest(&events).map(|it| text(&object_of(&it.kv)["reason"]).to_owned()).collect();
+        self.reasons = objects(cluster, EVENTS).iter().map(|it| text(&it["reason"]).to_owned()).collect();
         self.changes = first_changes(cluster, revision, begun_ns);
         self.machines =
             cluster.agents.facts().into_iter().map(|(node, field, value)| format!("{node} {field}: {value}")).collect();
     }
 
-    /// Describes the earliest difference between this calm pause and one with restarts.
-    fn difference(&self, restarted: &Self) -> Option<String> {
+    /// Returns the subject and the description of the earliest difference between this calm pause and one with restarts.
+    fn difference(&self, restarted: &Self) -> Option<(String, String)> {
         // A run that failed before its pause shows nothing.
         if self.components.is_empty() || restarted.components.is_empty() {
             return None;
@@ -272,7 +282,9 @@ impl Pause {
         let Some(([calm_s, restarted_s], key)) = moved.min_by_key(|([one, other], _)| *one.min(other)) else {
             let is_still = self.changes.is_empty() && restarted.changes.is_empty();
             let fact = self.machines.symmetric_difference(&restarted.machines).next().filter(|_| is_still)?;
-            return Some(format!("{fact} only {} it", if self.machines.contains(fact) { "without" } else { "with" }));
+            let side = if self.machines.contains(fact) { "without" } else { "with" };
+            let field = fact.split([' ', ':']).nth(1).unwrap_or_default();
+            return Some((scripts::subject("Machine", field), format!("{fact} only {side} it")));
         };
         // A restart ends the backoff of a failed attempt, and makes a failing probe count from 0.
         let excuses = |reason: &String| match reason.as_str() {
@@ -287,8 +299,27 @@ impl Pause {
             Some((at_s, change)) => format!("{change} after {at_s} s"),
             None => format!("is unchanged for {} s", it.length_s),
         });
-        Some(format!("{key} {with}; without the restart it {without}"))
+        let (_, change) = self.changes.get(key).or(restarted.changes.get(key))?;
+        Some((subject(key, change), format!("{key} {with}; without the restart it {without}")))
     }
+}
+
+fn objects(cluster: &Cluster, prefix: &str) -> Vec<Value> {
+    let span = Span::new(prefix.to_owned().into(), format!("{prefix}~").into());
+    cluster.store.latest().latest(&span).map(|it| object_of(&it.kv)).collect()
+}
+
+fn has_pod_without_node(cluster: &Cluster) -> bool {
+    let nodes = objects(cluster, "/registry/core/nodes/");
+    let is_missing = |name: &Value| name.is_string() && nodes.iter().all(|node| node["metadata"]["name"] != *name);
+    objects(cluster, "/registry/core/pods/").iter().any(|pod| is_missing(&pod["spec"]["nodeName"]))
+}
+
+/// Returns the kind and field of a change that [`first_changes`] describes.
+fn subject(key: &str, change: &str) -> String {
+    let plural = key.split('/').nth(3).unwrap_or(key);
+    let kind = scripts::kinds::all().values().find(|it| it.resource().1 == plural).map_or(plural, |it| &it.name);
+    scripts::subject(kind, change.strip_prefix("changes ").and_then(|it| it.split(' ').next()).unwrap_or("exists"))
 }
 
 fn first_changes(cluster: &Cluster, after: i64, begun_ns: Ns) -> BTreeMap<String, (u64, String)> {

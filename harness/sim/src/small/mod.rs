@@ -9,6 +9,7 @@
 //! The player follows the store itself, so observing costs no requests and cannot be disturbed.
 
 mod agents;
+pub mod changes;
 mod control;
 mod deletion;
 mod evidence;
@@ -45,6 +46,8 @@ pub struct Failure {
     /// The ID of the guarantee, `panic` or `error`.
     pub cause: String,
     pub detail: String,
+    /// The kind and field that differ, if a comparison failed.
+    pub subject: Option<String>,
 }
 
 /// A process that can be restarted alone.
@@ -154,6 +157,11 @@ impl Cluster {
         self.agents.containers(node)
     }
 
+    /// Returns the number of containers that have really started.
+    pub(crate) fn starts(&self) -> usize {
+        self.evidence.starts()
+    }
+
     /// Returns the record of the run so far.
     pub(crate) fn record(&self) -> Record {
         let mut record = self.evidence.record();
@@ -225,7 +233,13 @@ impl fmt::Display for Component {
 
 impl Failure {
     fn new(cause: impl fmt::Display, detail: impl fmt::Display) -> Self {
-        Self { cause: cause.to_string(), detail: detail.to_string() }
+        Self { cause: cause.to_string(), detail: detail.to_string(), subject: None }
+    }
+
+    /// Returns the failure of a comparison, unless there is no difference.
+    pub fn of_differences(cause: impl fmt::Display, differences: &[Difference]) -> Option<Self> {
+        let lines: Vec<_> = differences.iter().map(ToString::to_string).collect();
+        Some(Self { subject: Some(differences.first()?.subject()), ..Self::new(cause, lines.join("\n")) })
     }
 
     /// Returns the first violation of a verdict.

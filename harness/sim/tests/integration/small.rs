@@ -42,3 +42,19 @@ fn a_deadline_that_moves_with_a_restart_is_reported() {
     let found = small::check(1, &mut |run| Some(if restarts_agent(run) { &moved } else { &calm }.clone()));
     assert!(found[0].cause == "C84" && found[0].detail.contains("the agent of n1"), "{found:?}");
 }
+
+#[test]
+fn a_new_leader_may_wait_again_for_a_deleted_node() {
+    let script = Script::parse("a: {steps: [[create Pod/web: {}, sleep: 5, delete Node/n1: {}]]}").expect("a script");
+    assert_eq!(small::check(1, &mut |run| Some(small::play(&script[0], run, checkers::judge_script))), []);
+}
+
+#[test]
+fn the_endpoints_of_a_deleted_service_do_not_come_back() {
+    let script = script("{create Service/web: {}}, {sleep: 5}, {delete Service/web: {}}");
+    for seed in 1..=4 {
+        let log =
+            small::play(&script, &Run { seed, keep_log: true, ..Run::default() }, |_| Vec::new()).log.expect("kept");
+        assert_eq!(log.matches("stored /registry/core/endpoints/s0/web null").count(), 1, "seed {seed}");
+    }
+}

@@ -218,7 +218,9 @@ impl Generator {
                 let labels = usage(self.objects[object.maker?].kind).labels.get(&object.kind.name)?;
                 (Verb::Patch, json!({"metadata": {"labels": {pick(&mut self.random, labels): value}}}))
             }
-            "revert" if object.exists && !object.previous.is_null() => (Verb::Patch, object.edit(&object.previous.clone())?),
+            "revert" if object.exists && !object.previous.is_null() => {
+                (Verb::Patch, object.edit(&object.previous.clone())?)
+            }
             "own" => {
                 let (owner, reference) = self.owner(index)?;
                 object.owner = Some(owner);
@@ -377,7 +379,8 @@ fn can_rest(object: &Object, new: &Value) -> bool {
 }
 
 fn usage(kind: &kinds::Kind) -> &'static Usage {
-    static NONE: Usage = Usage { examples: Vec::new(), makes: Vec::new(), labels: BTreeMap::new(), weight: None, wait: 0 };
+    static NONE: Usage =
+        Usage { examples: Vec::new(), makes: Vec::new(), labels: BTreeMap::new(), weight: None, wait: 0 };
     TABLE.kinds.get(&kind.name).unwrap_or(&NONE)
 }
 

@@ -1,0 +1,88 @@
+//! Collects the alarms of a night, and shrinks them.
+
+use super::folder;
+use crate::run::TrialResult;
+use crate::search::{self, NightScripts};
+use crate::shrink::{self, Deadline};
+use crate::trial;
+use record::Config;
+use reports::{Alarm, Alarms, CRASH, DIVERGENCE, GroupKey, Standing};
+use std::collections::BTreeSet;
+use std::sync::atomic::AtomicBool;
+use std::time::{Duration, Instant};
+
+/// The cases that share the remaining time for shrinking at once. Later ones get what these leave.
+const SHARING: usize = 3;
+
+/// The seeds that failed in the earlier night, each with its scenario.
+#[derive(Default)]
+pub struct Retried(pub BTreeSet<(String, u64)>);
+
+impl Retried {
+    fn standing(&self, scenario: &str, seed: u64) -> Standing {
+        if self.0.contains(&(scenario.to_owned(), seed)) { Standing::Known } else { Standing::New }
+    }
+
+    /// Adds the gravest failure of a trial, if it has one. `death` describes the end of a worker that did not respond.
+    pub fn add_trial(
+        &self,
+        alarms: &mut Alarms,
+        config: &Config,
+        seed: u64,
+        result: &TrialResult,
+        death: Option<String>,
+    ) {
+        let recorded = result.summary.failures.first().map(|it| {
+            let what = if result.failed.contains(&it.what) { &it.what } else { CRASH };
+            (what, format!("at {:.3} s: {}", trial::seconds(it.at_ns), it.text))
+        });
+        let diverged = (result.summary.diverged > 0).then(|| (DIVERGENCE, "two runs gave different logs".to_owned()));
+        for (what, message) in recorded.into_iter().chain(death.map(|why| (CRASH, why))).chain(diverged) {
+            let (scenario, standing) = (config.scenario.clone(), self.standing(&config.scenario, seed));
+            let repeat = format!("replay --seed {seed}{}", trial::setting_words(config));
+            let alarm = Alarm { seed, case: format!("seed {seed}"), message, repeat, shrunk: None };
+            alarms.add(GroupKey { standing, what: what.to_owned(), scenario, subject: None }, alarm);
+        }
+    }
+
+    /// Adds the failures and leads of scripts.
+    pub fn add_scripts(&self, alarms: &mut Alarms, report: &search::Report) {
+        for (failure, standing) in report.alarms() {
+            let (seed, case) = (failure.case.seed, failure.case.to_string());
+            let standing = standing.unwrap_or_else(|| self.standing(search::NAME, seed));
+            let (what, subject) = (failure.cause.clone(), failure.subject.clone());
+            let (message, repeat) = (failure.message(), report.arguments(None, &failure.case));
+            let key = GroupKey { standing, what, scenario: search::NAME.to_owned(), subject };
+            alarms.add(key, Alarm { seed, case, message, repeat, shrunk: None });
+        }
+    }
+}
+
+/// Shrinks as many alarms as fit into `time`. A case that cannot be shrunk stays as it is, and the night goes on.
+pub fn shrink_all(
+    alarms: &mut Alarms,
+    scripts: &NightScripts<'_>,
+    report: Option<&search::Report>,
+    time: Duration,
+    stop: &AtomicBool,
+) {
+    let (end, nightly) = (Deadline { at: Some(Instant::now() + time), stop }, scripts.nightly);
+    let cases = alarms.to_shrink();
+    let count = cases.len();
+    for (done, (key, alarm)) in cases.into_iter().enumerate().take_while(|_| !end.has_passed()) {
+        anstream::println!("shrinking {} of {} in {}", key.what, alarm.case, key.scenario);
+        let deadline = end.share((count - done).min(SHARING) as u32);
+        let shrunk = if key.scenario == search::NAME {
+            let mut all = report.into_iter().flat_map(search::Report::alarms).map(|(failure, _)| failure);
+            let failure = all.find(|it| it.cause == key.what && it.case.to_string() == alarm.case);
+            failure.map_or(Ok(None), |it| scripts.shrink(it, deadline))
+        } else {
+            let stem = format!("{}/{}", folder(&key.scenario), alarm.seed);
+            shrink::for_a_night(&nightly.out, &stem, &key.what, nightly.jobs, deadline)
+        };
+        match shrunk {
+            Ok(shrunk) => alarm.shrunk = shrunk,
+            Err(error) => eprintln!("warning: cannot shrink {}: {error:#}", alarm.case),
+        }
+    }
+}

@@ -1,0 +1,118 @@
+//! An earlier build of the testbed, which plays the scripts of this one.
+//!
+//! It is called by its public command line, which later releases keep. It gets each script as text, because a seed
+//! gives another script once the generator has changed.
+
+use super::case::{Case, Oracle};
+use crate::machine;
+use anyhow::{Context, bail, ensure};
+use scripts::Script;
+use serde::{Deserialize, Serialize};
+use sim::small::changes::Trace;
+use std::ffi::OsStr;
+use std::io::Write;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Output, Stdio};
+
+/// Seeds to try for a disturbance. Another build may order the calls of one seed differently, and disturb another call.
+const DISTURBANCE_SEEDS: u64 = 4;
+
+/// A `seatrial` that has been seen to run.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Baseline {
+    pub program: PathBuf,
+    /// The hash of its sources.
+    pub build: String,
+    /// False for a build without `--print trace`, whose behaviour cannot be compared.
+    pub has_traces: bool,
+}
+
+impl Baseline {
+    /// Checks that a file is a `seatrial` that plays scripts.
+    ///
+    /// # Errors
+    /// Says what is wrong with the file.
+    pub fn open(path: &Path) -> anyhow::Result<Self> {
+        let open = || {
+            // A bare name would be looked up in PATH.
+            let program = path.canonicalize()?;
+            let ask = |words: &[&str]| Command::new(&program).args(words).stdin(Stdio::null()).output();
+            let build = String::from_utf8_lossy(&ask(&["build-hash"])?.stdout).trim().to_owned();
+            ensure!(!build.is_empty() && build.chars().all(|it| it.is_ascii_hexdigit()), "it is not a seatrial");
+            ensure!(ask(&["scripts", "--help"])?.status.success(), "this release has no scripts");
+            let has_traces = ask(&["scripts", "--print", "trace", "--help"])?.status.success();
+            Ok(Self { program, build, has_traces })
+        };
+        open().with_context(|| {
+            format!("cannot use {} as the baseline; name the executable seatrial of an earlier build", path.display())
+        })
+    }
+
+    /// Returns whether a case fails for this cause in the baseline too.
+    ///
+    /// # Errors
+    /// Fails if the baseline cannot play the script.
+    pub fn raises(&self, cause: &str, case: &Case, source: &Source<'_>) -> anyhow::Result<bool> {
+        /// The parts of a report that every release has.
+        #[derive(Deserialize)]
+        struct Report {
+            failures: Vec<Failure>,
+        }
+        #[derive(Deserialize)]
+        struct Failure {
+            cause: String,
+        }
+        for offset in 0..if case.oracle == Oracle::Disturbance { DISTURBANCE_SEEDS } else { 1 } {
+            let case = Case { seed: case.seed.wrapping_add(offset), ..case.clone() }.to_string();
+            let out = std::env::temp_dir().join(format!("seatrial-baseline-{}", std::process::id()));
+            let words = ["--case", &case, "--jobs", "1", "--no-shrink", "--json", "--out"].map(OsStr::new);
+            let report = self.scripts(source, &[&words[..], &[out.as_os_str()]].concat());
+            // It may not exist.
+            let _ = std::fs::remove_dir_all(out);
+            let Report { failures } = report?;
+            if failures.iter().any(|it| it.cause == cause) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Returns the trace of a script.
+    ///
+    /// # Errors
+    /// Fails if the baseline cannot play the script.
+    pub fn trace(&self, script: &Script, seed: u64) -> anyhow::Result<Trace> {
+        let words = ["--oracle", "rest", "--seed", &seed.to_string(), "--print", "trace"];
+        self.scripts(&Source::Script(script), &words.map(OsStr::new))
+    }
+
+    /// Runs the command `scripts`, and parses its output.
+    fn scripts<T: serde::de::DeserializeOwned>(&self, source: &Source<'_>, words: &[&OsStr]) -> anyhow::Result<T> {
+        let mut command = machine::command(&machine::this_program()?, "tether");
+        command.arg(&self.program).arg("scripts").args(words);
+        let input = match source {
+            Source::Script(script) => {
+                command.args(["--file", "/dev/stdin"]);
+                script.to_string()
+            }
+            Source::Recordings(path) => {
+                command.arg("--recordings").arg(path);
+                String::new()
+            }
+        };
+        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
+        // If it ends before it has read the script, its message says more than the broken pipe.
+        let _ = child.stdin.take().map(|mut stdin| stdin.write_all(input.as_bytes()));
+        let Output { status, stdout, stderr } = child.wait_with_output()?;
+        match serde_json::from_slice(&stdout) {
+            Ok(parsed) => Ok(parsed),
+            Err(_) => bail!("the baseline ended with {status}: {}", String::from_utf8_lossy(&stderr).trim()),
+        }
+    }
+}
+
+/// The input of a case.
+pub enum Source<'a> {
+    Script(&'a Script),
+    Recordings(&'a Path),
+}

@@ -1,0 +1,90 @@
+//! The scripts of a night: each oracle gets a share of the time, and comparisons give leads.
+
+use super::case::{Failure, Oracle};
+use super::{Baseline, NAME, Report, Scripts, Search};
+use crate::cli::Nightly;
+use crate::shrink::Deadline;
+use reports::Reduction;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+/// The oracles in their order, each with the share of the remaining time that it may take. Disturbances get a quarter:
+/// one of their scripts costs as much as a dozen at rest, and they find no more.
+const SHARES: [(Oracle, u32); 4] =
+    [(Oracle::Disturbance, 4), (Oracle::Kubernetes, 3), (Oracle::Baseline, 2), (Oracle::Rest, 1)];
+
+/// The scripts of one night.
+pub struct NightScripts<'a> {
+    pub nightly: &'a Nightly,
+    pub baseline: Option<&'a Baseline>,
+}
+
+impl NightScripts<'_> {
+    /// Checks the file of `--recordings`.
+    ///
+    /// # Errors
+    /// Says why it cannot be read.
+    pub fn check(&self) -> anyhow::Result<()> {
+        Search::new(&self.arguments(), None).map(drop)
+    }
+
+    /// Plays the scripts of `known` seeds. If a time is given, also plays the recordings, and the scripts from `seed` on.
+    ///
+    /// # Errors
+    /// Fails if the machine cannot start workers.
+    pub fn run(&self, known: &[u64], seed: u64, time: Option<Duration>, stop: &AtomicBool) -> anyhow::Result<Report> {
+        let (begun, mut report) = (Instant::now(), Report::new(&self.arguments()));
+        let compares = self.baseline.is_some_and(|it| it.has_traces);
+        for (oracle, divisor) in SHARES.into_iter().filter(|(oracle, _)| *oracle != Oracle::Baseline || compares) {
+            let share = time.map(|it| it.saturating_sub(begun.elapsed()) / divisor);
+            let mut arguments = Scripts { oracle: vec![oracle], ..self.arguments() };
+            let is_recorded = oracle == Oracle::Kubernetes;
+            // Fresh recordings took far longer to make than to replay.
+            let plays_all = is_recorded && arguments.recordings.is_some();
+            arguments.seconds = share.filter(|_| !plays_all).map(|it| it.as_secs());
+            let search = Search::new(&arguments, self.baseline)?;
+            let seeds = match share {
+                _ if plays_all => search.seeds.clone(),
+                None => 0..0,
+                Some(_) if is_recorded => 1..search.recordings + 1,
+                Some(_) => seed..seed + super::MAX_COUNT,
+            };
+            report.merge(Search { known: known.to_vec(), seeds, ..search }.search(stop)?);
+        }
+        (report.took_s, report.interrupted) = (begun.elapsed().as_secs_f64(), stop.load(Ordering::Relaxed));
+        report.set_leads_apart();
+        Ok(report)
+    }
+
+    /// Shrinks a failure or a lead, and writes its files. Returns `None` for a recording, which cannot be shrunk.
+    ///
+    /// # Errors
+    /// Fails if the machine cannot start workers or write files.
+    pub fn shrink(&self, failure: &Failure, deadline: Deadline<'_>) -> anyhow::Result<Option<Reduction>> {
+        if failure.case.oracle == Oracle::Kubernetes {
+            return Ok(None);
+        }
+        let arguments = self.arguments();
+        let (script, shrunk) = Search::new(&arguments, self.baseline)?.shrink(failure, deadline)?;
+        let [yaml, _] = failure.files();
+        Ok(Some(Reduction {
+            text: format!("{script}{}", shrunk.detail),
+            repeat: format!("{} --file", Report::new(&arguments).arguments(None, &shrunk.case)),
+            file: format!("{NAME}/{}", yaml.display()),
+            is_minimal: !deadline.has_passed(),
+        }))
+    }
+
+    fn arguments(&self) -> Scripts {
+        let Nightly { shard, jobs, out, recordings, baseline, .. } = self.nightly;
+        Scripts {
+            shard: *shard,
+            disturbances: sim::disturb::DEFAULT_LIMIT,
+            recordings: recordings.clone(),
+            baseline: baseline.clone(),
+            jobs: *jobs,
+            out: out.join(NAME),
+            ..Scripts::default()
+        }
+    }
+}

@@ -1,0 +1,133 @@
+//! A document as a list of blocks, written for a terminal, as Markdown or as HTML.
+
+use crate::escape::{esc, md};
+use crate::table::{PLAIN, RED};
+use crate::verdict::BOLD;
+use std::fmt::Write;
+
+/// A part of a document. All strings are plain text.
+pub(super) enum Block {
+    Heading(String),
+    /// The first line of an entry, and true if the entry is a failure.
+    Title(String, bool),
+    Text(String),
+    /// A command, or lines that are shown as they are.
+    Code(String),
+    /// Rows of cells, of which the first is the header.
+    Table(Vec<Vec<String>>),
+    /// A label, and details that a terminal leaves out.
+    Folded(String, Vec<Block>),
+    /// A label and a relative path. Only the page has links.
+    Link(String, String),
+}
+
+/// Returns the blocks for a terminal, with ANSI colours.
+pub(super) fn terminal(blocks: &[Block]) -> String {
+    let mut out = String::new();
+    for block in blocks {
+        let _ = match block {
+            Block::Heading(text) => writeln!(out, "\n{BOLD}{text}{PLAIN}"),
+            Block::Title(text, true) => writeln!(out, "\n{RED}{}{PLAIN}", indented(text, "")),
+            Block::Title(text, false) => writeln!(out, "\n{}", indented(text, "")),
+            Block::Text(text) => writeln!(out, "{}", indented(text, "  ")),
+            Block::Code(text) => writeln!(out, "{}", indented(text, "    ")),
+            Block::Table(rows) => writeln!(out, "\n{}", indented(&aligned(rows), "  ")),
+            Block::Folded(..) | Block::Link(..) => Ok(()),
+        };
+    }
+    out
+}
+
+/// Indents each line, and replaces the characters that would control a terminal.
+fn indented(text: &str, indent: &str) -> String {
+    let printable = |c: char| if c.is_control() && c != '\t' { char::REPLACEMENT_CHARACTER } else { c };
+    let lines = text.lines().map(|line| indent.chars().chain(line.chars().map(printable)).collect::<String>());
+    lines.collect::<Vec<_>>().join("\n")
+}
+
+fn aligned(rows: &[Vec<String>]) -> String {
+    let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
+    let cell = |(column, text): (usize, &String)| match is_numeric(rows, column) {
+        true => format!("{text:>0$}", width(column)),
+        false => format!("{text:<0$}", width(column)),
+    };
+    let line =
+        |row: &Vec<String>| row.iter().enumerate().map(cell).collect::<Vec<_>>().join("  ").trim_end().to_owned();
+    rows.iter().map(line).collect::<Vec<_>>().join("\n")
+}
+
+fn is_numeric(rows: &[Vec<String>], column: usize) -> bool {
+    rows[1..].iter().all(|row| row[column].starts_with(|c: char| c.is_ascii_digit()))
+}
+
+/// Returns the blocks as Markdown.
+pub(super) fn markdown(blocks: &[Block]) -> String {
+    let mut out = String::new();
+    for block in blocks {
+        let _ = match block {
+            Block::Heading(text) => writeln!(out, "### {text}\n"),
+            Block::Title(text, _) => writeln!(out, "**{}**\n", md(text)),
+            Block::Text(text) => writeln!(out, "{}\n", md(text)),
+            Block::Code(text) => {
+                let longest = text.split(|c| c != '`').map(str::len).max().unwrap_or(0);
+                let fence = "`".repeat(longest.max(2) + 1);
+                writeln!(out, "{fence}text\n{}\n{fence}\n", indented(text, ""))
+            }
+            Block::Table(rows) => {
+                let line = |row: &Vec<String>| row.iter().fold("|".to_owned(), |line, it| line + " " + &md(it) + " |");
+                let rule = (0..rows[0].len()).map(|column| if is_numeric(rows, column) { "---:|" } else { "---|" });
+                let body: Vec<_> = rows[1..].iter().map(line).collect();
+                writeln!(out, "{}\n|{}\n{}\n", line(&rows[0]), rule.collect::<String>(), body.join("\n"))
+            }
+            Block::Folded(label, inner) => {
+                writeln!(out, "<details><summary>{}</summary>\n\n{}</details>\n", esc(label), markdown(inner))
+            }
+            Block::Link(..) => Ok(()),
+        };
+    }
+    out
+}
+
+/// Returns the blocks as HTML, in a section for each heading.
+pub(super) fn sections(blocks: &[Block]) -> String {
+    let sections = blocks.chunk_by(|_, next| !matches!(next, Block::Heading(_)));
+    sections.map(|blocks| format!("<section>\n{}</section>\n", html(blocks))).collect()
+}
+
+fn html(blocks: &[Block]) -> String {
+    let mut out = String::new();
+    for block in blocks {
+        let _ = match block {
+            Block::Heading(text) => writeln!(out, "<h2>{}</h2>", esc(text)),
+            Block::Title(text, is_failure) => {
+                writeln!(out, "<h3 class=\"{}\">{}</h3>", if *is_failure { "bad" } else { "" }, esc(text))
+            }
+            Block::Text(text) => writeln!(out, "<p>{}</p>", esc(text)),
+            Block::Code(text) => writeln!(out, "<pre class=\"seen\">{}</pre>", esc(text)),
+            Block::Table(rows) => {
+                let line = |row: &Vec<String>, tag: &str| -> String {
+                    let class = |column| if is_numeric(rows, column) { "n" } else { "" };
+                    let cell = |(column, text)| format!("<{tag} class=\"{}\">{}</{tag}>", class(column), esc(text));
+                    format!("<tr>{}</tr>\n", row.iter().enumerate().map(cell).collect::<String>())
+                };
+                let (head, body) =
+                    (line(&rows[0], "th"), rows[1..].iter().map(|it| line(it, "td")).collect::<String>());
+                writeln!(
+                    out,
+                    "<div class=\"wide plain\"><table>\n<thead>{head}</thead>\n<tbody>\n{body}</tbody></table></div>"
+                )
+            }
+            Block::Folded(label, inner) => {
+                writeln!(out, "<details class=\"eve\"><summary>{}</summary>\n{}</details>", esc(label), html(inner))
+            }
+            Block::Link(label, path) => writeln!(out, "<p><a href=\"./{}\">{}</a></p>", encoded(path), esc(label)),
+        };
+    }
+    out
+}
+
+/// Percent-encodes a path for a URL.
+fn encoded(path: &str) -> String {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/._-".contains(&byte);
+    path.bytes().map(|it| if is_plain(it) { char::from(it).to_string() } else { format!("%{it:02X}") }).collect()
+}

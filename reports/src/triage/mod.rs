@@ -1,0 +1,280 @@
+//! A whole night on one page: new failures, known ones, changes and leads, and then what ran.
+//!
+//! The terminal, `summary.md` and `index.html` show the same blocks.
+
+mod alarms;
+mod blocks;
+
+pub use alarms::{Alarm, Alarms, Group, GroupKey, Reduction, Standing};
+
+use crate::escape::esc;
+use crate::findings::{sentence, titled};
+use crate::page::{document, verdict};
+use crate::run::quoted;
+use crate::summary::Summary;
+use crate::table::{GREEN, PLAIN, RED};
+use crate::verdict::Naming;
+use blocks::Block;
+
+/// Limit on the groups of one section. It keeps the summary below the 1 MiB that GitHub shows.
+const MAX_GROUPS: usize = 30;
+
+/// The heading of each section, the noun for its alarms, and its introduction.
+const SECTIONS: [(Standing, &str, &str, &str); 4] = [
+    (Standing::New, "New failures", "new failure", ""),
+    (Standing::Known, "Known failures", "known failure", "These seeds failed in the earlier night too."),
+    (
+        Standing::Change,
+        "Changes in behaviour",
+        "change",
+        "These scripts end differently in the baseline. They fail no night: check that each change was intended.",
+    ),
+    (
+        Standing::Lead,
+        "Leads",
+        "lead",
+        "These comparisons also raise harmless alarms, so they fail no night. The most frequent come first.",
+    ),
+];
+
+/// The data of a night's report.
+pub struct Triage<'a> {
+    /// The number from which the night's seeds are derived.
+    pub seed: u64,
+    pub exit_code: u8,
+    /// Sentences for the top of the report.
+    pub notes: Vec<String>,
+    pub alarms: &'a Alarms,
+    /// Tables of what ran, each with a header and at least one row.
+    pub tables: Vec<Vec<Vec<String>>>,
+    /// The names of the scenarios that have a page, each with its directory.
+    pub pages: Vec<(String, String)>,
+    /// The trials of all scenarios together.
+    pub summary: &'a Summary,
+    /// The words that run the testbed.
+    pub program: &'a str,
+    /// The directory of the night, as a path for commands.
+    pub directory: String,
+}
+
+impl Triage<'_> {
+    /// Returns the report for a terminal, with ANSI colours.
+    pub fn text(&self) -> String {
+        let colour = if self.exit_code == 0 { GREEN } else { RED };
+        let (title, body) = (self.title(), blocks::terminal(&self.with_verdict()));
+        format!("{colour}{title}{PLAIN}\n{body}")
+    }
+
+    /// Returns the content of `summary.md`.
+    pub fn markdown(&self) -> String {
+        format!("## {}\n\n{}", self.title(), blocks::markdown(&self.with_verdict()))
+    }
+
+    /// Returns the content of `index.html`.
+    pub fn page(&self) -> String {
+        let tone = if self.exit_code == 0 { "good" } else { "bad" };
+        let mut body = format!("<header class=\"{tone}\">\n<h1>{}</h1>\n", esc(self.title()));
+        body.extend(self.lines().map(|it| format!("<p>{}</p>\n", esc(it))));
+        body += &format!("</header>\n{}", blocks::sections(&self.sections()));
+        verdict(&mut body, self.summary);
+        document(&self.title(), &body)
+    }
+
+    fn title(&self) -> String {
+        let result = match self.exit_code {
+            0 => "all guarantees held",
+            14 => "not everything was tested",
+            130 => "interrupted",
+            _ => "failed",
+        };
+        format!("Night {}: {result} (exit code {})", self.seed, self.exit_code)
+    }
+
+    /// Returns the sentences below the title.
+    fn lines(&self) -> impl Iterator<Item = String> {
+        let count = |standing| self.alarms.groups(standing).map(|it| it.count).sum::<u64>();
+        let found = SECTIONS.iter().filter(|it| count(it.0) > 0).map(|it| counted(count(it.0), it.2));
+        let found = found.collect::<Vec<_>>().join(", ");
+        (!found.is_empty()).then(|| found + ".").into_iter().chain(self.notes.iter().cloned())
+    }
+
+    /// Returns all blocks, for the forms that have no verdict of their own.
+    fn with_verdict(&self) -> Vec<Block> {
+        let subjects = self.summary.subjects().into_iter().filter(|_| self.summary.trials > 0);
+        let subjects = subjects.flat_map(|(subject, results)| {
+            let mut lines = results.exceptions(Naming::Titles).into_iter();
+            let first = vec![subject.name().to_owned(), results.share(), lines.next().unwrap_or_default()];
+            [first].into_iter().chain(lines.map(|line| vec![String::new(), String::new(), line]))
+        });
+        let families = self.summary.families().into_iter();
+        let families = families.map(|(name, it)| vec![name.clone(), it.faults.to_string(), it.describe()]);
+        let table = |head: [&str; 3], rows: Vec<Vec<String>>| {
+            (!rows.is_empty()).then(|| Block::Table([vec![head.map(String::from).into()], rows].concat()))
+        };
+        let tables = [
+            table(["guarantees", "held", ""], subjects.collect()),
+            table(["time to heal", "faults", "median (longest)"], families.collect()),
+        ];
+        self.lines().map(Block::Text).chain(self.sections()).chain(tables.into_iter().flatten()).collect()
+    }
+
+    fn sections(&self) -> Vec<Block> {
+        let mut blocks = Vec::new();
+        for (standing, heading, _, introduction) in SECTIONS {
+            let groups: Vec<_> = self.alarms.groups(standing).collect();
+            if groups.is_empty() {
+                continue;
+            }
+            blocks.push(Block::Heading(heading.to_owned()));
+            blocks.extend((!introduction.is_empty()).then(|| Block::Text(introduction.to_owned())));
+            blocks.extend(groups.iter().take(MAX_GROUPS).flat_map(|group| self.group(group)));
+            if groups.len() > MAX_GROUPS {
+                blocks.push(Block::Title(format!("nightly.json has {} more groups", groups.len() - MAX_GROUPS), false));
+            }
+        }
+        if !self.tables.is_empty() {
+            blocks.push(Block::Heading("What ran".to_owned()));
+            blocks.extend(self.tables.iter().cloned().map(Block::Table));
+            let link = |(name, directory): &(String, String)| {
+                Block::Link(format!("Timelines, faults and marks of {name}"), format!("{directory}/index.html"))
+            };
+            blocks.extend(self.pages.iter().map(link));
+        }
+        blocks
+    }
+
+    fn group(&self, Group { key, count, cases }: &Group) -> Vec<Block> {
+        let subject = key.subject.as_ref().map(|it| format!(", {it}")).unwrap_or_default();
+        let title = format!("{} in {}{subject}: {}", titled(&key.what), key.scenario, counted(*count, "case"));
+        let mut blocks = vec![Block::Title(title, key.standing.is_failure())];
+        let Some((first, others)) = cases.split_first() else { return blocks };
+        if key.standing.is_failure() {
+            let promise = record::Guarantee::find(&key.what).map(|_| format!("Guarantee: {}", sentence(&key.what)));
+            blocks.extend(promise.map(Block::Text));
+            blocks.extend(self.case(first));
+        } else {
+            blocks.push(Block::Code(self.command(first)));
+            blocks.push(Block::Folded("Details".to_owned(), self.case(first)));
+        }
+        if !others.is_empty() {
+            let label = format!("{} of the other {}", others.len(), count - 1);
+            blocks.push(Block::Folded(label, others.iter().flat_map(|it| self.case(it)).collect()));
+        }
+        blocks
+    }
+
+    fn case(&self, alarm: &Alarm) -> Vec<Block> {
+        let mut blocks = vec![
+            Block::Code(format!("{}: {}", alarm.case, alarm.message)),
+            Block::Text("Repeat it with".to_owned()),
+            Block::Code(self.command(alarm)),
+        ];
+        if let Some(Reduction { text, repeat, file, is_minimal }) = &alarm.shrunk {
+            let file = quoted(&format!("{}/{file}", self.directory));
+            blocks.extend([
+                Block::Text(if *is_minimal { "Shrunk to" } else { "Shrunk, until the time ran out, to" }.to_owned()),
+                Block::Code(text.clone()),
+                Block::Text("Repeat that with".to_owned()),
+                Block::Code(format!("{} {repeat} {file}", self.program)),
+            ]);
+        }
+        blocks
+    }
+
+    fn command(&self, alarm: &Alarm) -> String {
+        format!("{} {}", self.program, alarm.repeat)
+    }
+}
+
+fn counted(count: u64, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::alarms::tests::{alarm, key};
+    use super::*;
+    use crate::verdict::BOLD;
+    use expect_test::expect;
+
+    fn forms(alarms: &Alarms, name: &str) -> [String; 3] {
+        let triage = Triage {
+            seed: 7,
+            exit_code: 11,
+            notes: vec!["The canary failed, as it must.".into()],
+            alarms,
+            tables: vec![vec![vec!["scenario".into(), "trials".into()], vec![name.into(), "12".into()]]],
+            pages: vec![(name.into(), name.into())],
+            summary: &Summary::default(),
+            program: "seatrial",
+            directory: "my night".into(),
+        };
+        let text = [RED, GREEN, BOLD, PLAIN].iter().fold(triage.text(), |text, code| text.replace(code, ""));
+        [text, triage.markdown(), triage.page()]
+    }
+
+    #[test]
+    fn new_failures_come_first_with_their_schedule_and_commands() {
+        let (text, file) = ("1 fault\n  kill at 3.000 s".to_owned(), "squall/9.toml".to_owned());
+        let shrunk = Some(Reduction { text, repeat: "replay".into(), file, is_minimal: true });
+        let mut alarms = Alarms::default();
+        alarms.add(key(Standing::Lead, "C83", Some("Pod status.phase")), alarm(1, "differs"));
+        alarms.add(key(Standing::Lead, "C83", Some("Pod status.phase")), alarm(2, "differs too"));
+        alarms.add(key(Standing::Known, "crash", None), alarm(3, "gone"));
+        alarms.add(key(Standing::New, "C55", None), Alarm { shrunk, ..alarm(9, "stands still") });
+        let [text, markdown, page] = forms(&alarms, "squall");
+        expect![[r#"
+            Night 7: failed (exit code 11)
+              1 new failure, 1 known failure, 2 leads.
+              The canary failed, as it must.
+
+            New failures
+
+            C55 (workload progress) in squall: 1 case
+              Guarantee: StatefulSets, DaemonSets and Jobs never stand still.
+                seed 9: stands still
+              Repeat it with
+                seatrial replay --seed 9
+              Shrunk to
+                1 fault
+                  kill at 3.000 s
+              Repeat that with
+                seatrial replay 'my night/squall/9.toml'
+
+            Known failures
+              These seeds failed in the earlier night too.
+
+            crash in squall: 1 case
+                seed 3: gone
+              Repeat it with
+                seatrial replay --seed 3
+
+            Leads
+              These comparisons also raise harmless alarms, so they fail no night. The most frequent come first.
+
+            C83 (disturbances) in scripts, Pod status.phase: 2 cases
+                seatrial replay --seed 1
+
+            What ran
+
+              scenario  trials
+              squall        12
+        "#]]
+        .assert_eq(&text);
+        for part in ["kill at 3.000 s", "seed 2: differs too", "seatrial replay --seed 2"] {
+            assert!(markdown.contains(part) && page.contains(part), "{part}");
+        }
+    }
+
+    #[test]
+    fn a_message_is_whole_and_stays_text() {
+        let hostile = format!("{}\n```\n<script>alert(1)</script>\u{1b}[2J the cause", "long ".repeat(200));
+        let mut alarms = Alarms::default();
+        alarms.add(key(Standing::New, "C83", Some("<b>")), alarm(1, &hostile));
+        let [text, markdown, page] = forms(&alarms, "javascript:a#\"<b>");
+        assert!([&text, &markdown, &page].iter().all(|it| it.contains("the cause") && !it.contains("\u{1b}[2J")));
+        assert!(markdown.contains("````text\nseed 1: long") && !markdown.contains("<b>"), "{markdown}");
+        assert!(!page.contains("<script>alert") && !page.contains("<b>"), "{page}");
+        assert!(page.contains("href=\"./javascript%3Aa%23%22%3Cb%3E/index.html\""), "{page}");
+    }
+}
