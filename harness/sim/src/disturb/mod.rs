@@ -18,6 +18,7 @@ mod tests;
 pub use disturbance::Disturbance;
 pub use run::{Outcome, Run, play};
 
+use crate::nodes::node_number;
 use crate::small::{Failure, NEVER_PULLS};
 use disturbance::{Effect, USER};
 use record::Guarantee;
@@ -72,10 +73,10 @@ fn applies(script: &Script, calm: &Outcome, Disturbance { step, call, nth, effec
             && steps.iter().all(|step| matches!(&step.actions[..], [only] if only.verb != Verb::Sleep))
     };
     let loses_images = matches!(effect, Effect::RestartBefore | Effect::RestartAfter)
-        && call.component.contains('@')
+        && call.node().is_some()
         && script.steps.iter().flat_map(|step| &step.actions).any(|it| it.to_string().contains(NEVER_PULLS));
     // An agent that the script stops during the hold never gets the response, so the call is not merely late.
-    let stops_agent = |it: &Action| it.body == "lost" && call.component.ends_with(&format!("@{}", it.name));
+    let stops_agent = |it: &Action| it.body == "lost" && call.node().is_some() && node_number(&it.name) == call.node();
     let is_cut_short = effect.held_steps() > 0 && steps.iter().flat_map(|step| &step.actions).any(stops_agent);
     calls[0].iter().filter(|it| *it == call).count() >= *nth
         && !is_cut_short

@@ -121,7 +121,11 @@ impl Performance {
             self.interceptor.begin_step(self.cluster.store.latest());
             if let Some(disturbance) = disturbance.filter(|it| it.step == done) {
                 let joined = &script.steps[done..=done + disturbance.effect.held_steps()];
-                self.disturbed_steps(disturbance, joined).await?;
+                let steps = self.disturbed_steps(disturbance, joined);
+                match joined {
+                    [_] => steps.await?,
+                    _ => self.cluster.holding(disturbance.call.node(), steps).await?,
+                }
                 sleep(Duration::from_secs(self.run.extra_rest_s)).await;
                 done += joined.len();
             } else {

@@ -108,6 +108,17 @@ fn no_call_is_held_until_its_agent_is_stopped() {
 }
 
 #[test]
+fn a_scheduler_that_is_kept_from_the_news_may_bind_to_a_deleted_node() {
+    let text = "a: {steps: [[delete Node/n1: {}, sleep: 30], create Pod/a: {}]}";
+    let script = Script::parse(text).expect("a script").remove(0);
+    let disturbance = "1:kube-scheduler:DELETED:nodes:1:hold".parse().ok();
+    let run = Run { disturbance, variant: Variant::Disturbed, ..Run::calm(1, 2) };
+    let outcome = play(&script, &run, checkers::judge_script);
+    assert!(outcome.summaries[&2].objects["Pod/a"][0].contains("spec.nodeName"));
+    assert_eq!(outcome.failures, []);
+}
+
+#[test]
 fn a_lagging_server_admits_no_pod_of_a_deleted_class() {
     let text = "a:
   steps:

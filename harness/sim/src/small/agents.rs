@@ -129,7 +129,7 @@ impl Agents {
 
     pub(super) fn set_lost(&self, node: u32, is_lost: bool) {
         if is_lost && lock(&self.lost).insert(node) {
-            self.evidence.strike(&node_name(node), Kind::NodeLink, node);
+            self.evidence.strike(&node_name(node), Kind::NodeLink, Some(node));
             self.stop(node);
         } else if !is_lost && lock(&self.lost).remove(&node) {
             self.evidence.heal(&node_name(node));
@@ -151,7 +151,7 @@ impl Agents {
                 }
             }
             if code.is_some() && pod["spec"]["nodeName"] == node_name(node) {
-                self.evidence.strike(uid, Kind::ContainerCrash, node);
+                self.evidence.strike(uid, Kind::ContainerCrash, Some(node));
                 self.evidence.heal(uid);
             }
         }

@@ -92,10 +92,11 @@ impl Evidence {
         observer.sights().iter().any(runs)
     }
 
-    /// Records a fault of a node that lasts until `subject` is healed.
-    pub(super) fn strike(&self, subject: &str, kind: Kind, node: u32) {
-        let (from_ns, until_ns, nodes) = (self.world.now_ns(), Ns::MAX, vec![node]);
-        let (members, clients, disabled, severed) = Default::default();
+    /// Records a fault of a node, or else of the control plane, that lasts until `subject` is healed.
+    pub(super) fn strike(&self, subject: &str, kind: Kind, node: Option<u32>) {
+        let (from_ns, until_ns) = (self.world.now_ns(), Ns::MAX);
+        let (members, nodes) = (Vec::from_iter(node.is_none().then_some(0)), Vec::from_iter(node));
+        let (clients, disabled, severed) = Default::default();
         let strike =
             Strike { fault: 0, kind, from_ns, until_ns, members, clients, nodes, busy: true, disabled, severed };
         lock(&self.state).strikes.push((subject.to_owned(), strike));

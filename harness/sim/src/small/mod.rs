@@ -157,6 +157,15 @@ impl Cluster {
         self.agents.containers(node)
     }
 
+    /// Records that a call of this node, or else of the control plane, is held while `during` runs. Checkers then
+    /// expect no current knowledge of its caller.
+    pub(crate) async fn holding<T>(&self, node: Option<u32>, during: impl Future<Output = T>) -> T {
+        self.evidence.strike("hold", faults::Kind::KindLag, node);
+        let result = during.await;
+        self.evidence.heal("hold");
+        result
+    }
+
     /// Returns the number of containers that have really started.
     pub(crate) fn starts(&self) -> usize {
         self.evidence.starts()
