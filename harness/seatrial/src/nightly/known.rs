@@ -36,9 +36,10 @@ pub fn read(path: &Path) -> anyhow::Result<Vec<Known>> {
     known.with_context(|| format!("cannot read {} as the {FILE} of a night", path.display()))
 }
 
-/// Returns these seeds and the built-in ones, each once.
-pub fn with_built_in(known: Vec<Known>) -> Vec<Known> {
-    distinct([parse(BUILT_IN).expect("a test reads regressions.toml"), known].concat())
+/// Returns these seeds and the built-in ones of the scenarios that `runs` accepts, each once.
+pub fn with_built_in(known: Vec<Known>, runs: impl Fn(&str) -> bool) -> Vec<Known> {
+    let built_in = parse(BUILT_IN).expect("a test reads regressions.toml");
+    distinct(built_in.into_iter().filter(|it| runs(&it.scenario)).chain(known).collect())
 }
 
 fn parse(text: &str) -> anyhow::Result<Vec<Known>> {
@@ -65,7 +66,7 @@ mod tests {
 
     #[test]
     fn every_known_seed_has_a_scenario_and_a_reason() {
-        let all = with_built_in(Vec::new());
+        let all = with_built_in(Vec::new(), |_| true);
         assert!(!all.is_empty());
         for Known { scenario, seed, reason } in all {
             assert!(scenario == crate::search::NAME || sim::scenario(&scenario).is_some(), "seed {seed}: {scenario}");

@@ -166,11 +166,12 @@ impl Schedule {
     fn new(arguments: &Nightly, night: u64, deadline: Instant) -> anyhow::Result<Self> {
         // Each scenario counts once, however often it is named.
         let names: BTreeSet<&str> = arguments.scenario.iter().map(String::as_str).collect();
-        let scenarios = names.into_iter().filter(|it| *it != search::NAME).map(ScenarioTrials::new);
+        let scenarios = names.iter().filter(|it| **it != search::NAME).map(|it| ScenarioTrials::new(it));
         let scenarios = scenarios.collect::<anyhow::Result<_>>()?;
         let earlier = arguments.retry.as_deref().map(known::read).transpose()?.unwrap_or_default();
         let retried = Retried(earlier.iter().map(|it| (it.scenario.clone(), it.seed)).collect());
-        Ok(Self { night, shard: Shard::default(), scenarios, known: known::with_built_in(earlier), retried, deadline })
+        let known = known::with_built_in(earlier, |scenario| names.contains(scenario));
+        Ok(Self { night, shard: Shard::default(), scenarios, known, retried, deadline })
     }
 
     /// Restricts the schedule to a shard, and adds the scenarios of known seeds that get no fresh ones. Returns the
