@@ -3,7 +3,7 @@
 
 mod common;
 
-use common::{BUSYBOX, Registry, TestNode, is_possible};
+use common::{BUSYBOX, Registry, TestNode};
 use cri::containerd::{self, ContainerdConfig};
 use futures::FutureExt;
 use futures::future::join_all;
@@ -24,9 +24,6 @@ const LIMIT: Duration = Duration::from_secs(60);
 
 /// Runs a test on its own node, which is removed afterwards.
 fn on_node(name: &str, test: impl AsyncFnOnce(&TestNode)) {
-    if !is_possible(&[]) {
-        return;
-    }
     rt::task::block_on(async {
         let node = TestNode::start(name).await;
         let result = AssertUnwindSafe(test(&node)).catch_unwind().await;
@@ -71,6 +68,7 @@ async fn log(node: &TestNode, id: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs root and containerd"]
 fn a_pods_containers_live_and_die_and_are_read_back() {
     on_node("life", async |node| {
         let cri = &node.cri;
@@ -107,10 +105,8 @@ fn a_pods_containers_live_and_die_and_are_read_back() {
 }
 
 #[test]
+#[ignore = "needs root and containerd"]
 fn a_plugin_of_the_administrators_connects_the_pods() {
-    if !is_possible(&[]) {
-        return;
-    }
     rt::task::block_on(async {
         let plain = r#"{"cniVersion": "0.4.0", "name": "plain", "plugins": [{"type": "ptp",
             "ipam": {"type": "host-local", "subnet": "198.18.7.0/24", "dataDir": "DIR"}}]}"#;
@@ -130,6 +126,7 @@ fn a_plugin_of_the_administrators_connects_the_pods() {
 }
 
 #[test]
+#[ignore = "needs root and containerd"]
 fn last_words_come_from_their_file_or_from_the_log() {
     on_node("words", async |node| {
         let sandbox = node.sandbox("a");
@@ -166,6 +163,7 @@ fn last_words_come_from_their_file_or_from_the_log() {
 }
 
 #[test]
+#[ignore = "needs root and containerd"]
 fn containers_are_stopped_with_grace_and_killed_without() {
     on_node("grace", async |node| {
         let sandbox = node.sandbox("a");
@@ -191,6 +189,7 @@ fn containers_are_stopped_with_grace_and_killed_without() {
 }
 
 #[test]
+#[ignore = "needs root and containerd"]
 fn a_container_that_takes_too_much_memory_is_killed_for_it() {
     on_node("memory", async |node| {
         let sandbox = node.sandbox("a");
@@ -205,6 +204,7 @@ fn a_container_that_takes_too_much_memory_is_killed_for_it() {
 }
 
 #[test]
+#[ignore = "needs root and containerd"]
 fn commands_and_ports_are_reached() {
     on_node("reach", async |node| {
         let mut sandbox = node.sandbox("a");
@@ -269,6 +269,7 @@ fn commands_and_ports_are_reached() {
 }
 
 #[test]
+#[ignore = "needs root and containerd"]
 fn a_log_that_is_moved_away_goes_on_in_a_new_file() {
     on_node("log", async |node| {
         let sandbox = node.sandbox("a");
@@ -302,6 +303,7 @@ fn process(config: &ContainerdConfig) -> Process {
 }
 
 #[test]
+#[ignore = "needs root and containerd"]
 fn a_runtime_that_dies_leaves_calls_unanswered_and_is_found_again() {
     on_node("dies", async |node| {
         let sandbox = node.sandbox("a");
@@ -342,6 +344,7 @@ fn a_runtime_that_dies_leaves_calls_unanswered_and_is_found_again() {
 }
 
 #[test]
+#[ignore = "needs root and containerd"]
 fn a_container_that_its_runtime_lost_track_of_is_asked_to_end() {
     on_node("lost", async |node| {
         let sandbox = node.sandbox("a");
@@ -372,6 +375,7 @@ fn a_container_that_its_runtime_lost_track_of_is_asked_to_end() {
 }
 
 #[test]
+#[ignore = "needs root and containerd"]
 fn a_runtime_that_hung_while_its_agent_died_still_asks_containers_to_end() {
     on_node("hung", async |node| {
         let sandbox = node.sandbox("a");
@@ -409,6 +413,7 @@ fn a_runtime_that_hung_while_its_agent_died_still_asks_containers_to_end() {
 }
 
 #[test]
+#[ignore = "needs root and containerd"]
 fn a_container_is_removed_with_a_task_that_cri_does_not_know() {
     on_node("task", async |node| {
         let socket = node.config.socket();
@@ -443,11 +448,9 @@ fn a_container_is_removed_with_a_task_that_cri_does_not_know() {
 }
 
 #[test]
+#[ignore = "needs root and containerd"]
 fn a_node_starts_although_its_runtime_is_killed_over_and_over() {
     const KILLS: usize = 8;
-    if !is_possible(&[]) {
-        return;
-    }
     rt::task::block_on(async {
         let mut node = TestNode::start("stubborn").await;
         drop(node.cri);
@@ -482,6 +485,7 @@ fn a_node_starts_although_its_runtime_is_killed_over_and_over() {
 }
 
 #[test]
+#[ignore = "needs root and containerd"]
 fn nodes_on_one_machine_do_not_see_each_other() {
     on_node("one", async |one| {
         let other = TestNode::start("other").await;
@@ -498,6 +502,7 @@ fn nodes_on_one_machine_do_not_see_each_other() {
 }
 
 #[test]
+#[ignore = "needs root and containerd"]
 fn ending_some_pods_leaves_the_others_alone() {
     on_node("some", async |node| {
         for pod in ["a", "b", "c"] {
@@ -510,10 +515,9 @@ fn ending_some_pods_leaves_the_others_alone() {
 }
 
 #[test]
+#[ignore = "needs root and containerd"]
 fn images_are_pulled_with_credentials_and_by_mirrors() {
-    if !is_possible(&Registry::PROGRAMS) {
-        return;
-    }
+    needs::programs(&Registry::PROGRAMS);
     rt::task::block_on(async {
         let (open, private) =
             (Registry::start("open", false, false).await, Registry::start("private", true, true).await);
@@ -559,14 +563,15 @@ async fn pull(node: &TestNode, private: &str) {
 }
 
 #[test]
+#[ignore = "needs root and containerd"]
 fn archives_are_imported_once_and_their_images_stay() {
     on_node("archives", async |node| {
         let mut config = node.config.clone();
         let folder = format!("{}/archives", config.dir);
         std::fs::create_dir(&folder).unwrap();
-        let compressors = ["bzip2", "gzip", "xz", "zstd"].into_iter();
-        let tools: Vec<_> = compressors.filter(|tool| Command::new(tool).arg("--help").output().is_ok()).collect();
-        for tool in &tools {
+        let tools = ["bzip2", "gzip", "xz", "zstd"];
+        needs::programs(&tools);
+        for tool in tools {
             let path = format!("{folder}/{tool}.tar");
             std::fs::write(&path, common::busybox(&format!("{tool}:1")).to_bytes()).unwrap();
             assert!(Command::new(tool).args(["-1qk", &path]).status().unwrap().success());
@@ -618,10 +623,8 @@ fn reboot(config: &ContainerdConfig) {
 }
 
 #[test]
+#[ignore = "needs root and containerd"]
 fn after_a_reboot_containers_are_known_to_be_dead() {
-    if !is_possible(&[]) {
-        return;
-    }
     rt::task::block_on(async {
         let node = TestNode::start("reboot").await;
         let sandbox = node.sandbox("a");

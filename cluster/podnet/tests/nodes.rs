@@ -26,6 +26,7 @@ const ANSWER: usize = 200_000;
 const LIMIT: Duration = Duration::from_secs(15);
 
 #[test]
+#[ignore = "needs root, iproute2, iptables and nftables"]
 fn pods_of_different_nodes_reach_each_other() {
     match std::env::var(ROLE).as_deref() {
         Ok("machine") => machine(),
@@ -33,13 +34,8 @@ fn pods_of_different_nodes_reach_each_other() {
         Ok("check") => check_machine(),
         Ok(node) => agent(node),
         Err(_) => {
-            let programs = ["ip", "bridge", "iptables", "nft"];
-            let missing = programs.iter().find(|it| Command::new(it).arg("-V").output().is_err());
-            if !is_root() || missing.is_some() {
-                let why = format!("skipped: it needs root, and of programs {missing:?}");
-                assert!(std::env::var_os("CI").is_none(), "{why}");
-                return println!("{why}");
-            }
+            needs::root();
+            needs::programs(&["ip", "bridge", "iptables", "nft"]);
             for role in ["check", "machine"] {
                 assert!(start(&["unshare", "--mount", "--net"], role).wait().unwrap().success());
             }
@@ -47,17 +43,12 @@ fn pods_of_different_nodes_reach_each_other() {
     }
 }
 
-fn is_root() -> bool {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap();
-    status.lines().any(|line| line.starts_with("Uid:") && line.split_whitespace().nth(2) == Some("0"))
-}
-
 /// Runs this test again in another role, behind the command `by`.
 fn start(by: &[&str], role: &str) -> Child {
     let test = "pods_of_different_nodes_reach_each_other";
     let binary = std::env::current_exe().unwrap();
     let mut command = Command::new(by[0]);
-    command.args(&by[1..]).arg(binary).args([test, "--exact", "--nocapture"]).env(ROLE, role);
+    command.args(&by[1..]).arg(binary).args([test, "--exact", "--ignored", "--nocapture"]).env(ROLE, role);
     if !["check", "machine"].contains(&role) {
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
     }

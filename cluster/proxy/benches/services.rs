@@ -29,10 +29,10 @@ const CONNECTIONS: usize = 3_000;
 const ROUNDS: usize = 31;
 
 fn main() {
-    common::play();
-    if !isolated("") {
-        return;
-    }
+    isolated(measure);
+}
+
+fn measure() {
     let _lan = Lan::new();
     block_on(async {
         // Connections one after the other: each is the first packet of its own, which looks its Service up.

@@ -15,11 +15,12 @@ const CARGO: &str = r##"#!/bin/sh
 root=$(dirname "$0")
 file=cluster/x/src/lib.rs
 echo build >> "$root/builds"
-if line=$(grep -n '"broken"$' $file); then
-    { echo "error: no such thing"; echo " --> $file:${line%%:*}:1"; } >&2
-    exit 101
-fi
-hash=$(COPY=$PWD "$HELPER" --exact tells_the_hash_of_a_copy --nocapture | sed -n 's/.*hash of the copy: //p')
+cat -n $file | while read -r line code; do
+    case $code in *'"broken"') { echo "error: no such thing"; echo " --> $file:$line:1"; } >&2; exit 1 ;; esac
+done || exit 101
+hash=$(COPY=$PWD "$HELPER" --exact tells_the_hash_of_a_copy --nocapture | while read -r label text; do
+    [ "$label" = hash ] && echo "${text##* }"
+done)
 [ -f "$root/stale" ] && hash=stale
 program="$root/program"
 cat > "$program" <<END
@@ -62,11 +63,17 @@ chmod +x "$program"
 echo "{\"reason\": \"compiler-artifact\", \"target\": {\"name\": \"seatrial\"}, \"executable\": \"$program\"}"
 "##;
 
-/// Prints the hash of a copy, for [`CARGO`].
+/// Also prints the hash of the copy that `COPY` names, for [`CARGO`].
 #[test]
 fn tells_the_hash_of_a_copy() {
-    let Some(copy) = std::env::var_os("COPY").map(PathBuf::from) else { return };
-    println!("\nhash of the copy: {}", sources::hash(&copy, &sources::list(&copy).unwrap()).unwrap());
+    let hash = |copy: &PathBuf| sources::hash(copy, &sources::list(copy).unwrap()).unwrap();
+    if let Some(copy) = std::env::var_os("COPY") {
+        println!("\nhash of the copy: {}", hash(&copy.into()));
+    }
+    let workspace = Workspace::new("hash");
+    let before = hash(&workspace.0);
+    workspace.write("cluster/x/src/lib.rs", "");
+    assert_ne!(hash(&workspace.0), before);
 }
 
 /// A shrunk trial with two faults.

@@ -175,17 +175,13 @@ mod tests {
     struct Image(PathBuf);
 
     impl Image {
-        /// Returns `None` on a machine without busybox.
-        fn new(name: &str) -> Option<Self> {
+        fn new(name: &str) -> Self {
+            needs::programs(&[BUSYBOX, "tar"]);
             let folder = std::env::temp_dir().join(format!("real-image-{name}-{}", std::process::id()));
             fs::create_dir_all(&folder).unwrap();
             let image = Self(folder);
-            if !Path::new(BUSYBOX).exists() {
-                eprintln!("skipped: there is no {BUSYBOX}");
-                return None;
-            }
             make(&image.0.join("images.tar"), 2).unwrap();
-            Some(image)
+            image
         }
 
         fn run(&self, script: &str) -> Child {
@@ -213,8 +209,9 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs busybox"]
     fn a_server_answers_by_http_and_by_grpc() {
-        let Some(image) = Image::new("answer") else { return };
+        let image = Image::new("answer");
         let answer = image.answer(b"GET /healthz HTTP/1.1\r\nHost: a\r\n\r\n");
         let expected = "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 2\r\n\r\n7\n";
         assert_eq!(String::from_utf8(answer).unwrap(), expected);
@@ -226,8 +223,9 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs busybox"]
     fn a_program_says_when_it_is_asked_to_end() {
-        let Some(image) = Image::new("program") else { return };
+        let image = Image::new("program");
         let mut child = image.run("program");
         let mut lines = BufReader::new(child.stdout.take().unwrap()).lines().map(Result::unwrap);
         assert_eq!(lines.next().as_deref(), Some(LISTENS));

@@ -392,12 +392,14 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs python3"]
     fn a_killed_daemon_returns_when_the_lease_ends() {
         let kill = Fault::Kill(Victim::Process("s1".to_owned()));
         assert_eq!(failures_until_restart("kill", "exec sleep 600", vec![kill]), [""; 0]);
     }
 
     #[test]
+    #[ignore = "needs python3"]
     fn a_daemon_that_exits_fails_the_trial_and_is_restarted() {
         assert_eq!(failures_until_restart("exit", "exit 3", Vec::new())[0], "it ended by itself with exit status: 3");
     }

@@ -219,6 +219,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "needs tar and gzip"]
     fn an_archive_has_both_programs() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
         let dist = std::env::temp_dir().join(format!("xtask-dist-{}", std::process::id()));

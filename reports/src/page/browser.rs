@@ -1,7 +1,7 @@
 //! Tests the page in a real browser: a headless Chromium, driven by ChromeDriver, opens it from disk and clicks through
 //! it.
 //!
-//! Skipped if `chromium` and `chromedriver` are not in `PATH` (Debian's packages `chromium` and `chromium-driver`).
+//! Needs `chromium` and `chromedriver` in `PATH` (Debian's packages `chromium` and `chromium-driver`).
 
 use super::tests;
 use super::webdriver::{Browser, Folder};
@@ -28,11 +28,9 @@ const CONTRAST: &str = "((a, b) => {
 })";
 
 #[test]
+#[ignore = "nightly: needs chromium and chromedriver"]
 fn a_reader_clicks_through_the_page() {
-    let Some(browser) = Browser::start() else {
-        eprintln!("SKIPPED: there is no chromium with chromedriver in the PATH (Debian: chromium, chromium-driver)");
-        return;
-    };
+    let browser = Browser::start();
     let folder = Folder(std::env::temp_dir().join(format!("seaworthy-page-{}", std::process::id())));
     fs::create_dir_all(&folder.0).expect("a folder");
     let url = page(&folder.0);

@@ -33,12 +33,9 @@ pub struct Browser {
 }
 
 impl Browser {
-    /// Starts a browser. Returns `None` if none is installed.
-    pub fn start() -> Option<Self> {
-        let in_path = |name: &str| {
-            std::env::split_paths(&std::env::var_os("PATH")?).map(|it| it.join(name)).find(|it| it.is_file())
-        };
-        let (program, binary) = (in_path("chromedriver")?, in_path("chromium")?);
+    /// Starts a browser.
+    pub fn start() -> Self {
+        let (program, binary) = (needs::program("chromedriver"), needs::program("chromium"));
         let mut driver = Command::new(program).arg("--port=0").stdout(Stdio::piped()).spawn().expect("it starts");
         let mut lines = BufReader::new(driver.stdout.take().expect("a pipe")).lines();
         let said = lines.find_map(|line| {
@@ -53,7 +50,7 @@ impl Browser {
         let wanted = json!({"goog:chromeOptions": options, "goog:loggingPrefs": {"browser": "ALL"}});
         let made = browser.post("/session", &json!({"capabilities": {"alwaysMatch": wanted}}));
         browser.session = format!("/session/{}", made["sessionId"].as_str().expect("a session"));
-        Some(browser)
+        browser
     }
 
     fn ask(&self, method: &str, path: &str, body: &str) -> Value {

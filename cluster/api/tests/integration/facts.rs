@@ -5,22 +5,16 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Runs a script of `facts`. Returns the table that it writes, or its message if it fails.
-///
-/// Returns `None` without python3; panics then if `CI` is set.
-fn run(test: &str, script: &str, args: &[&str]) -> Option<String> {
-    if let Err(error) = Command::new("python3").arg("--version").output() {
-        assert!(std::env::var_os("CI").is_none(), "CI is set and python3 does not run: {error}");
-        eprintln!("skipped: python3 does not run: {error}");
-        return None;
-    }
+fn run(test: &str, script: &str, args: &[&str]) -> String {
+    needs::programs(&["python3"]);
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("facts").join(script);
     let table = folder(test).join("table.tsv");
     let done =
         Command::new("python3").arg(script).args(args).arg("--output").arg(&table).output().expect("python3 runs");
     if done.status.success() {
-        Some(std::fs::read_to_string(table).expect("the table is written"))
+        std::fs::read_to_string(table).expect("the table is written")
     } else {
-        Some(String::from_utf8_lossy(&done.stderr).into_owned())
+        String::from_utf8_lossy(&done.stderr).into_owned()
     }
 }
 
@@ -42,13 +36,12 @@ fn files(test: &str, files: &[(&str, &str)]) -> String {
     folder.to_str().expect("the path is UTF-8").to_owned()
 }
 
-fn check(table: Option<String>, expected: Expect) {
-    if let Some(table) = table {
-        expected.assert_eq(&table);
-    }
+fn check(table: &str, expected: Expect) {
+    expected.assert_eq(table);
 }
 
 #[test]
+#[ignore = "needs python3"]
 fn reads_types_from_go_modules() {
     let modules = files(
         "go",
@@ -109,11 +102,9 @@ type Hull struct {
         ],
     );
     let table = run("go", "read_types.py", &["--modules", &modules]);
-    let of_demo = |table: String| {
-        table.lines().filter_map(|row| row.strip_prefix("io.k8s.api.demo.")).collect::<Vec<_>>().join("\n")
-    };
+    let of_demo: Vec<_> = table.lines().filter_map(|row| row.strip_prefix("io.k8s.api.demo.")).collect();
     check(
-        table.map(of_demo),
+        &of_demo.join("\n"),
         expect![[r#"
         v1.Boat	.	object	-	-	-	-	-	-	-	-	-	-	-
         v1.Boat	apiVersion	string	0	-	-	-	-	-	-	-	o	-	@
@@ -132,6 +123,7 @@ type Hull struct {
 }
 
 #[test]
+#[ignore = "needs python3"]
 fn reads_resources_from_discovery_documents() {
     let documents = files(
         "discovery",
@@ -153,7 +145,7 @@ fn reads_resources_from_discovery_documents() {
         ],
     );
     check(
-        run("discovery", "read_resources.py", &[&documents]),
+        &run("discovery", "read_resources.py", &[&documents]),
         expect![[r#"
         group	version	kind	plural	singular	shortNames	categories	namespaced	verbs	subresource	type
         -	v1	Pod	pods	pod	po	all	1	get,list	-	io.k8s.api.core.v1.Pod
@@ -164,10 +156,11 @@ fn reads_resources_from_discovery_documents() {
 }
 
 #[test]
+#[ignore = "needs python3"]
 fn says_where_discovery_documents_come_from() {
     let said = run("nothing", "read_resources.py", &["nowhere"]);
     check(
-        said,
+        &said,
         expect![[r#"
         read_resources.py: nowhere has no api__v1.json; --help says where the documents come from
     "#]],

@@ -37,6 +37,7 @@ impl Processes for Image {
 }
 
 #[test]
+#[ignore = "needs blkid, wipefs, mkswap and mkfs.ext4"]
 fn only_a_readable_disk_without_any_signature_is_formatted() {
     let file = std::env::temp_dir().join(format!("seaworthy-disk-{}", std::process::id()));
     let path = file.to_str().unwrap();

@@ -10,7 +10,6 @@ use kubelet::ContainerRuntime;
 use kubelet::runtime::{ContainerConfig, Image, PodId, SandboxConfig};
 use linux::Linux;
 use std::fs;
-use std::path::Path;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 /// The image that every test node has: Debian's static busybox.
@@ -28,24 +27,6 @@ pub struct TestNode {
     pub pods: String,
 }
 
-/// Returns whether tests can run real containers here, and prints the reason if not.
-///
-/// Panics in CI, where they must run.
-pub fn is_possible(further_programs: &[&str]) -> bool {
-    let uid = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let is_root = uid.lines().any(|line| line.starts_with("Uid:") && line.split_whitespace().nth(2) == Some("0"));
-    let programs = ["/usr/bin/containerd", "/usr/sbin/runc", "/usr/lib/cni/ptp", "/bin/busybox"];
-    let programs = programs.iter().chain(further_programs);
-    let missing: Vec<&&str> = programs.filter(|path| !Path::new(path).exists()).collect();
-    if is_root && missing.is_empty() {
-        return true;
-    }
-    let why = format!("skipped: tests of real containers need root, and of programs {missing:?}");
-    assert!(std::env::var_os("CI").is_none(), "{why}");
-    eprintln!("{why}");
-    false
-}
-
 impl TestNode {
     /// Starts a containerd with the image [`BUSYBOX`].
     pub async fn start(name: &str) -> TestNode {
@@ -55,6 +36,8 @@ impl TestNode {
     /// Starts a containerd with further settings.
     pub async fn with(name: &str, change: impl FnOnce(&mut ContainerdConfig)) -> TestNode {
         static NODES: AtomicU32 = AtomicU32::new(0);
+        needs::root();
+        needs::programs(&["/usr/bin/containerd", "/usr/sbin/runc", "/usr/lib/cni/ptp", "/bin/busybox"]);
         let process = std::process::id();
         let place = (process + (NODES.fetch_add(1, Ordering::Relaxed) << 3)) & 0xff;
         let dir = std::env::temp_dir().join(format!("seaworthy-{name}-{process}"));

@@ -74,12 +74,14 @@ fn plain_requests_to_a_host_with_tls_are_redirected() {
 
 /// Returns what curl prints. `PORT` stands for that of HTTPS.
 async fn curl(world: &World, arguments: &str) -> String {
+    needs::programs(&["curl"]);
     let arguments = arguments.replace("PORT", &world.https.port().to_string());
     let run = move || Command::new("curl").args(["-sk", "--max-time", "10"]).args(arguments.split(' ')).output();
     String::from_utf8(rt::task::unblock("curl", run).await.unwrap().stdout).unwrap()
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn clients_may_speak_http2_and_see_a_self_signed_certificate_for_other_hosts() {
     block_on(async {
         // Answers with what HTTP/2 writes in another way.
@@ -102,6 +104,7 @@ fn clients_may_speak_http2_and_see_a_self_signed_certificate_for_other_hosts() {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn a_response_that_breaks_off_is_an_error_over_http2_too() {
     block_on(async {
         let pod = Pod::start(async |mut wire: Wire| {

@@ -126,7 +126,9 @@ mod tests {
     use crate::processes::Real;
 
     #[test]
+    #[ignore = "needs setsid"]
     fn a_later_agent_finds_the_process_and_ends_it() {
+        needs::programs(&["setsid"]);
         rt::task::block_on(async {
             let note = std::env::temp_dir().join(format!("daemon-{}", std::process::id()));
             let note = note.to_string_lossy().into_owned();

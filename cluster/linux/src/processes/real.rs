@@ -110,7 +110,9 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs setsid"]
     fn a_process_is_known_until_it_has_ended_and_no_other_is_taken_for_it() {
+        needs::programs(&["setsid"]);
         rt::task::block_on(async {
             let processes = Real::default();
             let process = processes.start(&Program { detached: true, ..program("sleep", &["1000"]) }).await.unwrap();

@@ -26,61 +26,61 @@ fn sh(script: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn mounts_do_what_was_asked_and_trees_with_mounts_are_not_removed() {
-    if !isolated() {
-        return;
-    }
-    let mounts = Linux::real().mounts;
-    sh("mount -t tmpfs test /mnt; mkdir -p '/mnt/a b' /mnt/data/sub /mnt/pod/volume; echo 1 >/mnt/data/f");
-    block_on(async {
-        mounts.mount_tmpfs("/mnt/a b", TMPFS).await.unwrap();
-        assert_eq!(
-            sh("stat -c '%a %g' '/mnt/a b'; df -k --output=size '/mnt/a b' | tail -1")
-                .split_whitespace()
-                .collect::<Vec<_>>(),
-            ["2770", "7", "1024"]
-        );
-        assert!(mounts.list().await.unwrap().iter().any(|it| it.target == "/mnt/a b" && it.kind == "tmpfs"));
-        assert!(mounts.is_mounted("/mnt/a b").await.unwrap() && !mounts.is_mounted("/mnt/data").await.unwrap());
-        assert_eq!(kind(mounts.is_mounted("/mnt/no").await), Some(ErrorKind::NotFound));
-        let held = std::fs::File::create("/mnt/a b/open").unwrap();
-        assert_eq!(kind(mounts.unmount("/mnt/a b", false).await), Some(ErrorKind::ResourceBusy));
-        mounts.unmount("/mnt/a b", true).await.unwrap();
-        drop(held);
-        assert_eq!(kind(mounts.unmount("/mnt/a b", false).await), Some(ErrorKind::InvalidInput));
+    isolated(|| {
+        let mounts = Linux::real().mounts;
+        sh("mount -t tmpfs test /mnt; mkdir -p '/mnt/a b' /mnt/data/sub /mnt/pod/volume; echo 1 >/mnt/data/f");
+        block_on(async {
+            mounts.mount_tmpfs("/mnt/a b", TMPFS).await.unwrap();
+            assert_eq!(
+                sh("stat -c '%a %g' '/mnt/a b'; df -k --output=size '/mnt/a b' | tail -1")
+                    .split_whitespace()
+                    .collect::<Vec<_>>(),
+                ["2770", "7", "1024"]
+            );
+            assert!(mounts.list().await.unwrap().iter().any(|it| it.target == "/mnt/a b" && it.kind == "tmpfs"));
+            assert!(mounts.is_mounted("/mnt/a b").await.unwrap() && !mounts.is_mounted("/mnt/data").await.unwrap());
+            assert_eq!(kind(mounts.is_mounted("/mnt/no").await), Some(ErrorKind::NotFound));
+            let held = std::fs::File::create("/mnt/a b/open").unwrap();
+            assert_eq!(kind(mounts.unmount("/mnt/a b", false).await), Some(ErrorKind::ResourceBusy));
+            mounts.unmount("/mnt/a b", true).await.unwrap();
+            drop(held);
+            assert_eq!(kind(mounts.unmount("/mnt/a b", false).await), Some(ErrorKind::InvalidInput));
 
-        let read_only = Bind { read_only: true, propagation: Propagation::Slave, ..Bind::default() };
-        mounts.bind("/mnt/data", "/mnt/pod/volume", &read_only).await.unwrap();
-        assert_eq!(kind(std::fs::write("/mnt/pod/volume/f", "2")), Some(ErrorKind::ReadOnlyFilesystem));
-        std::fs::write("/mnt/data/f", "2").unwrap();
-        // The data of a volume that is still mounted must survive.
-        assert_eq!(kind(rt::fs::remove_dir_all("/mnt/pod").await), Some(ErrorKind::ResourceBusy));
-        assert_eq!(kind(rt::fs::remove_dir_all("/mnt/pod/volume").await), Some(ErrorKind::ResourceBusy));
-        assert_eq!(std::fs::read("/mnt/data/f").unwrap(), b"2");
-        mounts.unmount("/mnt/pod/volume", false).await.unwrap();
-        rt::fs::remove_dir_all("/mnt/pod").await.unwrap();
+            let read_only = Bind { read_only: true, propagation: Propagation::Slave, ..Bind::default() };
+            mounts.bind("/mnt/data", "/mnt/pod/volume", &read_only).await.unwrap();
+            assert_eq!(kind(std::fs::write("/mnt/pod/volume/f", "2")), Some(ErrorKind::ReadOnlyFilesystem));
+            std::fs::write("/mnt/data/f", "2").unwrap();
+            // The data of a volume that is still mounted must survive.
+            assert_eq!(kind(rt::fs::remove_dir_all("/mnt/pod").await), Some(ErrorKind::ResourceBusy));
+            assert_eq!(kind(rt::fs::remove_dir_all("/mnt/pod/volume").await), Some(ErrorKind::ResourceBusy));
+            assert_eq!(std::fs::read("/mnt/data/f").unwrap(), b"2");
+            mounts.unmount("/mnt/pod/volume", false).await.unwrap();
+            rt::fs::remove_dir_all("/mnt/pod").await.unwrap();
+        });
     });
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_subpath_never_leaves_its_volume() {
-    if !isolated() {
-        return;
-    }
-    let mounts = Linux::real().mounts;
-    sh(
-        "mount -t tmpfs test /mnt; mkdir -p /mnt/volume/in /mnt/target /mnt/secret; cd /mnt/volume; ln -s ../secret out; ln -s in link",
-    );
-    block_on(async {
-        let bind = |subpath: &str| Bind { subpath: subpath.into(), create: Some(0o2750), ..Bind::default() };
-        for outside in ["out", "out/new", "../secret", "/mnt/secret"] {
-            let bound = mounts.bind("/mnt/volume", "/mnt/target", &bind(outside)).await;
-            assert_eq!(kind(bound), Some(ErrorKind::CrossesDevices), "{outside}");
-        }
-        assert_eq!(sh("ls /mnt/secret"), "");
-        mounts.bind("/mnt/volume", "/mnt/target", &bind("link/x/y")).await.unwrap();
-        std::fs::write("/mnt/target/f", "").unwrap();
-        assert_eq!(sh("ls /mnt/volume/in/x/y; stat -c %a /mnt/volume/in/x /mnt/target"), "f\n2750\n2750\n");
+    isolated(|| {
+        let mounts = Linux::real().mounts;
+        sh(
+            "mount -t tmpfs test /mnt; mkdir -p /mnt/volume/in /mnt/target /mnt/secret; cd /mnt/volume; ln -s ../secret out; ln -s in link",
+        );
+        block_on(async {
+            let bind = |subpath: &str| Bind { subpath: subpath.into(), create: Some(0o2750), ..Bind::default() };
+            for outside in ["out", "out/new", "../secret", "/mnt/secret"] {
+                let bound = mounts.bind("/mnt/volume", "/mnt/target", &bind(outside)).await;
+                assert_eq!(kind(bound), Some(ErrorKind::CrossesDevices), "{outside}");
+            }
+            assert_eq!(sh("ls /mnt/secret"), "");
+            mounts.bind("/mnt/volume", "/mnt/target", &bind("link/x/y")).await.unwrap();
+            std::fs::write("/mnt/target/f", "").unwrap();
+            assert_eq!(sh("ls /mnt/volume/in/x/y; stat -c %a /mnt/volume/in/x /mnt/target"), "f\n2750\n2750\n");
+        });
     });
 }
 
@@ -94,55 +94,49 @@ impl Drop for Group {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn groups_limit_and_measure_their_processes() {
-    if !isolated() {
-        return;
-    }
-    let Linux { cgroups, processes, .. } = Linux::real();
-    let top = Group(format!("/seaworthy-test-{}", id()));
-    let pod = format!("{}/pod", top.0);
-    block_on(async {
-        let layout = match cgroups.layout().await {
-            Ok(layout) => layout,
-            Err(error) => return println!("skipped: {error}"),
-        };
-        cgroups.create(&pod).await.unwrap();
-        cgroups.create(&pod).await.unwrap();
-        let quota = Quota { time_us: Bound::Max(50_000), period_us: 100_000 };
-        let (memory_bytes, pids) = (Some(Bound::Max(64 << 20)), Some(Bound::Max(100)));
-        cgroups
-            .limit(&pod, Limits { cpu_shares: Some(512), cpu_quota: Some(quota), memory_bytes, pids })
-            .await
-            .unwrap();
-        let shell = Program { name: "sleep".into(), arguments: vec!["1000".into()], ..Program::default() };
-        let process = processes.start(&shell).await.unwrap();
-        let folders = layout.separate.values().chain(&layout.unified);
-        for folder in folders.filter(|folder| std::path::Path::new(&format!("{folder}{pod}")).exists()) {
-            std::fs::write(format!("{folder}{pod}/cgroup.procs"), process.pid.to_string()).unwrap();
-        }
-        assert_eq!(cgroups.processes(&top.0).await.unwrap(), [process.pid]);
-        assert_eq!(cgroups.usage(&pod).await.unwrap().pids, 1);
-        assert_eq!(kind(cgroups.remove(&top.0).await), Some(ErrorKind::ResourceBusy));
-        processes.signal(process, Signal::Kill).await.unwrap();
-        while processes.exit(process).await.unwrap().is_none() || cgroups.remove(&top.0).await.is_err() {
-            rt::task::yield_now().await;
-        }
-        assert_eq!(kind(cgroups.usage(&pod).await), Some(ErrorKind::NotFound));
-        assert_eq!(kind(cgroups.remove("/").await), Some(ErrorKind::InvalidInput));
+    isolated(|| {
+        let Linux { cgroups, processes, .. } = Linux::real();
+        let top = Group(format!("/seaworthy-test-{}", id()));
+        let pod = format!("{}/pod", top.0);
+        block_on(async {
+            let layout = cgroups.layout().await.expect("this test needs cgroups");
+            cgroups.create(&pod).await.unwrap();
+            cgroups.create(&pod).await.unwrap();
+            let quota = Quota { time_us: Bound::Max(50_000), period_us: 100_000 };
+            let (memory_bytes, pids) = (Some(Bound::Max(64 << 20)), Some(Bound::Max(100)));
+            cgroups
+                .limit(&pod, Limits { cpu_shares: Some(512), cpu_quota: Some(quota), memory_bytes, pids })
+                .await
+                .unwrap();
+            let shell = Program { name: "sleep".into(), arguments: vec!["1000".into()], ..Program::default() };
+            let process = processes.start(&shell).await.unwrap();
+            let folders = layout.separate.values().chain(&layout.unified);
+            for folder in folders.filter(|folder| std::path::Path::new(&format!("{folder}{pod}")).exists()) {
+                std::fs::write(format!("{folder}{pod}/cgroup.procs"), process.pid.to_string()).unwrap();
+            }
+            assert_eq!(cgroups.processes(&top.0).await.unwrap(), [process.pid]);
+            assert_eq!(cgroups.usage(&pod).await.unwrap().pids, 1);
+            assert_eq!(kind(cgroups.remove(&top.0).await), Some(ErrorKind::ResourceBusy));
+            processes.signal(process, Signal::Kill).await.unwrap();
+            while processes.exit(process).await.unwrap().is_none() || cgroups.remove(&top.0).await.is_err() {
+                rt::task::yield_now().await;
+            }
+            assert_eq!(kind(cgroups.usage(&pod).await), Some(ErrorKind::NotFound));
+            assert_eq!(kind(cgroups.remove("/").await), Some(ErrorKind::InvalidInput));
+        });
     });
 }
 
 #[test]
+#[ignore = "needs root, iptables, nftables and iproute2"]
 fn packets_of_pods_pass_firewalls_that_drop_what_they_forward() {
-    if !isolated() {
-        return;
-    }
-    if ["iptables", "nft", "ip"].iter().any(|it| Command::new(it).arg("-V").output().is_err()) {
-        return println!("skipped: it needs iptables, nftables and iproute2");
-    }
-    let network = Linux::real().network;
-    // Two pods on either side of this namespace, which forwards between them.
-    sh("mount -t tmpfs test /run; mkdir /run/netns; ip link set lo up
+    needs::programs(&["iptables", "nft", "ip"]);
+    isolated(|| {
+        let network = Linux::real().network;
+        // Two pods on either side of this namespace, which forwards between them.
+        sh("mount -t tmpfs test /run; mkdir /run/netns; ip link set lo up
         for pod in 1 2; do
             ip netns add pod$pod
             ip link add veth$pod type veth peer name eth0 netns pod$pod
@@ -155,59 +149,62 @@ fn packets_of_pods_pass_firewalls_that_drop_what_they_forward() {
         ip route add default via 10.42.2.2
         iptables -P FORWARD DROP
         nft 'add table inet own; add chain inet own forward { type filter hook forward priority 5; policy drop; }'");
-    // Nobody listens there: a connection that gets through is refused at once, others time out.
-    let reaches = || {
-        let connect = ["netns", "exec", "pod1", "timeout", "1", "bash", "-c", "exec 3<>/dev/tcp/10.42.2.2/9"];
-        Command::new("ip").args(connect).output().unwrap().status.code() == Some(1)
-    };
-    let rules = || sh("iptables -S; nft list chain inet own forward");
-    block_on(async {
-        assert_eq!(network.addresses().await.unwrap().of_node(), Some("10.42.2.1".parse().unwrap()));
-        network.set(Setting::ForwardIpv4, 1).await.unwrap();
-        let before = rules();
-        assert!(!reaches());
-        let range = "10.42.0.0/16".parse().unwrap();
-        network.allow_forwarding(range).await.unwrap();
-        assert!(reaches());
-        let allowed = rules();
-        network.allow_forwarding(range).await.unwrap();
-        assert_eq!(rules(), allowed);
-        network.disallow_forwarding(range).await.unwrap();
-        network.disallow_forwarding(range).await.unwrap();
-        assert_eq!(rules(), before);
+        // Nobody listens there: a connection that gets through is refused at once, others time out.
+        let reaches = || {
+            let connect = ["netns", "exec", "pod1", "timeout", "1", "bash", "-c", "exec 3<>/dev/tcp/10.42.2.2/9"];
+            Command::new("ip").args(connect).output().unwrap().status.code() == Some(1)
+        };
+        let rules = || sh("iptables -S; nft list chain inet own forward");
+        block_on(async {
+            assert_eq!(network.addresses().await.unwrap().of_node(), Some("10.42.2.1".parse().unwrap()));
+            network.set(Setting::ForwardIpv4, 1).await.unwrap();
+            let before = rules();
+            assert!(!reaches());
+            let range = "10.42.0.0/16".parse().unwrap();
+            network.allow_forwarding(range).await.unwrap();
+            assert!(reaches());
+            let allowed = rules();
+            network.allow_forwarding(range).await.unwrap();
+            assert_eq!(rules(), allowed);
+            network.disallow_forwarding(range).await.unwrap();
+            network.disallow_forwarding(range).await.unwrap();
+            assert_eq!(rules(), before);
+        });
     });
 }
 
 #[test]
+#[ignore = "needs root and nftables"]
 fn a_table_is_replaced_as_a_whole_or_not_at_all() {
-    if !isolated() {
-        return;
-    }
-    let network = Linux::real().network;
-    block_on(async {
-        network.set_table("seaworthy", "chain a { }\nset s { type ipv4_addr; }").await.unwrap();
-        network.set_table("seaworthy", "chain b { }").await.unwrap();
-        let listing = || sh("nft list ruleset").split_whitespace().collect::<Vec<_>>().join(" ");
-        assert_eq!(listing(), "table inet seaworthy { chain b { } }");
-        assert!(network.set_table("seaworthy", "chain c { }\nchain d { nonsense }").await.is_err());
-        assert_eq!(listing(), "table inet seaworthy { chain b { } }");
-        assert_eq!(kind(network.set_table("a b", "").await), Some(ErrorKind::InvalidInput));
-        network.remove_table("seaworthy").await.unwrap();
-        network.remove_table("seaworthy").await.unwrap();
-        assert_eq!(listing(), "");
+    needs::programs(&["nft"]);
+    isolated(|| {
+        let network = Linux::real().network;
+        block_on(async {
+            network.set_table("seaworthy", "chain a { }\nset s { type ipv4_addr; }").await.unwrap();
+            network.set_table("seaworthy", "chain b { }").await.unwrap();
+            let listing = || sh("nft list ruleset").split_whitespace().collect::<Vec<_>>().join(" ");
+            assert_eq!(listing(), "table inet seaworthy { chain b { } }");
+            assert!(network.set_table("seaworthy", "chain c { }\nchain d { nonsense }").await.is_err());
+            assert_eq!(listing(), "table inet seaworthy { chain b { } }");
+            assert_eq!(kind(network.set_table("a b", "").await), Some(ErrorKind::InvalidInput));
+            network.remove_table("seaworthy").await.unwrap();
+            network.remove_table("seaworthy").await.unwrap();
+            assert_eq!(listing(), "");
+        });
     });
 }
 
 #[test]
+#[ignore = "needs root and iproute2"]
 fn an_address_can_be_given_and_taken_away_twice() {
-    if !isolated() {
-        return;
-    }
-    sh("ip link set lo up");
-    let network = Linux::real().network;
-    let has = || sh("ip address show lo").contains("10.96.0.10/32");
-    for wanted in [true, true, false, false] {
-        block_on(network.answer_for([10, 96, 0, 10].into(), wanted)).unwrap();
-        assert_eq!(has(), wanted);
-    }
+    needs::programs(&["ip"]);
+    isolated(|| {
+        sh("ip link set lo up");
+        let network = Linux::real().network;
+        let has = || sh("ip address show lo").contains("10.96.0.10/32");
+        for wanted in [true, true, false, false] {
+            block_on(network.answer_for([10, 96, 0, 10].into(), wanted)).unwrap();
+            assert_eq!(has(), wanted);
+        }
+    });
 }

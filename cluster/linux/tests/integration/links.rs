@@ -34,39 +34,36 @@ fn entries() -> BTreeSet<Entry> {
 }
 
 #[test]
+#[ignore = "needs root and iproute2"]
 fn what_is_set_is_read_and_removed() {
-    let is_possible = rustix::process::geteuid().is_root() && Command::new("bridge").arg("-V").output().is_ok();
-    if !is_possible {
-        assert!(std::env::var_os("CI").is_none(), "it needs root and iproute2");
-        return println!("skipped: it needs root and iproute2");
-    }
-    if !isolated() {
-        return;
-    }
-    let setup = "ip link set lo up; ip link add eth0 type veth peer name eth1; ip address add 192.0.2.2/24 dev eth0
+    needs::programs(&["ip", "bridge"]);
+    isolated(|| {
+        let setup = "ip link set lo up; ip link add eth0 type veth peer name eth1; ip address add 192.0.2.2/24 dev eth0
                  ip link set eth0 up; ip link set eth1 up";
-    assert!(Command::new("sh").args(["-ec", setup]).status().unwrap().success());
-    let network = Linux::real().network;
-    let wanted = entries();
-    rt::task::block_on(async {
-        let ours = async || {
-            let is_ours = |entry: &Entry| !matches!(entry, Entry::Route(route) if route.protocol != 119);
-            network.links("pods").await.unwrap().entries.into_iter().filter(is_ours).collect::<BTreeSet<Entry>>()
-        };
-        assert_eq!(ours().await, BTreeSet::new());
-        let set: Vec<Change> = wanted.iter().cloned().map(Change::Set).collect();
-        network.change_links(&set).await.unwrap();
-        assert_eq!(ours().await, wanted);
+        assert!(Command::new("sh").args(["-ec", setup]).status().unwrap().success());
+        let network = Linux::real().network;
+        let wanted = entries();
+        rt::task::block_on(async {
+            let ours = async || {
+                let is_ours = |entry: &Entry| !matches!(entry, Entry::Route(route) if route.protocol != 119);
+                network.links("pods").await.unwrap().entries.into_iter().filter(is_ours).collect::<BTreeSet<Entry>>()
+            };
+            assert_eq!(ours().await, BTreeSet::new());
+            let set: Vec<Change> = wanted.iter().cloned().map(Change::Set).collect();
+            network.change_links(&set).await.unwrap();
+            assert_eq!(ours().await, wanted);
 
-        // All but the tunnel, with which most would go by themselves.
-        let (tunnel, others): (Vec<Entry>, Vec<Entry>) =
-            wanted.iter().cloned().partition(|it| matches!(it, Entry::Tunnel(_)));
-        let remove: Vec<Change> = others.into_iter().rev().map(Change::Remove).collect();
-        network.change_links(&remove).await.unwrap();
-        assert_eq!(Vec::from_iter(ours().await), tunnel);
-        // A change that fails does not keep the others from being made.
-        let error = network.change_links(&[remove[0].clone(), Change::Remove(tunnel[0].clone())]).await.unwrap_err();
-        assert!(!error.to_string().contains('\n'), "{error}");
-        assert_eq!(ours().await, BTreeSet::new());
+            // All but the tunnel, with which most would go by themselves.
+            let (tunnel, others): (Vec<Entry>, Vec<Entry>) =
+                wanted.iter().cloned().partition(|it| matches!(it, Entry::Tunnel(_)));
+            let remove: Vec<Change> = others.into_iter().rev().map(Change::Remove).collect();
+            network.change_links(&remove).await.unwrap();
+            assert_eq!(Vec::from_iter(ours().await), tunnel);
+            // A change that fails does not keep the others from being made.
+            let error =
+                network.change_links(&[remove[0].clone(), Change::Remove(tunnel[0].clone())]).await.unwrap_err();
+            assert!(!error.to_string().contains('\n'), "{error}");
+            assert_eq!(ours().await, BTreeSet::new());
+        });
     });
 }

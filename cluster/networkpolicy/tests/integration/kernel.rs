@@ -108,7 +108,8 @@ impl Process {
         if !pod.is_empty() {
             command.args(["netns", "exec", pod]).arg(binary);
         }
-        let mut servers = Process::start(command.args([TEST, "--exact", "--nocapture"]).env(PART, address));
+        let mut servers =
+            Process::start(command.args([TEST, "--exact", "--ignored", "--nocapture"]).env(PART, address));
         while !servers.line().contains("ready") {}
         servers
     }
@@ -178,20 +179,27 @@ impl Node {
 }
 
 #[test]
+#[ignore = "needs root, iproute2, nftables and bash"]
 fn policies_hold_for_real_packets() {
     match env::var(PART).as_deref() {
-        Ok("node") => return scenes(),
-        Ok(address) => return serve(address),
-        Err(_) => {}
+        Ok("node") => scenes(),
+        Ok(address) => serve(address),
+        Err(_) => start_node(),
     }
-    let has_programs = ["ip", "nft", "bash"].iter().all(|it| Command::new(it).arg("--version").output().is_ok());
-    if !rustix::process::geteuid().is_root() || !has_programs {
-        assert!(env::var_os("CI").is_none(), "CI is set, and this needs root, iproute2, nftables and bash");
-        return println!("skipped: it needs root, iproute2, nftables and bash");
-    }
+}
+
+/// Runs this test again as the node, in namespaces of its own.
+fn start_node() {
+    needs::root();
+    needs::programs(&["ip", "nft", "bash"]);
     assert_eq!(std::thread::current().name(), Some(TEST), "with another name, the child would run no test and pass");
     let mut node = Command::new("unshare");
-    node.args(["--mount", "--net"]).arg(env::current_exe().unwrap()).args([TEST, "--exact", "--nocapture"]);
+    node.args(["--mount", "--net"]).arg(env::current_exe().unwrap()).args([
+        TEST,
+        "--exact",
+        "--ignored",
+        "--nocapture",
+    ]);
     assert!(node.env(PART, "node").status().unwrap().success());
 }
 

@@ -12,32 +12,34 @@ use std::time::{Duration, Instant};
 
 use proxy::Tables;
 
-/// Set in the process that has namespaces of its own.
+/// The name of the test, in the processes that have namespaces of their own.
 const INSIDE: &str = "PROXY_TEST_INSIDE";
 /// What a process that was started in one of the namespaces does there.
 const ROLE: &str = "PROXY_TEST_ROLE";
+/// Flags that run only the test that is named before them.
+const ALONE: [&str; 3] = ["--exact", "--ignored", "--nocapture"];
 /// Time after which no answer is silence.
 const TIMEOUT: Duration = Duration::from_secs(1);
 /// Time in which a node puts right what went wrong by itself.
 const REPAIR: Duration = Duration::from_secs(15);
 
-/// Runs the calling test again in a process with namespaces of its own. Returns `true` in that process, and `false` in
-/// the one that started it.
-pub fn isolated(test: &str) -> bool {
+/// Runs `body` in a process with namespaces of its own, by starting the calling test again. A process that `body` starts
+/// in one of its namespaces runs that test too, and plays its role here.
+pub fn isolated(body: impl FnOnce()) {
+    if let Ok(role) = std::env::var(ROLE) {
+        return play(&role);
+    }
     if std::env::var_os(INSIDE).is_some() {
-        return true;
+        return body();
     }
-    let uid = Command::new("id").arg("-u").output().unwrap().stdout;
-    if uid != b"0\n" {
-        assert!(std::env::var_os("CI").is_none(), "CI is set and {test} cannot run: it needs root");
-        println!("{test} is skipped: it needs root");
-        return false;
-    }
+    needs::root();
+    needs::programs(&["ip", "nft"]);
+    let thread = thread::current();
+    let test = thread.name().unwrap();
     let mut command = Command::new("unshare");
     command.args(["--mount", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]);
-    command.arg(std::env::current_exe().unwrap()).args([test, "--exact", "--nocapture"]).env(INSIDE, "1");
+    command.arg(std::env::current_exe().unwrap()).arg(test).args(ALONE).env(INSIDE, test);
     assert!(command.status().unwrap().success());
-    false
 }
 
 /// Runs a script of the shell and returns its output.
@@ -142,7 +144,7 @@ fn inside(namespace: &str, role: &str) -> Command {
         command.args(["netns", "exec", namespace]).arg(binary);
         command
     };
-    command.args(["role", "--exact", "--nocapture"]).env(ROLE, role);
+    command.arg(std::env::var(INSIDE).unwrap()).args(ALONE).env(ROLE, role);
     command
 }
 
@@ -174,9 +176,8 @@ fn deadline(what: &str, mut is_so: impl FnMut() -> bool) {
     }
 }
 
-/// Plays the role for which this process was started, if any.
-pub fn play() {
-    let Ok(role) = std::env::var(ROLE) else { return };
+/// Plays the role for which this process was started.
+fn play(role: &str) {
     let words: Vec<&str> = role.split(' ').collect();
     match words[..] {
         ["serve", name, ref addresses @ ..] => serve(name, addresses),

@@ -317,6 +317,7 @@ fn a_connection_ends_when_the_authority_of_its_client_is_no_longer_trusted() {
 
 /// Runs openssl in a new directory. Returns the authority `ca.crt`, and the pair `tls.crt` and `tls.key`.
 fn openssl(authority_curve: &str, key: &str, signing: &str, extensions: &str) -> (String, Pair) {
+    needs::programs(&["openssl"]);
     let script = format!(
         "set -e; dir=$(mktemp -d); trap 'rm -r $dir' EXIT; cd $dir
          openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:{authority_curve} -nodes -subj /CN=ca -keyout ca.key -out ca.crt
@@ -341,6 +342,7 @@ fn connects(pair: &Pair, client: ClientTls, host: &str) -> bool {
 const P256_KEY: &str = "ecparam -genkey -name prime256v1";
 
 #[test]
+#[ignore = "needs openssl"]
 fn outside_servers_may_have_the_certificates_that_go_accepts() {
     for (curve, key, hash, extension, is_valid) in [
         ("P-256", "ecparam -genkey -name secp521r1", "sha256", "", true),
@@ -362,6 +364,7 @@ fn outside_servers_may_have_the_certificates_that_go_accepts() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn a_certificate_without_extensions_is_served_with_its_own_key_only() {
     // OpenSSL before 3.2 makes these of version 1.
     let [(_, pair), (_, other)] = [(); 2].map(|()| openssl("P-256", P256_KEY, "", ""));

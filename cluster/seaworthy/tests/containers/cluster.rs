@@ -3,7 +3,7 @@
 //! Tests share one cluster, each in a namespace of its own; the last test that drops it stops everything. A test that
 //! kills processes has a cluster of its own.
 
-use crate::machine::{FULL_MACHINE, archives, copy_kubeconfig, until};
+use crate::machine::{FULL_MACHINE, archives, copy_kubeconfig, needs_containers, until};
 use std::collections::BTreeSet;
 use std::fs::{self, File, OpenOptions};
 use std::net::{TcpListener, TcpStream};
@@ -19,6 +19,9 @@ const IMAGES: [(&str, &str); 4] = [
     ("nginx", "library/nginx:1"),
     ("socat", "alpine/socat:1"),
 ];
+
+/// Programs that the registry of the tests needs.
+const REGISTRY: [&str; 2] = ["docker-registry", "skopeo"];
 
 /// The cluster and the registry that all tests share. Dropping it stops them.
 pub struct Shared {
@@ -64,6 +67,7 @@ impl Cluster {
     /// Returns a namespace named after the test. The node is ready when this returns.
     pub fn start(name: &str) -> Self {
         static SHARED: Mutex<Weak<Shared>> = Mutex::new(Weak::new());
+        needs_containers(&REGISTRY);
         let shared = {
             let mut known = rt::lock(&SHARED);
             known.upgrade().unwrap_or_else(|| {
@@ -82,6 +86,7 @@ impl Cluster {
 
     /// Does the same with further flags. `prepare` writes the files that they name into the cluster's directory.
     pub fn configured(name: &str, number: u8, flags: &str, prepare: impl FnOnce(&Path)) -> Self {
+        needs_containers(&REGISTRY);
         Self::on(Arc::new(Shared::start(name, number, flags, prepare)), name)
     }
 

@@ -13,22 +13,10 @@ const READY_WITHIN: Duration = Duration::from_secs(120);
 pub const FULL_MACHINE: &str = "--node-setting evictionHard.memory.available=0% --node-setting evictionHard.nodefs.available=0% \
     --node-setting evictionHard.nodefs.inodesFree=0% --node-setting evictionHard.imagefs.available=0%";
 
-/// Returns whether this machine can run containers and has all these programs.
-///
-/// Panics if it cannot and `CI` is set.
-pub fn can_run_containers(programs: &[&str]) -> bool {
-    let finds = |program: &str| Command::new("which").arg(program).output().is_ok_and(|found| found.status.success());
-    let needed = ["containerd", "runc", "kubectl"].iter().chain(programs);
-    let missing: Vec<&str> = needed.copied().filter(|it| !finds(it)).collect();
-    let is_root = Command::new("id").arg("-u").output().is_ok_and(|id| id.stdout == b"0\n");
-    let why = match (missing.as_slice(), is_root) {
-        ([], true) => return true,
-        ([], false) => "they need root".to_owned(),
-        (missing, _) => format!("{} cannot be found", missing.join(", ")),
-    };
-    assert!(std::env::var_os("CI").is_none(), "CI is set and tests of real containers cannot run: {why}");
-    eprintln!("SKIPPED: tests of real containers: {why}");
-    false
+/// Panics unless this machine can run containers and has all these programs.
+pub fn needs_containers(programs: &[&str]) {
+    needs::root();
+    needs::programs(&[&["containerd", "runc", "kubectl"], programs].concat());
 }
 
 /// Returns the folder of the archives of the examples' images, which are made once for all runs.

@@ -4,8 +4,7 @@
 //! sessions/NAME.txt ─▶ ../kubectl/session.rs ─▶ kubectl ─▶ seaworthy up ─▶ containerd ◀── registry on loopback
 //! ```
 //!
-//! Needs root and Debian's packages containerd, runc, containernetworking-plugins, docker-registry and skopeo. If one
-//! is missing, the tests are skipped; with the environment variable `CI` set, they fail.
+//! Needs root and Debian's packages containerd, runc, containernetworking-plugins, docker-registry and skopeo.
 //!
 //! This program needs its own process: its nodes change the routes and firewall rules of the machine itself, on which
 //! no other test may run meanwhile.
@@ -20,19 +19,15 @@ mod session;
 mod settings;
 
 use cluster::Cluster;
-use machine::{can_run_containers, until};
-
-/// Programs that the registry of the tests needs.
-const REGISTRY: [&str; 2] = ["docker-registry", "skopeo"];
+use machine::until;
 
 /// Defines tests that play `sessions/NAME.txt`.
 macro_rules! sessions {
     ($($name:ident),*) => {$(
         #[test]
+        #[ignore = "needs root, containerd and kubectl"]
         fn $name() {
-            if can_run_containers(&REGISTRY) {
-                session::play(stringify!($name), include_str!(concat!("sessions/", stringify!($name), ".txt")));
-            }
+            session::play(stringify!($name), include_str!(concat!("sessions/", stringify!($name), ".txt")));
         }
     )*};
 }
@@ -62,10 +57,8 @@ sessions!(
 );
 
 #[test]
+#[ignore = "needs root, containerd and kubectl"]
 fn nothing_that_runs_is_touched_by_a_restart() {
-    if !can_run_containers(&REGISTRY) {
-        return;
-    }
     let cluster = Cluster::alone("restarts", 203);
     cluster.check("kubectl run web --image=busybox:1 --port=8080 -- httpd -f -p 8080");
     cluster.check("kubectl wait --for=condition=Ready pod/web --timeout=60s");

@@ -45,10 +45,9 @@ const FLAGS: &str = "--containerd-config containerd.toml \
     --node-setting maxPods=30 --node-setting allowedUnsafeSysctls=net.core.*";
 
 #[test]
+#[ignore = "needs root, containerd and kubectl"]
 fn a_node_takes_its_settings_and_pulls_private_images() {
-    if !crate::can_run_containers(&Registry::PROGRAMS) {
-        return;
-    }
+    crate::machine::needs_containers(&Registry::PROGRAMS);
     let registry = rt::task::block_on(Registry::start("settings", true, false));
     for name in ["secret", "node", "account", "file"] {
         registry.push(name);

@@ -19,21 +19,17 @@ struct Place {
 }
 
 impl Place {
-    /// Returns `None` where clocks cannot be moved; panics in CI, where they have to be.
-    fn new(test: &str) -> Option<Self> {
+    fn new(test: &str) -> Self {
         let folders = fs::read_dir("/usr/lib").into_iter().flatten().flatten();
         let mut libraries = folders.map(|folder| folder.path().join("faketime/libfaketimeMT.so.1"));
-        let Some(library) = libraries.find(|library| library.exists()) else {
-            assert!(std::env::var_os("CI").is_none(), "clocks are moved by libfaketime: apt-get install faketime");
-            eprintln!("skipped: there is no libfaketime");
-            return None;
-        };
+        let library =
+            libraries.find(|library| library.exists()).expect("this test needs libfaketime, of the package faketime");
         let dir =
             PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("certificates-{test}-{}", std::process::id()));
         fs::create_dir_all(&dir).unwrap();
         let place = Self { dir, library, processes: Vec::new() };
         place.move_clocks("+0");
-        Some(place)
+        place
     }
 
     /// Moves the clocks of all processes away from that of the machine.
@@ -86,8 +82,10 @@ impl Drop for Place {
 }
 
 #[test]
+#[ignore = "needs faketime and curl"]
 fn certificates_are_renewed_while_their_processes_run() {
-    let Some(mut place) = Place::new("renewal") else { return };
+    needs::programs(&["curl"]);
+    let mut place = Place::new("renewal");
     let ports = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
     let [api, peer] = ports.map(|port| port.local_addr().unwrap());
     let pods = crate::pod_range();
@@ -121,8 +119,9 @@ fn certificates_are_renewed_while_their_processes_run() {
 }
 
 #[test]
+#[ignore = "needs faketime"]
 fn an_agent_with_a_wrong_clock_names_it_and_pauses_between_renewals() {
-    let Some(mut place) = Place::new("skew") else { return };
+    let mut place = Place::new("skew");
     let mut cluster = crate::fixture::Cluster::new("skew");
     cluster.found(&["s1"], "");
     fs::copy(cluster.path("agent-token"), place.dir.join("token")).unwrap();

@@ -6,9 +6,11 @@
 use std::process::Command;
 
 #[test]
+#[ignore = "needs nm"]
 fn pod_spec_has_one_codec() {
+    needs::programs(&["nm"]);
     let nm = Command::new("nm").args(["--demangle", "--defined-only", env!("CARGO_BIN_EXE_seaworthy")]).output();
-    let nm = nm.expect("cannot run nm; install binutils");
+    let nm = nm.unwrap();
     assert!(nm.status.success(), "{}", String::from_utf8_lossy(&nm.stderr));
     let symbols = String::from_utf8_lossy(&nm.stdout);
     let symbols = symbols.lines().filter(|line| !line.contains("{closure"));

@@ -3,7 +3,6 @@
 use crate::fixture::{Cluster, until};
 use serde_json::json;
 use std::fs;
-use std::process::Command;
 
 const SERVERS: [&str; 3] = ["s1", "s2", "s3"];
 const SECRETS: &str = "/api/v1/namespaces/default/secrets";
@@ -25,8 +24,15 @@ fn serves(cluster: &Cluster, server: &str, count: usize) {
 
 /// Returns the names of a server's files that contain `text`.
 fn grep(cluster: &Cluster, server: &str, text: &str) -> String {
-    let output = Command::new("grep").args(["-rlF", text]).arg(cluster.path(server)).output().expect("grep runs");
-    String::from_utf8_lossy(&output.stdout).into_owned()
+    let (mut paths, mut names) = (vec![cluster.path(server)], String::new());
+    // A running server may remove a file at any time.
+    while let Some(path) = paths.pop() {
+        paths.extend(fs::read_dir(&path).into_iter().flatten().flatten().map(|entry| entry.path()));
+        if fs::read(&path).is_ok_and(|bytes| String::from_utf8_lossy(&bytes).contains(text)) {
+            names += &format!("{}\n", path.display());
+        }
+    }
+    names
 }
 
 #[test]

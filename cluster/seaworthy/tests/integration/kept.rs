@@ -20,6 +20,7 @@ struct Kept(PathBuf);
 
 impl Kept {
     fn unpack(release: &str, test: &str) -> Self {
+        needs::programs(&["tar", "gzip"]);
         let dir = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("kept-{test}-{}", std::process::id()));
         fs::create_dir_all(&dir).unwrap();
         let archive = format!("{}/tests/kept/{release}.tar.gz", env!("CARGO_MANIFEST_DIR"));
@@ -71,6 +72,7 @@ async fn start_up(kept: &Kept, pods: &str) -> Up {
 }
 
 #[test]
+#[ignore = "needs tar and gzip"]
 fn a_whole_cluster_of_12580ff_goes_on() {
     let kept = Kept::unpack("12580ff", "up");
     rt::task::block_on(async {
@@ -84,6 +86,7 @@ fn a_whole_cluster_of_12580ff_goes_on() {
 }
 
 #[test]
+#[ignore = "needs tar and gzip"]
 fn a_whole_cluster_of_store_format_3_goes_on_with_its_managed_fields() {
     let kept = Kept::unpack("format-3", "managed");
     rt::task::block_on(async {
@@ -100,6 +103,7 @@ fn a_whole_cluster_of_store_format_3_goes_on_with_its_managed_fields() {
 }
 
 #[test]
+#[ignore = "needs tar and gzip"]
 fn a_server_and_an_agent_of_12580ff_go_on() {
     let kept = Kept::unpack("12580ff", "apart");
     rt::task::block_on(async {

@@ -150,7 +150,9 @@ fn a_cluster_of_up_grows_to_three_servers_moves_one_and_shrinks_again() {
 }
 
 #[test]
+#[ignore = "needs tar and gzip"]
 fn a_directory_of_up_with_store_format_3_grows_by_a_list_of_three() {
+    needs::programs(&["tar", "gzip"]);
     let mut cluster = Cluster::new("grow-kept");
     let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/kept/format-3.tar.gz");
     assert!(

@@ -158,7 +158,9 @@ fn a_name_belongs_to_one_machine_until_it_is_deleted_or_revoked() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn no_certificate_of_a_node_passes_for_a_servers() {
+    needs::programs(&["openssl"]);
     let mut c = Cluster::new("node-certificates");
     c.found(&["s1", "s2"], "--tls-name api.example");
     let (shared, own) = (c.api("s1").parse::<SocketAddr>().unwrap().ip(), c.pods.node(7));

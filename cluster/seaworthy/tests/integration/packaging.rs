@@ -97,42 +97,35 @@ fn examples_of_settings_are_understood() {
 }
 
 #[test]
+#[ignore = "needs systemd-analyze"]
 fn systemd_takes_the_units_and_finds_them_confined() {
-    if Command::new("systemd-analyze").arg("--version").output().is_err() {
-        return;
-    }
+    needs::programs(&["systemd-analyze"]);
     let dir = scratch("units");
-    for role in ROLES {
+    for role in ["server", "agent", "node"] {
         let path = dir.join(format!("seaworthy-{role}.service"));
         fs::write(&path, unit(role).replace("/usr/bin/seaworthy", PROGRAM)).unwrap();
         let path = path.to_str().unwrap();
         let verified = run("systemd-analyze", &["verify", "--man=no", path]);
         let said = String::from_utf8_lossy(&verified.stderr);
         assert!(verified.status.success() && !said.contains("seaworthy"), "{said}");
-        let judged = run("systemd-analyze", &["security", "--offline=true", "--threshold", EXPOSURE, path]);
-        assert!(judged.status.success(), "{}", String::from_utf8_lossy(&judged.stdout));
+        // A node with real containers needs the whole machine.
+        if ROLES.contains(&role) {
+            let judged = run("systemd-analyze", &["security", "--offline=true", "--threshold", EXPOSURE, path]);
+            assert!(judged.status.success(), "{}", String::from_utf8_lossy(&judged.stdout));
+        }
     }
     fs::remove_dir_all(dir).unwrap();
 }
 
 #[test]
 fn real_containers_outlive_the_unit_that_starts_them() {
-    let node = unit("node");
-    let settings = settings(&node);
+    let settings = settings(&unit("node"));
     for (name, value) in [("KillMode", "process"), ("Delegate", "yes"), ("TasksMax", "infinity")] {
         assert_eq!(settings[name], [value], "{name}");
     }
     let words: Vec<&str> = settings["ExecStart"][0].split(' ').collect();
     let output = run(PROGRAM, &[&words[1..], &["--help"]].concat());
     assert!(output.status.success(), "{output:?}");
-    if Command::new("systemd-analyze").arg("--version").output().is_ok() {
-        let path = scratch("node").join("seaworthy-node.service");
-        fs::write(&path, node.replace("/usr/bin/seaworthy", PROGRAM)).unwrap();
-        let verified = run("systemd-analyze", &["verify", "--man=no", path.to_str().unwrap()]);
-        let said = String::from_utf8_lossy(&verified.stderr);
-        assert!(verified.status.success() && !said.contains("seaworthy"), "{said}");
-        fs::remove_dir_all(path.parent().unwrap()).unwrap();
-    }
 }
 
 #[test]

@@ -6,10 +6,9 @@ use std::process::Command;
 const RUNBOOK: &str = include_str!("../../../../docs/operations.md");
 
 #[test]
+#[ignore = "needs kubectl"]
 fn the_commands_of_the_runbook_work() {
-    if std::env::var_os("CI").is_none() && Command::new("kubectl").arg("help").output().is_err() {
-        return eprintln!("SKIPPED: there is no kubectl on this machine");
-    }
+    needs::programs(&["kubectl"]);
     let mut cluster = Cluster::new("runbook");
     let blocks = RUNBOOK.split("```").skip(1).step_by(2).map(|block| block.strip_prefix("sh\n").unwrap());
     for line in blocks.flat_map(str::lines) {

@@ -91,10 +91,10 @@ exec unshare -rm sh -ec 'mkdir disk; mount -t tmpfs -o size=256m none disk; ln -
 "#;
 
 #[test]
+#[ignore = "needs unshare, and root or user namespaces"]
 fn a_server_with_a_full_disk_is_not_ready_and_recovers() {
-    if !Command::new("unshare").args(["-rm", "true"]).status().is_ok_and(|status| status.success()) {
-        return eprintln!("skipped: this user cannot create a mount namespace");
-    }
+    let unshared = Command::new("unshare").args(["-rm", "true"]).status();
+    assert!(unshared.is_ok_and(|status| status.success()), "this test needs unshare, and root or user namespaces");
     let mut cluster = Cluster::new("full-disk");
     let script = cluster.path("on-small-disk");
     fs::write(&script, ON_SMALL_DISK.replace("PROGRAM", cluster.program.to_str().unwrap())).unwrap();

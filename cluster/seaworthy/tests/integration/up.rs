@@ -310,7 +310,9 @@ fn an_administrators_client_may_do_anything_and_a_stranger_nothing() {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn clients_choose_their_version_of_tls_and_http_and_may_show_a_strange_certificate_beside_their_token() {
+    needs::programs(&["curl"]);
     let place = Place::new("versions");
     with(place.config(), async |up| {
         let text = fs::read_to_string(up.kubeconfig()).unwrap();

@@ -14,7 +14,7 @@ const SECRETS: &str = "/api/v1/namespaces/default/secrets";
 const OLD_FORMAT: u8 = 3;
 
 #[test]
-#[ignore = "needs the program of the last release in SEAWORTHY_OLD; the nightly workflow builds it"]
+#[ignore = "nightly: needs the program of the last release in SEAWORTHY_OLD"]
 fn three_servers_and_an_agent_are_upgraded_one_by_one_while_serving() {
     let mut cluster = Cluster::new("upgrade");
     let old =

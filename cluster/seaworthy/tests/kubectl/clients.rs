@@ -1,51 +1,46 @@
 //! Clients other than kubectl: Helm, the Python client, and operators. Their charts and programs are in `../clients`.
 //!
 //! Variables name Helm and Python; `../clients/install.sh` installs them and prints the variables. Operators take minutes to
-//! compile, so they run only on request: `cargo test -p seaworthy --test kubectl -- --ignored`.
+//! compile, so they run only at night: `cargo test -p seaworthy --test kubectl -- --ignored made_with_`.
 
 use crate::cluster::{CLIENTS, Cluster};
-use crate::{is_there, session};
+use crate::session;
 use std::process::Command;
 
-/// Returns the program that a variable names, if it is set.
-///
-/// Panics if it is not and `CI` is set.
-fn program(variable: &str) -> Option<String> {
-    let program = std::env::var(variable).ok();
-    assert!(program.is_some() || std::env::var_os("CI").is_none(), "CI is set and {variable} is not");
-    if program.is_none() {
-        eprintln!("SKIPPED: {variable} is not set; see {CLIENTS}/install.sh");
-    }
-    program
+/// Panics unless the variable that names a client is set.
+fn needs_client(variable: &str) {
+    assert!(std::env::var_os(variable).is_some(), "this test needs {variable}; see {CLIENTS}/install.sh");
 }
 
 fn charts_live_their_life(variable: &str) {
-    if program(variable).is_some() && is_there() {
-        session::play("helm", &include_str!("sessions/helm.txt").replace("$HELM", &format!("\"${variable}\"")));
-    }
+    needs_client(variable);
+    session::play("helm", &include_str!("sessions/helm.txt").replace("$HELM", &format!("\"${variable}\"")));
 }
 
 #[test]
+#[ignore = "needs kubectl, and Helm 3 in SEAWORTHY_HELM3"]
 fn helm_3_installs_upgrades_rolls_back_and_uninstalls() {
     charts_live_their_life("SEAWORTHY_HELM3");
 }
 
 #[test]
+#[ignore = "needs kubectl, and Helm 4 in SEAWORTHY_HELM4"]
 fn helm_4_installs_upgrades_rolls_back_and_uninstalls() {
     charts_live_their_life("SEAWORTHY_HELM4");
 }
 
 #[test]
+#[ignore = "needs kubectl, and the Python client in SEAWORTHY_PYTHON"]
 fn the_python_client_finds_all_that_it_needs() {
-    if program("SEAWORTHY_PYTHON").is_some() {
-        // The dynamic client keeps what it has discovered in the folder for temporary files.
-        let said = Cluster::start("python").check(r#"TMPDIR="$PWD" "$SEAWORTHY_PYTHON" "$CLIENTS/python/client.py""#);
-        assert!(said.ends_with("all ok\n"), "{said}");
-    }
+    needs_client("SEAWORTHY_PYTHON");
+    // The dynamic client keeps what it has discovered in the folder for temporary files.
+    let said = Cluster::start("python").check(r#"TMPDIR="$PWD" "$SEAWORTHY_PYTHON" "$CLIENTS/python/client.py""#);
+    assert!(said.ends_with("all ok\n"), "{said}");
 }
 
 /// Builds a program of the kube-rs package, and returns its path.
 fn built_with_kube_rs(name: &str) -> String {
+    needs::programs(&["kubectl", "openssl"]);
     let target = concat!(env!("CARGO_TARGET_TMPDIR"), "/kube-rs");
     let mut build = Command::new(env!("CARGO"));
     build.args(["build", "--locked", "--target-dir", target]).current_dir(format!("{CLIENTS}/kube-rs"));
@@ -54,7 +49,7 @@ fn built_with_kube_rs(name: &str) -> String {
 }
 
 #[test]
-#[ignore = "compiles kube-rs, which takes minutes and needs the network once"]
+#[ignore = "nightly: needs kubectl, openssl and minutes to compile kube-rs"]
 fn a_controller_made_with_kube_rs_works() {
     let program = built_with_kube_rs("kube-rs-controller");
     let said = Cluster::start("kube-rs").check(&program);
@@ -62,14 +57,15 @@ fn a_controller_made_with_kube_rs_works() {
 }
 
 #[test]
-#[ignore = "compiles kube-rs, which takes minutes and needs the network once"]
+#[ignore = "nightly: needs kubectl, openssl and minutes to compile kube-rs"]
 fn an_operator_made_with_kube_rs_works() {
     operates(&built_with_kube_rs("operator"));
 }
 
 #[test]
-#[ignore = "compiles controller-runtime, which takes minutes and needs Go, and the network once"]
+#[ignore = "nightly: needs kubectl, openssl, Go and minutes to compile controller-runtime"]
 fn an_operator_made_with_controller_runtime_works() {
+    needs::programs(&["kubectl", "openssl", "go"]);
     let program = concat!(env!("CARGO_TARGET_TMPDIR"), "/controller-runtime-operator");
     let mut build = Command::new("go");
     build.args(["build", "-buildvcs=false", "-o", program, "."]).current_dir(format!("{CLIENTS}/controller-runtime"));

@@ -37,6 +37,7 @@ impl Drop for Process {
 /// Creates a directory for a test, and returns it with a number that no other test has.
 pub fn place(name: &str) -> (PathBuf, u32) {
     static COUNT: AtomicU32 = AtomicU32::new(0);
+    needs::programs(&["kubectl"]);
     let number = std::process::id().wrapping_mul(101).wrapping_add(COUNT.fetch_add(1, Ordering::Relaxed));
     let dir = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("kubectl-{name}-{number}"));
     fs::create_dir_all(&dir).unwrap();

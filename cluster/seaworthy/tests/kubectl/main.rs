@@ -4,8 +4,7 @@
 //! sessions/NAME.txt ─▶ session: commands, expected lines ─▶ sh with kubectl ─▶ cluster: a process of `seaworthy up`
 //! ```
 //!
-//! Each session has a cluster of its own, which starts in a fraction of a second. Without kubectl, the tests are
-//! skipped; with the environment variable `CI` set, they fail.
+//! Each session has a cluster of its own, which starts in a fraction of a second.
 //!
 //! This program needs its own process: it starts children all the time. Until a child has called exec, it holds the
 //! file locks and listeners of its parent, which would fail the tests that restart a server inside the test process.
@@ -18,30 +17,16 @@ mod three;
 
 use cluster::Cluster;
 use std::io::{BufRead, BufReader};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use three::Three;
-
-/// Returns whether there is a kubectl to test with.
-///
-/// Panics if there is none and `CI` is set.
-fn is_there() -> bool {
-    let there =
-        Command::new("kubectl").args(["version", "--client"]).output().is_ok_and(|output| output.status.success());
-    assert!(there || std::env::var_os("CI").is_none(), "CI is set and there is no kubectl");
-    if !there {
-        eprintln!("SKIPPED: there is no kubectl on this machine");
-    }
-    there
-}
 
 /// Defines tests that play `sessions/NAME.txt`.
 macro_rules! sessions {
     ($($name:ident),*) => {$(
         #[test]
+        #[ignore = "needs kubectl"]
         fn $name() {
-            if is_there() {
-                session::play(stringify!($name), include_str!(concat!("sessions/", stringify!($name), ".txt")));
-            }
+            session::play(stringify!($name), include_str!(concat!("sessions/", stringify!($name), ".txt")));
         }
     )*};
 }
@@ -68,10 +53,8 @@ sessions!(
 );
 
 #[test]
+#[ignore = "needs kubectl"]
 fn everything_is_there_after_a_kill_and_goes_on() {
-    if !is_there() {
-        return;
-    }
     let mut cluster = Cluster::start("killed");
     cluster.check("kubectl create deployment web --image=nginx --replicas=3");
     cluster.check("kubectl rollout status deployment/web --timeout=60s");
@@ -93,10 +76,8 @@ fn everything_is_there_after_a_kill_and_goes_on() {
 }
 
 #[test]
+#[ignore = "needs kubectl"]
 fn a_kill_in_the_middle_of_a_rollout_only_delays_it() {
-    if !is_there() {
-        return;
-    }
     let mut cluster = Cluster::start("rollout-killed");
     cluster.check("kubectl create deployment web --image=nginx:1 --replicas=6");
     cluster.check("kubectl rollout status deployment/web --timeout=60s");
@@ -111,10 +92,8 @@ fn a_kill_in_the_middle_of_a_rollout_only_delays_it() {
 }
 
 #[test]
+#[ignore = "needs kubectl"]
 fn a_watch_shows_what_happens_as_it_happens() {
-    if !is_there() {
-        return;
-    }
     let cluster = Cluster::start("watch");
     // Leaves out the ConfigMap that a controller creates in every namespace.
     let watch = "kubectl get configmaps --field-selector=metadata.name!=kube-root-ca.crt -w --no-headers -o name";
@@ -129,10 +108,8 @@ fn a_watch_shows_what_happens_as_it_happens() {
 }
 
 #[test]
+#[ignore = "needs kubectl"]
 fn the_leader_of_three_is_killed_in_the_middle_of_a_rollout_and_it_completes() {
-    if !is_there() {
-        return;
-    }
     let mut three = Three::start("three");
     three.until(0, "kubectl create deployment web --image=nginx:1 --replicas=6");
     three.until(1, "kubectl rollout status deployment/web --timeout=30s");

@@ -11,7 +11,7 @@
 //! clusters on this machine, since no host is connected to it.
 
 use crate::host::Host;
-use crate::machine::{FULL_MACHINE, archives, copy_kubeconfig, until};
+use crate::machine::{FULL_MACHINE, archives, copy_kubeconfig, needs_containers, until};
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::PathBuf;
@@ -23,6 +23,9 @@ use std::time::Instant;
 /// First part of all hosts' addresses, and the address from which tests look at the cluster.
 const SEGMENT: &str = "192.168.77";
 const OUTSIDE: &str = "192.168.77.1";
+
+/// Programs that the tests use, besides those of nodes.
+const PROGRAMS: [&str; 8] = ["busybox", "ip", "nft", "nsenter", "unshare", "curl", "openssl", "python3"];
 
 /// Images that pods use: `busybox:1` and `nginx:1`.
 const IMAGES: [&str; 2] = ["busybox.tar", "nginx.tar"];
@@ -193,6 +196,7 @@ pub struct Cluster {
 impl Cluster {
     /// Returns a namespace named after the test. All nodes are ready when this returns.
     pub fn start(name: &str) -> Self {
+        needs_containers(&PROGRAMS);
         let cluster = Self { shared: &SHARED, namespace: name.replace('_', "-") };
         let home = cluster.home();
         fs::create_dir_all(&home).unwrap();

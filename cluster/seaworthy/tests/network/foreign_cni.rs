@@ -1,17 +1,15 @@
 //! A node whose pods get their network from a CNI plugin that is installed as add-ons install theirs.
 
 use crate::cluster::{Cluster, start_agent_with};
-use crate::machine::{can_run_containers, until};
+use crate::machine::until;
 
 /// The addresses are neither in the Node's range nor in the cluster's, as with the AWS VPC CNI.
 const NETWORK: &str = r#"{"cniVersion": "0.4.0", "name": "add-on", "plugins": [{"type": "add-on",
     "ipam": {"type": "host-local", "dataDir": "/run/ipam", "subnet": "10.77.0.0/24", "routes": [{"dst": "0.0.0.0/0"}]}}]}"#;
 
 #[test]
+#[ignore = "needs root, containerd and kubectl"]
 fn pods_of_another_cni_plugin_keep_their_addresses() {
-    if !can_run_containers(&crate::PROGRAMS) {
-        return;
-    }
     let cluster = Cluster::start("pods_of_another_cni_plugin_keep_their_addresses");
     let node = cluster.add_node("n15");
     node.stop("log", "KILL");

@@ -10,11 +10,9 @@
 //! adds one of its own.
 //!
 //! Needs root and Debian's packages containerd, runc, containernetworking-plugins, iproute2, nftables, busybox-static,
-//! curl, openssl, python3 and python3-grpcio. If one is missing, the tests are skipped; with the environment variable `CI` set, they fail.
-//! With `--nocapture`, they print how long each step takes.
+//! curl, openssl, python3 and python3-grpcio. With `--nocapture`, they print how long each step takes.
 //!
-//! This program needs its own process: its hosts run until the process ends. It also takes minutes, so plain
-//! `cargo test` leaves it out.
+//! This program needs its own process: its hosts run until the process ends.
 #![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
 
 mod cluster;
@@ -33,17 +31,13 @@ use site::Site;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-/// Programs that the tests use, besides those of nodes.
-const PROGRAMS: [&str; 8] = ["busybox", "ip", "nft", "nsenter", "unshare", "curl", "openssl", "python3"];
-
 /// Defines tests that play `sessions/NAME.txt`.
 macro_rules! sessions {
     ($($name:ident),*) => {$(
         #[test]
+        #[ignore = "needs root, containerd and kubectl"]
         fn $name() {
-            if machine::can_run_containers(&PROGRAMS) {
-                session::play(stringify!($name), include_str!(concat!("sessions/", stringify!($name), ".txt")));
-            }
+            session::play(stringify!($name), include_str!(concat!("sessions/", stringify!($name), ".txt")));
         }
     )*};
 }
@@ -65,10 +59,8 @@ sessions!(
 const CONNECTIONS: u32 = 2400;
 
 #[test]
+#[ignore = "needs root, containerd and kubectl"]
 fn a_service_balances_evenly() {
-    if !machine::can_run_containers(&PROGRAMS) {
-        return;
-    }
     let cluster = Cluster::start("a_service_balances_evenly");
     cluster.check("sed s/NAMESPACE/$NAMESPACE/ $MANIFESTS/nginx.yaml | kubectl apply -f - -f $MANIFESTS/client.yaml");
     cluster.check("kubectl patch service web -p '{\"spec\":{\"type\":\"NodePort\"}}'");
@@ -116,10 +108,8 @@ fn run_far_pod(cluster: &Cluster, node: &str) {
 }
 
 #[test]
+#[ignore = "needs root, containerd and kubectl"]
 fn a_partition_between_nodes_heals() {
-    if !machine::can_run_containers(&PROGRAMS) {
-        return;
-    }
     let cluster = Cluster::start("a_partition_between_nodes_heals");
     cluster.check("kubectl apply -f $MANIFESTS/web.yaml");
     let _far = cluster.add_node("n4");
@@ -143,10 +133,8 @@ fn a_partition_between_nodes_heals() {
 const NODE_IS_GONE_WITHIN: Duration = Duration::from_secs(50 + 10);
 
 #[test]
+#[ignore = "needs root, containerd and kubectl"]
 fn a_node_that_goes_takes_its_endpoints_along() {
-    if !machine::can_run_containers(&PROGRAMS) {
-        return;
-    }
     let cluster = Cluster::start("a_node_that_goes_takes_its_endpoints_along");
     cluster.check("kubectl apply -f $MANIFESTS/web.yaml");
     let far = cluster.add_node("n5");
@@ -169,10 +157,8 @@ fn a_node_that_goes_takes_its_endpoints_along() {
 }
 
 #[test]
+#[ignore = "needs root, containerd and kubectl"]
 fn a_rolling_update_drops_no_request() {
-    if !machine::can_run_containers(&PROGRAMS) {
-        return;
-    }
     let site = Site::start(Cluster::start("a_rolling_update_drops_no_request"), 3, "n1");
     site.cluster.check("kubectl set env deployment/web VERSION=2");
     site.cluster.check("kubectl rollout status deployment/web --timeout=90s");
@@ -181,10 +167,8 @@ fn a_rolling_update_drops_no_request() {
 }
 
 #[test]
+#[ignore = "needs root, containerd and kubectl"]
 fn a_drain_drops_no_request() {
-    if !machine::can_run_containers(&PROGRAMS) {
-        return;
-    }
     let site = Site::start(Cluster::start("a_drain_drops_no_request"), 3, "n1");
     let on_node = "kubectl get pods -l app=web -o name --field-selector=spec.nodeName=n2";
     assert_ne!(site.cluster.check(on_node), "", "no pod of the site runs on n2");
@@ -208,10 +192,8 @@ fn only_three_pods_are_left(cluster: &Cluster) {
 }
 
 #[test]
+#[ignore = "needs root, containerd and kubectl"]
 fn a_killed_agent_drops_no_request() {
-    if !machine::can_run_containers(&PROGRAMS) {
-        return;
-    }
     let cluster = Cluster::start("a_killed_agent_drops_no_request");
     let node = cluster.add_node("n7");
     let site = Site::start(cluster, 4, "n7");
@@ -228,10 +210,8 @@ fn a_killed_agent_drops_no_request() {
 }
 
 #[test]
+#[ignore = "needs root, containerd and kubectl"]
 fn nothing_stays_behind() {
-    if !machine::can_run_containers(&PROGRAMS) {
-        return;
-    }
     let cluster = Cluster::start("nothing_stays_behind");
     let node = cluster.add_node("n6");
     run_far_pod(&cluster, "n6");
@@ -257,10 +237,8 @@ fn nothing_stays_behind() {
 }
 
 #[test]
+#[ignore = "needs root, containerd and kubectl"]
 fn a_node_leaves_the_runtime_of_its_host_as_it_was() {
-    if !machine::can_run_containers(&PROGRAMS) {
-        return;
-    }
     let cluster = Cluster::start("a_node_leaves_the_runtime_of_its_host_as_it_was");
     // Once its agent has ended, this node's containerd stands for one that the host has anyway.
     let node = cluster.add_node("n8");

@@ -3,7 +3,7 @@
 
 use crate::cluster::{Cluster, start_agent};
 use crate::host::Host;
-use crate::machine::{can_run_containers, until};
+use crate::machine::until;
 use std::fs;
 
 const PLUGINS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/network/plugins");
@@ -42,10 +42,8 @@ impl Identities<'_> {
 }
 
 #[test]
+#[ignore = "needs root, containerd and kubectl"]
 fn each_identity_of_a_stateful_set_keeps_its_data() {
-    if !can_run_containers(&crate::PROGRAMS) {
-        return;
-    }
     let cluster = Cluster::start("each_identity_of_a_stateful_set_keeps_its_data");
     let (disks, outside) = (cluster.shared.dir.join("switch/disks"), &cluster.shared.outside);
     fs::create_dir(&disks).unwrap();
@@ -96,10 +94,8 @@ fn each_identity_of_a_stateful_set_keeps_its_data() {
 }
 
 #[test]
+#[ignore = "needs root, containerd and kubectl"]
 fn a_claim_gets_a_folder_of_an_nfs_export_until_it_is_deleted() {
-    if !can_run_containers(&crate::PROGRAMS) {
-        return;
-    }
     let cluster = Cluster::start("a_claim_gets_a_folder_of_an_nfs_export_until_it_is_deleted");
     let (export, node) = (cluster.shared.dir.join("switch/export"), &cluster.shared.nodes[0]);
     fs::create_dir(&export).unwrap();
@@ -122,10 +118,8 @@ fn a_claim_gets_a_folder_of_an_nfs_export_until_it_is_deleted() {
 }
 
 #[test]
+#[ignore = "needs root, containerd and kubectl"]
 fn a_device_stays_with_its_pod_through_a_restart_of_the_agent() {
-    if !can_run_containers(&crate::PROGRAMS) {
-        return;
-    }
     let cluster = Cluster::start("a_device_stays_with_its_pod_through_a_restart_of_the_agent");
     let node = cluster.add_node("n12");
     let counts = r"kubectl get node n12 -o jsonpath='{.status.capacity.example\.com/widget} {.status.allocatable.example\.com/widget}'";

@@ -85,11 +85,9 @@ fn names_stay_text() {
 }
 
 #[test]
+#[ignore = "nightly: needs chromium and chromedriver"]
 fn a_reader_opens_a_timeline_in_a_browser() {
-    let Some(browser) = Browser::start() else {
-        eprintln!("SKIPPED: there is no chromium with chromedriver in the PATH (Debian: chromium, chromium-driver)");
-        return;
-    };
+    let browser = Browser::start();
     let folder = Folder(std::env::temp_dir().join(format!("seaworthy-drill-page-{}", std::process::id())));
     std::fs::create_dir_all(&folder.0).unwrap();
     std::fs::write(folder.0.join("index.html"), render(|it| it.page())).unwrap();

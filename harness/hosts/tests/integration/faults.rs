@@ -10,8 +10,9 @@ fn echoes(host: &Host) -> u32 {
 }
 
 #[test]
+#[ignore = "needs root, python3, busybox and sshd"]
 fn cuts_are_directed_overlap_and_include_pods() {
-    let Some(lab) = Lab::open("cuts", Inventory::Local, &["a", "b", "c"]) else { return };
+    let lab = Lab::open("cuts", Inventory::Local, &["a", "b", "c"]);
     let [a, b, c] = lab.hosts.all() else { unreachable!() };
     let pod = "10.244.1.2";
     output(a, &format!("ip address add {pod}/32 dev lo"));
@@ -26,8 +27,9 @@ fn cuts_are_directed_overlap_and_include_pods() {
 }
 
 #[test]
+#[ignore = "needs root, python3, busybox and sshd"]
 fn loss_drops_some_packets() {
-    let Some(lab) = Lab::open("loss", Inventory::Local, &["a", "b"]) else { return };
+    let lab = Lab::open("loss", Inventory::Local, &["a", "b"]);
     let [a, b] = lab.hosts.all() else { unreachable!() };
     b.lease(&Fault::Loss { from: vec!["a".into()], permille: 500 }, LONG);
     assert_eq!(echoes(b), 0);
@@ -36,11 +38,12 @@ fn loss_drops_some_packets() {
 }
 
 #[test]
+#[ignore = "needs root, python3, busybox and sshd"]
 fn a_full_disk_refuses_writes_until_it_heals() {
-    let Some(lab) = Lab::open("disk", Inventory::Local, &["a"]) else { return };
+    let lab = Lab::open("disk", Inventory::Local, &["a"]);
     let host = &lab.hosts.all()[0];
     if let Some(why) = host.capabilities().lacks(Capability::FullDisk) {
-        return eprintln!("skipped: {why}");
+        panic!("this test cannot run: {why}");
     }
     let write = || host.write(&host.disk().join("file"), &[1; 8192]);
     let lease = host.lease(&Fault::FullDisk, LONG);
@@ -51,8 +54,9 @@ fn a_full_disk_refuses_writes_until_it_heals() {
 }
 
 #[test]
+#[ignore = "needs root, python3, busybox and sshd"]
 fn local_hosts_have_no_rights_over_the_kernel() {
-    let Some(lab) = Lab::open("rights", Inventory::Local, &["a"]) else { return };
+    let lab = Lab::open("rights", Inventory::Local, &["a"]);
     let host = &lab.hosts.all()[0];
     assert!([Capability::Clock, Capability::Reboot].iter().all(|it| host.capabilities().lacks(*it).is_some()));
     let rights = output(host, "setpriv -dd");

@@ -14,17 +14,15 @@ pub struct Lab {
 }
 
 impl Lab {
-    /// Opens hosts, or returns `None` outside CI if this machine cannot.
-    pub fn open(test: &str, kind: fn(Vec<String>) -> Inventory, names: &[&str]) -> Option<Self> {
+    /// Opens hosts, and panics with the reason if this machine cannot.
+    pub fn open(test: &str, kind: fn(Vec<String>) -> Inventory, names: &[&str]) -> Self {
         let programs = [("busybox", "busybox-static"), ("sshd", "openssh-server"), ("sudo", "sudo")];
         let programs = programs.map(|(name, package)| (name.to_owned(), package.to_owned())).to_vec();
         let inventory = kind(names.iter().map(|name| (*name).to_owned()).collect());
-        let checked = hosts::check(&inventory, &Needs { programs, ..Needs::default() }).inspect_err(|why| {
-            assert!(std::env::var_os("CI").is_none(), "{why}");
-            eprintln!("skipped: {why}");
-        });
+        let checked = hosts::check(&inventory, &Needs { programs, ..Needs::default() })
+            .unwrap_or_else(|why| panic!("this test cannot run: {why}"));
         let folder = std::env::temp_dir().join(format!("hosts-{test}-{}", std::process::id()));
-        Some(Self { hosts: checked.ok()?.open(&folder).expect("the hosts open"), folder })
+        Self { hosts: checked.open(&folder).expect("the hosts open"), folder }
     }
 }
 

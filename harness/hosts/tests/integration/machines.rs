@@ -17,7 +17,7 @@ fn hours_ahead(host: &Host) -> f64 {
 }
 
 #[test]
-#[ignore = "needs emulated machines: cargo run -p xtask -- hosts -- cargo test -p hosts -- --ignored"]
+#[ignore = "nightly: needs emulated machines: cargo run -p xtask -- hosts -- cargo test -p hosts -- --ignored machines::"]
 fn delays_clock_steps_and_reboots_strike_and_heal() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/guest/hosts");
     let inventory = Inventory::Remote(HostsFile::read(&folder.join("hosts.toml")).unwrap());

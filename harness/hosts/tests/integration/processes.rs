@@ -8,8 +8,9 @@ use std::os::unix::net::{UnixListener, UnixStream};
 use std::time::{Duration, Instant};
 
 #[test]
+#[ignore = "needs root, python3, busybox and sshd"]
 fn output_comes_before_the_end_and_is_kept() {
-    let Some(lab) = Lab::open("output", Inventory::Loopback, &["a"]) else { return };
+    let lab = Lab::open("output", Inventory::Loopback, &["a"]);
     let host = &lab.hosts.all()[0];
     host.start("p", &sh(r#"echo "$0"; printf $WORD >&2; exit 3"#).arg("$(id); 'x'").env("WORD", "last"));
     expect(host, &["started", "$(id); 'x'", "last", "ended Some(3) false"]);
@@ -20,8 +21,9 @@ fn output_comes_before_the_end_and_is_kept() {
 }
 
 #[test]
+#[ignore = "needs root, python3, busybox and sshd"]
 fn a_process_starts_again_when_its_last_lease_ends() {
-    let Some(lab) = Lab::open("again", Inventory::Loopback, &["a"]) else { return };
+    let lab = Lab::open("again", Inventory::Loopback, &["a"]);
     let host = &lab.hosts.all()[0];
     host.start("p", &sh("trap 'exit 5' TERM; echo up; while :; do sleep 0.05; done"));
     expect(host, &["started", "up"]);
@@ -38,8 +40,9 @@ fn a_process_starts_again_when_its_last_lease_ends() {
 }
 
 #[test]
+#[ignore = "needs root, python3, busybox and sshd"]
 fn a_pause_strikes_processes_that_start_later() {
-    let Some(lab) = Lab::open("later", Inventory::Local, &["a"]) else { return };
+    let lab = Lab::open("later", Inventory::Local, &["a"]);
     let host = &lab.hosts.all()[0];
     let argument = host.dir().join("config");
     let lease = host.lease(&Fault::Pause(Victim::WithArgument(argument.clone())), LONG);
@@ -51,8 +54,9 @@ fn a_pause_strikes_processes_that_start_later() {
 }
 
 #[test]
+#[ignore = "needs root, python3, busybox and sshd"]
 fn only_data_directories_are_wiped_and_held_files_survive() {
-    let Some(lab) = Lab::open("wipe", Inventory::Loopback, &["a", "b"]) else { return };
+    let lab = Lab::open("wipe", Inventory::Loopback, &["a", "b"]);
     let [a, b] = lab.hosts.all() else { unreachable!() };
     let file = a.disk().join("data/file");
     a.write(&file, b"text").unwrap();
@@ -64,8 +68,9 @@ fn only_data_directories_are_wiped_and_held_files_survive() {
 }
 
 #[test]
+#[ignore = "needs root, python3, busybox and sshd"]
 fn sockets_are_forwarded() {
-    let Some(lab) = Lab::open("socket", Inventory::Loopback, &["a"]) else { return };
+    let lab = Lab::open("socket", Inventory::Loopback, &["a"]);
     let socket = lab.folder.join("server");
     let connect = || UnixStream::connect(lab.hosts.all()[0].forward(&socket).unwrap()).unwrap();
     assert_eq!(std::io::read_to_string(connect()).unwrap(), "");

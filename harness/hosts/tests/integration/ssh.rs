@@ -20,8 +20,8 @@ install -m 644 "$0.pub" /run/keys
 exec /usr/sbin/sshd -De -f /dev/null -h "$0" -o AuthorizedKeysFile=/run/keys
 "#;
 
-fn machines(test: &str, names: &[&str]) -> Option<Lab> {
-    let lab = Lab::open(test, Inventory::Local, names)?;
+fn machines(test: &str, names: &[&str]) -> Lab {
+    let lab = Lab::open(test, Inventory::Local, names);
     let key = lab.folder.join("key");
     let keygen = Command::new("ssh-keygen").args(["-q", "-t", "ed25519", "-N", "", "-f"]).arg(&key);
     lab.hosts.all()[0].run(&keygen).expect("a key");
@@ -32,7 +32,7 @@ fn machines(test: &str, names: &[&str]) -> Option<Lab> {
     fs::write(lab.folder.join("config"), format!("{options}\nUserKnownHostsFile {known:?}\n")).expect("a folder");
     lab.hosts.all().iter().for_each(|host| host.start(host.name(), &sh(SSHD).arg(&key)));
     until(|| lab.hosts.all().iter().all(|host| TcpStream::connect((host.address(), 22)).is_ok()));
-    Some(lab)
+    lab
 }
 
 fn file(lab: &Lab, more: &str) -> HostsFile {
@@ -75,8 +75,9 @@ fn has_directory(machine: &Host) -> bool {
 }
 
 #[test]
+#[ignore = "needs root, python3, busybox and sshd"]
 fn a_run_installs_programs_spares_ssh_and_excludes_others() {
-    let Some(lab) = machines("run", &["a", "b"]) else { return };
+    let lab = machines("run", &["a", "b"]);
     let hosts = open(&lab).unwrap();
     let [a, b] = hosts.all() else { unreachable!() };
     assert_eq!(a.capabilities().lacks(Capability::Reboot), Some("the host shares the kernel of the testbed"));
@@ -94,8 +95,9 @@ fn a_run_installs_programs_spares_ssh_and_excludes_others() {
 }
 
 #[test]
+#[ignore = "needs root, python3, busybox and sshd"]
 fn leases_end_without_the_testbed() {
-    let Some(lab) = machines("lease", &["a", "b"]) else { return };
+    let lab = machines("lease", &["a", "b"]);
     let (machine, hosts) = (&lab.hosts.all()[0], open(&lab).unwrap());
     let [a, b] = hosts.all() else { unreachable!() };
     let sshd = &ancestors(a)[3];
@@ -107,8 +109,9 @@ fn leases_end_without_the_testbed() {
 }
 
 #[test]
+#[ignore = "needs root, python3, busybox and sshd"]
 fn a_host_cleans_up_however_the_run_ends() {
-    let Some(lab) = machines("end", &["a", "b"]) else { return };
+    let lab = machines("end", &["a", "b"]);
     let machine = &lab.hosts.all()[0];
     // The connection dies, or the agent.
     for victim in [3, 0] {
@@ -124,8 +127,9 @@ fn a_host_cleans_up_however_the_run_ends() {
 }
 
 #[test]
+#[ignore = "needs root, python3, busybox and sshd"]
 fn leftovers_are_reported_and_removed() {
-    let Some(lab) = machines("left", &["a", "b"]) else { return };
+    let lab = machines("left", &["a", "b"]);
     let (machine, hosts) = (&lab.hosts.all()[0], open(&lab).unwrap());
     let [a, b] = hosts.all() else { unreachable!() };
     storm(a, b, LONG);
@@ -140,8 +144,9 @@ fn leftovers_are_reported_and_removed() {
 }
 
 #[test]
+#[ignore = "needs root, python3, busybox and sshd"]
 fn the_check_reports_all_problems_and_changes_nothing() {
-    let Some(lab) = machines("check", &["a", "b"]) else { return };
+    let lab = machines("check", &["a", "b"]);
     let [a, b] = lab.hosts.all() else { unreachable!() };
     let precious = Path::new(DIRECTORY).join("precious");
     a.write(&precious, b"").unwrap();

@@ -40,7 +40,11 @@ fn findings_of_directories_and_pipes_repeat() {
     let folder = folder("drill-repeat");
     check_repeats(&folder, r#"seatrial drill -f "Ann's shop" -n shop --nodes 2 --out "Ann's shop/report""#);
     check_repeats(&folder, "cat */base/all.yaml | seatrial drill -f - --nodes 2");
-    assert_eq!(shell(&folder, "grep -r hunter2 target").code, Some(1));
+    let written = shell(
+        &folder,
+        r#"show() { for it in "$1"/*; do [ -d "$it" ] && show "$it" || cat "$it"; done; }; show target"#,
+    );
+    assert!(!written.out.is_empty() && !written.out.contains("hunter2"), "{written:?}");
 }
 
 #[test]
@@ -60,9 +64,11 @@ fn findings_of_a_cluster_repeat_without_it() {
 #[test]
 fn exit_codes_tell_passes_from_failures_and_bad_input() {
     let folder = folder("drill-codes");
+    let chart = fs::read_to_string(folder.0.join("Ann's shop/base/all.yaml")).unwrap();
+    fs::write(folder.0.join("large"), chart.replace("cpu: 0.5", "cpu: 64")).unwrap();
     for (script, code, text) in [
         ("seatrial drill -f A* --only control-plane-loss --seed 1", 0, "All expectations hold"),
-        ("sed 's/cpu: 0.5/cpu: 64/' */base/* | seatrial drill -f - --no-remedies", 11, "Insufficient cpu"),
+        ("cat large | seatrial drill -f - --no-remedies", 11, "Insufficient cpu"),
         ("seatrial drill -n shop", 2, "--filename"),
         ("seatrial drill -f absent", 2, "cannot read absent"),
         ("seatrial drill -f - </dev/null", 2, "nothing to drill"),

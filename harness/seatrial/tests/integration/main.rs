@@ -7,4 +7,5 @@ mod commands;
 mod docs;
 mod drill;
 mod real;
+mod seeds;
 mod shards;

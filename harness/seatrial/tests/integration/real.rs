@@ -18,6 +18,7 @@ const STORM: [&str; 7] = ["real", "--minutes", "1", "--faults", "node-pause,node
 const PATIENCE: Duration = Duration::from_secs(120);
 
 #[test]
+#[ignore = "needs python3"]
 fn a_dry_run_lists_faults_and_creates_nothing() {
     let folder = Folder::new("real-dry-run");
     let ended = folder.run(&["real", "--minutes", "3", "--faults", "pause,clock-steps,power-loss", "--dry-run"]);
@@ -29,6 +30,7 @@ fn a_dry_run_lists_faults_and_creates_nothing() {
 }
 
 #[test]
+#[ignore = "needs python3"]
 fn bad_input_is_refused_before_anything_starts() {
     let folder = Folder::new("real-refused");
     for (flags, message) in [
@@ -46,13 +48,11 @@ fn bad_input_is_refused_before_anything_starts() {
 }
 
 #[test]
+#[ignore = "needs python3, and the program seaworthy"]
 fn a_testbed_that_is_killed_in_a_storm_leaves_nothing_running() {
+    needs::programs(&["python3"]);
     let program = Path::new(SEATRIAL).with_file_name("seaworthy");
-    if !program.exists() {
-        assert!(std::env::var_os("CI").is_none(), "{} is missing", program.display());
-        eprintln!("SKIPPED: run `cargo build --bin seaworthy` first");
-        return;
-    }
+    assert!(program.exists(), "this test needs {}: cargo build --bin seaworthy", program.display());
     let folder = Folder::new("real-killed");
     let mut first = start(&folder, &program);
     let is_paused = |pid: &u32| status(*pid).is_some_and(|(state, _)| state == "T");

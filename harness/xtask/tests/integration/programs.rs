@@ -1,7 +1,7 @@
 //! Checks that each crate has one integration test program. Every further one compiles the generic code that it uses
 //! again, is linked again, and runs only after the previous one has finished.
 
-use crate::layering::manifests;
+use crate::layering::{manifests, sources};
 use crate::root;
 use std::fs;
 
@@ -37,6 +37,39 @@ fn a_separate_program_gives_its_reason() {
         let comment: String = text.lines().map_while(|line| line.strip_prefix("//!")).collect();
         assert!(comment.contains("own process"), "{main}: say in the first comment why it needs its own process");
     }
+}
+
+/// Returns whether the documentation in a file has a block of Rust code that rustdoc would test.
+fn has_documentation_test(text: &str) -> bool {
+    let comments = text.lines().map(str::trim_start).filter_map(|it| it.strip_prefix("///").or(it.strip_prefix("//!")));
+    let mut languages = comments.filter_map(|line| line.trim().strip_prefix("```")).step_by(2);
+    languages.any(|language| ["", "rust", "no_run", "should_panic", "compile_fail"].contains(&language))
+}
+
+/// Manifests disable the targets without tests, because each would start a compiler.
+#[test]
+fn no_test_is_in_a_disabled_target() {
+    let (files, mut wrong) = (sources::read_workspace(&root()), Vec::new());
+    for folder in manifests::read_workspace(&root()).iter().map(|it| &it.folder) {
+        let manifest: toml::Table =
+            fs::read_to_string(root().join(folder).join("Cargo.toml")).unwrap().parse().unwrap();
+        let disables = |target: &toml::Value, key| target.get(key).and_then(toml::Value::as_bool) == Some(false);
+        let library_disables = |key| manifest.get("lib").is_some_and(|it| disables(it, key));
+        let programs = manifest.get("bin").and_then(toml::Value::as_array).into_iter().flatten();
+        let names = programs.filter(|it| disables(it, "test")).filter_map(|it| it["name"].as_str());
+        let mains: Vec<_> = names.flat_map(|name| [format!("bin/{name}.rs"), "main.rs".to_owned()]).collect();
+        for (file, text) in &files {
+            let Some(path) = file.strip_prefix(&format!("{folder}/src/")) else { continue };
+            if text.contains("#[test]") && (library_disables("test") || mains.iter().any(|main| main == path)) {
+                wrong.push(format!("{file} has tests: remove `test = false` from its manifest"));
+            }
+            if library_disables("doctest") && has_documentation_test(text) {
+                wrong.push(format!("{file} has an example: remove `doctest = false` from its manifest"));
+            }
+        }
+    }
+    assert!(has_documentation_test("/// ```\n/// f();\n/// ```") && !has_documentation_test("/// ```text\n/// ```"));
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
 #[test]

@@ -201,7 +201,9 @@ fn only_the_strict_mode_refuses_requests_while_the_log_cannot_be_written() {
 }
 
 #[test]
+#[ignore = "needs gzip"]
 fn full_files_are_rotated_compressed_and_removed() {
+    needs::programs(&["gzip"]);
     block_on(async {
         let audited = Audited::start("rotation", EVERYTHING, AuditMode::Blocking).await;
         for name in ["a", "b", "c", "d", "e"] {

@@ -107,17 +107,11 @@ fn volumes_are_set_up_changed_and_removed() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn secrets_reach_no_disk() {
+    needs::root();
     block_on(in_folder(async |top| {
         let mounts = Linux::real().mounts;
-        let probe = format!("{top}/probe");
-        fs::create_dir(&probe, 0o700).await.unwrap();
-        if let Err(error) = mounts.mount_tmpfs(&probe, Tmpfs { size_bytes: None, mode: 0o700, gid: 0 }).await {
-            println!("skipped: this process cannot mount ({error})");
-            return;
-        }
-        mounts.unmount(&probe, false).await.unwrap();
-        fs::remove_dir(&probe).await.unwrap();
         script(&*mounts, top).await;
 
         let folder = format!("{top}/secret");

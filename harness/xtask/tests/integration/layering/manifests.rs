@@ -188,11 +188,12 @@ pub const LAYERS: &[Layer] = &[
     Layer { folder: "harness/operator", may_use: &["rt", "simulator", "store", "api", "seaworthy", "record"] },
     Layer { folder: "workloads/replicated", may_use: &["api", "operator"] },
     Layer { folder: "harness/features", may_use: &[] },
+    Layer { folder: "harness/needs", may_use: &[] },
     Layer { folder: "harness/xtask", may_use: &[] },
 ];
 
 /// Crates outside cluster/ that the tests of the product may use.
-const TEST_SUPPORT: &[&str] = &["features", "mockapi", "simcloud", "simetcd", "simulator"];
+const TEST_SUPPORT: &[&str] = &["features", "mockapi", "needs", "simcloud", "simetcd", "simulator"];
 
 /// External crates that only `rt` may depend on. They bring their own sockets, clocks, threads or randomness, or an
 /// order that differs between runs.
