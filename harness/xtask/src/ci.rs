@@ -1,25 +1,27 @@
 //! Runs all checks of the project: `cargo ci`.
 //!
 //! ```text
-//!                      ┌─ build the tests ──────────┐   ┌─ tests ─ real network ─────────┐
-//! format ─ programs ───┤                            ├───┤                                ├─▶ table
-//!                      └─ trials of real processes ─┘   └─ simulated trials, determinism ┘
+//! ┌─ format ─ clippy ─ programs ─┐                 ┌─ ignored tests ─────────────────┐
+//! ┤                              ├─ cargo test ─▶ ─┼─ trials of real processes ──────┼─▶ table
+//! └─ python ─────────────────────┘                 └─ simulated trials, determinism ─┘
 //! ```
 //!
-//! Each stage has up to two lanes, which run in parallel: one that mostly waits, and one that keeps the processors busy.
+//! The lanes of a stage run in parallel. In the last one, two mostly wait, and the third takes the processors that they
+//! leave idle.
 //!
 //! Most of the time goes into compiling, so lints, tests and trials share one build. They can only if all need the same
 //! features of each dependency (`tests_compile_nothing_again_that_programs_have_compiled`).
 //!
-//! The checks with real containers and real partitions need root and some programs. Without these they are skipped,
-//! or fail if the environment variable `CI` is set.
+//! The ignored tests and the trials with real containers and partitions need root and some programs. Without these the
+//! table lists them as skipped, or they fail if the environment variable `CI` is set.
 
 use crate::machine::{self, Program};
-use crate::{FLAGS, cargo, guest, idle_cargo, in_workspace, root};
+use crate::{FLAGS, cargo, guest, in_workspace, root};
 use anyhow::bail;
 use std::fs::File;
+use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -39,20 +41,36 @@ const NETWORK: [Program; 2] = [("ip", "iproute2"), ("nft", "nftables")];
 const CONTAINERS: [Program; 4] =
     [("containerd", "containerd"), ("runc", "runc"), ("iptables", "iptables"), ("busybox", "busybox-static")];
 
+/// Programs that the ignored tests need. `.ci/run` has the whole list; these stand for its groups.
+const IGNORED_TESTS: [Program; 8] = [
+    ("containerd", "containerd"),
+    ("docker-registry", "docker-registry"),
+    ("faketime", "faketime"),
+    ("kubectl", "kubernetes-client"),
+    ("nft", "nftables"),
+    ("python3", "python3"),
+    ("sshd", "openssh-server"),
+    ("systemd-analyze", "systemd"),
+];
+
 /// Settings of a build that is used once. Clippy compiles the crates of the workspace, so that none is analysed a second time
-/// for its lints. Incremental compilation pays only from the second build on.
+/// for its lints. No lint stops that build: the step `clippy` fails afterwards. Incremental compilation pays only from the
+/// second build on.
 const ONCE: [(&str, &str); 3] =
-    [("RUSTC_WORKSPACE_WRAPPER", "clippy-driver"), ("CLIPPY_ARGS", "--deny=warnings"), ("CARGO_INCREMENTAL", "0")];
+    [("RUSTC_WORKSPACE_WRAPPER", "clippy-driver"), ("CLIPPY_ARGS", "--cap-lints=warn"), ("CARGO_INCREMENTAL", "0")];
+
+/// The name of the step that is plain `cargo test`.
+const CARGO_TEST: &str = "tests";
 
 /// The name of the step that builds what [`Runner::Seatrial`] runs.
 const PROGRAMS: &str = "build, programs";
 
-/// Two lanes of steps that run in parallel.
+/// Lanes of steps that run in parallel.
 struct Stage {
     /// Steps whose output is shown while they run.
     shown: Vec<Step>,
-    /// Steps whose output is shown at the end.
-    logged: Vec<Step>,
+    /// Lanes of steps whose output is shown at the end.
+    logged: Vec<Vec<Step>>,
 }
 
 /// A step of the check.
@@ -71,10 +89,12 @@ struct Step {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Runner {
     Cargo,
-    /// Cargo, with only the processors that are idle otherwise.
-    IdleCargo,
-    /// The testbed itself: `cargo trial` would wait for the lock of a build in the other lane.
+    /// Cargo, which fails if it has printed warnings of the compiler, also those that it kept from an earlier build.
+    CargoWithoutWarnings,
+    /// The testbed itself: `cargo trial` would wait for the lock of a build in another lane.
     Seatrial,
+    /// The same at a low priority, so that real processes keep their deadlines.
+    IdleSeatrial,
     /// A script of the workspace.
     Bash,
 }
@@ -93,8 +113,8 @@ impl Step {
 
     fn command_line(&self) -> String {
         let program = match self.runner {
-            Runner::Cargo | Runner::IdleCargo => "cargo",
-            Runner::Seatrial => "cargo trial",
+            Runner::Cargo | Runner::CargoWithoutWarnings => "cargo",
+            Runner::Seatrial | Runner::IdleSeatrial => "cargo trial",
             Runner::Bash => "bash",
         };
         format!("{program} {}", self.arguments.join(" "))
@@ -102,12 +122,13 @@ impl Step {
 }
 
 /// Runs the steps whose names contain one of `only`, or all if it is empty. Returns whether none failed.
-/// With `once`, the build has the settings of [`ONCE`].
+/// With `once`, the build has the settings of [`ONCE`]. `tested` is the exit code of a `cargo test` that the caller has
+/// run in place of that step.
 ///
 /// # Errors
 /// Fails if no step matches, or if the toolchain lacks a component that cannot be added.
-pub fn check(only: &[String], list: bool, once: bool) -> anyhow::Result<bool> {
-    let stages = selected(only, once);
+pub fn check(only: &[String], list: bool, once: bool, tested: Option<u8>) -> anyhow::Result<bool> {
+    let mut stages = selected(only, once);
     if steps(&stages).next().is_none() {
         bail!("no step matches {}; `cargo ci --list` lists them", only.join(" or "));
     }
@@ -123,6 +144,10 @@ pub fn check(only: &[String], list: bool, once: bool) -> anyhow::Result<bool> {
     ensure_component(&root, "clippy", "clippy")?;
     let begun = Instant::now();
     let mut results = Vec::new();
+    if let Some(code) = tested {
+        stages.iter_mut().for_each(|stage| stage.shown.retain(|step| step.name != CARGO_TEST));
+        results.push((CARGO_TEST, StepResult { outcome: Outcome::of(code == 0), took: None, output: None }));
+    }
     for stage in &stages {
         results.extend(run_stage(&root, stage));
         if results.iter().any(|(name, it)| *name == PROGRAMS && it.outcome == Outcome::Failed) {
@@ -145,61 +170,68 @@ fn selected(only: &[String], once: bool) -> Vec<Stage> {
     let is_named = |step: &Step| only.iter().any(|name| step.name.contains(name.as_str()));
     let is_selected = |step: &Step| if only.is_empty() { !step.on_request } else { is_named(step) };
     let mut stages = stages(once);
-    let needs_programs = steps(&stages).any(|step| is_selected(step) && step.runner == Runner::Seatrial);
-    for lane in stages.iter_mut().flat_map(|stage| [&mut stage.shown, &mut stage.logged]) {
+    let is_trial = |step: &Step| matches!(step.runner, Runner::Seatrial | Runner::IdleSeatrial);
+    let needs_programs = steps(&stages).any(|step| is_selected(step) && is_trial(step));
+    for lane in stages.iter_mut().flat_map(|stage| stage.logged.iter_mut().chain([&mut stage.shown])) {
         lane.retain(|step| is_selected(step) || (needs_programs && step.name == PROGRAMS));
     }
     stages
 }
 
 fn steps(stages: &[Stage]) -> impl Iterator<Item = &Step> {
-    stages.iter().flat_map(|stage| stage.shown.iter().chain(&stage.logged))
+    stages.iter().flat_map(|stage| stage.shown.iter().chain(stage.logged.iter().flatten()))
 }
 
 fn stages(once: bool) -> Vec<Stage> {
     let environment: &[_] = if once { &ONCE } else { &[] };
     let cargo = |name, arguments| Step { environment, ..Step::new(Runner::Cargo, name, arguments) };
-    let trial = |name, arguments: &str| Step::new(Runner::Seatrial, name, arguments);
+    let trial = |name, arguments: &str| Step::new(Runner::IdleSeatrial, name, arguments);
     let real = |name, needs, arguments: String| {
-        let mut step = Step { needs, ..trial(name, &format!("real {arguments} --program")) };
+        let mut step = Step { needs, ..Step::new(Runner::Seatrial, name, &format!("real {arguments} --program")) };
         step.arguments.push(program("seaworthy").display().to_string());
         step
     };
     let machine = cargo("real machine", "run --quiet --bin xtask -- guest --quickly");
+    let clippy = if once {
+        Step { runner: Runner::CargoWithoutWarnings, ..cargo("clippy", "build --all-targets --color never") }
+    } else {
+        cargo("clippy", "clippy --all-targets -- -D warnings")
+    };
+    let ignored = Step::new(Runner::Bash, "ignored tests", ".ci/ignored-tests");
+    // The ignored tests include it.
+    let network = cargo("real network", "test --test network -- --ignored");
     vec![
         Stage {
-            shown: vec![
-                cargo("format", "fmt --all --check"),
-                Step { on_request: once, ..cargo("clippy", "clippy --all-targets -- -D warnings") },
-                cargo(PROGRAMS, "build --bins"),
-            ],
-            logged: vec![Step::new(Runner::Bash, "python", "harness/xtask/lint-python.sh")],
+            shown: vec![cargo("format", "fmt --all --check"), clippy, cargo(PROGRAMS, "build --bins")],
+            logged: vec![vec![Step::new(Runner::Bash, "python", "harness/xtask/lint-python.sh")]],
         },
-        Stage {
-            shown: vec![Step { runner: Runner::IdleCargo, ..cargo("build, tests", "build --all-targets") }],
-            logged: vec![
-                real("real containers", &CONTAINERS, format!("--minutes {REAL_MINUTES} --runtime containerd")),
-                real("real processes", &[], format!("--kills {REAL_KILLS}")),
-                real("real partitions", &NETWORK, format!("--minutes {REAL_PARTITIONS}")),
-            ],
-        },
+        Stage { shown: vec![cargo(CARGO_TEST, "test --no-fail-fast")], logged: vec![] },
         Stage {
             shown: vec![
-                // Without documentation tests, which start a compiler for each crate. The nightly workflow runs them.
-                cargo("tests", "test --tests --no-fail-fast"),
-                Step { needs: &CONTAINERS, ..cargo("real network", "test --test network") },
+                Step { needs: &IGNORED_TESTS, environment, ..ignored },
+                Step { needs: &CONTAINERS, on_request: true, ..network },
                 Step { needs: &guest::PROGRAMS, on_request: true, ..machine },
             ],
             logged: vec![
-                trial("trials of the store", "run --scenario store --seeds 30"),
-                trial("trials, orchestrator", "run --scenario squall --seeds 13"),
-                trial("trials, cloud", "run --scenario cloud --seeds 4"),
-                trial("conformance, simulated", "run --scenario conformance --seeds 1"),
-                trial("scripts, recorded", "scripts --oracle kubernetes"),
-                trial("scripts, generated", "scripts --oracle rest,disturbance --count 4 --disturbances 3 --no-shrink"),
-                trial("determinism, scripts", "determinism --same-build --scenario scripts --seeds 2"),
-                trial("determinism", "determinism --same-build --scenario store --seeds 2"),
-                trial("determinism, orch.", "determinism --same-build --scenario squall --seeds 1"),
+                vec![
+                    real("real containers", &CONTAINERS, format!("--minutes {REAL_MINUTES} --runtime containerd")),
+                    real("real processes", &[], format!("--kills {REAL_KILLS}")),
+                    real("real partitions", &NETWORK, format!("--minutes {REAL_PARTITIONS}")),
+                ],
+                vec![
+                    trial("trials of the store", "run --scenario store --seeds 30"),
+                    trial("trials, orchestrator", "run --scenario squall --seeds 13"),
+                    trial("trials, cloud", "run --scenario cloud --seeds 4"),
+                    trial("conformance, simulated", "run --scenario conformance --seeds 1"),
+                    trial("scripts, recorded", "scripts --oracle kubernetes"),
+                    trial(
+                        "scripts, generated",
+                        "scripts --oracle rest,disturbance --count 4 --disturbances 3 --no-shrink",
+                    ),
+                    trial("determinism, scripts", "determinism --same-build --scenario scripts --seeds 2"),
+                    trial("determinism", "determinism --same-build --scenario store --seeds 2"),
+                    trial("determinism, orch.", "determinism --same-build --scenario squall --seeds 1"),
+                ],
             ],
         },
     ]
@@ -236,7 +268,8 @@ fn ensure_component(root: &Path, component: &str, subcommand: &str) -> anyhow::R
 /// The result of a step.
 struct StepResult {
     outcome: Outcome,
-    took: Duration,
+    /// `None` if the caller has run the step.
+    took: Option<Duration>,
     /// The output of a step that was not shown.
     output: Option<String>,
 }
@@ -249,6 +282,10 @@ enum Outcome {
 }
 
 impl Outcome {
+    const fn of(has_passed: bool) -> Self {
+        if has_passed { Self::Passed } else { Self::Failed }
+    }
+
     const fn name(self) -> &'static str {
         match self {
             Self::Passed => "passed",
@@ -260,20 +297,20 @@ impl Outcome {
 
 fn run_stage(root: &Path, Stage { shown, logged }: &Stage) -> Vec<(&'static str, StepResult)> {
     let log = |step: &Step| root.join("target").join(format!("ci-{}.log", step.name.replace([' ', ','], "-")));
-    let run_shown =
-        |steps: &[Step]| -> Vec<_> { steps.iter().map(|step| (step.name, run(root, step, None))).collect() };
-    if shown.is_empty() {
-        return run_shown(logged);
-    }
-    for step in logged {
+    let mut lanes = [shown].into_iter().chain(logged).filter(|lane| !lane.is_empty());
+    // If nothing else is shown, the first lane is.
+    let (shown, logged): (_, Vec<_>) = (lanes.next(), lanes.collect());
+    for step in logged.iter().copied().flatten() {
         println!("{} runs beside the steps shown here; its output goes to {}", step.name, log(step).display());
     }
     let run_logged =
-        || -> Vec<_> { logged.iter().map(|step| (step.name, run(root, step, Some(&log(step))))).collect() };
+        |lane: &[Step]| -> Vec<_> { lane.iter().map(|step| (step.name, run(root, step, Some(&log(step))))).collect() };
     thread::scope(|scope| {
-        let beside = scope.spawn(run_logged);
-        let mut results = run_shown(shown);
-        results.extend(beside.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
+        let beside: Vec<_> = logged.into_iter().map(|lane| scope.spawn(|| run_logged(lane))).collect();
+        let mut results: Vec<_> = shown.into_iter().flatten().map(|step| (step.name, run(root, step, None))).collect();
+        for lane in beside {
+            results.extend(lane.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
+        }
         results
     })
 }
@@ -287,7 +324,7 @@ fn run(root: &Path, step: &Step, log: Option<&Path>) -> StepResult {
     });
     let took = begun.elapsed();
     println!("== {}: {} after {}", step.name, outcome.name(), minutes(took));
-    StepResult { outcome, took, output: log.and_then(|log| std::fs::read_to_string(log).ok()) }
+    StepResult { outcome, took: Some(took), output: log.and_then(|log| std::fs::read_to_string(log).ok()) }
 }
 
 fn outcome(root: &Path, step: &Step, log: Option<&Path>) -> std::io::Result<Outcome> {
@@ -299,9 +336,13 @@ fn outcome(root: &Path, step: &Step, log: Option<&Path>) -> std::io::Result<Outc
         return Ok(Outcome::Skipped);
     }
     let mut command = match step.runner {
-        Runner::Cargo => cargo(root),
-        Runner::IdleCargo => idle_cargo(root),
+        Runner::Cargo | Runner::CargoWithoutWarnings => cargo(root),
         Runner::Seatrial => in_workspace(Command::new(program("seatrial")), root),
+        Runner::IdleSeatrial => {
+            let mut nice = Command::new("nice");
+            nice.args(["-n", "10"]).arg(program("seatrial"));
+            in_workspace(nice, root)
+        }
         Runner::Bash => in_workspace(Command::new("bash"), root),
     };
     command.envs(step.environment.iter().copied());
@@ -310,14 +351,27 @@ fn outcome(root: &Path, step: &Step, log: Option<&Path>) -> std::io::Result<Outc
         let log = File::create(log)?;
         command.stdout(log.try_clone()?).stderr(log);
     }
-    let status = command.args(&step.arguments).status()?;
-    Ok(if status.success() { Outcome::Passed } else { Outcome::Failed })
+    command.args(&step.arguments);
+    if step.runner != Runner::CargoWithoutWarnings {
+        return Ok(Outcome::of(command.status()?.success()));
+    }
+    let mut child = command.stderr(Stdio::piped()).spawn()?;
+    let lines = child.stderr.take().into_iter().flat_map(|pipe| BufReader::new(pipe).lines().map_while(Result::ok));
+    let crates_with_warnings = lines.inspect(|line| eprintln!("{line}")).filter(|line| counts_warnings(line)).count();
+    Ok(Outcome::of(child.wait()?.success() && crates_with_warnings == 0))
+}
+
+/// Returns whether a line is cargo's count of a crate's warnings. Cargo also warns of other things, such as a slow network.
+fn counts_warnings(line: &str) -> bool {
+    line.starts_with("warning: `") && line.contains(") generated ")
 }
 
 fn table(results: &[(&str, StepResult)], took: Duration) -> String {
     let mut lines: Vec<String> = results
         .iter()
-        .map(|(name, result)| format!("{name:<24}{:>12}  {}", minutes(result.took), result.outcome.name()))
+        .map(|(name, result)| {
+            format!("{name:<24}{:>12}  {}", result.took.map_or("before".into(), minutes), result.outcome.name())
+        })
         .collect();
     lines.push(format!("{:<24}{:>12}", "all", minutes(took)));
     let count = |outcome| results.iter().filter(|(_, result)| result.outcome == outcome).count();
@@ -341,7 +395,7 @@ mod tests {
     #[test]
     fn table_ends_in_the_plain_count() {
         let took = Duration::from_secs(90);
-        let step = |outcome| StepResult { outcome, took, output: None };
+        let step = |outcome| StepResult { outcome, took: Some(took), output: None };
         let mut results = vec![("a", step(Outcome::Passed)), ("b", step(Outcome::Failed))];
         let text = table(&results, took * 2);
         assert_eq!(text.lines().last(), Some("1 passed, 1 failed"));
@@ -351,10 +405,10 @@ mod tests {
     }
 
     #[test]
-    fn both_lanes_run_and_each_step_has_its_result() {
+    fn all_lanes_run_and_each_step_has_its_result() {
         let step = |name, argument| Step::new(Runner::Cargo, name, argument);
-        let logged = vec![step("test, b", "--version"), step("test c", "--wrong")];
-        let mut stage = Stage { shown: vec![Step::new(Runner::IdleCargo, "a", "--version")], logged };
+        let logged = vec![vec![step("test, b", "--version")], vec![], vec![step("test c", "--wrong")]];
+        let mut stage = Stage { shown: vec![step("a", "--version")], logged };
         let root = root().expect("a workspace");
         let outcomes = |stage: &Stage| -> Vec<_> {
             run_stage(&root, stage).iter().map(|(name, it)| format!("{name}: {}", it.outcome.name())).collect()
@@ -365,7 +419,32 @@ mod tests {
         }
         stage.shown.clear();
         assert_eq!(outcomes(&stage), ["test, b: passed", "test c: FAILED"]);
-        assert!(!root.join("target/ci-test-c.log").exists(), "the only lane is shown");
+        assert!(!root.join("target/ci-test--b.log").exists(), "the first lane is shown");
+        std::fs::remove_file(root.join("target/ci-test-c.log")).expect("it has a log");
+    }
+
+    #[test]
+    fn a_warning_fails_its_step_but_not_the_build() {
+        let folder = std::env::temp_dir().join(format!("xtask-warning-{}", std::process::id()));
+        std::fs::create_dir_all(&folder).unwrap();
+        let manifest = "[package]\nname = 'a'\nedition = '2024'\n[lib]\npath = 'lib.rs'\n[workspace]";
+        std::fs::write(folder.join("Cargo.toml"), manifest).unwrap();
+        let build = |runner, target| {
+            let step = Step::new(runner, "build", &format!("build --offline --color never --target-dir {target}"));
+            outcome(&folder, &step, Some(&folder.join("log"))).unwrap()
+        };
+        std::fs::write(folder.join("lib.rs"), "").unwrap();
+        assert_eq!(build(Runner::CargoWithoutWarnings, "clean"), Outcome::Passed);
+        std::fs::write(folder.join("lib.rs"), "fn unused() {}").unwrap();
+        assert_eq!(build(Runner::Cargo, "warned"), Outcome::Passed);
+        assert_eq!(build(Runner::CargoWithoutWarnings, "warned"), Outcome::Failed);
+        std::fs::remove_dir_all(folder).unwrap();
+    }
+
+    #[test]
+    fn the_script_of_ci_builds_its_tests_with_the_same_settings() {
+        let settings = ONCE.map(|(name, value)| format!("{name}={value}")).join(" ");
+        assert!(include_str!("../../../.ci/run").contains(&format!("\nexport {settings}\n")), "{settings}");
     }
 
     fn names(only: &[&str], once: bool) -> Vec<&'static str> {
@@ -374,13 +453,13 @@ mod tests {
     }
 
     #[test]
-    fn only_the_emulated_machine_and_repeated_lints_are_left_out() {
+    fn only_the_emulated_machine_and_repeated_tests_are_left_out() {
         assert_eq!(names(&["format", "clippy", "machine"], true), ["format", "clippy", "real machine"]);
-        let left_out = |once| -> Vec<_> {
-            names(&[""], once).into_iter().filter(|name| !names(&[], once).contains(name)).collect()
-        };
-        assert_eq!(left_out(false), ["real machine"]);
-        assert_eq!(left_out(true), ["clippy", "real machine"]);
+        for once in [false, true] {
+            let mut left_out = names(&[""], once);
+            left_out.retain(|name| !names(&[], once).contains(name));
+            assert_eq!(left_out, ["real network", "real machine"]);
+        }
     }
 
     #[test]

@@ -40,6 +40,9 @@ enum Task {
         /// Build for a single run: quicker from nothing, but not incremental and not shared with other commands
         #[arg(long)]
         once: bool,
+        /// Do not run `cargo test`, because it has just ended with this exit code
+        #[arg(long, value_name = "CODE")]
+        tested: Option<u8>,
     },
     /// Compare Seaworthy with real Kubernetes, in a network of their own
     #[command(after_help = compare::HELP, override_usage = "cargo compare [OPTIONS] [PART]...")]
@@ -109,7 +112,7 @@ const PACKAGE: [&str; 2] = ["CARGO_PKG_", "CARGO_MANIFEST_"];
 
 fn main() -> ExitCode {
     let done = match Arguments::parse().task {
-        Task::Ci { only, list, once } => ci::check(&only, list, once),
+        Task::Ci { only, list, once, tested } => ci::check(&only, list, once, tested),
         Task::Compare(arguments) => return compare::run(&arguments),
         Task::Benchmark(arguments) => return benchmark::run(&arguments),
         Task::Dist => root().and_then(|root| dist::make(&root, false)).map(|_| true),
@@ -137,13 +140,6 @@ fn root() -> anyhow::Result<PathBuf> {
 
 fn cargo(root: &Path) -> Command {
     in_workspace(Command::new(cargo_program()), root)
-}
-
-/// Returns a cargo command with the lowest priority.
-fn idle_cargo(root: &Path) -> Command {
-    let mut nice = Command::new("nice");
-    nice.args(["-n", "19"]).arg(cargo_program());
-    in_workspace(nice, root)
 }
 
 fn cargo_program() -> OsString {

@@ -2,6 +2,7 @@
 
 mod compare;
 mod docs;
+mod ignored;
 mod invariants;
 mod layering;
 mod programs;
