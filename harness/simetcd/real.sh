@@ -1,20 +1,22 @@
 #!/usr/bin/env bash
 # Runs the tests of the crate etcd, of the API server and of servers, and the hollow conformance tests, on a real etcd.
 #
-# Usage: real.sh ETCD OLD_ETCD
+# Usage: real.sh ETCD OLD_ETCD [OUT]
 #   ETCD      an etcd program of a supported version
 #   OLD_ETCD  one that servers must refuse, such as that of Debian 12 or Ubuntu 24.04
+#   OUT       the directory below which logs stay if a test fails; target by default
 set -euo pipefail
-if [[ $# != 2 || ! -x $1 || ! -x $2 ]]; then
-    echo "usage: $0 ETCD OLD_ETCD, where both are paths of etcd programs" >&2
+if [[ $# -lt 2 || $# -gt 3 || ! -x $1 || ! -x $2 ]]; then
+    echo "usage: $0 ETCD OLD_ETCD [OUT], where the first two are paths of etcd programs" >&2
     exit 2
 fi
 ETCD=$(realpath "$1") OLD_ETCD=$(realpath "$2")
 export ETCD OLD_ETCD
+out=${3:+$(realpath "$3")}
 cd "$(dirname "$0")/../.."
 cargo build --bin seaworthy --bin conformance
 target=${CARGO_TARGET_DIR:-target}
-dir=$(mktemp -d "$target/etcd-XXXXXX")
+dir=$(mktemp -d "${out:-$target}/etcd-XXXXXX")
 trap 'jobs -p | xargs -r kill -9' EXIT
 
 # Starts a command with its log in NAME.log, and waits until it prints TEXT.

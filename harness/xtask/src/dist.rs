@@ -53,7 +53,7 @@ pub fn archive(
     dist: &Path,
     quickly: bool,
 ) -> anyhow::Result<PathBuf> {
-    let name = format!("seaworthy-{}-{}", env!("CARGO_PKG_VERSION"), std::env::consts::ARCH);
+    let name = name();
     let tree = dist.join(&name);
     match fs::remove_dir_all(&tree) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(error.into()),
@@ -67,6 +67,11 @@ pub fn archive(
     println!("{}: {:.1} MB", archive.display(), megabytes(&archive)?);
     println!("{}: {:.1} MB", tree.join("bin/seaworthy").display(), megabytes(program)?);
     Ok(archive)
+}
+
+/// Returns the name of the archive without its suffix, which is also that of the folder in it.
+pub fn name() -> String {
+    format!("seaworthy-{}-{}", env!("CARGO_PKG_VERSION"), std::env::consts::ARCH)
 }
 
 /// Returns the target to build for: musl's if the toolchain and a C compiler have it, otherwise glibc's, linked

@@ -1,5 +1,5 @@
-//! The project's own tasks: `cargo ci` runs all checks, `dist` builds a release archive, and `guest` tests it on an
-//! emulated machine with systemd.
+//! The project's own tasks: `cargo ci` runs all checks, `cargo nightly` runs a job of the nightly workflow, `dist` builds
+//! a release archive, and `guest` tests it on an emulated machine with systemd.
 
 mod aws;
 mod benchmark;
@@ -10,6 +10,7 @@ mod first_boot;
 mod guest;
 mod hosts;
 mod machine;
+mod nightly;
 
 use anyhow::Context;
 use clap::{Parser, Subcommand};
@@ -44,6 +45,9 @@ enum Task {
         #[arg(long, value_name = "CODE")]
         tested: Option<u8>,
     },
+    /// Run a job of the nightly workflow on this machine
+    #[command(after_help = nightly::HELP, override_usage = "cargo nightly [OPTIONS] <JOB>")]
+    Nightly(nightly::Arguments),
     /// Compare Seaworthy with real Kubernetes, in a network of their own
     #[command(after_help = compare::HELP, override_usage = "cargo compare [OPTIONS] [PART]...")]
     Compare(compare::Arguments),
@@ -52,7 +56,11 @@ enum Task {
     Benchmark(benchmark::Arguments),
     /// Build a release archive: a static binary, systemd units, manual pages and shell completions
     #[command(after_help = "Example:\n  cargo run -p xtask -- dist    # target/dist/seaworthy-VERSION-ARCH.tar.gz")]
-    Dist,
+    Dist {
+        /// Pack this `seaworthy` as it is, without the testbed, instead of building the programs
+        #[arg(long, value_name = "FILE")]
+        program: Option<PathBuf>,
+    },
     /// Test a release archive (limits, restarts, a reboot) on an emulated machine with systemd and cgroup v2
     #[command(after_help = GUEST_HELP)]
     Guest {
@@ -113,9 +121,13 @@ const PACKAGE: [&str; 2] = ["CARGO_PKG_", "CARGO_MANIFEST_"];
 fn main() -> ExitCode {
     let done = match Arguments::parse().task {
         Task::Ci { only, list, once, tested } => ci::check(&only, list, once, tested),
+        Task::Nightly(arguments) => nightly::run(&arguments),
         Task::Compare(arguments) => return compare::run(&arguments),
         Task::Benchmark(arguments) => return benchmark::run(&arguments),
-        Task::Dist => root().and_then(|root| dist::make(&root, false)).map(|_| true),
+        Task::Dist { program: None } => root().and_then(|root| dist::make(&root, false)).map(|_| true),
+        Task::Dist { program: Some(program) } => {
+            root().and_then(|root| dist::archive(&root, &program, None, &root.join("target/dist"), true)).map(|_| true)
+        }
         Task::Guest { power_cut, archive, quickly } => {
             root().and_then(|root| guest::test(&root, archive, quickly, power_cut))
         }

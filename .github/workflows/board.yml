@@ -1,0 +1,22 @@
+# The board of mutants, on demand. Its artifact has each bug's result: see docs/mutants.md.
+name: board
+
+on: workflow_dispatch
+
+permissions:
+  contents: read
+
+jobs:
+  board:
+    runs-on: ubuntu-latest
+    container: rust:1-bookworm
+    timeout-minutes: 330
+    steps:
+      - uses: actions/checkout@v4
+      - run: cargo nightly board
+      - uses: actions/upload-artifact@v4
+        if: always()
+        with:
+          name: board
+          path: target/mutants/board.*
+          overwrite: true

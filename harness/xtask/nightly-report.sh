@@ -1,0 +1,29 @@
+#!/usr/bin/env bash
+# Merges the shards of a night, and leaves in $JOBS/last what the next night needs. Run it with `cargo nightly report`.
+set -euo pipefail
+shopt -s nullglob
+build=${JOBS:?run this with: cargo nightly report}/build
+shards=("$JOBS"/trials-*)
+
+# A small night has no time for every scenario, which a merge reports with exit code 14.
+size=${1:-}
+merge() { "$build/seatrial" merge "$@" || [[ $? = 14 && $size = small ]]; }
+
+status=0
+merge "${shards[@]}" --out "$OUT" || status=1
+merge "${shards[@]/%//parts}" --out "$OUT/parts" || status=1
+for page in "$OUT"/summary.md "$OUT"/parts/summary.md; do
+	if [ -f "$page" ]; then cat "$page" >>"$SUMMARY"; fi
+done
+
+rm -rf "$JOBS/last"
+mkdir "$JOBS/last"
+# A missing shard may not have retried last night's seeds, so they stay unless the merge was complete.
+[ -f "$OUT/failing.toml" ] || cp "$build/failing.toml" "$JOBS/last"
+for file in "$JOBS"/trials-*/{,parts/}failing.toml; do cat "$file"; done >>"$JOBS/last/failing.toml"
+if [ $status = 0 ]; then
+	cp "$build/seatrial" "$JOBS/last/baseline"
+elif [ -f "$build/baseline" ]; then
+	cp "$build/baseline" "$JOBS/last"
+fi
+exit $status

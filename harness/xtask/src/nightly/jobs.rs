@@ -1,0 +1,262 @@
+//! The table of jobs. docs/nightly-jobs.md describes them for users.
+//!
+//! Commands run in bash, in the root of the workspace. `{{FULL|SMALL}}` stands for one of its sides, chosen by `--small`.
+//!
+//! | variable | value |
+//! |---|---|
+//! | `SEED`, `SHARD`, `MINUTES` | the options of these names; `MINUTES` may be empty |
+//! | `OUT` | the job's directory, which the workflow keeps |
+//! | `JOBS` | the parent of all jobs' directories |
+//! | `SUMMARY` | a Markdown file that the workflow shows on the page of the run |
+//! | `DIST` | the tree that `xtask dist` fills; its archive has the suffix `.tar.gz` |
+
+/// A job of a workflow.
+pub struct Job {
+    pub name: &'static str,
+    pub about: &'static str,
+    /// True if it needs root.
+    pub root: bool,
+    /// Packages of Debian 12, separated by spaces.
+    pub debian: &'static [&'static str],
+    /// Packages of conda-forge. Their programs come first in `PATH`.
+    pub conda: &'static [&'static str],
+    /// Commands without which no step can run.
+    pub prepare: &'static [&'static str],
+    /// Commands that all run, even if one fails.
+    pub steps: &'static [&'static str],
+}
+
+const PLAIN: Job = Job { name: "", about: "", root: false, debian: &[], conda: &[], prepare: &[], steps: &[] };
+
+/// Hosts in namespaces, with partitions and full disks.
+const HOSTS: &str = "e2fsprogs iproute2 nftables python3";
+const CONTAINERS: &str = "busybox-static containerd containernetworking-plugins iptables runc";
+const EMULATOR: &str = "debootstrap openssh-client qemu-system-x86";
+
+const GO: &str = "go-nocgo=1.26";
+const KUBECTL: &str = "kubernetes-client=1.34";
+
+const INSTALL_KUBERNETES: &str = "harness/compare/kubernetes.sh install";
+/// conda-forge has only etcd 3.4.
+const BUILD_ETCD: &str =
+    r#"go build -C harness/bench -buildvcs=false -o "$PWD/target/bench/bin/etcd" go.etcd.io/etcd/server/v3"#;
+const BUILD_PROGRAMS: &str = "cargo build --bin seaworthy --bin seatrial";
+
+pub const JOBS: &[Job] = &[
+    // The campaign. `$JOBS/last` is what one night leaves for the next: its failing seeds, and the testbed of the last
+    // green night.
+    Job {
+        name: "build",
+        about: "The campaign: builds the testbed for all shards",
+        prepare: &[r#"rm -rf "$JOBS"/trials-* && mkdir -p "$JOBS/last" && touch "$JOBS/last/failing.toml""#],
+        steps: &[
+            r#"cargo build --profile {{trial|dev}} --bin seatrial && cp target/{{trial|debug}}/seatrial "$JOBS"/last/* "$OUT""#,
+        ],
+        ..PLAIN
+    },
+    Job {
+        name: "trials",
+        about: "The campaign: runs a shard, after `build`",
+        prepare: &[RESTORE_MODES],
+        steps: &[
+            r#"baseline=$(find "$JOBS/build" -name baseline)
+    "$JOBS/build/seatrial" nightly --minutes "${MINUTES:-{{120|1}}}" --seed "$SEED" --shard "$SHARD" --out "$OUT" \
+      --retry "$JOBS/build/failing.toml" ${baseline:+--baseline "$baseline"}"#,
+            r#"parts=$(find workloads/scenarios -name '*.toml' ! -name thousand-nodes.toml | sort | paste -sd,)
+    "$JOBS/build/seatrial" nightly --minutes {{20|1}} --seed "$SEED" --shard "$SHARD" --out "$OUT/parts" --scenario "$parts""#,
+        ],
+        ..PLAIN
+    },
+    Job {
+        name: "report",
+        about: "The campaign: merges the shards, after `trials`",
+        prepare: &[RESTORE_MODES],
+        steps: &["harness/xtask/nightly-report.sh {{full|small}}"],
+        ..PLAIN
+    },
+    Job {
+        name: "determinism",
+        about: "Compares the logs of the profiles `dev` and `trial`",
+        steps: &[
+            "cargo trial determinism --scenario store --seeds {{5|1 --same-build}}",
+            "cargo trial determinism --scenario squall --seeds {{3|1 --same-build}}",
+            "cargo trial determinism --scenario cloud --seeds {{2|1 --same-build}}",
+            "cargo trial determinism --scenario scripts --seeds {{30|1 --same-build}}",
+        ],
+        ..PLAIN
+    },
+    Job {
+        name: "cloud",
+        about: "Runs trials in the simulated cloud",
+        steps: &[r#"cargo {{trial-optimised|trial}} run --scenario cloud --seeds {{200|1}} --out "$OUT""#],
+        ..PLAIN
+    },
+    Job {
+        name: "properties",
+        about: "Runs the tests with a fresh seed for properties",
+        steps: &[r#"PROPTEST_RNG_SEED="$SEED" cargo test --no-fail-fast{{| -p dns}}"#],
+        ..PLAIN
+    },
+    Job {
+        name: "fuzz",
+        about: "Feeds mutated inputs to each parser",
+        steps: &[r#"cargo fuzz-parsers --seconds {{600|1}} --seed "$SEED" --out "$OUT""#],
+        ..PLAIN
+    },
+    Job {
+        name: "operators",
+        about: "Runs trials of an operator in the simulator",
+        steps: &["cargo test --profile {{trial|dev}} --no-fail-fast -p operator -p replicated"],
+        ..PLAIN
+    },
+    Job {
+        name: "clients",
+        about: "Runs operators made with controller-runtime and kube-rs",
+        debian: &["openssl"],
+        conda: &[GO, KUBECTL],
+        steps: &["cargo test -p seaworthy --test kubectl -- --ignored made_with_"],
+        ..PLAIN
+    },
+    Job {
+        name: "browser",
+        about: "Clicks through the reports in Chromium",
+        debian: &["chromium chromium-driver"],
+        steps: &["cargo test --no-fail-fast -p reports -p drill -- --ignored a_reader_"],
+        ..PLAIN
+    },
+    Job {
+        name: "upgrade",
+        about: "Upgrades a cluster under load from the last release, or from the program in SEAWORTHY_OLD",
+        prepare: &[r#"if [ -z "${SEAWORTHY_OLD:-}" ]; then
+      rm -rf "$JOBS/old" && git clone --quiet --shared --no-checkout . "$JOBS/old" && cd "$JOBS/old"
+      git checkout --quiet 7f9d4386 && cargo build --locked --profile {{release|dev}} --bin seaworthy
+    fi"#],
+        steps: &[r#"export SEAWORTHY_OLD=${SEAWORTHY_OLD:-$JOBS/old/target/{{release|debug}}/seaworthy}
+    cargo test -p seaworthy --test integration -- --ignored --nocapture upgrade::"#],
+        ..PLAIN
+    },
+    Job {
+        name: "compare",
+        about: "Compares Seaworthy with Kubernetes",
+        root: true,
+        debian: &[HOSTS, CONTAINERS, "curl openssl python3-yaml"],
+        prepare: &[INSTALL_KUBERNETES],
+        steps: &[
+            r#"cargo compare api --out "$OUT" --seed "${SEED}000"{{| --count 20}}"#,
+            r#"cargo compare stories --out "$OUT"{{| --focus 'three levels down'}}"#,
+            // Differences in fresh scripts (exit code 1) are often harmless, so a night lists them as leads.
+            r#"rm -rf "$OUT"/scripts-* && cargo compare scripts --out "$OUT" --seed "${SEED}000"{{| --count 1}} || [ $? = 1 ]
+    cargo trial nightly --minutes 1 --seed "$SEED" --scenario scripts --recordings "$OUT"/scripts-*/recordings.bin --out "$OUT/leads"
+    cat "$OUT/leads/summary.md" >>"$SUMMARY""#,
+            r#"cargo compare pods --out "$OUT"{{| --focus command-of-image}}"#,
+            r#"cargo compare conformance --out "$OUT"{{| --focus LimitRange}}"#,
+            r#"cargo compare drills --out "$OUT"{{| --focus drain-single-replica}}"#,
+        ],
+        ..PLAIN
+    },
+    Job {
+        name: "etcd",
+        about: "Runs tests and a trial on a real etcd",
+        root: true,
+        debian: &[HOSTS],
+        // Servers must refuse this etcd.
+        conda: &[GO, KUBECTL, "etcd=3.4"],
+        prepare: &[BUILD_ETCD],
+        steps: &[
+            r#"harness/simetcd/real.sh target/bench/bin/etcd "$(command -v etcd)" "$OUT""#,
+            r#"cargo trial real --minutes {{10|1}} --seed "$SEED" --etcd target/bench/bin/etcd --out "$OUT""#,
+        ],
+    },
+    Job {
+        name: "benchmark",
+        about: "Measures speed and memory beside Kubernetes",
+        root: true,
+        debian: &["curl iproute2 openssl"],
+        conda: &[GO],
+        prepare: &[INSTALL_KUBERNETES, "cargo build --profile {{release|dev}} --bin seaworthy"],
+        steps: &[
+            "cd harness/bench && gofmt -l . | diff /dev/null - && go vet -buildvcs=false . && go test -buildvcs=false .",
+            r#"cargo benchmark --size {{short|smoke}} --program target/{{release|debug}}/seaworthy --out "$OUT" | tee -a "$SUMMARY""#,
+            r#"cargo benchmark nodes --nodes 300 --size {{short|smoke}} --program target/{{release|debug}}/seaworthy --out "$OUT" |
+      tee -a "$SUMMARY""#,
+        ],
+    },
+    Job {
+        name: "kubernetes",
+        about: "Gives Kubernetes and Seaworthy the same real faults",
+        root: true,
+        debian: &[HOSTS, CONTAINERS, "haproxy"],
+        conda: &[GO],
+        prepare: &[
+            BUILD_ETCD,
+            r#"programs=$(harness/compare/kubernetes.sh install) && mkdir -p "$JOBS/tools/kubernetes"
+    ln -sf "$programs"/kube* "$PWD/target/bench/bin/etcd" "$JOBS/tools/kubernetes""#,
+        ],
+        // The five seeds whose alarms docs/judging-kubernetes.md explains take turns. Kubernetes has races that violate
+        // safety (exit code 10), which are reported without failing the job.
+        steps: &[
+            r#"cargo trial real --system kubernetes --minutes {{3|1}} --seed $((SEED % 5 + 1)) --out "$OUT/kubernetes" \
+      --programs "$JOBS/tools/kubernetes" && exit || [ $? = 10 ]
+    echo "Kubernetes violated a guarantee; compare these alarms with docs/judging-kubernetes.md:" | tee -a "$SUMMARY"
+    for record in "$OUT"/kubernetes/*/record.json; do
+      { cargo trial real --judge "$record" || [ $? = 10 ]; } | sed 's/^/- /' | tee -a "$SUMMARY"
+    done"#,
+            r#"cargo trial real --outside --minutes {{3|1}} --seed $((SEED % 5 + 1)) --out "$OUT" --runtime containerd"#,
+        ],
+    },
+    Job {
+        name: "containers",
+        about: "Runs real containers under faults, and a campaign as an Indexed Job",
+        root: true,
+        debian: &[HOSTS, CONTAINERS, "buildah"],
+        conda: &[KUBECTL],
+        prepare: &[BUILD_PROGRAMS],
+        steps: &[
+            r#"cargo trial real --minutes {{10|1}} --runtime containerd --out "$OUT""#,
+            "harness/seatrial/tests/campaign.sh target/debug",
+        ],
+    },
+    Job {
+        name: "machines",
+        about: "Boots, reboots and cuts the power of emulated machines",
+        root: true,
+        debian: &[HOSTS, EMULATOR],
+        conda: &[KUBECTL],
+        // Commands beside `xtask hosts` have no network, so they are built first.
+        prepare: &[
+            BUILD_PROGRAMS,
+            "cargo test -p hosts --no-run",
+            "cargo xtask dist{{| --program target/debug/seaworthy}}",
+        ],
+        steps: &[
+            r#"cargo xtask guest --archive "$DIST.tar.gz""#,
+            r#"cargo xtask guest --power-cut --archive "$DIST.tar.gz""#,
+            r#"cargo xtask first-boot --archive "$DIST.tar.gz""#,
+            "cargo xtask hosts -- cargo test -p hosts -- --ignored machines::",
+            // With this seed the clock steps come first: faults are skipped while a host reboots.
+            r#"cargo xtask hosts -- cargo trial real --minutes 1 --seed 20 --outside --program "$DIST/bin/seaworthy" \
+      --faults clock-offset,clock-steps,power-loss --hosts target/guest/hosts/hosts.toml --out "$OUT""#,
+        ],
+    },
+    Job {
+        name: "aws",
+        about: "Tests the module and the program against a mock of AWS",
+        root: true,
+        debian: &[HOSTS, EMULATOR, "python3-venv"],
+        conda: &[KUBECTL, "nodejs=20"],
+        prepare: &["harness/aws/install.sh target/aws-tools", "cargo build --bin seaworthy"],
+        steps: &[
+            r#"cargo xtask aws --machines --program target/debug/seaworthy || { cp target/aws/*.log "$OUT"; exit 1; }"#,
+        ],
+    },
+    // On demand only. Its program is always built with the profile `trial`.
+    Job {
+        name: "board",
+        about: "Plants the known bugs, and writes the result of each to target/mutants/board.json",
+        steps: &["cargo mutants{{| wal-sync-skipped}}"],
+        ..PLAIN
+    },
+];
+
+/// An artifact loses the modes of its files.
+const RESTORE_MODES: &str = r#"chmod +x "$JOBS"/build/* || { echo 'run `cargo nightly build` first' >&2; exit 1; }"#;
