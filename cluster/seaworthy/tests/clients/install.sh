@@ -7,7 +7,8 @@
 #
 # Needs micromamba or Go, and python3 with its module venv.
 set -euo pipefail
-KUBECTL=1.35.0
+# One minor version behind the API, as kubectl supports and as far as conda-forge has it.
+KUBECTL=1.34.1
 HELM=(3.19.0 4.2.0)
 PYTHON_CLIENT=35.0.0
 GO=1.25.5
@@ -53,7 +54,7 @@ if ! command -v kubectl >/dev/null; then
 	if [ -x "$prefix/bin/kubectl" ]; then
 		:
 	elif command -v micromamba >/dev/null; then
-		micromamba create --quiet --yes --prefix "$prefix" --channel conda-forge "kubernetes-client=${KUBECTL%.*}" >&2
+		micromamba create --yes --prefix "$prefix" --channel conda-forge "kubernetes-client=${KUBECTL%.*}" >&2
 	else
 		build_kubectl "$prefix" >&2
 	fi
@@ -66,7 +67,7 @@ for version in "${HELM[@]}"; do
 	if [ -x "$prefix/bin/helm" ]; then
 		:
 	elif command -v micromamba >/dev/null; then
-		micromamba create --quiet --yes --prefix "$prefix" --channel conda-forge "kubernetes-helm=$version" >&2
+		micromamba create --yes --prefix "$prefix" --channel conda-forge "kubernetes-helm=$version" >&2
 	else
 		GOBIN=$prefix/bin recent_go install "helm.sh/helm/v$major/cmd/helm@v$version" >&2
 	fi
