@@ -27,7 +27,7 @@ fn unmount_within() -> Duration {
     Duration::from_secs(rt::knob("unmount timeout", 360, 20))
 }
 
-/// Interval between checks whether the node of a pod has registered.
+/// Interval between checks whether the node of a pod or an attachment has registered.
 const NODE_CHECK: Duration = Duration::from_secs(5);
 
 /// The controller.
@@ -86,6 +86,10 @@ impl Controller for AttachDetach {
                 let since = before.get(node).copied().unwrap_or(now.monotonic);
                 self.unwanted.entry(key.clone()).or_default().insert(node.clone(), since);
                 view.detach(attachment, now.monotonic.saturating_sub(since), &mut plan);
+                // If the PersistentVolume goes meanwhile, no watch leads from the new Node to this key.
+                if caches.get::<Node>("", node).is_none() {
+                    plan.requeue(NODE_CHECK);
+                }
             }
         }
         view.attach(&mut plan);

@@ -113,6 +113,18 @@ fn a_lost_node_keeps_a_volume_for_six_minutes() {
 }
 
 #[test]
+fn a_node_that_registers_again_lets_go_of_a_volume_that_was_deleted_meanwhile() {
+    let mut scene = Scene::new("ReadWriteOnce");
+    scene.0.remove::<Node>("", "n1");
+    scene.0.remove::<Pod>("d", "a");
+    scene.0.remove::<PersistentVolume>("", "v");
+    assert_eq!(scene.plan().requeue_after, Some(NODE_CHECK));
+    scene.0.create::<Node>("n1", json!({}));
+    scene.settle();
+    assert!(scene.0.names::<VolumeAttachment>().is_empty());
+}
+
+#[test]
 fn a_node_that_is_out_of_service_loses_a_volume_at_once() {
     let mut scene = Scene::new("ReadWriteOnce").moved();
     scene.0.patch::<Node>("n1", &json!({"spec": {"taints": [{"key": OUT_OF_SERVICE, "effect": "NoExecute"}]}}));
