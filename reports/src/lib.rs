@@ -42,7 +42,7 @@ pub use run::{Run, Seeds, quoted};
 pub use situations::situations;
 pub use summary::{CRASH, Clusters, DIVERGENCE, Operations, Struck, Summary, Tally, VACUOUS_FROM, exit_code};
 pub use timeline::Timeline;
-pub use triage::{Alarm, Alarms, Group, GroupKey, Reduction, Standing, Triage};
+pub use triage::{Alarm, Alarms, Group, GroupKey, Reduction, Standing, Triage, counted};
 
 /// The data of a report: a run, its summary, and the previous run.
 #[derive(Clone, Copy, Debug)]

@@ -69,7 +69,7 @@ pub fn merge(arguments: &Arguments) -> anyhow::Result<Exit> {
     match results.try_fold(first, add)? {
         Results::Run(trials) => trials.conclude(Some(out), output),
         Results::Scripts(report) => report.conclude(out, output),
-        Results::Nightly(night) => night.conclude(out, *verbose, false),
+        Results::Nightly(night) => night.conclude(out, *verbose),
     }
 }
 
@@ -89,7 +89,7 @@ fn mismatches(shards: &[(&Path, Finished)]) -> Vec<String> {
                 it.campaign.description
             )
         } else if it.campaign != usual.campaign {
-            "had other options or input files than another; give all shards the same".to_owned()
+            format!("had other options or input files than shard {}; give all shards the same", usual.shard)
         } else if it.shard.count != count {
             format!("is not one of {count} shards; leave it out")
         } else if let Some(other) = found.insert(it.shard.index, directory) {
@@ -103,7 +103,7 @@ fn mismatches(shards: &[(&Path, Finished)]) -> Vec<String> {
     match missing[..] {
         [] => {}
         [one] => {
-            problems.push(format!("shard {one}/{count} of `{campaign}` is missing; run it, and pass its directory"))
+            problems.push(format!("shard {one}/{count} of `{campaign}` is missing; run it with the options of the others, and pass its directory"))
         }
         _ => problems.push(format!(
             "of the {count} shards of `{campaign}`, {} are missing; run them, and pass their directories",

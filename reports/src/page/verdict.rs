@@ -35,7 +35,7 @@ fn subjects(out: &mut String, summary: &Summary) {
             subject.name(),
             results.share(),
             shares(Tally { held, failed, vacuous, ..Tally::default() }),
-            results.exceptions(Naming::Titles).join(" ")
+            unbroken(&results.exceptions(Naming::Titles).join(" "))
         );
     }
     out.push_str("</tbody></table></section>\n");
@@ -55,4 +55,13 @@ fn healing(out: &mut String, summary: &Summary) {
         let _ = writeln!(out, "<p class=\"note\">{unfinished}</p>");
     }
     out.push_str("</section>\n");
+}
+
+/// Keeps each id on one line with its name.
+fn unbroken(titles: &str) -> String {
+    let title = |part: &str| match part.rfind(" (").and_then(|name| part[..name].rfind(' ')) {
+        Some(id) => format!("{} <span class=\"whole\">{}</span>", &part[..id], &part[id + 1..]),
+        None => part.to_owned(),
+    };
+    titles.split_inclusive(')').map(title).collect()
 }

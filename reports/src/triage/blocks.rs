@@ -32,7 +32,8 @@ pub(super) fn terminal(blocks: &[Block]) -> String {
             Block::Text(text) => writeln!(out, "{}", indented(text, "  ")),
             Block::Code(text) => writeln!(out, "{}", indented(text, "    ")),
             Block::Table(rows) => writeln!(out, "\n{}", indented(&aligned(rows), "  ")),
-            Block::Folded(..) | Block::Link(..) => Ok(()),
+            Block::Folded(label, _) => writeln!(out, "  {label}: see index.html"),
+            Block::Link(..) => Ok(()),
         };
     }
     out

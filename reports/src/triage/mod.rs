@@ -115,7 +115,8 @@ impl Triage<'_> {
             table(["guarantees", "held", ""], subjects.collect()),
             table(["time to heal", "faults", "median (longest)"], families.collect()),
         ];
-        self.lines().map(Block::Text).chain(self.sections()).chain(tables.into_iter().flatten()).collect()
+        let verdict = tables.into_iter().flatten().chain(self.summary.unfinished().map(Block::Text));
+        self.lines().map(Block::Text).chain(self.sections()).chain(verdict).collect()
     }
 
     fn sections(&self) -> Vec<Block> {
@@ -157,7 +158,7 @@ impl Triage<'_> {
             blocks.push(Block::Folded("Details".to_owned(), self.case(first)));
         }
         if !others.is_empty() {
-            let label = format!("{} of the other {}", others.len(), count - 1);
+            let label = counted(others.len() as u64, "more case");
             blocks.push(Block::Folded(label, others.iter().flat_map(|it| self.case(it)).collect()));
         }
         blocks
@@ -170,12 +171,13 @@ impl Triage<'_> {
             Block::Code(self.command(alarm)),
         ];
         if let Some(Reduction { text, repeat, file, is_minimal }) = &alarm.shrunk {
-            let file = quoted(&format!("{}/{file}", self.directory));
+            let path = quoted(&format!("{}/{file}", self.directory));
             blocks.extend([
-                Block::Text(if *is_minimal { "Shrunk to" } else { "Shrunk, until the time ran out, to" }.to_owned()),
+                Block::Text(if *is_minimal { "Shrunk to" } else { "Partly shrunk to" }.to_owned()),
                 Block::Code(text.clone()),
                 Block::Text("Repeat that with".to_owned()),
-                Block::Code(format!("{} {repeat} {file}", self.program)),
+                Block::Code(format!("{} {repeat} {path}", self.program)),
+                Block::Link(format!("{file}, beside this page"), file.clone()),
             ]);
         }
         blocks
@@ -186,7 +188,8 @@ impl Triage<'_> {
     }
 }
 
-fn counted(count: u64, noun: &str) -> String {
+/// Returns a number with a noun in the singular or plural.
+pub fn counted(count: u64, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
@@ -254,6 +257,8 @@ mod tests {
 
             C83 (disturbances) in scripts, Pod status.phase: 2 cases
                 seatrial replay --seed 1
+              Details: see index.html
+              1 more case: see index.html
 
             What ran
 

@@ -1,26 +1,26 @@
 //! Collects the alarms of a night, and shrinks them.
 
 use super::folder;
+use super::known::Known;
 use crate::run::TrialResult;
 use crate::search::{self, NightScripts};
 use crate::shrink::{self, Deadline};
 use crate::trial;
 use record::Config;
 use reports::{Alarm, Alarms, CRASH, DIVERGENCE, GroupKey, Standing};
-use std::collections::BTreeSet;
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 /// The cases that share the remaining time for shrinking at once. Later ones get what these leave.
 const SHARING: usize = 3;
 
-/// The seeds that failed in the earlier night, each with its scenario.
+/// The seeds that failed in the earlier night.
 #[derive(Default)]
-pub struct Retried(pub BTreeSet<(String, u64)>);
+pub struct Retried(pub Vec<Known>);
 
 impl Retried {
     fn standing(&self, scenario: &str, seed: u64) -> Standing {
-        if self.0.contains(&(scenario.to_owned(), seed)) { Standing::Known } else { Standing::New }
+        if self.0.iter().any(|it| it.scenario == scenario && it.seed == seed) { Standing::Known } else { Standing::New }
     }
 
     /// Adds the gravest failure of a trial, if it has one. `death` describes the end of a worker that did not respond.
@@ -34,7 +34,9 @@ impl Retried {
     ) {
         let recorded = result.summary.failures.first().map(|it| {
             let what = if result.failed.contains(&it.what) { &it.what } else { CRASH };
-            (what, format!("at {:.3} s: {}", trial::seconds(it.at_ns), it.text))
+            let others: Vec<_> = result.failed.iter().filter(|it| *it != what).map(|it| reports::titled(it)).collect();
+            let others = if others.is_empty() { String::new() } else { format!("\nAlso: {}", others.join(", ")) };
+            (what, format!("at {:.3} s: {}{others}", trial::seconds(it.at_ns), it.text))
         });
         let diverged = (result.summary.diverged > 0).then(|| (DIVERGENCE, "two runs gave different logs".to_owned()));
         for (what, message) in recorded.into_iter().chain(death.map(|why| (CRASH, why))).chain(diverged) {

@@ -40,6 +40,7 @@ use rt::lock;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::ops::ControlFlow;
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -85,10 +86,11 @@ pub fn nightly(arguments: &Nightly) -> anyhow::Result<Exit> {
     let known_scripts = schedule.restrict(arguments.shard.unwrap_or_default());
 
     machine::warn_if_unoptimised();
-    let share = arguments.shard.map(|it| format!(" --shard {it}")).unwrap_or_default();
-    println!("seed {seed}; repeat this run with: {} {}{share}", crate::invocation::command(), campaign.description);
+    let (program, options) = (crate::invocation::command(), options(arguments));
+    println!("seed {seed}; repeat this run with: {program} {}{options}", campaign.description);
     fs::create_dir_all(out).with_context(|| format!("cannot create {}", out.display()))?;
     shard::begin(out)?;
+    report::remove_earlier(out)?;
     let report = Report { canary: canary::sing(&out.join("canary"))?, ..Report::new(seed) };
     // If something ends this command early, the report on disk is that of a failed night.
     report.write(out)?;
@@ -107,6 +109,9 @@ pub fn nightly(arguments: &Nightly) -> anyhow::Result<Exit> {
         schedule.retried.add_scripts(&mut night.alarms, &report);
         night.scripts = Some(report);
     }
+    // Scripts that run over their time take none from the trials.
+    schedule.deadline = schedule.deadline.max(Instant::now() + for_trials - for_scripts.unwrap_or_default());
+    let retried = schedule.retried.0.clone();
     for it in run_all(arguments, schedule, &mut night.alarms, stop)? {
         night.add(since.trials(&it.config, &it.results), it.spent_ns);
     }
@@ -117,9 +122,24 @@ pub fn nightly(arguments: &Nightly) -> anyhow::Result<Exit> {
     if arguments.mutants > 0 && !stop.load(Ordering::Relaxed) {
         night.mutants = Some(sample(arguments, seed, Instant::now() + (whole - for_trials))?);
     }
-    let exit = night.conclude(out, arguments.verbose, interrupted)?;
+    night.unfinished = interrupted.then_some(retried);
+    let exit = night.conclude(out, arguments.verbose)?;
     let Some(shard) = arguments.shard.filter(|_| !interrupted) else { return Ok(exit) };
     shard::finish(out, shard, campaign, Results::Nightly(night), exit)
+}
+
+/// Returns the other options that decide what a night runs, each with a space in front.
+fn options(Nightly { scenario, shard, retry, baseline, recordings, mutants, .. }: &Nightly) -> String {
+    let path = |it: &Option<PathBuf>| it.as_ref().map(|it| it.display().to_string());
+    let options = [
+        ("scenario", Some(scenario.join(","))),
+        ("shard", shard.map(|it| it.to_string())),
+        ("retry", path(retry)),
+        ("baseline", path(baseline)),
+        ("recordings", path(recordings)),
+        ("mutants", (*mutants > 0).then(|| mutants.to_string())),
+    ];
+    options.into_iter().filter_map(|(flag, value)| Some(format!(" --{flag} {}", reports::quoted(&value?)))).collect()
 }
 
 /// Returns a random number.
@@ -169,7 +189,7 @@ impl Schedule {
         let scenarios = names.iter().filter(|it| **it != search::NAME).map(|it| ScenarioTrials::new(it));
         let scenarios = scenarios.collect::<anyhow::Result<_>>()?;
         let earlier = arguments.retry.as_deref().map(known::read).transpose()?.unwrap_or_default();
-        let retried = Retried(earlier.iter().map(|it| (it.scenario.clone(), it.seed)).collect());
+        let retried = Retried(earlier.clone());
         let known = known::with_built_in(earlier, |scenario| names.contains(scenario));
         Ok(Self { night, shard: Shard::default(), scenarios, known, retried, deadline })
     }

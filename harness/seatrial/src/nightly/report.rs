@@ -4,6 +4,7 @@ use crate::exit::Exit;
 use crate::report::write_file;
 use crate::search::Baseline;
 use crate::{invocation, trial};
+use anyhow::Context;
 use mutants::{BoardSummary, Row};
 use reports::{Alarms, Finding, Summary, Triage};
 use serde::Serialize;
@@ -25,6 +26,7 @@ pub struct Report {
     pub mutants: Option<(BoardSummary, Vec<Row>)>,
     #[serde(serialize_with = "code")]
     pub exit: Exit,
+    pub interrupted: bool,
     /// The trials of all scenarios together.
     #[serde(skip)]
     pub summary: Summary,
@@ -78,6 +80,7 @@ impl Report {
             scripts: None,
             mutants: None,
             exit: Exit::FAILED,
+            interrupted: false,
             summary: Summary::default(),
         }
     }
@@ -113,7 +116,7 @@ impl Report {
         if let Err(why) = &self.canary {
             return vec![format!("THE CANARY DID NOT FAIL: {why}. No result of this testbed can be trusted.")];
         }
-        if self.exit == Exit::FAILED {
+        if self.exit == Exit::FAILED && self.scripts.is_none() {
             return vec!["The night has not ended, or ended with an error; see its output.".to_owned()];
         }
         let mut notes = vec![format!("Build {}. The canary failed, as it must.", trial::BUILD)];
@@ -121,7 +124,9 @@ impl Report {
             true => format!("The baseline is build {build}."),
             false => format!("The baseline is build {build}, which is too old to list changes in behaviour."),
         }));
-        let idle = self.scenarios.iter().filter(|it| it.trials == 0);
+        notes.extend(self.scripts.iter().flat_map(crate::search::Report::warnings));
+        notes.extend(self.interrupted.then(|| "The night was interrupted before its time was over.".to_owned()));
+        let idle = self.scenarios.iter().filter(|it| it.trials == 0 && !self.interrupted);
         notes.extend(idle.map(|it| format!("No time was left for a trial of {}; increase --minutes.", it.name)));
         if let Some((score, _)) = &self.mutants {
             let BoardSummary { found, mutants, flagged, controls, broken, .. } = score;
@@ -147,6 +152,24 @@ impl Report {
         ];
         tables.into_iter().filter(|it| it.len() > 1).collect()
     }
+}
+
+/// Removes the reports that the last night in a directory wrote for its scenarios, so that none passes for a result of
+/// the next. Records, logs and the data for the comparison of runs stay.
+///
+/// # Errors
+/// Returns errors of the file system.
+pub fn remove_earlier(out: &Path) -> anyhow::Result<()> {
+    let text = std::fs::read(out.join("nightly.json")).unwrap_or_default();
+    let earlier: serde_json::Value = serde_json::from_slice(&text).unwrap_or_default();
+    let names = earlier["scenarios"].as_array().into_iter().flatten().filter_map(|it| it["name"].as_str());
+    for directory in names.chain([crate::search::NAME]).map(super::folder).filter(|it| it != "..") {
+        let paths = ["index.html", "junit.xml", "summary.md"].map(|name| out.join(&directory).join(name));
+        for path in paths.iter().filter(|it| it.is_file()) {
+            std::fs::remove_file(path).with_context(|| format!("cannot remove {}", path.display()))?;
+        }
+    }
+    Ok(())
 }
 
 fn either<S: serde::Serializer>(canary: &Result<String, String>, to: S) -> Result<S::Ok, S::Error> {

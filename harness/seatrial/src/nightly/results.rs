@@ -28,6 +28,8 @@ pub struct Night {
     pub(super) mutants: Option<Vec<Row>>,
     pub(super) baseline: Option<search::Baseline>,
     pub(super) alarms: Alarms,
+    /// If the night was interrupted, the seeds of `--retry`, which it may not have reached.
+    pub(super) unfinished: Option<Vec<Known>>,
 }
 
 impl Night {
@@ -66,7 +68,8 @@ impl Night {
     ///
     /// # Errors
     /// Returns errors of the file system.
-    pub fn conclude(&self, out: &Path, verbose: bool, interrupted: bool) -> anyhow::Result<Exit> {
+    pub fn conclude(&self, out: &Path, verbose: bool) -> anyhow::Result<Exit> {
+        let interrupted = self.unfinished.is_some();
         let output = if verbose { Output::Verbose } else { Output::Quiet };
         if let Some(scripts) = &self.scripts {
             let out = out.join(search::NAME);
@@ -88,13 +91,11 @@ impl Night {
             scripts: self.scripts.clone(),
             mutants: self.mutants.clone().map(|rows| (BoardSummary::of(&rows), rows)),
             exit: self.exit(interrupted),
+            interrupted,
             summary: self.summary(),
         };
         report.write(out)?;
-        // The file may be that of `--retry`, and hold seeds that an interrupted night did not reach.
-        if !interrupted {
-            known::write(out, self.failing())?;
-        }
+        known::write(out, [self.failing(), self.unfinished.clone().unwrap_or_default()].concat())?;
         print!("\n{}", report.triage(out).text());
         println!("\nreport: {}", out.join("index.html").display());
         Ok(report.exit)
@@ -187,19 +188,24 @@ mod tests {
         night.merge(shard(9_000_001));
         assert!(night.files().contains(Path::new("store/9000001.log")));
         let out = std::env::temp_dir().join(format!("seatrial-night-{}", std::process::id()));
-        assert_eq!(night.conclude(&out, false, false).unwrap(), Exit::CRASH);
+        assert_eq!(night.conclude(&out, false).unwrap(), Exit::CRASH);
         let page = std::fs::read_to_string(out.join("summary.md")).unwrap();
         for part in ["crash in store&#58; 2 cases", "seed 9000001: killed", "replay --seed 9000004 --scenario store"] {
             assert!(page.contains(part), "{part}\n{page}");
         }
+        assert!(out.join("store/junit.xml").exists());
+        super::super::report::remove_earlier(&out).unwrap();
+        assert!(!out.join("store/junit.xml").exists(), "the next night publishes no result of this one");
         let kept = || {
             let known = known::read(&out.join(known::FILE)).unwrap();
             known.iter().filter(|it| it.reason == "crash in night 7").map(|it| it.seed).collect::<Vec<_>>()
         };
         assert_eq!(kept(), [9_000_001, 9_000_004]);
-        Night::default().conclude(&out, false, true).unwrap();
+        let unfinished = Some(known::read(&out.join(known::FILE)).unwrap());
+        assert_eq!(Night { unfinished, ..Night::default() }.conclude(&out, false).unwrap(), Exit::INTERRUPTED);
+        assert!(std::fs::read_to_string(out.join("summary.md")).unwrap().contains("The night was interrupted"));
         assert_eq!(kept().len(), 2, "an interrupted night forgets none");
-        Night::default().conclude(&out, false, false).unwrap();
+        Night::default().conclude(&out, false).unwrap();
         assert!(kept().is_empty());
         std::fs::remove_dir_all(&out).unwrap();
     }

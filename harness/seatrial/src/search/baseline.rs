@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use sim::small::changes::Trace;
 use std::ffi::OsStr;
 use std::io::Write;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
@@ -36,6 +37,9 @@ impl Baseline {
         let open = || {
             // A bare name would be looked up in PATH.
             let program = path.canonicalize()?;
+            let metadata = program.metadata()?;
+            ensure!(metadata.is_file(), "it is not a file");
+            ensure!(metadata.permissions().mode() & 0o111 != 0, "it is not executable, which `chmod +x` changes");
             let ask = |words: &[&str]| Command::new(&program).args(words).stdin(Stdio::null()).output();
             let build = String::from_utf8_lossy(&ask(&["build-hash"])?.stdout).trim().to_owned();
             ensure!(!build.is_empty() && build.chars().all(|it| it.is_ascii_hexdigit()), "it is not a seatrial");
@@ -46,6 +50,11 @@ impl Baseline {
         open().with_context(|| {
             format!("cannot use {} as the baseline; name the executable seatrial of an earlier build", path.display())
         })
+    }
+
+    /// Returns whether the file is still the same program.
+    pub fn is_intact(&self) -> bool {
+        Self::open(&self.program).is_ok_and(|it| it.build == self.build)
     }
 
     /// Returns whether a case fails for this cause in the baseline too.

@@ -208,13 +208,15 @@ pub struct Checked {
     /// Number of simulations.
     pub runs: u64,
     pub failures: Vec<Failure>,
+    /// The reason why the baseline could not play the script, if it could not.
+    pub not_compared: Option<String>,
 }
 
 impl Checked {
     /// Returns the result of a check whose worker did not answer.
     pub fn died(case: &Case, detail: String) -> Self {
         let failure = small::Failure { cause: PANIC.to_owned(), detail, subject: None };
-        Self { runs: 1, failures: vec![Failure::new(case, failure)] }
+        Self { runs: 1, failures: vec![Failure::new(case, failure)], not_compared: None }
     }
 }
 
@@ -251,6 +253,7 @@ fn answer(job: &Job) -> anyhow::Result<Value> {
 fn check(Check { case, script, recordings, disturbances, baseline }: &Check) -> anyhow::Result<Checked> {
     let mut simulations = Simulations { runs: 0, others: 0, error: None };
     let (script, plain) = (case.script(script.as_slice()), |failure| Failure::new(case, failure));
+    let mut not_compared = None;
     let mut failures: Vec<Failure> = match case.oracle {
         Oracle::Kubernetes => {
             replay(&case.recording(recordings.as_deref())?, &mut simulations).into_iter().map(plain).collect()
@@ -279,7 +282,10 @@ fn check(Check { case, script, recordings, disturbances, baseline }: &Check) -> 
             let mut play = |build, seed| match build {
                 Build::This => simulations.run(&Job::Trace(script.clone(), seed)),
                 // An earlier build may lack a kind or a verb of the script.
-                Build::Baseline => baseline.trace(&script, seed).inspect(|_| simulations.others += 1).ok(),
+                Build::Baseline => {
+                    let trace = baseline.trace(&script, seed).inspect(|_| simulations.others += 1);
+                    trace.map_err(|error| not_compared = Some(format!("{error:#}"))).ok()
+                }
             };
             changes::check(case.seed, &mut play).into_iter().map(plain).collect()
         }
@@ -296,7 +302,7 @@ fn check(Check { case, script, recordings, disturbances, baseline }: &Check) -> 
         });
     }
     let Simulations { runs, others, error } = simulations;
-    error.map_or(Ok(Checked { runs: runs + others, failures }), Err)
+    error.map_or(Ok(Checked { runs: runs + others, failures, not_compared }), Err)
 }
 
 /// Returns the failure of a recording. A difference counts only if no seed gives the recorded result.

@@ -295,7 +295,7 @@ impl<'a> Search<'a> {
         let checks = cases().map(|case| self.check(case.of_file(&self.file).cloned(), case));
         self.on_workers(checks, stop, |oracle, checked, cpu_ns| {
             if let Some(first) = checked.failures.first().filter(|_| report.failures.is_empty()) {
-                progress.suspend(|| eprintln!("{} raised {}", first.case, reports::titled(&first.cause)));
+                progress.suspend(|| eprintln!("alarm in {}: {}", first.case, reports::titled(&first.cause)));
             }
             report.add(oracle, checked);
             (report.cpu_s, report.took_s) = (trial::seconds(cpu_ns), begun.elapsed().as_secs_f64());
@@ -308,6 +308,7 @@ impl<'a> Search<'a> {
         })?;
         progress.end();
         report.sort();
+        report.lost_baseline = self.baseline.as_ref().is_some_and(|it| !it.is_intact());
         report.interrupted = stop.load(Ordering::Relaxed);
         Ok(report)
     }

@@ -9,7 +9,7 @@ use crate::{invocation, machine};
 use anstream::println;
 use mutants::RunSummary;
 use reports::junit::{self, Suite, Verdict};
-use reports::{Standing, titled};
+use reports::{Standing, counted, titled};
 use serde::{Deserialize, Serialize};
 use sim::small::changes::CHANGE;
 use std::collections::{BTreeMap, BTreeSet};
@@ -40,6 +40,12 @@ pub struct Report {
     /// The alarms that do not fail a night. Outside a night, all are failures.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     leads: Vec<Failure>,
+    /// Number of scripts that the baseline could not play, and the reason for one of them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    not_compared: Option<(u64, String)>,
+    /// True if the baseline was removed or replaced during the run.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) lost_baseline: bool,
 }
 
 impl Report {
@@ -67,6 +73,21 @@ impl Report {
         *self.scripts.entry(oracle).or_default() += 1;
         *self.runs.entry(oracle).or_default() += checked.runs;
         self.failures.extend(checked.failures);
+        self.count_not_compared(checked.not_compared.map(|why| (1, why)));
+    }
+
+    fn count_not_compared(&mut self, more: Option<(u64, String)>) {
+        let all = self.not_compared.take().into_iter().chain(more);
+        self.not_compared = all.reduce(|(count, why), (more, other)| (count + more, why.min(other)));
+    }
+
+    /// Returns a sentence for each way in which the comparison with the baseline is incomplete.
+    pub fn warnings(&self) -> Vec<String> {
+        let skipped = self.not_compared.iter().map(|(count, why)| {
+            format!("NOT COMPARED: the baseline could not play {}. For one of them, {why}", counted(*count, "script"))
+        });
+        let lost = self.lost_baseline.then(|| "The baseline was removed or replaced during the run.".to_owned());
+        skipped.chain(lost).collect()
     }
 
     /// Adds the results of another shard.
@@ -79,6 +100,8 @@ impl Report {
         self.cpu_s += other.cpu_s;
         self.failures.extend(other.failures);
         self.leads.extend(other.leads);
+        self.count_not_compared(other.not_compared);
+        self.lost_baseline |= other.lost_baseline;
         self.sort();
     }
 
@@ -145,6 +168,7 @@ impl Report {
     pub fn exit(&self) -> Exit {
         match self.failures.as_slice() {
             [] if self.interrupted => Exit::INTERRUPTED,
+            [] if self.lost_baseline => Exit::FAILED,
             [] => Exit::HELD,
             failures if failures.iter().any(|it| it.cause == PANIC) => Exit::CRASH,
             _ => Exit::SAFETY,
@@ -163,9 +187,10 @@ impl Report {
         let result = match self.exit() {
             Exit::HELD => "all held".to_owned(),
             Exit::INTERRUPTED => "interrupted before any failed".to_owned(),
+            Exit::FAILED => "incomplete".to_owned(),
             _ => format!("FAILED: {}", causes.join(", ")),
         };
-        format!("{} cases, {:.1} CPU s: {result}", self.cases(), self.cpu_s)
+        format!("{}, {:.1} CPU s: {result}", counted(self.cases(), "case"), self.cpu_s)
     }
 
     pub(super) fn verdict(&self) -> String {
@@ -186,6 +211,7 @@ impl Report {
         for [oracle, scripts, runs, failures, _] in self.table() {
             lines.push(format!("{oracle:<12} {scripts:>7} {runs:>12} {failures:>9}"));
         }
+        lines.extend(self.warnings());
         lines.push(self.headline());
         lines.join("\n")
     }
@@ -204,7 +230,11 @@ impl Report {
     /// Returns a test case for each failure, and for each oracle that has none.
     fn junit(&self) -> String {
         let held = self.scripts.keys().filter(|oracle| self.failures.iter().all(|it| it.case.oracle != **oracle));
-        let held = held.map(|it| junit::Case { class: "oracles", name: it.to_string(), verdict: Verdict::Passed });
+        let verdict = |oracle: Oracle| match self.warnings().join(" ") {
+            warnings if oracle == Oracle::Baseline && !warnings.is_empty() => Verdict::Skipped(warnings),
+            _ => Verdict::Passed,
+        };
+        let held = held.map(|it| junit::Case { class: "oracles", name: it.to_string(), verdict: verdict(*it) });
         let failed = self.failures.iter().map(|Failure { case, cause, detail, .. }| {
             let verdict = Verdict::Failure(
                 cause.clone(),

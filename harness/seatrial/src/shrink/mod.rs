@@ -21,7 +21,7 @@ use faults::Ns;
 use indicatif::{ProgressBar, ProgressStyle};
 use record::{CASE_FORMAT, Case, Config};
 use reduce::{Attempt, StopReason};
-use reports::Reduction;
+use reports::{Reduction, counted};
 use std::collections::BTreeSet;
 use std::io::IsTerminal;
 use std::ops::ControlFlow;
@@ -248,7 +248,8 @@ fn size(case: &Case) -> String {
     let config = &case.config;
     let seconds = trial::seconds(config.faults_ns + config.calm_ns);
     let pods = config.cluster.as_ref().map(|it| format!(", {} nodes, {} pods", it.nodes, it.pods)).unwrap_or_default();
-    format!("{} faults of {} kinds, {seconds:.0} s, {} operations/s{pods}", case.faults.len(), kinds.len(), config.rate)
+    let (faults, kinds) = (counted(case.faults.len() as u64, "fault"), counted(kinds.len() as u64, "kind"));
+    format!("{faults} of {kinds}, {seconds:.0} s, {} operations/s{pods}", config.rate)
 }
 
 /// Describes the size of a trial, and lists its faults.

@@ -10,7 +10,7 @@ fn a_wrong_baseline_is_refused_before_the_night_begins() {
     fs::write(folder.0.join("text"), "seatrial").unwrap();
     fs::write(folder.0.join("other"), "#!/bin/sh\necho usage: other\n").unwrap();
     fs::set_permissions(folder.0.join("other"), fs::Permissions::from_mode(0o755)).unwrap();
-    for (name, why) in [("missing", "No such file"), ("text", "Permission denied"), ("other", "not a seatrial")] {
+    for (name, why) in [("missing", "No such file"), ("text", "chmod +x"), ("other", "not a seatrial")] {
         let ended = folder.run(&["nightly", "--baseline", name, "--out", "night"]);
         assert_eq!(ended.code, Some(2), "{ended:?}");
         assert!(
@@ -35,4 +35,15 @@ fn a_build_does_not_differ_from_itself_and_differs_from_an_edited_trace() {
     assert_eq!(changed.code, Some(10), "{changed:?}");
     assert!(changed.out.contains("step 1: ConfigMap/a data.a: expected old, found new"), "{changed:?}");
     assert!(changed.out.contains("scripts --file a.yaml --baseline old --case baseline/1"), "{changed:?}");
+}
+
+#[test]
+fn a_baseline_that_goes_missing_is_an_error() {
+    let (folder, program) = (Folder::new("missing"), env!("CARGO_BIN_EXE_seatrial"));
+    let vanishes = format!("#!/bin/sh\ncase \"$*\" in *--seed*) rm \"$0\"; exit 1;; esac\nexec '{program}' \"$@\"\n");
+    fs::write(folder.0.join("old"), vanishes).unwrap();
+    fs::set_permissions(folder.0.join("old"), fs::Permissions::from_mode(0o755)).unwrap();
+    let ended = folder.run(&["scripts", "--oracle", "baseline", "--baseline", "old", "--count", "2"]);
+    assert_eq!(ended.code, Some(1), "{ended:?}");
+    assert!(ended.out.contains("could not play 2 scripts") && ended.out.contains("removed or replaced"), "{ended:?}");
 }

@@ -67,7 +67,8 @@ pub fn check(seed: u64, play: &mut dyn FnMut(Build, u64) -> Option<Trace>) -> Op
     }
     let step = left.first()?.step;
     left.retain(|it| it.step == step);
-    Failure::of_differences(CHANGE, &left[..left.len().min(SHOWN)])
+    let change = Failure::of_differences(CHANGE, &left[..left.len().min(SHOWN)])?;
+    Some(Failure { detail: format!("The expected values are those of the baseline.\n{}", change.detail), ..change })
 }
 
 fn differences(expected: &Trace, found: &Trace) -> Vec<Difference> {
@@ -89,7 +90,7 @@ mod tests {
             summary.add("Pod/web", "status.phase", phase(build, seed));
             Some(vec![summary])
         };
-        check(0, &mut play).map(|it| it.detail)
+        check(0, &mut play)?.detail.lines().last().map(String::from)
     }
 
     #[test]
