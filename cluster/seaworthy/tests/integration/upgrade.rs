@@ -1,7 +1,7 @@
-//! A rolling upgrade from release 083b69a, with its real program:
+//! A rolling upgrade from an earlier release, with its real program:
 //!
 //! ```sh
-//! SEAWORTHY_OLD=/path/to/old/seaworthy cargo test -p seaworthy --test integration -- --ignored upgrade::
+//! SEAWORTHY_OLD=/path/to/old/seaworthy cargo nightly upgrade
 //! ```
 
 use crate::fixture::{Cluster, until};
@@ -11,7 +11,6 @@ use store::Format;
 
 const THREE: [&str; 3] = ["s1", "s2", "s3"];
 const SECRETS: &str = "/api/v1/namespaces/default/secrets";
-const OLD_FORMAT: u8 = 3;
 
 #[test]
 #[ignore = "nightly: needs the program of the last release in SEAWORTHY_OLD"]
@@ -23,6 +22,8 @@ fn three_servers_and_an_agent_are_upgraded_one_by_one_while_serving() {
     cluster.found(&THREE, "");
     cluster.agent("n1", "s1", "");
     cluster.run_pod("s1", "before");
+    let old_format = format_of(&cluster, "s1").expect("the old program shows its format");
+    let latest = u64::from(Format::LATEST.number());
     let load = cluster.load(&THREE);
 
     // Until the last server is upgraded, any of them can go back, and each reads what the others write.
@@ -33,18 +34,22 @@ fn three_servers_and_an_agent_are_upgraded_one_by_one_while_serving() {
         assert_eq!(cluster.request(name, "POST", SECRETS, &secret).0, 201);
         cluster.run_pod(name, &format!("step-{step}"));
         for server in THREE {
-            assert!(has_format(&cluster, server, OLD_FORMAT), "{server} in step {step}");
+            assert_eq!(format_of(&cluster, server), Some(old_format), "{server} in step {step}");
             assert_eq!(cluster.request(server, "GET", SECRETS, "").1.matches("czNjcmV0").count(), step + 1);
         }
     }
-    assert!(cluster.run("status --data-dir s1").stdout.contains("s3: runs an older release"));
-    let refused = cluster.run("member remove s3 --data-dir s1");
-    assert!(refused.code == 1 && refused.stderr.contains("format"), "{refused:?}");
     cluster.server("s4", &["s4"], &format!("--join {} --token-file server-token", cluster.api("s1")));
-    cluster.logged("s4", "has not agreed on store format");
+    if old_format < Format::ROSTER.number().into() {
+        cluster.logged("s4", "has not agreed on store format");
+        assert!(cluster.run("status --data-dir s1").stdout.contains("s3: runs an older release"));
+        let refused = cluster.run("member remove s3 --data-dir s1");
+        assert!(refused.code == 1 && refused.stderr.contains("format"), "{refused:?}");
+    } else {
+        cluster.ready("s4");
+    }
 
     switch(&mut cluster, "s3", &new);
-    until("the format is agreed", || THREE.iter().all(|server| has_format(&cluster, server, Format::LATEST.number())));
+    until("the format is agreed", || THREE.iter().all(|server| format_of(&cluster, server) == Some(latest)));
     cluster.ready("s4");
     cluster.run_pod("s3", "old-agent");
     switch(&mut cluster, "n1", &new);
@@ -62,7 +67,11 @@ fn three_servers_and_an_agent_are_upgraded_one_by_one_while_serving() {
     assert!(pod.contains(r#""phase":"Running""#) && pod.contains(r#""restartCount":0"#), "{pod}");
     println!("{}", cluster.ok("status --data-dir s1"));
     switch(&mut cluster, "s3", &old);
-    assert_eq!(cluster.exited("s3"), 1, "the old program refuses the new format");
+    if old_format < latest {
+        assert_eq!(cluster.exited("s3"), 1, "the old program refuses the new format");
+    } else {
+        cluster.ready("s3");
+    }
 }
 
 fn switch(cluster: &mut Cluster, name: &str, program: &Path) {
@@ -71,7 +80,7 @@ fn switch(cluster: &mut Cluster, name: &str, program: &Path) {
     cluster.restart(name);
 }
 
-fn has_format(cluster: &Cluster, server: &str, format: u8) -> bool {
+fn format_of(cluster: &Cluster, server: &str) -> Option<u64> {
     let (_, view) = cluster.request(server, "GET", "/debug/view", "");
-    serde_json::from_str(&view).is_ok_and(|view: Value| view["store"]["format"] == format)
+    serde_json::from_str::<Value>(&view).ok()?["store"]["format"].as_u64()
 }
