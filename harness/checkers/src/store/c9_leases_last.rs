@@ -9,6 +9,7 @@ use crate::History;
 use crate::findings::Findings;
 use faults::{FaultAction, Kind, Ns};
 use record::{Guarantee, Operation, Outcome, Record, Reply, Request, Strike, Verdict};
+use std::collections::BTreeSet;
 
 /// Fastest clock rate, in thousandths, for which the guarantee holds.
 const FASTEST_PERMILLE: u64 = 1100;
@@ -99,18 +100,17 @@ fn too_fast(record: &Record) -> Vec<(Ns, Ns)> {
     let jumps = |strike: &&Strike| strike.kind == Kind::ClockJump && !strike.members.is_empty();
     let mut fast: Vec<(Ns, Ns)> =
         record.strikes.iter().filter(jumps).map(|strike| (strike.from_ns, strike.from_ns + 1)).collect();
-    for (begins, _) in &drifts {
-        for member in &begins.members {
-            let active = drifts.iter().filter(|(drift, _)| {
-                drift.members.contains(member) && drift.from_ns <= begins.from_ns && begins.from_ns < drift.until_ns
-            });
-            let (rate, until_ns) = active
-                .fold((TRUE_PERMILLE, begins.until_ns), |(rate, until_ns), (drift, drifts)| {
-                    (rate * drifts / TRUE_PERMILLE, until_ns.max(drift.until_ns))
-                });
-            if rate > FASTEST_PERMILLE {
-                fast.push((begins.from_ns, until_ns));
-            }
+    // A rate also rises when a slow drift ends.
+    let changes: BTreeSet<Ns> = drifts.iter().flat_map(|(drift, _)| [drift.from_ns, drift.until_ns]).collect();
+    let members: BTreeSet<u32> = drifts.iter().flat_map(|(drift, _)| drift.members.iter().copied()).collect();
+    for (&from_ns, &until_ns) in changes.iter().zip(changes.iter().skip(1)) {
+        let rate = |member| {
+            let is_active = |it: &Strike| it.members.contains(member) && (it.from_ns..it.until_ns).contains(&from_ns);
+            let active = drifts.iter().filter(|(drift, _)| is_active(drift));
+            active.fold(TRUE_PERMILLE, |rate, (_, permille)| rate * permille / TRUE_PERMILLE)
+        };
+        if members.iter().any(|member| rate(member) > FASTEST_PERMILLE) {
+            fast.push((from_ns, until_ns));
         }
     }
     fast
@@ -243,6 +243,21 @@ mod tests {
         history.passes(Guarantee::C9, 0);
         history.record.strikes[0].until_ns = seconds(6);
         history.flags(Guarantee::C9, "lease 7 had expired");
+    }
+
+    #[test]
+    fn a_fast_drift_counts_once_the_slow_one_that_hid_it_has_ended() {
+        let mut history = good();
+        gone_at(&mut history, seconds(13));
+        for (id, permille) in [(0, 315), (1, 2516)] {
+            history.strike(Kind::ClockDrift, seconds(1 + u64::from(id)), seconds(60)).members = vec![0];
+            let what = FaultAction::ClockDrift { target: Target::Leader, permille };
+            let (kind, when, for_ns) = (Kind::ClockDrift, Trigger::At(0), seconds(60));
+            history.record.schedule.faults.push(Fault { id, kind, when, for_ns, what });
+        }
+        history.flags(Guarantee::C9, "lease 7 had expired");
+        history.record.strikes[0].until_ns = seconds(5);
+        history.passes(Guarantee::C9, 0);
     }
 
     #[test]
