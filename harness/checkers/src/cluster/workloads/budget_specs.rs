@@ -56,12 +56,14 @@ fn pods_of<'a>(timeline: &Timeline<'a>, pods: &str, budget: &Budget, revision: i
     all.filter(|(_, pod)| selector.is_some_and(|selector| selector::matches(selector, pod.labels()))).collect()
 }
 
-/// Returns the number of ready pods at `revision`, less those of them that were evicted since, before `until`.
+/// Returns the number of ready pods at `revision`, less those of them that were evicted since, before `until`. As in
+/// Kubernetes, the eviction of a pod that is unready by then takes nothing from a budget.
 fn healthy_at(timeline: &Timeline<'_>, pods: &str, budget: &Budget, revision: i64, until: i64) -> usize {
     let is_healthy = |pod: &Pod| is_active(pod) && is_ready(pod) && !is_evicted(pod);
     let stays = |(key, pod): &(&str, &Pod)| {
         let mut since = timeline.history(key).iter().filter(|it| (revision + 1..until).contains(&it.revision));
-        !since.any(|it| it.pods().1.is_some_and(|now| now.uid() == pod.uid() && is_evicted(now)))
+        let evicts = |old: &Pod, new: &Pod| new.uid() == pod.uid() && is_healthy(old) && is_evicted(new);
+        !since.any(|it| matches!(it.pods(), (Some(old), Some(new)) if evicts(old, new)))
     };
     pods_of(timeline, pods, budget, revision).iter().filter(|(_, pod)| is_healthy(pod)).filter(|it| stays(it)).count()
 }

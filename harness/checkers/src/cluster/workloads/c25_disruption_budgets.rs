@@ -341,6 +341,23 @@ mod tests {
         evict_with(2).flags(check, "at most 2 pods were ready before, and the budget demands 2");
     }
 
+    #[test]
+    fn a_status_that_is_behind_need_not_count_the_eviction_of_an_unready_pod() {
+        let after_eviction_of_q = |ready: &str| {
+            let mut history = history();
+            let demanding =
+                |json: String| json.replace(r#""spec":{"selector""#, r#""spec":{"minAvailable":1,"selector""#);
+            let q = |evicted| pod_json("q", evicted, evicted).replace(r#""Ready","status":"True""#, ready);
+            history.put("core/pods/default/q", &q(false)).put("core/pods/default/q", &q(true));
+            history.put(BUDGET, &demanding(budget_json(1, &[])));
+            let (pod, budget) = (pod_json("p", true, true), demanding(budget_json(0, &["p"])));
+            history.put_together(&[(BUDGET, &budget), ("core/pods/default/p", &pod)]);
+            history.read(check).violations.iter().any(|it| it.text.contains("the budget demands 1"))
+        };
+        assert!(!after_eviction_of_q(r#""Ready","status":"False""#));
+        assert!(after_eviction_of_q(r#""Ready","status":"True""#));
+    }
+
     /// An eviction at 10 s, and status writes stored at 20 s and 30 s. The controller starts writes at the given
     /// milliseconds.
     fn written_after(begun_ms: &[u64]) -> ClusterHistoryBuilder {
