@@ -194,7 +194,8 @@ fn the_first_trial_judges_a_failover_in_every_seed_and_shows_it_on_one_screen() 
     let folder = Folder::new("healing");
     let ended = folder.run(&["run", "--scenario", "self-healing", "--seeds", "2", "--out", "out"]);
     assert_eq!(ended.code, Some(0), "{ended:?}");
-    assert!(ended.out.lines().count() <= 24 && ended.out.lines().all(|line| line.len() <= 100), "{ended:?}");
+    assert!(ended.out.lines().count() <= 32 && ended.out.lines().all(|line| line.len() <= 100), "{ended:?}");
+    assert!(ended.out.contains("C47 (quotas)"), "the names fit too: {ended:?}");
     let (_, failover) = ended.out.split_once(" 2  pods ran elsewhere after ").expect(&ended.out);
     let seconds: u32 = failover.split(' ').next().unwrap().parse().unwrap();
     // Kubernetes gives a node 50 s from its last heartbeat, which is up to 10 s old. The pods tolerate another 20 s.
