@@ -120,12 +120,12 @@ impl Alarms {
 pub(super) mod tests {
     use super::*;
 
-    pub fn key(standing: Standing, what: &str, subject: Option<&str>) -> GroupKey {
+    pub(crate) fn key(standing: Standing, what: &str, subject: Option<&str>) -> GroupKey {
         let scenario = if subject.is_some() { "scripts" } else { "squall" };
         GroupKey { standing, what: what.into(), scenario: scenario.into(), subject: subject.map(String::from) }
     }
 
-    pub fn alarm(seed: u64, message: &str) -> Alarm {
+    pub(crate) fn alarm(seed: u64, message: &str) -> Alarm {
         let (case, repeat) = (format!("seed {seed}"), format!("replay --seed {seed}"));
         Alarm { seed, case, message: message.into(), repeat, shrunk: None }
     }

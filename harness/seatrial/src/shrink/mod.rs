@@ -100,6 +100,7 @@ pub struct Deadline<'a> {
 }
 
 impl Deadline<'_> {
+    /// Returns whether the time is over or the user has interrupted.
     pub fn has_passed(self) -> bool {
         self.stop.load(Ordering::Relaxed) || self.at.is_some_and(|at| Instant::now() >= at)
     }
