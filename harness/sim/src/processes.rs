@@ -12,7 +12,7 @@ use seaworthy::{Server, ServerConfig, ServerError};
 use simulator::{Exit, ExitReason};
 use std::sync::Arc;
 use store::Format;
-use store::server::{StartError, StopReason};
+use store::server::{Refusal, StartError, StopReason};
 
 /// Time until a process that exited by itself is started again. systemd waits 100 ms, but a member that finds its disk
 /// broken should not spend a whole trial restarting.
@@ -38,6 +38,13 @@ impl Stage {
                 self.look();
                 self.refused(member, refusal);
                 format!("is refused: {refusal:?}")
+            }
+            // A copy from before the first roster does not know that a member has moved since, so it rejects the list.
+            Err(error @ ServerError::Store(StartError::Config(_)))
+                if lock(&self.administrator).has_old_copy(member) =>
+            {
+                self.refused(member, Refusal::Outdated);
+                format!("is refused: {error}")
             }
             Ok(why) => format!("stops: {why:?}"),
             Err(error) => format!("does not start: {error}"),

@@ -245,6 +245,10 @@ impl Administrator {
         is_explained
     }
 
+    pub(crate) fn has_old_copy(&self, member: u32) -> bool {
+        self.machines[member as usize].directory.excuses.contains(&Refusal::Outdated)
+    }
+
     /// Gives a member a directory at a new path, in the newest cluster.
     fn replace(&mut self, member: u32, directory: Directory) {
         self.last_directory += 1;
