@@ -150,7 +150,8 @@ fn founders(
     };
     Err(StartError::Config(format!(
         "{} belongs to a cluster that was founded with {change}. Start with the original list: members and addresses can \
-         change once all members run store format {}",
+         change once all members run store format {}. If this is an old copy and the cluster runs without it, move it \
+         away and start with an empty directory",
         config.data_dir,
         Format::ROSTER
     )))
