@@ -228,6 +228,25 @@ fn a_power_loss_at_the_moment_of_a_sample_is_no_violation() {
 }
 
 #[test]
+fn a_copy_from_before_an_upgrade_and_a_move_is_replaced() {
+    let folder = Folder::new("old-copy");
+    let mut scenario =
+        "base = 'store'\ntime = { faults_seconds = 25, calm_seconds = 25 }\nfaults.kinds = []\n".to_owned();
+    for (kind, at, lasting, what) in [
+        ("rolling-upgrade", 3, 1, "Replace = { target.Member = 0, newer = true }"),
+        ("rolling-upgrade", 5, 1, "Replace = { target.Member = 1, newer = true }"),
+        ("rolling-upgrade", 7, 1, "Replace = { target.Member = 2, newer = true }"),
+        ("address-change", 11, 1, "Membership = { target.Member = 0, fault = 'Move' }"),
+        ("wrong-directory", 16, 5, "Membership = { target = 'Follower', fault = 'OldCopy' }"),
+    ] {
+        scenario += &format!("[[strikes]]\nkind = '{kind}'\nat_seconds = {at}\nfor_seconds = {lasting}\nwhat.{what}\n");
+    }
+    fs::write(folder.0.join("old-copy.toml"), scenario).unwrap();
+    let ended = folder.run(&["run", "--scenario", "old-copy.toml", "--seeds", "4"]);
+    assert_eq!(ended.code, Some(0), "{ended:?}");
+}
+
+#[test]
 fn verbose_adds_the_tables_without_colours_in_a_pipe() {
     let ended = Folder::new("verbose").run(&["run", "--scenario", "calm", "--seeds", "1", "--verbose"]);
     assert!(ended.out.contains(" C1  | Reads and writes") && ended.out.contains("\nThe trial held"), "{ended:?}");
