@@ -7,12 +7,14 @@
 
 use crate::fs::{Entry, Metadata, Shown, Space, Usage};
 use crate::net::{Filter, Names, OwnedReadHalf, OwnedWriteHalf, Redirects};
+use crate::process;
 use crate::random::Random;
 use crate::real::Real;
 use crate::task::{BoxFuture, JoinError};
 use crate::tls::{PublicKey, TlsError};
 use async_trait::async_trait;
 use bytes::Bytes;
+use rustls::crypto::CryptoProvider;
 use std::any::Any;
 use std::cell::Cell;
 use std::io;
@@ -23,9 +25,11 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite};
 
+pub use crate::tls::provider::system_provider;
+
 /// Everything outside the memory of a process.
 #[async_trait]
-pub trait Backend: Network + Sync {
+pub trait Backend: Network + Process + Sync {
     fn spawn(
         &self,
         name: &'static str,
@@ -51,8 +55,8 @@ pub trait Backend: Network + Sync {
     async fn open_dir(&self, path: &str) -> io::Result<Arc<dyn Dir>>;
     fn file_system(&self) -> Arc<dyn FileSystem>;
 
-    /// Returns whether keys and TLS settings may be created. The libraries for them draw their own randomness.
-    fn supports_tls(&self) -> bool;
+    /// Returns `None` on a host without TLS.
+    fn cryptography(&self) -> Option<&'static dyn Cryptography>;
     /// Returns the signer of a [`TokenKey`](crate::tls::TokenKey) that was not read from anywhere.
     fn default_signer(&self) -> Option<Arc<dyn Signer>>;
 }
@@ -109,6 +113,25 @@ pub trait Task: Send + Sync {
     fn poll_join(&mut self, cx: &mut Context<'_>) -> Poll<Result<Output, JoinError>>;
     fn abort(&self);
     fn is_finished(&self) -> bool;
+}
+
+/// The backend of [`process`].
+pub trait Process {
+    fn variable(&self, name: &str) -> Option<String>;
+    fn write(&self, stream: process::Stream, text: &str) -> io::Result<()>;
+    fn is_terminal(&self, stream: process::Stream) -> bool;
+    /// Returns the absolute path of the working directory.
+    fn directory(&self) -> io::Result<String>;
+    fn read_input(&self, path: &str) -> io::Result<String>;
+    fn host_name(&self) -> io::Result<String>;
+}
+
+/// The backend of [`tls`](crate::tls): the cryptography that draws randomness.
+pub trait Cryptography: Sync {
+    /// Returns the provider of handshakes, and of the signatures of certificates and tokens.
+    fn provider(&self) -> Arc<CryptoProvider>;
+    /// Creates a P-256 key, in PKCS#8 and DER.
+    fn generate_key(&self) -> Result<Vec<u8>, TlsError>;
 }
 
 /// The backend of [`net`](crate::net).

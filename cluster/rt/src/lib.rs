@@ -1,11 +1,11 @@
-//! The swappable layer: network, time, tasks, randomness, disk and files.
+//! The swappable layer: network, time, tasks, randomness, disk, files and the surroundings of a process.
 //!
 //! Product code reaches everything outside its own memory through this crate, whose API is shaped like tokio's. The
 //! modules are a facade over a [`backend`], so the production program and the testbed link the same compiled product:
 //!
 //! ```text
-//! product ─▶ task, time, random, net, tls, disk, fs ─▶ dyn Backend ─┬─ real: tokio and the operating system
-//!                                                                   └─ harness/simulator, in the testbed only
+//! product ─▶ task, time, random, net, tls, disk, fs, process ─▶ dyn Backend ─┬─ real: tokio and the operating system
+//!                                                                            └─ harness/simulator, in the testbed only
 //! ```
 //!
 //! The backend is selected for a thread and not for the whole program, so that one test program can have real and
@@ -23,6 +23,7 @@ pub mod http;
 pub mod knobs;
 mod live;
 pub mod net;
+pub mod process;
 pub mod random;
 mod real;
 pub mod task;

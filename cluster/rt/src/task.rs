@@ -231,7 +231,6 @@ pub fn compute<T>(work: impl FnOnce() -> T) -> T {
 }
 
 /// Completes when the system asks the process to end: on SIGTERM, or on SIGINT, which a terminal sends for ctrl-c.
-/// Never completes in the simulator.
 pub async fn shutdown_signal() {
     backend::current().shutdown_signal().await;
 }

@@ -3,15 +3,20 @@
 mod disk;
 mod fs;
 mod net;
+mod process;
 mod remove;
 mod stand_in;
 
-use crate::backend::{self, Backend, FileSystem, Output, Signer, Supervision, Task, Timer, Work};
+use crate::backend::{self, Backend, Cryptography, FileSystem, Output, Signer, Supervision, Task, Timer, Work};
 use crate::random::Random;
 use crate::task::{BoxFuture, JoinError, downcast};
 use crate::time::nanoseconds;
+use crate::tls::TlsError;
 use async_trait::async_trait;
+use ring::rand::SystemRandom;
+use ring::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair};
 use rustix::rand::{GetRandomFlags, getrandom};
+use rustls::crypto::CryptoProvider;
 use std::convert::Infallible;
 use std::io;
 use std::pin::Pin;
@@ -116,12 +121,23 @@ impl Backend for Real {
         Arc::new(Real)
     }
 
-    fn supports_tls(&self) -> bool {
-        true
+    fn cryptography(&self) -> Option<&'static dyn Cryptography> {
+        Some(&Real)
     }
 
     fn default_signer(&self) -> Option<Arc<dyn Signer>> {
         None
+    }
+}
+
+impl Cryptography for Real {
+    fn provider(&self) -> Arc<CryptoProvider> {
+        backend::system_provider()
+    }
+
+    fn generate_key(&self) -> Result<Vec<u8>, TlsError> {
+        let key = EcdsaKeyPair::generate_pkcs8(&ECDSA_P256_SHA256_ASN1_SIGNING, &SystemRandom::new());
+        Ok(key.map_err(|error| TlsError::Failed(error.to_string()))?.as_ref().to_vec())
     }
 }
 

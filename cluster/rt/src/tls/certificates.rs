@@ -1,11 +1,12 @@
 //! Certificates, created with rcgen, and rustls configurations that use them.
 
 use super::by_name::ByName;
+use super::key::{Key, encode};
 use super::listed::Listed;
 use super::no_verification::NoVerification;
 use super::optional_client_cert::OptionalClientCert;
 use super::pinned::Pinned;
-use super::provider::provider;
+use super::provider::{HostClock, provider};
 use super::session::Front;
 use super::{
     Certificate, CertificateRequest, ClientTls, Pair, ServerCertificate, ServerTls, TlsError, Usage, Validity, x509,
@@ -13,7 +14,7 @@ use super::{
 use crate::Live;
 use crate::time::Timestamp;
 use rcgen::{
-    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
+    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer,
     KeyUsagePurpose,
 };
 use rustls::client::danger::ServerCertVerifier;
@@ -35,23 +36,23 @@ const PROTOCOL: &[u8] = b"http/1.1";
 pub(super) const HTTP2: &[u8] = b"h2";
 
 pub(super) fn authority(common_name: &str, validity: Validity) -> Result<Pair, TlsError> {
-    let key = KeyPair::generate().map_err(failed)?;
+    let (key, pem) = Key::generate()?;
     let mut params = params(common_name, None, &[], validity)?;
     // It may sign servers and clients, but no further authority.
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign, KeyUsagePurpose::DigitalSignature];
     let certificate = params.self_signed(&key).map_err(failed)?;
-    Ok(Pair { certificate: certificate.pem(), key: key.serialize_pem() })
+    Ok(Pair { certificate: certificate.pem(), key: pem })
 }
 
 pub(super) fn issue(authority: &Pair, wanted: &CertificateRequest, validity: Validity) -> Result<Pair, TlsError> {
-    let signer = KeyPair::from_pem(&authority.key).map_err(|error| malformed("the authority's key", &error))?;
+    let signer = Key::from_pem(&authority.key).map_err(|error| malformed("the authority's key", &error))?;
     let subject = read(&authority.certificate)?.subject;
     let mut issuer = CertificateParams::default();
     issuer.distinguished_name = name(&subject.common_name, None);
     issuer.key_usages = vec![KeyUsagePurpose::KeyCertSign];
     let issuer = Issuer::new(issuer, signer);
-    let key = KeyPair::generate().map_err(failed)?;
+    let (key, pem) = Key::generate()?;
     let mut params = params(&wanted.common_name, wanted.organization.as_deref(), &wanted.names, validity)?;
     params.use_authority_key_identifier_extension = true;
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
@@ -61,7 +62,15 @@ pub(super) fn issue(authority: &Pair, wanted: &CertificateRequest, validity: Val
         Usage::Peer => vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth],
     };
     let certificate = params.signed_by(&key, &issuer).map_err(failed)?;
-    Ok(Pair { certificate: certificate.pem(), key: key.serialize_pem() })
+    Ok(Pair { certificate: certificate.pem(), key: pem })
+}
+
+pub(super) fn request(wanted: &CertificateRequest) -> Result<Pair, TlsError> {
+    let (key, pem) = Key::generate()?;
+    let mut params = CertificateParams::new(&*wanted.names).map_err(|error| malformed("a request's names", &error))?;
+    params.distinguished_name = name(&wanted.common_name, wanted.organization.as_deref());
+    let request = params.serialize_request(&key).map_err(failed)?;
+    Ok(Pair { certificate: encode("CERTIFICATE REQUEST", request.der().to_vec()), key: pem })
 }
 
 pub(super) fn verify_past_client(pair: &Pair, authorities: &str) -> Result<Certificate, TlsError> {
@@ -130,7 +139,7 @@ pub(super) fn server(pair: &Pair, clients: &str, http2: bool) -> Result<ServerTl
         .build()
         .map_err(|error| malformed("the authority of clients", &error))?;
     let (chain, key) = chain_and_key(pair)?;
-    let mut config = ServerConfig::builder_with_provider(provider)
+    let mut config = ServerConfig::builder_with_details(provider, Arc::new(HostClock))
         .with_protocol_versions(&[&TLS13, &TLS12])
         .map_err(failed)?
         .with_client_cert_verifier(Arc::new(OptionalClientCert(verifier.clone())))
@@ -165,7 +174,7 @@ pub(super) fn server_by_name(
     otherwise: ServerCertificate,
 ) -> Result<ServerTls, TlsError> {
     let clients = WebPkiClientVerifier::no_client_auth();
-    let mut config = ServerConfig::builder_with_provider(provider())
+    let mut config = ServerConfig::builder_with_details(provider(), Arc::new(HostClock))
         .with_protocol_versions(&[&TLS13, &TLS12])
         .map_err(failed)?
         .with_client_cert_verifier(clients.clone())
@@ -175,7 +184,7 @@ pub(super) fn server_by_name(
 }
 
 pub(super) fn client(authority: &str, pair: Option<&Pair>) -> Result<ClientTls, TlsError> {
-    let config = ClientConfig::builder_with_provider(provider())
+    let config = ClientConfig::builder_with_details(provider(), Arc::new(HostClock))
         .with_protocol_versions(&[&TLS13])
         .map_err(failed)?
         .with_root_certificates(roots(authority)?);
@@ -185,7 +194,7 @@ pub(super) fn client(authority: &str, pair: Option<&Pair>) -> Result<ClientTls, 
 pub(super) fn pinned(hash: &str) -> Result<ClientTls, TlsError> {
     let provider = provider();
     let verifier = Pinned::new(hash, provider.clone());
-    let config = ClientConfig::builder_with_provider(provider).with_protocol_versions(&[&TLS13]);
+    let config = ClientConfig::builder_with_details(provider, Arc::new(HostClock)).with_protocol_versions(&[&TLS13]);
     showing(config.map_err(failed)?.dangerous().with_custom_certificate_verifier(Arc::new(verifier)), None)
 }
 
@@ -195,7 +204,8 @@ pub(super) fn outside(authorities: Option<&str>, pair: Option<&Pair>) -> Result<
         Some(authorities) => Arc::new(listed(authorities)?),
         None => Arc::new(NoVerification(provider())),
     };
-    let config = ClientConfig::builder_with_provider(provider()).with_protocol_versions(&[&TLS13, &TLS12]);
+    let config =
+        ClientConfig::builder_with_details(provider(), Arc::new(HostClock)).with_protocol_versions(&[&TLS13, &TLS12]);
     showing(config.map_err(failed)?.dangerous().with_custom_certificate_verifier(verifier), pair)
 }
 

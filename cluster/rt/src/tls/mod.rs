@@ -15,8 +15,8 @@
 //! Certificates can be renewed while a process runs: renewing a [`ServerTls`] or [`ClientTls`] changes all its clones.
 //! New connections use the new certificate. A server ends the connections of clients whose authority it no longer trusts.
 //!
-//! The simulator has no TLS, because keys and handshakes draw randomness that does not come from its seed. There, creating
-//! a key or settings fails with [`TlsError::Unsupported`], streams are plain, and the address of a peer is its identity.
+//! The backend supplies keys and signatures, and certificates are verified against the clock of the host. A simulation may do
+//! without TLS: creating a key or settings then fails with [`TlsError::Unsupported`], and streams are plain.
 //!
 //! **Limits:** verified certificates are X.509 version 3; the keys that are made here are P-256 keys. Certificates cannot be revoked before they expire.
 //!
@@ -24,6 +24,7 @@
 //! (`a_client_with_a_certificate_of_another_authority_is_nobody` in tests/integration/tls.rs).
 
 use crate::Live;
+use crate::backend::Cryptography;
 use crate::net::Duplex;
 use crate::time::Timestamp;
 use std::collections::BTreeMap;
@@ -35,11 +36,12 @@ use tokio::io::{AsyncRead, AsyncWrite};
 mod by_name;
 mod certificates;
 mod foreign_key;
+mod key;
 mod listed;
 mod no_verification;
 mod optional_client_cert;
 mod pinned;
-mod provider;
+pub(crate) mod provider;
 mod request;
 mod session;
 mod token_key;
@@ -148,7 +150,7 @@ pub struct Certificate {
 /// # Errors
 /// [`TlsError`]; nothing was created.
 pub fn authority(common_name: &str, validity: Validity) -> Result<Pair, TlsError> {
-    supported()?;
+    cryptography()?;
     certificates::authority(common_name, validity)
 }
 
@@ -157,8 +159,16 @@ pub fn authority(common_name: &str, validity: Validity) -> Result<Pair, TlsError
 /// # Errors
 /// `Malformed` if `authority` is not a valid authority, or a name is neither a host name nor an IP address.
 pub fn issue(authority: &Pair, wanted: &CertificateRequest, validity: Validity) -> Result<Pair, TlsError> {
-    supported()?;
+    cryptography()?;
     certificates::issue(authority, wanted, validity)
+}
+
+/// Creates a key and a [`SigningRequest`] for it, which takes the place of the certificate in the result.
+///
+/// # Errors
+/// `Malformed` if a name is neither a host name nor an IP address.
+pub fn request(wanted: &CertificateRequest) -> Result<Pair, TlsError> {
+    certificates::request(wanted)
 }
 
 /// Verifies that one of `authorities` issued a client's certificate, which may have expired since, and that the key belongs to it.
@@ -167,7 +177,7 @@ pub fn issue(authority: &Pair, wanted: &CertificateRequest, validity: Validity) 
 /// # Errors
 /// `Malformed` if either does not hold.
 pub fn verify_past_client(pair: &Pair, authorities: &str) -> Result<Subject, TlsError> {
-    supported()?;
+    cryptography()?;
     certificates::verify_past_client(pair, authorities).map(|certificate| certificate.subject)
 }
 
@@ -193,8 +203,8 @@ pub fn names_issuer(pem: &str, authority: &str) -> bool {
     certificates::names_issuer(pem, authority)
 }
 
-fn supported() -> Result<(), TlsError> {
-    crate::backend::current().supports_tls().then_some(()).ok_or(TlsError::Unsupported)
+fn cryptography() -> Result<&'static dyn Cryptography, TlsError> {
+    crate::backend::current().cryptography().ok_or(TlsError::Unsupported)
 }
 
 /// A server's certificate with its key, parsed. Cloning is cheap.
@@ -207,7 +217,7 @@ impl ServerCertificate {
     /// # Errors
     /// `Malformed` if either is invalid, or they do not belong together.
     pub fn new(pair: &Pair) -> Result<Self, TlsError> {
-        supported()?;
+        cryptography()?;
         certificates::server_certificate(pair)
     }
 
@@ -240,7 +250,7 @@ impl ServerTls {
     /// # Errors
     /// `Malformed` if the certificate or key is invalid.
     pub fn new(pair: &Pair, clients: &str) -> Result<Self, TlsError> {
-        supported()?;
+        cryptography()?;
         certificates::server(pair, clients, false)
     }
 
@@ -249,7 +259,7 @@ impl ServerTls {
     /// # Errors
     /// `Malformed` if the certificate or key is invalid.
     pub fn with_http2(pair: &Pair, clients: &str) -> Result<Self, TlsError> {
-        supported()?;
+        cryptography()?;
         certificates::server(pair, clients, true)
     }
 
@@ -258,12 +268,12 @@ impl ServerTls {
     /// label, or else `otherwise`. It asks clients for no certificate, and speaks HTTP/2 and HTTP/1.1.
     ///
     /// # Errors
-    /// `Unsupported` in the simulator.
+    /// `Unsupported` on a host without TLS.
     pub fn by_name(
         certificates: BTreeMap<String, ServerCertificate>,
         otherwise: ServerCertificate,
     ) -> Result<Self, TlsError> {
-        supported()?;
+        cryptography()?;
         certificates::server_by_name(certificates, otherwise)
     }
 
@@ -287,7 +297,7 @@ impl ClientTls {
     /// # Errors
     /// `Malformed` if the certificate or key is invalid.
     pub fn new(authority: &str, pair: Option<&Pair>) -> Result<Self, TlsError> {
-        supported()?;
+        cryptography()?;
         certificates::client(authority, pair)
     }
 
@@ -295,9 +305,9 @@ impl ClientTls {
     /// list of certificates in PEM, of which those that cannot be used are skipped, as other programs do.
     ///
     /// # Errors
-    /// `Malformed` if there is no authority in the text, `Unsupported` in the simulator.
+    /// `Malformed` if there is no authority in the text, `Unsupported` on a host without TLS.
     pub fn for_others(authorities: &str) -> Result<Self, TlsError> {
-        supported()?;
+        cryptography()?;
         certificates::outside(Some(authorities), None)
     }
 
@@ -306,7 +316,7 @@ impl ClientTls {
     /// # Errors
     /// Those of [`Self::for_others`], and `Malformed` if the certificate or key is invalid.
     pub fn for_others_as(pair: &Pair, authorities: Option<&str>) -> Result<Self, TlsError> {
-        supported()?;
+        cryptography()?;
         certificates::outside(authorities, Some(pair))
     }
 
@@ -315,9 +325,9 @@ impl ClientTls {
     /// own.
     ///
     /// # Errors
-    /// `Unsupported` in the simulator.
+    /// `Unsupported` on a host without TLS.
     pub fn pinned(hash: &str) -> Result<Self, TlsError> {
-        supported()?;
+        cryptography()?;
         certificates::pinned(hash)
     }
 
@@ -325,9 +335,9 @@ impl ClientTls {
     /// secrets and only learn that the server is up.
     ///
     /// # Errors
-    /// `Unsupported` in the simulator.
+    /// `Unsupported` on a host without TLS.
     pub fn without_verification() -> Result<Self, TlsError> {
-        supported()?;
+        cryptography()?;
         certificates::outside(None, None)
     }
 

@@ -1,5 +1,7 @@
 //! The cryptography of TLS: ring, and the forms of ECDSA that Go has and ring lacks.
 
+use crate::backend::Cryptography;
+use crate::time::Timestamp;
 use der::Decode;
 use der::asn1::AnyRef;
 use p521::ecdsa::signature::Signer as _;
@@ -10,10 +12,13 @@ use rustls::crypto::{CryptoProvider, KeyProvider};
 use rustls::pki_types::alg_id::{ECDSA_P256, ECDSA_P384, ECDSA_P521, ECDSA_SHA256, ECDSA_SHA384, ECDSA_SHA512};
 use rustls::pki_types::{
     AlgorithmIdentifier, InvalidSignature, PrivateKeyDer, SignatureVerificationAlgorithm, SubjectPublicKeyInfoDer,
+    UnixTime,
 };
 use rustls::sign::{Signer, SigningKey, public_key_to_spki};
+use rustls::time_provider::TimeProvider;
 use rustls::{Error, SignatureAlgorithm, SignatureScheme};
 use std::sync::{Arc, LazyLock};
+use std::time::Duration;
 
 const P521_SCHEME: SignatureScheme = SignatureScheme::ECDSA_NISTP521_SHA512;
 
@@ -26,8 +31,30 @@ static WITH_SHA512: &[&dyn SignatureVerificationAlgorithm] = &[
 static WITH_SHORTER_HASHES: &[&dyn SignatureVerificationAlgorithm] =
     &[&Ecdsa(Curve::P521, &SHA256, ECDSA_SHA256), &Ecdsa(Curve::P521, &SHA384, ECDSA_SHA384)];
 
-/// Returns the provider. It is passed at each use, because a process has no default provider unless it sets one.
+/// Returns the provider of this host. It is passed at each use, because a process has no default provider unless it sets
+/// one. A host without TLS still verifies signatures.
 pub(super) fn provider() -> Arc<CryptoProvider> {
+    super::cryptography().map_or_else(|_| system_provider(), Cryptography::provider)
+}
+
+/// The wall clock of this host, against which certificates are verified.
+#[derive(Debug)]
+pub(super) struct HostClock;
+
+impl HostClock {
+    pub(super) fn now() -> UnixTime {
+        UnixTime::since_unix_epoch(Duration::from_nanos(Timestamp::now().unix_ns.try_into().unwrap_or(0)))
+    }
+}
+
+impl TimeProvider for HostClock {
+    fn current_time(&self) -> Option<UnixTime> {
+        Some(Self::now())
+    }
+}
+
+/// Returns the provider that draws randomness from the operating system.
+pub fn system_provider() -> Arc<CryptoProvider> {
     static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
         let mut provider = CryptoProvider { key_provider: &Keys, ..rustls::crypto::ring::default_provider() };
         let algorithms = &mut provider.signature_verification_algorithms;

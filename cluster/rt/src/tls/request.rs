@@ -8,6 +8,7 @@
 //!
 //! **Limits:** keys are RSA from 2048 bits, P-256, P-384, P-521 and Ed25519, signatures those that TLS accepts.
 
+use super::key::{Key, encode};
 use super::x509::{self, Signed, TbsCertificate};
 use super::{Pair, Subject, TlsError, Validity};
 use crate::random::secret;
@@ -16,8 +17,7 @@ use der::asn1::{Any, AnyRef, BitStringRef, Ia5String, ObjectIdentifier, OctetStr
 use der::flagset::FlagSet;
 use der::oid::AssociatedOid;
 use der::{DateTime, Decode, Encode, Sequence, Tag};
-use pem::{EncodeConfig, LineEnding, Pem};
-use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, SigningKey};
+use rcgen::SigningKey;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, CertificateSigningRequestDer, alg_id};
 use std::error::Error;
@@ -104,20 +104,20 @@ impl SigningRequest {
     /// # Errors
     /// `Malformed` if `authority` is not a CA with a P-256 key, `Failed` if `terms` cannot be encoded.
     pub fn issue(&self, authority: &Pair, terms: &IssueTerms) -> Result<String, TlsError> {
-        super::supported()?;
+        super::cryptography()?;
         let unusable = |why: &str| TlsError::Malformed(format!("the cluster's authority cannot be used: {why}"));
-        let key = KeyPair::from_pem(&authority.key).map_err(|error| unusable(&error.to_string()))?;
-        if key.algorithm() != &PKCS_ECDSA_P256_SHA256 {
+        let key = Key::from_pem(&authority.key).map_err(|why| unusable(&why))?;
+        if !key.is_p256() {
             return Err(unusable("its key is not a P-256 key"));
         }
         let issuer = CertificateDer::from_pem_slice(authority.certificate.as_bytes())
             .map_err(|error| unusable(&error.to_string()))?;
         let issuer = x509::certificate(&issuer).ok_or_else(|| unusable("its certificate is invalid"))?;
         let der = self.sign(&issuer, &key, terms).map_err(|error| TlsError::Failed(error.to_string()))?;
-        Ok(pem::encode_config(&Pem::new("CERTIFICATE", der), EncodeConfig::new().set_line_ending(LineEnding::LF)))
+        Ok(encode("CERTIFICATE", der))
     }
 
-    fn sign(&self, issuer: &x509::Parsed<'_>, key: &KeyPair, terms: &IssueTerms) -> Result<Vec<u8>, Box<dyn Error>> {
+    fn sign(&self, issuer: &x509::Parsed<'_>, key: &Key, terms: &IssueTerms) -> Result<Vec<u8>, Box<dyn Error>> {
         // A serial number is positive and has no leading zeros.
         let mut serial = secret::<16>("certificate serial");
         serial[0] = serial[0] & 0x7f | 0x40;
@@ -198,6 +198,7 @@ mod tests {
     use super::*;
     use crate::tls::{authority, read};
     use rcgen::{CertificateParams, DnType, PKCS_ECDSA_P384_SHA384, PKCS_ED25519};
+    use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256};
 
     const CLIENT: &str = "1.3.6.1.5.5.7.3.2";
 

@@ -1,6 +1,7 @@
 //! TLS handshakes, and the streams that they produce.
 
 use super::certificates::HTTP2;
+use super::provider::HostClock;
 use super::{ClientTls, ServerTls, Subject, x509};
 use crate::net::{Duplex, OwnedReadHalf, OwnedWriteHalf, TcpStream};
 use crate::task::BoxFuture;
@@ -53,7 +54,7 @@ pub(crate) fn accept(tls: &ServerTls, stream: TcpStream) -> BoxFuture<'_, io::Re
         let Some(settings) = &tls.0 else { return Ok(stream) };
         let front = settings.get();
         let stream = in_time(front.acceptor.accept(stream.socket)).await?;
-        let (shown, now) = (stream.get_ref().1.peer_certificates().unwrap_or_default(), UnixTime::now());
+        let (shown, now) = (stream.get_ref().1.peer_certificates().unwrap_or_default(), HostClock::now());
         if !front.trusts(shown, now) {
             return Ok(secured(stream.into(), false, Trust::Fixed));
         }

@@ -1,21 +1,14 @@
 //! The key with which a cluster signs tokens: ECDSA on P-256 with SHA-256, called ES256 in JSON Web Tokens (RFC 7518,
 //! section 3.4).
 
-use super::{TlsError, supported};
+use super::key::Key;
+use super::{TlsError, cryptography};
 use crate::backend::{self, Signer};
-use der::Encode;
-use der::asn1::BitStringRef;
-use der::oid::db::rfc5912::{ID_EC_PUBLIC_KEY, SECP_256_R_1};
+use rcgen::{PublicKeyData, SigningKey};
 use ring::digest::{SHA256, digest};
-use ring::rand::SystemRandom;
-use ring::signature::{
-    ECDSA_P256_SHA256_FIXED, ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair, UnparsedPublicKey,
-};
-use rustls::pki_types::PrivatePkcs8KeyDer;
-use rustls::pki_types::pem::PemObject;
+use ring::signature::{ECDSA_P256_SHA256_FIXED, UnparsedPublicKey};
 use std::fmt;
 use std::sync::Arc;
-use x509_cert::spki::{AlgorithmIdentifier, SubjectPublicKeyInfo};
 
 /// Key that signs and verifies tokens. On a real machine the default key can do neither.
 #[derive(Clone)]
@@ -44,9 +37,7 @@ impl TokenKey {
     /// # Errors
     /// If the cryptography library fails.
     pub fn generate() -> Result<String, TlsError> {
-        supported()?;
-        let pair = rcgen::KeyPair::generate().map_err(|error| TlsError::Failed(error.to_string()))?;
-        Ok(pair.serialize_pem())
+        Key::generate().map(|(_, pem)| pem)
     }
 
     /// Reads a key from PEM.
@@ -54,12 +45,13 @@ impl TokenKey {
     /// # Errors
     /// `Malformed` if the text has no P-256 key.
     pub fn from_pem(pem: &str) -> Result<Self, TlsError> {
-        supported()?;
+        cryptography()?;
         let malformed = |error: String| TlsError::Malformed(format!("cannot read the key that signs tokens: {error}"));
-        let der = PrivatePkcs8KeyDer::from_pem_slice(pem.as_bytes()).map_err(|error| malformed(error.to_string()))?;
-        let pair =
-            EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, der.secret_pkcs8_der(), &SystemRandom::new());
-        Ok(Self(Some(Arc::new(pair.map_err(|error| malformed(error.to_string()))?))))
+        let key = Key::from_pem(pem).map_err(malformed)?;
+        if !key.is_p256() {
+            return Err(malformed("it is not a P-256 key".to_owned()));
+        }
+        Ok(Self(Some(Arc::new(key))))
     }
 
     /// Returns the signature of `message`, which has 64 bytes.
@@ -91,23 +83,22 @@ impl fmt::Debug for TokenKey {
     }
 }
 
-impl Signer for EcdsaKeyPair {
+impl Signer for Key {
     fn sign(&self, message: &[u8]) -> Result<Vec<u8>, TlsError> {
-        let signature = self.sign(&SystemRandom::new(), message);
-        Ok(signature.map_err(|error| TlsError::Failed(error.to_string()))?.as_ref().to_vec())
+        let der = SigningKey::sign(self, message).map_err(|error| TlsError::Failed(error.to_string()))?;
+        let signature = p256::ecdsa::Signature::from_der(&der).map_err(|error| TlsError::Failed(error.to_string()))?;
+        Ok(signature.to_bytes().to_vec())
     }
 
     fn verifies(&self, message: &[u8], signature: &[u8]) -> bool {
-        UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, self.public_key().as_ref()).verify(message, signature).is_ok()
+        UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, self.der_bytes()).verify(message, signature).is_ok()
     }
 
     fn public(&self) -> Option<PublicKey> {
         // The first byte marks the point as uncompressed.
-        let point = self.public_key().as_ref();
+        let point = self.der_bytes();
         let (x, y) = (point.get(1..33)?.try_into().ok()?, point.get(33..65)?.try_into().ok()?);
-        let algorithm = AlgorithmIdentifier { oid: ID_EC_PUBLIC_KEY, parameters: Some(SECP_256_R_1) };
-        let info = SubjectPublicKeyInfo { algorithm, subject_public_key: BitStringRef::from_bytes(point).ok()? };
-        let id = digest(&SHA256, &info.to_der().ok()?).as_ref().try_into().ok()?;
+        let id = digest(&SHA256, &self.subject_public_key_info()).as_ref().try_into().ok()?;
         Some(PublicKey { x, y, id })
     }
 }
