@@ -16,6 +16,7 @@ use crate::process_error::ProcessError;
 use crate::{aws, files, known_servers};
 use client::Servers;
 use cloud::aws::Aws;
+use remedy::Remedy;
 use rt::disk::Dir;
 use rt::time::{Instant, Timestamp, sleep};
 use rt::tls::{self, ClientTls, Pair, ServerTls, TlsError, public_key_hash};
@@ -193,7 +194,8 @@ impl AgentKeys {
                         match error {
                             ProcessError::Join(JoinError::Unreachable(error)) => tracing::warn!(
                                 error,
-                                "no server is available; if all have moved, restart this agent with --server"
+                                "no server is available; if all have moved, {}",
+                                Remedy::GiveServer
                             ),
                             error => tracing::warn!(%error, "cannot confirm or renew this agent's certificates"),
                         }

@@ -14,6 +14,7 @@
 //! (`a_directory_of_something_else_is_refused_and_left_as_it_was` in tests/integration/up.rs).
 
 use crate::files;
+use remedy::Remedy;
 use rt::disk::{Dir, DirLock};
 use std::io::{self, ErrorKind};
 
@@ -73,7 +74,7 @@ pub enum DataDirError {
         found: String,
     },
     /// A restore or a recovery was interrupted.
-    #[error("{path} is incomplete, because `{command}` has not finished; repeat that command")]
+    #[error("{path} is incomplete, because `{command}` has not finished; {}", Remedy::RepeatCommand)]
     Unfinished { path: String, command: String },
     /// Reading or writing a file failed.
     #[error("{path}: {error}")]

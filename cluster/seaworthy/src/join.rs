@@ -19,6 +19,7 @@ pub use crate::keys::ClusterSecrets;
 use crate::keys::Keyring;
 use api::Status;
 use client::{Client, ClientConfig, JSON, Method, Servers, Token};
+use remedy::Remedy;
 use rt::net::TcpStream;
 use rt::time::{Instant, sleep, timeout};
 use rt::tls::{ClientTls, Pair, TlsError, public_key_hash};
@@ -247,7 +248,7 @@ pub enum JoinError {
     Unreachable(String),
     /// A server is of another cluster, or pretends to be of this one.
     #[error(
-        "the certificate authority of the server at {0} does not match the token; copy the token from this cluster again"
+        "the certificate authority of the server at {0} does not match the token; {remedy}", remedy = Remedy::CopyToken
     )]
     Foreign(String),
     /// A server does not have the authority that an instance was given.
@@ -255,7 +256,8 @@ pub enum JoinError {
     OtherAuthority(String),
     /// A server's certificate is not yet or no longer valid.
     #[error(
-        "by this machine's clock, the certificate of the server at {server} is not valid ({error}); correct the clock here or there"
+        "by this machine's clock, the certificate of the server at {server} is not valid ({error}); {}",
+        Remedy::CorrectClock
     )]
     Clock {
         /// The server's address.
@@ -265,16 +267,18 @@ pub enum JoinError {
     },
     /// An agent that has joined cannot verify a server.
     #[error(
-        "cannot verify the server at {0}; if the authority was rotated meanwhile, restart this agent with the new agent-token"
+        "cannot verify the server at {0}; if the authority was rotated meanwhile, {remedy}", remedy = Remedy::GiveAgentToken
     )]
     Untrusted(String),
     /// The servers cannot verify an agent's certificate.
     #[error(
-        "by the servers' clock, this agent's certificate is not valid; compare the clocks, or restart it with agent-token"
+        "by the servers' clock, this agent's certificate is not valid; {}, or {}",
+        Remedy::CorrectClock,
+        Remedy::GiveAgentToken
     )]
     Expired,
     /// The node was revoked, or has another machine.
-    #[error("{0}; to join again, delete the Node or choose another name, and start with an empty data directory")]
+    #[error("{0}; to join again, {remedy}", remedy = Remedy::ReplaceNode)]
     ShutOut(String),
     /// A server has refused the request.
     #[error("a server refused the request to join: {0}")]
@@ -377,9 +381,10 @@ impl Caller {
             401 if self.is_instance => JoinError::Refused(
                 "it does not admit instances by their role; start the servers with --cloud aws".to_owned(),
             ),
-            401 if self.pinned.is_some() => JoinError::Refused(
-                "the token is not valid for this cluster, or was rotated; copy it from a server again".to_owned(),
-            ),
+            401 if self.pinned.is_some() => JoinError::Refused(format!(
+                "the token is not valid for this cluster, or was rotated; {}",
+                Remedy::CopyToken
+            )),
             401 if message == Status::unauthorized().message => JoinError::Expired,
             401 => JoinError::ShutOut(message),
             429 | 502..=504 => JoinError::Unreachable(message),

@@ -1,30 +1,22 @@
 //! Reasons why a directory that can be read must not take part in its cluster.
 
+use remedy::Remedy;
+
 /// The safe way on for a member whose directory cannot be used. Putting back a copy is not: it has forgotten votes and
 /// acknowledged entries.
-pub(crate) const REMEDY: &str = "If a majority of the members still runs, move this data directory away and start with \
-    an empty one. Otherwise run `seaworthy recover` on a surviving server, or `seaworthy snapshot restore`";
+pub(crate) const REMEDY: Remedy = Remedy::RejoinOrRecover;
 
 /// Reason why a member must not continue with its directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     /// The member's ID was removed.
-    #[error(
-        "this member was removed from its cluster, or replaced. To join again, move this data directory away and start \
-         with an empty one"
-    )]
+    #[error("this member was removed from its cluster, or replaced. To join again, {}", Remedy::Rejoin)]
     Removed,
     /// A later generation of the cluster exists.
-    #[error(
-        "the cluster was restored or recovered without this member. To join it, move this data directory away and start \
-         with an empty one"
-    )]
+    #[error("the cluster was restored or recovered without this member. To join it, {}", Remedy::Rejoin)]
     Superseded,
     /// Most of the listed members are of another cluster.
-    #[error(
-        "this data directory belongs to another cluster than the listed members. To join them, move it away and start \
-         with an empty one"
-    )]
+    #[error("this data directory belongs to another cluster than the listed members. To join them, {}", Remedy::Rejoin)]
     Foreign,
     /// The log ends before an entry that the member has had.
     #[error("this data directory is an old copy: it lacks entries that the member has acknowledged. {REMEDY}")]
@@ -36,8 +28,8 @@ pub enum Refusal {
     Diverged,
     /// The same member runs elsewhere.
     #[error(
-        "this data directory is a copy of a member that runs at another address. To add a member, start with an empty \
-         directory and a new name"
+        "this data directory is a copy of a member that runs at another address. To add a member, choose a new name, {}",
+        Remedy::Rejoin
     )]
     Duplicate,
 }

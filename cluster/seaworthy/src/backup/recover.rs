@@ -10,6 +10,7 @@ use crate::identity::{Authority, IdentityError};
 use crate::membership::{KnownCluster, Named};
 use client::clock::wall;
 use client::{Client, ClientConfig, JSON, Method};
+use remedy::Remedy;
 use rt::disk::{Dir, DirLock};
 use rt::task::BoxFuture;
 use rt::time::Timestamp;
@@ -183,19 +184,17 @@ async fn probe(address: &str, tls: ClientTls) -> Result<StoreView, String> {
 
 /// Fails if the old cluster has a majority, or would have one once the survivor is started.
 fn check_majority_lost(is_voter: bool, can_start: bool, others: &[OtherServer]) -> Result<(), String> {
-    const REJOIN: &str = "if it cannot start, move its directory away and join again with an empty one";
+    let (start, rejoin) = (Remedy::StartAsUsual, Remedy::Rejoin);
     if let Some(led) = others.iter().find(|other| other.has_leader) {
         let name = &led.server.name;
-        return Err(format!("{name} has a leader, so a majority is running; start this server as usual, or {REJOIN}"));
+        return Err(format!("{name} has a leader, so a majority is running; {start}, or if it cannot start, {rejoin}"));
     }
     let voters = || others.iter().filter(|other| other.is_voter);
     let running: Vec<_> = voters().filter(|it| it.revision.is_ok()).map(|it| it.server.name.as_str()).collect();
     let votes = running.len() + usize::from(is_voter && can_start);
     if !running.is_empty() && 2 * votes > voters().count() + usize::from(is_voter) {
         let running = running.join(", ");
-        return Err(format!(
-            "with {running} running, the cluster can form a majority; start this server as usual, which loses nothing"
-        ));
+        return Err(format!("with {running} running, the cluster can form a majority; {start}, which loses nothing"));
     }
     Ok(())
 }

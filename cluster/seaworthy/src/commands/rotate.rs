@@ -3,6 +3,7 @@
 use super::{ClusterArgs, Failure};
 use crate::say;
 use clap::{Args, Subcommand};
+use remedy::Remedy;
 use rt::time::{Instant, sleep};
 use seaworthy::keys::{Impact, KeyKind, KeyState, Phase};
 use seaworthy::{AdminClient, AdminError};
@@ -157,8 +158,8 @@ fn unfinished(kind: KeyKind, state: &KeyState) -> Failure {
     Failure::Failed(match state.waiting.join(", ").as_str() {
         "" => format!("the rotation of the {kind} continues in the background; see `seaworthy status`"),
         servers => format!(
-            "the rotation of the {kind} waits for {servers}; see `seaworthy status`, start every server or remove it with \
-             `seaworthy member remove`, then repeat the command"
+            "the rotation of the {kind} waits for {servers}; see `seaworthy status`, {}",
+            Remedy::StartAllServers
         ),
     })
 }

@@ -75,9 +75,7 @@ impl Area for Follower {
                 }
                 Phase::Switched => "the old key is still accepted",
             };
-            report
-                .rotations
-                .insert(kind.to_string(), format!("{state}; continue with `{}`", entry.phase.next_command(kind)));
+            report.rotations.insert(kind.to_string(), state.to_owned());
         }
     }
 }

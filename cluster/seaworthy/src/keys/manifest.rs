@@ -11,6 +11,7 @@
 //! (`rotations_survive_crashes_and_replacements`).
 
 use super::keyring::{Fingerprint, KeyKind, Keyring, Slot};
+use remedy::Remedy;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -61,8 +62,8 @@ pub(super) enum Refusal {
     #[error("the steps are trust, switch and retire, in this order; run `{0}` first")]
     OutOfOrder(String),
     #[error(
-        "the last step has not reached {}; start every server or remove it with `seaworthy member remove`, then repeat the command",
-        .0.join(", ")
+        "the last step has not reached {}; {}",
+        .0.join(", "), Remedy::StartAllServers
     )]
     Waiting(Vec<String>),
 }

@@ -10,6 +10,7 @@ use super::{Named, Ranges, Tracker};
 use crate::admin::{self, Area, Report};
 use api::Status;
 use apiserver::{BoxFuture, ExtensionRequest, ExtensionResponse};
+use remedy::Remedy;
 use rt::time::timeout;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -155,8 +156,8 @@ impl Tracker {
                 return Err(Status::unavailable(error.to_string()));
             }
             return Err(Status::unavailable(format!(
-                "only a majority of the servers can remove one ({error}). Start them, or run `seaworthy recover` on a \
-                 survivor if they are lost"
+                "only a majority of the servers can remove one ({error}); {}",
+                Remedy::StartOrRecover
             )));
         }
         let members = self.members().await.members;

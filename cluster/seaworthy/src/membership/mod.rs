@@ -14,6 +14,8 @@
 //! **Invariant:** a new authority is provisional until the store is founded
 //! (`a_server_without_its_disk_neither_votes_nor_founds_a_cluster`).
 
+use remedy::Remedy;
+
 pub(crate) mod addresses;
 pub(crate) mod bootstrap;
 mod endpoint;
@@ -34,31 +36,29 @@ pub(crate) use tracker::Tracker;
 pub enum ClusterError {
     /// A listed server runs, and this one has neither its keys nor a token.
     #[error(
-        "{0} is running, so a cluster exists; give its token with --token-file or SEAWORTHY_TOKEN. The token is the file \
-         server-token in that server's data directory"
+        "{0} is running, so a cluster exists; {remedy}. The token is the file server-token in that server's data directory", remedy = Remedy::GiveToken
     )]
     Exists(String),
     /// Most of the listed servers serve a cluster whose certificates this one cannot verify.
     #[error(
         "{0} serve a cluster with another certificate authority than this data directory's. Check their addresses. \
-         To join them, move the directory away and start with an empty one and their token"
+         To join them with their token, {remedy}", remedy = Remedy::Rejoin
     )]
     ForeignAuthority(String),
     /// The store is of another cluster than the directory around it.
     #[error(
-        "{0}/store belongs to another cluster than the rest of {0}. If a majority of the servers still runs, move {0} away \
-         and start with an empty directory and the token. Otherwise run `seaworthy snapshot restore`"
+        "{0}/store belongs to another cluster than the rest of {0}. {remedy}", remedy = Remedy::RejoinOrRecover
     )]
     ForeignStore(String),
     /// The only server has lost its store.
     #[error(
         "{0} has been part of a cluster, but {0}/store is missing or empty, and no other server is known. Check that its \
-         disk is mounted. If the data is lost, run `seaworthy snapshot restore` into a new directory"
+         disk is mounted. If the data is lost, {remedy}", remedy = Remedy::RestoreSnapshot
     )]
     StoreMissing(String),
     /// One of several servers has lost its keys.
     #[error(
-        "{0} has a store but not the cluster's keys; give the token with --token-file or SEAWORTHY_TOKEN to fetch them"
+        "{0} has a store but not the cluster's keys; {remedy} to fetch them", remedy = Remedy::GiveToken
     )]
     KeysMissing(String),
     /// The servers do not take another one.

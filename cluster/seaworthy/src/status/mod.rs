@@ -16,6 +16,7 @@ use crate::store_handle::StoreHandle;
 use api::Status;
 use apiserver::{BoxFuture, ExtensionRequest, ExtensionResponse};
 use client::ClientConfig;
+use remedy::Remedy;
 use rt::time::{Timestamp, timeout};
 use rt::tls::ClientTls;
 use serde::{Deserialize, Serialize};
@@ -201,8 +202,6 @@ async fn ask(api: String, tls: ClientTls) -> Answer {
         Ok(Ok(status)) => Ok(status),
         Ok(Err(error)) if error.code == 404 => Err("runs an older release; upgrade it".to_owned()),
         Ok(Err(error)) if error.code != 0 => Err(format!("does not give its status: {error}")),
-        Ok(Err(_)) | Err(_) => {
-            Err(format!("does not answer at {api}; start it, replace it, or remove it with `seaworthy member remove`"))
-        }
+        Ok(Err(_)) | Err(_) => Err(format!("does not answer at {api}; {}", Remedy::StartServer)),
     }
 }

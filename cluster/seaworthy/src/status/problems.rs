@@ -2,6 +2,7 @@
 
 use super::{Answer, ServerStatus};
 use crate::membership::{MemberInfo, MemberRole};
+use remedy::Remedy;
 use rt::time::Timestamp;
 
 /// Number of entries by which a member may be behind: several seconds of writes on a busy cluster.
@@ -46,12 +47,8 @@ fn majority(answers: &[(MemberInfo, Answer)]) -> Option<String> {
     let voters = || answers.iter().filter(|(member, _)| member.role == MemberRole::Voter);
     let (all, answering) = (voters().count(), voters().filter(|(_, answer)| answer.is_ok()).count());
     let has_leader = answers.iter().any(|(member, _)| member.role == MemberRole::Leader);
-    (!has_leader && all > 0 && 2 * answering <= all).then(|| {
-        format!(
-            "no majority: {answering} of {all} voters answered. Start the others, or run `seaworthy recover` if they are \
-             lost for good"
-        )
-    })
+    (!has_leader && all > 0 && 2 * answering <= all)
+        .then(|| format!("no majority: {answering} of {all} voters answered; {}", Remedy::StartOrRecover))
 }
 
 /// Returns the problems that a server can see by itself.
@@ -72,12 +69,14 @@ pub(super) fn of_server(server: &ServerStatus, now: Timestamp) -> Vec<String> {
             days @ 0..CERTIFICATE_DAYS => format!("expires in {days} days"),
             _ => continue,
         };
-        let remedy =
-            if name == "authority" { "run `seaworthy rotate authority trust`" } else { "see the server's log" };
+        let remedy = if name == "authority" { Remedy::RotateAuthority.text() } else { "see the server's log" };
         problems.push(format!("the {name} certificate {when}; {remedy}"));
     }
     let rotations = server.report.rotations.iter();
-    problems.extend(rotations.map(|(key, state)| format!("the rotation of {key} is unfinished: {state}")));
+    problems.extend(
+        rotations
+            .map(|(key, state)| format!("the rotation of {key} is unfinished: {state}; {}", Remedy::ContinueRotation)),
+    );
     problems.extend(server.report.problems.iter().cloned());
     problems
 }

@@ -9,6 +9,7 @@ use crate::snapshot_file::SnapshotDir;
 use crate::state::StateMachine;
 use crate::wal::{Recovered, Wal, WalConfig, WalError};
 use raft::{Entry, Index, NONE, NodeId, Raft, Restored, SnapshotMeta};
+use remedy::Remedy;
 use std::collections::BTreeMap;
 
 /// The state restored from disk, with everything that the member continues with.
@@ -150,10 +151,10 @@ fn founders(
     };
     Err(StartError::Config(format!(
         "{} belongs to a cluster that was founded with {change}. Start with the original list: members and addresses can \
-         change once all members run store format {}. If this is an old copy and the cluster runs without it, move it \
-         away and start with an empty directory",
+         change once all members run store format {}. If this is an old copy and the cluster runs without it, {}",
         config.data_dir,
-        Format::ROSTER
+        Format::ROSTER,
+        Remedy::Rejoin
     )))
 }
 

@@ -13,12 +13,13 @@ pub struct Layer {
 /// The table of layers. Every crate of the workspace has a row, and every row a crate.
 pub const LAYERS: &[Layer] = &[
     Layer { folder: "cluster/mark", may_use: &[] },
+    Layer { folder: "cluster/remedy", may_use: &[] },
     Layer { folder: "cluster/rt", may_use: &["mark"] },
     Layer { folder: "cluster/telemetry", may_use: &["rt"] },
     Layer { folder: "cluster/linux", may_use: &["mark", "rt"] },
     Layer { folder: "cluster/streams", may_use: &["rt"] },
     Layer { folder: "cluster/raft", may_use: &["mark"] },
-    Layer { folder: "cluster/store", may_use: &["mark", "rt", "raft"] },
+    Layer { folder: "cluster/store", may_use: &["mark", "remedy", "rt", "raft"] },
     Layer { folder: "cluster/api", may_use: &["mark"] },
     Layer { folder: "cluster/client", may_use: &["mark", "rt", "telemetry", "api"] },
     Layer { folder: "cluster/cloud", may_use: &["rt"] },
@@ -58,6 +59,7 @@ pub const LAYERS: &[Layer] = &[
         folder: "cluster/seaworthy",
         may_use: &[
             "mark",
+            "remedy",
             "rt",
             "telemetry",
             "raft",
@@ -111,6 +113,7 @@ pub const LAYERS: &[Layer] = &[
         folder: "harness/sim",
         may_use: &[
             "mark",
+            "remedy",
             "rt",
             "raft",
             "store",
