@@ -1,16 +1,18 @@
 //! The backend of `rt` in a simulation. It serves each call from the process whose task is running.
 
 use crate::context::{self, NodeContext};
+use crate::cryptography::Seeded;
 use crate::signer::HashSigner;
 use crate::{Executor, net, turmoil};
 use async_trait::async_trait;
 use rt::backend::{
-    Backend, Dir, FileSystem, KernelChange, Network, Output, Signer, Stream, Supervision, Task, TcpListener, TcpStream,
-    Timer, UdpSocket, UnixListener, Work,
+    Backend, Cryptography, Dir, FileSystem, KernelChange, Network, Output, Process, Signer, Stream, Supervision, Task,
+    TcpListener, TcpStream, Timer, UdpSocket, UnixListener, Work,
 };
+use rt::process;
 use rt::random::Random;
 use rt::task::{BoxFuture, yield_now};
-use std::future::{pending, poll_fn};
+use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -49,7 +51,7 @@ impl Backend for Simulated {
     }
 
     async fn shutdown_signal(&self) {
-        pending().await
+        node().attached.signal().await;
     }
 
     fn monotonic_ns(&self) -> u64 {
@@ -85,19 +87,51 @@ impl Backend for Simulated {
     }
 
     async fn open_dir(&self, path: &str) -> io::Result<Arc<dyn Dir>> {
-        Ok(Arc::new(node().disk.open_dir(path).await?))
+        Ok(Arc::new(node().disk.open_dir(&process::absolute(path)?).await?))
     }
 
     fn file_system(&self) -> Arc<dyn FileSystem> {
         node().disk.clone()
     }
 
-    fn supports_tls(&self) -> bool {
-        false
+    fn cryptography(&self) -> Option<&'static dyn Cryptography> {
+        with_node(|node| node.world.has_tls()).then_some(&Seeded)
     }
 
     fn default_signer(&self) -> Option<Arc<dyn Signer>> {
-        Some(Arc::new(HashSigner))
+        self.cryptography().is_none().then(|| Arc::new(HashSigner) as _)
+    }
+}
+
+impl Process for Simulated {
+    fn variable(&self, name: &str) -> Option<String> {
+        with_node(|node| node.attached.environment.variables.get(name).cloned())
+    }
+
+    fn write(&self, stream: process::Stream, text: &str) -> io::Result<()> {
+        with_node(|node| node.attached.write(stream, text));
+        Ok(())
+    }
+
+    fn is_terminal(&self, _: process::Stream) -> bool {
+        false
+    }
+
+    fn directory(&self) -> io::Result<String> {
+        Ok(with_node(|node| node.attached.environment.directory.clone()))
+    }
+
+    fn read_input(&self, path: &str) -> io::Result<String> {
+        let (path, disk) = (process::absolute(path)?, node().disk.clone());
+        let bytes = match disk.read_path(&path, 0, usize::MAX) {
+            Some(bytes) => bytes,
+            None => disk.inspect_files(|files| files.content(&path).map(<[u8]>::to_vec))?,
+        };
+        String::from_utf8(bytes).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
+    }
+
+    fn host_name(&self) -> io::Result<String> {
+        Ok(with_node(|node| node.name.to_string()))
     }
 }
 

@@ -15,9 +15,10 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 
 use crate::backend::Simulated;
+use crate::child::Attached;
 use crate::disk::SimDisk;
 use crate::seeds::seed_of;
-use crate::{Executor, Felt, HostId, TaskFaults, World};
+use crate::{Executor, HostId, TaskFaults, World};
 use rt::random::Random;
 
 /// The identity and resources of a simulated process. Each start of a process creates one, which all its tasks share.
@@ -31,28 +32,25 @@ pub(crate) struct NodeContext {
     pub(crate) disk: Arc<SimDisk>,
     pub(crate) executor: Executor,
     pub(crate) task_faults: TaskFaults,
+    pub(crate) attached: Attached,
     /// Number of times that each random stream was requested.
     streams: Mutex<BTreeMap<String, u64>>,
 }
 
 impl NodeContext {
-    pub(crate) fn new(
-        world: World,
-        host: HostId,
-        name: Arc<str>,
-        process: u64,
-        disk: Arc<SimDisk>,
-        executor: Executor,
-        felt: Felt,
-    ) -> Arc<NodeContext> {
+    /// Creates the next process of a host, without any tasks.
+    pub(crate) fn new(world: &World, host: HostId, attached: Attached) -> Arc<NodeContext> {
+        let mut entry = world.host(host);
+        entry.starts += 1;
         Arc::new(NodeContext {
-            name,
+            name: entry.name.clone(),
             host,
-            process,
-            world,
-            disk,
-            executor,
-            task_faults: TaskFaults::new(felt),
+            process: entry.starts,
+            world: world.clone(),
+            disk: entry.disk.clone(),
+            executor: world.new_executor(host, &entry.name),
+            task_faults: TaskFaults::new(entry.felt.clone()),
+            attached,
             streams: Mutex::default(),
         })
     }

@@ -14,6 +14,7 @@
 use std::sync::{Arc, Mutex};
 use std::task::{Poll, Waker};
 
+use crate::child::Attached;
 use crate::context::NodeContext;
 use crate::disk::SimDisk;
 use crate::seeds::seed_of;
@@ -57,16 +58,18 @@ pub enum ExitReason {
 
 /// One host.
 pub(super) struct Host {
-    name: Arc<str>,
+    pub(super) name: Arc<str>,
     pub(super) disk: Arc<SimDisk>,
     program: Option<Program>,
     /// Number of processes started.
-    starts: u64,
+    pub(super) starts: u64,
     /// Number of times that the power was turned on again.
     boots: u64,
     powered: bool,
     paused: bool,
     pub(super) running: Option<Arc<NodeContext>>,
+    /// The running processes of [`World::execute`].
+    pub(super) children: Vec<Arc<NodeContext>>,
     last_exit: Option<Exit>,
     waiting: Vec<Waker>,
     /// What the faults of single tasks have done on this host, over all its processes.
@@ -78,10 +81,10 @@ impl Host {
         self.powered
     }
 
-    /// Releases the running process, if any, and the program, and returns them for the caller to drop.
-    pub(super) fn close(&mut self) -> (Option<Arc<NodeContext>>, Option<Program>) {
+    /// Releases the running processes and the program, and returns them for the caller to drop.
+    pub(super) fn close(&mut self) -> (Vec<Arc<NodeContext>>, Option<Program>) {
         self.waiting = Vec::new();
-        (self.running.take(), self.program.take())
+        (self.running.take().into_iter().chain(self.children.drain(..)).collect(), self.program.take())
     }
 }
 
@@ -97,6 +100,7 @@ impl World {
             powered: true,
             paused: false,
             running: None,
+            children: Vec::new(),
             last_exit: None,
             waiting: Vec::new(),
             felt: Felt::default(),
@@ -140,13 +144,8 @@ impl World {
 
     /// Creates a new process on `host`, without any tasks.
     pub(super) fn begin(&self, host: HostId) -> Arc<NodeContext> {
-        let mut entry = self.host(host);
-        entry.starts += 1;
-        let (name, process, disk) = (entry.name.clone(), entry.starts, entry.disk.clone());
-        let felt = entry.felt.clone();
-        let executor = self.new_executor(host, &name);
-        let context = NodeContext::new(self.clone(), host, name, process, disk, executor, felt);
-        entry.running = Some(context.clone());
+        let context = NodeContext::new(self, host, Attached::default());
+        self.host(host).running = Some(context.clone());
         context
     }
 
@@ -172,6 +171,7 @@ impl World {
         self.order(Order::PowerOff(host));
         disk.power_off();
         self.end(host, None, ExitReason::PoweredOff);
+        self.end_children(host, None, &ExitReason::PoweredOff);
     }
 
     /// Turns the host's power on again and starts its program. The host has its old address and an empty memory: it

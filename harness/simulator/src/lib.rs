@@ -3,7 +3,7 @@
 //! ```text
 //! run(config, main) -> a fresh thread -> madsim's executor (order of ready tasks: executor seed)
 //!                                          |- main, and the harness's tasks     host 0, whose clock is true
-//!                                          |- processes, one per host           NodeContext
+//!                                          |- processes                         NodeContext
 //!                                          |- timers' driver, network's driver  agenda.rs
 //! ```
 //!
@@ -38,7 +38,9 @@ compile_error!("madsim needs `--cfg madsim`, which .cargo/config.toml sets: unse
 
 mod agenda;
 mod backend;
+mod child;
 mod context;
+mod cryptography;
 mod disk;
 mod fs;
 mod host;
@@ -66,6 +68,7 @@ use madsim::runtime::Runtime;
 use turmoil::Machine;
 
 pub(crate) use agenda::{Agenda, Ns};
+pub use child::{Child, Environment, ExitStatus};
 pub use host::{Exit, ExitReason};
 pub use panics::Panicked;
 pub(crate) use process::Executor;
@@ -109,6 +112,9 @@ pub struct Config {
     pub resolver: ResolverConfig,
     /// Configuration of every host's disk.
     pub disk: DiskConfig,
+    /// True if hosts have TLS, with keys from the seed. Without it, trials start faster, and the address of a peer is its
+    /// identity.
+    pub tls: bool,
     /// True to measure the cost of each kind of task. Does not influence the simulation.
     pub profile: bool,
     /// Statements of the network model to break, for testing the checks that rely on them.

@@ -1,7 +1,5 @@
-//! The key that signs tokens in a simulation.
-//!
-//! ECDSA draws randomness for each signature. These signatures depend only on the message, so that runs repeat. Anybody
-//! could forge them.
+//! The key that signs tokens in a simulation without TLS. Its signatures depend only on the message, so anybody could
+//! forge them.
 
 use rt::backend::Signer;
 use rt::random::Random;

@@ -245,18 +245,6 @@ impl World {
         host.disk.replace();
     }
 
-    /// Returns the files that [`rt::disk`] has in a directory of `host`. This takes no time, and no fault affects it.
-    pub fn export_dir(&self, host: HostId, path: &str) -> BTreeMap<String, Vec<u8>> {
-        self.host(host).disk.export(path)
-    }
-
-    /// Durably creates a directory of [`rt::disk`] right below the root of `host`, in the same way.
-    ///
-    /// Panics if it exists.
-    pub fn import_dir(&self, host: HostId, path: &str, files: BTreeMap<String, Vec<u8>>) {
-        self.host(host).disk.import(path, files);
-    }
-
     /// Resets every connection between the two hosts, as a firewall that lost its state does. Both ends learn of it at
     /// once.
     pub fn reset(&self, one: HostId, other: HostId) {
@@ -438,6 +426,10 @@ impl World {
         &self.0.madsim
     }
 
+    pub(super) fn has_tls(&self) -> bool {
+        self.0.config.tls
+    }
+
     pub(super) fn disk_config(&self) -> DiskConfig {
         self.0.config.disk.clone()
     }
@@ -511,7 +503,9 @@ impl World {
             return;
         }
         lock(&self.0.panics).push(panicked.clone());
-        self.end(node.host, Some(node.process), ExitReason::Panicked(panicked));
+        let reason = ExitReason::Panicked(panicked);
+        self.end_children(node.host, Some(node.process), &reason);
+        self.end(node.host, Some(node.process), reason);
     }
 
     /// Returns the first panic of the harness's own tasks, if any.
@@ -536,7 +530,7 @@ impl World {
     /// tasks.
     pub(super) fn close(&self) {
         let ended: Vec<_> = lock(&self.0.hosts).iter_mut().map(Host::close).collect();
-        for node in ended.iter().filter_map(|(node, _)| node.as_ref()) {
+        for node in ended.iter().flat_map(|(nodes, _)| nodes) {
             if let Executor::Madsim(node) = &node.executor {
                 self.0.madsim.resume(node.id());
                 self.0.madsim.kill(node.id());

@@ -72,7 +72,7 @@ pub(crate) fn foreign_directories(trial: &Trial) -> Result<Vec<Files>, Panicked>
         };
         let hosts: Vec<_> = administrator.members().map(start).collect();
         world.sleep_ns(5 * SECOND).await;
-        hosts.into_iter().map(|host| world.export_dir(host, &Place::default().path())).collect()
+        hosts.into_iter().map(|host| world.read_tree(host, &Place::default().path())).collect()
     })
 }
 

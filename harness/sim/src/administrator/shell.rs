@@ -51,10 +51,10 @@ impl Stage {
         let (place, preparation) = lock(&self.administrator).launch(self.world.now_ns(), member);
         let config = lock(&self.administrator).config(&self.config, member);
         let host = self.members[member as usize];
-        let fill = |files| self.world.import_dir(host, &config.data_dir, files);
+        let fill = |files| self.world.write_tree(host, &config.data_dir, files);
         match preparation {
             None => {}
-            Some(Preparation::From(own, fault)) => fill(rot(self.world.export_dir(host, &own.path()), fault)),
+            Some(Preparation::From(own, fault)) => fill(rot(self.world.read_tree(host, &own.path()), fault)),
             Some(Preparation::Copy(files)) => fill((*files).clone()),
             Some(Preparation::Foreign) => fill(self.foreign[member as usize].clone()),
             Some(Preparation::Restore(at_ns, source)) => {
@@ -137,7 +137,7 @@ impl Stage {
         if second % COPY_EVERY_S == 2 && will_strike(Kind::WrongDirectory) && administrator.is_whole() {
             for (member, host) in (0..).zip(&self.members) {
                 let path = administrator.machines[member as usize].directory.place.path();
-                administrator.cluster.copies.insert(member, Arc::new(self.world.export_dir(*host, &path)));
+                administrator.cluster.copies.insert(member, Arc::new(self.world.read_tree(*host, &path)));
             }
         }
     }

@@ -81,7 +81,7 @@ pub(super) fn garbage(world: &World, host: HostId) -> Vec<String> {
 }
 
 fn runtime_state(world: &World, host: HostId) -> Value {
-    let file = world.export_dir(host, DATA_DIR).remove("hollow.json").unwrap_or_default();
+    let file = world.read_file(host, &format!("{DATA_DIR}/hollow.json")).unwrap_or_default();
     let content = file.splitn(2, |byte| *byte == b'\n').nth(1).unwrap_or_default();
     serde_json::from_slice(content).unwrap_or_default()
 }

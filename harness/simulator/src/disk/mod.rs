@@ -23,6 +23,7 @@ mod config;
 mod files;
 mod image;
 mod names;
+mod paths;
 mod session;
 
 pub use config::{DiskConfig, DiskFaults, DiskStats, Lies};
@@ -135,7 +136,7 @@ impl SimDisk {
     }
 
     /// Returns the files of a directory by name, as the page cache shows them.
-    pub(crate) fn export(&self, path: &str) -> BTreeMap<String, Vec<u8>> {
+    fn export(&self, path: &str) -> BTreeMap<String, Vec<u8>> {
         let state = self.state();
         let files = state.dirs.get(path).into_iter().flat_map(Names::iter).filter_map(|(name, node)| {
             let Node::File(image) = node else { return None };
@@ -143,24 +144,6 @@ impl SimDisk {
             Some((name.clone(), image.read(0, image.len() as usize)))
         });
         files.collect()
-    }
-
-    /// Durably creates a directory below the root with these files.
-    pub(crate) fn import(&self, path: &str, files: BTreeMap<String, Vec<u8>>) {
-        let mut state = self.state();
-        let mut names = Names::default();
-        for (name, content) in files {
-            let mut image = FileImage::linked();
-            image.write(0, content.into());
-            image.synced(image.sync_point(), &Lies::NONE);
-            state.used_bytes += image.len();
-            names.put(&name, Node::File(Arc::new(Mutex::new(image))));
-        }
-        names.synced(names.sync_point());
-        assert!(state.dirs.insert(path.to_owned(), names).is_none(), "{path} is a new directory");
-        let root = state.dirs.entry(String::new()).or_default();
-        root.put(path.trim_start_matches('/'), Node::Dir);
-        root.synced(root.sync_point());
     }
 
     /// Sets the faults from now on. Operations that wait for a stalled disk continue once it is healed.

@@ -133,6 +133,9 @@ impl backend::Dir for Dir {
 
     async fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         let mut state = self.operation().await;
+        if matches!(state.names(&self.path)?.get(from), Some(Node::Dir)) {
+            return state.rename_dir(&self.path, from, to);
+        }
         state.file(&self.path, from)?;
         let replaced = match state.names(&self.path)?.get(to) {
             Some(Node::Dir) => return Err(ErrorKind::IsADirectory.into()),

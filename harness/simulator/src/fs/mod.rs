@@ -8,7 +8,8 @@
 //! - A mount hides the previous file or directory and gives its source a second path. Only mounts made with
 //!   [`simulate_mount`](rt::fs::simulate_mount) exist.
 //!
-//! Limits: read-only mounts can be written to, and there are no pipes or devices.
+//! Limits: read-only mounts can be written to, and there are no pipes or devices. The files of [`disk`](rt::disk) are in
+//! another tree, in which only `read_at`, `read_dir`, `metadata` and `remove_dir_all` look for a path that this one lacks.
 
 mod tree;
 
@@ -115,6 +116,11 @@ impl Files {
     }
 }
 
+/// Returns a function that replaces the error `NotFound` by the result of `find`, if that has one.
+fn if_missing<T>(find: impl FnOnce() -> Option<T>) -> impl FnOnce(io::Error) -> io::Result<T> {
+    |error| if error.kind() == io::ErrorKind::NotFound { find().ok_or(error) } else { Err(error) }
+}
+
 #[async_trait]
 impl FileSystem for SimDisk {
     async fn create_dir(&self, path: &str, mode: u32) -> io::Result<()> {
@@ -153,6 +159,7 @@ impl FileSystem for SimDisk {
             Ok(bytes[start..start.saturating_add(limit).min(bytes.len())].to_vec())
         })
         .await
+        .or_else(if_missing(|| self.read_path(path, offset, limit)))
     }
 
     async fn write(&self, path: &str, bytes: Bytes, mode: u32) -> io::Result<()> {
@@ -281,6 +288,7 @@ impl FileSystem for SimDisk {
             Ok(())
         })
         .await
+        .or_else(if_missing(|| self.remove_path(path)))
     }
 
     async fn chown(&self, path: &str, uid: u32, gid: u32) -> io::Result<()> {
@@ -314,10 +322,11 @@ impl FileSystem for SimDisk {
             Ok(Metadata { kind: inode.kind(), length: inode.length(), mode, uid, gid, inode: found, device: 1, mtime })
         })
         .await
+        .or_else(if_missing(|| self.path_metadata(path)))
     }
 
     async fn read_dir(&self, path: &str) -> io::Result<Vec<Entry>> {
-        self.read_files(|files| files.entries(path)).await
+        self.read_files(|files| files.entries(path)).await.or_else(if_missing(|| self.path_entries(path)))
     }
 
     async fn space(&self, path: &str) -> io::Result<Space> {

@@ -1,0 +1,157 @@
+//! Processes as a shell starts them: any number on a host, each with variables, streams, signals and an exit code.
+//!
+//! They share the disk, the clocks and the addresses of their host. The tasks of one that ends are dropped at once, which
+//! closes its sockets and releases its locks. Do not mix them with [`World::start`] on one host: the end of that process
+//! also ends the sockets and files of these.
+
+use crate::context::NodeContext;
+use crate::{Executor, ExitReason, HostId, World};
+use rt::lock;
+use rt::process::Stream;
+use rt::task::BoxFuture;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use tokio::sync::Notify;
+
+/// Limit of the text that is kept of each stream. A process that retries for ever must not fill the memory.
+const MAX_STREAM_BYTES: usize = 256 << 10;
+
+/// The inputs of a process besides its arguments.
+#[derive(Clone, Debug, Default)]
+pub struct Environment {
+    pub variables: BTreeMap<String, String>,
+    /// Absolute path of the working directory; empty for the root.
+    pub directory: String,
+}
+
+/// The end of a [`Child`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ExitStatus {
+    pub reason: ExitReason,
+    /// The result of its program, if that returned.
+    pub code: Option<u8>,
+}
+
+/// The state that a process shares with whoever started it.
+#[derive(Default)]
+pub(crate) struct Attached {
+    pub(crate) environment: Environment,
+    state: Mutex<State>,
+    changed: Notify,
+}
+
+#[derive(Default)]
+struct State {
+    streams: [String; 2],
+    handles_signals: bool,
+    /// Number of signals received.
+    signals: u64,
+    exit: Option<ExitStatus>,
+}
+
+impl Attached {
+    pub(crate) fn write(&self, stream: Stream, text: &str) {
+        let kept = &mut lock(&self.state).streams[stream as usize];
+        kept.push_str(text);
+        if kept.len() > MAX_STREAM_BYTES {
+            kept.drain(..kept.ceil_char_boundary(kept.len() - MAX_STREAM_BYTES / 2));
+        }
+    }
+
+    /// Installs the handler of signals, and waits for the next one.
+    pub(crate) async fn signal(&self) {
+        let before = {
+            let mut state = lock(&self.state);
+            state.handles_signals = true;
+            state.signals
+        };
+        self.until(|state| (state.signals > before).then_some(())).await;
+    }
+
+    async fn until<T>(&self, found: impl Fn(&State) -> Option<T>) -> T {
+        loop {
+            let changed = self.changed.notified();
+            if let Some(found) = found(&lock(&self.state)) {
+                return found;
+            }
+            changed.await;
+        }
+    }
+}
+
+/// Handle of a process. Dropping it leaves the process running.
+#[derive(Clone)]
+pub struct Child(Arc<NodeContext>);
+
+impl World {
+    /// Starts a process on `host`. On a host without power it has ended already.
+    ///
+    /// Panics under turmoil.
+    pub fn execute(&self, host: HostId, environment: Environment, program: BoxFuture<'static, u8>) -> Child {
+        assert!(self.turmoil().is_none(), "turmoil runs one process on a host");
+        let node = NodeContext::new(self, host, Attached { environment, ..Attached::default() });
+        self.host(host).children.push(node.clone());
+        let child = Child(node);
+        if self.is_powered(host) {
+            let own = child.clone();
+            drop(child.0.spawn("process", async move { end(&own.0, ExitReason::Ended, Some(program.await)) }));
+        } else {
+            end(&child.0, ExitReason::PoweredOff, None);
+        }
+        child
+    }
+
+    /// Ends the children on `host`, or only the one with the number `process`.
+    pub(crate) fn end_children(&self, host: HostId, process: Option<u64>, reason: &ExitReason) {
+        let children = self.host(host).children.clone();
+        for node in children.iter().filter(|node| process.is_none_or(|process| process == node.process)) {
+            end(node, reason.clone(), None);
+        }
+    }
+}
+
+fn end(node: &NodeContext, reason: ExitReason, code: Option<u8>) {
+    {
+        let mut state = lock(&node.attached.state);
+        if state.exit.is_some() {
+            return;
+        }
+        state.exit = Some(ExitStatus { reason, code });
+    }
+    node.world.host(node.host).children.retain(|other| other.process != node.process);
+    if let Executor::Madsim(executor) = &node.executor {
+        node.world.madsim().kill(executor.id());
+    }
+    node.attached.changed.notify_waiters();
+}
+
+impl Child {
+    /// Sends SIGTERM, which kills a process that has not waited for a signal yet.
+    pub fn terminate(&self) {
+        let mut state = lock(&self.0.attached.state);
+        state.signals += 1;
+        let is_handled = state.handles_signals;
+        drop(state);
+        if is_handled { self.0.attached.changed.notify_waiters() } else { self.kill() }
+    }
+
+    /// Sends SIGKILL.
+    pub fn kill(&self) {
+        end(&self.0, ExitReason::Killed, None);
+    }
+
+    /// Returns the end of the process, or `None` while it runs.
+    pub fn status(&self) -> Option<ExitStatus> {
+        lock(&self.0.attached.state).exit.clone()
+    }
+
+    /// Waits for the end of the process.
+    pub async fn wait(&self) -> ExitStatus {
+        self.0.attached.until(|state| state.exit.clone()).await
+    }
+
+    /// Returns the text that the process has written to a stream since the last call.
+    pub fn read(&self, stream: Stream) -> String {
+        std::mem::take(&mut lock(&self.0.attached.state).streams[stream as usize])
+    }
+}
