@@ -166,8 +166,7 @@ impl Agent {
         Box::pin(async move {
             if config.runtime.is_real() {
                 // Names in the kernel follow from it, and the gateway is given it.
-                let absolute = std::path::absolute(&config.data_dir).map_err(RuntimeError::Machine)?;
-                config.data_dir = absolute.to_string_lossy().into_owned();
+                config.data_dir = rt::process::absolute(&config.data_dir).map_err(RuntimeError::Machine)?;
             }
             let base = Base::open(config).await?;
             let rewound = base.servers.rewound();

@@ -28,7 +28,7 @@ pub(crate) async fn read(dir: &Dir, name: &str) -> io::Result<Option<String>> {
 /// # Errors
 /// Returns errors of the disk.
 pub(crate) async fn peek(path: &str) -> io::Result<Option<Vec<u8>>> {
-    match rt::fs::read(&std::path::absolute(path)?.to_string_lossy(), MAX_BYTES).await {
+    match rt::fs::read(&rt::process::absolute(path)?, MAX_BYTES).await {
         Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => Ok(None),
         read => read.map(Some),
     }

@@ -1,15 +1,15 @@
 //! Seaworthy: the roles of the orchestrator wired into a process.
 //!
 //! ```text
-//! main: arguments, logs, signals ──▶ Server ──▶ a member of the store ── API server ◀── controllers, scheduler
+//! cli:  arguments, logs, signals ──▶ Server ──▶ a member of the store ── API server ◀── controllers, scheduler
 //!                                 ──▶ Agent  ──▶ node agent over a container runtime, service proxy
 //!                                 ──▶ Up     ──▶ a Server and Agents in one process, with TLS among them
 //!                                 ──▶ ServerProcess, AgentProcess ──▶ one of them, which joins the others
 //!                                 ──▶ run_gateway ──▶ cluster DNS and Ingresses of a node
 //! ```
 //!
-//! The same [`Server`] and [`Agent`] run on a real machine and on a simulated host; only `main` knows of arguments,
-//! environment variables and signals.
+//! The same [`cli::run`] runs on a real machine and on a simulated host; only it knows of arguments, environment variables
+//! and signals.
 
 mod addresses;
 mod admin;
@@ -21,6 +21,7 @@ mod backend;
 pub mod backup;
 pub mod boot;
 mod claim;
+pub mod cli;
 mod cloud_controllers;
 mod control;
 mod control_settings;

@@ -1,6 +1,6 @@
 //! Logs on standard error.
 
-use crate::args::LogFormat;
+use seaworthy::cli::LogFormat;
 use std::io::{IsTerminal, stderr};
 use tracing_subscriber::EnvFilter;
 

@@ -173,7 +173,7 @@ impl Machine {
 }
 
 /// Returns the name of a Node for a host name, which may have characters that the API refuses.
-fn node_name(hostname: &str) -> String {
+pub(crate) fn node_name(hostname: &str) -> String {
     let allowed = |c: char| if c.is_ascii_alphanumeric() || c == '.' { c.to_ascii_lowercase() } else { '-' };
     let name: String = hostname.chars().map(allowed).collect();
     let name = name.trim_matches(['-', '.']);
@@ -248,8 +248,7 @@ impl RuntimeConfig {
 pub fn end_containers(data_dir: &str) -> BoxFuture<'_, Result<usize, ProcessError>> {
     Box::pin(async move {
         let io = |error| ProcessError::Io { file: data_dir.to_owned(), error };
-        let data_dir = std::path::absolute(data_dir).map_err(io)?;
-        let data_dir = data_dir.to_string_lossy();
+        let data_dir = rt::process::absolute(data_dir).map_err(io)?;
         rt::fs::metadata(&data_dir).await.map_err(io)?;
         let _lock = DataDir::lock(&data_dir).await?;
         let nodes = format!("{data_dir}/nodes");
@@ -303,8 +302,8 @@ pub fn uninstall_node(data_dir: &str) -> BoxFuture<'_, Result<usize, ProcessErro
     Box::pin(async move {
         let ended = end_containers(data_dir).await?;
         let io = |error| ProcessError::Io { file: data_dir.to_owned(), error };
-        let data_dir = std::path::absolute(data_dir).map_err(io)?;
-        rt::fs::remove_dir_all(&data_dir.to_string_lossy()).await.map_err(io)?;
+        let data_dir = rt::process::absolute(data_dir).map_err(io)?;
+        rt::fs::remove_dir_all(&data_dir).await.map_err(io)?;
         Ok(ended)
     })
 }

@@ -158,5 +158,5 @@ pub(super) fn path_in(dir: &Dir, name: &str) -> String {
 
 /// Makes a path absolute, as [`rt::fs`] requires.
 pub(super) fn absolute(path: &str) -> Result<String, BackupError> {
-    Ok(std::path::absolute(path).map_err(at(path))?.to_string_lossy().into_owned())
+    rt::process::absolute(path).map_err(at(path))
 }

@@ -2,7 +2,7 @@
 
 use super::{KnownCluster, Named};
 use crate::process_error::ProcessError;
-use crate::runtime::Machine;
+use crate::runtime::node_name;
 use crate::server_process::{ServerAddress, ServerProcessConfig};
 use crate::up;
 use rt::net::{UdpSocket, lookup_host};
@@ -33,7 +33,7 @@ pub(crate) async fn own(config: &ServerProcessConfig, last: Option<&KnownCluster
     };
     let name = match name {
         Some(name) => name,
-        None => Machine::examine().await.map_err(|_| nameless())?.name,
+        None => node_name(&rt::process::host_name().map_err(|_| nameless())?),
     };
     Ok(Named { name, peer, api })
 }

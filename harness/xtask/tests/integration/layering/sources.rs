@@ -21,6 +21,22 @@ const ONLY_RT: &[(&[&str], &str)] = &[
     (&["std", "process", "Command"], "the simulator has no processes to start"),
 ];
 
+/// Paths to the surroundings of the real process, which a simulated process does not share.
+const OF_THE_PROCESS: &[&[&str]] = &[
+    &["std", "env"],
+    &["std", "path", "absolute"],
+    &["std", "process", "exit"],
+    &["std", "io", "stdin"],
+    &["std", "io", "stdout"],
+    &["std", "io", "stderr"],
+    &["io", "stdin"],
+    &["io", "stdout"],
+    &["io", "stderr"],
+];
+
+/// Paths among those that are allowed everywhere: facts of the build, and the directory that unit tests write to.
+const HARMLESS: &[&[&str]] = &[&["std", "env", "consts"], &["std", "env", "temp_dir"]];
+
 /// Modules and macros of tokio that do not depend on its runtime, so they work with every backend.
 const TOKIO_ANYWHERE: &[&str] = &["sync", "io", "select", "join", "try_join", "pin"];
 
@@ -33,12 +49,15 @@ const WORDS: &[(&str, &str)] = &[
     ("turmoil", "product code does not know its backend"),
 ];
 
+/// Macros and methods of clap that write to the real process's streams, or end it.
+const PRINTING: &[&str] = &["print!", "println!", "eprint!", "eprintln!", "dbg!", "get_matches(", "get_matches_from("];
+
 /// Crates for random numbers. All randomness must come from `rt::random`.
 const RANDOM_CRATES: &[&str] = &["rand", "rand_core", "rand_chacha", "rand_xoshiro", "getrandom", "fastrand", "uuid"];
 
 /// Paths that `linux` may also use: it deals with the kernel's own file systems and the programs that configure it. Its
 /// simulated implementation is used on machines without such a kernel.
-const LINUX_TOO: &[&[&str]] = &[&["std", "fs"], &["std", "process", "Command"]];
+const LINUX_TOO: &[&[&str]] = &[&["std", "fs"], &["std", "process", "Command"], &["std", "env", "var"]];
 
 /// Returns the violations in `file`, a path relative to the root.
 pub fn violations(file: &str, text: &str) -> Vec<String> {
@@ -48,7 +67,10 @@ pub fn violations(file: &str, text: &str) -> Vec<String> {
     let allowed: &[&[&str]] = if file.starts_with("cluster/linux/") {
         LINUX_TOO
     } else if file == "cluster/seaworthy/src/main.rs" {
-        &[&["std", "fs"]]
+        &[&["std", "env"]]
+    } else if file == "cluster/seaworthy/src/logs.rs" {
+        // A module of the binary, which no simulated host runs.
+        &[&["std", "io", "stderr"]]
     } else if file == "cluster/cloud/src/aws/call.rs" {
         // aws-sigv4 takes rt's time in the standard library's type.
         &[&["std", "time", "UNIX_EPOCH"]]
@@ -70,6 +92,11 @@ pub fn violations(file: &str, text: &str) -> Vec<String> {
         };
         if let Some((_, why)) = WORDS.iter().find(|(it, _)| it == word) {
             wrong.push((token.line, format!("{word}: {why}")));
+        }
+        if let Some(Kind::Other(next)) = tokens.get(at + 1).map(|it| &it.kind)
+            && PRINTING.iter().any(|it| it.strip_suffix(*next) == Some(word))
+        {
+            wrong.push((token.line, format!("{word}: output goes through rt::process")));
         }
         if word == "select" && unbiased(&tokens[at + 1..]) {
             wrong.push((
@@ -95,6 +122,9 @@ fn of_path(path: &Named) -> Option<&'static str> {
         return Some("randomness comes from rt::random");
     }
     let named = |only: &[&str]| words.starts_with(only);
+    if OF_THE_PROCESS.iter().any(|it| named(it)) && !HARMLESS.iter().any(|it| named(it)) {
+        return Some("the surroundings of a process come from rt::process");
+    }
     // Importing a parent module gives access to everything in it, in ways that this check does not see.
     let around = |only: &[&str]| path.imported && words.len() > 1 && only.starts_with(&words);
     ONLY_RT.iter().find(|(only, _)| named(only) || around(only)).map(|(_, why)| *why)
@@ -358,6 +388,15 @@ fn clocks_threads_and_files_are_noticed_however_they_are_named() {
 }
 
 #[test]
+fn the_environment_and_the_standard_streams_are_noticed() {
+    check("use std::env;\nlet home = std::env::var(name);", &["1: std::env", "2: std::env::var"]);
+    check("use std::io::{self, stdout};\nio::stderr();", &["1: std::io::stdout", "2: io::stderr"]);
+    check("println!(\"a\");\nstd::path::absolute(path);", &["1: println", "2: std::path::absolute"]);
+    check("command.get_matches();\nstd::process::exit(1);", &["1: get_matches", "2: std::process::exit"]);
+    check("use std::io;\nprint(output.stdout, std::env::consts::ARCH);", &[]);
+}
+
+#[test]
 fn tokio_may_be_named_only_where_it_has_no_runtime() {
     check("use tokio::sync::mpsc;\nuse tokio::io::{AsyncRead, AsyncWrite};\ntokio::pin!(x);", &[]);
     check("tokio::spawn(async {});", &["1: tokio::spawn"]);
@@ -400,8 +439,8 @@ fn linux_may_touch_files_and_start_programs_and_nothing_else() {
 }
 
 #[test]
-fn rt_is_free_and_seaworthys_main_may_read_files() {
-    let text = "use std::fs;\nuse std::thread;";
+fn rt_is_free_and_seaworthys_main_may_read_its_arguments() {
+    let text = "use std::env;\nuse std::thread;";
     assert_eq!(violations("cluster/rt/src/real.rs", text), Vec::<String>::new());
     assert_eq!(
         violations("cluster/seaworthy/src/main.rs", text),

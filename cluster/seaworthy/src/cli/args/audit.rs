@@ -1,0 +1,135 @@
+//! The flags of the audit log, with the names and the defaults of `kube-apiserver`.
+
+use crate::cli::args::config_file::{ServerFile, Setting, Source};
+use apiserver::{AuditConfig, AuditFile, AuditFormat, AuditMode, AuditPolicy};
+use clap::Args;
+use std::time::Duration;
+
+/// Size of a file in MiB if `--audit-log-maxsize` is absent or 0. Upstream's.
+const DEFAULT_MEBIBYTES: u32 = 100;
+
+#[derive(Debug, Default, Args)]
+#[command(next_help_heading = "Audit log")]
+pub struct AuditArgs {
+    /// File with a Policy of audit.k8s.io/v1, which selects the requests to record.
+    #[arg(long, value_name = "FILE")]
+    audit_policy_file: Option<String>,
+    /// File to append audit events to, or `-` for standard output.
+    #[arg(long, value_name = "FILE")]
+    audit_log_path: Option<String>,
+    /// Size in MiB at which the file is rotated. [default: 100]
+    #[arg(long, value_name = "MIB")]
+    audit_log_maxsize: Option<String>,
+    /// Number of rotated files to keep. [default: 0, which keeps all]
+    #[arg(long, value_name = "N")]
+    audit_log_maxbackup: Option<String>,
+    /// Number of days to keep rotated files. [default: 0, which keeps all]
+    #[arg(long, value_name = "DAYS")]
+    audit_log_maxage: Option<String>,
+    /// Compress rotated files with gzip.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    audit_log_compress: Option<String>,
+    /// Format of events: `json`, or `legacy` for lines of text. [default: json]
+    #[arg(long, value_name = "FORMAT")]
+    audit_log_format: Option<String>,
+    /// `blocking` makes requests wait until their events are written, `blocking-strict` also refuses them if that fails, and
+    /// `batch` writes in the background. [default: blocking]
+    #[arg(long, value_name = "MODE")]
+    audit_log_mode: Option<String>,
+}
+
+impl AuditArgs {
+    /// Returns the audit log that the flags and the file describe, if there is one; `read` reads a file.
+    ///
+    /// # Errors
+    /// Returns the mistake, in one sentence.
+    pub fn config(
+        self,
+        file: &mut ServerFile,
+        source: &Source,
+        read: impl Fn(&str) -> Result<String, String>,
+    ) -> Result<Option<AuditConfig>, String> {
+        let policy = Setting::of(self.audit_policy_file, file.audit_policy_file.take(), source);
+        let path = Setting::of(self.audit_log_path, file.audit_log_path.take(), source);
+        let size = Setting::of(self.audit_log_maxsize, file.audit_log_maxsize.take(), source);
+        let backups = Setting::of(self.audit_log_maxbackup, file.audit_log_maxbackup.take(), source);
+        let days = Setting::of(self.audit_log_maxage, file.audit_log_maxage.take(), source);
+        let compress = Setting::of(self.audit_log_compress, file.audit_log_compress.take(), source);
+        let format = Setting::of(self.audit_log_format, file.audit_log_format.take(), source);
+        let mode = Setting::of(self.audit_log_mode, file.audit_log_mode.take(), source);
+        if [&policy, &path, &size, &backups, &days, &compress, &format, &mode].iter().all(|it| it.is_none()) {
+            return Ok(None);
+        }
+        let (Some(policy), Some(path)) = (policy, path) else {
+            return Err("an audit log needs both --audit-policy-file and --audit-log-path".to_owned());
+        };
+        let rotated = AuditFile {
+            path: path.read(absolute)?,
+            max_bytes: u64::from(limit(size, "maxsize")?.unwrap_or(DEFAULT_MEBIBYTES)) << 20,
+            max_backups: limit(backups, "maxbackup")?.map(|count| count as usize),
+            max_age: limit(days, "maxage")?.map(|days| Duration::from_secs(86_400) * days),
+            compress: choice(compress, "compress", &[("true", true), ("false", false)])?,
+        };
+        let modes = [
+            ("batch", AuditMode::Batch),
+            ("blocking", AuditMode::Blocking),
+            ("blocking-strict", AuditMode::BlockingStrict),
+        ];
+        Ok(Some(AuditConfig {
+            policy: policy.read(|path| read(path)?.parse::<AuditPolicy>().map_err(|why| format!("{path}: {why}")))?,
+            file: (!matches!(&*path.value, "-" | "/dev/stdout")).then_some(rotated),
+            format: choice(format, "format", &[("json", AuditFormat::Json), ("legacy", AuditFormat::Legacy)])?,
+            mode: choice(mode, "mode", &modes)?,
+        }))
+    }
+}
+
+fn absolute(path: &str) -> Result<String, String> {
+    rt::process::absolute(path).map_err(|why| format!("--audit-log-path: {why}"))
+}
+
+/// Parses a number for which 0 means the default.
+fn limit(setting: Option<Setting<'_>>, name: &str) -> Result<Option<u32>, String> {
+    let parse =
+        |text: &str| text.parse().map_err(|_| format!("--audit-log-{name} takes a whole number from 0, not {text:?}"));
+    Ok(setting.map(|setting| setting.read(parse)).transpose()?.filter(|number| *number > 0))
+}
+
+fn choice<T: Copy + Default>(setting: Option<Setting<'_>>, name: &str, choices: &[(&str, T)]) -> Result<T, String> {
+    let Some(setting) = setting else { return Ok(T::default()) };
+    let words: Vec<&str> = choices.iter().map(|(word, _)| *word).collect();
+    setting.read(|text| {
+        let chosen = choices.iter().find(|(word, _)| *word == text).map(|(_, value)| *value);
+        chosen.ok_or_else(|| format!("--audit-log-{name} takes {}, not {text:?}", words.join(" or ")))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NEEDED: &str = "audit-policy-file = 'p'\naudit-log-path = '/a'\n";
+
+    fn config(text: &str) -> Result<Option<AuditConfig>, String> {
+        let source = Source { path: "s.toml".to_owned(), text: text.to_owned() };
+        let policy = "{apiVersion: audit.k8s.io/v1, kind: Policy, rules: [{level: None}]}";
+        AuditArgs::default().config(&mut source.parse()?, &source, |_| Ok(policy.to_owned()))
+    }
+
+    #[test]
+    fn zero_means_the_default_of_kube_apiserver() {
+        assert!(config("").unwrap().is_none());
+        let text = "audit-log-maxsize = 0\naudit-log-maxbackup = 0\naudit-log-maxage = 2\naudit-log-compress = true";
+        let file = config(&format!("{NEEDED}{text}")).unwrap().unwrap().file.unwrap();
+        assert_eq!((file.max_bytes, file.max_backups, file.compress), (100 << 20, None, true));
+        assert_eq!(file.max_age, Some(Duration::from_secs(172_800)));
+    }
+
+    #[test]
+    fn a_mistake_names_its_flag() {
+        assert!(config("audit-log-path = '-'").unwrap_err().contains("needs both"));
+        let error = |line: &str| config(&format!("{NEEDED}{line}")).unwrap_err();
+        assert!(error("audit-log-maxage = -1").starts_with("s.toml, line 3: --audit-log-maxage takes a whole number"));
+        assert!(error("audit-log-format = 'xml'").ends_with("--audit-log-format takes json or legacy, not \"xml\""));
+    }
+}

@@ -1,0 +1,239 @@
+//! `--cloud aws` and its settings.
+
+use crate::aws::{NodeSettings, ServerSettings};
+use crate::boot::BucketSettings;
+use crate::cli::args::config_file::{AgentFile, ServerFile, Setting, Source};
+use crate::cli::args::server_addresses::address;
+use clap::Args;
+use cloud::aws::{Bucket, Config, Network, parse_s3_url};
+use toml::Spanned;
+
+/// The address at which every EC2 instance finds its metadata.
+const METADATA_ENDPOINT: &str = "http://169.254.169.254";
+
+const HEADING: &str = "AWS";
+const NEEDS_CLOUD: &str = "the --aws- settings need --cloud aws";
+
+// The flags of every command that calls AWS.
+#[derive(Clone, Debug, Default, Args)]
+pub struct CloudArgs {
+    /// Cloud that this machine runs in: `aws`. Credentials come from the instance's IAM role.
+    #[arg(long, value_name = "CLOUD", help_heading = HEADING)]
+    pub cloud: Option<String>,
+    /// Name of the cluster, which its resources have in the tag seaworthy.dev/cluster; required with --cloud.
+    #[arg(long, value_name = "NAME", help_heading = HEADING)]
+    pub aws_cluster: Option<String>,
+    /// URL of the instance metadata service. [default: EC2's link-local address]
+    #[arg(long, value_name = "URL", help_heading = HEADING)]
+    pub aws_metadata_endpoint: Option<String>,
+    /// URL of all AWS services, for an emulator. [default: the endpoints of the instance's region]
+    #[arg(long, value_name = "URL", help_heading = HEADING)]
+    pub aws_endpoint: Option<String>,
+}
+
+#[derive(Clone, Debug, Default, Args)]
+pub struct AwsServerArgs {
+    #[command(flatten)]
+    pub cloud: CloudArgs,
+    /// Name or ARN of an IAM role in this account whose instances may join as nodes; can be repeated.
+    #[arg(long = "aws-node-role", value_name = "ROLE", help_heading = HEADING)]
+    pub node_roles: Vec<String>,
+    /// VPC in which Services get load balancers.
+    #[arg(long, value_name = "ID", help_heading = HEADING)]
+    pub aws_vpc: Option<String>,
+    /// Subnets of internet-facing load balancers, one in each zone.
+    #[arg(long, value_name = "ID,ID", help_heading = HEADING)]
+    pub aws_public_subnets: Vec<String>,
+    /// Subnets of internal load balancers, one in each zone.
+    #[arg(long, value_name = "ID,ID", help_heading = HEADING)]
+    pub aws_private_subnets: Vec<String>,
+    /// Security group that every load balancer gets, and that nodes admit.
+    #[arg(long, value_name = "ID", help_heading = HEADING)]
+    pub aws_balancer_security_group: Option<String>,
+    /// Public bucket that serves the URL of --service-account-issuer. Enables IAM roles for pods.
+    #[arg(long, value_name = "NAME", help_heading = HEADING)]
+    pub aws_discovery_bucket: Option<String>,
+    /// Private bucket in which servers keep their token, the administrator's kubeconfig and the scheduled snapshots.
+    #[arg(long, value_name = "NAME", help_heading = HEADING)]
+    pub aws_bucket: Option<String>,
+    /// Address of the API in that kubeconfig, the same for all servers; required with --aws-bucket.
+    #[arg(long, value_name = "HOST:PORT", help_heading = HEADING)]
+    pub aws_api_address: Option<String>,
+}
+
+#[derive(Clone, Debug, Default, Args)]
+pub struct AwsAgentArgs {
+    #[command(flatten)]
+    pub cloud: CloudArgs,
+    /// The cluster's CA certificate in PEM. With it, the instance joins by its IAM role and needs no token.
+    #[arg(long, value_name = "FILE|s3://BUCKET/KEY", help_heading = HEADING)]
+    pub aws_authority: Option<String>,
+}
+
+impl CloudArgs {
+    /// Returns the client's settings if a cloud is selected. `file` has the same four settings, in their order.
+    ///
+    /// # Errors
+    /// Returns the mistake, in one sentence.
+    pub fn config(self, file: [Option<Spanned<String>>; 4], source: &Source) -> Result<Option<Config>, String> {
+        let [cloud, cluster, metadata, endpoint] = file;
+        let cluster = Setting::of(self.aws_cluster, cluster, source);
+        let metadata = Setting::of(self.aws_metadata_endpoint, metadata, source);
+        let endpoint = Setting::of(self.aws_endpoint, endpoint, source);
+        let Some(cloud) = Setting::of(self.cloud, cloud, source) else {
+            return without_cloud(cluster.iter().chain(&metadata).chain(&endpoint));
+        };
+        cloud.read(|name| if name == "aws" { Ok(()) } else { Err(format!("unknown cloud {name}; use aws")) })?;
+        let metadata = metadata.unwrap_or_else(|| Setting::flag(METADATA_ENDPOINT.to_owned()));
+        Ok(Some(Config {
+            cluster: cluster.ok_or("--cloud aws needs --aws-cluster")?.read(cluster_name)?,
+            metadata_endpoint: metadata.read(str::parse)?,
+            endpoint: endpoint.map(|setting| setting.read(str::parse)).transpose()?,
+            network: Network::default(),
+        }))
+    }
+}
+
+impl AwsServerArgs {
+    /// Returns the settings that the flags and the file describe, if a cloud is selected.
+    ///
+    /// # Errors
+    /// Returns the mistake, in one sentence.
+    pub fn settings(self, file: &mut ServerFile, source: &Source) -> Result<Option<ServerSettings>, String> {
+        let roles = Setting::all(self.node_roles, file.aws_node_role.take(), source);
+        let vpc = Setting::of(self.aws_vpc, file.aws_vpc.take(), source);
+        let public = Setting::all(self.aws_public_subnets, file.aws_public_subnets.take(), source);
+        let private = Setting::all(self.aws_private_subnets, file.aws_private_subnets.take(), source);
+        let group = Setting::of(self.aws_balancer_security_group, file.aws_balancer_security_group.take(), source);
+        let discovery = Setting::of(self.aws_discovery_bucket, file.aws_discovery_bucket.take(), source);
+        let bucket = Setting::of(self.aws_bucket, file.aws_bucket.take(), source);
+        let api = Setting::of(self.aws_api_address, file.aws_api_address.take(), source);
+        let common = [&mut file.cloud, &mut file.aws_cluster, &mut file.aws_metadata_endpoint, &mut file.aws_endpoint];
+        let Some(client) = self.cloud.config(common.map(Option::take), source)? else {
+            let lists = [&roles, &public, &private].into_iter().flatten();
+            return without_cloud(lists.chain([&vpc, &group, &discovery, &bucket, &api].into_iter().flatten()));
+        };
+        let network = Network {
+            vpc: vpc.map(|setting| setting.read(|text| id("vpc-", text))).transpose()?,
+            public_subnets: subnets(&public)?,
+            private_subnets: subnets(&private)?,
+            balancer_security_group: group.map(|setting| setting.read(|text| id("sg-", text))).transpose()?,
+        };
+        let bucket = match (bucket, api) {
+            (Some(name), Some(api)) => {
+                Some(BucketSettings { name: name.read(bucket_name)?, api_address: api.read(address)? })
+            }
+            (Some(one), None) | (None, Some(one)) => {
+                one.read(|_| Err("set both --aws-bucket and --aws-api-address"))?
+            }
+            (None, None) => None,
+        };
+        Ok(Some(ServerSettings {
+            bucket,
+            client: Config { network, ..client },
+            node_roles: roles.iter().map(|setting| setting.read(role_name)).collect::<Result<_, _>>()?,
+            discovery_bucket: discovery.map(|setting| setting.read(bucket_name)).transpose()?,
+        }))
+    }
+}
+
+impl AwsAgentArgs {
+    /// Returns the settings that the flags and the file describe, if a cloud is selected.
+    ///
+    /// # Errors
+    /// Returns the mistake, in one sentence.
+    pub fn settings(self, file: &mut AgentFile, source: &Source) -> Result<Option<NodeSettings>, String> {
+        let authority = Setting::of(self.aws_authority, file.aws_authority.take(), source);
+        let common = [&mut file.cloud, &mut file.aws_cluster, &mut file.aws_metadata_endpoint, &mut file.aws_endpoint];
+        let Some(client) = self.cloud.config(common.map(Option::take), source)? else {
+            return without_cloud(authority.iter());
+        };
+        Ok(Some(NodeSettings { client, authority: authority.map(|setting| setting.read(file_or_object)).transpose()? }))
+    }
+}
+
+/// Refuses settings that would have no effect.
+fn without_cloud<'a, T>(mut settings: impl Iterator<Item = &'a Setting<'a>>) -> Result<Option<T>, String> {
+    settings.next().map_or(Ok(None), |setting| setting.read(|_| Err(NEEDS_CLOUD)))
+}
+
+/// A DNS label has none of the wildcards of EC2's filters.
+fn cluster_name(text: &str) -> Result<String, String> {
+    let wrong = api::names::dns1123_label(text).into_iter().next();
+    wrong.map_or_else(|| Ok(text.to_owned()), |wrong| Err(format!("invalid cluster name {text:?}: {wrong}")))
+}
+
+fn id(prefix: &str, text: &str) -> Result<String, String> {
+    let digits = text.strip_prefix(prefix).unwrap_or_default();
+    let is_id = !digits.is_empty() && digits.bytes().all(|c| c.is_ascii_hexdigit());
+    is_id.then(|| text.to_owned()).ok_or_else(|| format!("{text:?} is not an ID such as {prefix}0123456789abcdef0"))
+}
+
+fn subnets(settings: &[Setting<'_>]) -> Result<Vec<String>, String> {
+    let ids = |text: &str| text.split_terminator(',').map(|it| id("subnet-", it)).collect::<Result<Vec<_>, _>>();
+    Ok(settings.iter().map(|setting| setting.read(ids)).collect::<Result<Vec<_>, _>>()?.concat())
+}
+
+/// Drops the path of an ARN, because the sessions of a role do not have it.
+fn role_name(text: &str) -> Result<String, String> {
+    let name = text.rsplit('/').next().filter(|_| text.starts_with("arn:") && text.contains(":role/")).unwrap_or(text);
+    let is_name = !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || "+=,.@_-".contains(c));
+    is_name.then(|| name.to_owned()).ok_or_else(|| format!("{text:?} is not the name or ARN of an IAM role"))
+}
+
+fn bucket_name(text: &str) -> Result<String, String> {
+    Bucket::is_name(text).then(|| text.to_owned()).ok_or_else(|| format!("{text:?} is not the name of a bucket"))
+}
+
+fn file_or_object(text: &str) -> Result<String, String> {
+    if parse_s3_url(text).is_some_and(|(_, key)| !key.is_empty()) {
+        return Ok(text.to_owned());
+    }
+    let path = rt::process::absolute(text).ok().filter(|_| !text.contains("://"));
+    path.ok_or_else(|| format!("{text:?} is neither a file nor s3://BUCKET/KEY"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use expect_test::expect;
+
+    const CLOUD: &str = "cloud = 'aws'\naws-cluster = 'shop'\naws-metadata-endpoint = 'http://127.0.0.1:1'\n";
+
+    fn server(text: &str) -> Result<Option<ServerSettings>, String> {
+        let source = Source { path: "s.toml".to_owned(), text: text.to_owned() };
+        AwsServerArgs::default().settings(&mut source.parse()?, &source)
+    }
+
+    #[test]
+    fn there_is_no_client_unless_a_cloud_is_selected() {
+        assert!(server("").unwrap().is_none());
+        let lists = "aws-node-role = ['arn:aws:iam::1:role/path/a', 'b']\naws-public-subnets = ['subnet-1,subnet-2']";
+        let settings = server(&format!("{CLOUD}{lists}")).unwrap().unwrap();
+        assert_eq!(settings.node_roles, ["a", "b"]);
+        assert_eq!(settings.client.network.public_subnets, ["subnet-1", "subnet-2"]);
+    }
+
+    #[test]
+    fn mistakes_are_named_with_their_line() {
+        let alone = ["cloud = 'gce'", "cloud = 'aws'", "aws-cluster = 'a'", "aws-vpc = 'vpc-1'"].map(str::to_owned);
+        let further = [
+            "aws-endpoint = 'localhost'",
+            "aws-private-subnets = ['sg-1']",
+            "aws-node-role = ['arn:aws:iam::1:instance-profile/a']",
+            "aws-discovery-bucket = 's3://keys'",
+        ];
+        let files = alone.into_iter().chain(further.map(|line| format!("{CLOUD}{line}")));
+        expect![[r#"
+            s.toml, line 1: unknown cloud gce; use aws
+            --cloud aws needs --aws-cluster
+            s.toml, line 1: the --aws- settings need --cloud aws
+            s.toml, line 1: the --aws- settings need --cloud aws
+            s.toml, line 4: localhost is not of the form http[s]://HOST[:PORT]
+            s.toml, line 4: "sg-1" is not an ID such as subnet-0123456789abcdef0
+            s.toml, line 4: "arn:aws:iam::1:instance-profile/a" is not the name or ARN of an IAM role
+            s.toml, line 4: "s3://keys" is not the name of a bucket"#]]
+        .assert_eq(&files.map(|text| server(&text).unwrap_err()).collect::<Vec<_>>().join("\n"));
+        assert!(server(&CLOUD.replace("shop", "shop*")).unwrap_err().contains("invalid cluster name"));
+    }
+}

@@ -1,0 +1,254 @@
+//! `--runtime` and the flags that go with it, for `up` and for agents.
+
+use crate::cli::args::RuntimeArgs;
+use crate::cli::args::config_file::Setting;
+use crate::{PodNetwork, Registries, RuntimeConfig, RuntimeKind, StubZones};
+use ingress::TrustedProxies;
+use kubelet::upkeep::Upkeep;
+use rt::net::Range;
+use std::net::SocketAddr;
+
+/// The settings, from the command line or a file.
+pub struct Containers<'a> {
+    pub runtime: Option<Setting<'a>>,
+    pub registry_mirrors: Vec<Setting<'a>>,
+    pub registry_authorities: Vec<Setting<'a>>,
+    pub image_archives: Vec<Setting<'a>>,
+    pub containerd_configs: Vec<Setting<'a>>,
+    pub provider_config: Option<Setting<'a>>,
+    pub provider_bin_dir: Option<Setting<'a>>,
+    pub root_dir: Option<Setting<'a>>,
+    pub pod_network: Option<Setting<'a>>,
+    pub ingress_trusted_proxy: Vec<Setting<'a>>,
+    pub ingress_proxy_protocol: Vec<Setting<'a>>,
+    pub stub_zones: Vec<Setting<'a>>,
+    pub node_settings: Vec<Setting<'a>>,
+}
+
+impl Containers<'static> {
+    /// Takes the settings from the command line alone.
+    pub fn of(args: RuntimeArgs) -> Self {
+        let all = |values: Vec<String>| values.into_iter().map(Setting::flag).collect();
+        Self {
+            runtime: args.runtime.map(Setting::flag),
+            registry_mirrors: all(args.registry_mirrors),
+            registry_authorities: all(args.registry_authorities),
+            image_archives: all(args.image_archives),
+            containerd_configs: all(args.containerd_configs),
+            provider_config: args.provider_config.map(Setting::flag),
+            provider_bin_dir: args.provider_bin_dir.map(Setting::flag),
+            root_dir: args.root_dir.map(Setting::flag),
+            pod_network: args.pod_network.map(Setting::flag),
+            ingress_trusted_proxy: all(args.ingress_trusted_proxy),
+            ingress_proxy_protocol: all(args.ingress_proxy_protocol),
+            stub_zones: all(args.stub_zones),
+            node_settings: all(args.node_settings),
+        }
+    }
+}
+
+impl Containers<'_> {
+    /// Converts the settings into the configuration of a container runtime.
+    ///
+    /// # Errors
+    /// Returns the first mistake, in one sentence.
+    pub fn config(&self) -> Result<RuntimeConfig, String> {
+        let kind = self.runtime.as_ref().map(|setting| setting.read(str::parse::<RuntimeKind>)).transpose()?;
+        let kind = kind.unwrap_or_default();
+        let own = [&self.registry_mirrors, &self.registry_authorities, &self.image_archives, &self.containerd_configs];
+        if let Some(setting) = own.into_iter().flatten().next()
+            && kind != RuntimeKind::Containerd
+        {
+            return setting.read(|text| Err(format!("{text}: this setting requires --runtime containerd")));
+        }
+        let all = |settings: &[Setting<'_>], read: fn(&str) -> Result<(String, String), String>| {
+            settings.iter().map(|setting| setting.read(read)).collect::<Result<Vec<_>, String>>()
+        };
+        let registries = Registries {
+            mirrors: all(&self.registry_mirrors, mirror)?,
+            authorities: all(&self.registry_authorities, authority)?.into_iter().collect(),
+        };
+        let admits_pods =
+            |it: &Setting<'_>| ["maxPods=", "allowedUnsafeSysctls="].iter().any(|name| it.value.starts_with(name));
+        let of_real = [
+            self.node_settings.iter().find(|it| !admits_pods(it)),
+            self.provider_config.as_ref(),
+            self.stub_zones.first(),
+            self.root_dir.as_ref(),
+            self.pod_network.as_ref(),
+            self.ingress_trusted_proxy.first(),
+            self.ingress_proxy_protocol.first(),
+        ];
+        if let Some(setting) = of_real.into_iter().flatten().next()
+            && kind == RuntimeKind::Hollow
+        {
+            return setting
+                .read(|text| Err(format!("{text}: this setting does not apply to hollow containers; set --runtime")));
+        }
+        let root_dir = self.root_dir.as_ref().map(|setting| setting.read(absolute)).transpose()?;
+        let pod_network = match &self.pod_network {
+            Some(setting) => setting.read(str::parse::<PodNetwork>)?,
+            None if matches!(kind, RuntimeKind::Socket(_)) => PodNetwork::None,
+            None => PodNetwork::default(),
+        };
+        let node =
+            self.node_settings.iter().map(|setting| setting.read(node_setting)).collect::<Result<Vec<_>, _>>()?;
+        let upkeep = Upkeep::parse(node.iter().map(|(name, value)| (name.as_str(), value.as_str())))?;
+        Ok(RuntimeConfig {
+            kind,
+            registries,
+            image_archives: paths(&self.image_archives)?,
+            containerd_configs: paths(&self.containerd_configs)?,
+            credential_plugins: self.credential_plugins()?,
+            upkeep,
+            root_dir,
+            pod_network,
+            trusted_proxies: TrustedProxies {
+                headers: ranges(&self.ingress_trusted_proxy)?,
+                proxy_protocol: ranges(&self.ingress_proxy_protocol)?,
+            },
+            stub_zones: all_zones(&self.stub_zones)?,
+            ..RuntimeConfig::default()
+        })
+    }
+
+    fn credential_plugins(&self) -> Result<Option<(String, String)>, String> {
+        match (&self.provider_config, &self.provider_bin_dir) {
+            (Some(config), Some(bin_dir)) => Ok(Some((config.read(absolute)?, bin_dir.read(absolute)?))),
+            (None, None) => Ok(None),
+            _ => Err("set both --image-credential-provider-config and --image-credential-provider-bin-dir".to_owned()),
+        }
+    }
+}
+
+fn paths(settings: &[Setting<'_>]) -> Result<Vec<String>, String> {
+    settings.iter().map(|setting| setting.read(absolute)).collect()
+}
+
+/// Parses `HOST=URL`.
+fn mirror(text: &str) -> Result<(String, String), String> {
+    let parts = text.split_once('=').filter(|(host, url)| {
+        is_registry(host) && url.split_once("://").is_some_and(|(scheme, _)| matches!(scheme, "http" | "https"))
+    });
+    let parts =
+        parts.ok_or_else(|| format!("{text} is not of the form HOST=URL, such as docker.io=https://mirror.example"))?;
+    Ok((parts.0.to_owned(), parts.1.to_owned()))
+}
+
+/// Parses `HOST=FILE`.
+fn authority(text: &str) -> Result<(String, String), String> {
+    let parts = text.split_once('=').filter(|(host, _)| is_registry(host));
+    let (host, file) =
+        parts.ok_or_else(|| format!("{text} is not of the form HOST=FILE, such as own.example=/etc/ca.pem"))?;
+    Ok((host.to_owned(), absolute(file)?))
+}
+
+/// Parses ranges and single addresses, separated by commas.
+fn ranges(settings: &[Setting<'_>]) -> Result<Vec<Range>, String> {
+    let range = |text: &str| text.parse().map(Range::of).or_else(|_| text.parse::<Range>());
+    let lists = settings
+        .iter()
+        .map(|it| it.read(|list| list.split(',').map(str::trim).map(range).collect::<Result<Vec<_>, _>>()));
+    Ok(lists.collect::<Result<Vec<_>, _>>()?.concat())
+}
+
+fn all_zones(settings: &[Setting<'_>]) -> Result<StubZones, String> {
+    settings.iter().map(|setting| setting.read(stub_zone)).collect()
+}
+
+/// Parses `ZONE=IP,IP`, with the port of DNS or another one.
+fn stub_zone(text: &str) -> Result<(String, Vec<SocketAddr>), String> {
+    let form = || format!("{text} is not of the form ZONE=IP,IP, such as corp.example=10.0.0.53");
+    let (zone, servers) = text.split_once('=').filter(|(zone, _)| !zone.is_empty()).ok_or_else(form)?;
+    let server = |text: &str| text.parse().ok().or_else(|| Some(SocketAddr::new(text.parse().ok()?, 53)));
+    let servers: Option<Vec<SocketAddr>> = servers.split(',').map(server).collect();
+    Ok((zone.to_owned(), servers.ok_or_else(form)?))
+}
+
+/// Splits `NAME=VALUE`. [`Upkeep::parse`] checks both parts.
+fn node_setting(text: &str) -> Result<(String, String), String> {
+    let (name, value) = text.split_once('=').ok_or_else(|| format!("{text} is not of the form NAME=VALUE"))?;
+    Ok((name.to_owned(), value.to_owned()))
+}
+
+/// Returns whether `host` can name a registry. The name becomes that of a folder.
+fn is_registry(host: &str) -> bool {
+    host == "*" || (!host.is_empty() && !host.starts_with('.') && !host.contains(['/', ' ']))
+}
+
+fn absolute(path: &str) -> Result<String, String> {
+    rt::process::absolute(path).map_err(|error| format!("{path}: {error}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn config(runtime: &str, mirrors: &[&str], authorities: &[&str]) -> Result<RuntimeConfig, String> {
+        let all = |values: &[&str]| values.iter().map(|it| (*it).to_owned()).collect();
+        let args = RuntimeArgs {
+            runtime: Some(runtime.to_owned()),
+            registry_mirrors: all(mirrors),
+            registry_authorities: all(authorities),
+            ..RuntimeArgs::default()
+        };
+        Containers::of(args).config()
+    }
+
+    #[test]
+    fn registries_are_for_a_containerd_of_the_nodes_own() {
+        let given =
+            config("containerd", &["docker.io=https://m.example", "*=http://10.0.0.1:5000"], &["a:5000=/b"]).unwrap();
+        assert_eq!(given.registries.mirrors[1], ("*".to_owned(), "http://10.0.0.1:5000".to_owned()));
+        assert_eq!(given.registries.authorities["a:5000"], "/b");
+        assert!(config("hollow", &["docker.io=https://m.example"], &[]).unwrap_err().contains("--runtime containerd"));
+    }
+
+    #[test]
+    fn settings_of_the_node_are_for_real_containers() {
+        let config = |runtime: &str, setting: &str| {
+            let (runtime, node_settings) = (Some(runtime.to_owned()), vec![setting.to_owned()]);
+            Containers::of(RuntimeArgs { runtime, node_settings, ..RuntimeArgs::default() }).config()
+        };
+        assert_eq!(config("containerd", "containerLogMaxFiles=3").unwrap().upkeep.logs.max_files, 3);
+        assert!(config("containerd", "containerLogMaxFiles").unwrap_err().contains("NAME=VALUE"));
+        assert!(config("containerd", "maxLogs=3").unwrap_err().contains("unknown setting"));
+        assert!(config("hollow", "containerLogMaxFiles=3").unwrap_err().contains("hollow"));
+    }
+
+    #[test]
+    fn a_runtime_of_the_machine_keeps_its_own_network() {
+        let network = |runtime: &str, network: Option<&str>| {
+            let (runtime, pod_network) = (Some(runtime.to_owned()), network.map(str::to_owned));
+            let config = Containers::of(RuntimeArgs { runtime, pod_network, ..RuntimeArgs::default() }).config();
+            config.map(|config| config.pod_network)
+        };
+        assert_eq!(network("containerd", None), Ok(PodNetwork::Routes));
+        assert_eq!(network("unix:///run/crio.sock", None), Ok(PodNetwork::None));
+        assert_eq!(network("unix:///run/crio.sock", Some("routes")), Ok(PodNetwork::Routes));
+        assert!(network("containerd", Some("flannel")).unwrap_err().contains("choose routes, vxlan or none"));
+        assert!(network("hollow", Some("none")).unwrap_err().contains("hollow"));
+    }
+
+    #[test]
+    fn a_stub_zone_has_servers() {
+        let read = |text: &str| stub_zone(text).map(|(zone, servers)| format!("{zone} {servers:?}"));
+        assert_eq!(
+            read("corp.example=10.0.0.53,[fd00::1]:5353").as_deref(),
+            Ok("corp.example [10.0.0.53:53, [fd00::1]:5353]")
+        );
+        for wrong in ["corp.example", "=10.0.0.1", "corp.example=", "corp.example=dns.example"] {
+            assert!(read(wrong).unwrap_err().contains("is not of the form"), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn what_means_nothing_is_refused() {
+        for (mirrors, authorities) in
+            [(&["docker.io"][..], &[][..]), (&["a=b"], &[]), (&["../x=https://b"], &[]), (&[], &["a"])]
+        {
+            assert!(config("containerd", mirrors, authorities).unwrap_err().contains("is not of the form"));
+        }
+        assert!(config("docker", &[], &[]).unwrap_err().contains("unknown container runtime"));
+    }
+}

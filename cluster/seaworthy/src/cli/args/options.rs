@@ -1,0 +1,114 @@
+//! The flags that `seaworthy up` and `seaworthy server` have in common.
+
+use crate::cli::args::audit::AuditArgs;
+use crate::cli::args::config_file::{ServerFile, Setting, Source};
+use crate::cli::args::etcd::EtcdArgs;
+use crate::cli::args::issuer::IssuerArgs;
+use crate::cli::args::oidc::OidcArgs;
+use crate::cli::args::schedule::ScheduleArgs;
+use crate::{Disabled, ServerOptions};
+use apiserver::Build;
+use clap::Args;
+
+#[derive(Debug, Default, Args)]
+pub struct OptionArgs {
+    /// Maximum size of all keys and values in bytes. Above it, the store only accepts requests that free space. [default:
+    /// 8589934592]
+    #[arg(long, value_name = "BYTES")]
+    pub quota_bytes: Option<String>,
+    /// Approximate maximum number of concurrent requests to the API server, divided among priority levels as in
+    /// Kubernetes. Watches count only until they are established. [default: 600]
+    #[arg(long, value_name = "N")]
+    pub max_requests_inflight: Option<String>,
+    /// Admission plugins to enable besides those that always are, separated by commas:
+    /// OwnerReferencesPermissionEnforcement. The same for all servers.
+    #[arg(long, value_name = "NAMES")]
+    pub enable_admission_plugins: Option<String>,
+    /// File in which this server keeps the keys that encrypt Secrets, for example on another disk. The server writes it.
+    /// [default: the file of the last start, at first DATA-DIR/encryption-keys]
+    #[arg(long, value_name = "FILE")]
+    pub encryption_key_file: Option<String>,
+    /// Built-in components to turn off, separated by commas: ingress, servicelb, local-storage, scheduler, or a controller
+    /// such as cronjob-controller. Can be repeated. The same for all servers.
+    #[arg(long, value_name = "NAMES")]
+    pub disable: Vec<String>,
+    /// KubeSchedulerConfiguration file with the scheduler's profiles, in YAML or JSON. The same for all servers.
+    /// [default: one profile, default-scheduler, with the defaults of Kubernetes]
+    #[arg(long, value_name = "FILE")]
+    pub scheduler_config: Option<String>,
+    #[command(flatten)]
+    pub snapshots: ScheduleArgs,
+    #[command(flatten)]
+    pub audit: AuditArgs,
+    #[command(flatten)]
+    pub oidc: OidcArgs,
+    #[command(flatten)]
+    pub issuer: IssuerArgs,
+    #[command(flatten)]
+    pub etcd: EtcdArgs,
+}
+
+impl OptionArgs {
+    /// Returns the settings that the flags and the configuration file describe; `read` reads a file that they name.
+    ///
+    /// # Errors
+    /// Returns the mistake, in one sentence.
+    pub fn options(
+        self,
+        file: &mut ServerFile,
+        source: &Source,
+        read: impl Fn(&str) -> Result<String, String>,
+    ) -> Result<ServerOptions, String> {
+        let one = |flag, file| Setting::of(flag, file, source);
+        let quota = Setting::of(self.quota_bytes, file.quota_bytes.take(), source);
+        let in_flight = Setting::of(self.max_requests_inflight, file.max_requests_inflight.take(), source);
+        let plugins = one(self.enable_admission_plugins, file.enable_admission_plugins.take());
+        let scheduler = one(self.scheduler_config, file.scheduler_config.take());
+        let scheduler = scheduler.map(|setting| setting.read(|path| profiles(path, &read)));
+        let mut disabled = Disabled::default();
+        for setting in Setting::all(self.disable, file.disable.take(), source) {
+            setting.read(|names| names.split(',').try_for_each(|name| disabled.insert(name.trim())))?;
+        }
+        let oidc = self.oidc.config(file.take_oidc(), source, &read)?;
+        let etcd = self.etcd.config(file, source, &read)?;
+        if etcd.is_some() && quota.is_some() {
+            return Err("--quota-bytes is for the embedded store; set etcd's --quota-backend-bytes instead".to_owned());
+        }
+        Ok(ServerOptions {
+            etcd,
+            quota_bytes: quota.map(|setting| setting.read(bytes)).transpose()?,
+            max_requests_in_flight: in_flight.map(|setting| setting.read(requests)).transpose()?,
+            admission_plugins: plugins.map(|setting| setting.read(str::parse)).transpose()?.unwrap_or_default(),
+            encryption_key_file: one(self.encryption_key_file, file.encryption_key_file.take()).map(|file| file.value),
+            aws: None,
+            scheduler: scheduler.transpose()?.unwrap_or_default(),
+            snapshots: self.snapshots.schedule(file, source)?,
+            audit: self.audit.config(file, source, &read)?,
+            disabled,
+            issuer: self.issuer.config(file, source, oidc.as_ref())?,
+            oidc,
+            build: Build::default(),
+        })
+    }
+}
+
+/// Reads the scheduler's configuration file.
+///
+/// # Errors
+/// Returns the mistake with the file's name, in one sentence.
+fn profiles(path: &str, read: impl Fn(&str) -> Result<String, String>) -> Result<scheduler::Profiles, String> {
+    read(path)?.parse().map_err(|why| format!("{path}: {why}"))
+}
+
+fn bytes(text: &str) -> Result<u64, String> {
+    text.parse().map_err(|_| format!("{text} is not a number of bytes, such as 8589934592"))
+}
+
+/// Smallest limit for concurrent requests. With fewer, the priority levels would have more seats than that, since each
+/// has at least one.
+const LEAST_REQUESTS: usize = 7;
+
+fn requests(text: &str) -> Result<usize, String> {
+    let number = text.parse().ok().filter(|number| *number >= LEAST_REQUESTS);
+    number.ok_or_else(|| format!("{text} is not a valid number of requests; the minimum is {LEAST_REQUESTS}"))
+}

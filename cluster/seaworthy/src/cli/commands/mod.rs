@@ -1,0 +1,111 @@
+//! The commands. Those with which an administrator operates a cluster each have a file with their arguments.
+
+mod boot;
+mod cluster_args;
+pub mod kv;
+pub mod manual;
+mod member;
+mod node;
+mod output;
+pub mod processes;
+mod recover;
+mod rotate;
+mod snapshot;
+mod status;
+pub mod store;
+pub mod up;
+pub mod user_data;
+
+use cluster_args::ClusterArgs;
+
+use crate::backup::BackupError;
+use crate::cli::console::{FAILED, SUCCESS, USAGE, fail};
+use crate::{AdminError, ProcessError};
+use clap::Subcommand;
+
+#[derive(Debug, Subcommand)]
+pub enum AdminCommand {
+    /// Shut a node out of the cluster.
+    Node(node::NodeArgs),
+    /// Replace a token or a key on all servers.
+    Rotate(rotate::RotateArgs),
+    /// Show the servers of a cluster, and what needs attention.
+    Status(status::StatusArgs),
+    /// List or remove the servers of a cluster.
+    Member(member::MemberArgs),
+    /// Save, check or restore a backup of a cluster.
+    Snapshot(snapshot::SnapshotArgs),
+    /// Continue a cluster from one surviving server, after its majority is lost.
+    Recover(recover::RecoverArgs),
+    /// Prepare the volume and the data directory of a server on AWS.
+    Boot(boot::BootArgs),
+}
+
+/// Runs a command, prints its error if it fails, and returns the exit code.
+pub async fn run(command: AdminCommand) -> u8 {
+    match dispatch(command).await {
+        Ok(()) => SUCCESS,
+        Err(failure) => failure.report(),
+    }
+}
+
+async fn dispatch(command: AdminCommand) -> Result<(), Failure> {
+    match command {
+        AdminCommand::Node(args) => node::run(args).await,
+        AdminCommand::Rotate(args) => rotate::run(args).await,
+        AdminCommand::Status(args) => status::run(args).await,
+        AdminCommand::Member(args) => member::run(args).await,
+        AdminCommand::Snapshot(args) => snapshot::run(args).await,
+        AdminCommand::Recover(args) => recover::run(args).await,
+        AdminCommand::Boot(args) => boot::run(args).await,
+    }
+}
+
+/// The failure of a command, with a sentence for the operator.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Failure {
+    /// The arguments are wrong, and nothing was done.
+    Usage(String),
+    /// The arguments are right, but the command failed.
+    Failed(String),
+}
+
+impl Failure {
+    /// Prints the sentence and returns the exit code.
+    fn report(self) -> u8 {
+        match self {
+            Failure::Usage(message) => fail(USAGE, &message),
+            Failure::Failed(message) => fail(FAILED, &message),
+        }
+    }
+}
+
+impl From<String> for Failure {
+    fn from(message: String) -> Self {
+        Self::Failed(message)
+    }
+}
+
+impl From<AdminError> for Failure {
+    fn from(error: AdminError) -> Self {
+        Self::Failed(error.message)
+    }
+}
+
+impl From<BackupError> for Failure {
+    fn from(error: BackupError) -> Self {
+        Self::Failed(error.to_string())
+    }
+}
+
+impl From<anyhow::Error> for Failure {
+    fn from(error: anyhow::Error) -> Self {
+        Self::Failed(error.to_string())
+    }
+}
+
+impl From<ProcessError> for Failure {
+    fn from(error: ProcessError) -> Self {
+        if let ProcessError::Config(message) = error { Self::Usage(message) } else { Self::Failed(error.to_string()) }
+    }
+}

@@ -1,0 +1,373 @@
+//! `seaworthy server` and `seaworthy agent` from their arguments to their exit codes.
+
+use crate::cli::args::config_file::{AgentFile, ServerFile, Setting, Source};
+use crate::cli::args::containers::Containers;
+use crate::cli::args::server_addresses::{self, address, named};
+use crate::cli::args::{AgentArgs, ServerArgs};
+use crate::cli::commands::up::default_dir;
+use crate::cli::console::{FAILED, REFUSED, SUCCESS, USAGE, ended, fail, homes, read, say};
+use crate::{
+    AgentProcess, AgentProcessConfig, JoinToken, Named, PodRange, PreparedCluster, PreparedError, ProcessError,
+    RuntimeConfig, RuntimeKind, ServerProcess, ServerProcessConfig, ServiceCidr,
+};
+use std::net::IpAddr;
+use store::Format;
+
+/// Environment variable with a token, which keeps the token out of command lines.
+pub const TOKEN_VARIABLE: &str = "SEAWORTHY_TOKEN";
+
+/// Environment variable with the secrets of a cluster that was prepared by `seaworthy user-data`.
+pub const SECRETS_VARIABLE: &str = "SEAWORTHY_SECRETS";
+
+/// The inputs besides the command line, as a value, so that the conversion into settings is pure.
+#[derive(Debug, Default)]
+pub struct Given {
+    /// The configuration file, if one is named.
+    pub source: Source,
+    /// The value of [`TOKEN_VARIABLE`].
+    pub token: Option<String>,
+    /// The value of [`SECRETS_VARIABLE`].
+    pub secrets: Option<String>,
+    /// The values of `XDG_DATA_HOME` and `HOME`.
+    pub homes: [Option<String>; 2],
+}
+
+/// Reads the configuration file and the environment variables.
+///
+/// # Errors
+/// Returns why the file cannot be read, in one sentence.
+pub fn given(config: Option<&str>) -> Result<Given, String> {
+    let source = match config {
+        Some(path) => Source { path: path.to_owned(), text: read(path)? },
+        None => Source::default(),
+    };
+    let token = rt::process::variable(TOKEN_VARIABLE);
+    let secrets = rt::process::variable(SECRETS_VARIABLE);
+    Ok(Given { source, token, secrets, homes: homes() })
+}
+
+/// Returns the configuration that the arguments and the file describe; `read` reads a file with a token.
+///
+/// # Errors
+/// Returns the mistake, in one sentence.
+pub fn server_config(
+    args: ServerArgs,
+    given: &Given,
+    read: impl Fn(&str) -> Result<String, String>,
+) -> Result<ServerProcessConfig, String> {
+    let source = &given.source;
+    let mut file: ServerFile = source.parse()?;
+    let mut options = args.options.options(&mut file, source, &read)?;
+    options.aws = args.aws.settings(&mut file, source)?;
+    if options.aws.as_ref().is_some_and(|aws| aws.discovery_bucket.is_some()) && options.issuer.issuers.is_empty() {
+        return Err("--aws-discovery-bucket needs the bucket's public URL as --service-account-issuer".to_owned());
+    }
+    let one = |flag, file| Setting::of(flag, file, source);
+    let scalar = |flag, file| Setting::of(flag, file, source);
+    let servers = Setting::all(args.servers, file.server, source);
+    let servers: Vec<Named> = servers.iter().map(|setting| setting.read(named)).collect::<Result<_, _>>()?;
+    let address = one(args.address, file.address).map(|setting| setting.read(server_addresses::own)).transpose()?;
+    if address.is_some() && !servers.is_empty() {
+        return Err("--address and --server both give this server's addresses; set only one of them".to_owned());
+    }
+    let join = Setting::all(args.join, file.join, source);
+    let pods = one(args.pod_cidr, file.pod_cidr).map(|setting| setting.read(str::parse::<PodRange>)).transpose()?;
+    let services = one(args.service_cidr, file.service_cidr).map(|setting| setting.read(str::parse)).transpose()?;
+    let format =
+        scalar(args.store_format, file.store_format).map(|setting| setting.read(str::parse::<Format>)).transpose()?;
+    if options.etcd.is_some() && (format.is_some() || options.aws.as_ref().is_some_and(|aws| aws.bucket.is_some())) {
+        return Err(
+            "--store-format and --aws-bucket need the embedded store; leave them out with --etcd-endpoints".to_owned()
+        );
+    }
+    let names = Setting::all(args.tls_names, file.tls_name, source);
+    Ok(ServerProcessConfig {
+        data_dir: data_dir(one(args.data_dir, file.data_dir), given, "server")?,
+        name: one(args.name, file.name).map(|setting| setting.value),
+        servers,
+        address,
+        join: join.iter().map(|setting| setting.read(server_addresses::url)).collect::<Result<_, _>>()?,
+        listen: one(args.listen, file.listen).map(|setting| setting.value),
+        listen_peer: one(args.listen_peer, file.listen_peer).map(|setting| setting.value),
+        names: names.into_iter().map(|setting| setting.value).collect(),
+        pods,
+        services,
+        token: token(one(args.token_file, file.token_file), given, read)?,
+        store_format: format.unwrap_or(Format::LATEST),
+        options,
+    })
+}
+
+/// Returns the cluster that was prepared for a new server, if there is one.
+///
+/// # Errors
+/// Returns the mistake, in one sentence.
+pub fn prepared(given: &Given) -> Result<Option<PreparedCluster>, String> {
+    let parse = |text: &String| text.parse().map_err(|error: PreparedError| format!("{SECRETS_VARIABLE}: {error}"));
+    given.secrets.as_ref().map(parse).transpose()
+}
+
+fn service_cidr(setting: Option<Setting<'_>>) -> Result<ServiceCidr, String> {
+    setting.map_or(Ok(ServiceCidr::default()), |setting| setting.read(str::parse::<ServiceCidr>))
+}
+
+/// Returns the configuration that the arguments and the file describe; `read` reads a file with a token.
+///
+/// # Errors
+/// Returns the mistake, in one sentence.
+pub fn agent_config(
+    args: AgentArgs,
+    given: &Given,
+    read: impl Fn(&str) -> Result<String, String>,
+) -> Result<AgentProcessConfig, String> {
+    let source = &given.source;
+    let mut file: AgentFile = source.parse()?;
+    let registration = args.registration.registration(&mut file, source)?;
+    let aws = args.aws.settings(&mut file, source)?;
+    let one = |flag, file| Setting::of(flag, file, source);
+    let node = one(args.node, file.node).map(|setting| setting.value).or(aws.is_some().then(String::new));
+    let node = node.ok_or("the node's name is missing: set --node, or node in the configuration file")?;
+    let servers = Setting::all(args.servers, file.server, source);
+    let servers: Vec<String> = servers.iter().map(|setting| setting.read(address)).collect::<Result<_, _>>()?;
+    if servers.is_empty() {
+        return Err("no API server is given: set --server, or server in the configuration file".to_owned());
+    }
+    let ip = one(args.ip, file.ip).map(|setting| setting.read(str::parse::<IpAddr>)).transpose()?;
+    let pods = one(args.pod_cidr, file.pod_cidr).map(|setting| setting.read(str::parse::<PodRange>)).transpose()?;
+    let services = service_cidr(one(args.service_cidr, file.service_cidr))?;
+    let all = |flags, file| Setting::all(flags, file, source);
+    let containers = Containers {
+        runtime: one(args.containers.runtime, file.runtime),
+        registry_mirrors: all(args.containers.registry_mirrors, file.registry_mirror),
+        registry_authorities: all(args.containers.registry_authorities, file.registry_ca),
+        image_archives: all(args.containers.image_archives, file.image_archive),
+        containerd_configs: all(args.containers.containerd_configs, file.containerd_config),
+        provider_config: one(args.containers.provider_config, file.image_credential_provider_config),
+        provider_bin_dir: one(args.containers.provider_bin_dir, file.image_credential_provider_bin_dir),
+        root_dir: one(args.containers.root_dir, file.root_dir),
+        pod_network: one(args.containers.pod_network, file.pod_network),
+        ingress_trusted_proxy: all(args.containers.ingress_trusted_proxy, file.ingress_trusted_proxy),
+        ingress_proxy_protocol: all(args.containers.ingress_proxy_protocol, file.ingress_proxy_protocol),
+        stub_zones: all(args.containers.stub_zones, file.stub_zone),
+        node_settings: all(args.containers.node_settings, file.node_setting),
+    };
+    Ok(AgentProcessConfig {
+        data_dir: data_dir(one(args.data_dir, file.data_dir), given, "agent")?,
+        ip,
+        runtime: RuntimeConfig { pods: pods.unwrap_or(PodRange::real()), services, ..containers.config()? },
+        node,
+        aws,
+        servers,
+        token: token(one(args.token_file, file.token_file), given, read)?,
+        registration,
+    })
+}
+
+/// Checks whether this machine can be a node with real containers, and prints what is wrong. Returns whether it can.
+///
+/// # Errors
+/// Returns the mistake in the arguments, in one sentence.
+pub async fn check(mut args: AgentArgs, given: &Given) -> Result<bool, String> {
+    // Neither is needed to look at the machine.
+    args.node.get_or_insert_with(|| "check".to_owned());
+    if args.servers.is_empty() {
+        args.servers.push("localhost:6443".to_owned());
+    }
+    let AgentProcessConfig { ip, mut runtime, .. } = agent_config(args, given, |_| Err("not read".to_owned()))?;
+    if !runtime.is_real() {
+        runtime.kind = RuntimeKind::Containerd;
+    }
+    let findings = crate::check_machine(&runtime, ip).await;
+    for finding in &findings {
+        say(&finding.to_string()).map_err(|error| error.to_string())?;
+    }
+    let can = !findings.iter().any(|finding| finding.is_fault);
+    if can {
+        say("This machine can be a node.").map_err(|error| error.to_string())?;
+    }
+    Ok(can)
+}
+
+/// Removes a node with everything that it has on this machine.
+///
+/// # Errors
+/// Returns the reason why something is left, in one sentence.
+pub async fn uninstall(args: AgentArgs, given: &Given) -> Result<(), String> {
+    let file: AgentFile = given.source.parse()?;
+    let dir = data_dir(Setting::of(args.data_dir, file.data_dir, &given.source), given, "agent")?;
+    let ended = crate::uninstall_node(&dir).await.map_err(|error| error.to_string())?;
+    say(&format!("removed the node in {dir}, with {ended} pods")).map_err(|error| error.to_string())
+}
+
+fn data_dir(setting: Option<Setting<'_>>, given: &Given, role: &str) -> Result<String, String> {
+    let [data_home, home] = given.homes.clone();
+    match setting {
+        Some(setting) => Ok(setting.value),
+        None => default_dir(data_home, home)
+            .map(|dir| format!("{dir}-{role}"))
+            .ok_or_else(|| "no default data directory, because HOME is not set; choose one with --data-dir".to_owned()),
+    }
+}
+
+fn token(
+    file: Option<Setting<'_>>,
+    given: &Given,
+    read: impl Fn(&str) -> Result<String, String>,
+) -> Result<Option<JoinToken>, String> {
+    let parse = |text: String| text.parse::<JoinToken>().map_err(|error| error.to_string());
+    match (&given.token, file) {
+        (Some(text), _) => parse(text.clone()).map(Some).map_err(|error| format!("{TOKEN_VARIABLE}: {error}")),
+        (None, Some(file)) => file.read(|path| read(path).and_then(parse)).map(Some),
+        (None, None) => Ok(None),
+    }
+}
+
+/// Runs a server until it is told to stop or fails. A new one begins with the secrets of the prepared cluster.
+pub async fn server(config: ServerProcessConfig, prepared: Option<PreparedCluster>) -> u8 {
+    if let Some(prepared) = prepared
+        && let Err(error) = prepared.place(&config.data_dir, config.options.encryption_key_file.as_deref()).await
+    {
+        return failed(&error);
+    }
+    let mut signal = std::pin::pin!(rt::task::shutdown_signal());
+    let started = tokio::select! {
+        biased;
+        () = &mut signal => return SUCCESS,
+        started = ServerProcess::start(config) => started,
+    };
+    let server = match started {
+        Ok(server) => server,
+        Err(error) => return failed(&error),
+    };
+    let [servers, agents] = server.tokens();
+    let _ = say(&format!(
+        "kubeconfig: {}\ntoken for further servers: {servers}\ntoken for agents: {agents}",
+        server.kubeconfig()
+    ));
+    tokio::select! {
+        biased;
+        error = server.failed() => {
+            // Pending requests are still answered, such as the one that has removed this server.
+            server.shutdown().await;
+            failed(&error)
+        }
+        () = signal => {
+            tracing::info!("shutting down");
+            ended(server.shutdown().await)
+        }
+    }
+}
+
+/// Runs an agent until it is told to stop.
+pub async fn agent(config: AgentProcessConfig) -> u8 {
+    let started = tokio::select! {
+        biased;
+        started = AgentProcess::start(config) => started,
+        () = rt::task::shutdown_signal() => return SUCCESS,
+    };
+    match started {
+        Ok(agent) => {
+            rt::task::shutdown_signal().await;
+            tracing::info!("shutting down");
+            agent.shutdown().await;
+            SUCCESS
+        }
+        Err(error) => failed(&error),
+    }
+}
+
+fn failed(error: &ProcessError) -> u8 {
+    let code = if matches!(error, ProcessError::Config(_)) {
+        USAGE
+    } else if error.is_refusal() {
+        REFUSED
+    } else {
+        FAILED
+    };
+    fail(code, &error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn given(file: &str) -> Given {
+        Given {
+            source: Source { path: "c.toml".to_owned(), text: file.to_owned() },
+            token: None,
+            secrets: None,
+            homes: [None, Some("/home/a".to_owned())],
+        }
+    }
+
+    fn server(file: &str) -> Result<ServerProcessConfig, String> {
+        server_config(ServerArgs::default(), &given(file), |path| Err(format!("{path}: there is none")))
+    }
+
+    #[test]
+    fn a_file_can_say_all_of_it() {
+        let config = server(
+            "name = \"s1\"\nserver = [\"s1=a:1,a:2\", \"s2=b:1,b:2\"]\npod-cidr = \"127.9.0.0/16\"\n\
+                             max-requests-inflight = \"80\"\n\
+                             enable-admission-plugins = \"NodeRestriction,OwnerReferencesPermissionEnforcement\"\n",
+        );
+        let config = config.unwrap();
+        assert_eq!(config.options.max_requests_in_flight, Some(80));
+        assert!(config.options.admission_plugins.owner_references);
+        assert_eq!((config.name.as_deref(), config.servers[1].api.as_str()), (Some("s1"), "b:2"));
+        assert_eq!(
+            (config.data_dir.as_str(), config.pods.unwrap().to_string().as_str()),
+            ("/home/a/.local/share/seaworthy-server", "127.9.0.0/16")
+        );
+    }
+
+    #[test]
+    fn the_schedulers_file_is_read_and_its_mistakes_name_it() {
+        let file = given("name = \"s1\"\nserver = [\"s1=a:1,a:2\"]\nscheduler-config = \"s.yaml\"\n");
+        let head = "apiVersion: kubescheduler.config.k8s.io/v1\nkind: KubeSchedulerConfiguration\n";
+        let with = |text: &str| server_config(ServerArgs::default(), &file, |_| Ok(format!("{head}{text}")));
+        assert_ne!(with("podMaxBackoffSeconds: 5").unwrap().options.scheduler, scheduler::Profiles::default());
+        assert_eq!(
+            with("profiles: [{}, {}]").unwrap_err(),
+            "c.toml, line 3: s.yaml: profiles[0]: schedulerName is missing"
+        );
+    }
+
+    #[test]
+    fn what_is_wrong_in_the_file_is_said_with_its_line() {
+        assert_eq!(
+            server("name = \"s1\"\nserver = [\n\"s1=a:1\"]\n").unwrap_err(),
+            "c.toml, line 3: server s1=a:1 is not of the form NAME=HOST:PORT,HOST:PORT"
+        );
+        assert_eq!(
+            server("name = \"s1\"\nserver = [\"s1=a:1,a:2\"]\nstore-format = \"9\"\n").unwrap_err(),
+            "c.toml, line 3: unknown store format 9; use 1 to 4"
+        );
+        assert_eq!(
+            server("name = \"s1\"\nserver = [\"s1=a:1,a:2\"]\nmax-requests-inflight = \"6\"\n").unwrap_err(),
+            "c.toml, line 3: 6 is not a valid number of requests; the minimum is 7"
+        );
+        assert_eq!(
+            server("name = \"s1\"\nserver = [\"s1=a:1,a:2\"]\n\ntoken-file = \"t\"\n").unwrap_err(),
+            "c.toml, line 4: t: there is none"
+        );
+        assert!(
+            server("name = \"s1\"\nserver = [\"s1=a:1,a:2\"]\npod-cidr = \"x\"\n")
+                .unwrap_err()
+                .starts_with("c.toml, line 3: x is not a valid pod CIDR")
+        );
+        assert!(server("server = [\"s1=a:1,a:2\"]\naddress = \"a\"").unwrap_err().ends_with("set only one of them"));
+    }
+
+    #[test]
+    fn a_token_of_the_environment_comes_before_a_files() {
+        let token = format!("sw1.agent.{}.ff", "0a".repeat(32));
+        let mut given = given("node = \"n1\"\nserver = [\"a:1\"]\ntoken-file = \"t\"\n");
+        given.token = Some(token.clone());
+        let config = agent_config(AgentArgs::default(), &given, |_| Err("not asked".to_owned())).unwrap();
+        assert_eq!(config.token.unwrap().to_string(), token);
+        given.token = Some("x".to_owned());
+        let error = agent_config(AgentArgs::default(), &given, |_| Ok(token.clone())).unwrap_err();
+        assert!(error.starts_with("SEAWORTHY_TOKEN: the token is not of the form"), "{error}");
+    }
+}

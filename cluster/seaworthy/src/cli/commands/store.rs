@@ -1,0 +1,30 @@
+//! `seaworthy store`: a member of the store without a control plane.
+
+use super::kv;
+use crate::cli::console::{FAILED, ended, fail};
+use crate::{Server, ServerConfig};
+use std::time::Duration;
+use store::server::MemberConfig;
+
+/// Runs a member until it is told to stop or fails.
+pub async fn run(config: MemberConfig, compact_after: Duration) -> u8 {
+    let endpoints = config.members.values().map(|member| member.client.clone()).collect();
+    let server = match Server::start(ServerConfig { store: config, control: None }).await {
+        Ok(server) => server,
+        Err(error) => return fail(FAILED, &error.to_string()),
+    };
+    let compactor = (compact_after > Duration::ZERO).then(|| {
+        let client = store::Client::new(endpoints, store::ClientConfig::default());
+        rt::task::spawn("compactor", kv::compact_old(client, compact_after)).abort_on_drop()
+    });
+    let stopped = tokio::select! {
+        biased;
+        reason = server.stopped() => reason,
+        () = rt::task::shutdown_signal() => {
+            tracing::info!("shutting down");
+            server.shutdown().await
+        }
+    };
+    drop(compactor);
+    ended(stopped)
+}

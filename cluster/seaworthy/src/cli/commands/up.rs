@@ -1,0 +1,199 @@
+//! `seaworthy up` from its arguments to its exit code, and the commands `kubeconfig` and `reset` for its data.
+
+use crate::cli::args::config_file::{AgentFile, ServerFile, Source};
+use crate::cli::args::containers::Containers;
+use crate::cli::args::{KubeconfigArgs, UpArgs};
+use crate::cli::console::{FAILED, USAGE, ended, fail, note, say};
+use crate::kubeconfig::{self, KubeconfigCredentials};
+use crate::{Authority, PodRange, ProcessError, Up, UpConfig};
+use rt::time::{Instant, Timestamp, timeout};
+use std::time::Duration;
+use store::server::StopReason;
+
+/// Time after which a warning says that nodes are not ready. The cluster continues to run.
+const READY_WITHIN: Duration = Duration::from_secs(60);
+
+/// Returns the configuration that the arguments and the values of `XDG_DATA_HOME` and `HOME` describe; `read` reads a file.
+///
+/// # Errors
+/// Returns the mistake, in one sentence.
+pub fn up_config(
+    args: UpArgs,
+    homes: [Option<String>; 2],
+    read: impl Fn(&str) -> Result<String, String>,
+) -> Result<UpConfig, String> {
+    let data_dir = data_dir(args.data_dir, homes)?;
+    let runtime = Containers::of(args.containers).config()?;
+    if runtime.is_real() && args.hollow_nodes.is_some() {
+        return Err("--hollow-nodes cannot be combined with real containers: this machine is the only node".to_owned());
+    }
+    check_open_files(args.hollow_nodes.unwrap_or(0), rt::open_files_limit())?;
+    let (pods, listen) =
+        if runtime.is_real() { (PodRange::real(), "0.0.0.0:6443") } else { (PodRange::default(), "127.0.0.1:6443") };
+    Ok(UpConfig {
+        listen: args.listen.map_or(listen.to_owned(), |listen| listen.to_string()),
+        names: args.names,
+        nodes: args.hollow_nodes.unwrap_or(1),
+        pods: args.pod_cidr.unwrap_or(pods),
+        services: args.service_cidr.unwrap_or_default(),
+        runtime,
+        registration: args.registration.registration(&mut AgentFile::default(), &Source::default())?,
+        kubeconfig: args.kubeconfig,
+        options: args.options.options(&mut ServerFile::default(), &Source::default(), read)?,
+        data_dir,
+    })
+}
+
+/// Refuses more hollow nodes than the process has file descriptors for.
+fn check_open_files(nodes: u32, limit: u64) -> Result<(), String> {
+    // An idle node has both ends of four connections, a listener and three directories. A busy one opens more connections.
+    let (idle, busy) = (u64::from(nodes) * 12, u64::from(nodes) * 20);
+    if idle <= limit {
+        return Ok(());
+    }
+    Err(format!(
+        "{nodes} hollow nodes need about {busy} open files, and the limit is {limit}; raise it with `ulimit -n {busy}`, or use fewer nodes"
+    ))
+}
+
+/// Prints a kubeconfig with a new certificate, and on standard error which rights the user has.
+///
+/// # Errors
+/// Returns the reason, in one sentence.
+pub async fn kubeconfig(args: KubeconfigArgs, homes: [Option<String>; 2]) -> Result<(), String> {
+    let dir = data_dir(args.data_dir, homes)?;
+    let authority = Authority::existing(&dir).await.map_err(|error| error.to_string())?;
+    let issued = authority.client_pair(&args.user, args.group.as_deref(), Timestamp::now());
+    let pair = issued.map_err(|error| error.to_string())?;
+    let text = kubeconfig::text(&args.server, &authority.certificate(), &KubeconfigCredentials::Certificate(pair));
+    say(text.trim_end()).map_err(|error| error.to_string())?;
+    let (user, group) = (&args.user, args.group.as_deref());
+    let roles = crate::roles_of(&dir, &authority, &args.server, user, group).await;
+    note(&rights(user, group, roles));
+    Ok(())
+}
+
+/// Says which roles a user has, and how to give it one.
+fn rights(user: &str, group: Option<&str>, roles: Result<Vec<String>, String>) -> String {
+    match roles {
+        _ if group == Some("system:masters") => format!("{user} may do anything, because of the group system:masters"),
+        Ok(roles) if roles.is_empty() => format!(
+            "{user} has no role yet; to give it one: kubectl create rolebinding {user} --clusterrole=edit --user={user} \
+             --namespace=default"
+        ),
+        Ok(roles) => format!("roles of {user}: {}", roles.join(", ")),
+        Err(error) => format!("cannot ask the API server which roles {user} has: {error}"),
+    }
+}
+
+/// Ends the containers of a data directory's nodes.
+///
+/// # Errors
+/// Returns the reason why something still runs, in one sentence.
+pub async fn reset(data_dir: Option<String>, homes: [Option<String>; 2]) -> Result<(), String> {
+    let dir = self::data_dir(data_dir, homes)?;
+    let ended = crate::end_containers(&dir).await.map_err(|error| error.to_string())?;
+    say(&format!("stopped pods: {ended}")).map_err(|error| error.to_string())
+}
+
+/// Returns the data directory of `up`.
+fn data_dir(flag: Option<String>, [data_home, home]: [Option<String>; 2]) -> Result<String, String> {
+    let none = "no default data directory, because HOME is not set; choose one with --data-dir";
+    flag.or_else(|| default_dir(data_home, home)).ok_or_else(|| none.to_owned())
+}
+
+/// Returns the default data directory. As the XDG Base Directory Specification demands, relative paths are ignored.
+pub fn default_dir(data_home: Option<String>, home: Option<String>) -> Option<String> {
+    let absolute = |path: &String| path.starts_with('/');
+    let parent = data_home.filter(absolute).or_else(|| Some(format!("{}/.local/share", home.filter(absolute)?)))?;
+    Some(format!("{}/seaworthy", parent.trim_end_matches('/')))
+}
+
+/// Runs a cluster until it is told to stop or fails.
+pub async fn up(config: UpConfig) -> u8 {
+    let began = Instant::now();
+    let (real, data_dir) = (config.runtime.is_real(), config.data_dir.clone());
+    let up = match Up::start(config).await {
+        Ok(up) => up,
+        Err(error @ ProcessError::Config(_)) => return fail(USAGE, &error.to_string()),
+        Err(error) => return fail(FAILED, &error.to_string()),
+    };
+    let stopped = tokio::select! {
+        biased;
+        error = up.failed() => return fail(FAILED, &error.to_string()),
+        () = rt::task::shutdown_signal() => {
+            tracing::info!("shutting down");
+            up.shutdown().await
+        }
+        () = attend(&up, began, real, &data_dir) => StopReason::Shutdown,
+    };
+    ended(stopped)
+}
+
+/// Prints when the cluster is ready and how to use it. Never returns.
+async fn attend(up: &Up, began: Instant, real: bool, data_dir: &str) {
+    match timeout(READY_WITHIN, up.ready()).await {
+        Ok(()) => {
+            let seconds = began.elapsed().as_secs_f64();
+            let nodes = match up.nodes() {
+                [node] if real => format!("node {node} is"),
+                [_] => "1 hollow node is".to_owned(),
+                nodes => format!("{} hollow nodes are", nodes.len()),
+            };
+            // Ignores errors: standard output may be closed.
+            let _ = say(&format!("{nodes} ready after {seconds:.1} s, at https://{}", up.address()));
+            let _ = say(&next(up.kubeconfig(), data_dir, real));
+        }
+        Err(_) => {
+            tracing::warn!("some nodes are not ready after {} s; see `kubectl describe nodes`", READY_WITHIN.as_secs())
+        }
+    }
+    std::future::pending().await
+}
+
+/// Returns the commands to type next.
+fn next(kubeconfig: &str, data_dir: &str, real: bool) -> String {
+    let containers = if real {
+        &format!(
+            "Containers keep running after this process exits; to stop them, run `seaworthy reset --data-dir {data_dir}`."
+        )
+    } else {
+        "Containers are simulated. To run real images: sudo seaworthy up --runtime containerd"
+    };
+    format!(
+        "
+In another terminal:
+  export KUBECONFIG={kubeconfig}
+  kubectl get nodes
+  kubectl create deployment hello --image=nginx --replicas=3
+  kubectl rollout status deployment/hello
+  kubectl get pods -o wide
+
+{containers}
+All data is kept in {data_dir}.
+Press Ctrl-C to stop the cluster; run the same command again to resume it."
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn hollow_nodes_need_open_files() {
+        assert_eq!(check_open_files(1_000, 20_000), Ok(()));
+        assert!(check_open_files(100, 1_024).unwrap_err().contains("ulimit -n 2000"));
+    }
+
+    #[test]
+    fn data_is_kept_where_the_users_data_is() {
+        let dir = |data_home: &str, home: &str| {
+            let given = |text: &str| (!text.is_empty()).then(|| text.to_owned());
+            default_dir(given(data_home), given(home)).unwrap_or_default()
+        };
+        assert_eq!(dir("/data/", "/home/a"), "/data/seaworthy");
+        assert_eq!(dir("", "/home/a"), "/home/a/.local/share/seaworthy");
+        assert_eq!(dir("relative", "/home/a"), "/home/a/.local/share/seaworthy");
+        assert_eq!(dir("", ""), "");
+    }
+}

@@ -1,0 +1,142 @@
+//! The command line, from the arguments to the exit code.
+//!
+//! **Invariant:** it reaches its process only through [`rt::process`], so that a simulated host can run it
+//! (`only_rt_touches_the_machine`).
+
+mod args;
+mod commands;
+mod console;
+mod version;
+
+pub use args::LogFormat;
+
+use apiserver::Build;
+use args::{AgentArgs, Cli, Command, ServerArgs, UpArgs};
+use clap::{CommandFactory, FromArgMatches};
+use commands::{kv, manual, processes, up, user_data};
+use console::{FAILED, SUCCESS, USAGE, fail, homes, read};
+use rt::task::BoxFuture;
+use std::ffi::OsString;
+use std::fmt::Display;
+use std::time::Duration;
+
+/// The parts of the program that only its binary has.
+#[derive(Clone, Debug)]
+pub struct Program {
+    /// The commit that it was built from.
+    pub build: Build,
+    /// Its path, because agents start it a second time as their gateway.
+    pub path: Option<String>,
+    /// Starts logging in a format and with a filter, or returns the mistake in the filter.
+    pub start_logs: fn(LogFormat, &str) -> Result<(), String>,
+}
+
+/// Runs a command line, whose first argument is the program's name, and returns the exit code.
+pub fn run(arguments: Vec<OsString>, program: Program) -> BoxFuture<'static, u8> {
+    Box::pin(async move {
+        let cli = match parse(arguments, &program.build) {
+            Ok(cli) => cli,
+            Err(error) => return console::not_parsed(&error),
+        };
+        let level = if matches!(cli.command, Command::Up(_) | Command::Admin(_)) { "warn" } else { "info" };
+        match (program.start_logs)(cli.log_format, cli.log.as_deref().unwrap_or(level)) {
+            Ok(()) => dispatch(cli.command, program).await,
+            Err(error) => fail(USAGE, &error),
+        }
+    })
+}
+
+/// Returns the description of all commands and flags. Its version names no commit.
+pub fn command() -> clap::Command {
+    Cli::command()
+}
+
+fn command_of(build: &Build) -> clap::Command {
+    // Clap takes only static text, and a process needs it at most twice.
+    command().version(&*version::text(build).leak())
+}
+
+fn parse(arguments: Vec<OsString>, build: &Build) -> Result<Cli, clap::Error> {
+    let mut matches = command_of(build).try_get_matches_from(arguments)?;
+    Cli::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut command()))
+}
+
+async fn dispatch(command: Command, program: Program) -> u8 {
+    match command {
+        Command::Up(arguments) => run_up(arguments, program).await,
+        Command::Server(arguments) => run_server(arguments, program).await,
+        Command::Agent(arguments) => run_agent(arguments, program).await,
+        Command::Admin(command) => commands::run(command).await,
+        Command::Kubeconfig(arguments) => exit_code(up::kubeconfig(arguments, homes()).await, FAILED),
+        Command::UserData(arguments) => exit_code(user_data::print(arguments, read).await, USAGE),
+        Command::Reset { data_dir } => exit_code(up::reset(data_dir, homes()).await, FAILED),
+        Command::Gateway { file } => {
+            exit_code(crate::run_gateway(&file, Box::pin(rt::task::shutdown_signal())).await, FAILED)
+        }
+        Command::Store(arguments) => {
+            let compact_after = Duration::from_secs(arguments.compact_after);
+            match args::members::member_config(arguments) {
+                Ok(config) => commands::store::run(config, compact_after).await,
+                Err(error) => fail(USAGE, &error),
+            }
+        }
+        Command::Kv(arguments) => exit_code(kv::run(arguments).await, FAILED),
+        Command::Completion { shell } => exit_code(manual::completion(shell, command_of(&program.build)), FAILED),
+        Command::Man { dir } => {
+            let written = manual::write_pages(command_of(&program.build), &dir).await;
+            exit_code(written.map_err(|error| format!("{dir}: {error}")), FAILED)
+        }
+    }
+}
+
+async fn run_up(arguments: UpArgs, program: Program) -> u8 {
+    match up::up_config(arguments, homes(), read) {
+        Ok(mut config) => {
+            config.runtime.program = program.path;
+            config.options.build = program.build;
+            up::up(config).await
+        }
+        Err(error) => fail(USAGE, &error),
+    }
+}
+
+async fn run_server(arguments: ServerArgs, program: Program) -> u8 {
+    let config = processes::given(arguments.config.as_deref())
+        .and_then(|given| Ok((processes::server_config(arguments, &given, read)?, processes::prepared(&given)?)));
+    match config {
+        Ok((mut config, prepared)) => {
+            config.options.build = program.build;
+            processes::server(config, prepared).await
+        }
+        Err(error) => fail(USAGE, &error),
+    }
+}
+
+async fn run_agent(arguments: AgentArgs, program: Program) -> u8 {
+    let given = match processes::given(arguments.config.as_deref()) {
+        Ok(given) => given,
+        Err(error) => return fail(if arguments.uninstall { FAILED } else { USAGE }, &error),
+    };
+    if arguments.check {
+        return match processes::check(arguments, &given).await {
+            Ok(true) => SUCCESS,
+            Ok(false) => FAILED,
+            Err(error) => fail(USAGE, &error),
+        };
+    }
+    if arguments.uninstall {
+        return exit_code(processes::uninstall(arguments, &given).await, FAILED);
+    }
+    match processes::agent_config(arguments, &given, read) {
+        Ok(mut config) => {
+            config.runtime.program = program.path;
+            processes::agent(config).await
+        }
+        Err(error) => fail(USAGE, &error),
+    }
+}
+
+/// Returns the exit code for a result: `code` for an error, which it prints.
+fn exit_code(result: Result<(), impl Display>, code: u8) -> u8 {
+    result.map_or_else(|error| fail(code, &error.to_string()), |()| SUCCESS)
+}

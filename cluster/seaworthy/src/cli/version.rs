@@ -1,0 +1,27 @@
+//! The output of `--version`.
+
+use apiserver::Build;
+
+/// Returns the version of this release, with the commit and its day if they are known.
+pub fn text(Build { commit, date }: &Build) -> String {
+    let version = env!("CARGO_PKG_VERSION");
+    // Abbreviated as people write commits.
+    let short = commit.get(..12).unwrap_or(commit);
+    match date.split_once('T') {
+        Some((day, _)) if !commit.is_empty() => format!("{version} ({short} {day})"),
+        Some(_) | None => version.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_version_names_the_commit_if_it_is_known() {
+        let build = Build { commit: "0123456789abcdef".to_owned(), date: "2026-01-02T03:04:05Z".to_owned() };
+        let version = env!("CARGO_PKG_VERSION");
+        assert_eq!(text(&build), format!("{version} (0123456789ab 2026-01-02)"));
+        assert_eq!(text(&Build::default()), version);
+    }
+}
