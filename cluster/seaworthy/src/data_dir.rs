@@ -13,8 +13,8 @@
 //! **Invariant:** a directory that is refused is left as it was, but for the lock's empty file
 //! (`a_directory_of_something_else_is_refused_and_left_as_it_was` in tests/integration/up.rs).
 
-use crate::files;
 use remedy::Remedy;
+use roles::files;
 use rt::disk::{Dir, DirLock};
 use std::io::{self, ErrorKind};
 

@@ -15,37 +15,29 @@
 //! **Invariant:** only the API server listens, and hollow nodes and their pods on loopback; nobody is served without a
 //! token or a certificate (`nothing_is_open_wider_than_it_must_be` in tests/integration/up.rs).
 
-use crate::addresses::PodRange;
-use crate::admin::Area;
-use crate::agent::{Agent, AgentConfig};
-use crate::control_settings::{MASTERS, apart, free_address, reached_at};
-use crate::data_dir::{DataDir, Purpose};
-use crate::identity::Authority;
-use crate::join::{network_user, node_user};
-use crate::launch::{Launch, Launched};
-use crate::membership::{KnownCluster, Named, Ranges, Stage};
-use crate::options::ServerOptions;
-use crate::process_error::ProcessError;
-use crate::runtime::{Machine, RuntimeConfig};
+use crate::data_dir::{DataDir, DataDirError, Purpose};
+use crate::pki::MASTERS;
+use crate::pki::identity::Authority;
+use crate::pki::join::{network_user, node_user};
+use crate::server::ServerProcessError;
+use crate::server::control_settings::{ListenError, apart, free_address, reached_at};
+use crate::server::launch::{Launch, Launched};
+use crate::server::membership::{KnownCluster, Named, Ranges, Stage};
+use crate::server::options::ServerOptions;
 use api::core::v1::Node;
-use api::{ObjectExt, Status, is_node_ready};
-use apiserver::{ExtensionRequest, ExtensionResponse, ServiceCidr, User};
+use api::{ObjectExt, is_node_ready};
+use apiserver::ServiceCidr;
 use client::{Client, ClientConfig, ListOptions};
 use kubelet::Registration;
+use roles::{Agent, AgentConfig, AgentError, Machine, PodRange, RuntimeConfig, RuntimeError, up_address};
 use rt::task::BoxFuture;
 use rt::time::{Timestamp, sleep};
+use rt::tls::TlsError;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::SocketAddr;
 use std::time::Duration;
-use store::server::{MemberAddress, MemberConfig, StopReason};
-
-/// Name of this server in its own cluster.
-const NAME: &str = "up";
-
-/// Addresses of the store's only member, peer and client. Nobody connects to them, but they name the cluster that the
-/// data directory belongs to, so they must not change.
-const NOWHERE: [&str; 2] = ["embedded:1", "embedded:2"];
+use store::server::{MemberConfig, StopReason};
 
 /// Interval between checks whether the nodes are ready, too short for a person to notice.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
@@ -90,6 +82,32 @@ impl UpConfig {
     }
 }
 
+/// The reason why a cluster does not start or cannot continue, as a sentence for the operator.
+#[derive(Debug, thiserror::Error)]
+pub enum UpError {
+    /// The configuration is wrong.
+    #[error("{0}")]
+    Config(String),
+    /// The address cannot be listened on.
+    #[error(transparent)]
+    Listen(#[from] ListenError),
+    /// The data directory cannot be used.
+    #[error(transparent)]
+    DataDir(#[from] DataDirError),
+    /// The server cannot start or continue.
+    #[error(transparent)]
+    Server(#[from] ServerProcessError),
+    /// A certificate cannot be issued.
+    #[error(transparent)]
+    Tls(#[from] TlsError),
+    /// This machine cannot be a node.
+    #[error(transparent)]
+    Runtime(#[from] RuntimeError),
+    /// One of the nodes cannot start.
+    #[error("node {node}: {error}")]
+    Node { node: String, error: AgentError },
+}
+
 /// A running cluster. Dropping it stops it at once, like a kill.
 pub struct Up {
     // Dropped in this order: nodes before the server that they talk to.
@@ -107,7 +125,7 @@ impl Up {
     ///
     /// # Errors
     /// Nothing runs if this fails.
-    pub fn start(config: UpConfig) -> BoxFuture<'static, Result<Self, ProcessError>> {
+    pub fn start(config: UpConfig) -> BoxFuture<'static, Result<Self, UpError>> {
         Box::pin(async move {
             check(&config)?;
             config.runtime.check().await?;
@@ -116,13 +134,13 @@ impl Up {
             let listen = free_address(&config.listen).await?;
             let data = DataDir::open(&config.data_dir, Purpose::Up).await?;
             let stage = Stage::enter(&data.dir, false).await?;
-            crate::backend::check_kind(&config.data_dir, stage, config.options.etcd.is_some()).await?;
+            crate::server::backend::check_kind(&config.data_dir, stage, config.options.etcd.is_some()).await?;
             let address = reached_at(listen);
             let api_server = address.to_string();
             let kubeconfig = config.kubeconfig.clone().unwrap_or_else(|| format!("{}/kubeconfig", config.data_dir));
             // Real pods reach the API server at their node's address, also if it listens on all addresses.
             let node_ip = machines.first().filter(|_| config.runtime.is_real()).map(|machine| machine.ip);
-            let own = Named { name: NAME.to_owned(), peer: own_address().peer, api: api_server.clone() };
+            let own = Named { name: up_address().name, peer: up_address().peer, api: api_server.clone() };
             let ranges = Ranges { pods: config.pods, services: config.services };
             let launch = Launch {
                 purpose: Purpose::Up,
@@ -192,8 +210,8 @@ impl Up {
     }
 
     /// Waits until the cluster cannot continue, and returns the reason. May be dropped and called again.
-    pub async fn failed(&self) -> ProcessError {
-        self.launched.failed().await
+    pub async fn failed(&self) -> UpError {
+        self.launched.failed().await.into()
     }
 
     /// Stops gracefully: stops the nodes, hands leadership over, and gives pending requests a moment to finish.
@@ -214,25 +232,10 @@ impl fmt::Debug for Up {
     }
 }
 
-/// Tells servers and agents that they cannot join `up`.
-pub(crate) struct NoJoining;
-
-impl Area for NoJoining {
-    fn answer<'a>(&'a self, _: &'a str, _: ExtensionRequest<'a>) -> BoxFuture<'a, Result<ExtensionResponse, Status>> {
-        let message =
-            "`seaworthy up` takes no other machines; stop it, and start `seaworthy server` on its data directory";
-        Box::pin(async move { Err(Status::new(404, "NotFound", message)) })
-    }
-
-    fn admits(&self, _: &User) -> bool {
-        true
-    }
-}
-
-fn check(config: &UpConfig) -> Result<(), ProcessError> {
+fn check(config: &UpConfig) -> Result<(), UpError> {
     if config.runtime.is_real() == config.pods.is_hollow() {
         let whose = if config.runtime.is_real() { "real pods cannot" } else { "only real pods can" };
-        return Err(ProcessError::Config(format!(
+        return Err(UpError::Config(format!(
             "{whose} have addresses in {}; choose another range with --pod-cidr",
             config.pods
         )));
@@ -242,11 +245,11 @@ fn check(config: &UpConfig) -> Result<(), ProcessError> {
         return Ok(());
     }
     if config.nodes > 1 && config.registration.provider_id.is_some() {
-        return Err(ProcessError::Config("--provider-id names one machine; use it with one node".to_owned()));
+        return Err(UpError::Config("--provider-id names one machine; use it with one node".to_owned()));
     }
     if config.nodes > config.pods.nodes() {
         let (range, most) = (config.pods, config.pods.nodes());
-        return Err(ProcessError::Config(format!(
+        return Err(UpError::Config(format!(
             "{} has addresses for {most} nodes, not for {}; choose a larger range with --pod-cidr",
             range, config.nodes
         )));
@@ -254,21 +257,15 @@ fn check(config: &UpConfig) -> Result<(), ProcessError> {
     Ok(())
 }
 
-/// Returns the addresses of the store's only member.
-pub(crate) fn own_address() -> MemberAddress {
-    let [peer, client] = NOWHERE.map(str::to_owned);
-    MemberAddress { name: NAME.to_owned(), peer, client }
-}
-
 fn store_config(data: &DataDir) -> MemberConfig {
-    let members = BTreeMap::from([(1, own_address())]);
+    let members = BTreeMap::from([(1, up_address())]);
     let mut config = MemberConfig::new(1, members, &format!("{}/store", data.dir.path()));
     config.listen_peer = None;
     config
 }
 
 /// Returns the machines that are the cluster's nodes.
-async fn machines(config: &UpConfig) -> Result<Vec<Machine>, ProcessError> {
+async fn machines(config: &UpConfig) -> Result<Vec<Machine>, UpError> {
     if config.runtime.is_real() {
         return Ok(vec![Machine::examine().await?]);
     }
@@ -283,7 +280,7 @@ async fn agent(
     api_server: &str,
     authority: &Authority,
     now: Timestamp,
-) -> Result<Agent, ProcessError> {
+) -> Result<Agent, UpError> {
     let node = &machine.name;
     let dir = format!("{}/nodes/{node}", data.dir.path());
     let mut agent = AgentConfig::new(node, machine.ip, &dir, vec![api_server.to_owned()]);
@@ -296,5 +293,5 @@ async fn agent(
     agent.keys = Some(authority.network_keys(node, now)?);
     // Hollow containers have no network of their own, and this machine's is left alone.
     agent.serves_services = false;
-    Agent::start(agent).await.map_err(|error| ProcessError::Node { node: node.clone(), error })
+    Agent::start(agent).await.map_err(|error| UpError::Node { node: node.clone(), error })
 }

@@ -7,7 +7,7 @@ use crate::strikes::{Aims, Strike};
 use crate::users::{Step, kinds_with};
 use crate::wire;
 use api::resource::Kinds;
-use seaworthy::{ControlConfig, Server, ServerConfig};
+use roles::{ControlConfig, Server, ServerConfig};
 use serde::{Deserialize, Serialize};
 use simulator::{Backend, Config, HostId, World};
 use std::collections::BTreeMap;

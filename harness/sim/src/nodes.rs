@@ -1,8 +1,8 @@
 //! The orchestrator's part of a trial: control planes on the members, agents on the nodes, users on the client hosts.
 //!
 //! ```text
-//! s1..sM  store + API server + controllers + scheduler   (seaworthy::Server)
-//! n1..nN  node agent with hollow containers + proxy       (seaworthy::Agent)
+//! s1..sM  store + API server + controllers + scheduler   (roles::Server)
+//! n1..nN  node agent with hollow containers + proxy       (roles::Agent)
 //! c1..cC  proxy for the host's callers, users, callers    (workloads::cluster)
 //! ```
 
@@ -19,8 +19,8 @@ use hollow::{Fault, HollowFaults, RuntimeTrouble, StandardPrograms};
 use mark::sometimes;
 use proxy::{ProxyConfig, ProxyView};
 use record::{Cached, ClusterEvent, Config, EndState, Habit};
+use roles::{Access, Agent, AgentConfig, ControlConfig};
 use rt::lock;
-use seaworthy::{Access, Agent, AgentConfig, ControlConfig};
 use simulator::{Exit, HostId, World};
 use std::collections::BTreeMap;
 use std::future::Future;

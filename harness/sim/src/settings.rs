@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use record::{Config, TOKEN_LEEWAY_SECONDS, TOKEN_SECONDS};
-use seaworthy::ControlConfig;
+use roles::ControlConfig;
 use store::server::MemberConfig;
 
 /// The configuration of a store for a trial.

@@ -4,10 +4,10 @@
 use crate::writes::WriteFaults;
 use apiserver::{BoxFuture, Store};
 use faults::WriteFailure;
+use roles::StoreHandle;
 use rt::lock;
 use rt::random::Random;
 use rt::watch;
-use seaworthy::StoreHandle;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

@@ -1,11 +1,12 @@
 //! Prepares a server's data directory, so that the server needs no secret in its configuration.
 
-use super::records::{MARKER, Marker, RESTORED, Records, RestoreRequest, TOKEN};
 use super::{BootError, repeat};
 use crate::data_dir::{DataDir, Purpose};
-use crate::keys::Keyring;
-use crate::membership::{Stage, bootstrap};
-use crate::{Named, PreparedCluster, ProcessError, backup};
+use crate::pki::keyring::Keyring;
+use crate::server::aws::records::{BucketError, MARKER, Marker, RESTORED, Records, RestoreRequest, TOKEN};
+use crate::server::membership::{Named, Stage, bootstrap};
+use crate::server::prepared::PreparedCluster;
+use crate::server::{ServerProcessError, backup};
 use cloud::aws::Bucket;
 use rt::task::BoxFuture;
 use rt::time::{Timestamp, timeout};
@@ -57,7 +58,7 @@ async fn step(bucket: &Bucket, own: &Named, servers: &[Named], volume: &str) -> 
             Ok(Some(path))
         }
         Step::Offer => {
-            let keys = Box::new(PreparedCluster::create(Timestamp::now()).map_err(ProcessError::from)?);
+            let keys = Box::new(PreparedCluster::create(Timestamp::now()).map_err(ServerProcessError::from)?);
             bucket.create(MARKER, Marker::Founding { keys }.encode()).await?;
             Ok(None)
         }
@@ -92,14 +93,14 @@ async fn step(bucket: &Bucket, own: &Named, servers: &[Named], volume: &str) -> 
 async fn fetch_keys(bucket: &Bucket, name: &str, servers: &[Named]) -> Result<Keyring, BootError> {
     let missing = || BootError::Waiting(format!("waiting for a running server to publish {TOKEN}"));
     let token = bucket.get(TOKEN).await?.ok_or_else(missing)?;
-    let token = String::from_utf8_lossy(&token).parse().map_err(|_| BootError::Damaged(TOKEN))?;
+    let token = String::from_utf8_lossy(&token).parse().map_err(|_| BucketError::Damaged(TOKEN))?;
     let others = servers.iter().filter(|server| server.name != name);
     let apis: Vec<String> = others.map(|server| server.api.clone()).collect();
     let answer = timeout(JOIN_TIMEOUT, bootstrap::ask_for_keys(&apis, &token, name)).await;
     Ok(answer.map_err(|_| BootError::NoMajority(apis.join(" or ")))??)
 }
 
-async fn place_to_join(keyring: &Keyring, path: &str) -> Result<(), ProcessError> {
+async fn place_to_join(keyring: &Keyring, path: &str) -> Result<(), ServerProcessError> {
     let data = DataDir::open(path, Purpose::Server).await?;
     Stage::enter(&data.dir, true).await?;
     Ok(keyring.write(&data.dir, None).await?)

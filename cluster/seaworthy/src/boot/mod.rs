@@ -13,16 +13,15 @@
 //! **Invariant:** no volume is taken from another instance (`a_volume_is_attached_only_when_it_is_free`).
 
 mod data;
-mod publisher;
-pub(crate) mod records;
 mod volume;
 
 pub use data::prepare;
-pub use publisher::BucketSettings;
 pub use volume::mount;
 
-use crate::backup::BackupError;
-use crate::{JoinError, ProcessError};
+use crate::pki::join::JoinError;
+use crate::server::ServerProcessError;
+use crate::server::aws::records::BucketError;
+use crate::server::backup::BackupError;
 use std::time::Duration;
 
 /// Bounds of the pause between attempts. The cluster lacks a server meanwhile, so even the longest is short.
@@ -34,8 +33,8 @@ const MAX_PAUSE: Duration = Duration::from_secs(30);
 enum BootError {
     #[error("{0}")]
     Waiting(String),
-    #[error("{0} in the cluster's bucket is damaged; put back its previous version")]
-    Damaged(&'static str),
+    #[error(transparent)]
+    Bucket(#[from] BucketError),
     #[error(
         "cannot rejoin through {0}, which needs a running majority. The cluster is never founded again: if most \
          servers have lost their volumes, restore a snapshot with cluster.sh"
@@ -52,7 +51,7 @@ enum BootError {
     #[error(transparent)]
     Cloud(#[from] cloud::Error),
     #[error(transparent)]
-    Process(#[from] ProcessError),
+    Process(#[from] ServerProcessError),
 }
 
 /// Repeats a step until it returns a value. A machine has nothing else to do, and every cause can be repaired from outside.

@@ -71,7 +71,7 @@ async fn dispatch(command: Command, program: Program) -> u8 {
         Command::UserData(arguments) => exit_code(user_data::print(arguments, read).await, USAGE),
         Command::Reset { data_dir } => exit_code(up::reset(data_dir, homes()).await, FAILED),
         Command::Gateway { file } => {
-            exit_code(crate::run_gateway(&file, Box::pin(rt::task::shutdown_signal())).await, FAILED)
+            exit_code(roles::run_gateway(&file, Box::pin(rt::task::shutdown_signal())).await, FAILED)
         }
         Command::Store(arguments) => {
             let compact_after = Duration::from_secs(arguments.compact_after);

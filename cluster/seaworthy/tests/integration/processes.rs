@@ -7,8 +7,8 @@ use rt::net::TcpStream;
 use rt::time::{Timestamp, sleep, timeout};
 use rt::tls::{CertificateRequest, ClientTls, Pair, Usage, issue, public_key_hash, read};
 use seaworthy::{
-    AgentProcess, AgentProcessConfig, Authority, JoinError, JoinToken, Named, PodRange, PreparedCluster, ProcessError,
-    RuntimeConfig, ServerProcess, ServerProcessConfig,
+    AgentProcess, AgentProcessConfig, AgentProcessError, Authority, JoinError, JoinToken, Named, PodRange,
+    PreparedCluster, RuntimeConfig, ServerProcess, ServerProcessConfig, ServerProcessError,
 };
 use std::fs;
 use std::net::TcpListener;
@@ -152,13 +152,13 @@ fn nobody_joins_without_the_right_token() {
             let agent = place.agent(&config, token);
             async move { AgentProcess::start(agent).await.expect_err("it must not join") }
         };
-        assert!(matches!(refused(None).await, ProcessError::Config(_)));
+        assert!(matches!(refused(None).await, AgentProcessError::Config(_)));
         let error = refused(Some(place.token("server"))).await;
-        assert!(matches!(error, ProcessError::Join(JoinError::Role { .. })), "{error}");
+        assert!(matches!(error, AgentProcessError::Join(JoinError::Role { .. })), "{error}");
         let error = refused(Some(JoinToken { secret: "ff".repeat(32), ..place.token("agent") })).await;
-        assert!(matches!(error, ProcessError::Join(JoinError::Refused(_))), "{error}");
+        assert!(matches!(error, AgentProcessError::Join(JoinError::Refused(_))), "{error}");
         let error = refused(Some(JoinToken { hash: "ff".repeat(32), ..place.token("agent") })).await;
-        assert!(matches!(error, ProcessError::Join(JoinError::Foreign(_))), "{error}");
+        assert!(matches!(error, AgentProcessError::Join(JoinError::Foreign(_))), "{error}");
         // The secret for agents does not admit a server, whatever role the token names.
         let pretended = JoinToken { role: place.token("server").role, ..place.token("agent") };
         let peer =
@@ -168,7 +168,7 @@ fn nobody_joins_without_the_right_token() {
         second.servers.push(peer("s2"));
         second.token = Some(pretended);
         let error = ServerProcess::start(second).await.expect_err("it must not join");
-        assert!(matches!(error, ProcessError::Join(JoinError::Refused(_))), "{error}");
+        assert!(matches!(error, ServerProcessError::Join(JoinError::Refused(_))), "{error}");
         server.shutdown().await;
     });
 }

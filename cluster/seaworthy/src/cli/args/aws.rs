@@ -1,9 +1,9 @@
 //! `--cloud aws` and its settings.
 
-use crate::aws::{NodeSettings, ServerSettings};
-use crate::boot::BucketSettings;
+use crate::agent::aws::NodeSettings;
 use crate::cli::args::config_file::{AgentFile, ServerFile, Setting, Source};
 use crate::cli::args::server_addresses::address;
+use crate::server::aws::{BucketSettings, ServerSettings};
 use clap::Args;
 use cloud::aws::{Bucket, Config, Network, parse_s3_url};
 use toml::Spanned;

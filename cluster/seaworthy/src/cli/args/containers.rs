@@ -2,9 +2,11 @@
 
 use crate::cli::args::RuntimeArgs;
 use crate::cli::args::config_file::Setting;
-use crate::{PodNetwork, Registries, RuntimeConfig, RuntimeKind, StubZones};
+use cri::containerd::Registries;
 use ingress::TrustedProxies;
 use kubelet::upkeep::Upkeep;
+use podnet::PodNetwork;
+use roles::{RuntimeConfig, RuntimeKind, StubZones};
 use rt::net::Range;
 use std::net::SocketAddr;
 

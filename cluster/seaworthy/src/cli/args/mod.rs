@@ -152,11 +152,11 @@ pub struct UpArgs {
     /// CIDR range of pod IP addresses. Hollow pods need a range in 127.0.0.0/8. [default: 127.64.0.0/10, or
     /// 10.244.0.0/16 for real pods]
     #[arg(long, value_name = "RANGE")]
-    pub pod_cidr: Option<crate::PodRange>,
+    pub pod_cidr: Option<roles::PodRange>,
     /// CIDR range of the cluster IPs of Services. Two clusters on one machine need different ranges. [default:
     /// 10.96.0.0/16]
     #[arg(long, value_name = "RANGE")]
-    pub service_cidr: Option<crate::ServiceCidr>,
+    pub service_cidr: Option<apiserver::ServiceCidr>,
     #[command(flatten)]
     pub containers: RuntimeArgs,
     #[command(flatten)]
@@ -400,10 +400,10 @@ pub struct UserDataArgs {
     pub tls_names: Vec<String>,
     /// CIDR range of pod IP addresses. [default: 10.244.0.0/16]
     #[arg(long, value_name = "RANGE")]
-    pub pod_cidr: Option<crate::PodRange>,
+    pub pod_cidr: Option<roles::PodRange>,
     /// CIDR range of the cluster IPs of Services. [default: 10.96.0.0/16]
     #[arg(long, value_name = "RANGE")]
-    pub service_cidr: Option<crate::ServiceCidr>,
+    pub service_cidr: Option<apiserver::ServiceCidr>,
     /// Label of all nodes; can be repeated. Labels of a single machine can be in its file /etc/seaworthy/node-labels.
     #[arg(long = "node-label", value_name = "KEY=VALUE")]
     pub node_labels: Vec<String>,

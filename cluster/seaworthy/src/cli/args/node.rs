@@ -1,10 +1,10 @@
 //! The flags that describe a Node object, for `up` and for agents.
 
-use crate::Registration;
 use crate::cli::args::config_file::{AgentFile, Setting, Source};
 use crate::cli::args::node_labels;
 use api::core::v1::{NodeAddress, Taint};
 use clap::Args;
+use kubelet::Registration;
 use std::net::IpAddr;
 
 /// The flags have the names of k3s, and those of the kubelet as aliases.

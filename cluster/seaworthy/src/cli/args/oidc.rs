@@ -1,8 +1,8 @@
 //! The flags for an outside provider of identities, with the names and the defaults of `kube-apiserver`.
 
-use crate::OidcConfig;
 use crate::cli::args::config_file::{OidcFile, Setting, Source};
 use apiserver::HttpsProxy;
+use apiserver::OidcConfig;
 use clap::Args;
 use rt::tls::{ClientTls, ForeignKey};
 use std::collections::BTreeMap;

@@ -6,9 +6,10 @@ use crate::cli::args::etcd::EtcdArgs;
 use crate::cli::args::issuer::IssuerArgs;
 use crate::cli::args::oidc::OidcArgs;
 use crate::cli::args::schedule::ScheduleArgs;
-use crate::{Disabled, ServerOptions};
+use crate::server::options::ServerOptions;
 use apiserver::Build;
 use clap::Args;
+use roles::Disabled;
 
 #[derive(Debug, Default, Args)]
 pub struct OptionArgs {

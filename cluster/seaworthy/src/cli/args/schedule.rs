@@ -1,7 +1,7 @@
 //! The flags for scheduled snapshots.
 
-use crate::backup::Schedule;
 use crate::cli::args::config_file::{ServerFile, Setting, Source};
+use crate::server::backup::Schedule;
 use clap::Args;
 use std::num::NonZeroUsize;
 use std::time::Duration;

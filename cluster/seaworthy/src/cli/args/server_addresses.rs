@@ -1,6 +1,7 @@
 //! Parses the addresses in `--server`, `--address` and `--join`.
 
-use crate::{Named, ServerAddress};
+use crate::server::membership::Named;
+use crate::server::process::ServerAddress;
 use std::net::{IpAddr, SocketAddr};
 
 /// Parses `NAME=HOST:PORT,HOST:PORT`.

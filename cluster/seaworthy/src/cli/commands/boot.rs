@@ -1,11 +1,11 @@
 //! `seaworthy boot mount|prepare`.
 
 use super::Failure;
+use crate::boot;
 use crate::cli::args::ServerArgs;
-use crate::cli::commands::processes;
-use crate::cli::commands::processes::given;
+use crate::cli::commands::processes::{self, given};
 use crate::cli::console::{read, say};
-use crate::{ProcessError, boot};
+use crate::server::ServerProcessError;
 use clap::{Args, Subcommand};
 use cloud::aws::Aws;
 
@@ -59,7 +59,7 @@ pub async fn run(args: BootArgs) -> Result<(), Failure> {
             "remove encryption-key-file from {file}: only the volume outlives a machine"
         )));
     }
-    let aws = Aws::connect(settings.client).await.map_err(ProcessError::from)?;
+    let aws = Aws::connect(settings.client).await.map_err(ServerProcessError::from)?;
     match args.step {
         Step::Mount(_) => boot::mount(&aws, dir).await,
         Step::Prepare(_) => say(&boot::prepare(&aws.bucket(&bucket), own, &config.servers, dir).await)?,

@@ -1,11 +1,11 @@
 //! The flags by which a command finds its cluster.
 
 use super::Failure;
-use crate::AdminClient;
 use crate::cli::args::config_file::{ServerFile, Setting};
 use crate::cli::commands::processes::given;
 use crate::cli::commands::up::default_dir;
 use crate::cli::console::{kubeconfig_variable, read};
+use crate::server::admin::AdminClient;
 use clap::Args;
 use std::path::Path;
 

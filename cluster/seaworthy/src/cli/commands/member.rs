@@ -3,7 +3,7 @@
 use super::output::{OutputArgs, table};
 use super::{ClusterArgs, Failure};
 use crate::cli::console::say;
-use crate::{MemberInfo, MemberList, Removal, RemoveRequest};
+use crate::server::membership::{MemberInfo, MemberList, Removal, RemoveRequest};
 use clap::{Args, Subcommand};
 
 const EXAMPLES: &str = "\

@@ -18,9 +18,10 @@ pub mod user_data;
 
 use cluster_args::ClusterArgs;
 
-use crate::backup::BackupError;
 use crate::cli::console::{FAILED, SUCCESS, USAGE, fail};
-use crate::{AdminError, ProcessError};
+use crate::server::ServerProcessError;
+use crate::server::admin::AdminError;
+use crate::server::backup::BackupError;
 use clap::Subcommand;
 
 #[derive(Debug, Subcommand)]
@@ -104,8 +105,12 @@ impl From<anyhow::Error> for Failure {
     }
 }
 
-impl From<ProcessError> for Failure {
-    fn from(error: ProcessError) -> Self {
-        if let ProcessError::Config(message) = error { Self::Usage(message) } else { Self::Failed(error.to_string()) }
+impl From<ServerProcessError> for Failure {
+    fn from(error: ServerProcessError) -> Self {
+        if let ServerProcessError::Config(message) = error {
+            Self::Usage(message)
+        } else {
+            Self::Failed(error.to_string())
+        }
     }
 }

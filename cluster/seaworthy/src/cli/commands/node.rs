@@ -1,8 +1,8 @@
 //! `seaworthy node revoke`.
 
 use super::{ClusterArgs, Failure};
-use crate::Revocation;
 use crate::cli::console::say;
+use crate::server::nodes::Revocation;
 use clap::{Args, Subcommand};
 
 #[derive(Debug, Args)]

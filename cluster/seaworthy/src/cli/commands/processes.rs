@@ -1,15 +1,20 @@
 //! `seaworthy server` and `seaworthy agent` from their arguments to their exit codes.
 
+use crate::agent::AgentProcessError;
+use crate::agent::process::{AgentProcess, AgentProcessConfig};
 use crate::cli::args::config_file::{AgentFile, ServerFile, Setting, Source};
 use crate::cli::args::containers::Containers;
 use crate::cli::args::server_addresses::{self, address, named};
 use crate::cli::args::{AgentArgs, ServerArgs};
 use crate::cli::commands::up::default_dir;
 use crate::cli::console::{FAILED, REFUSED, SUCCESS, USAGE, ended, fail, homes, read, say};
-use crate::{
-    AgentProcess, AgentProcessConfig, JoinToken, Named, PodRange, PreparedCluster, PreparedError, ProcessError,
-    RuntimeConfig, RuntimeKind, ServerProcess, ServerProcessConfig, ServiceCidr,
-};
+use crate::pki::join::JoinToken;
+use crate::server::ServerProcessError;
+use crate::server::membership::Named;
+use crate::server::prepared::{PreparedCluster, PreparedError};
+use crate::server::process::{ServerProcess, ServerProcessConfig};
+use apiserver::ServiceCidr;
+use roles::{PodRange, RuntimeConfig, RuntimeKind};
 use std::net::IpAddr;
 use store::Format;
 
@@ -177,7 +182,7 @@ pub async fn check(mut args: AgentArgs, given: &Given) -> Result<bool, String> {
     if !runtime.is_real() {
         runtime.kind = RuntimeKind::Containerd;
     }
-    let findings = crate::check_machine(&runtime, ip).await;
+    let findings = roles::check_machine(&runtime, ip).await;
     for finding in &findings {
         say(&finding.to_string()).map_err(|error| error.to_string())?;
     }
@@ -195,7 +200,7 @@ pub async fn check(mut args: AgentArgs, given: &Given) -> Result<bool, String> {
 pub async fn uninstall(args: AgentArgs, given: &Given) -> Result<(), String> {
     let file: AgentFile = given.source.parse()?;
     let dir = data_dir(Setting::of(args.data_dir, file.data_dir, &given.source), given, "agent")?;
-    let ended = crate::uninstall_node(&dir).await.map_err(|error| error.to_string())?;
+    let ended = crate::agent::uninstall_node(&dir).await.map_err(|error| error.to_string())?;
     say(&format!("removed the node in {dir}, with {ended} pods")).map_err(|error| error.to_string())
 }
 
@@ -272,12 +277,13 @@ pub async fn agent(config: AgentProcessConfig) -> u8 {
             agent.shutdown().await;
             SUCCESS
         }
-        Err(error) => failed(&error),
+        Err(AgentProcessError::Config(mistake)) => fail(USAGE, &mistake),
+        Err(error) => fail(FAILED, &error.to_string()),
     }
 }
 
-fn failed(error: &ProcessError) -> u8 {
-    let code = if matches!(error, ProcessError::Config(_)) {
+fn failed(error: &ServerProcessError) -> u8 {
+    let code = if matches!(error, ServerProcessError::Config(_)) {
         USAGE
     } else if error.is_refusal() {
         REFUSED

@@ -2,8 +2,8 @@
 
 use super::snapshot::{describe_successor, next_steps};
 use super::{ClusterArgs, Failure};
-use crate::backup::{OtherServer, Recovery};
 use crate::cli::console::say;
+use crate::server::backup::{OtherServer, Recovery};
 use clap::Args;
 
 const EXAMPLES: &str = "\

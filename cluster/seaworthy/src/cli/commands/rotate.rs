@@ -2,8 +2,9 @@
 
 use super::{ClusterArgs, Failure};
 use crate::cli::console::say;
-use crate::keys::{Impact, KeyKind, KeyState, Phase};
-use crate::{AdminClient, AdminError};
+use crate::pki::keyring::KeyKind;
+use crate::server::admin::{AdminClient, AdminError};
+use crate::server::keys::{Impact, KeyState, Phase};
 use clap::{Args, Subcommand};
 use remedy::Remedy;
 use rt::time::{Instant, sleep};

@@ -2,13 +2,12 @@
 
 use super::output::{OutputArgs, size};
 use super::{ClusterArgs, Failure};
-use crate::JoinToken;
-use crate::backup::{self, Restored, Successor, Verified};
 use crate::cli::args::config_file::{ServerFile, Setting};
 use crate::cli::args::etcd::EtcdArgs;
-use crate::cli::commands::processes::TOKEN_VARIABLE;
-use crate::cli::commands::processes::given;
+use crate::cli::commands::processes::{TOKEN_VARIABLE, given};
 use crate::cli::console::{read, say};
+use crate::pki::join::JoinToken;
+use crate::server::backup::{self, Restored, Successor, Verified};
 use clap::{Args, Subcommand};
 
 const EXAMPLES: &str = "\

@@ -2,7 +2,7 @@
 
 use super::output::{OutputArgs, size, table};
 use super::{ClusterArgs, Failure};
-use crate::{ClusterStatus, MemberStatus, ServerStatus};
+use crate::server::status::{ClusterStatus, MemberStatus, ServerStatus};
 use clap::Args;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -2,7 +2,7 @@
 
 use super::kv;
 use crate::cli::console::{FAILED, ended, fail};
-use crate::{Server, ServerConfig};
+use roles::{Server, ServerConfig};
 use std::time::Duration;
 use store::server::MemberConfig;
 

@@ -4,8 +4,11 @@ use crate::cli::args::config_file::{AgentFile, ServerFile, Source};
 use crate::cli::args::containers::Containers;
 use crate::cli::args::{KubeconfigArgs, UpArgs};
 use crate::cli::console::{FAILED, USAGE, ended, fail, note, say};
-use crate::kubeconfig::{self, KubeconfigCredentials};
-use crate::{Authority, PodRange, ProcessError, Up, UpConfig};
+use crate::pki::identity::Authority;
+use crate::pki::kubeconfig::{self, KubeconfigCredentials};
+use crate::server::ServerProcessError;
+use crate::up::{Up, UpConfig, UpError};
+use roles::PodRange;
 use rt::time::{Instant, Timestamp, timeout};
 use std::time::Duration;
 use store::server::StopReason;
@@ -68,7 +71,7 @@ pub async fn kubeconfig(args: KubeconfigArgs, homes: [Option<String>; 2]) -> Res
     let text = kubeconfig::text(&args.server, &authority.certificate(), &KubeconfigCredentials::Certificate(pair));
     say(text.trim_end()).map_err(|error| error.to_string())?;
     let (user, group) = (&args.user, args.group.as_deref());
-    let roles = crate::roles_of(&dir, &authority, &args.server, user, group).await;
+    let roles = crate::pki::rights::roles_of(&dir, &authority, &args.server, user, group).await;
     note(&rights(user, group, roles));
     Ok(())
 }
@@ -92,7 +95,7 @@ fn rights(user: &str, group: Option<&str>, roles: Result<Vec<String>, String>) -
 /// Returns the reason why something still runs, in one sentence.
 pub async fn reset(data_dir: Option<String>, homes: [Option<String>; 2]) -> Result<(), String> {
     let dir = self::data_dir(data_dir, homes)?;
-    let ended = crate::end_containers(&dir).await.map_err(|error| error.to_string())?;
+    let ended = crate::agent::end_containers(&dir).await.map_err(|error| error.to_string())?;
     say(&format!("stopped pods: {ended}")).map_err(|error| error.to_string())
 }
 
@@ -115,7 +118,9 @@ pub async fn up(config: UpConfig) -> u8 {
     let (real, data_dir) = (config.runtime.is_real(), config.data_dir.clone());
     let up = match Up::start(config).await {
         Ok(up) => up,
-        Err(error @ ProcessError::Config(_)) => return fail(USAGE, &error.to_string()),
+        Err(error @ (UpError::Config(_) | UpError::Server(ServerProcessError::Config(_)))) => {
+            return fail(USAGE, &error.to_string());
+        }
         Err(error) => return fail(FAILED, &error.to_string()),
     };
     let stopped = tokio::select! {

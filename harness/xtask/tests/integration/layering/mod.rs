@@ -8,9 +8,9 @@
 //!
 //! The `violations` functions are pure, so each rule is also tested with code that breaks it.
 
-mod apiserver;
 mod documentation;
 pub mod manifests;
+mod modules;
 pub mod sources;
 
 use crate::root;

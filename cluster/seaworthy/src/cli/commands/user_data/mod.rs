@@ -13,10 +13,12 @@
 use crate::cli::args::config_file::{AgentFile, Source};
 use crate::cli::args::containers::Containers;
 use crate::cli::args::node::NodeArgs;
-use crate::cli::args::node_labels;
-use crate::cli::args::{RuntimeArgs, UserDataArgs};
+use crate::cli::args::{RuntimeArgs, UserDataArgs, node_labels};
 use crate::cli::console::say;
-use crate::{JoinToken, PodRange, PreparedCluster, kubeconfig};
+use crate::pki::join::JoinToken;
+use crate::pki::kubeconfig;
+use crate::server::prepared::PreparedCluster;
+use roles::PodRange;
 use rt::time::Timestamp;
 use serde::Serialize;
 use std::fmt::Write;
@@ -99,7 +101,7 @@ pub async fn print(args: UserDataArgs, read: impl Fn(&str) -> Result<String, Str
 
 fn agent_token(path: &str, text: &str) -> Result<JoinToken, String> {
     let token: JoinToken = text.parse().map_err(|error| format!("{path}: {error}"))?;
-    if token.role != crate::join::Role::Agent {
+    if token.role != crate::pki::join::Role::Agent {
         return Err(format!("{path} has the token of servers; copy agent-token from a server's data directory"));
     }
     Ok(token)

@@ -1,0 +1,206 @@
+//! The network of a node with real containers: what runs beside its kubelet, and what it leaves in the kernel.
+//!
+//! ```text
+//! Nodes ────────────────▶ podnet ─▶ routes, VXLAN          Services, slices ─▶ proxy ─▶ nftables
+//! NetworkPolicies, Pods ─▶ policy ─▶ nftables ◀─ asked by the kubelet before a pod starts
+//! gateway, a process of its own: cluster DNS and Ingresses
+//! ```
+//!
+//! The kernel keeps routes and rules while the agent is down, and the gateway runs on.
+
+use crate::addresses::range;
+use crate::agent::AgentConfig;
+use crate::agent::gateway::{self, Gateway, GatewayConfig};
+use api::core::v1::Pod;
+use client::{Client, Servers};
+use cri::containerd::ContainerdConfig;
+use kubelet::runtime::{BoxFuture, PodId, Sandbox};
+use kubelet::{ContainerRuntime, PodGuard};
+use linux::Linux;
+use networkpolicy::{HostFilter, ListRunning, Policies, PolicyConfig, RunningPod, SimulatedHost};
+use podnet::{PodNetwork, PodNetworkConfig, PodNetworkView};
+use proxy::{ProxyConfig, ProxyView};
+use rt::task::AbortOnDrop;
+use rt::time::{sleep, timeout};
+use std::io;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Time for which the container runtime may take to list its sandboxes, and the pause before the next try.
+const LIST_LIMIT: Duration = Duration::from_secs(10);
+const LIST_AGAIN: Duration = Duration::from_secs(1);
+
+/// The tasks of a node's network. Dropping them leaves everything in the kernel as it is.
+pub(crate) struct NodeNetwork {
+    _tasks: Vec<AbortOnDrop<()>>,
+    /// Keeps pods from starting before their NetworkPolicies are in force.
+    pub(crate) guard: Arc<dyn PodGuard>,
+}
+
+/// Names of what belongs to one node in the kernel, where several nodes may share a machine.
+struct Names {
+    services: String,
+    policies: String,
+    /// Folder that a reboot clears.
+    run_dir: String,
+}
+
+impl Names {
+    /// Returns the names for the node with this directory.
+    fn of(dir: &str) -> Names {
+        let run_dir = ContainerdConfig::new(&format!("{dir}/containerd")).run_dir;
+        let id: String = run_dir.chars().skip(run_dir.len().saturating_sub(8)).collect();
+        Names { services: format!("seaworthy-services-{id}"), policies: format!("seaworthy-policies-{id}"), run_dir }
+    }
+}
+
+/// Starts to enforce NetworkPolicies on a node with a simulated network. Returns what keeps its pods from starting too
+/// early.
+pub(crate) fn guard_simulated(node: &str, containers: Arc<dyn ContainerRuntime>, client: Client) -> Arc<dyn PodGuard> {
+    let running = list_running(containers);
+    let policies = PolicyConfig { node: node.to_owned(), dns: Vec::new(), host: Arc::new(SimulatedHost), running };
+    Arc::new(Guard {
+        policies: Some(networkpolicy::start(policies, client)),
+        services: Arc::default(),
+        view: Arc::default(),
+    })
+}
+
+fn list_running(containers: Arc<dyn ContainerRuntime>) -> ListRunning {
+    Arc::new(move || Box::pin(running_pods(containers.clone())))
+}
+
+/// Returns the pods that have addresses of their own, as soon as the runtime answers.
+async fn running_pods(containers: Arc<dyn ContainerRuntime>) -> Vec<RunningPod> {
+    let running = |Sandbox { pod: PodId { uid, namespace, name }, ips, ready, .. }| {
+        (ready && !ips.is_empty()).then_some(RunningPod { namespace, name, uid, addresses: ips })
+    };
+    loop {
+        match timeout(LIST_LIMIT, containers.list(None)).await {
+            Ok(Ok(listing)) => return listing.sandboxes.into_iter().filter_map(running).collect(),
+            // The node agent reports the trouble of its runtime.
+            Ok(Err(_)) | Err(_) => sleep(LIST_AGAIN).await,
+        }
+    }
+}
+
+impl NodeNetwork {
+    /// Starts the network of a node. `client` makes a client for a component.
+    pub(crate) async fn start(
+        config: &AgentConfig,
+        containers: Arc<dyn ContainerRuntime>,
+        servers: &Servers,
+        client: impl Fn(&str) -> Client,
+    ) -> NodeNetwork {
+        let (linux, names, runtime) = (Linux::real(), Names::of(&config.data_dir), &config.runtime);
+        let dns = IpAddr::V4(runtime.services.dns());
+        let mut tasks = Vec::new();
+
+        let rules = proxy::Nftables::new(linux.network.clone(), &names.services);
+        let proxy = ProxyConfig {
+            machine: Some(proxy::Machine {
+                network: linux.network.clone(),
+                servers: servers.clone(),
+                services: range(runtime.services),
+            }),
+            view: config.proxy.clone(),
+            network: Arc::new(rules),
+            served_here: vec![dns],
+            foreign_ipam: runtime.pod_network == PodNetwork::None,
+            ..ProxyConfig::new(&config.node, &config.domain)
+        };
+        tasks.push({
+            let client = client("kube-proxy");
+            rt::task::supervise("proxy", move || proxy::run(proxy.clone(), client.clone()))
+        });
+
+        let filter = networkpolicy::Nftables::new(linux.network.clone(), &names.policies);
+        let policies = if runtime.pod_network == PodNetwork::None {
+            if let Err(error) = filter.remove().await {
+                tracing::warn!(%error, "cannot remove the rules of network policies");
+            }
+            None
+        } else {
+            let running = list_running(containers);
+            let policies = PolicyConfig { node: config.node.clone(), dns: vec![dns], host: Arc::new(filter), running };
+            Some(networkpolicy::start(policies, client("network-policies")))
+        };
+
+        let mut routes =
+            PodNetworkConfig::new(&config.node, config.ip, vec![range(runtime.pods)], range(runtime.services));
+        routes.network = runtime.pod_network;
+        let guard = Arc::new(Guard { policies, services: config.proxy.clone(), view: routes.view.clone() });
+        let run = podnet::run(routes, client("pod-network"), linux.clone());
+        tasks.push(rt::task::spawn("pod-network", run).abort_on_drop());
+
+        if let (Some(program), Some(keys)) = (&runtime.program, &config.keys) {
+            if let Err(error) = linux.network.answer_for(dns, true).await {
+                tracing::warn!(%error, %dns, "this machine cannot have the address of cluster DNS");
+            }
+            let gateway = GatewayConfig {
+                dir: config.data_dir.clone(),
+                run_dir: names.run_dir,
+                program: program.clone(),
+                api_servers: config.api_servers.clone(),
+                node: config.node.clone(),
+                pods: vec![range(runtime.pods)],
+                domain: config.domain.clone(),
+                dns,
+                stub_zones: runtime.stub_zones.clone(),
+                trusted: runtime.trusted_proxies.clone(),
+                marks_packets: runtime.pod_network != PodNetwork::None,
+                keys: keys.clone(),
+            };
+            let gateway = Gateway::new(gateway, &linux).await;
+            tasks.push(rt::task::spawn("gateway", gateway.keep()).abort_on_drop());
+        }
+        NodeNetwork { _tasks: tasks, guard }
+    }
+}
+
+/// Ends the gateway of the node with this directory, whose agent does not run, and removes everything that the node has in
+/// the kernel's network.
+///
+/// # Errors
+/// Those of the kernel.
+pub(crate) async fn remove(dir: &str, linux: &Linux) -> io::Result<()> {
+    let names = Names::of(dir);
+    let left = gateway::end(dir, &names.run_dir, linux).await;
+    proxy::remove(&*linux.network, &names.services).await?;
+    networkpolicy::Nftables::new(linux.network.clone(), &names.policies).remove().await?;
+    if let Some(left) = left {
+        linux.network.answer_for(left.dns, false).await?;
+        podnet::remove(&left.pods, linux).await?;
+    }
+    Ok(())
+}
+
+/// The network of the node's pods as the kubelet asks for it.
+#[derive(Debug)]
+struct Guard {
+    /// `None` if another program enforces NetworkPolicies.
+    policies: Option<Policies>,
+    services: Arc<ProxyView>,
+    view: Arc<PodNetworkView>,
+}
+
+impl PodGuard for Guard {
+    fn trouble(&self) -> Option<String> {
+        self.view.fault().or_else(|| self.services.trouble())
+    }
+
+    fn remark(&self) -> Option<String> {
+        self.view.remark()
+    }
+
+    fn protect<'a>(&'a self, pod: &'a Pod, addresses: &'a [IpAddr]) -> BoxFuture<'a, Result<(), String>> {
+        match &self.policies {
+            Some(policies) => Box::pin(policies.protect(pod, addresses)),
+            None => Box::pin(async move {
+                self.services.await_pod(addresses).await;
+                Ok(())
+            }),
+        }
+    }
+}

@@ -1,0 +1,320 @@
+//! The control plane of a server: API server, controllers, scheduler.
+
+use crate::server::disabled::{self, Disabled};
+use crate::server::server_list;
+use crate::server::store_handle::StoreHandle;
+use api::ObjectExt;
+use apiserver::{
+    AllowAll, ApiServer, Attributes, Authenticator, Authorizer, ClusterAuthorizer, Extension, StartError, Store,
+    TokenConfig, User,
+};
+use client::audit::Overlooked;
+use client::{Caches, Client, ClientConfig, DriverConfig, DriverHandle, LeaseConfig, Servers};
+use controllers::issuer::{MayCreate, SignToken};
+use rt::task::{AbortOnDrop, BoxFuture};
+use rt::time::sleep;
+use rt::tls::ClientTls;
+use scheduler::{Profiles, SchedulerConfig, SchedulerHandle};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use telemetry::{Kind, Registry, Text};
+
+/// Namespace of the Leases by which controllers and schedulers elect their leaders.
+const SYSTEM_NAMESPACE: &str = "kube-system";
+
+/// Name of the controllers as a component, and of their Lease.
+pub const CONTROLLERS: &str = "kube-controller-manager";
+/// Name of the scheduler as a component, and of its Lease.
+pub const SCHEDULER: &str = "kube-scheduler";
+
+/// Interval between checks whether the store has a leader: shorter than the election of its only member.
+const LOOK_EVERY: Duration = Duration::from_millis(2);
+
+/// Configuration of a control plane.
+#[derive(Clone)]
+pub struct ControlConfig {
+    /// This server's name, unique in the cluster.
+    pub name: String,
+    pub api: apiserver::Config,
+    /// Addresses of API servers, besides those in the roster; its own components prefer the first.
+    pub api_servers: Vec<String>,
+    pub controllers: controllers::Config,
+    /// Set after a change of the live values in `controllers`.
+    pub reload: rt::Live<()>,
+    pub scheduler: Profiles,
+    pub disabled: Disabled,
+    /// The cloud whose machines, volumes and load balancers the cluster manages.
+    pub cloud: Option<cloudcontrol::Config>,
+    /// The way in which clients authenticate.
+    pub access: Access,
+    /// The paths that the API server answers besides the API, from before the controllers start.
+    pub endpoints: Option<Arc<Endpoints>>,
+    /// Returns the store as the API server sees it, given that of this process. For trials, in which this view may lag.
+    pub view: Arc<dyn Fn(StoreHandle) -> Arc<dyn Store> + Send + Sync>,
+    /// True if there is no other server, and the previous process of this one has certainly ended. Then each role
+    /// starts as soon as the role that it depends on is ready, and does not wait for a Lease to expire: the cluster is
+    /// ready seconds sooner.
+    pub sole: bool,
+}
+
+/// A function that returns the handler of further paths, once the API server runs.
+pub type Endpoints = dyn Fn(&ApiServer, Components) -> Arc<dyn Extension> + Send + Sync;
+
+/// The way in which clients of the API server authenticate, its own components among them.
+#[derive(Clone)]
+pub enum Access {
+    /// The authenticator vouches for clients and for the components, which present no credentials.
+    Vouched(Arc<dyn Authenticator>),
+    /// Clients and components present credentials.
+    Shown {
+        authenticator: Arc<dyn Authenticator>,
+        /// TLS settings of the control plane's components, by component name.
+        components: BTreeMap<&'static str, ClientTls>,
+    },
+}
+
+/// The state of a component at one moment.
+#[derive(Clone)]
+pub struct ComponentView {
+    pub caches: Caches,
+    /// The number of waiting keys and the age of the oldest one, by queue.
+    pub queues: BTreeMap<String, (u64, Duration)>,
+}
+
+impl ComponentView {
+    /// Returns the kinds that are cached completely, as registry prefixes such as `/registry/core/pods/`, and the
+    /// `resourceVersion` of each cached object, by registry key.
+    pub fn versions(&self) -> (Vec<String>, BTreeMap<String, i64>) {
+        let (mut prefixes, mut objects) = (Vec::new(), BTreeMap::new());
+        for resource in self.caches.resources() {
+            let group = if resource.group.is_empty() { "core" } else { &resource.group };
+            let prefix = format!("/registry/{group}/{}/", resource.plural);
+            for metadata in self.caches.metadata(resource) {
+                let namespace = metadata.namespace.as_deref().map(|namespace| format!("{namespace}/"));
+                let name = metadata.name.as_deref().unwrap_or_default();
+                let key = format!("{prefix}{}{name}", namespace.unwrap_or_default());
+                let version = metadata.resource_version.as_deref().and_then(|version| version.parse().ok());
+                objects.insert(key, version.unwrap_or(0));
+            }
+            prefixes.push(prefix);
+        }
+        (prefixes, objects)
+    }
+}
+
+/// A running control plane.
+pub struct Control {
+    pub(crate) api: ApiServer,
+    components: Components,
+    cloud: Arc<client::leader::LeaderHandle<()>>,
+    _tasks: Vec<AbortOnDrop<()>>,
+}
+
+/// Handles through which a control plane's components are observed.
+#[derive(Clone)]
+pub struct Components {
+    controllers: Arc<DriverHandle>,
+    scheduler: Arc<SchedulerHandle>,
+    metrics: Registry,
+}
+
+impl ControlConfig {
+    /// Returns a configuration with Kubernetes' defaults.
+    pub fn new(name: &str, listen: &str, api_servers: Vec<String>) -> Self {
+        Self {
+            name: name.to_owned(),
+            api: apiserver::Config::new(listen),
+            api_servers,
+            controllers: controllers::Config::default(),
+            reload: rt::Live::default(),
+            scheduler: Profiles::default(),
+            disabled: Disabled::default(),
+            cloud: None,
+            access: Access::Vouched(Arc::new(AllowAll)),
+            endpoints: None,
+            view: Arc::new(|store| store.shared()),
+            sole: false,
+        }
+    }
+
+    fn authenticator(&self) -> Arc<dyn Authenticator> {
+        match &self.access {
+            Access::Vouched(authenticator) | Access::Shown { authenticator, .. } => Arc::clone(authenticator),
+        }
+    }
+
+    pub(crate) fn client(&self, component: &str, servers: &Servers) -> Client {
+        let tls = match &self.access {
+            Access::Vouched(_) => ClientTls::default(),
+            Access::Shown { components, .. } => components.get(component).cloned().unwrap_or_default(),
+        };
+        Client::with_servers(ClientConfig { tls, ..ClientConfig::new(Vec::new(), component) }, servers)
+    }
+
+    pub(crate) fn lease(&self, component: &str) -> LeaseConfig {
+        LeaseConfig { sole: self.sole, ..LeaseConfig::new(SYSTEM_NAMESPACE, component, &self.name) }
+    }
+}
+
+impl Control {
+    /// Starts the API server and the components on a store.
+    ///
+    /// # Errors
+    /// Fails if the API server cannot start.
+    pub fn start(config: ControlConfig, store: StoreHandle) -> BoxFuture<'static, Result<Self, StartError>> {
+        Box::pin(Self::on(config, store))
+    }
+
+    async fn on(mut config: ControlConfig, store: StoreHandle) -> Result<Self, StartError> {
+        config.controllers.load_balancers &= config.cloud.is_none();
+        config.api.ingress = !config.disabled.contains(disabled::INGRESS);
+        config.api.local_storage = !config.disabled.contains(disabled::LOCAL_STORAGE);
+        let authenticator = config.authenticator();
+        if config.sole {
+            while !store.has_leader() {
+                sleep(LOOK_EVERY).await;
+            }
+        }
+        let servers = Servers::pinned(config.api_servers.clone());
+        let publishing = server_list::publish(store.clone(), &config, servers.clone());
+        let authorizer = Arc::new(ClusterAuthorizer::new(store.shared()));
+        let asked = Arc::clone(&authorizer);
+        let view = (config.view)(store.clone());
+        let api = ApiServer::start(config.api.clone(), view, authenticator, authorizer).await?;
+
+        let mut driver = DriverConfig::new(config.lease(CONTROLLERS), &config.name);
+        let mut scheduler_config = SchedulerConfig::new(&config.name, &config.name);
+        let metrics = match config.access {
+            Access::Shown { .. } => Registry::enabled(),
+            Access::Vouched(_) => Registry::default(),
+        };
+        let components =
+            Components { controllers: driver.view.clone(), scheduler: scheduler_config.handle.clone(), metrics };
+        if let Some(endpoints) = &config.endpoints {
+            api.extend(endpoints(&api, components.clone()));
+        }
+
+        if config.sole {
+            api.bootstrapped().await;
+        }
+        let mut settings = config.controllers.clone();
+        settings.issuer.may_create = Some(may_create(asked));
+        settings.issuer.sign_token = Some(sign_token(config.api.tokens.clone()));
+        driver.reload = config.reload.clone();
+        let disabled = config.disabled.clone();
+        let enabled = Arc::new(move || disabled.controllers(&settings));
+        driver.auditors = enabled.clone();
+        let client = config.client(CONTROLLERS, &servers).with_metrics(&components.metrics);
+        let controllers = rt::task::supervise("controllers", move || {
+            client::run_controllers(driver.clone(), client.clone(), enabled())
+        });
+
+        scheduler_config.profiles = config.scheduler.clone();
+        scheduler_config.lease.sole = config.sole;
+        let client = config.client(SCHEDULER, &servers).with_metrics(&components.metrics);
+        let scheduling = (!config.disabled.contains(disabled::SCHEDULER)).then(|| {
+            rt::task::supervise("scheduler", move || scheduler::run(scheduler_config.clone(), client.clone()))
+        });
+
+        let local = store.clone();
+        let purging =
+            rt::task::supervise("purge", move || crate::server::reencryption::purge_on_request(local.clone()));
+
+        let cloud = Arc::default();
+        let managing = crate::server::cloud_controllers::start(&config, store.clone(), &servers, Arc::clone(&cloud));
+        let _tasks = [purging, controllers].into_iter().chain(scheduling).chain([publishing]).chain(managing).collect();
+        Ok(Self { api, components, cloud, _tasks })
+    }
+
+    pub(crate) fn components(&self) -> BTreeMap<&'static str, ComponentView> {
+        self.components.view()
+    }
+
+    pub(crate) fn audit(&self) -> Option<Vec<Overlooked>> {
+        let Components { controllers, scheduler, .. } = &self.components;
+        [controllers.audit(), scheduler.audit()].into_iter().flatten().reduce(|all, more| [all, more].concat())
+    }
+
+    /// Returns the number of answered requests, by verb, resource and code.
+    pub(crate) fn requests(&self) -> BTreeMap<(String, String, u16), u64> {
+        let mut requests = BTreeMap::new();
+        for ((kind, code), count) in self.api.view().requests {
+            *requests.entry((kind.verb.to_owned(), kind.name(), code)).or_default() += count;
+        }
+        requests
+    }
+
+    /// Gives up leadership and answers pending requests.
+    pub async fn shutdown(&self) {
+        self.components.controllers.stop();
+        self.components.scheduler.stop();
+        self.cloud.stop();
+        self.api.shutdown().await;
+    }
+}
+
+/// Returns the function that signs tokens of service accounts for the Secrets in which they are kept.
+fn sign_token(tokens: TokenConfig) -> Arc<SignToken> {
+    Arc::new(move |account, secret| {
+        let signed = tokens.sign_for_secret(account.namespace(), account.name(), account.uid(), secret);
+        signed.map_err(|status| status.message)
+    })
+}
+
+/// Returns the answer to what controllers ask about the senders of requests for certificates.
+fn may_create(authorizer: Arc<ClusterAuthorizer>) -> Arc<MayCreate> {
+    Arc::new(move |request, subresource| {
+        let user = User {
+            name: request.username.clone().unwrap_or_default(),
+            uid: request.uid.clone().unwrap_or_default(),
+            groups: request.groups.clone().unwrap_or_default(),
+            extra: request.extra.clone().unwrap_or_default(),
+        };
+        let asked = Attributes {
+            verb: "create",
+            group: "certificates.k8s.io",
+            resource: "certificatesigningrequests",
+            subresource,
+            ..Attributes::default()
+        };
+        authorizer.authorize(&user, &asked).is_ok()
+    })
+}
+
+impl Components {
+    /// Adds the metrics of the controllers and the scheduler to the response to a scrape.
+    pub fn write_metrics(&self, text: &mut Text) {
+        let (driver, scheduling) = (self.controllers.view(), self.scheduler.view());
+        let mut family = text.family("leader_election_master_status", Kind::Gauge, "1 if this server holds the Lease.");
+        family.sample(&[("name", CONTROLLERS)], u8::from(driver.leading.is_some()));
+        family.sample(&[("name", SCHEDULER)], u8::from(scheduling.leading.is_some()));
+        let mut family = text.family("workqueue_depth", Kind::Gauge, "Keys that are due; only the leader has any.");
+        driver.controllers.iter().for_each(|queue| family.sample(&[("name", queue.controller)], queue.ready));
+        family.sample(&[("name", "pods")], scheduling.summary.queue.active);
+        scheduler::metrics::write_pending(text, scheduling.summary.queue);
+        self.metrics.write(text);
+    }
+
+    /// Returns the state of the components that lead.
+    pub fn view(&self) -> BTreeMap<&'static str, ComponentView> {
+        let mut components = BTreeMap::new();
+        if let Some(following) = self.controllers.following() {
+            let queue = |queue: client::QueueView| {
+                let length = (queue.ready + queue.delayed + queue.running) as u64;
+                (queue.controller.to_owned(), (length, queue.oldest))
+            };
+            let queues = self.controllers.view().controllers.into_iter().map(queue).collect();
+            components.insert(CONTROLLERS, ComponentView { caches: following.caches(), queues });
+        }
+        if let Some(following) = self.scheduler.following() {
+            let sizes = self.scheduler.view().summary.queue;
+            // No age: an unschedulable pod waits for as long as nothing can be done for it, and no guarantee limits
+            // that.
+            let queue = ((sizes.active + sizes.backoff) as u64, Duration::ZERO);
+            let queues = BTreeMap::from([("pods".to_owned(), queue)]);
+            components.insert(SCHEDULER, ComponentView { caches: following.caches(), queues });
+        }
+        components
+    }
+}

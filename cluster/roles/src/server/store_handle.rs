@@ -1,0 +1,119 @@
+//! A server's store: a member in its process, or an external etcd.
+
+use apiserver::Store;
+use etcd::EtcdStore;
+use std::ops::Deref;
+use std::sync::Arc;
+use store::ClientError;
+use store::roster::Roster;
+use store::server::{Local, MembershipError};
+use store::state::Pinned;
+
+/// A [`Store`] with the roster of its servers. Clones refer to the same store.
+#[derive(Clone)]
+pub enum StoreHandle {
+    Embedded(Local),
+    Etcd(EtcdStore),
+}
+
+impl Deref for StoreHandle {
+    type Target = dyn Store;
+
+    fn deref(&self) -> &Self::Target {
+        match self {
+            Self::Embedded(local) => local,
+            Self::Etcd(etcd) => etcd,
+        }
+    }
+}
+
+impl StoreHandle {
+    /// Returns the store as an API server takes it.
+    pub fn shared(&self) -> Arc<dyn Store> {
+        match self.clone() {
+            Self::Embedded(local) => Arc::new(local),
+            Self::Etcd(etcd) => Arc::new(etcd),
+        }
+    }
+
+    /// Returns whether the store is an external etcd.
+    pub fn is_etcd(&self) -> bool {
+        matches!(self, Self::Etcd(_))
+    }
+
+    /// Returns the roster as this server knows it.
+    pub fn roster(&self) -> Arc<Roster> {
+        match self {
+            Self::Embedded(local) => local.roster(),
+            Self::Etcd(etcd) => etcd.roster(),
+        }
+    }
+
+    /// Returns this server's ID, or 0 until it has one.
+    pub fn member(&self) -> u64 {
+        match self {
+            Self::Embedded(local) => local.view().member,
+            Self::Etcd(etcd) => etcd.member(),
+        }
+    }
+
+    /// Returns the IDs of the servers that were heard of lately.
+    pub fn running(&self) -> Vec<u64> {
+        match self {
+            Self::Embedded(local) => local.health().members.into_keys().collect(),
+            Self::Etcd(etcd) => etcd.running(),
+        }
+    }
+
+    /// Returns whether this server is in touch with the store's leader.
+    pub fn has_leader(&self) -> bool {
+        match self {
+            Self::Embedded(local) => local.has_leader(),
+            Self::Etcd(etcd) => etcd.is_connected(),
+        }
+    }
+
+    /// Returns the ID of the server that does the work for which one is enough, or 0. Servers may disagree for a moment.
+    pub fn leader(&self) -> u64 {
+        match self {
+            Self::Embedded(local) => local.view().leader,
+            Self::Etcd(etcd) => etcd.running().first().copied().unwrap_or(0),
+        }
+    }
+
+    /// Returns whether this server is the [`Self::leader`].
+    pub fn leads(&self) -> bool {
+        self.has_leader() && self.leader() == self.member()
+    }
+
+    /// Returns the whole state, including every write that was acknowledged before this call.
+    pub async fn pinned(&self) -> Result<Pinned, ClientError> {
+        match self {
+            Self::Embedded(local) => local.pinned().await,
+            Self::Etcd(etcd) => etcd.pinned().await.map_err(|error| ClientError::Unavailable(error.to_string())),
+        }
+    }
+
+    /// Removes this server's old versions of Secrets.
+    pub async fn purge(&self) -> Result<(), ClientError> {
+        match self {
+            Self::Embedded(local) => {
+                local.purge().await?;
+                tracing::info!("removed old versions of Secrets from the store's files");
+            }
+            Self::Etcd(etcd) => {
+                etcd.compact(etcd.latest().revision()).await?;
+                tracing::warn!("etcd keeps old versions of Secrets until it is compacted and defragmented");
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes a server from the roster.
+    pub async fn remove_member(&self, id: u64) -> Result<(), MembershipError> {
+        match self {
+            Self::Embedded(local) => local.remove_member(id).await,
+            Self::Etcd(etcd) => etcd.remove_member(id).await,
+        }
+    }
+}

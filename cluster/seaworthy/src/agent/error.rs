@@ -1,0 +1,36 @@
+//! The error of an agent's process.
+
+use crate::data_dir::DataDirError;
+use crate::pki::join::JoinError;
+use roles::{AgentError, RuntimeError};
+use rt::tls::TlsError;
+use std::io;
+
+/// The reason why an agent does not start or cannot be removed, as a sentence for the operator.
+#[derive(Debug, thiserror::Error)]
+pub enum AgentProcessError {
+    /// The configuration is wrong.
+    #[error("{0}")]
+    Config(String),
+    /// The data directory cannot be used.
+    #[error(transparent)]
+    DataDir(#[from] DataDirError),
+    /// The cluster cannot be joined.
+    #[error(transparent)]
+    Join(#[from] JoinError),
+    /// The cloud cannot be used.
+    #[error(transparent)]
+    Cloud(#[from] cloud::Error),
+    /// A certificate cannot be issued.
+    #[error(transparent)]
+    Tls(#[from] TlsError),
+    /// The agent cannot start.
+    #[error(transparent)]
+    Agent(#[from] AgentError),
+    /// This machine cannot be a node.
+    #[error(transparent)]
+    Runtime(#[from] RuntimeError),
+    /// A file in the data directory cannot be read or written.
+    #[error("{file}: {error}")]
+    Io { file: String, error: io::Error },
+}

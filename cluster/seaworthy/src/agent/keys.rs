@@ -1,0 +1,339 @@
+//! The certificates that a node's agent receives when it joins, and their renewal while it runs.
+//!
+//! ```text
+//! token, machine-secret ── join ─▶ agent.json ─▶ ClientTls, ServerTls
+//!                                      ▲── renewed when a third of their life is left, or when a server says so at a check-in
+//! ```
+//!
+//! [`crate::server::nodes`] is the servers' side.
+
+use crate::agent::process::AgentProcessConfig;
+use crate::agent::{AgentProcessError, aws};
+use crate::data_dir::DataDir;
+use crate::pki::identity::{is_old, secret};
+use crate::pki::join::{Caller, CheckIn, Checked, JoinError, JoinRequest, JoinResponse, JoinToken, Role, node_user};
+use client::Servers;
+use cloud::aws::Aws;
+use remedy::Remedy;
+use roles::{Keys, NetworkKeys, files, known_servers};
+use rt::disk::Dir;
+use rt::time::{Instant, Timestamp, sleep};
+use rt::tls::{self, ClientTls, Pair, ServerTls, TlsError, public_key_hash};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::time::Duration;
+use telemetry::{Metric, Registry};
+
+/// File in the data directory that holds what the agent received.
+const FILE: &str = "agent.json";
+/// File with the secret by which servers recognize this machine if it has no valid certificate.
+const SECRET_FILE: &str = "machine-secret";
+
+/// Interval between check-ins. Each step of a rotation of the authority waits for one.
+const CHECK_EVERY: Duration = Duration::from_secs(3);
+/// Pause after a renewal that did not help, and between warnings.
+const PAUSE: Duration = Duration::from_secs(60);
+
+const CLIENT_TTL: Metric<0> =
+    Metric::gauge("kubelet_certificate_manager_client_ttl_seconds", &[], "Time until the client certificate expires.");
+const SERVER_TTL: Metric<0> =
+    Metric::gauge("kubelet_certificate_manager_server_ttl_seconds", &[], "Time until the serving certificate expires.");
+/// One request renews both certificates.
+const RENEW_ERRORS: [Metric<0>; 2] = [
+    Metric::counter("kubelet_certificate_manager_client_expiration_renew_errors", &[], "Failed renewals."),
+    Metric::counter("kubelet_server_expiration_renew_errors", &[], "Failed renewals."),
+];
+
+/// The certificates of a node's agent.
+pub(crate) struct AgentKeys {
+    request: JoinRequest,
+    servers: Servers,
+    credential: Option<Credential>,
+    dir: Dir,
+    kept: Kept,
+    caller: Caller,
+    /// The age of the certificates is no reason to renew them before this time.
+    paused_until: Instant,
+    client: ClientTls,
+    network: ClientTls,
+    server: Option<ServerTls>,
+    shared: NetworkKeys,
+    metrics: Registry,
+}
+
+/// The means by which an agent without a valid certificate joins.
+enum Credential {
+    Token(JoinToken),
+    Instance { aws: Aws, authority: String },
+}
+
+impl Credential {
+    fn of(config: &AgentProcessConfig, aws: Option<&Aws>) -> Option<Self> {
+        config
+            .token
+            .clone()
+            .map(Self::Token)
+            .or_else(|| Some(Self::Instance { aws: aws?.clone(), authority: config.aws.as_ref()?.authority.clone()? }))
+    }
+
+    async fn token(&self) -> Result<JoinToken, AgentProcessError> {
+        match self {
+            Self::Token(token) => Ok(token.clone()),
+            Self::Instance { aws, authority } => aws::join_token(aws, authority).await,
+        }
+    }
+}
+
+/// The contents of [`FILE`].
+#[derive(Serialize, Deserialize)]
+struct Kept {
+    #[serde(flatten)]
+    has: JoinResponse,
+    /// Hashes of retired authorities. Their keys may have leaked, so a token that pins one is not used.
+    #[serde(default)]
+    retired: BTreeSet<String>,
+}
+
+impl AgentKeys {
+    /// Reads what this agent received at an earlier start, or joins. `node_dir` is the directory of its node.
+    ///
+    /// # Errors
+    /// Fails if there are neither certificates nor a token, or if joining fails.
+    pub(crate) async fn open(
+        config: &AgentProcessConfig,
+        aws: Option<&Aws>,
+        ip: IpAddr,
+        data: &DataDir,
+        node_dir: &str,
+    ) -> Result<Self, AgentProcessError> {
+        let dir = data.dir.clone();
+        let kept: Option<Kept> =
+            read(&dir, FILE).await?.as_deref().map(serde_json::from_str).transpose().map_err(|error| {
+                AgentProcessError::Config(format!(
+                    "{}/{FILE} is damaged: {error}; remove it, and join again with a token",
+                    dir.path()
+                ))
+            })?;
+        let kept = kept.filter(|kept| is_for(&kept.has, &config.node));
+        let machine = machine_secret(&dir).await?;
+        let request = JoinRequest { name: config.node.clone(), ip: Some(ip), machine, ..JoinRequest::default() };
+        let io = |error| AgentProcessError::Io { file: node_dir.to_owned(), error };
+        let credential = Credential::of(config, aws);
+        let (kept, servers) = match (kept, &credential) {
+            (Some(kept), _) if kept.has.agent_server.is_some() || credential.is_none() => {
+                (kept, known_servers::load(node_dir, config.servers.clone()).await.map_err(io)?)
+            }
+            (kept, Some(credential)) => {
+                let (servers, token) = (Servers::new(config.servers.clone()), &credential.token().await?);
+                let request = JoinRequest { past: kept.and_then(|kept| kept.has.agent), ..request.clone() };
+                let has = Caller::with_token(&servers, token, Role::Agent)?.join(Role::Agent, &request).await?;
+                // Replaces what the node knew of another cluster.
+                known_servers::save(node_dir, &servers.learned()).await.map_err(io)?;
+                (keep(&dir, Kept { has, retired: BTreeSet::new() }).await?, servers)
+            }
+            (_, None) if aws.is_some() => {
+                return Err(AgentProcessError::Config("joining needs --aws-authority or a token".to_owned()));
+            }
+            (_, None) => {
+                return Err(AgentProcessError::Config(
+                    "joining needs a token: set --token-file or SEAWORTHY_TOKEN; servers keep it in DATA-DIR/agent-token"
+                        .to_owned(),
+                ));
+            }
+        };
+        if servers.learned().addresses.is_empty() {
+            servers.set_addresses(kept.has.servers.clone());
+        }
+        let (client, network, server) = secured(&kept.has)?;
+        if server.is_none() {
+            tracing::warn!(
+                "this agent has no server certificate, so kubectl logs and exec do not work: join again with a token"
+            );
+        }
+        let shared = NetworkKeys::new(&kept.has.authority, network_keys(&kept.has)?.clone());
+        let caller = Caller::with_certificate(&servers, &client);
+        Ok(Self {
+            request,
+            servers,
+            credential,
+            dir,
+            kept,
+            caller,
+            paused_until: Instant::now(),
+            client,
+            network,
+            server,
+            shared,
+            metrics: Registry::enabled(),
+        })
+    }
+
+    /// Gives an agent the servers and the certificates, all of which stay current.
+    pub(crate) fn equip(&self, agent: &mut roles::AgentConfig) {
+        agent.servers = Some(self.servers.clone());
+        agent.tls = self.client.clone();
+        agent.network_tls = self.network.clone();
+        agent.server_tls = self.server.clone();
+        agent.keys = Some(self.shared.clone());
+        agent.metrics = self.metrics.clone();
+    }
+
+    /// Renews the certificates whenever they are due.
+    pub(crate) async fn renew(mut self) {
+        let mut warned: Option<(Instant, bool)> = None;
+        loop {
+            let outcome = self.renew_if_due().await;
+            self.record_metrics(outcome.is_err() && is_aged(&self.kept.has));
+            match outcome {
+                Ok(()) => warned = None,
+                Err(error) => {
+                    let is_outage = matches!(error, AgentProcessError::Join(JoinError::Unreachable(_)));
+                    if warned.is_none_or(|(at, was_outage)| at.elapsed() > PAUSE || (was_outage && !is_outage)) {
+                        match error {
+                            AgentProcessError::Join(JoinError::Unreachable(error)) => tracing::warn!(
+                                error,
+                                "no server is available; if all have moved, {}",
+                                Remedy::GiveServer
+                            ),
+                            error => tracing::warn!(%error, "cannot confirm or renew this agent's certificates"),
+                        }
+                        warned = Some((Instant::now(), is_outage));
+                    }
+                }
+            }
+            sleep(CHECK_EVERY).await;
+        }
+    }
+
+    fn record_metrics(&self, renewal_failed: bool) {
+        RENEW_ERRORS.into_iter().for_each(|metric| self.metrics.add(metric, [], renewal_failed.into()));
+        for (metric, keys) in [(CLIENT_TTL, &self.kept.has.agent), (SERVER_TTL, &self.kept.has.agent_server)] {
+            if let Some(certificate) = keys.as_ref().and_then(|keys| tls::read(&keys.certificate).ok()) {
+                let left_ns = certificate.validity.until.unix_ns.saturating_sub(Timestamp::now().unix_ns);
+                self.metrics.set(metric, [], left_ns / 1_000_000_000);
+            }
+        }
+    }
+
+    async fn renew_if_due(&mut self) -> Result<(), AgentProcessError> {
+        let is_due = Instant::now() >= self.paused_until && (is_aged(&self.kept.has) || self.is_incomplete());
+        let answer = match if is_due { Ok(true) } else { self.check_in().await } {
+            Ok(false) => return Ok(()),
+            Ok(true) => self.caller.post(Role::Agent.name(), &self.request).await,
+            Err(error) => Err(error),
+        };
+        let has = match (answer, &self.credential) {
+            // The certificate expired, or its authority was retired, while the machine was off.
+            (Err(error @ (JoinError::Expired | JoinError::Untrusted(_))), Some(credential)) => {
+                let token = &credential.token().await?;
+                if self.kept.retired.contains(&token.hash) {
+                    return Err(error.into());
+                }
+                let request = JoinRequest { past: self.kept.has.agent.clone(), ..self.request.clone() };
+                Caller::with_token(&self.servers, token, Role::Agent)?.post(Role::Agent.name(), &request).await?
+            }
+            (answer, _) => answer?,
+        };
+        self.install(has).await?;
+        tracing::info!("renewed this agent's certificates");
+        if is_aged(&self.kept.has) {
+            tracing::warn!("new certificates already seem old; compare the clock of this machine with the servers'");
+        }
+        if is_aged(&self.kept.has) || self.is_incomplete() {
+            self.paused_until = Instant::now() + PAUSE;
+        }
+        Ok(self.check_in().await.map(drop)?)
+    }
+
+    /// Reports the certificates on disk, and returns whether the servers would issue other ones.
+    async fn check_in(&self) -> Result<bool, JoinError> {
+        let report =
+            CheckIn { node: self.request.clone(), trust: self.kept.has.trust.clone(), names: self.serving_names() };
+        match self.caller.post("check", &report).await {
+            Ok(Checked { renew }) => Ok(renew),
+            // Older servers have no such path.
+            Err(JoinError::Refused(_)) => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
+    fn serving_names(&self) -> Vec<String> {
+        let certificate = self.kept.has.agent_server.as_ref().and_then(|keys| tls::read(&keys.certificate).ok());
+        certificate.map(|it| it.names).unwrap_or_default()
+    }
+
+    /// Returns whether the node's network or its present address has no certificate.
+    fn is_incomplete(&self) -> bool {
+        let names = self.serving_names();
+        let is_named = |ip: IpAddr| names.contains(&ip.to_string()) || names.contains(&apiserver::node_alias(ip));
+        self.kept.has.agent_network.is_none() || !self.request.ip.is_some_and(is_named)
+    }
+
+    async fn install(&mut self, has: JoinResponse) -> Result<(), AgentProcessError> {
+        let (client, network, server) = secured(&has)?;
+        let mut retired = self.kept.retired.clone();
+        retired.insert(public_key_hash(&self.kept.has.authority)?);
+        retired.remove(&public_key_hash(&has.authority)?);
+        self.kept = keep(&self.dir, Kept { has, retired }).await?;
+        self.client.renew(&client);
+        self.network.renew(&network);
+        self.shared.set(&self.kept.has.authority, network_keys(&self.kept.has)?.clone());
+        if let (Some(shown), Some(newer)) = (&self.server, server) {
+            shown.renew(&newer);
+        }
+        Ok(())
+    }
+}
+
+fn is_for(welcome: &JoinResponse, node: &str) -> bool {
+    welcome
+        .agent
+        .iter()
+        .flat_map(|keys| tls::read(&keys.certificate))
+        .any(|it| it.subject.common_name == node_user(node))
+}
+
+fn is_aged(welcome: &JoinResponse) -> bool {
+    welcome.agent.as_ref().is_none_or(|keys| is_old(&keys.certificate, Timestamp::now()).unwrap_or(true))
+}
+
+/// Returns the keys of the node's network: the node's own if its servers are from before roles.
+fn network_keys(welcome: &JoinResponse) -> Result<&Keys, AgentProcessError> {
+    let keys = welcome.agent_network.as_ref().or(welcome.agent.as_ref());
+    Ok(keys.ok_or_else(|| JoinError::NotUnderstood("it contains no keys".to_owned()))?)
+}
+
+/// Returns the TLS settings of the agent, of its node's network, and of the agent's own server.
+fn secured(welcome: &JoinResponse) -> Result<(ClientTls, ClientTls, Option<ServerTls>), AgentProcessError> {
+    let keys = welcome.agent.as_ref().ok_or_else(|| JoinError::NotUnderstood("it contains no keys".to_owned()))?;
+    let shown = |keys: &Keys| ServerTls::new(&Pair::from(keys), &welcome.authority);
+    let server: Option<Result<ServerTls, TlsError>> = welcome.agent_server.as_ref().map(shown);
+    let client = |keys: &Keys| ClientTls::new(&welcome.authority, Some(&keys.into()));
+    Ok((client(keys)?, client(network_keys(welcome)?)?, server.transpose()?))
+}
+
+/// Reads or creates the secret. It is durable before the first request, whose response may be lost.
+async fn machine_secret(dir: &Dir) -> Result<String, AgentProcessError> {
+    if let Some(secret) = read(dir, SECRET_FILE).await?.filter(|secret| !secret.is_empty()) {
+        return Ok(secret);
+    }
+    let secret = secret();
+    write(dir, SECRET_FILE, &secret).await.map(|()| secret)
+}
+
+async fn keep(dir: &Dir, kept: Kept) -> Result<Kept, AgentProcessError> {
+    write(dir, FILE, &serde_json::to_string(&kept).expect("texts have a form in JSON")).await.map(|()| kept)
+}
+
+async fn read(dir: &Dir, name: &str) -> Result<Option<String>, AgentProcessError> {
+    files::read(dir, name)
+        .await
+        .map_err(|error| AgentProcessError::Io { file: format!("{}/{name}", dir.path()), error })
+}
+
+async fn write(dir: &Dir, name: &str, text: &str) -> Result<(), AgentProcessError> {
+    files::replace(dir, name, text)
+        .await
+        .map_err(|error| AgentProcessError::Io { file: format!("{}/{name}", dir.path()), error })
+}

@@ -1,0 +1,244 @@
+//! The files of a keyring.
+//!
+//! ```text
+//! keys.json                                        the keyring without its encryption keys; replacing it commits a change
+//! encryption-keys, or --encryption-key-file        one encryption key a line
+//! authority.pem, token, join.json, token-key.pem   copies of single keys, for operators and for older versions
+//! ```
+//!
+//! **Invariant:** an encryption key leaves its file only after this keyring has retired it, so a file of another cluster loses
+//! nothing (`a_missing_or_foreign_key_file_is_reported_and_loses_nothing`).
+
+use crate::pki::identity::{self, IdentityError};
+use crate::pki::join::Secrets;
+use crate::pki::keyring::{Fingerprint, KeyKind, Keyring};
+use roles::files;
+use rt::disk::Dir;
+use rt::time::Timestamp;
+use rt::tls::{self, TokenKey};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+
+const KEYRING_FILE: &str = "keys.json";
+const KEY_FILE: &str = "encryption-keys";
+const AUTHORITY_FILE: &str = "authority.pem";
+/// File with the administrator's token.
+pub(crate) const TOKEN_FILE: &str = "token";
+const SECRETS_FILE: &str = "join.json";
+const TOKEN_KEY_FILE: &str = "token-key.pem";
+
+/// The content of `keys.json`.
+#[derive(Serialize, Deserialize)]
+struct Stored {
+    keyring: Keyring,
+    /// Remembered, so that a forgotten flag does not bring the keys back into the data directory.
+    key_file: Option<String>,
+}
+
+/// The places of a server's keys.
+#[derive(Clone, Debug)]
+pub(crate) struct KeyFiles {
+    dir: Dir,
+    /// The file of the encryption keys, unless it is the default one.
+    key_file: Option<String>,
+}
+
+impl Keyring {
+    /// Returns whether a data directory has keys.
+    pub(crate) async fn is_in(dir: &Dir) -> Result<bool, IdentityError> {
+        let exists = async |name| dir.exists(name).await.map_err(io(dir, name));
+        Ok(exists(KEYRING_FILE).await? || exists(AUTHORITY_FILE).await?)
+    }
+
+    /// Reads the keys of a data directory, except the encryption keys. Changes nothing.
+    pub(crate) async fn read_identities(dir: &Dir) -> Result<Self, IdentityError> {
+        match stored(dir).await? {
+            Some(stored) => Ok(stored.keyring),
+            None if Self::is_in(dir).await? => import(dir, Timestamp::now()).await,
+            None => Err(IdentityError::Absent(dir.path().to_owned())),
+        }
+    }
+
+    /// Reads all keys of a data directory. Changes nothing.
+    pub(crate) async fn read(dir: &Dir) -> Result<Self, IdentityError> {
+        let (files, mut keyring) = (KeyFiles::locate(dir, None).await?, Self::read_identities(dir).await?);
+        keyring.complete(&files.encryption_keys().await?);
+        files.require_encryption_keys(&keyring).map(|()| keyring)
+    }
+
+    /// Writes all keys durably. An interrupted call can be repeated.
+    pub(crate) async fn write(&self, dir: &Dir, key_file: Option<&str>) -> Result<(), IdentityError> {
+        KeyFiles::locate(dir, key_file).await?.save(self).await
+    }
+}
+
+impl KeyFiles {
+    /// Returns the places in a data directory. Without `key_file`, the encryption keys stay where they are.
+    pub(crate) async fn locate(dir: &Dir, key_file: Option<&str>) -> Result<Self, IdentityError> {
+        let remembered = stored(dir).await?.and_then(|stored| stored.key_file);
+        Ok(Self { dir: dir.clone(), key_file: key_file.map(str::to_owned).or(remembered) })
+    }
+
+    /// Returns the keyring of a starting server, or a new one for a new directory. It may lack its encryption keys.
+    ///
+    /// The only server of a cluster adopts a key that the operator has put into one of the copies.
+    pub(crate) async fn load(&self, is_sole: bool, now: Timestamp) -> Result<Keyring, IdentityError> {
+        let dir = &self.dir;
+        let mut keyring = match stored(dir).await? {
+            Some(stored) => stored.keyring,
+            None if Keyring::is_in(dir).await? || dir.exists("store").await.map_err(io(dir, "store"))? => {
+                import(dir, now).await?
+            }
+            None => return Ok(Keyring::generate(now)?),
+        };
+        let copies = copies(dir).await?;
+        for kind in KeyKind::REQUIRED {
+            match copies.iter().find(|copy| copy.0 == kind) {
+                Some((_, _, key)) if keyring.knows(key) => {}
+                Some((_, _, key)) if is_sole => keyring.replace(kind, key.clone()),
+                Some((_, name, _)) => return Err(IdentityError::Edited { file: path(dir, name), kind }),
+                None => {
+                    tracing::warn!("restoring the missing file of the {kind}; only `seaworthy rotate` replaces a key")
+                }
+            }
+        }
+        keyring.complete(&self.encryption_keys().await?);
+        Ok(keyring)
+    }
+
+    /// Fails if `keyring` lacks an encryption key that data may need.
+    pub(crate) fn require_encryption_keys(&self, keyring: &Keyring) -> Result<(), IdentityError> {
+        let is_complete = keyring.holds(keyring.slot(KeyKind::EncryptionKey));
+        is_complete.then_some(()).ok_or_else(|| IdentityError::NoEncryptionKey(self.key_path()))
+    }
+
+    /// Makes `keyring` durable. After a crash, the files hold the whole of either the old or the new one.
+    pub(crate) async fn save(&self, keyring: &Keyring) -> Result<(), IdentityError> {
+        let dir = &self.dir;
+        let needed: Vec<String> = keyring.trusted(KeyKind::EncryptionKey).map(str::to_owned).collect();
+        let mut all: BTreeSet<String> = self.encryption_keys().await?.into_iter().chain(needed.clone()).collect();
+        self.write_encryption_keys(&all).await?;
+
+        let mut stored = Stored { keyring: keyring.clone(), key_file: self.key_file.clone() };
+        stored.keyring.keys.retain(|_, key| !needed.contains(key));
+        replace(dir, KEYRING_FILE, &json(&stored)).await?;
+
+        all.retain(|key| needed.contains(key) || !keyring.retired.contains(&Fingerprint::of(key)));
+        self.write_encryption_keys(&all).await?;
+        // The header shows if the operator has named the default file itself, by whatever path.
+        if self.key_file.is_some() && read(dir, KEY_FILE).await?.is_some_and(|text| !text.starts_with(&self.header())) {
+            dir.remove(KEY_FILE).await.map_err(io(dir, KEY_FILE))?;
+        }
+        replace(dir, TOKEN_FILE, &format!("{}\n", keyring.admin_token())).await?;
+        replace(dir, SECRETS_FILE, &json(&keyring.join_secrets())).await?;
+        replace(dir, TOKEN_KEY_FILE, keyring.current(KeyKind::ServiceAccountKey)).await?;
+        replace(dir, AUTHORITY_FILE, keyring.serving_authority()).await
+    }
+
+    /// Returns the keys in the named and the default key file, whoever has put them there.
+    pub(crate) async fn encryption_keys(&self) -> Result<Vec<String>, IdentityError> {
+        let mut keys = Vec::new();
+        for file in self.key_file.iter().chain([&path(&self.dir, KEY_FILE)]) {
+            let (dir, name) = parent(file).await?;
+            let text = read(&dir, name).await?.unwrap_or_default();
+            for line in text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#')) {
+                hex::decode_to_slice(line, &mut [0; 32]).map_err(|_| IdentityError::NotKeyFile(file.clone()))?;
+                keys.push(line.to_owned());
+            }
+        }
+        Ok(keys)
+    }
+
+    async fn write_encryption_keys(&self, keys: &BTreeSet<String>) -> Result<(), IdentityError> {
+        let text = keys.iter().fold(self.header(), |text, key| text + key + "\n");
+        let file = self.key_path();
+        let (dir, name) = parent(&file).await?;
+        replace(&dir, name, &text).await
+    }
+
+    /// Returns the first line of a key file that the operator has named.
+    fn header(&self) -> String {
+        self.key_file
+            .as_ref()
+            .map(|file| format!("# Written by seaworthy for --encryption-key-file {file:?}.\n"))
+            .unwrap_or_default()
+    }
+
+    fn key_path(&self) -> String {
+        self.key_file.clone().unwrap_or_else(|| path(&self.dir, KEY_FILE))
+    }
+}
+
+async fn stored(dir: &Dir) -> Result<Option<Stored>, IdentityError> {
+    let Some(text) = read(dir, KEYRING_FILE).await? else { return Ok(None) };
+    let intact = serde_json::from_str(&text).ok().filter(|stored: &Stored| stored.keyring.is_intact());
+    intact.map(Some).ok_or_else(|| IdentityError::DamagedCopy(path(dir, KEYRING_FILE)))
+}
+
+/// Builds a keyring from the files of single keys, as older versions left them. The manifest corrects what is made up here.
+async fn import(dir: &Dir, now: Timestamp) -> Result<Keyring, IdentityError> {
+    let (mut keyring, copies) = (Keyring::default(), copies(dir).await?);
+    for kind in KeyKind::REQUIRED {
+        let key = match copies.iter().find(|copy| copy.0 == kind) {
+            Some((_, _, key)) => key.clone(),
+            // The first version had no such key. The authority's is the only one that its servers share without asking each
+            // other. A token cannot pass for a certificate, whose signed data begins with a byte that no token begins with.
+            None if kind == KeyKind::ServiceAccountKey => keyring.roots().issuer.key,
+            None => kind.generate(now)?,
+        };
+        keyring.replace(kind, key);
+    }
+    Ok(keyring)
+}
+
+/// Returns the keys in the files of single keys, each with its kind and the name of its file.
+async fn copies(dir: &Dir) -> Result<Vec<(KeyKind, &'static str, String)>, IdentityError> {
+    let has_keyring = dir.exists(KEYRING_FILE).await.map_err(io(dir, KEYRING_FILE))?;
+    let damaged = |name| {
+        if has_keyring { IdentityError::DamagedCopy(path(dir, name)) } else { IdentityError::Damaged(path(dir, name)) }
+    };
+    let mut copies = Vec::new();
+    if let Some(pem) = read(dir, AUTHORITY_FILE).await? {
+        let pair = identity::split(&pem);
+        tls::read(&pair.certificate).map_err(|_| damaged(AUTHORITY_FILE))?;
+        tls::ServerCertificate::new(&pair).map_err(|_| damaged(AUTHORITY_FILE))?;
+        copies.push((KeyKind::Authority, AUTHORITY_FILE, pem));
+    }
+    if let Some(pem) = read(dir, TOKEN_KEY_FILE).await? {
+        TokenKey::from_pem(&pem).map_err(|_| damaged(TOKEN_KEY_FILE))?;
+        copies.push((KeyKind::ServiceAccountKey, TOKEN_KEY_FILE, pem));
+    }
+    if let Some(token) = read(dir, TOKEN_FILE).await?.filter(|token| !token.trim().is_empty()) {
+        copies.push((KeyKind::AdminToken, TOKEN_FILE, token.trim().to_owned()));
+    }
+    if let Some(text) = read(dir, SECRETS_FILE).await? {
+        let Secrets { server, agent } = serde_json::from_str(&text).map_err(|_| damaged(SECRETS_FILE))?;
+        copies.extend([(KeyKind::ServerToken, SECRETS_FILE, server), (KeyKind::AgentToken, SECRETS_FILE, agent)]);
+    }
+    Ok(copies)
+}
+
+async fn parent(file: &str) -> Result<(Dir, &str), IdentityError> {
+    let (dir, name) = files::split(file);
+    Ok((Dir::open(dir).await.map_err(|error| IdentityError::Io { file: file.to_owned(), error })?, name))
+}
+
+async fn read(dir: &Dir, name: &str) -> Result<Option<String>, IdentityError> {
+    files::read(dir, name).await.map_err(io(dir, name))
+}
+
+async fn replace(dir: &Dir, name: &str, text: &str) -> Result<(), IdentityError> {
+    files::replace(dir, name, text).await.map_err(io(dir, name))
+}
+
+fn io(dir: &Dir, name: &str) -> impl FnOnce(std::io::Error) -> IdentityError {
+    move |error| IdentityError::Io { file: path(dir, name), error }
+}
+
+fn path(dir: &Dir, name: &str) -> String {
+    format!("{}/{name}", dir.path())
+}
+
+fn json(value: &impl Serialize) -> String {
+    serde_json::to_string(value).expect("keys have a form in JSON")
+}

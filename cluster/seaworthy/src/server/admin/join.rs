@@ -1,0 +1,90 @@
+//! `POST /seaworthy/join/ROLE` and `/seaworthy/join/check`: see [`crate::pki::join`] and [`crate::server::nodes`].
+
+use super::{Area, json, not_found, parse};
+use crate::pki::MASTERS;
+use crate::pki::join::{ForServer, JoinRequest, JoinResponse, Role, check_name, node_user};
+use crate::server::keys::ClusterSecrets;
+use crate::server::nodes::{NodeCertificates, Nodes};
+use api::Status;
+use apiserver::{BoxFuture, ExtensionRequest, ExtensionResponse, User};
+
+/// The endpoint through which servers and agents join.
+pub(crate) struct Join {
+    pub(crate) shared: ClusterSecrets,
+    pub(crate) nodes: Nodes,
+}
+
+impl Area for Join {
+    fn answer<'a>(
+        &'a self,
+        rest: &'a str,
+        request: ExtensionRequest<'a>,
+    ) -> BoxFuture<'a, Result<ExtensionResponse, Status>> {
+        Box::pin(async move {
+            let role = match (request.method, rest) {
+                ("POST", "check") => return json(&self.nodes.check(request.user, &parse(&request)?).await?),
+                ("POST", "server") => Role::Server,
+                ("POST", "agent") => Role::Agent,
+                ("POST", _) => return Err(Status::new(404, "NotFound", "the role must be `server` or `agent`")),
+                _ => return Err(not_found()),
+            };
+            let hello: JoinRequest = parse(&request)?;
+            let (name, welcome) = (&hello.name, self.welcome(role, request.user, &hello).await);
+            match &welcome {
+                Ok(_) => tracing::info!(name, role = rest, "welcome"),
+                Err(error) if error.code < 500 => tracing::warn!(role = rest, %error, "refused a request to join"),
+                Err(_) => {}
+            }
+            json(&welcome?)
+        })
+    }
+
+    fn admits(&self, _user: &User) -> bool {
+        true
+    }
+}
+
+impl Join {
+    async fn welcome(&self, role: Role, user: &User, hello: &JoinRequest) -> Result<JoinResponse, Status> {
+        check_name(&hello.name)?;
+        crate::server::aws::instances::check_request(user, hello)?;
+        let is_itself = role == Role::Agent && user.name == node_user(&hello.name);
+        if user.name != role.user() && !user.is_in(MASTERS) && !is_itself {
+            let why = format!("{} may not join as {} {}", user.name, role.name(), hello.name);
+            return Err(Status::new(403, "Forbidden", why));
+        }
+        // Read first: if a rotation overtakes this request, the agent reports the older revision and renews again.
+        let trust = self.shared.authority.revision();
+        let keys = match role {
+            Role::Server => {
+                JoinResponse { server: Some(ForServer::of(&self.shared.keyring())), ..JoinResponse::default() }
+            }
+            Role::Agent => {
+                let NodeCertificates { agent, network, server } = self.nodes.admit(user, hello).await?;
+                JoinResponse {
+                    agent: Some(agent),
+                    agent_network: Some(network),
+                    agent_server: server,
+                    ..JoinResponse::default()
+                }
+            }
+        };
+        let servers = self.nodes.api.servers.get().addresses.clone();
+        Ok(JoinResponse { authority: self.shared.authority.certificate(), trust, servers, ..keys })
+    }
+}
+
+/// Tells servers and agents that they cannot join `up`.
+pub(crate) struct NoJoining;
+
+impl Area for NoJoining {
+    fn answer<'a>(&'a self, _: &'a str, _: ExtensionRequest<'a>) -> BoxFuture<'a, Result<ExtensionResponse, Status>> {
+        let message =
+            "`seaworthy up` takes no other machines; stop it, and start `seaworthy server` on its data directory";
+        Box::pin(async move { Err(Status::new(404, "NotFound", message)) })
+    }
+
+    fn admits(&self, _: &User) -> bool {
+        true
+    }
+}

@@ -1,0 +1,114 @@
+//! Both ends of `seaworthy snapshot save`.
+//!
+//! | request | effect |
+//! |---|---|
+//! | `GET /seaworthy/snapshot` | streams a new snapshot |
+//! | `POST /seaworthy/snapshot/saved` | records it, once the client has verified its file |
+
+use super::file::{NewFile, Verified};
+use super::{BackupError, Schedule, Source, schedule};
+use crate::server::admin::{self, AdminClient, AdminError, Area, LastSnapshot, Report};
+use api::Status;
+use apiserver::{ExtensionBody, ExtensionRequest, ExtensionResponse};
+use cloud::aws::Bucket;
+use roles::files;
+use rt::Live;
+use rt::task::{AbortOnDrop, BoxFuture};
+use rt::time::timeout;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{Semaphore, mpsc};
+
+/// Limit of concurrent downloads. Each keeps a state in memory that the store may have compacted.
+const MAX_DOWNLOADS: usize = 4;
+
+/// Time in which a client must read the next chunk, of one megabyte.
+const STALL_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The snapshots of a server.
+pub(crate) struct Snapshots {
+    source: Source,
+    downloads: Arc<Semaphore>,
+    /// The reason why the last scheduled snapshot failed, if it did.
+    failure: Live<Option<String>>,
+}
+
+impl Snapshots {
+    pub(crate) fn new(source: Source) -> Self {
+        Self { source, downloads: Arc::new(Semaphore::new(MAX_DOWNLOADS)), failure: Live::new(None) }
+    }
+
+    /// Starts the task that takes scheduled snapshots, and uploads them if there is a bucket.
+    pub(crate) fn schedule(&self, schedule: Schedule, bucket: Option<Bucket>) -> AbortOnDrop<()> {
+        let (source, failure) = (self.source.clone(), self.failure.clone());
+        rt::task::supervise("snapshot-schedule", move || {
+            schedule::run(schedule.clone(), source.clone(), bucket.clone(), failure.clone())
+        })
+    }
+
+    async fn download(&self) -> Result<ExtensionResponse, Status> {
+        let busy =
+            |_| Status::unavailable(format!("{MAX_DOWNLOADS} snapshots are in progress; wait for one to finish"));
+        let permit = Arc::clone(&self.downloads).try_acquire_owned().map_err(busy)?;
+        let capture = self.source.capture().await.map_err(|error| Status::unavailable(error.to_string()))?;
+        let (sender, receiver) = mpsc::channel(1);
+        drop(rt::task::spawn("snapshot-download", async move {
+            for chunk in capture.chunks() {
+                if !matches!(timeout(STALL_TIMEOUT, sender.send(chunk)).await, Ok(Ok(()))) {
+                    break;
+                }
+            }
+            drop(permit);
+        }));
+        Ok(ExtensionResponse { content_type: "application/octet-stream", body: ExtensionBody::Chunks(receiver) })
+    }
+}
+
+impl Area for Snapshots {
+    fn answer<'a>(
+        &'a self,
+        rest: &'a str,
+        request: ExtensionRequest<'a>,
+    ) -> BoxFuture<'a, Result<ExtensionResponse, Status>> {
+        Box::pin(async move {
+            match (request.method, rest) {
+                ("GET", "") => self.download().await,
+                ("POST", "saved") => {
+                    let saved = admin::parse(&request)?;
+                    self.source.record(&saved).await.map_err(|error| Status::unavailable(error.to_string()))?;
+                    admin::json(&())
+                }
+                _ => Err(admin::not_found()),
+            }
+        })
+    }
+
+    fn report(&self, report: &mut Report) {
+        report.last_snapshot = self.source.last_recorded();
+        report.problems.extend(self.failure.get());
+    }
+}
+
+/// Saves a snapshot of a running cluster to a new file, which is durable when this returns.
+///
+/// # Errors
+/// Fails if the file exists or cannot be written, or no server delivers a whole snapshot.
+pub fn save<'a>(admin: &'a AdminClient, path: &'a str) -> BoxFuture<'a, Result<Verified, BackupError>> {
+    Box::pin(async move {
+        let (dir, name) = files::split(path);
+        let mut file = NewFile::create(dir, name, name).await?;
+        let writing = async {
+            let mut response = admin.download("snapshot").await?;
+            while let Some(chunk) = response.next_chunk().await {
+                file.append(chunk.map_err(AdminError::from)?).await?;
+            }
+            Ok(())
+        }
+        .await;
+        let saved = file.finish(writing, &[]).await?;
+        if let Err(error) = admin.post::<()>("snapshot/saved", &LastSnapshot::from(&saved)).await {
+            tracing::warn!(%error, "the snapshot is saved, but `seaworthy status` may not show it");
+        }
+        Ok(saved)
+    })
+}

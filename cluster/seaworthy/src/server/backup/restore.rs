@@ -1,0 +1,93 @@
+//! Turns a snapshot into the data directory of a new cluster.
+
+use super::error::{BackupError, at};
+use super::file::{self, names_in};
+use super::source::{self, Preamble};
+use super::{Header, Successor, successor};
+use crate::data_dir::{DataDir, OF_A_NEW_DIRECTORY, Purpose, UNFINISHED, VERSION};
+use crate::pki::join::JoinToken;
+use crate::server::membership::{KnownCluster, Named};
+use apiserver::ServiceCidr;
+use roles::{PodRange, files};
+use rt::disk::Dir;
+use rt::task::BoxFuture;
+use store::roster::Roster;
+
+/// Content of [`UNFINISHED`] during a restore.
+const MARKER: &str = "seaworthy snapshot restore\n";
+
+/// The result of a restore.
+#[derive(Clone, Debug)]
+pub struct Restored {
+    pub snapshot: Header,
+    pub cluster: Successor,
+    /// True if the snapshot was taken of `seaworthy up`.
+    pub is_up: bool,
+    /// Range of the restored pods' addresses.
+    pub pods: PodRange,
+    /// Range of the restored cluster IPs.
+    pub services: ServiceCidr,
+}
+
+/// Restores the snapshot at `path` into a data directory that is new, empty, or left by an interrupted restore. The encryption
+/// keys go to `key_file` and the state to `etcd`, if they are given. `tokens` must not be empty.
+///
+/// # Errors
+/// Fails without writing anything if the snapshot, the token or the directory is unsuitable. After any other error, the call
+/// can be repeated.
+pub fn restore<'a>(
+    path: &'a str,
+    tokens: &'a [JoinToken],
+    data_dir: &'a str,
+    key_file: Option<&'a str>,
+    etcd: Option<&'a etcd::Config>,
+) -> BoxFuture<'a, Result<Restored, BackupError>> {
+    Box::pin(restore_as(None, path, tokens, data_dir, key_file, etcd))
+}
+
+/// Restores like [`restore`]. The directory belongs to `server`, by default to the one that took the snapshot.
+pub(super) async fn restore_as(
+    server: Option<&Named>,
+    path: &str,
+    tokens: &[JoinToken],
+    data_dir: &str,
+    key_file: Option<&str>,
+    etcd: Option<&etcd::Config>,
+) -> Result<Restored, BackupError> {
+    assert!(!tokens.is_empty(), "a restore needs a token");
+    require_unused(data_dir).await?;
+    let mut pieces = Vec::new();
+    let snapshot = file::read(path, tokens, |piece| pieces.push(piece)).await?.header;
+    let (Preamble { origin, keyring, family, generation }, state) =
+        source::parse(pieces).map_err(|error| BackupError::Format { file: path.to_owned(), error })?;
+
+    let _lock = DataDir::lock(data_dir).await?;
+    // A server may have used the directory while the file was read.
+    require_unused(data_dir).await?;
+    let dir = Dir::open(data_dir).await.map_err(at(data_dir))?;
+    files::replace(&dir, UNFINISHED, MARKER).await.map_err(at(data_dir))?;
+    keyring.write(&dir, key_file.map(file::absolute).transpose()?.as_deref()).await?;
+    let (is_up, ranges) = (origin.is_up, origin.ranges);
+    let known = KnownCluster::new(server.cloned().unwrap_or(origin.server), Vec::new(), ranges, None);
+    let former = Roster { family, generation, ..Roster::default() };
+    let etcd = etcd.map(|etcd| (etcd, snapshot.authority.as_str()));
+    let cluster = successor::create(&dir, known, state, &former, etcd).await?;
+    // Written last, so that versions which do not know the marker refuse the directory too.
+    let purpose = if is_up { Purpose::Up } else { Purpose::Server };
+    files::replace(&dir, VERSION, purpose.format()).await.map_err(at(data_dir))?;
+    successor::finish(&dir).await?;
+    Ok(Restored { snapshot, cluster, is_up, pods: ranges.pods, services: ranges.services })
+}
+
+async fn require_unused(data_dir: &str) -> Result<(), BackupError> {
+    let is_data = |name: &String| !OF_A_NEW_DIRECTORY.contains(&name.as_str()) && *name != format!(".{UNFINISHED}.tmp");
+    let Some(found) = names_in(data_dir).await?.into_iter().find(is_data) else { return Ok(()) };
+    let dir = Dir::open(data_dir).await.map_err(at(data_dir))?;
+    if files::read(&dir, UNFINISHED).await.map_err(at(data_dir))?.as_deref() == Some(MARKER) {
+        return Ok(());
+    }
+    Err(BackupError::Refused(format!(
+        "{data_dir} is not empty (it contains {found:?}), and a restore never overwrites data; choose a new directory with \
+         --data-dir, or stop its server and move this one away"
+    )))
+}

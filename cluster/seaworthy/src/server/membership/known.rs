@@ -1,0 +1,129 @@
+//! `cluster.json`: a data directory's memory of its cluster. It is outside the store, because it is needed to open the
+//! store, to replace a damaged one, and by commands while the server runs.
+
+use crate::server::ServerProcessError;
+use apiserver::ServiceCidr;
+use roles::{PodRange, files};
+use rt::disk::Dir;
+use serde::{Deserialize, Serialize};
+use std::io;
+use store::roster::Roster;
+use store::server::MemberAddress;
+
+const FILE: &str = "cluster.json";
+
+/// Number of removed servers whose names are kept: enough to replace the largest cluster twice.
+const MAX_FORMER: usize = 14;
+
+/// The cluster as its server saw it last.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct KnownCluster {
+    pub(crate) own: Named,
+    pub(crate) others: Vec<Named>,
+    pub(crate) ranges: Ranges,
+    /// [`Roster::family`], once a roster has been agreed.
+    pub(crate) family: Option<u64>,
+    /// Names of removed servers, the latest first. They tell a repeated removal from a mistyped name.
+    pub(crate) former: Vec<String>,
+}
+
+/// A server with the addresses at which others reach it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Named {
+    pub name: String,
+    /// `host:port` where members of the store reach it.
+    pub peer: String,
+    /// `host:port` of its API server.
+    pub api: String,
+}
+
+/// The address ranges on which all servers of a cluster must agree.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Ranges {
+    #[serde(with = "text")]
+    pub(crate) pods: PodRange,
+    #[serde(with = "text")]
+    pub(crate) services: ServiceCidr,
+}
+
+impl KnownCluster {
+    /// Returns the knowledge with which a server starts. It keeps the history of the last run.
+    pub(crate) fn new(own: Named, others: Vec<Named>, ranges: Ranges, last: Option<Self>) -> Self {
+        let (family, former) = last.map(|last| (last.family, last.former)).unwrap_or_default();
+        Self { own, others, ranges, family, former }
+    }
+
+    /// Reads the file of a data directory, if both exist. Creates nothing.
+    pub(crate) async fn read(data_dir: &str) -> Result<Option<Self>, ServerProcessError> {
+        let json = files::peek(&format!("{data_dir}/{FILE}")).await.map_err(|error| failed(data_dir, error))?;
+        json.map(|json| serde_json::from_slice(&json)).transpose().map_err(|error| {
+            let remedy = "remove this file, and start the server with its name, addresses and CIDR ranges";
+            failed(data_dir, io::Error::other(format!("{error}; {remedy}")))
+        })
+    }
+
+    /// Writes the file, unless it is unchanged.
+    pub(crate) async fn write(&self, dir: &Dir) -> Result<(), ServerProcessError> {
+        let text = serde_json::to_string_pretty(self).map_err(|error| failed(dir.path(), error.into()))?;
+        files::replace(dir, FILE, &text).await.map_err(|error| failed(dir.path(), error))
+    }
+
+    /// Returns the addresses of all API servers, beginning with this one.
+    pub(crate) fn api_servers(&self) -> Vec<String> {
+        [&self.own].into_iter().chain(&self.others).map(|server| server.api.clone()).collect()
+    }
+
+    /// Returns the knowledge after member `own` has seen a roster, or `None` if the roster is of another cluster.
+    pub(super) fn updated(&self, roster: &Roster, own: u64) -> Option<Self> {
+        if !roster.is_agreed() {
+            return Some(self.clone());
+        }
+        if self.family.is_some_and(|family| family != roster.family) {
+            return None;
+        }
+        let others = roster.members.iter().filter(|(id, entry)| **id != own && entry.address.name != self.own.name);
+        let names = self.others.iter().map(|server| &server.name).chain(&self.former);
+        let mut former: Vec<String> = Vec::new();
+        for name in names.filter(|name| roster.named(name).next().is_none()) {
+            if !former.contains(name) && former.len() < MAX_FORMER {
+                former.push(name.clone());
+            }
+        }
+        let others = others.map(|(_, entry)| Named::from(&entry.address)).collect();
+        Some(Self { others, former, family: Some(roster.family), ..self.clone() })
+    }
+}
+
+impl From<&MemberAddress> for Named {
+    fn from(address: &MemberAddress) -> Self {
+        Self { name: address.name.clone(), peer: address.peer.clone(), api: address.client.clone() }
+    }
+}
+
+impl From<&Named> for MemberAddress {
+    fn from(server: &Named) -> Self {
+        Self::new(&server.name, &server.peer, &server.api)
+    }
+}
+
+fn failed(data_dir: &str, error: io::Error) -> ServerProcessError {
+    ServerProcessError::Io { file: format!("{data_dir}/{FILE}"), error }
+}
+
+/// Serializes a value in the form that its flag has.
+mod text {
+    use serde::de::Error;
+    use serde::{Deserialize, Deserializer, Serializer};
+    use std::fmt::Display;
+    use std::str::FromStr;
+
+    pub(super) fn serialize<S: Serializer>(value: &impl Display, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(value)
+    }
+
+    pub(super) fn deserialize<'de, T: FromStr<Err: Display>, D: Deserializer<'de>>(
+        deserializer: D,
+    ) -> Result<T, D::Error> {
+        String::deserialize(deserializer)?.parse().map_err(D::Error::custom)
+    }
+}

@@ -1,0 +1,79 @@
+//! The file `provisional`, which marks a directory from before its first keys until its store has an ID.
+//!
+//! Keys without the mark therefore prove that a directory has been part of a cluster, also one of an older release.
+
+use crate::data_dir::UNFINISHED;
+use crate::pki::keyring::Keyring;
+use crate::server::ServerProcessError;
+use roles::files;
+use rt::disk::Dir;
+use std::io;
+
+const FILE: &str = "provisional";
+const FOUNDING: &str = "founding\n";
+const JOINING: &str = "joining\n";
+
+/// The progress of a data directory towards membership.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Stage {
+    /// It may found a cluster with the listed servers.
+    Founding,
+    /// It was told to join a cluster that exists.
+    Joining,
+    /// Its store has an ID.
+    Member,
+    /// It has been a member, but its store has no ID any more.
+    StoreLost,
+}
+
+impl Stage {
+    /// Returns the stage of a directory, and marks a new one. Call it before any key is written.
+    pub(crate) async fn enter(dir: &Dir, joins: bool) -> Result<Self, ServerProcessError> {
+        let failed = |error| failed(dir, error);
+        if has_store(dir).await? {
+            return Ok(Self::Member);
+        }
+        let joins = match (Keyring::is_in(dir).await?, files::read(dir, FILE).await.map_err(failed)?) {
+            (true, None) => return Ok(Self::StoreLost),
+            (true, Some(mark)) => joins || mark != FOUNDING,
+            (false, _) => joins,
+        };
+        let (stage, mark) = if joins { (Self::Joining, JOINING) } else { (Self::Founding, FOUNDING) };
+        files::replace(dir, FILE, mark).await.map_err(failed)?;
+        Ok(stage)
+    }
+
+    /// Returns whether a directory has been part of a cluster, or is completely restored. Writes no file.
+    pub(crate) async fn has_been_member(path: &str) -> Result<bool, ServerProcessError> {
+        let failed = |error| ServerProcessError::Io { file: path.to_owned(), error };
+        let dir = Dir::open(path).await.map_err(failed)?;
+        let has_final_keys = Keyring::is_in(&dir).await? && !dir.exists(FILE).await.map_err(failed)?;
+        Ok((has_final_keys || has_store(&dir).await?) && !dir.exists(UNFINISHED).await.map_err(failed)?)
+    }
+
+    /// Removes the mark, which makes the directory's keys final.
+    pub(super) async fn finish(dir: &Dir) -> Result<(), ServerProcessError> {
+        match dir.remove(FILE).await {
+            Ok(()) => dir.sync().await.map_err(|error| failed(dir, error)),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            Err(error) => Err(failed(dir, error)),
+        }
+    }
+
+    /// Returns whether a token may still replace the directory's keys.
+    pub(crate) fn is_provisional(self) -> bool {
+        matches!(self, Self::Founding | Self::Joining)
+    }
+}
+
+async fn has_store(dir: &Dir) -> Result<bool, ServerProcessError> {
+    if crate::server::backend::read_identity(dir.path()).await?.is_some() {
+        return Ok(true);
+    }
+    let file = format!("{}/store/VERSION", dir.path());
+    Ok(files::peek(&file).await.map_err(|error| ServerProcessError::Io { file, error })?.is_some())
+}
+
+fn failed(dir: &Dir, error: io::Error) -> ServerProcessError {
+    ServerProcessError::Io { file: format!("{}/{FILE}", dir.path()), error }
+}

@@ -1,0 +1,106 @@
+//! Follows the store's roster while a server runs, and keeps the data directory up to date with it.
+
+use super::{ClusterError, KnownCluster, Stage};
+use crate::server::ServerProcessError;
+use roles::StoreHandle;
+use rt::disk::Dir;
+use rt::time::{sleep, timeout};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+/// Interval between checks of the roster, which cost no I/O.
+const INTERVAL: Duration = Duration::from_millis(200);
+
+/// Interval between checks whether the only member leads: shorter than its election.
+const ELECTION_INTERVAL: Duration = Duration::from_millis(2);
+
+/// Time after which the only member starts its control plane without a leader, so that it can say what is wrong.
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A running server's knowledge of its cluster. Clones share it.
+#[derive(Clone)]
+pub(crate) struct Tracker {
+    pub(crate) store: StoreHandle,
+    /// The reason why no server can join this one, if there is one.
+    pub(super) closed: Option<String>,
+    /// A mistake in the configuration that does not stop the server.
+    pub(super) problem: Option<String>,
+    dir: Dir,
+    state: Arc<Mutex<State>>,
+}
+
+struct State {
+    known: KnownCluster,
+    /// The member's ID, or 0.
+    member: u64,
+    /// The result of the last attempt to save both; `None` before the first.
+    saved: Option<Result<(), String>>,
+}
+
+impl Tracker {
+    /// Creates a tracker. Nothing is saved before [`Self::update`].
+    pub(crate) fn new(
+        store: StoreHandle,
+        dir: Dir,
+        known: KnownCluster,
+        closed: Option<String>,
+        problem: Option<String>,
+    ) -> Self {
+        let state = Arc::new(Mutex::new(State { known, member: 0, saved: None }));
+        Self { store, closed, problem, dir, state }
+    }
+
+    pub(crate) fn known(&self) -> KnownCluster {
+        rt::lock(&self.state).known.clone()
+    }
+
+    /// Returns whether this server is the whole cluster and leads it. Waits for the election if it may be.
+    pub(crate) async fn is_sole(&self) -> bool {
+        let is_alone = || self.store.roster().members.len() == 1;
+        let elected = async {
+            while is_alone() && !(self.store.has_leader() && self.store.tree().await.is_ok()) {
+                sleep(ELECTION_INTERVAL).await;
+            }
+        };
+        timeout(ELECTION_TIMEOUT, elected).await.is_ok() && is_alone()
+    }
+
+    /// Updates the directory for as long as the store belongs to its cluster.
+    pub(crate) async fn follow(self) -> Result<(), ClusterError> {
+        loop {
+            sleep(INTERVAL).await;
+            self.update().await?;
+        }
+    }
+
+    /// Takes over the present roster. A full disk does not stop the server: the next call tries again.
+    ///
+    /// # Errors
+    /// Fails if the store is of another cluster than the directory.
+    pub(crate) async fn update(&self) -> Result<(), ClusterError> {
+        let (member, roster) = (self.store.member(), self.store.roster());
+        let known = {
+            let mut state = rt::lock(&self.state);
+            let known = state.known.updated(&roster, member);
+            let known = known.ok_or_else(|| ClusterError::ForeignStore(self.dir.path().to_owned()))?;
+            if (&state.known, state.member, &state.saved) == (&known, member, &Some(Ok(()))) {
+                return Ok(());
+            }
+            (state.known, state.member) = (known.clone(), member);
+            known
+        };
+        let saved = self.save(&known, member).await.map_err(|error| error.to_string());
+        let before = rt::lock(&self.state).saved.replace(saved.clone());
+        if let (Err(error), None | Some(Ok(()))) = (saved, before) {
+            tracing::warn!(%error, "cannot save the list of servers; retrying");
+        }
+        Ok(())
+    }
+
+    async fn save(&self, known: &KnownCluster, member: u64) -> Result<(), ServerProcessError> {
+        if member != 0 {
+            Stage::finish(&self.dir).await?;
+        }
+        known.write(&self.dir).await
+    }
+}

@@ -1,0 +1,151 @@
+//! The servers' side of node identity: names, certificates and revocation. [`crate::agent::keys`] is the agents' side.
+//!
+//! | request | from | effect |
+//! |---|---|---|
+//! | `POST /seaworthy/join/agent` | the agents' token, or the node | claims or keeps the name, and issues certificates |
+//! | `POST /seaworthy/join/check` | the node, every few seconds | records what it trusts, and says whether to renew |
+//! | `POST /seaworthy/nodes/revoke` | an administrator | shuts the node out |
+//!
+//! API servers enforce the resulting [`Machine`] records. None is written before [`Format::ROSTER`], because older servers would
+//! renew certificates without their tags.
+
+mod ownership;
+mod records;
+
+use crate::pki::identity::{Authority, secret};
+use crate::pki::join::{CheckIn, Checked, JoinRequest, node_user};
+use crate::server::admin::{Area, json, not_found, parse};
+use crate::server::control_settings::SERVER_NAMES;
+use api::Status;
+use apiserver::machines::{Machine, TAG_ATTRIBUTE, TAG_SUFFIX, tag_of};
+use apiserver::{BoxFuture, ExtensionRequest, ExtensionResponse, ServerNames, User, node_alias};
+use ownership::Applicant;
+use roles::{Keys, StoreHandle};
+use rt::time::Timestamp;
+use rt::tls::{Pair, TlsError, verify_past_client};
+use serde::{Deserialize, Serialize};
+use std::net::IpAddr;
+use store::Format;
+
+/// Longest revision of the authorities that a node may store: that of a SHA-256 hash.
+const MAX_TRUST_BYTES: usize = 64;
+
+/// The nodes of a cluster, as one server admits them.
+#[derive(Clone)]
+pub(crate) struct Nodes {
+    pub(crate) store: StoreHandle,
+    pub(crate) authority: Authority,
+    pub(crate) api: apiserver::Config,
+}
+
+/// The certificates of a node.
+pub(crate) struct NodeCertificates {
+    pub(crate) agent: Keys,
+    pub(crate) network: Keys,
+    pub(crate) server: Option<Keys>,
+}
+
+/// A request to shut a node out.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Revocation {
+    pub name: String,
+    /// True to accept a name that the cluster does not know.
+    pub force: bool,
+}
+
+impl Nodes {
+    /// Issues certificates to a machine that holds a node's name, or may take it.
+    ///
+    /// # Errors
+    /// 409 if the name is another machine's, 403 if the node is revoked, 400 if it cannot have its name or address.
+    pub(crate) async fn admit(&self, user: &User, request: &JoinRequest) -> Result<NodeCertificates, Status> {
+        let (node, now) = (&request.name, Timestamp::now());
+        if SERVER_NAMES.contains(&node.as_str()) {
+            return Err(Status::bad_request(format!("{node:?} is reserved for the API server; choose another name")));
+        }
+        let names = request.ip.map(|ip| self.serving_names(node, ip));
+        // An older agent would renew a certificate that lacks its address without end.
+        if let Some((ip, names)) = request.ip.zip(names.as_ref())
+            && request.machine.is_empty()
+            && !names.contains(&ip.to_string())
+        {
+            return Err(Status::bad_request(format!(
+                "{ip} is also a server's address; upgrade this agent to share it"
+            )));
+        }
+        let (applicant, tag) = (self.applicant(user, request), format!("m{}{TAG_SUFFIX}", &secret()[..32]));
+        let decide = |name: &_| ownership::claim(name, &applicant, &tag);
+        let Machine { tag, .. } = records::update(&self.store, node, decide).await?;
+        let keys = |issued: Result<Pair, TlsError>| issued.map(Keys::from).map_err(Status::internal);
+        Ok(NodeCertificates {
+            agent: keys(self.authority.node_pair(node, &tag, now))?,
+            network: keys(self.authority.network_pair(node, &tag, now))?,
+            server: names.map(|names| keys(self.authority.node_server_pair(node, names, now))).transpose()?,
+        })
+    }
+
+    /// Records a node's report. Creates the record of a machine that joined an earlier release, or after a restored snapshot.
+    ///
+    /// # Errors
+    /// 403 if the user is not that node.
+    pub(crate) async fn check(&self, user: &User, report: &CheckIn) -> Result<Checked, Status> {
+        let (node, applicant) = (&report.node.name, self.applicant(user, &report.node));
+        if applicant.has_token {
+            return Err(Status::new(403, "Forbidden", format!("{} is not node {node}", user.name)));
+        }
+        if report.trust.len() > MAX_TRUST_BYTES {
+            return Err(Status::bad_request("the revision of the authorities is too long"));
+        }
+        let stored = Machine::read(&self.store.latest(), node);
+        let is_current = stored.is_some_and(|it| it.trust == report.trust && it.secret_hash == applicant.secret_hash);
+        if !is_current && self.store.format() >= Format::ROSTER {
+            let decide =
+                |name: &_| Ok(Machine { trust: report.trust.clone(), ..ownership::claim(name, &applicant, "")? });
+            records::update(&self.store, node, decide).await?;
+        }
+        let has_other_names = report.node.ip.is_some_and(|ip| self.serving_names(node, ip) != report.names);
+        Ok(Checked { renew: has_other_names || report.trust != self.authority.revision() })
+    }
+
+    fn applicant(&self, user: &User, request: &JoinRequest) -> Applicant {
+        let own = node_user(&request.name);
+        let tag = if user.name == own {
+            Some(user.extra.get(TAG_ATTRIBUTE).and_then(|tags| tags.first()).cloned().unwrap_or_default())
+        } else {
+            let verify = |keys: &Keys| verify_past_client(&keys.into(), &self.authority.certificate()).ok();
+            let past = request.past.as_ref().and_then(verify).filter(|subject| subject.common_name == own);
+            past.map(|subject| tag_of(&subject).to_owned())
+        };
+        let secret = Some(request.machine.as_bytes()).filter(|secret| !secret.is_empty());
+        let secret_hash = secret.map(hmac_sha256::Hash::hash).map(hex::encode).unwrap_or_default();
+        Applicant { tag, secret_hash, has_token: user.name != own }
+    }
+
+    /// Returns the names for the certificate of a node's server: its address and its name, unless they are an API server's.
+    fn serving_names(&self, node: &str, ip: IpAddr) -> Vec<String> {
+        let servers = ServerNames::read(&self.api, &self.store.latest());
+        // Older servers cannot reach a node by its alias.
+        let is_reserved = self.store.format() >= Format::ROSTER && servers.reserves(&ip.to_string());
+        let address = if is_reserved { node_alias(ip) } else { ip.to_string() };
+        [address].into_iter().chain((!servers.reserves(node)).then(|| node.to_owned())).collect()
+    }
+}
+
+impl Area for Nodes {
+    fn answer<'a>(
+        &'a self,
+        rest: &'a str,
+        request: ExtensionRequest<'a>,
+    ) -> BoxFuture<'a, Result<ExtensionResponse, Status>> {
+        Box::pin(async move {
+            if (request.method, rest) != ("POST", "revoke") {
+                return Err(not_found());
+            }
+            let Revocation { name: node, force } = parse(&request)?;
+            crate::pki::join::check_name(&node)?;
+            records::update(&self.store, &node, |name| ownership::revoke(name, force)).await?;
+            tracing::info!(node, user = request.user.name, "revoked a node");
+            json(&())
+        })
+    }
+}

@@ -1,0 +1,36 @@
+//! The settings that `up` and `server` have in common.
+
+use crate::server::backup::Schedule;
+use apiserver::{AdmissionPlugins, AuditConfig, Build, IssuerConfig, OidcConfig};
+use roles::Disabled;
+
+/// Settings of a store's member and its control plane, none of which is required.
+#[derive(Clone, Debug, Default)]
+pub struct ServerOptions {
+    /// The etcd that holds the state instead of an embedded store.
+    pub etcd: Option<etcd::Config>,
+    /// Bytes of keys and values above which the store only accepts requests that free space; `None` for its default.
+    pub quota_bytes: Option<u64>,
+    /// Approximate number of requests that the API server handles at once; `None` for the default.
+    pub max_requests_in_flight: Option<usize>,
+    /// Admission plugins that are off by default.
+    pub admission_plugins: AdmissionPlugins,
+    /// File of the keys that encrypt Secrets; `None` for the one of the last start, at first in the data directory.
+    pub encryption_key_file: Option<String>,
+    /// Components that do not run, the same for all servers.
+    pub disabled: Disabled,
+    /// The issuer of service account tokens, the same for all servers.
+    pub issuer: IssuerConfig,
+    /// The settings of `--cloud aws`, which `up` does not have.
+    pub aws: Option<crate::server::aws::ServerSettings>,
+    /// Profiles of the scheduler.
+    pub scheduler: scheduler::Profiles,
+    /// Scheduled snapshots, if there are any.
+    pub snapshots: Option<Schedule>,
+    /// The audit log, if there is one.
+    pub audit: Option<AuditConfig>,
+    /// Outside provider of identities, the same for all servers.
+    pub oidc: Option<OidcConfig>,
+    /// The commit that the program was built from, for `/version`.
+    pub build: Build,
+}
