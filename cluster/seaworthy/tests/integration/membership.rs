@@ -38,7 +38,7 @@ fn a_server_without_its_disk_neither_votes_nor_founds_a_cluster() {
     // The first server has no token in its command.
     cluster.wipe("s1");
     cluster.restart("s1");
-    assert_fails(&mut cluster, "s1", 1, "a cluster exists; give its token");
+    assert_fails(&mut cluster, "s1", 1, "a cluster exists; give the cluster's token");
     assert!(!cluster.path("s1/authority.pem").exists());
 
     // While the others are down, it cannot know of them.
@@ -49,7 +49,7 @@ fn a_server_without_its_disk_neither_votes_nor_founds_a_cluster() {
     fs::copy(cluster.path("s1/server-token"), cluster.path("provisional-token")).unwrap();
     cluster.server("s2", &THREE, "");
     cluster.server("s3", &THREE, "--token-file provisional-token");
-    assert_fails(&mut cluster, "s1", 1, "a cluster exists; give its token");
+    assert_fails(&mut cluster, "s1", 1, "a cluster exists; give the cluster's token");
     cluster.server("s1", &THREE, TOKEN);
     await_members(&cluster, "s2", "3:s3 4:s2 5:s1");
     assert_all_have(&cluster, &THREE, "kept", 100);

@@ -109,7 +109,7 @@ mod tests {
             0,
             |server| (server.id == 1).then_some(server),
             expect![[r#"
-            no majority: 1 of 3 voters answered. Start the others, or run `seaworthy recover` if they are lost for good
+            no majority: 1 of 3 voters answered; start the other servers, or run `seaworthy recover` if they are lost for good
             s2, s3: silent"#]],
         );
     }
