@@ -6,9 +6,10 @@ use super::{AuditConfig, AuditMode, backups};
 use api::Status;
 use rbac::{Attributes, User};
 use rt::lock;
+use rt::process::{self, Stream};
 use rt::time::{Instant, timeout};
 use std::collections::{BTreeMap, VecDeque};
-use std::io::{self, Write};
+use std::io;
 use std::sync::Mutex;
 use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
@@ -152,7 +153,10 @@ impl AuditLog {
     async fn write(&self, batch: Vec<u8>) -> io::Result<()> {
         match &self.config.file {
             Some(file) => file.append(batch, &self.rotated).await,
-            None => rt::task::unblock("audit-stdout", move || io::stdout().write_all(&batch)).await,
+            None => {
+                let print = move || process::write(Stream::Output, &String::from_utf8_lossy(&batch));
+                rt::task::unblock("audit-stdout", print).await
+            }
         }
     }
 
