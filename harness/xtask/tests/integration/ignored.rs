@@ -74,7 +74,9 @@ fn no_test_skips_itself() {
         let tests = tests(text);
         count += tests.len();
         wrong.extend(tests.iter().filter(|it| can_skip(&it.body)).map(|it| format!("{file}: {} can skip", it.name)));
-        if text.contains("(\"CI\")") && !file.starts_with("harness/xtask/src/") {
+        // The program's help has colors on the terminals of CI, as with any program that uses clap.
+        let may_know = file.starts_with("harness/xtask/src/") || file == "cluster/seaworthy/src/cli/console.rs";
+        if text.contains("(\"CI\")") && !may_know {
             wrong.push(format!("{file} reads the variable CI"));
         }
     }
