@@ -186,9 +186,14 @@ impl Wal {
             "segments of {} bytes",
             config.segment_bytes
         );
-        let Replayed { mut log, older, tail, prepared } = mend::read_all(&dir, config.identity, snapshot).await?;
+        let Replayed { mut log, older, tail, prepared, spoiled } =
+            mend::read_all(&dir, config.identity, snapshot).await?;
         let snapshot_is_news = log.continue_from(snapshot, dir.path())?;
         // The directory is not changed before this point.
+        if let Some(name) = spoiled.map(segment::name) {
+            tracing::warn!(dir = dir.path(), "replacing {name}, a damaged segment of the log that was not in use yet");
+            dir.remove(&name).await.map_err(WalError::Io)?;
+        }
         let current_last_index = tail.map_or(0, |tail| tail.last_index);
         let mended = mend::take_over(&dir, &config, older.last(), tail, prepared).await?;
         let older = older.iter().map(|linked| Older::of(linked.head, linked.last_index));

@@ -5,7 +5,8 @@
 //! ```
 //!
 //! A link is durable before anything is written to the segment that it leads to. So only the last linked segment can be
-//! torn. If there are records in a segment without a link to it, a durable link has been lost.
+//! torn. If there are records in a segment without a link to it, a durable link has been lost. A prepared segment holds
+//! nothing, so damage to it loses nothing.
 
 use super::record::{Head, Kind, Position, Record, scan};
 use super::segment;
@@ -25,6 +26,7 @@ pub struct Replay {
     link: Option<u64>,
     /// The prepared segment after the tail, if there is one.
     prepared: Option<Head>,
+    spoiled: Option<u64>,
 }
 
 /// The combined content of a log's records.
@@ -60,6 +62,8 @@ pub struct Replayed {
     pub tail: Option<Linked>,
     /// A prepared segment that can follow the tail.
     pub prepared: Option<Head>,
+    /// Sequence number of a prepared segment whose head or size is damaged.
+    pub spoiled: Option<u64>,
 }
 
 impl Replay {
@@ -73,6 +77,7 @@ impl Replay {
             tail: None,
             link: None,
             prepared: None,
+            spoiled: None,
         }
     }
 
@@ -81,14 +86,13 @@ impl Replay {
     /// # Errors
     /// Any [`WalError`] except those about space and writing.
     pub fn segment(&mut self, sequence: u64, bytes: &[u8]) -> Result<bool, WalError> {
-        let path = self.path(sequence);
-        let (head, salt) = Head::decode(&path, bytes)?;
-        if head.identity != self.identity {
-            return Err(WalError::Foreign { segment: path, found: head.identity, expected: self.identity });
-        }
-        if head.sequence != sequence || bytes.len() != head.segment_bytes as usize {
-            return Err(self.corrupt(sequence, 0, "its name or size does not match its header"));
-        }
+        let (head, salt) = match self.head(sequence, bytes) {
+            Err(WalError::Corrupt { .. } | WalError::Version { .. }) if self.is_unused(sequence, bytes) => {
+                self.spoiled = Some(sequence);
+                return Ok(false);
+            }
+            head => head?,
+        };
         let before = self.prepared.or(self.tail.as_ref().map(|tail| tail.head));
         if before.is_some_and(|before| before.sequence + 1 != sequence) {
             return Err(self.corrupt(sequence, 0, "the previous segment is missing"));
@@ -122,6 +126,31 @@ impl Replay {
         Ok(true)
     }
 
+    fn head(&self, sequence: u64, bytes: &[u8]) -> Result<(Head, u32), WalError> {
+        let path = self.path(sequence);
+        let (head, salt) = Head::decode(&path, bytes)?;
+        if head.identity != self.identity {
+            return Err(WalError::Foreign { segment: path, found: head.identity, expected: self.identity });
+        }
+        if head.sequence != sequence || bytes.len() != head.segment_bytes as usize {
+            return Err(self.corrupt(sequence, 0, "its name or size does not match its header"));
+        }
+        Ok((head, salt))
+    }
+
+    /// Returns whether a segment with an unusable head is the prepared one. The link to it may be damaged too, so it is
+    /// searched for records under each head that it can have had.
+    fn is_unused(&self, sequence: u64, bytes: &[u8]) -> bool {
+        let Some(tail) = self.tail.filter(|tail| self.link.is_none() && tail.head.sequence + 1 == sequence) else {
+            return false;
+        };
+        let mut sizes = u32::try_from(bytes.len()).into_iter().chain([tail.head.segment_bytes]);
+        sizes.all(|segment_bytes| {
+            let salt = Head { sequence, segment_bytes, identity: self.identity }.salt();
+            scan(bytes, salt).is_ok_and(|scan| scan.records.is_empty() && scan.stray_end.is_none())
+        })
+    }
+
     /// Returns the combined result after all segments were read.
     ///
     /// # Errors
@@ -131,7 +160,13 @@ impl Replay {
             let what = format!("the next segment, {}, is missing", segment::name(link));
             return Err(self.corrupt(tail.head.sequence, tail.position.offset as usize, &what));
         }
-        Ok(Replayed { log: self.log, older: self.older, tail: self.tail, prepared: self.prepared })
+        Ok(Replayed {
+            log: self.log,
+            older: self.older,
+            tail: self.tail,
+            prepared: self.prepared,
+            spoiled: self.spoiled,
+        })
     }
 
     /// Applies one record. Returns the index of its entry, or 0.

@@ -343,6 +343,28 @@ fn a_link_that_leads_nowhere_is_an_error() {
 }
 
 #[test]
+fn damage_to_a_segment_is_passed_over_only_if_it_was_never_used() {
+    let damages: [fn(&mut Vec<u8>); 5] = [
+        |bytes| bytes[0] ^= 1,
+        |bytes| bytes[8] ^= 2,
+        |bytes| bytes[20] ^= 1,
+        |bytes| bytes[..HEAD_BYTES].fill(0),
+        |bytes| bytes.truncate(1000),
+    ];
+    let spoiled = |steps: &[Step], damage: fn(&mut Vec<u8>)| {
+        let mut replay = Replay::new("D", OURS);
+        replay.segment(1, &write(1, &zeros(), &[Step::Append(vec![1])]).bytes).unwrap();
+        let mut bytes = write(2, &recycled(&[Step::Append(vec![9, 9])]), steps).bytes;
+        damage(&mut bytes);
+        replay.segment(2, &bytes).ok().and_then(|_| replay.finish().unwrap().spoiled)
+    };
+    for damage in damages {
+        assert_eq!((spoiled(&[], damage), spoiled(&[Step::Append(vec![1])], damage)), (Some(2), None));
+    }
+    assert_eq!(spoiled(&[], Vec::clear), Some(2));
+}
+
+#[test]
 fn another_format_or_owner_is_refused() {
     let mut bytes = write(1, &zeros(), &[]).bytes;
     bytes[8] = 2;
