@@ -44,6 +44,7 @@ remedies! {
     // Settings.
     GiveToken "give the cluster's token with --token-file or SEAWORTHY_TOKEN"
     CopyToken "copy the token from a server of this cluster again"
+    GiveJoin "set --join to the URL of another server that runs"
     UseClusterSettings "restart it with the same flags as the other servers"
 
     // Clocks and keys.

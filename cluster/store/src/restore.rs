@@ -1,8 +1,8 @@
 //! A new cluster from the state of an old one: that of a backup, or of a single survivor. No member may be running on the
 //! directories.
 //!
-//! The new cluster has another ID, so that it exchanges no entries with old members, and a later generation, by which they
-//! know that they are superseded. Its revision is raised and all before it compacted, so that every watcher lists again.
+//! The new cluster has another ID, so that it exchanges no entries with old members, and a later generation, by which those
+//! without a majority know that they are superseded. Its revision is raised and all before it compacted, so that every watcher lists again.
 //!
 //! **Invariant:** old members cannot change a recovered cluster (`old_members_stop_when_they_find_a_recovered_cluster`).
 

@@ -18,6 +18,9 @@ use std::collections::BTreeMap;
 /// Largest number of members. A leader sends every entry to every member; etcd advises at most seven too.
 pub const MAX_MEMBERS: usize = 7;
 
+/// The peer address of an only member that does not listen. Nobody connects to it.
+pub const NO_PEER: &str = "embedded:1";
+
 /// The identity and the members of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Roster {
@@ -83,6 +86,11 @@ impl Roster {
     /// Returns whether the roster comes from the log.
     pub fn is_agreed(&self) -> bool {
         self.version > 0
+    }
+
+    /// Returns whether this is still the roster that a restore or a recovery has made.
+    pub(crate) fn is_as_restored(&self) -> bool {
+        self.generation > 0 && self.version == 1
     }
 
     /// Returns the generation of a cluster that succeeds this one. The time also orders two restores of the same backup.

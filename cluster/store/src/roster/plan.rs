@@ -5,6 +5,7 @@
 
 use super::{MAX_MEMBERS, MemberAddress, Roster, RosterEntry};
 use raft::NodeId;
+use remedy::Remedy;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -111,9 +112,9 @@ pub fn remove(roster: &Roster, id: NodeId, waited: Duration, seen: &Observations
     }
     let silent = next.members.iter().filter(|(id, entry)| entry.voter && !answered(seen, **id, within));
     let why = format!(
-        "without {name} the cluster would have no majority, because there is no answer from {}; start or remove those \
-         members first",
-        silent.map(|(_, entry)| entry.address.name.as_str()).collect::<Vec<_>>().join(", ")
+        "without {name} the cluster would have no majority, because there is no answer from {}; {}",
+        silent.map(|(_, entry)| entry.address.name.as_str()).collect::<Vec<_>>().join(", "),
+        Remedy::StartAllServers
     );
     Err(if waited < 2 * ANSWERS_WITHIN { MembershipError::Unavailable(why) } else { MembershipError::Refused(why) })
 }

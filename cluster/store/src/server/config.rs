@@ -2,7 +2,7 @@
 
 use super::StartError;
 use crate::format::Format;
-use crate::roster::{MAX_MEMBERS, MemberAddress, Roster};
+use crate::roster::{MAX_MEMBERS, MemberAddress, NO_PEER, Roster};
 use crate::wal::WalConfig;
 use rt::tls::{ClientTls, ServerTls, Subject};
 use std::collections::{BTreeMap, BTreeSet};
@@ -166,7 +166,7 @@ impl MemberConfig {
     pub(super) fn addresses(&self, rosters: &[&Roster]) -> BTreeSet<String> {
         let known = rosters.iter().flat_map(|roster| roster.members.values()).map(|entry| &entry.address);
         let peers = known.chain(self.members.values()).map(|member| member.peer.clone());
-        peers.filter(|peer| *peer != self.own().peer).collect()
+        peers.filter(|peer| *peer != self.own().peer && peer != NO_PEER).collect()
     }
 
     /// Returns a hash of the listed members and their addresses. It is the ID in the directories of clusters that were

@@ -35,6 +35,7 @@ pub struct Contacts {
     pub report_in: Duration,
     survey_in: Duration,
     survey: Option<AbortOnDrop<()>>,
+    succession: survey::Succession,
 }
 
 /// The loop's knowledge of one member.
@@ -74,6 +75,9 @@ impl MemberLoop {
         contacts.members.values_mut().for_each(|contact| contact.silence += TICK);
         contacts.report_in = contacts.report_in.saturating_sub(TICK);
         contacts.survey_in = contacts.survey_in.saturating_sub(TICK);
+        if self.raft.leader() != NONE {
+            contacts.succession.led();
+        }
         if contacts.survey.is_some() || !contacts.survey_in.is_zero() {
             return;
         }
@@ -82,7 +86,8 @@ impl MemberLoop {
         let misses_one = contacts.members.values().any(|contact| contact.silence > GONE_AFTER);
         let awaits_others = contacts.members.is_empty() && self.config.members.len() > 1;
         if self.raft.leader() == NONE || (roster.is_agreed() && (misses_one || awaits_others)) {
-            let addresses = self.config.addresses(&[&roster]);
+            let mut addresses = self.config.addresses(&[&roster]);
+            addresses.extend(self.shared.hints().iter().cloned());
             let (tls, inbox) = (self.config.peer_tls.clone(), self.inbox.clone());
             let survey = async move {
                 drop(inbox.send(Input::Surveyed(ask_all(addresses, &tls, &Inquiry::Describe).await)).await);
@@ -96,6 +101,9 @@ impl MemberLoop {
         let (own, roster) = (self.shared.identity(), self.shared.roster());
         if let Some(refusal) = survey::judge(own, &roster, &self.config, replies) {
             return self.stop(refusal.into());
+        }
+        if self.contacts.succession.surveyed(own, &roster, self.raft.leader() != NONE, replies) {
+            return self.stop(Refusal::Superseded.into());
         }
         for (address, other) in descriptions(replies) {
             let id = other.identity.member;
@@ -169,8 +177,10 @@ impl MemberLoop {
     fn publish_health(&self) {
         let all = || self.contacts.members.iter();
         let recent = all().filter(|(_, contact)| contact.silence < GONE_AFTER);
+        let reports = recent.filter_map(|(id, contact)| Some((*id, contact.report.as_ref()?)));
         let mut health = self.shared.health();
-        health.members = recent.filter_map(|(id, contact)| Some((*id, contact.report.as_ref()?.health))).collect();
+        health.members = reports.clone().map(|(id, report)| (id, report.health)).collect();
+        health.addresses = reports.map(|(id, report)| (id, report.address.clone())).collect();
         health.diverged = all().filter(|(_, contact)| contact.differs).map(|(id, _)| *id).collect();
     }
 }

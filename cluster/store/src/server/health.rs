@@ -1,5 +1,6 @@
 //! Figures about a member and its cluster, for operators.
 
+use crate::roster::MemberAddress;
 use raft::{Index, NodeId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -10,6 +11,8 @@ use std::time::Duration;
 pub struct Health {
     /// This member, and those that have reported in the last seconds. None reports before [`crate::Format::ROSTER`].
     pub members: BTreeMap<NodeId, MemberHealth>,
+    /// The addresses in those reports. The roster follows them only while there is a leader.
+    pub addresses: BTreeMap<NodeId, MemberAddress>,
     /// The members whose state had another hash than this member's at the same index.
     pub diverged: Vec<NodeId>,
     /// Number of times that this process has found a leader.

@@ -20,6 +20,7 @@ use crate::format::Format;
 use crate::roster::{Roster, random_id};
 use crate::state::StateMachine;
 use crate::wal::Identity;
+use remedy::Remedy;
 use rt::time::{Instant, sleep};
 use std::time::Duration;
 
@@ -119,11 +120,10 @@ impl Newcomer {
         } else if *leads {
             Step::Apply { leader: address.clone(), cluster: roster.cluster }
         } else {
-            Step::Wait(
-                "the cluster has no leader, and only a majority of its members can admit another. Start them, or run \
-                 `seaworthy recover` on a survivor if they are lost"
-                    .to_owned(),
-            )
+            Step::Wait(format!(
+                "the cluster has no leader, and only a majority of its members can admit another; {}",
+                Remedy::StartOrRecover
+            ))
         })
     }
 
@@ -132,8 +132,9 @@ impl Newcomer {
         if !self.may_found {
             return Step::Wait(format!(
                 "no member of its cluster with store format {} answers, and only a majority can admit it. Start them, or \
-                 restore a snapshot if they are lost",
-                Format::ROSTER
+                 if they are lost, {}",
+                Format::ROSTER,
+                Remedy::RestoreSnapshot
             ));
         }
         let own = self.reply(config);

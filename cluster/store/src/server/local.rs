@@ -21,6 +21,7 @@ use crate::state::Pinned;
 use crate::types::{ClientError, Event, RangeRequest, Request, Response};
 use crate::watch;
 use rt::task::BoxFuture;
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot};
@@ -103,6 +104,12 @@ impl Local {
     /// Returns the newest roster that this member knows to be committed, or else the listed members.
     pub fn roster(&self) -> Arc<Roster> {
         self.shared.roster()
+    }
+
+    /// Looks for silent members at these peer addresses too, in place of those of the last call.
+    pub fn look_for_members(&self, mut addresses: BTreeSet<String>) {
+        addresses.remove(&self.shared.config.own().peer);
+        *self.shared.hints() = addresses;
     }
 
     /// Returns the reason why this member is no voter yet. Until then [`Self::latest`] must not be served.

@@ -9,6 +9,7 @@ use crate::format::Format;
 use crate::roster::plan::{self, GONE_AFTER, Observations, Observed};
 use crate::roster::{Roster, random_id};
 use raft::{NONE, NodeId, Role};
+use remedy::Remedy;
 use rt::task::BoxFuture;
 use rt::time::{Instant, sleep};
 use std::sync::Arc;
@@ -164,11 +165,10 @@ impl Local {
                 }
                 sleep(TICK).await;
             }
-            Err(MembershipError::Unavailable(
-                "no majority has committed the removal in time; start the other members and repeat it, or run \
-                 `seaworthy recover` if they are lost"
-                    .to_owned(),
-            ))
+            Err(MembershipError::Unavailable(format!(
+                "no majority has committed the removal in time; {}",
+                Remedy::StartOrRecover
+            )))
         })
     }
 }

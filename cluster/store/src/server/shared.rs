@@ -10,6 +10,7 @@ use crate::state::StateMachine;
 use crate::types::{ClientError, Header};
 use crate::wal::Identity;
 use raft::{Index, NONE, NodeId, Role, Term};
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::sync::Notify;
@@ -22,6 +23,7 @@ pub struct MemberState {
     roster: Mutex<Arc<Roster>>,
     joining: Mutex<Option<String>>,
     health: Mutex<Health>,
+    hints: Mutex<BTreeSet<String>>,
     disk: Mutex<DiskState>,
     state: RwLock<StateMachine>,
     standing: Mutex<RaftStatus>,
@@ -69,6 +71,7 @@ impl MemberState {
             roster: Mutex::new(Arc::new(Roster::listed(0, &config.members))),
             joining: Mutex::new(Some("it has not asked the other members yet".to_owned())),
             health: Mutex::default(),
+            hints: Mutex::default(),
             disk: Mutex::new(DiskState::Working),
             revision: AtomicI64::new(state.revision()),
             state: RwLock::new(state),
@@ -132,6 +135,11 @@ impl MemberState {
     /// Locks the figures for operators, which do not include [`Self::own_health`].
     pub fn health(&self) -> MutexGuard<'_, Health> {
         rt::lock(&self.health)
+    }
+
+    /// Locks the peer addresses that surveys try besides those of the roster and the configuration.
+    pub fn hints(&self) -> MutexGuard<'_, BTreeSet<String>> {
+        rt::lock(&self.hints)
     }
 
     /// Returns this member's progress and space.

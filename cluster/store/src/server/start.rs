@@ -15,6 +15,7 @@ use crate::roster::random_id;
 use crate::snapshot_file::SnapshotError;
 use crate::state::RestoreError;
 use crate::wal::WalError;
+use remedy::Remedy;
 use rt::net::TcpListener;
 use std::io;
 use std::sync::Arc;
@@ -124,8 +125,10 @@ async fn examine(data: &DataDir, owner: Option<Owner>, shared: &MemberState) -> 
         let may_found = config.may_found && !data.was_disowned().await.map_err(io)?;
         if is_alone && !may_found {
             return Err(StartError::Config(format!(
-                "{} has lost its data, and no other member is known; restore a snapshot, or join a running server",
-                config.data_dir
+                "{} has lost its data, and no other member is known; {}. If there is none, {}",
+                config.data_dir,
+                Remedy::GiveJoin,
+                Remedy::RestoreSnapshot
             )));
         }
         let newcomer = Newcomer { disk: data.disk().await.map_err(io)?, may_found, damaged: None };
@@ -149,7 +152,7 @@ async fn examine(data: &DataDir, owner: Option<Owner>, shared: &MemberState) -> 
 }
 
 /// Asks the others before a member starts that could do harm at once: one that has moved may be a copy, and one that
-/// leads alone may be foreign to those listed.
+/// leads alone may be foreign to those listed, or one of several restores of the same backup.
 async fn check_place(opened: &Opened, config: &MemberConfig) -> Result<(), StartError> {
     let (own, roster) = (opened.owner.identity, &opened.roster);
     if roster.members.len() > 1 && config.listen_peer.is_none() {
@@ -160,13 +163,16 @@ async fn check_place(opened: &Opened, config: &MemberConfig) -> Result<(), Start
     }
     let has_moved = roster.members.get(&own.member).is_some_and(|entry| entry.address.peer != config.own().peer);
     let addresses = match roster.members.len() {
-        1 => config.addresses(&[]),
         _ if has_moved => config.addresses(&[roster]),
+        1 => config.addresses(&[]),
         _ => return Ok(()),
     };
     let replies = ask_all(addresses, &config.peer_tls, &Inquiry::Describe).await;
     if descriptions(&replies).any(|(_, other)| other.identity == own) {
         return Err(Refusal::Duplicate.into());
+    }
+    if opened.is_just_restored && survey::successors(roster, &replies).next().is_some() {
+        return Err(Refusal::Superseded.into());
     }
     survey::judge(own, roster, config, &replies).map_or(Ok(()), |refusal| Err(refusal.into()))
 }

@@ -24,6 +24,8 @@ pub struct Opened {
     pub roster: Roster,
     /// True if the log has a roster, committed or not. A leader proposes one only after all members have been upgraded.
     pub has_logged_roster: bool,
+    /// True if the directory was restored, and its member has not elected itself yet.
+    pub is_just_restored: bool,
 }
 
 /// Gives a directory without an owner to `owner`, with an empty log after `state`.
@@ -58,6 +60,7 @@ pub async fn open(data: &DataDir, owner: Owner, config: &MemberConfig) -> Result
     };
     check_name(&owner, &roster, config)?;
     let has_logged_roster = rosters(&recovered.entries).next().is_some();
+    let is_just_restored = roster.is_as_restored() && recovered.hard_state.vote == NONE;
     let mut hard_state = recovered.hard_state;
     if hard_state.term < meta.term {
         // A leader's snapshot was saved just before a crash, and its term is not in the log yet. So this member did not
@@ -84,7 +87,7 @@ pub async fn open(data: &DataDir, owner: Owner, config: &MemberConfig) -> Result
         ..usual
     };
     let raft = Raft::new(limits, restored);
-    Ok(Opened { owner, wal, snapshot_dir, raft, state, snapshot_index, roster, has_logged_roster })
+    Ok(Opened { owner, wal, snapshot_dir, raft, state, snapshot_index, roster, has_logged_roster, is_just_restored })
 }
 
 /// Loads the newest snapshot, or returns the empty state.
@@ -163,7 +166,9 @@ fn check_name(owner: &Owner, roster: &Roster, config: &MemberConfig) -> Result<(
     let id = owner.identity.member;
     let name = roster.members.get(&id).filter(|_| roster.is_agreed()).map_or(&owner.name, |entry| &entry.address.name);
     let is_founder = matches!(owner.origin, Origin::List { .. }) && owner.identity.cluster == config.list_hash();
-    let is_alone = roster.voters() == [id] && config.members.values().all(|listed| listed.name != *name);
+    // A restored directory has the name of the server that took the snapshot, which may be any of the listed ones.
+    let is_free = roster.is_as_restored() || config.members.values().all(|listed| listed.name != *name);
+    let is_alone = roster.voters() == [id] && is_free;
     let is_own =
         if is_founder && !roster.is_agreed() { id == config.id } else { *name == config.own().name || is_alone };
     if is_own {

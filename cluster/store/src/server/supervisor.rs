@@ -48,7 +48,7 @@ pub struct Tasks {
 impl Supervisor {
     /// Starts the loop and the log task on the restored state.
     pub fn spawn(&self, opened: Opened, inputs: mpsc::Receiver<Input>) -> Tasks {
-        let Opened { owner, wal, snapshot_dir, raft, state, snapshot_index, roster, has_logged_roster } = opened;
+        let Opened { owner, wal, snapshot_dir, raft, state, snapshot_index, roster, has_logged_roster, .. } = opened;
         let (shared, inbox, links) = (Arc::clone(&self.shared), self.inbox.clone(), self.links.clone());
         let config = &self.shared.config;
         tracing::info!(

@@ -1,11 +1,21 @@
 //! The judgement whether a member still belongs to its cluster, from the replies of others. Pure.
 //!
 //! A member that was removed or left behind receives no more entries, so it has to ask.
+//!
+//! **Invariant:** a later generation never stops a working majority (`a_majority_outlasts_a_later_generation`).
 
 use super::peer::inquiry::{Description, Replies, descriptions};
 use super::{MemberConfig, Refusal};
 use crate::roster::Roster;
 use crate::wal::Identity;
+use std::collections::BTreeSet;
+
+/// Number of surveys in a row after which a member without a majority gives way to a later generation. One is not enough,
+/// because an inquiry may be lost.
+const SURVEYS_AFTER_START: u32 = 3;
+
+/// The same for a member that has had a leader since its start: half a minute, in which a restarted fellow is back.
+const SURVEYS_AFTER_LEADER: u32 = 15;
 
 /// Returns whether `other` is in the cluster of member `own`. Clusters that were founded before rosters on the same
 /// addresses differ only in their rosters.
@@ -14,26 +24,65 @@ pub fn is_same_cluster(own: Identity, roster: &Roster, other: &Description) -> b
     own.cluster == other.identity.cluster && !differs
 }
 
-/// Returns the reason why member `own` has to stop, if the replies show one.
+/// Returns the reason why member `own` has to stop at once, if the replies show one.
 pub fn judge(own: Identity, roster: &Roster, config: &MemberConfig, replies: &Replies) -> Option<Refusal> {
     let (fellows, strangers): (Vec<_>, Vec<_>) =
         descriptions(replies).partition(|(_, other)| is_same_cluster(own, roster, other));
     if fellows.iter().any(|(_, other)| other.roster.has_removed(own.member)) {
         return Some(Refusal::Removed);
     }
-    let (relatives, unrelated): (Vec<_>, Vec<_>) = strangers.into_iter().partition(|(_, other)| {
-        other.roster.family == roster.family && other.roster.generation.max(roster.generation) > 0
-    });
-    // A backup that is tried out on a machine outside of the roster must not stop the cluster. But if it was restored on
-    // each of the listed machines, only one of them may remain.
-    let is_just_restored = roster.generation > 0 && roster.version == 1;
-    let counts =
-        |address: &String| is_just_restored || roster.members.values().any(|entry| entry.address.peer == *address);
-    let order = |roster: &Roster| (roster.generation, roster.cluster);
-    if relatives.iter().any(|(address, other)| order(&other.roster) > order(roster) && counts(address)) {
-        return Some(Refusal::Superseded);
-    }
+    let unrelated: Vec<_> = strangers.into_iter().filter(|(_, other)| !is_relative(roster, other)).collect();
     let size = |cluster| unrelated.iter().filter(|(_, other)| other.identity.cluster == cluster).count();
     let is_outnumbered = unrelated.iter().any(|(_, other)| 2 * size(other.identity.cluster) > config.members.len());
     (fellows.is_empty() && is_outnumbered).then_some(Refusal::Foreign)
+}
+
+/// Returns the addresses at which a later generation of the cluster has replied.
+pub fn successors<'a>(roster: &'a Roster, replies: &'a Replies) -> impl Iterator<Item = &'a String> {
+    let order = |roster: &Roster| (roster.generation, roster.cluster);
+    let is_later = move |other: &Description| is_relative(roster, other) && order(&other.roster) > order(roster);
+    descriptions(replies).filter(move |(_, other)| is_later(other)).map(|(address, _)| address)
+}
+
+fn is_relative(roster: &Roster, other: &Description) -> bool {
+    other.roster.family == roster.family && other.roster.generation.max(roster.generation) > 0
+}
+
+/// A running member's experience with later generations of its cluster.
+#[derive(Default)]
+pub struct Succession {
+    had_leader: bool,
+    /// True once both clusters were seen to work at the same time. Each may then have writes that the other lacks, so the
+    /// choice between them is the operator's.
+    is_contested: bool,
+    /// Number of surveys in a row that have found a successor and no majority.
+    surveys: u32,
+}
+
+impl Succession {
+    /// Records that the member knows a leader.
+    pub fn led(&mut self) {
+        (self.had_leader, self.surveys) = (true, 0);
+    }
+
+    /// Takes in a survey, and returns whether member `own` is superseded.
+    pub fn surveyed(&mut self, own: Identity, roster: &Roster, has_leader: bool, replies: &Replies) -> bool {
+        // A backup that is tried out on a machine outside of the roster must not stop anybody.
+        let is_members = |address: &String| roster.members.values().any(|entry| entry.address.peer == *address);
+        let has_successor = successors(roster, replies).any(is_members);
+        self.is_contested |= has_successor && has_leader;
+        let is_left_behind = has_successor && !self.is_contested && !has_majority(own, roster, replies);
+        self.surveys = if is_left_behind { self.surveys + 1 } else { 0 };
+        self.surveys >= if self.had_leader { SURVEYS_AFTER_LEADER } else { SURVEYS_AFTER_START }
+    }
+}
+
+/// Returns whether the members that have replied have a leader, or can elect one together with `own`.
+fn has_majority(own: Identity, roster: &Roster, replies: &Replies) -> bool {
+    let fellows = descriptions(replies).map(|(_, other)| other).filter(|other| is_same_cluster(own, roster, other));
+    let running: BTreeSet<_> = fellows.clone().map(|other| other.identity.member).chain([own.member]).collect();
+    let newest = fellows.clone().map(|other| &other.roster).chain([roster]).max_by_key(|roster| roster.version);
+    let voters = newest.unwrap_or(roster).voters();
+    fellows.clone().any(|other| other.leads)
+        || 2 * voters.iter().filter(|id| running.contains(id)).count() > voters.len()
 }

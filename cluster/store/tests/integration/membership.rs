@@ -332,15 +332,70 @@ fn old_members_stop_when_they_find_a_recovered_cluster() {
                 create().await.unwrap();
             });
             assert_eq!(put(&cluster.client(), "b", "2").await, revision + 1_001);
-            [1, 3].into_iter().for_each(|host| cluster.restart(host));
-            sleep(s(5)).await;
-            let reasons: Vec<_> = cluster.stops().into_iter().map(|(_, reason)| reason).collect();
-            assert_eq!(reasons, [Refusal::Superseded.into(), Refusal::Superseded.into()]);
+            for host in [1, 3] {
+                cluster.restart(host);
+                assert_eq!(cluster.stop_of(host).await, Refusal::Superseded.into());
+            }
             [1, 3].into_iter().for_each(|host| cluster.restart_on(host, Files::new()));
             cluster.voters(&[1, 2, 3]).await;
             let after = cluster.agree().await;
             assert_eq!((after.keys, after.compacted_revision), (2, revision + 1_000));
             assert_ne!(after.cluster, before.cluster);
+        });
+    }
+}
+
+/// Replaces the directory of the host on which it runs by a recovered one, for the member `name`.
+async fn recover_as(name: u64) {
+    let survivor = restore::read("data").await.unwrap();
+    emptied().await;
+    restore::create("data", address(name), survivor.state, &survivor.roster, 1_000).await.unwrap();
+}
+
+#[test]
+fn a_majority_outlasts_a_later_generation() {
+    with_cluster(12, small, |cluster| async move {
+        put(&cluster.client(), "a", "1").await;
+        cluster.agree().await;
+        cluster.cut_off(3);
+        cluster.restart_after(3, recover_as(3));
+        let old = cluster.client_of(&[1, 2]);
+        put(&old, "b", "old").await;
+        cluster.rejoin(3);
+        // Each outage of one leaves the other without a leader.
+        for (host, seconds) in [(1, 0), (2, 10), (1, 60)] {
+            cluster.kill(host);
+            sleep(s(seconds)).await;
+            cluster.restart(host);
+            sleep(s(10)).await;
+        }
+        [1, 2, 3].into_iter().for_each(|host| cluster.restart(host));
+        sleep(s(60)).await;
+        assert_eq!(cluster.stops(), []);
+        assert_eq!((get(&old, "b").await, get(&cluster.client_of(&[3]), "b").await), (Some("old".to_owned()), None));
+    });
+}
+
+#[test]
+fn of_two_restored_members_only_one_that_has_never_served_gives_way() {
+    for has_served in [false, true] {
+        with_cluster(13, small, move |cluster| async move {
+            put(&cluster.client(), "a", "1").await;
+            cluster.agree().await;
+            (1..=3).for_each(|host| cluster.kill(host));
+            // The name of the third is what a directory has after a restore of its snapshot.
+            cluster.restart_after(1, async move {
+                recover_as(if has_served { 1 } else { 3 }).await;
+                sleep(s(if has_served { 0 } else { 100 })).await;
+            });
+            sleep(s(10)).await;
+            cluster.restart_after(2, recover_as(3));
+            sleep(s(10)).await;
+            cluster.restart(1);
+            sleep(s(60)).await;
+            let refused = (!has_served).then_some((1, Refusal::Superseded.into()));
+            assert_eq!(cluster.stops(), Vec::from_iter(refused));
+            put(&cluster.client_of(&[2]), "b", "2").await;
         });
     }
 }
