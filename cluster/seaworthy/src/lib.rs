@@ -38,7 +38,9 @@ pub use pki::kubeconfig;
 pub use pki::rights::roles_of;
 pub use server::admin::{AdminClient, AdminError, LastSnapshot, Report};
 pub use server::control_settings::ListenError;
-pub use server::membership::{ClusterError, MemberInfo, MemberList, MemberRole, Named, Removal, RemoveRequest};
+pub use server::membership::{
+    ClusterError, MemberInfo, MemberList, MemberRole, Named, Obstacle, Removal, RemoveRequest,
+};
 pub use server::nodes::Revocation;
 pub use server::options::ServerOptions;
 pub use server::prepared::{PreparedCluster, PreparedError};

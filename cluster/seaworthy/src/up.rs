@@ -142,9 +142,14 @@ impl Up {
             let node_ip = machines.first().filter(|_| config.runtime.is_real()).map(|machine| machine.ip);
             let own = Named { name: up_address().name, peer: up_address().peer, api: api_server.clone() };
             let ranges = Ranges { pods: config.pods, services: config.services };
+            let last = KnownCluster::read(&config.data_dir).await?;
+            if let Some(restored) = last.as_ref().filter(|last| last.is_just_restored() && last.ranges != ranges) {
+                return Err(restored.ranges.contradicted().into());
+            }
             let launch = Launch {
                 purpose: Purpose::Up,
-                known: KnownCluster::new(own, Vec::new(), ranges, KnownCluster::read(&config.data_dir).await?),
+                known: KnownCluster::new(own, Vec::new(), ranges, last),
+                given: Vec::new(),
                 stage,
                 closed: None,
                 problem: None,

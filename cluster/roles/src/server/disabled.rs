@@ -48,6 +48,11 @@ impl Disabled {
         self.0.contains(name)
     }
 
+    /// Returns the names of the disabled components and controllers.
+    pub fn names(&self) -> impl Iterator<Item = &'static str> {
+        self.0.iter().copied()
+    }
+
     /// Creates the controllers that run. That of load balancers always does, to withdraw its addresses.
     pub(crate) fn controllers(&self, config: &controllers::Config) -> Vec<Box<dyn Controller>> {
         let config = controllers::Config {

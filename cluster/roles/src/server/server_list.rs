@@ -69,5 +69,5 @@ fn api_addresses(roster: &Roster) -> Vec<String> {
 /// Returns the addresses of the only member of `seaworthy up`. Nobody connects to them, but they name the cluster that the
 /// data directory belongs to, so they must not change.
 pub fn up_address() -> MemberAddress {
-    MemberAddress { name: "up".to_owned(), peer: "embedded:1".to_owned(), client: "embedded:2".to_owned() }
+    MemberAddress { name: "up".to_owned(), peer: store::roster::NO_PEER.to_owned(), client: "embedded:2".to_owned() }
 }

@@ -58,7 +58,9 @@ impl ServerProcessError {
         matches!(
             self,
             Self::Server(ServerError::Store(StartError::Refused(_)) | ServerError::Stopped(StopReason::Refused(_)))
-                | Self::Cluster(ClusterError::ForeignStore(_) | ClusterError::StoreMissing(_))
+                | Self::Cluster(
+                    ClusterError::ForeignStore(_) | ClusterError::StoreMissing(_) | ClusterError::StillRuns { .. }
+                )
         ) || matches!(self, Self::Etcd(error) if error.is_refusal())
     }
 }

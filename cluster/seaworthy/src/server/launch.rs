@@ -1,10 +1,11 @@
 //! Starts a server on a real machine, for both `up` and `server`.
 //!
 //! ```text
-//! keys ─▶ the store ─▶ settings, endpoints, background tasks ─▶ control plane ─▶ kubeconfig, tokens
+//! census, if just restored ─▶ keys ─▶ the store ─▶ settings, endpoints, tasks ─▶ control plane ─▶ kubeconfig, tokens
 //! ```
 
 use crate::data_dir::{DataDir, Purpose};
+use crate::pki::identity::Authority;
 use crate::pki::{MASTERS, renewal};
 use crate::server::ServerProcessError;
 use crate::server::admin::Areas;
@@ -16,7 +17,7 @@ use crate::server::credential_files::CredentialFiles;
 use crate::server::debug_endpoints::DebugEndpoints;
 use crate::server::keys::{ClusterSecrets, Follower};
 use crate::server::membership::addresses::host;
-use crate::server::membership::{ClusterError, KnownCluster, Stage, Tracker};
+use crate::server::membership::{Census, ClusterError, KnownCluster, Stage, Tracker, neighbours, settings};
 use crate::server::nodes::Nodes;
 use crate::server::options::ServerOptions;
 use crate::server::status::StatusEndpoint;
@@ -33,6 +34,8 @@ pub(crate) struct Launch<'a> {
     pub(crate) purpose: Purpose,
     /// This server and the others, as far as they are known before the store is open.
     pub(crate) known: KnownCluster,
+    /// The API servers in the flags.
+    pub(crate) given: Vec<String>,
     pub(crate) stage: Stage,
     pub(crate) store: MemberConfig,
     /// The reason why the member does not listen for others although it should.
@@ -67,9 +70,12 @@ impl Launch<'_> {
     ///
     /// # Errors
     /// Nothing runs if this fails.
-    pub(crate) async fn start(self, data: DataDir) -> Result<Launched, ServerProcessError> {
+    pub(crate) async fn start(mut self, data: DataDir) -> Result<Launched, ServerProcessError> {
         if self.stage == Stage::StoreLost && self.known.others.is_empty() && self.options.etcd.is_none() {
             return Err(ClusterError::StoreMissing(data.dir.path().to_owned()).into());
+        }
+        if std::mem::take(&mut self.known.is_unchecked) {
+            self.check_succession(data.dir.path()).await?;
         }
         let aws = match &self.options.aws {
             Some(settings) => Some((settings, Aws::connect(settings.client.clone()).await?)),
@@ -116,6 +122,8 @@ impl Launch<'_> {
 
         // Added last, because it reports on the other areas.
         let tls = shared.authority.client("seaworthy-status", Some(MASTERS), now)?;
+        let watching = neighbours::watch(tracker.clone(), self.given, tls.clone());
+        tasks.push(rt::task::spawn("neighbours", watching).abort_on_drop());
         areas.add("status", StatusEndpoint { tracker: tracker.clone(), areas: areas.clone(), tls });
         DebugEndpoints::add_to(&mut control, backend.store(), areas);
 
@@ -133,11 +141,21 @@ impl Launch<'_> {
         Ok(launched)
     }
 
+    /// Checks that the cluster from which a directory was restored or recovered does not run.
+    async fn check_succession(&self, dir: &str) -> Result<(), ServerProcessError> {
+        let addresses = self.known.relatives.iter().chain(&self.given).cloned().collect();
+        match Census::take(addresses, &Authority::existing(dir).await?).await?.obstacle() {
+            Some(obstacle) => Err(ClusterError::StillRuns { dir: dir.to_owned(), obstacle }.into()),
+            None => Ok(()),
+        }
+    }
+
     /// Checks that the store belongs to the directory, and records its roster. Also returns whether the server is the
     /// whole cluster.
     async fn track(&self, backend: &Backend, data: &DataDir) -> Result<(Tracker, bool), ServerProcessError> {
         let (known, closed, problem) = (self.known.clone(), self.closed.clone(), self.problem.clone());
-        let tracker = Tracker::new(backend.store(), data.dir.clone(), known, closed, problem);
+        let settings = settings::of(known.ranges, self.options);
+        let tracker = Tracker::new(backend.store(), data.dir.clone(), known, closed, problem, settings);
         tracker.update().await?;
         data.dedicate(self.purpose).await?;
         let sole = tokio::select! {

@@ -25,6 +25,8 @@ pub struct ServerOptions {
     pub aws: Option<crate::server::aws::ServerSettings>,
     /// Profiles of the scheduler.
     pub scheduler: scheduler::Profiles,
+    /// A hash of the file with those profiles, by which servers compare them; `None` for the default ones.
+    pub scheduler_fingerprint: Option<String>,
     /// Scheduled snapshots, if there are any.
     pub snapshots: Option<Schedule>,
     /// The audit log, if there is one.

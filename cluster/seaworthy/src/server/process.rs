@@ -138,6 +138,7 @@ impl ServerProcess {
                 listen,
                 names: config.names.iter().cloned().chain([host(&own.api).to_owned()]).collect(),
                 advertise: advertised(&known).await,
+                given: config.servers.iter().map(|server| &server.api).chain(&config.join).cloned().collect(),
                 known,
                 kubeconfig: &kubeconfig,
                 options: &config.options,

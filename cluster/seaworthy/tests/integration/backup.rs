@@ -61,7 +61,7 @@ fn a_snapshot_under_load_restores_the_cluster_on_other_addresses() {
     c.create("s8", "without-the-first", 1);
     assert_has_secret(&c, "s8");
 
-    c.ok("snapshot restore a.snapshot --token-file server-token --data-dir s9");
+    c.ok("snapshot restore a.snapshot --token-file server-token --data-dir s9 --force");
     start(&mut c, "s9", None);
     assert!(revision(&get(&c, "s9", "pods")) > revision(&latest));
 }
@@ -101,10 +101,11 @@ fn a_survivor_continues_and_the_old_servers_stop() {
     let aside = named(&c.path("s1"), "store-before-recovery");
     assert!(aside.len() == 1 && files(&aside[0]) == before);
 
-    // All three keep their old flags, and the two old ones are a majority of those listed.
-    SERVERS.iter().for_each(|name| c.restart(name));
+    // All three keep their old flags. The old ones return one after the other, and so have no majority.
+    c.restart("s1");
     c.ready("s1");
     for name in ["s2", "s3"] {
+        c.restart(name);
         assert_ne!(c.exited(name), 0);
         c.logged(name, "restored or recovered");
     }
@@ -174,7 +175,7 @@ fn with_kept_snapshot(test: &str) -> Cluster {
 fn a_snapshot_of_the_first_version_is_restored_also_after_interruptions() {
     let mut c = with_kept_snapshot("kept-snapshot");
     let restore = "snapshot restore good --token-file token --data-dir s1";
-    let server = format!("server --name s1 --data-dir s1 --pod-cidr {} {}", c.pods, c.list(&["s1"]));
+    let server = format!("server --name s1 --data-dir s1 {}", c.list(&["s1"]));
     // The first attempt fails before it writes the keys, and the second after it has created the store.
     refused(&c, &format!("{restore} --encryption-key-file token/keys"), "token/keys");
     refused(&c, &server, "`seaworthy snapshot restore` has not finished");
@@ -185,7 +186,9 @@ fn a_snapshot_of_the_first_version_is_restored_also_after_interruptions() {
     fs::remove_dir(c.path("s1/.VERSION.tmp")).unwrap();
     c.ok(&format!("{restore} --encryption-key-file apart"));
     assert!(c.path("apart").exists() && !c.path("s1/encryption-keys").exists());
-    c.start("s1", &server);
+    // The test needs a range of its own, and a directory that has forgotten its ranges takes new ones.
+    fs::remove_file(c.path("s1/cluster.json")).unwrap();
+    c.start("s1", &format!("{server} --pod-cidr {}", c.pods));
     c.ready("s1");
     assert_has_secret(&c, "s1");
     // A single server of hollow nodes advertises the first address of its pod range.

@@ -142,7 +142,7 @@ fn a_cluster_moves_to_etcd_and_back_without_restarting_a_pod() {
         assert_eq!(pod(&cluster), before);
         assert!(cluster.request("s1", "GET", SECRETS, "").1.contains("aGlkZGVu"));
     }
-    let restore = format!("snapshot restore back.online --token-file server-token --data-dir s3 {etcd}");
+    let restore = format!("snapshot restore back.online --token-file server-token --data-dir s3 --force {etcd}");
     assert!(cluster.run(&restore).stderr.contains("Choose an empty --etcd-prefix"));
     cluster.ok(&format!("{restore} --etcd-prefix /other"));
 }

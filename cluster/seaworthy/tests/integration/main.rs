@@ -17,6 +17,7 @@ mod nodes;
 mod oidc;
 mod packaging;
 mod processes;
+mod restores;
 mod rotation;
 mod runbook;
 mod space;

@@ -264,12 +264,12 @@ fn a_majority_of_former_servers_neither_keeps_nor_wins_back_an_agent() {
     let former = run_pod(&c, "s1", "n1", "former");
     c.stop("s1");
     c.kill("s2");
-    c.ok("recover --data-dir s3 --yes");
+    c.ok("recover --data-dir s3 --yes --force");
     c.restart("s1");
     c.restart("s2");
     run_pod(&c, "s1", "n1", "attached");
 
-    // Its new peer address keeps the former servers from noticing it.
+    // The former servers have a majority, and keep running.
     c.start("s3", &format!("server --name s3 --data-dir s3 --address {},{}", c.peer("s4"), c.api("s3")));
     c.ready("s3");
     let current = run_pod(&c, "s3", "n1", "current");

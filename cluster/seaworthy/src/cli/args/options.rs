@@ -66,6 +66,7 @@ impl OptionArgs {
         let plugins = one(self.enable_admission_plugins, file.enable_admission_plugins.take());
         let scheduler = one(self.scheduler_config, file.scheduler_config.take());
         let scheduler = scheduler.map(|setting| setting.read(|path| profiles(path, &read)));
+        let (scheduler, scheduler_fingerprint) = scheduler.transpose()?.unwrap_or_default();
         let mut disabled = Disabled::default();
         for setting in Setting::all(self.disable, file.disable.take(), source) {
             setting.read(|names| names.split(',').try_for_each(|name| disabled.insert(name.trim())))?;
@@ -82,7 +83,8 @@ impl OptionArgs {
             admission_plugins: plugins.map(|setting| setting.read(str::parse)).transpose()?.unwrap_or_default(),
             encryption_key_file: one(self.encryption_key_file, file.encryption_key_file.take()).map(|file| file.value),
             aws: None,
-            scheduler: scheduler.transpose()?.unwrap_or_default(),
+            scheduler,
+            scheduler_fingerprint,
             snapshots: self.snapshots.schedule(file, source)?,
             audit: self.audit.config(file, source, &read)?,
             disabled,
@@ -93,12 +95,21 @@ impl OptionArgs {
     }
 }
 
-/// Reads the scheduler's configuration file.
+/// Reads the scheduler's configuration file. Unless it only has the defaults, also returns a hash that ignores its layout.
 ///
 /// # Errors
 /// Returns the mistake with the file's name, in one sentence.
-fn profiles(path: &str, read: impl Fn(&str) -> Result<String, String>) -> Result<scheduler::Profiles, String> {
-    read(path)?.parse().map_err(|why| format!("{path}: {why}"))
+fn profiles(
+    path: &str,
+    read: impl Fn(&str) -> Result<String, String>,
+) -> Result<(scheduler::Profiles, Option<String>), String> {
+    let text = read(path)?;
+    let profiles: scheduler::Profiles = text.parse().map_err(|why| format!("{path}: {why}"))?;
+    let (mut document, _) = api::yaml::parse(text.as_bytes(), usize::MAX).map_err(|why| format!("{path}: {why}"))?;
+    document.sort_all_objects();
+    let fingerprint = format!("a file with the hash {:016x}", rt::hash::fnv64(document.to_string()));
+    let is_custom = profiles != scheduler::Profiles::default();
+    Ok((profiles, is_custom.then_some(fingerprint)))
 }
 
 fn bytes(text: &str) -> Result<u64, String> {

@@ -8,7 +8,7 @@ use clap::Args;
 
 const EXAMPLES: &str = "\
 Use this only if most servers are lost for good. Stop the surviving server first. Without --yes, the command says what may be
-lost, changes nothing, and exits with status 1.
+lost, changes nothing, and exits with status 1. It refuses while the other servers may have a majority.
 
 Examples:
   sudo seaworthy recover
@@ -26,12 +26,15 @@ pub struct RecoverArgs {
     /// Accept the possible loss of writes.
     #[arg(long)]
     yes: bool,
+    /// Go ahead although the other servers may have a majority. They keep running as a second cluster.
+    #[arg(long)]
+    force: bool,
 }
 
 /// Says what may be lost, and recovers if that is accepted.
-pub async fn run(RecoverArgs { data_dir, config, yes }: RecoverArgs) -> Result<(), Failure> {
+pub async fn run(RecoverArgs { data_dir, config, yes, force }: RecoverArgs) -> Result<(), Failure> {
     let data_dir = ClusterArgs { data_dir, config, kubeconfig: None }.data_dir().await?;
-    let Some(recovery) = Recovery::examine(&data_dir).await? else {
+    let Some(recovery) = Recovery::examine(&data_dir, force).await? else {
         return Ok(say(&format!("{data_dir} is already the only server of its cluster; start it as usual."))?);
     };
     say(&risks(&recovery))?;

@@ -7,12 +7,13 @@ use crate::cli::args::etcd::EtcdArgs;
 use crate::cli::commands::processes::{TOKEN_VARIABLE, given};
 use crate::cli::console::{read, say};
 use crate::pki::join::JoinToken;
-use crate::server::backup::{self, Restored, Successor, Verified};
+use crate::server::backup::{self, Restored, Successor, Target, Verified};
 use clap::{Args, Subcommand};
 
 const EXAMPLES: &str = "\
 A snapshot holds all objects and keys of a cluster, encrypted with the server token of its time. Keep a copy of that token:
-the two are all that a restore needs.
+the two are all that a restore needs. A restore refuses while the snapshot's cluster runs: a single lost server joins again
+with an empty directory.
 
 Examples:
   sudo seaworthy snapshot save monday.snapshot
@@ -76,6 +77,9 @@ struct RestoreArgs {
     /// Configuration file of a server, to take data-dir, token-file, encryption-key-file and etcd from.
     #[arg(long, value_name = "FILE")]
     config: Option<String>,
+    /// Restore although the snapshot's cluster may be running. It keeps running, as a second cluster with the same credentials.
+    #[arg(long)]
+    force: bool,
     #[command(flatten)]
     etcd: EtcdArgs,
 }
@@ -123,8 +127,9 @@ async fn restore(args: RestoreArgs) -> Result<(), Failure> {
         )));
     }
     let key_file = value(args.encryption_key_file, file.encryption_key_file);
+    let target = Target { data_dir: &data_dir, key_file: key_file.as_deref(), etcd: etcd.as_ref(), force: args.force };
     let Restored { snapshot, cluster, is_up, pods, services } =
-        backup::restore(&args.snapshot.file, &tokens, &data_dir, key_file.as_deref(), etcd.as_ref()).await?;
+        backup::restore(&args.snapshot.file, &tokens, target).await?;
     let mut steps = if is_up {
         let runtime = if pods.is_hollow() { "" } else { " --runtime containerd" };
         format!(

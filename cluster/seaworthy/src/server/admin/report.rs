@@ -13,6 +13,8 @@ pub struct Report {
     pub last_snapshot: Option<LastSnapshot>,
     /// The state and next step of each unfinished rotation, by the name of its key.
     pub rotations: BTreeMap<String, String>,
+    /// The settings that must be the same on all servers, by flag.
+    pub settings: BTreeMap<String, String>,
     /// Conditions that need attention, each a sentence with its remedy.
     pub problems: Vec<String>,
 }

@@ -3,7 +3,7 @@
 use super::error::{BackupError, at};
 use super::file::{Verified, absolute, verify};
 use super::format::fingerprint;
-use super::restore::restore_as;
+use super::restore::{Target, restore_as};
 use crate::pki::join::JoinToken;
 use crate::server::aws::records::{SNAPSHOT_TOKENS, SNAPSHOTS};
 use crate::server::membership::Named;
@@ -49,7 +49,9 @@ pub(crate) async fn restore_from_bucket(
     let key = format!("{SNAPSHOT_TOKENS}{}", verify(&path, &[]).await?.header.token_fingerprint);
     let token = bucket.get(&key).await?.and_then(|text| String::from_utf8_lossy(&text).parse().ok());
     let missing = || BackupError::Refused(format!("the bucket lacks the server token of {name}; upload it as {key}"));
-    restore_as(Some(server), &path, &[token.ok_or_else(missing)?], data_dir, None, None).await?;
+    // The request in the bucket has given up the old cluster, whose machines may still be shutting down.
+    let target = Target { data_dir, key_file: None, etcd: None, force: true };
+    restore_as(Some(server), &path, &[token.ok_or_else(missing)?], target).await?;
     rt::fs::remove_file(&path).await.map_err(at(&path))
 }
 

@@ -14,6 +14,8 @@
 //! **Invariant:** no server starts from an unfinished restore or recovery
 //! (`a_snapshot_of_the_first_version_is_restored_also_after_interruptions`,
 //! `a_survivor_continues_and_the_old_servers_stop`).
+//!
+//! Both ask the old servers first, and refuse while their cluster may run: see `membership::census`.
 
 mod bucket;
 mod endpoint;
@@ -35,7 +37,7 @@ pub use file::{Verified, verify};
 pub use format::{FormatError, Header};
 pub use offline::save_offline;
 pub use recover::{OtherServer, Recovery};
-pub use restore::{Restored, restore};
+pub use restore::{Restored, Target, restore};
 pub use schedule::Schedule;
 pub(crate) use source::{Origin, Source};
 pub use successor::Successor;

@@ -4,32 +4,24 @@ use super::error::{BackupError, at};
 use super::file::{names_in, path_in};
 use super::successor::{self, STORE, Successor};
 use crate::data_dir::{DataDir, DataDirError, UNFINISHED, VERSION};
-use crate::pki::MASTERS;
 use crate::pki::identity::{Authority, IdentityError};
-use crate::server::membership::{KnownCluster, Named};
+use crate::server::membership::{Census, KnownCluster, Named, Probed};
 use client::clock::wall;
-use client::{Client, ClientConfig, JSON, Method};
 use remedy::Remedy;
 use roles::files;
 use rt::disk::{Dir, DirLock};
 use rt::task::BoxFuture;
-use rt::time::Timestamp;
-use rt::tls::ClientTls;
-use serde::Deserialize;
-use std::time::Duration;
 use store::restore::Survivor;
 
 /// First line of [`UNFINISHED`] during a recovery. The second is the name under which the old store is kept.
 const MARKER: &str = "seaworthy recover\n";
-
-/// Time limit for another server's view, which it serves from memory.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A recovery that has been examined but has changed nothing yet. It holds the lock of the data directory.
 pub struct Recovery {
     /// The other servers of the old cluster.
     pub others: Vec<OtherServer>,
     dir: Dir,
+    /// The knowledge with which the new cluster begins.
     known: KnownCluster,
     survivor: Survivor,
     /// Name under which the old store is kept.
@@ -44,15 +36,15 @@ pub struct OtherServer {
     /// Its latest revision, or why it does not count as a running member.
     pub revision: Result<i64, String>,
     is_voter: bool,
-    has_leader: bool,
 }
 
 impl Recovery {
     /// Reads a data directory and asks the other servers. Returns `None` if the server already is a cluster of its own.
+    /// With `force`, their answers refuse neither the recovery nor the next start, even in that case.
     ///
     /// # Errors
-    /// Fails if the directory is in use or has no intact store, or if the old cluster can still form a majority.
-    pub fn examine(data_dir: &str) -> BoxFuture<'_, Result<Option<Self>, BackupError>> {
+    /// Fails if the directory is in use or has no intact store, or if the old cluster may still form a majority.
+    pub fn examine(data_dir: &str, force: bool) -> BoxFuture<'_, Result<Option<Self>, BackupError>> {
         Box::pin(async move {
             let lock = lock(data_dir).await?;
             let dir = Dir::open(data_dir).await.map_err(at(data_dir))?;
@@ -68,14 +60,26 @@ impl Recovery {
                     "{data_dir} does not list the other servers; start and stop its server once with this version"
                 ))
             })?;
-            let others = ask_others(data_dir, &survivor, &known).await?;
+            let members = other_members(&survivor, &known);
             // The log alone is not enough: it may end with a removal that was never committed.
-            if marker.is_none() && others.is_empty() && known.others.is_empty() {
+            if marker.is_none() && members.is_empty() && known.others.is_empty() {
+                if force && known.is_unchecked {
+                    KnownCluster { is_unchecked: false, ..known }.write(&dir).await?;
+                    successor::give_to_owner(&dir).await?;
+                }
                 return Ok(None);
             }
+            let known = known.succeeded(Some(&survivor.roster), force);
+            let authority = Authority::existing(data_dir.trim_end_matches('/')).await?;
+            let addresses = known.relatives.iter().cloned().collect();
+            let census = Census::take(addresses, &authority).await.map_err(IdentityError::from)?;
+            let others: Vec<_> = members.into_iter().map(|member| OtherServer::new(member, &census)).collect();
             let is_voter = survivor.roster.members.get(&survivor.member).is_none_or(|own| own.voter);
-            // A store that is set aside cannot vote.
-            check_majority_lost(is_voter, !is_aside, &others).map_err(BackupError::Refused)?;
+            if !force {
+                check_gone(&census, &survivor).map_err(BackupError::Refused)?;
+                // A store that is set aside cannot vote.
+                check_majority_lost(is_voter, !is_aside, &others).map_err(BackupError::Refused)?;
+            }
             Ok(Some(Self { others, dir, known, survivor, aside: aside.to_owned(), _lock: lock }))
         })
     }
@@ -132,69 +136,50 @@ async fn lock(data_dir: &str) -> Result<DirLock, BackupError> {
     Ok(DataDir::lock(data_dir).await?)
 }
 
-async fn ask_others(
-    data_dir: &str,
-    survivor: &Survivor,
-    known: &KnownCluster,
-) -> Result<Vec<OtherServer>, BackupError> {
-    let authority = Authority::existing(data_dir.trim_end_matches('/')).await?;
-    let tls = authority.client("admin", Some(MASTERS), Timestamp::now()).map_err(IdentityError::from)?;
-    let members: Vec<(Option<u64>, Named, bool)> = if survivor.roster.is_agreed() {
-        let others = survivor.roster.members.iter().filter(|(id, _)| **id != survivor.member);
-        others.map(|(id, entry)| (Some(*id), Named::from(&entry.address), entry.voter)).collect()
-    } else {
-        known.others.iter().map(|server| (None, server.clone(), true)).collect()
-    };
-    let mut others = Vec::new();
-    for (id, server, is_voter) in members {
-        let view = probe(&server.api, tls.clone()).await;
-        let has_leader = view.as_ref().is_ok_and(|view| view.leader != 0);
-        let revision = view.and_then(|view| {
-            let is_member = view.member != 0 && id.is_none_or(|id| id == view.member);
-            is_member.then_some(view.revision).ok_or_else(|| "runs without its former data".to_owned())
-        });
-        others.push(OtherServer { server, revision, is_voter, has_leader });
+/// Returns the other members with their IDs, if those are known, and whether they vote.
+fn other_members(survivor: &Survivor, known: &KnownCluster) -> Vec<(Option<u64>, Named, bool)> {
+    if !survivor.roster.is_agreed() {
+        return known.others.iter().map(|server| (None, server.clone(), true)).collect();
     }
-    Ok(others)
+    let others = survivor.roster.members.iter().filter(|(id, _)| **id != survivor.member);
+    others.map(|(id, entry)| (Some(*id), Named::from(&entry.address), entry.voter)).collect()
 }
 
-/// The part of `/debug/view` that matters here. Every release serves it, also without a leader.
-#[derive(Deserialize)]
-struct ServerView {
-    store: StoreView,
+impl OtherServer {
+    fn new((id, server, is_voter): (Option<u64>, Named, bool), census: &Census) -> Self {
+        let revision = match census.0.get(&server.api) {
+            Some(Probed::Answered(it)) if it.member != 0 && id.is_none_or(|id| id == it.member) => Ok(it.revision),
+            Some(Probed::Answered(_)) => Err("runs without its former data".to_owned()),
+            Some(Probed::WrongClock(why) | Probed::Closed { why, .. }) => {
+                Err(format!("runs, but cannot be asked ({why})"))
+            }
+            Some(Probed::Silent(why)) => Err(format!("does not answer at {} ({why})", server.api)),
+            None => Err("was not asked".to_owned()),
+        };
+        Self { server, revision, is_voter }
+    }
 }
 
-#[derive(Deserialize)]
-struct StoreView {
-    member: u64,
-    leader: u64,
-    revision: i64,
+/// Fails if the old cluster runs without the survivor, or may.
+fn check_gone(census: &Census, survivor: &Survivor) -> Result<(), String> {
+    let Some(obstacle) = census.obstacle() else { return Ok(()) };
+    let loss = format!("A recovery would lose every write after revision {}", survivor.state.revision());
+    let instead = format!("Instead, {}, or if it cannot start, {}", Remedy::StartAsUsual, Remedy::Rejoin);
+    Err(obstacle.refusal(&loss, &instead))
 }
 
-async fn probe(address: &str, tls: ClientTls) -> Result<StoreView, String> {
-    let config = ClientConfig { tls, ..ClientConfig::new(vec![address.to_owned()], "seaworthy") };
-    let client = Client::new(config).with_limits(PROBE_TIMEOUT, 1);
-    let response = client.request(Method::GET, "/debug/view", JSON, Vec::new().into()).await;
-    let body =
-        response.and_then(|response| response.success()).map_err(|error| format!("does not answer ({error})"))?;
-    let view: ServerView =
-        serde_json::from_slice(&body).map_err(|error| format!("sends an invalid answer ({error})"))?;
-    Ok(view.store)
-}
-
-/// Fails if the old cluster has a majority, or would have one once the survivor is started.
+/// Fails if the old cluster would have a majority once the survivor is started.
 fn check_majority_lost(is_voter: bool, can_start: bool, others: &[OtherServer]) -> Result<(), String> {
-    let (start, rejoin) = (Remedy::StartAsUsual, Remedy::Rejoin);
-    if let Some(led) = others.iter().find(|other| other.has_leader) {
-        let name = &led.server.name;
-        return Err(format!("{name} has a leader, so a majority is running; {start}, or if it cannot start, {rejoin}"));
-    }
     let voters = || others.iter().filter(|other| other.is_voter);
     let running: Vec<_> = voters().filter(|it| it.revision.is_ok()).map(|it| it.server.name.as_str()).collect();
     let votes = running.len() + usize::from(is_voter && can_start);
     if !running.is_empty() && 2 * votes > voters().count() + usize::from(is_voter) {
-        let running = running.join(", ");
-        return Err(format!("with {running} running, the cluster can form a majority; {start}, which loses nothing"));
+        return Err(format!(
+            "with {} running, the cluster can form a majority, and a recovery could lose writes that only they have. Nothing \
+             was changed. Instead, {}, which loses nothing; --force goes ahead all the same",
+            running.join(", "),
+            Remedy::StartAsUsual
+        ));
     }
     Ok(())
 }
@@ -203,13 +188,12 @@ fn check_majority_lost(is_voter: bool, can_start: bool, others: &[OtherServer]) 
 mod tests {
     use super::*;
 
-    /// Each character is another server: `v` a running voter, `l` a running learner, `L` a voter with a leader, `-` silent.
+    /// Each character is another server: `v` a running voter, `l` a running learner, `-` silent.
     fn is_lost(is_voter: bool, can_start: bool, others: &str) -> bool {
         let other = |kind| OtherServer {
             server: Named { name: "s".to_owned(), peer: String::new(), api: String::new() },
             revision: if kind == '-' { Err(String::new()) } else { Ok(1) },
             is_voter: kind != 'l',
-            has_leader: kind == 'L',
         };
         check_majority_lost(is_voter, can_start, &others.chars().map(other).collect::<Vec<_>>()).is_ok()
     }
@@ -217,7 +201,7 @@ mod tests {
     #[test]
     fn recovery_needs_a_lost_majority() {
         assert_eq!(["-", "--", "l--", "v--", "v---"].map(|others| is_lost(true, true, others)), [true; 5]);
-        assert_eq!(["v", "v-", "vv", "vv--", "L---"].map(|others| is_lost(true, true, others)), [false; 5]);
+        assert_eq!(["v", "v-", "vv", "vv--"].map(|others| is_lost(true, true, others)), [false; 4]);
         assert!(is_lost(false, true, "v--") && !is_lost(false, true, "vv-"));
         assert!(is_lost(true, false, "v-") && !is_lost(true, false, "vv"));
     }

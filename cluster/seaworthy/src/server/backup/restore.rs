@@ -5,16 +5,32 @@ use super::file::{self, names_in};
 use super::source::{self, Preamble};
 use super::{Header, Successor, successor};
 use crate::data_dir::{DataDir, OF_A_NEW_DIRECTORY, Purpose, UNFINISHED, VERSION};
+use crate::pki::identity::{Authority, IdentityError};
 use crate::pki::join::JoinToken;
-use crate::server::membership::{KnownCluster, Named};
+use crate::server::membership::{Census, KnownCluster, Named};
 use apiserver::ServiceCidr;
+use remedy::Remedy;
 use roles::{PodRange, files};
 use rt::disk::Dir;
 use rt::task::BoxFuture;
+use rt::time::Timestamp;
 use store::roster::Roster;
 
 /// Content of [`UNFINISHED`] during a restore.
 const MARKER: &str = "seaworthy snapshot restore\n";
+
+/// The place to which a snapshot is restored.
+#[derive(Clone, Copy, Debug)]
+pub struct Target<'a> {
+    /// A directory that is new, empty, or left by an interrupted restore.
+    pub data_dir: &'a str,
+    /// The file for the encryption keys, if they are kept apart.
+    pub key_file: Option<&'a str>,
+    /// The etcd for the state, instead of an embedded store.
+    pub etcd: Option<&'a etcd::Config>,
+    /// If true, neither the restore nor the first start asks whether the snapshot's cluster runs.
+    pub force: bool,
+}
 
 /// The result of a restore.
 #[derive(Clone, Debug)]
@@ -29,20 +45,17 @@ pub struct Restored {
     pub services: ServiceCidr,
 }
 
-/// Restores the snapshot at `path` into a data directory that is new, empty, or left by an interrupted restore. The encryption
-/// keys go to `key_file` and the state to `etcd`, if they are given. `tokens` must not be empty.
+/// Restores the snapshot at `path`. `tokens` must not be empty.
 ///
 /// # Errors
-/// Fails without writing anything if the snapshot, the token or the directory is unsuitable. After any other error, the call
-/// can be repeated.
+/// Fails without writing anything if the snapshot, the token or the directory is unsuitable, or if the snapshot's cluster
+/// may still run. After any other error, the call can be repeated.
 pub fn restore<'a>(
     path: &'a str,
     tokens: &'a [JoinToken],
-    data_dir: &'a str,
-    key_file: Option<&'a str>,
-    etcd: Option<&'a etcd::Config>,
+    target: Target<'a>,
 ) -> BoxFuture<'a, Result<Restored, BackupError>> {
-    Box::pin(restore_as(None, path, tokens, data_dir, key_file, etcd))
+    Box::pin(restore_as(None, path, tokens, target))
 }
 
 /// Restores like [`restore`]. The directory belongs to `server`, by default to the one that took the snapshot.
@@ -50,9 +63,7 @@ pub(super) async fn restore_as(
     server: Option<&Named>,
     path: &str,
     tokens: &[JoinToken],
-    data_dir: &str,
-    key_file: Option<&str>,
-    etcd: Option<&etcd::Config>,
+    Target { data_dir, key_file, etcd, force }: Target<'_>,
 ) -> Result<Restored, BackupError> {
     assert!(!tokens.is_empty(), "a restore needs a token");
     require_unused(data_dir).await?;
@@ -60,6 +71,13 @@ pub(super) async fn restore_as(
     let snapshot = file::read(path, tokens, |piece| pieces.push(piece)).await?.header;
     let (Preamble { origin, keyring, family, generation }, state) =
         source::parse(pieces).map_err(|error| BackupError::Format { file: path.to_owned(), error })?;
+    let (is_up, ranges) = (origin.is_up, origin.ranges);
+    let own = server.cloned().unwrap_or_else(|| origin.server.clone());
+    let known =
+        KnownCluster::new(own, vec![origin.server], ranges, None).succeeded(state.roster().map(AsRef::as_ref), force);
+    if !force {
+        require_gone(&known, &Authority::new(keyring.roots(), Timestamp::now()), &snapshot).await?;
+    }
 
     let _lock = DataDir::lock(data_dir).await?;
     // A server may have used the directory while the file was read.
@@ -67,8 +85,6 @@ pub(super) async fn restore_as(
     let dir = Dir::open(data_dir).await.map_err(at(data_dir))?;
     files::replace(&dir, UNFINISHED, MARKER).await.map_err(at(data_dir))?;
     keyring.write(&dir, key_file.map(file::absolute).transpose()?.as_deref()).await?;
-    let (is_up, ranges) = (origin.is_up, origin.ranges);
-    let known = KnownCluster::new(server.cloned().unwrap_or(origin.server), Vec::new(), ranges, None);
     let former = Roster { family, generation, ..Roster::default() };
     let etcd = etcd.map(|etcd| (etcd, snapshot.authority.as_str()));
     let cluster = successor::create(&dir, known, state, &former, etcd).await?;
@@ -77,6 +93,18 @@ pub(super) async fn restore_as(
     files::replace(&dir, VERSION, purpose.format()).await.map_err(at(data_dir))?;
     successor::finish(&dir).await?;
     Ok(Restored { snapshot, cluster, is_up, pods: ranges.pods, services: ranges.services })
+}
+
+async fn require_gone(known: &KnownCluster, authority: &Authority, snapshot: &Header) -> Result<(), BackupError> {
+    let census =
+        Census::take(known.relatives.iter().cloned().collect(), authority).await.map_err(IdentityError::from)?;
+    let Some(obstacle) = census.obstacle() else { return Ok(()) };
+    let loss = format!("A restore would lose every write after revision {} of {}", snapshot.revision, snapshot.time());
+    let instead = format!(
+        "A lost server needs no restore: {}, with an empty data directory, the token and the address of a running one",
+        Remedy::StartAsUsual
+    );
+    Err(BackupError::Refused(obstacle.refusal(&loss, &instead)))
 }
 
 async fn require_unused(data_dir: &str) -> Result<(), BackupError> {

@@ -73,8 +73,7 @@ pub(super) async fn create(
         let margin = revision - state.revision();
         (store::restore::create(&store, (&known.own).into(), state, former, margin).await?.cluster, revision)
     };
-    // A server that knows no others takes the Leases of controllers and scheduler at once.
-    KnownCluster::new(known.own, Vec::new(), known.ranges, None).write(dir).await?;
+    known.write(dir).await?;
     Ok(Successor { cluster_id, former_revision, revision })
 }
 
@@ -94,13 +93,14 @@ fn delete(state: &mut StateMachine, (key, range_end): (Bytes, Bytes)) {
 
 /// Lets servers start from the directory.
 pub(super) async fn finish(dir: &Dir) -> Result<(), BackupError> {
-    give_to_owner(&absolute(dir.path())?).await?;
+    give_to_owner(dir).await?;
     dir.remove(UNFINISHED).await.map_err(at(dir.path()))?;
     dir.sync().await.map_err(at(dir.path()))
 }
 
 /// Gives root's files to the owner of the data directory: these commands run under `sudo`, but the packaged server does not.
-async fn give_to_owner(data_dir: &str) -> Result<(), BackupError> {
+pub(super) async fn give_to_owner(dir: &Dir) -> Result<(), BackupError> {
+    let data_dir = &absolute(dir.path())?;
     // systemd makes the path a symbolic link, which the dot resolves.
     let owner = rt::fs::metadata(&format!("{data_dir}/.")).await.map_err(at(data_dir))?;
     for dir in [format!("{data_dir}/{STORE}"), data_dir.to_owned()] {

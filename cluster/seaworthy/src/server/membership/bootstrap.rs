@@ -1,16 +1,22 @@
-//! The steps of a server before its store opens: it obtains the cluster's keys, and with `--join` its servers and ranges.
+//! The steps of a server before its store opens: it obtains the cluster's keys and ranges, and with `--join` its servers.
+//!
+//! **Invariant:** a server takes its cluster's ranges or does not start (`a_server_takes_the_ranges_of_its_cluster_or_is_refused`
+//! in tests/integration/restores.rs).
 
 use super::endpoint::Invitation;
-use super::{ClusterError, KnownCluster, Named, Ranges, Stage, addresses, strangers};
+use super::{ClusterError, KnownCluster, Named, Ranges, Stage, addresses, census, strangers};
+use crate::pki::MASTERS;
 use crate::pki::identity::Authority;
 use crate::pki::join::{self, JoinError, JoinToken, Role};
 use crate::pki::keyring::Keyring;
 use crate::server::ServerProcessError;
 use crate::server::admin::AdminClient;
 use crate::server::process::ServerProcessConfig;
+use remedy::Remedy;
 use rt::disk::Dir;
-use rt::time::sleep;
+use rt::time::{Timestamp, sleep};
 use std::time::Duration;
+use store::roster::NO_PEER;
 
 /// Pause before the cluster is asked again.
 const RETRY: Duration = Duration::from_secs(2);
@@ -32,8 +38,19 @@ pub(crate) struct Bootstrapped {
     pub(crate) problem: Option<String>,
 }
 
+/// The keys in a directory, once the token has been considered.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Keys {
+    /// There are none, and the server may create them.
+    Absent,
+    Kept,
+    /// They were kept, although the token is of another cluster.
+    OfAnotherToken,
+    Fetched,
+}
+
 impl Bootstrap<'_> {
-    /// Waits for the cluster if the directory needs anything from it. A member that restarts asks nobody.
+    /// Waits for the cluster if the directory needs anything from it. A member that restarts with its ranges asks nobody.
     pub(crate) async fn run(&self, last: Option<KnownCluster>) -> Result<Bootstrapped, ServerProcessError> {
         let config = self.config;
         let mut list = config.servers.clone();
@@ -48,28 +65,38 @@ impl Bootstrap<'_> {
         if self.stage == Stage::Joining && apis.is_empty() {
             return Err(nobody_to_join());
         }
-        let problem = self.obtain_keys(&others, &apis).await?;
+        let keys = self.obtain_keys(&others, &apis).await?;
 
-        let mut ranges = config.ranges(last.as_ref().map(|last| last.ranges).unwrap_or_default());
-        if self.stage != Stage::Member && !config.join.is_empty() && !apis.is_empty() {
-            let invitation = self.invitation(apis).await?;
-            if invitation.etcd != config.options.etcd.is_some() {
-                let advice = if invitation.etcd {
-                    "is in etcd; give this server the same"
-                } else {
-                    "has an embedded store; leave out the"
-                };
-                return Err(ServerProcessError::Config(format!("the cluster {advice} --etcd flags")));
+        let remembered = last.as_ref().filter(|_| !self.stage.is_provisional());
+        let is_joining = !config.join.is_empty() && self.stage != Stage::Member;
+        // Founders that all have their keys cannot wait for each other, so the first of them never does.
+        let has_cluster = keys == Keys::Fetched
+            || self.stage == Stage::Joining
+            || (self.stage == Stage::Founding && last.is_none() && config.token.is_some() && list[0] != *self.own);
+        let invitation =
+            if (is_joining || has_cluster) && !apis.is_empty() { self.invitation(&apis).await? } else { None };
+        let ranges = match (invitation, remembered) {
+            (Some(invitation), _) => {
+                self.check_store(&invitation)?;
+                if is_joining {
+                    addresses::extend(&mut list, invitation.servers);
+                }
+                self.adopt(&[invitation.ranges])?
             }
-            ranges = invitation.ranges;
-            if config.ranges(ranges) != ranges {
-                let Ranges { pods, services } = ranges;
-                return Err(ServerProcessError::Config(format!(
-                    "the cluster has --pod-cidr {pods} and --service-cidr {services}; leave out these flags to take them over"
-                )));
+            (None, Some(last)) if config.ranges(last.ranges) == last.ranges => last.ranges,
+            // The nodes of `up` end with it, and real ones need another range than hollow ones.
+            (None, Some(last)) if last.own.peer == NO_PEER => {
+                self.adopt(&[Ranges { services: last.ranges.services, ..config.ranges(last.ranges) }])?
             }
-            addresses::extend(&mut list, invitation.servers);
-        }
+            // The directory may be the one that is wrong, from a release that did not check.
+            (None, Some(last)) => self.adopt(&[self.ranges_at(&apis).await, vec![last.ranges]].concat())?,
+            (None, None) => {
+                let running = if keys == Keys::Absent { Vec::new() } else { self.ranges_at(&apis).await };
+                let own = config.ranges(last.as_ref().map(|last| last.ranges).unwrap_or_default());
+                if running.is_empty() { own } else { self.adopt(&running)? }
+            }
+        };
+        let problem = (keys == Keys::OfAnotherToken).then(|| self.token_mismatch());
         let others = match &last {
             // The flags may still list servers that were removed.
             Some(last) if self.stage == Stage::Member && last.family.is_some() => last.others.clone(),
@@ -83,25 +110,62 @@ impl Bootstrap<'_> {
         list.iter().filter(|server| *server != self.own).cloned().collect()
     }
 
+    /// Returns the first of a cluster's ranges that the flags do not contradict. `offered` must not be empty.
+    fn adopt(&self, offered: &[Ranges]) -> Result<Ranges, ServerProcessError> {
+        let fitting = offered.iter().find(|ranges| self.config.ranges(**ranges) == **ranges);
+        fitting.copied().ok_or_else(|| offered[0].contradicted())
+    }
+
+    /// Returns the ranges of those servers that answer at once.
+    async fn ranges_at(&self, apis: &[String]) -> Vec<Ranges> {
+        let authority = Authority::existing(self.dir.path()).await.ok();
+        let Some(tls) = authority.and_then(|it| it.client("admin", Some(MASTERS), Timestamp::now()).ok()) else {
+            return Vec::new();
+        };
+        let ask = |api| {
+            let client = census::client_of(api, tls.clone());
+            async move { census::get::<Invitation>(&client, "/seaworthy/members/invitation").await }
+        };
+        census::each(apis.iter().cloned().collect(), ask).await.into_values().flatten().map(|it| it.ranges).collect()
+    }
+
+    fn check_store(&self, invitation: &Invitation) -> Result<(), ServerProcessError> {
+        let kind = match (invitation.etcd, self.config.options.etcd.is_some()) {
+            (true, false) => "is in etcd; give this server the same",
+            (false, true) => "has an embedded store; leave out the",
+            (true, true) | (false, false) => return Ok(()),
+        };
+        Err(ServerProcessError::Config(format!("the cluster {kind} --etcd flags: {}", Remedy::UseClusterSettings)))
+    }
+
     /// Leaves the directory with keys, or without any if the server may create them.
-    async fn obtain_keys(&self, others: &[Named], apis: &[String]) -> Result<Option<String>, ServerProcessError> {
+    async fn obtain_keys(&self, others: &[Named], apis: &[String]) -> Result<Keys, ServerProcessError> {
         let has_keys = Keyring::is_in(self.dir).await?;
         let keyring = if has_keys { Some(Keyring::read_identities(self.dir).await?) } else { None };
-        match (keyring, &self.config.token) {
+        Ok(match (keyring, &self.config.token) {
             (None, None) if !self.config.join.is_empty() => return Err(token_missing()),
             (None, None) if self.stage == Stage::Member && !others.is_empty() => {
                 return Err(ClusterError::KeysMissing(self.config.data_dir.clone()).into());
             }
-            (None, None) => strangers::check_none_runs(others).await?,
-            (Some(_), None) => {}
-            (Some(keyring), Some(token)) if !self.stage.is_provisional() => {
-                return Ok((!keyring.recognizes(&token.hash)).then(|| self.token_mismatch()));
+            (None, None) => {
+                strangers::check_none_runs(others).await?;
+                Keys::Absent
             }
-            (Some(keyring), Some(token)) if keyring.token(Role::Server)? == *token => {}
+            (Some(_), None) => Keys::Kept,
+            (Some(keyring), Some(token)) if !self.stage.is_provisional() => {
+                if keyring.recognizes(&token.hash) {
+                    Keys::Kept
+                } else {
+                    Keys::OfAnotherToken
+                }
+            }
+            (Some(keyring), Some(token)) if keyring.token(Role::Server)? == *token => Keys::Kept,
             (_, Some(_)) if apis.is_empty() => return Err(nobody_to_join()),
-            (_, Some(token)) => self.fetch_keys(apis, token).await?,
-        }
-        Ok(None)
+            (_, Some(token)) => {
+                self.fetch_keys(apis, token).await?;
+                Keys::Fetched
+            }
+        })
     }
 
     async fn fetch_keys(&self, apis: &[String], token: &JoinToken) -> Result<(), ServerProcessError> {
@@ -116,15 +180,21 @@ impl Bootstrap<'_> {
         Ok(keyring.write(self.dir, key_file).await?)
     }
 
-    async fn invitation(&self, apis: Vec<String>) -> Result<Invitation, ServerProcessError> {
+    /// Waits for an invitation. Returns `None` if a listed server is of a release that has none.
+    async fn invitation(&self, apis: &[String]) -> Result<Option<Invitation>, ServerProcessError> {
         let authority = Authority::existing(self.dir.path()).await?;
-        let client = AdminClient::of_authority(&authority, apis)?;
+        let client = AdminClient::of_authority(&authority, apis.to_vec())?;
         loop {
             match client.get("members/invitation").await {
-                Ok(invitation) => return Ok(invitation),
+                Ok(invitation) => return Ok(Some(invitation)),
+                Err(error) if error.code == 404 && self.config.join.is_empty() => return Ok(None),
                 // 404 comes from a server that has not been upgraded yet.
                 Err(error) if matches!(error.code, 0 | 404 | 500..) => {
                     tracing::warn!("this server is waiting to join: {error}");
+                }
+                Err(error) if error.code == 401 => {
+                    let remedy = Remedy::CorrectClock;
+                    tracing::warn!("this server is waiting to join: the others reject its new certificate; {remedy}");
                 }
                 Err(error) => return Err(ClusterError::Closed(error.message).into()),
             }
@@ -134,9 +204,10 @@ impl Bootstrap<'_> {
 
     fn token_mismatch(&self) -> String {
         format!(
-            "the token does not match the certificate authority in {}, and is ignored. Remove the token, or start with an \
-             empty directory to join the token's cluster",
-            self.config.data_dir
+            "the token does not match the certificate authority in {}, and is ignored. Remove the token, or {}. The \
+             token's own cluster can only be joined with an empty directory",
+            self.config.data_dir,
+            Remedy::CopyToken
         )
     }
 }
@@ -149,13 +220,12 @@ pub(crate) async fn ask_for_keys(apis: &[String], token: &JoinToken, name: &str)
 }
 
 fn token_missing() -> ServerProcessError {
-    let message =
-        "--join needs the cluster's token: set --token-file to a copy of a server's server-token, or SEAWORTHY_TOKEN";
-    ServerProcessError::Config(message.to_owned())
+    ServerProcessError::Config(format!("--join needs a copy of a server's file server-token; {}", Remedy::GiveToken))
 }
 
 fn nobody_to_join() -> ServerProcessError {
-    let message =
-        "this server is to join a cluster, but no other server is given; set --join to the URL of one that runs";
-    ServerProcessError::Config(message.to_owned())
+    ServerProcessError::Config(format!(
+        "this server is to join a cluster, but no other server is given; {}",
+        Remedy::GiveJoin
+    ))
 }

@@ -11,8 +11,10 @@ use crate::server::admin::{self, Area, Report};
 use api::Status;
 use apiserver::{BoxFuture, ExtensionRequest, ExtensionResponse};
 use remedy::Remedy;
+use roles::StoreHandle;
 use rt::time::timeout;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::time::Duration;
 use store::roster::RosterEntry;
 use store::server::MembershipError;
@@ -109,7 +111,8 @@ impl Area for Tracker {
     }
 
     fn report(&self, report: &mut Report) {
-        report.problems.extend(self.problem.clone());
+        report.problems.extend(self.problems());
+        report.settings.clone_from(&self.settings);
     }
 }
 
@@ -122,9 +125,14 @@ impl Tracker {
         let (roster, own) = (self.store.roster(), self.known().own);
         let (member, leader) = (self.store.member(), self.store.leader());
         let is_listed = !roster.is_agreed() && self.store.joining().is_some();
+        let reported = match &self.store {
+            StoreHandle::Embedded(local) => local.health().addresses,
+            StoreHandle::Etcd(_) => BTreeMap::new(),
+        };
         let info = |(&id, entry): (&u64, &RosterEntry)| {
-            // The roster of `up` has no real addresses.
-            let server = if id == member { own.clone() } else { Named::from(&entry.address) };
+            // The roster follows a move only while there is a leader, and that of `up` has no real addresses.
+            let address = reported.get(&id).filter(|it| it.name == entry.address.name).unwrap_or(&entry.address);
+            let server = if id == member { own.clone() } else { Named::from(address) };
             if is_listed {
                 return MemberInfo { id: 0, server, role: MemberRole::Listed };
             }

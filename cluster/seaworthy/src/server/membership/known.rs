@@ -3,17 +3,22 @@
 
 use crate::server::ServerProcessError;
 use apiserver::ServiceCidr;
+use remedy::Remedy;
 use roles::{PodRange, files};
 use rt::disk::Dir;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::io;
-use store::roster::Roster;
+use store::roster::{NO_PEER, Roster};
 use store::server::MemberAddress;
 
 const FILE: &str = "cluster.json";
 
 /// Number of removed servers whose names are kept: enough to replace the largest cluster twice.
 const MAX_FORMER: usize = 14;
+
+/// Number of addresses of related clusters that are kept: those of three of the largest.
+const MAX_RELATIVES: usize = 21;
 
 /// The cluster as its server saw it last.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,6 +30,13 @@ pub(crate) struct KnownCluster {
     pub(crate) family: Option<u64>,
     /// Names of removed servers, the latest first. They tell a repeated removal from a mistyped name.
     pub(crate) former: Vec<String>,
+    /// API addresses at which another cluster with the same credentials may run, the latest first: those of the cluster that
+    /// this one was restored or recovered from, and those that this directory had before it was moved or copied.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) relatives: Vec<String>,
+    /// True from a restore or a recovery without `--force` until a start has found the old cluster gone.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_unchecked: bool,
 }
 
 /// A server with the addresses at which others reach it.
@@ -49,8 +61,27 @@ pub(crate) struct Ranges {
 impl KnownCluster {
     /// Returns the knowledge with which a server starts. It keeps the history of the last run.
     pub(crate) fn new(own: Named, others: Vec<Named>, ranges: Ranges, last: Option<Self>) -> Self {
-        let (family, former) = last.map(|last| (last.family, last.former)).unwrap_or_default();
-        Self { own, others, ranges, family, former }
+        let Some(last) = last else {
+            let (former, relatives) = Default::default();
+            return Self { own, others, ranges, family: None, former, relatives, is_unchecked: false };
+        };
+        let left = (last.own.api != own.api && last.own.peer != NO_PEER).then_some(last.own.api);
+        let relatives = bounded(left.into_iter().chain(last.relatives));
+        Self { own, others, ranges, relatives, ..last }
+    }
+
+    /// Returns the knowledge of the only server of a cluster that succeeds this one. `roster` is that of its state.
+    pub(crate) fn succeeded(&self, roster: Option<&Roster>, is_forced: bool) -> Self {
+        let members = roster.iter().flat_map(|roster| roster.members.values()).map(|entry| &entry.address);
+        let members = members.filter(|address| address.peer != NO_PEER).map(|address| address.client.clone());
+        let relatives = bounded(members.chain(self.api_servers()).chain(self.relatives.clone()));
+        // A server that knows no others takes the Leases of controllers and scheduler at once.
+        Self { relatives, is_unchecked: !is_forced, ..Self::new(self.own.clone(), Vec::new(), self.ranges, None) }
+    }
+
+    /// Returns whether the directory was restored or recovered, and no server has run on it since.
+    pub(crate) fn is_just_restored(&self) -> bool {
+        self.family.is_none() && !self.relatives.is_empty() && self.others.is_empty()
     }
 
     /// Reads the file of a data directory, if both exist. Creates nothing.
@@ -92,6 +123,24 @@ impl KnownCluster {
         let others = others.map(|(_, entry)| Named::from(&entry.address)).collect();
         Some(Self { others, former, family: Some(roster.family), ..self.clone() })
     }
+}
+
+impl Ranges {
+    /// Returns the error for a server whose flags contradict these ranges of its cluster.
+    pub(crate) fn contradicted(self) -> ServerProcessError {
+        let Self { pods, services } = self;
+        ServerProcessError::Config(format!(
+            "the cluster has --pod-cidr {pods} and --service-cidr {services}, and other ranges would give out addresses \
+             that do not work; {}",
+            Remedy::UseClusterSettings
+        ))
+    }
+}
+
+/// Keeps the first of the addresses, each once.
+fn bounded(addresses: impl Iterator<Item = String>) -> Vec<String> {
+    let mut seen = BTreeSet::new();
+    addresses.filter(|address| seen.insert(address.clone())).take(MAX_RELATIVES).collect()
 }
 
 impl From<&MemberAddress> for Named {

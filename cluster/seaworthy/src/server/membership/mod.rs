@@ -6,6 +6,9 @@
 //! | `addresses` | combines flags and memory into this server's addresses and the list for the store |
 //! | `bootstrap` | obtains the keys and the settings of an existing cluster |
 //! | `strangers` | notices listed servers that have another certificate authority |
+//! | `census` | finds out whether a cluster still runs, before another takes its place |
+//! | `neighbours` | notices other clusters with the same credentials, and members that have moved |
+//! | `settings` | compares the settings that all servers must share |
 //! | `known`, `tracker` | keep the roster in `cluster.json` |
 //! | `endpoint` | lists and removes members |
 //!
@@ -18,15 +21,20 @@ use remedy::Remedy;
 
 pub(crate) mod addresses;
 pub(crate) mod bootstrap;
+mod census;
 mod endpoint;
 mod known;
+pub(crate) mod neighbours;
+pub(crate) mod settings;
 mod stage;
 pub(crate) mod strangers;
 mod tracker;
 
+pub use census::Obstacle;
 pub use endpoint::{MemberInfo, MemberList, MemberRole, Removal, RemoveRequest};
 pub use known::Named;
 
+pub(crate) use census::{Census, Probed};
 pub(crate) use known::{KnownCluster, Ranges};
 pub(crate) use stage::Stage;
 pub(crate) use tracker::Tracker;
@@ -61,6 +69,12 @@ pub enum ClusterError {
         "{0} has a store but not the cluster's keys; {remedy} to fetch them", remedy = Remedy::GiveToken
     )]
     KeysMissing(String),
+    /// The directory was restored or recovered and has not served yet, and the cluster that it is to succeed may run.
+    #[error(
+        "{dir} was restored or recovered, but {obstacle}. It lacks the later writes, and would serve as a second cluster \
+         with the same credentials. {}", obstacle.remedy()
+    )]
+    StillRuns { dir: String, obstacle: Obstacle },
     /// The servers do not take another one.
     #[error("cannot join the cluster: {0}")]
     Closed(String),

@@ -1,7 +1,9 @@
 //! Follows the store's roster while a server runs, and keeps the data directory up to date with it.
 
+use super::settings::Settings;
 use super::{ClusterError, KnownCluster, Stage};
 use crate::server::ServerProcessError;
+use remedy::Remedy;
 use roles::StoreHandle;
 use rt::disk::Dir;
 use rt::time::{sleep, timeout};
@@ -24,7 +26,8 @@ pub(crate) struct Tracker {
     /// The reason why no server can join this one, if there is one.
     pub(super) closed: Option<String>,
     /// A mistake in the configuration that does not stop the server.
-    pub(super) problem: Option<String>,
+    problem: Option<String>,
+    pub(super) settings: Settings,
     dir: Dir,
     state: Arc<Mutex<State>>,
 }
@@ -35,6 +38,8 @@ struct State {
     member: u64,
     /// The result of the last attempt to save both; `None` before the first.
     saved: Option<Result<(), String>>,
+    /// A problem for each other cluster with the same credentials.
+    rivals: Vec<String>,
 }
 
 impl Tracker {
@@ -45,13 +50,35 @@ impl Tracker {
         known: KnownCluster,
         closed: Option<String>,
         problem: Option<String>,
+        settings: Settings,
     ) -> Self {
-        let state = Arc::new(Mutex::new(State { known, member: 0, saved: None }));
-        Self { store, closed, problem, dir, state }
+        let state = Arc::new(Mutex::new(State { known, member: 0, saved: None, rivals: Vec::new() }));
+        Self { store, closed, problem, settings, dir, state }
     }
 
     pub(crate) fn known(&self) -> KnownCluster {
         rt::lock(&self.state).known.clone()
+    }
+
+    pub(super) fn set_rivals(&self, rivals: Vec<String>) {
+        let before = std::mem::replace(&mut rt::lock(&self.state).rivals, rivals.clone());
+        rivals.iter().filter(|problem| !before.contains(problem)).for_each(|problem| tracing::warn!("{problem}"));
+    }
+
+    /// Returns the conditions that need attention.
+    pub(super) fn problems(&self) -> Vec<String> {
+        let (store, own) = (&self.store, self.known().own);
+        let roster = store.roster();
+        let has_moved = roster.members.get(&store.member()).is_some_and(|entry| entry.address.peer != own.peer);
+        let is_cut_off =
+            !store.is_etcd() && !store.has_leader() && roster.members.len() > 1 && store.running().len() == 1;
+        let lost = (has_moved && is_cut_off).then(|| {
+            format!(
+                "its address has changed, and it finds no other server. If theirs have changed too, {}",
+                Remedy::GiveJoin
+            )
+        });
+        self.problem.iter().cloned().chain(lost).chain(rt::lock(&self.state).rivals.clone()).collect()
     }
 
     /// Returns whether this server is the whole cluster and leads it. Waits for the election if it may be.

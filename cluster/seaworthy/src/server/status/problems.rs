@@ -1,7 +1,7 @@
 //! Decides what needs an operator's attention. Pure.
 
 use super::{Answer, ServerStatus};
-use crate::server::membership::{MemberInfo, MemberRole};
+use crate::server::membership::{MemberInfo, MemberRole, settings};
 use remedy::Remedy;
 use rt::time::Timestamp;
 
@@ -40,7 +40,9 @@ pub(super) fn of_cluster(answers: &[(MemberInfo, Answer)], newest: u64, now: Tim
         }
     }
     let named = grouped.into_iter().map(|(problem, names)| format!("{}: {problem}", names.join(", ")));
-    majority(answers).into_iter().chain(named).collect()
+    let running = answers.iter().filter_map(|(member, answer)| Some((&*member.server.name, answer.as_ref().ok()?)));
+    let settings: Vec<_> = running.map(|(name, server)| (name, &server.report.settings)).collect();
+    majority(answers).into_iter().chain(named).chain(settings::differences(&settings)).collect()
 }
 
 fn majority(answers: &[(MemberInfo, Answer)]) -> Option<String> {

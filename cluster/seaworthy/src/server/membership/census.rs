@@ -1,0 +1,295 @@
+//! Finds out whether a cluster still runs, before a restore or a recovery takes its place.
+//!
+//! ```text
+//! known addresses ─▶ probe ─▶ the members that they list ─▶ probe ... ─▶ Census ─▶ an Obstacle, or none
+//! ```
+//!
+//! **Invariant:** without `--force`, nothing is restored or first started beside a running majority
+//! (`a_restore_in_the_place_of_a_lost_server_is_refused` in tests/integration/restores.rs).
+
+use super::{MemberList, MemberRole};
+use crate::pki::MASTERS;
+use crate::pki::identity::Authority;
+use client::{Client, ClientConfig, JSON, Method};
+use remedy::Remedy;
+use rt::net::TcpStream;
+use rt::time::{Timestamp, timeout};
+use rt::tls::{ClientTls, TlsError};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::io::ErrorKind;
+use std::time::Duration;
+
+/// Time limit of a handshake or a request. Servers answer from memory, after at most a second's wait for a majority.
+const TIMEOUT: Duration = Duration::from_secs(4);
+
+/// Number of addresses after which no further lists are followed: several times the largest cluster.
+const MAX_ADDRESSES: usize = 64;
+
+/// The results of probes, by the address of the API server.
+pub(crate) struct Census(pub(crate) BTreeMap<String, Probed>);
+
+/// The result of a probe.
+#[derive(Clone, Debug)]
+pub(crate) enum Probed {
+    Answered(Answer),
+    /// A server runs, but a certificate is not valid by the clock of the other side.
+    WrongClock(String),
+    /// A server runs, but cannot be asked for another reason, such as a rotated authority.
+    Closed {
+        why: String,
+        is_ready: bool,
+    },
+    Silent(String),
+}
+
+/// A server's account of itself.
+#[derive(Clone, Debug)]
+pub(crate) struct Answer {
+    /// Its ID, or 0 until it has joined.
+    pub(crate) member: u64,
+    pub(crate) has_leader: bool,
+    pub(crate) revision: i64,
+    /// `None` from releases before 7f9d4386.
+    pub(crate) list: Option<MemberList>,
+}
+
+/// The reason why no new cluster may take the place of the old one. It prints what was seen.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Obstacle {
+    /// The cluster runs.
+    Running(String),
+    /// A server runs, and a clock keeps it from being asked.
+    Clock(String),
+    /// A server runs, and neither serves nor can be asked.
+    Unknown(String),
+}
+
+impl Census {
+    /// Asks the API servers at `addresses` and those that they know, as an administrator of `authority`.
+    pub(crate) async fn take(mut addresses: BTreeSet<String>, authority: &Authority) -> Result<Self, TlsError> {
+        let tls = authority.client("admin", Some(MASTERS), Timestamp::now())?;
+        let mut census = Self(BTreeMap::new());
+        while !addresses.is_empty() && census.0.len() < MAX_ADDRESSES {
+            census.0.extend(each(addresses, |address| probe(address, tls.clone())).await);
+            let members = census.answers().flat_map(|(_, answer)| &answer.list).flat_map(|list| &list.members);
+            addresses = members.map(|it| it.server.api.clone()).filter(|api| !census.0.contains_key(api)).collect();
+        }
+        Ok(census)
+    }
+
+    /// Returns the most telling sign that the cluster runs, or may run.
+    pub(crate) fn obstacle(&self) -> Option<Obstacle> {
+        let of_server = |(address, probed): (&String, &Probed)| match probed {
+            Probed::Answered(answer @ Answer { has_leader: true, revision, .. }) => Some((
+                0,
+                Obstacle::Running(format!(
+                    "{} at {address} has a leader and is at revision {revision}, so a majority is running",
+                    answer.name()
+                )),
+            )),
+            Probed::Answered(answer) => self.electorate(answer).map(|names| {
+                (1, Obstacle::Running(format!("a majority is running and about to elect a leader: {names}")))
+            }),
+            Probed::Closed { why, is_ready } => {
+                let seen = format!(
+                    "runs at {address} but cannot be asked ({why}). It may be of this cluster, after a rotation of the \
+                     certificate authority"
+                );
+                Some(if *is_ready {
+                    (2, Obstacle::Running(format!("a server with a leader {seen}")))
+                } else {
+                    (4, Obstacle::Unknown(format!("a server {seen}")))
+                })
+            }
+            Probed::WrongClock(why) => Some((
+                3,
+                Obstacle::Clock(format!(
+                    "a server runs at {address} but cannot be asked, because its clock and this machine's disagree ({why})"
+                )),
+            )),
+            Probed::Silent(_) => None,
+        };
+        self.0.iter().filter_map(of_server).min_by_key(|(rank, _)| *rank).map(|(_, obstacle)| obstacle)
+    }
+
+    /// Returns the names of the running voters in a server's list, if they are a majority.
+    fn electorate(&self, answer: &Answer) -> Option<String> {
+        let list = answer.list.as_ref()?;
+        let is_fellow = |other: &Answer| other.list.as_ref().is_some_and(|its| its.cluster_id == list.cluster_id);
+        let runs = |id| self.answers().any(|(_, other)| other.member == id && is_fellow(other));
+        let voters = list.members.iter().filter(|it| matches!(it.role, MemberRole::Voter | MemberRole::Leader));
+        let running: Vec<&str> = voters.clone().filter(|it| runs(it.id)).map(|it| it.server.name.as_str()).collect();
+        (2 * running.len() > voters.count()).then(|| running.join(", "))
+    }
+
+    fn answers(&self) -> impl Iterator<Item = (&String, &Answer)> {
+        self.0.iter().filter_map(|(address, probed)| match probed {
+            Probed::Answered(answer) => Some((address, answer)),
+            Probed::WrongClock(_) | Probed::Closed { .. } | Probed::Silent(_) => None,
+        })
+    }
+}
+
+impl Answer {
+    fn name(&self) -> &str {
+        let own = self.list.iter().flat_map(|list| &list.members).find(|it| it.id == self.member);
+        own.map_or("the server", |own| &own.server.name)
+    }
+}
+
+impl Obstacle {
+    /// Returns the refusal of a command. `loss` says what it could lose, and `instead` what to do if the cluster runs.
+    pub(crate) fn refusal(&self, loss: &str, instead: &str) -> String {
+        let next = match self {
+            Self::Running(_) => instead.to_owned(),
+            Self::Clock(_) => format!("First {}, then {}", Remedy::CorrectClock, Remedy::RepeatCommand),
+            Self::Unknown(_) => format!("If that cluster can go on, {}", Remedy::StartAsUsual),
+        };
+        format!(
+            "{self}. {loss}, and two clusters would share their credentials. Nothing was changed. {next}. To give up that \
+             cluster, stop all of its servers first; --force goes ahead beside them"
+        )
+    }
+
+    /// Returns the next step for a restored or recovered directory that was not started.
+    pub(super) fn remedy(&self) -> String {
+        match self {
+            Self::Running(_) => {
+                format!("To join that cluster, {}. To give it up, stop all of its servers first", Remedy::Rejoin)
+            }
+            Self::Clock(_) => format!("First {}, then {}", Remedy::CorrectClock, Remedy::StartAsUsual),
+            Self::Unknown(_) => format!("First {}", Remedy::KeepOneCluster),
+        }
+    }
+}
+
+impl fmt::Display for Obstacle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (Self::Running(seen) | Self::Clock(seen) | Self::Unknown(seen)) = self;
+        f.write_str(seen)
+    }
+}
+
+/// Runs `ask` for all addresses at once.
+pub(super) async fn each<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
+    addresses: BTreeSet<String>,
+    ask: impl Fn(String) -> F,
+) -> BTreeMap<String, T> {
+    let spawn = |address: &String| rt::task::spawn("probe", ask(address.clone())).abort_on_drop();
+    let (tasks, mut results) = (addresses.iter().map(spawn).collect::<Vec<_>>(), BTreeMap::new());
+    for (address, task) in addresses.into_iter().zip(tasks) {
+        results.extend(task.await.ok().map(|result| (address, result)));
+    }
+    results
+}
+
+/// Asks a server. Whatever completes a TLS handshake counts as running.
+async fn probe(address: String, tls: ClientTls) -> Probed {
+    match timeout(TIMEOUT, TcpStream::connect_secured(&address, &tls)).await {
+        Ok(Ok(_)) => {}
+        Ok(Err(error)) if client::is_outside_validity(&error) => return Probed::WrongClock(error.to_string()),
+        Ok(Err(error)) if error.kind() == ErrorKind::InvalidData => {
+            return match readiness(&address).await {
+                Some(is_ready) => Probed::Closed { why: error.to_string(), is_ready },
+                None => Probed::Silent(error.to_string()),
+            };
+        }
+        Ok(Err(error)) => return Probed::Silent(error.to_string()),
+        Err(elapsed) => return Probed::Silent(format!("connecting {elapsed}")),
+    }
+    match ask(address, tls).await {
+        Ok(answer) => Probed::Answered(answer),
+        // A server whose certificate is of this authority also trusts it.
+        Err(error) if error.code() == 401 => Probed::WrongClock("it rejects a certificate of this moment".to_owned()),
+        Err(error) => Probed::Closed { why: error.to_string(), is_ready: false },
+    }
+}
+
+/// Returns whether a server that cannot be verified is ready, or `None` if nothing there speaks TLS. Sends no credentials.
+async fn readiness(address: &str) -> Option<bool> {
+    let tls = ClientTls::without_verification().ok()?;
+    timeout(TIMEOUT, TcpStream::connect_secured(address, &tls)).await.ok()?.ok()?;
+    Some(is_ready(&client_of(address.to_owned(), tls)).await)
+}
+
+/// Asks a server for its account, which it also gives without a leader.
+pub(super) async fn ask(address: String, tls: ClientTls) -> Result<Answer, client::Error> {
+    /// The part of `/debug/view` that matters here. Every release serves it.
+    #[derive(Deserialize)]
+    struct ServerView {
+        store: StoreView,
+    }
+
+    #[derive(Deserialize)]
+    struct StoreView {
+        member: u64,
+        role: String,
+        leader: u64,
+        revision: i64,
+    }
+
+    let client = client_of(address, tls);
+    let ServerView { store: StoreView { member, role, leader, revision } } = get(&client, "/debug/view").await?;
+    // A server on etcd does not know etcd's leader.
+    let has_leader = leader != 0 || (role == "Stateless" && is_ready(&client).await);
+    let list = match get(&client, "/seaworthy/members").await {
+        Err(error) if error.code() == 404 => None,
+        list => Some(list?),
+    };
+    Ok(Answer { member, has_leader, revision, list })
+}
+
+pub(super) fn client_of(address: String, tls: ClientTls) -> Client {
+    Client::new(ClientConfig { tls, ..ClientConfig::new(vec![address], "seaworthy-probe") }).with_limits(TIMEOUT, 1)
+}
+
+pub(super) async fn get<T: DeserializeOwned>(client: &Client, path: &str) -> Result<T, client::Error> {
+    let body = client.request(Method::GET, path, JSON, Vec::new().into()).await?.success()?;
+    serde_json::from_slice(&body).map_err(|error| client::Error::Malformed(error.to_string()))
+}
+
+async fn is_ready(client: &Client) -> bool {
+    client.request(Method::GET, "/readyz", JSON, Vec::new().into()).await.is_ok_and(|response| response.code == 200)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::server::membership::{MemberInfo, Named};
+
+    /// Returns the remedies of a command and of a first start. Each character is a voter: `v` without a leader, `L` with one,
+    /// `e` empty, `c` with a wrong clock, `R` ready with another authority, `r` the same but not ready, `-` silent.
+    fn remedies(servers: &str) -> Option<[Vec<Remedy>; 2]> {
+        let server = |id| Named { name: format!("s{id}"), peer: String::new(), api: format!("s{id}:6443") };
+        let members =
+            (1..=servers.len() as u64).map(|id| MemberInfo { id, server: server(id), role: MemberRole::Voter });
+        let list = Some(MemberList { cluster_id: String::new(), members: members.collect() });
+        let answered =
+            |member, has_leader| Probed::Answered(Answer { member, has_leader, revision: 1, list: list.clone() });
+        let probed = |(id, kind)| match kind {
+            'v' | 'L' => (server(id).api, answered(id, kind == 'L')),
+            'e' => (server(id).api, answered(0, false)),
+            'c' => (server(id).api, Probed::WrongClock(String::new())),
+            'r' | 'R' => (server(id).api, Probed::Closed { why: String::new(), is_ready: kind == 'R' }),
+            _ => (server(id).api, Probed::Silent(String::new())),
+        };
+        let obstacle = Census((1..).zip(servers.chars()).map(probed).collect()).obstacle()?;
+        Some([obstacle.refusal("", Remedy::GiveToken.text()), obstacle.remedy()].map(|text| Remedy::find(&text)))
+    }
+
+    #[test]
+    fn a_leader_a_majority_or_a_server_that_cannot_be_asked_is_in_the_way() {
+        use Remedy::{CorrectClock, GiveToken, KeepOneCluster, Rejoin, RepeatCommand, StartAsUsual};
+        assert_eq!(["---", "v--", "vee", "vv--"].map(remedies), [None, None, None, None]);
+        for running in ["--L", "vv-", "cR-", "cL-"] {
+            assert_eq!(remedies(running), Some([vec![GiveToken], vec![Rejoin]]), "{running}");
+        }
+        for clock in ["-c-", "rc-", "vc-"] {
+            assert_eq!(remedies(clock), Some([vec![RepeatCommand, CorrectClock], vec![StartAsUsual, CorrectClock]]));
+        }
+        assert_eq!(remedies("r--"), Some([vec![StartAsUsual], vec![KeepOneCluster]]));
+    }
+}

@@ -1,0 +1,137 @@
+//! Keeps asking at the addresses that a server knows besides those of its running fellows: from its flags, its roster and
+//! its past. Another cluster with the same credentials there is reported, and the own one tells where its members have moved.
+//!
+//! The answers never stop a server. Each of two clusters may have writes that the other lacks.
+
+use super::census::{self, Answer};
+use super::{KnownCluster, Tracker};
+use remedy::Remedy;
+use roles::StoreHandle;
+use rt::time::sleep;
+use rt::tls::ClientTls;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// Pause between two rounds. A healthy cluster that was never restored or moved usually has nobody to ask.
+const INTERVAL: Duration = Duration::from_secs(2);
+
+/// This server, as far as it tells its own cluster from others.
+struct Own {
+    /// The cluster's ID in hexadecimal, and the one that members show before they have learned the roster.
+    cluster_ids: [String; 2],
+    member: u64,
+    api: String,
+    has_leader: bool,
+}
+
+/// The relation of an answering server to this one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Relation {
+    Fellow,
+    /// Its cluster has another ID: one of the two was restored or recovered.
+    Rival,
+    /// Its cluster has the same ID and works with another server in this one's place, as after the copy of a directory.
+    /// A fellow that has not learned of a move yet looks the same for a moment.
+    Twin,
+}
+
+/// Asks forever. `given` are the API servers in the flags, and `tls` has an administrator's certificate.
+pub(crate) async fn watch(tracker: Tracker, given: Vec<String>, tls: ClientTls) {
+    let mut suspects = BTreeSet::new();
+    loop {
+        let (store, known) = (&tracker.store, tracker.known());
+        let answers = census::each(addresses(store, &known, &given), |address| census::ask(address, tls.clone())).await;
+        let own = Own::of(store, known.own.api);
+        let (mut rivals, mut peers, mut twins) = (BTreeMap::new(), BTreeSet::new(), BTreeSet::new());
+        for (address, answer) in answers {
+            let Ok(answer) = answer else { continue };
+            let Some((relation, list)) = own.as_ref().and_then(|own| own.relation(&answer)).zip(answer.list) else {
+                continue;
+            };
+            if relation == Relation::Twin {
+                twins.insert(address.clone());
+            }
+            match relation {
+                Relation::Fellow => peers.extend(list.members.into_iter().map(|member| member.server.peer)),
+                Relation::Twin if !suspects.contains(&address) => {}
+                Relation::Rival | Relation::Twin => {
+                    rivals.entry(list.cluster_id).or_insert_with(Vec::new).push(address)
+                }
+            }
+        }
+        suspects = twins;
+        tracker.set_rivals(rivals.iter().map(|(id, addresses)| problem(id, addresses)).collect());
+        if let StoreHandle::Embedded(local) = store {
+            local.look_for_members(peers);
+        }
+        sleep(INTERVAL).await;
+    }
+}
+
+/// Returns the addresses to ask. Fellows are left out while all of them run.
+fn addresses(store: &StoreHandle, known: &KnownCluster, given: &[String]) -> BTreeSet<String> {
+    let running = store.running();
+    let is_whole = store.has_leader() && store.roster().members.keys().all(|id| running.contains(id));
+    let fellows = known.api_servers();
+    let all = given.iter().chain(&known.relatives).chain(&fellows);
+    all.filter(|api| **api != known.own.api && !(is_whole && fellows.contains(api))).cloned().collect()
+}
+
+impl Own {
+    /// Returns `None` until the server knows its cluster.
+    fn of(store: &StoreHandle, api: String) -> Option<Self> {
+        let (roster, member) = (store.roster(), store.member());
+        let founding_id = match store {
+            StoreHandle::Embedded(local) => local.view().founding_id,
+            StoreHandle::Etcd(_) => roster.cluster,
+        };
+        let cluster_ids = [roster.cluster, founding_id].map(|id| format!("{id:016x}"));
+        (roster.is_agreed() && member != 0).then(|| Self { cluster_ids, member, api, has_leader: store.has_leader() })
+    }
+
+    /// Returns `None` for a server that is in no cluster yet, or does not name it.
+    fn relation(&self, answer: &Answer) -> Option<Relation> {
+        let list =
+            answer.list.as_ref().filter(|list| list.members.iter().any(|it| it.id != 0) && answer.member != 0)?;
+        let lists_this = list.members.iter().any(|it| it.id == self.member && it.server.api == self.api);
+        Some(if !self.cluster_ids.contains(&list.cluster_id) {
+            Relation::Rival
+        } else if self.has_leader && answer.has_leader && !lists_this {
+            Relation::Twin
+        } else {
+            Relation::Fellow
+        })
+    }
+}
+
+fn problem(cluster_id: &str, addresses: &[String]) -> String {
+    format!(
+        "another cluster with the same credentials runs at {}, with the ID {cluster_id}. Each lacks the other's writes, so \
+         save a snapshot of both; then {}",
+        addresses.join(" and "),
+        Remedy::KeepOneCluster
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::server::membership::{MemberInfo, MemberList, MemberRole, Named};
+
+    #[test]
+    fn a_copy_differs_from_a_fellow_that_has_not_learned_of_a_move() {
+        let relation = |has_leader, cluster_id: &str, member, api: &str| {
+            let own = Own { cluster_ids: ["a", "b"].map(str::to_owned), member: 1, api: "here".to_owned(), has_leader };
+            let server = Named { name: String::new(), peer: String::new(), api: api.to_owned() };
+            let members = vec![MemberInfo { id: 1, server, role: MemberRole::Voter }];
+            let list = Some(MemberList { cluster_id: cluster_id.to_owned(), members });
+            own.relation(&Answer { member, has_leader: true, revision: 1, list })
+        };
+        assert_eq!(relation(true, "a", 1, "here"), Some(Relation::Fellow), "itself, behind a load balancer");
+        assert_eq!(relation(true, "b", 2, "here"), Some(Relation::Fellow));
+        assert_eq!(relation(false, "a", 2, "there"), Some(Relation::Fellow));
+        assert_eq!(relation(true, "a", 1, "there"), Some(Relation::Twin));
+        assert_eq!(relation(false, "c", 1, "here"), Some(Relation::Rival));
+        assert_eq!(relation(true, "c", 0, "here"), None);
+    }
+}

@@ -1,0 +1,96 @@
+//! The settings that must be the same on all servers. Each server reports its own, and `status` compares them. Pure.
+
+use super::Ranges;
+use crate::server::options::ServerOptions;
+use remedy::Remedy;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Values by flag; an empty one if the flag is not set. Releases compare them, so their form must stay.
+pub(crate) type Settings = BTreeMap<String, String>;
+
+/// Returns the settings of a server. None is secret.
+pub(crate) fn of(ranges: Ranges, options: &ServerOptions) -> Settings {
+    let (issuer, oidc) = (&options.issuer, options.oidc.as_ref());
+    let plugins = options.admission_plugins.owner_references.then_some("OwnerReferencesPermissionEnforcement");
+    let bucket = options.aws.as_ref().and_then(|aws| aws.bucket.as_ref());
+    let mut settings = vec![
+        ("--pod-cidr", ranges.pods.to_string()),
+        ("--service-cidr", ranges.services.to_string()),
+        ("--disable", set(options.disabled.names())),
+        ("--enable-admission-plugins", set(plugins)),
+        ("--scheduler-config", options.scheduler_fingerprint.clone().unwrap_or_default()),
+        ("--service-account-issuer", issuer.issuers.join(",")),
+        ("--service-account-jwks-uri", issuer.jwks_uri.clone().unwrap_or_default()),
+        ("--api-audiences", set(&issuer.audiences)),
+        ("--oidc-issuer-url", oidc.map(|oidc| oidc.issuer_url.clone()).unwrap_or_default()),
+        ("--aws-api-address", bucket.map(|bucket| bucket.api_address.clone()).unwrap_or_default()),
+    ];
+    // A server without a provider differs in one flag, not in all of them.
+    if let Some(oidc) = oidc {
+        settings.extend([
+            ("--oidc-client-id", oidc.client_id.clone()),
+            ("--oidc-username-claim", oidc.username_claim.clone()),
+            ("--oidc-username-prefix", oidc.username_prefix.clone()),
+            ("--oidc-groups-claim", oidc.groups_claim.clone()),
+            ("--oidc-groups-prefix", oidc.groups_prefix.clone()),
+            (
+                "--oidc-required-claim",
+                set(oidc.required_claims.iter().map(|(claim, value)| format!("{claim}={value}"))),
+            ),
+            ("--oidc-signing-algs", set(&oidc.signing_algs)),
+        ]);
+    }
+    settings.into_iter().map(|(flag, value)| (flag.to_owned(), value)).collect()
+}
+
+/// Joins values whose order does not matter.
+fn set(values: impl IntoIterator<Item = impl ToString>) -> String {
+    Vec::from_iter(values.into_iter().map(|value| value.to_string()).collect::<BTreeSet<_>>()).join(",")
+}
+
+/// Returns a problem for each value that differs from that of most servers, or among equals from that of the first. A server
+/// that does not report a flag, such as one of an older release, agrees with all.
+pub(crate) fn differences(servers: &[(&str, &Settings)]) -> Vec<String> {
+    let flags: BTreeSet<&String> = servers.iter().flat_map(|(_, settings)| settings.keys()).collect();
+    let mut problems = Vec::new();
+    for flag in flags {
+        let mut groups: Vec<(&str, Vec<&str>)> = Vec::new();
+        for (name, value) in servers.iter().filter_map(|(name, settings)| Some((*name, settings.get(flag)?.as_str()))) {
+            match groups.iter_mut().find(|(known, _)| *known == value) {
+                Some((_, names)) => names.push(name),
+                None => groups.push((value, vec![name])),
+            }
+        }
+        groups.sort_by_key(|(_, names)| std::cmp::Reverse(names.len()));
+        let Some(((usual, most), rest)) = groups.split_first() else { continue };
+        let shown = |value: &str| if value.is_empty() { "not set".to_owned() } else { value.to_owned() };
+        problems.extend(rest.iter().map(|(value, names)| {
+            let (names, most, remedy) = (names.join(", "), most.join(", "), Remedy::UseClusterSettings);
+            format!("{names}: {flag} is {}, but {} on {most}; {remedy}", shown(value), shown(usual))
+        }));
+    }
+    problems
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use expect_test::expect;
+
+    #[test]
+    fn the_fewer_and_the_later_servers_are_to_change() {
+        let usual = of(Ranges::default(), &ServerOptions::default());
+        let mut options = ServerOptions::default();
+        options.disabled.insert("traefik").unwrap();
+        let (other, older) = (of(Ranges::default(), &options), Settings::new());
+        assert_eq!(differences(&[("s1", &usual), ("s2", &older), ("s3", &usual)]), [""; 0]);
+        let found = [
+            differences(&[("s1", &other), ("s2", &usual), ("s3", &usual)]),
+            differences(&[("s1", &other), ("s2", &usual), ("s3", &older)]),
+        ];
+        expect![[r#"
+            s1: --disable is ingress, but not set on s2, s3; restart it with the same flags as the other servers
+            s2: --disable is not set, but ingress on s1; restart it with the same flags as the other servers"#]]
+        .assert_eq(&found.concat().join("\n"));
+    }
+}
