@@ -276,19 +276,28 @@ impl Summary {
     /// Returns the guarantees that these trials should test, in order.
     pub fn promised(&self) -> impl Iterator<Item = &'static GuaranteeRow> {
         let tests = self.guarantees.contains_key(&Guarantee::C50);
-        let clouds = self.guarantees.get(&Guarantee::C90).map(|tally| tally.held + tally.failed + tally.vacuous);
-        let only_clouds = clouds == Some(self.trials);
+        let only_clouds = self.all_judged(Guarantee::C90);
         let judged = GUARANTEES.iter().filter(|g| !self.not_judged.contains_key(&g.id));
         judged.filter(move |g| match g.scope {
             Scope::Scripts => false,
             Scope::Tests => tests,
             Scope::Cloud => self.has_cloud(),
+            Scope::Operations => self.guarantees.contains_key(&g.id),
+            _ if self.has_only_operations() => false,
             // Conformance tests use only a part of an orchestrator, and its store by way of that alone. So do the users
             // of a cloud.
             _ if tests || only_clouds => self.guarantees.get(&g.id).is_some_and(|tally| tally.tested > 0),
             Scope::Store => true,
             Scope::Cluster => self.clusters.is_some(),
         })
+    }
+
+    fn all_judged(&self, guarantee: Guarantee) -> bool {
+        self.guarantees.get(&guarantee).is_some_and(|tally| tally.held + tally.failed + tally.vacuous == self.trials)
+    }
+
+    pub(crate) fn has_only_operations(&self) -> bool {
+        self.all_judged(Guarantee::C100)
     }
 
     pub(crate) fn has_cloud(&self) -> bool {
@@ -310,6 +319,7 @@ impl Summary {
     pub fn never_struck(&self) -> Vec<&'static str> {
         let could = |kind: &Kind| match &self.real {
             Some(kinds) => kinds.contains(kind.name()),
+            None if self.has_only_operations() => false,
             None => {
                 let row = kind.row();
                 row.simulators != Simulators::Neither && (row.needs == Needs::Members || self.clusters.is_some())
@@ -495,6 +505,7 @@ pub(crate) mod tests {
                 tests: None,
                 habits: None,
                 themed: false,
+                steps: None,
             },
             seed,
             executor_seed: 0,
@@ -523,6 +534,7 @@ pub(crate) mod tests {
             verdicts: verdicts.collect(),
             outages: vec![],
             membership: <_>::default(),
+            happenings: Vec::new(),
         }
     }
 

@@ -162,10 +162,10 @@ impl Summary {
     /// Returns the results of each subject that these trials have, those with failures first.
     pub(crate) fn subjects(&self) -> Vec<(Subject, Results)> {
         let applicable = GUARANTEES.iter().filter(|row| match row.scope {
-            Scope::Store => true,
+            Scope::Store => !self.has_only_operations(),
             Scope::Scripts => false,
             Scope::Cluster => self.clusters.is_some(),
-            Scope::Tests | Scope::Cloud => self.guarantees.contains_key(&row.id),
+            Scope::Tests | Scope::Cloud | Scope::Operations => self.guarantees.contains_key(&row.id),
         });
         let mut subjects: BTreeMap<Subject, Results> = BTreeMap::new();
         for row in applicable {

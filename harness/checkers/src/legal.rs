@@ -78,6 +78,7 @@ pub fn empty() -> Record {
             tests: None,
             habits: None,
             themed: false,
+            steps: None,
         },
         seed: 0,
         executor_seed: 0,
@@ -98,6 +99,7 @@ pub fn empty() -> Record {
         verdicts: vec![],
         outages: vec![],
         membership: <_>::default(),
+        happenings: Vec::new(),
     }
 }
 

@@ -26,6 +26,7 @@ mod history_builder;
 #[cfg(test)]
 mod legal;
 mod log;
+mod operations;
 mod restores;
 mod store;
 mod table;
@@ -45,6 +46,12 @@ pub fn judge(record: &Record) -> Vec<Verdict> {
 }
 
 fn verdicts_and_outages(record: &Record) -> (Vec<Verdict>, Vec<Outage>) {
+    if record.config.steps.is_some() {
+        let verdict = |(_, it): &(_, Checker)| {
+            if let Checker::Operations(check) = it { Some(check(&record.happenings)) } else { None }
+        };
+        return (CHECKERS.iter().filter_map(verdict).collect(), Vec::new());
+    }
     if !record.membership.restores.is_empty() {
         return (restores::judge(record), elections::outages(record));
     }

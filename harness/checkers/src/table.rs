@@ -2,7 +2,7 @@
 
 use crate::cluster::cloud::{self, machines, resources};
 use crate::cluster::{World, apiserver, c50_conformance, controllers, network, nodes, scheduling, volumes, workloads};
-use crate::{History, store};
+use crate::{History, operations, store};
 use record::{Guarantee, Verdict};
 
 /// A checker, by its [`record::Scope`].
@@ -11,6 +11,7 @@ pub(crate) enum Checker {
     Cluster(fn(&World<'_>) -> Verdict),
     Tests(fn(&World<'_>) -> Verdict),
     Cloud(&'static [cloud::Check]),
+    Operations(fn(&operations::Happenings) -> Verdict),
     /// Scripts compare several runs, so a single record shows nothing.
     Scripts,
 }

@@ -65,6 +65,7 @@ impl Order {
             tests: None,
             habits: None,
             themed: false,
+            steps: None,
         };
         let (folder, schedule) = (std::path::absolute(&folder).unwrap_or(folder), Schedule::default());
         Self {

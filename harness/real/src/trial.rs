@@ -292,5 +292,6 @@ fn record(
         verdicts: Vec::new(),
         outages: Vec::new(),
         membership: <_>::default(),
+        happenings: Vec::new(),
     }
 }

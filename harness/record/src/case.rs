@@ -153,6 +153,7 @@ mod tests {
                 tests: None,
                 habits: None,
                 themed: false,
+                steps: None,
             },
             faults: vec![
                 fault(1, Kind::Kill, Trigger::At(9), FaultAction::Kill { target: Target::Leader }),

@@ -155,6 +155,7 @@ mod tests {
                 tests: None,
                 habits: None,
                 themed: false,
+                steps: None,
             },
             seed: u64::MAX,
             executor_seed: 7,
@@ -181,6 +182,7 @@ mod tests {
             panics: vec![],
             outages: vec![],
             membership: <_>::default(),
+            happenings: Vec::new(),
             verdicts: vec![Verdict {
                 guarantee: Guarantee::C1,
                 tested: 1,

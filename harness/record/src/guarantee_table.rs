@@ -327,4 +327,26 @@ macro_rules! guarantee_table { ($with:ident) => { $with! {
     /// The cluster terminates a ready node only when its pods have stopped.
     C96 "drain first" Cloud Safety "A ready node is terminated only after its drain."
         => Cloud(&[machines::drains_come_first]);
+    /// While a majority runs, no command loses an acknowledged write or stops that majority, unless it was given
+    /// `--force`. `--yes` is not enough.
+    C100 "safe commands" Operations Safety "No command loses a write or stops a running majority."
+        => Operations(operations::commands_do_no_harm);
+    /// Two clusters with the same credentials, of which one knows an address of the other, are refused or make `status`
+    /// fail. So do servers of one cluster with different settings.
+    C101 "split clusters" Operations Safety "Twin clusters and unequal servers are refused or reported."
+        => Operations(operations::splits_are_reported);
+    /// `status` succeeds only if all members take writes, the server's kubeconfig works, and no node runs twice. It names
+    /// a clock that is an hour off, and does not advise `recover` for it.
+    C102 "honest status" Operations Safety "`status` succeeds only for a healthy cluster."
+        => Operations(operations::status_is_honest);
+    /// Following the printed remedies leads back to one healthy cluster, with all its nodes, and loses no further write.
+    C103 "remedies" Operations Safety "The printed remedies lead back to a healthy cluster."
+        => Operations(operations::remedies_heal);
+    /// A token or certificate works until it is retired or expires, and not afterwards.
+    C104 "credential life" Operations Safety "A credential works exactly until it is retired or expires."
+        => Operations(operations::credentials_last_and_end);
+    /// No token or certificate opens an endpoint or port beyond its rights, also if its holder may approve client
+    /// certificates or impersonate users.
+    C105 "credential rights" Operations Safety "No credential yields more than its own rights."
+        => Operations(operations::credentials_yield_no_more);
 } } }

@@ -114,6 +114,7 @@ pub enum Subject {
     Cloud,
     Conformance,
     Scripts,
+    Operations,
 }
 
 impl Subject {
@@ -131,6 +132,7 @@ impl Subject {
             Self::Cloud => "cloud",
             Self::Conformance => "conformance",
             Self::Scripts => "scripts",
+            Self::Operations => "operations",
         }
     }
 }
@@ -146,6 +148,8 @@ pub enum Scope {
     Tests,
     /// The cloud controllers. Judged in trials that have a cloud.
     Cloud,
+    /// The program as an administrator runs it. Judged in the scenario `operations`, which judges nothing else.
+    Operations,
     /// Judged by scripts, and in no trial.
     Scripts,
 }

@@ -25,6 +25,7 @@ mod guarantees;
 mod habit;
 mod history;
 mod membership;
+mod operations;
 mod operator;
 mod outage;
 mod reads;
@@ -46,6 +47,7 @@ pub use guarantees::{
 pub use habit::{ASSORTED, AdmissionRule, ENFORCE_LABEL, EXCLUSIVE_CLAIM, GUARDED, HABITS, Habit, HabitRow, Odds};
 pub use history::*;
 pub use membership::*;
+pub use operations::*;
 pub use operator::{OperatorOrders, StrikeKind};
 pub use outage::{Outage, Recovery};
 pub use reads::*;
@@ -80,6 +82,9 @@ pub struct Record {
     /// Changes of the members and restores. Only the simulator observes them.
     #[serde(default)]
     pub membership: Membership,
+    /// The commands and surveys of the scenario `operations`, with their times.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub happenings: Vec<(Ns, Happening)>,
     /// Observations of the orchestrator.
     pub cluster: ClusterHistory,
     /// Number of times that each mark (`sometimes!`) was reached.
@@ -161,9 +166,18 @@ pub struct Config {
     /// True if each trial concentrates its habits and faults on one part of the product, unless `habits` names them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub themed: bool,
+    /// The steps of an administrator who runs the whole program, instead of the usual users and faults. If the list is
+    /// empty, each trial draws its own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub steps: Option<Vec<Step>>,
 }
 
 impl Config {
+    /// Returns true if the trial runs only a store.
+    pub fn is_store(&self) -> bool {
+        self.cluster.is_none() && self.steps.is_none()
+    }
+
     /// Returns true if the nodes are instances of a simulated cloud.
     pub fn has_cloud(&self) -> bool {
         self.habits.as_ref().is_some_and(|habits| habits.contains(&Habit::Cloud))

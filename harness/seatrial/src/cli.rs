@@ -400,7 +400,7 @@ pub struct Nightly {
     #[arg(long, value_name = "FILE")]
     pub recordings: Option<PathBuf>,
     /// Scenarios to run, with equal shares of the CPU time; `scripts` stands for recorded and generated scripts
-    #[arg(long, value_name = "NAME|FILE.toml,...", value_delimiter = ',', default_values_t = ["store", "squall", "deployments", crate::search::NAME].map(String::from))]
+    #[arg(long, value_name = "NAME|FILE.toml,...", value_delimiter = ',', default_values_t = ["store", "squall", "deployments", "operations", crate::search::NAME].map(String::from))]
     pub scenario: Vec<String>,
     /// Percentage of the time to reserve for a sample of the mutants; `mutants` runs the whole board
     #[arg(long, value_name = "PERCENT", default_value_t = 0, value_parser = clap::value_parser!(u8).range(0..=90))]

@@ -173,6 +173,7 @@ async fn trial(arguments: &Real, program: Program, folder: &Path) -> anyhow::Res
         verdicts: Vec::new(),
         outages: Vec::new(),
         membership: <_>::default(),
+        happenings: Vec::new(),
         config,
     };
     checkers::assess(&mut record);

@@ -30,6 +30,8 @@ pub fn replay(arguments: &Replay) -> anyhow::Result<Exit> {
         Some(path) => format!("{} replay {}", crate::invocation::command(), reports::quoted(&path.to_string_lossy())),
         None => trial::repeat(&config, seed),
     };
+    let failed_ns = reports::Failure::first_of(&record).map_or(record.ended_ns, |failure| failure.at_ns);
+    record::transcript(&record.happenings, failed_ns).iter().for_each(|line| println!("{line}"));
     if let Some(line) = reports::failure_line(&record, &repeat) {
         println!("{line}");
     }

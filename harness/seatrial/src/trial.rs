@@ -33,6 +33,12 @@ pub struct JudgedTrial {
 /// Returns the configuration for these settings. The error is one sentence.
 pub fn config(setting: &Setting) -> Result<Config, String> {
     let mut config = scenario(&setting.scenario)?;
+    if config.steps.is_some() && (setting.rate.is_some() || setting.policy != Policy::Swarm) {
+        return Err(format!(
+            "the scenario {:?} draws its own work and faults; omit --rate and --policy",
+            config.scenario
+        ));
+    }
     match setting.policy {
         Policy::Swarm => {}
         Policy::Uniform => config.rules = evenly(&config),
@@ -60,10 +66,10 @@ pub fn config(setting: &Setting) -> Result<Config, String> {
 fn backend(asked: cli::Backend, config: &Config) -> Result<Backend, String> {
     match asked {
         cli::Backend::Madsim => Ok(Backend::Madsim),
-        cli::Backend::Turmoil if config.cluster.is_none() => Ok(Backend::Turmoil),
+        cli::Backend::Turmoil if config.is_store() => Ok(Backend::Turmoil),
         cli::Backend::Turmoil => {
             let stores = sim::SCENARIOS.iter().map(|(name, _)| *name);
-            let stores = stores.filter(|name| sim::scenario(name).is_some_and(|config| config.cluster.is_none()));
+            let stores = stores.filter(|name| sim::scenario(name).is_some_and(|config| config.is_store()));
             Err(format!(
                 "--backend turmoil supports only the store, not {:?}; use one of the scenarios {}, or a file based on one",
                 config.scenario,
@@ -115,7 +121,9 @@ pub fn is_file(scenario: &str) -> bool {
 /// Returns the scenarios on which a user's own can be based. One with faults of its own is a file, which users copy instead.
 fn bases() -> Vec<Base> {
     let all = sim::SCENARIOS.iter().filter_map(|(name, _)| sim::scenario(name));
-    all.filter(|config| config.rules.is_none()).map(|config| (config.clone(), sim::swarm(&config))).collect()
+    all.filter(|config| config.rules.is_none() && config.steps.is_none())
+        .map(|config| (config.clone(), sim::swarm(&config)))
+        .collect()
 }
 
 /// Runs the trial on a thread of its own, and judges it on this thread.

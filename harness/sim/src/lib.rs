@@ -37,6 +37,7 @@ mod log;
 mod metrics;
 mod nodes;
 mod observer;
+mod operations;
 mod processes;
 mod sampler;
 mod settings;
@@ -112,6 +113,7 @@ pub fn run(trial: Trial) -> Outcome {
         seed: trial.seed,
         executor_seed: trial.executor_seed,
         profile: trial.profile,
+        tls: trial.config.steps.is_some(),
         backend: match trial.config.backend {
             Backend::Madsim => simulator::Backend::Madsim,
             Backend::Turmoil => simulator::Backend::Turmoil,
@@ -120,16 +122,10 @@ pub fn run(trial: Trial) -> Outcome {
         ..simulator::Config::default()
     };
     let failed = empty_record(&trial);
-    let run = administrator::foreign_directories(&trial)
-        .and_then(|foreign| simulator::run(config, move |world| stage::run(world, trial, foreign)));
-    let run = run.map(|(Outcome { record, log, mut cost }, archives)| {
-        let begun_ns = stage::thread_cpu_ns();
-        // The record is scattered between blocks that the simulation has freed by now; a copy of it is not.
-        let mut record = record.clone();
-        archives.back_to(&mut record);
-        cost.cpu_ns += stage::thread_cpu_ns() - begun_ns;
-        Outcome { record, log, cost }
-    });
+    let run = match trial.config.steps.clone() {
+        Some(steps) => simulator::run(config, move |world| operations::run(world, trial, steps)),
+        None => run_on_stage(config, trial),
+    };
     run.unwrap_or_else(|panicked| {
         let panics = vec![stage::panic_record(&panicked)];
         let ended_ns = panicked.at_ns;
@@ -137,11 +133,27 @@ pub fn run(trial: Trial) -> Outcome {
     })
 }
 
+fn run_on_stage(config: simulator::Config, trial: Trial) -> Result<Outcome, simulator::Panicked> {
+    let foreign = administrator::foreign_directories(&trial)?;
+    simulator::run(config, move |world| stage::run(world, trial, foreign)).map(
+        |(Outcome { record, log, mut cost }, archives)| {
+            let begun_ns = stage::thread_cpu_ns();
+            // The record is scattered between blocks that the simulation has freed by now; a copy of it is not.
+            let mut record = record.clone();
+            archives.back_to(&mut record);
+            cost.cpu_ns += stage::thread_cpu_ns() - begun_ns;
+            Outcome { record, log, cost }
+        },
+    )
+}
+
 /// Returns the trial of `config` and `seed`, ready to run or to be edited. The topology, the schedule and the
 /// executor's seed follow from `seed`.
 pub fn trial(config: Config, seed: u64) -> Trial {
     let one_more = rt::random::Random::from_seed(seed ^ TOPOLOGY).chance(config.one_more_permille);
     let config = Config { members: config.members + u32::from(one_more), one_more_permille: 0, ..config };
+    let steps = config.steps.clone().map(|steps| if steps.is_empty() { operations::draw(seed) } else { steps });
+    let config = Config { steps, ..config };
     let schedule = schedule(&config, seed);
     Trial {
         config,
@@ -158,7 +170,7 @@ pub fn trial(config: Config, seed: u64) -> Trial {
 /// Returns the faults of a trial: those that are drawn and those that a scenario prescribes, without those that the
 /// backend does not support.
 fn schedule(config: &Config, seed: u64) -> Schedule {
-    if !config.faults {
+    if !config.faults || config.steps.is_some() {
         return Schedule::default();
     }
     let mut faults = match &config.rules {
@@ -223,7 +235,7 @@ const CLUSTER_ON_PERMILLE: u32 = 300;
 const CLUSTER_QUIET_ON_PERMILLE: u32 = 50;
 
 /// Names and descriptions of all scenarios.
-pub const SCENARIOS: [(&str, &str); 11] = [
+pub const SCENARIOS: [(&str, &str); 12] = [
     ("store", "a store of 3 (now and then 4) members under all kinds of faults, 30 operations per second"),
     ("store-5", "the same with 5 members, so that two may be lost"),
     ("busy", "a store of 3 members under all kinds of faults, 300 operations per second"),
@@ -236,6 +248,7 @@ pub const SCENARIOS: [(&str, &str); 11] = [
     ("squall", "a small one of 3 + 4 hosts, in three minutes; each seed concentrates on one part of the product"),
     ("self-healing", "a small one that suffers one fault of each family, and then loses a node"),
     ("cloud", "a small one whose nodes, volumes and load balancers come from a cloud that has faults of its own"),
+    ("operations", "the whole program with TLS, run by an administrator who makes mistakes"),
     ("conformance", "a small one to which nothing happens: all of Kubernetes' conformance tests that it can run"),
     ("conformance-storm", "the same under faults that spare containers: some of the tests, others for each seed"),
 ];
@@ -259,6 +272,7 @@ pub fn scenario(name: &str) -> Option<Config> {
         tests: None,
         habits: None,
         themed: false,
+        steps: None,
     };
     match name {
         "store" => Some(Config { freeze_minority_permille: FREEZE_PERMILLE, ..store }),
@@ -271,6 +285,7 @@ pub fn scenario(name: &str) -> Option<Config> {
         "cloud" => Some(cloud::scenario(store)),
         "conformance" => Some(Config { faults: false, calm_ns: SUITE_NS, ..suite(store, 0) }),
         "conformance-storm" => Some(suite(store, TESTS_PER_STORM)),
+        "operations" => Some(operations::scenario(store)),
         "harbour" => Some(Config { faults: false, ..deployments(store) }),
         _ => None,
     }
@@ -382,6 +397,7 @@ fn empty_record(trial: &Trial) -> Record {
         verdicts: vec![],
         outages: vec![],
         membership: <_>::default(),
+        happenings: Vec::new(),
     }
 }
 

@@ -15,7 +15,7 @@ use tokio::sync::Notify;
 use tracing::field::{Field, Visit};
 use tracing::level_filters::LevelFilter;
 use tracing::span;
-use tracing::subscriber::Interest;
+use tracing::subscriber::{DefaultGuard, Interest};
 use tracing::{Event, Level, Metadata, Subscriber};
 
 /// Receives the events of all processes of a trial.
@@ -37,7 +37,7 @@ pub(crate) struct Listener {
 pub(crate) type TellStorm = dyn Fn(Ns, Host, Sign<'_>) + Send + Sync;
 
 impl Listener {
-    fn heard(&self, event: &Event<'_>) {
+    pub(crate) fn heard(&self, event: &Event<'_>) {
         let at_ns = self.world.now_ns();
         let host = World::current_host();
         let number = |hosts: &[HostId]| {
@@ -49,12 +49,11 @@ impl Listener {
         match event.metadata().target() {
             _ if observer.auditing => {}
             mark::MARK => {
-                let mut text = Text::default();
-                event.record(&mut text);
-                observer.mark(at_ns, member, &text.mark);
+                let text = Text::of(event);
+                observer.mark(at_ns, member, &text);
                 drop(observer);
                 if let Some(member) = member {
-                    (self.tell_storm)(at_ns, Host::Member(member), Sign::Mark(&text.mark));
+                    (self.tell_storm)(at_ns, Host::Member(member), Sign::Mark(&text));
                 }
             }
             mark::LEAD => {
@@ -100,11 +99,10 @@ impl Listener {
                 }
             }
             target => {
-                let mut warning = Warning(format!("{target}:"));
-                event.record(&mut warning);
-                observer.warned(at_ns, member, &warning.0);
+                let warning = Warning::of(event);
+                observer.warned(at_ns, member, &warning);
                 if target == client::INVALID_WRITE && member.or(number(&self.nodes)).is_some() {
-                    observer.saw(ClusterEvent::InvalidWrite { at_ns, warning: warning.0 });
+                    observer.saw(ClusterEvent::InvalidWrite { at_ns, warning });
                 }
             }
         }
@@ -118,7 +116,30 @@ fn wanted(metadata: &Metadata<'_>) -> bool {
     }
 }
 
-impl Subscriber for Listener {
+/// Passes the events of this thread to `heard`, until the guard is dropped.
+pub(crate) fn listen(heard: impl Fn(&Event<'_>) + Send + Sync + 'static) -> DefaultGuard {
+    tracing::subscriber::set_default(Subscription(Box::new(heard)))
+}
+
+/// An event that concerns every kind of trial.
+pub(crate) enum Heard {
+    Mark(String),
+    Warning(String),
+}
+
+impl Heard {
+    pub(crate) fn of(event: &Event<'_>) -> Option<Self> {
+        match event.metadata().target() {
+            mark::MARK => Some(Self::Mark(Text::of(event))),
+            mark::LEAD | mark::EFFECT | mark::CONTAINER => None,
+            _ => Some(Self::Warning(Warning::of(event))),
+        }
+    }
+}
+
+struct Subscription(Box<dyn Fn(&Event<'_>) + Send + Sync>);
+
+impl Subscriber for Subscription {
     fn register_callsite(&self, metadata: &'static Metadata<'static>) -> Interest {
         if wanted(metadata) { Interest::always() } else { Interest::never() }
     }
@@ -132,7 +153,7 @@ impl Subscriber for Listener {
     }
 
     fn event(&self, event: &Event<'_>) {
-        self.heard(event);
+        (self.0)(event);
     }
 
     // Trials do not use spans.
@@ -154,6 +175,14 @@ impl Subscriber for Listener {
 #[derive(Default)]
 struct Text {
     mark: String,
+}
+
+impl Text {
+    fn of(event: &Event<'_>) -> String {
+        let mut text = Self::default();
+        event.record(&mut text);
+        text.mark
+    }
 }
 
 impl Visit for Text {
@@ -322,6 +351,14 @@ impl Visit for ComponentEvent {
 
 /// A warning formatted as one line: its message, then its fields.
 struct Warning(String);
+
+impl Warning {
+    fn of(event: &Event<'_>) -> String {
+        let mut warning = Self(format!("{}:", event.metadata().target()));
+        event.record(&mut warning);
+        warning.0
+    }
+}
 
 impl Visit for Warning {
     fn record_debug(&mut self, field: &Field, value: &dyn Debug) {

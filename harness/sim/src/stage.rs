@@ -58,7 +58,7 @@ pub(crate) async fn run(world: World, trial: Trial, foreign: Vec<Files>) -> (Out
             Box::new(move |now_ns, host, sign| stage.tell_storm(now_ns, host, sign))
         },
     };
-    let _listening = tracing::subscriber::set_default(listener);
+    let _listening = crate::listener::listen(move |event| listener.heard(event));
     stage.start_members();
     stage.start_nodes();
     stage.start_clients(&trial);

@@ -74,7 +74,7 @@ pub use panics::Panicked;
 pub(crate) use process::Executor;
 pub use profile::TaskCost;
 pub use task_faults::TaskFault;
-pub(crate) use task_faults::{Felt, TaskFaults};
+pub(crate) use task_faults::TaskFaults;
 pub use timers::ClockState;
 pub use world::{HostId, Stats, Withheld, World};
 

@@ -314,6 +314,7 @@ mod tests {
             tests: None,
             habits: None,
             themed: false,
+            steps: None,
             backend: <_>::default(),
         }
     }

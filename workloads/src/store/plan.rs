@@ -447,6 +447,7 @@ mod tests {
             tests: None,
             habits: None,
             themed: false,
+            steps: None,
             backend: <_>::default(),
         }
     }

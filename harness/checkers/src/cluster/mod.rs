@@ -142,7 +142,7 @@ fn verdicts(world: &World<'_>) -> Vec<Verdict> {
         Checker::Store(_) if *id == Guarantee::C2 && !vantage.is_inside() => {
             Some(apiserver::c2_acknowledged_writes::check(world))
         }
-        Checker::Store(_) | Checker::Scripts => None,
+        Checker::Store(_) | Checker::Operations(_) | Checker::Scripts => None,
     };
     CHECKERS.iter().filter(|(id, _)| vantage.judges(*id)).filter_map(verdict).collect()
 }

@@ -21,6 +21,7 @@ fn bases() -> Vec<Base> {
         tests: None,
         habits: None,
         themed: false,
+        steps: None,
     };
     let cluster =
         Cluster { nodes: 4, zones: 2, apps: 4, pods: 16, writes_per_ks: 1_000, calls_per_s: 6, extensions_permille: 0 };

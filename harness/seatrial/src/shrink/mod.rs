@@ -19,7 +19,7 @@ use anstream::println;
 use anyhow::Context;
 use faults::Ns;
 use indicatif::{ProgressBar, ProgressStyle};
-use record::{CASE_FORMAT, Case, Config};
+use record::{CASE_FORMAT, Case, Config, Step};
 use reduce::{Attempt, StopReason};
 use reports::{Reduction, counted};
 use std::collections::BTreeSet;
@@ -245,6 +245,11 @@ fn bar() -> ProgressBar {
 
 /// Describes the size of a trial in a few words.
 fn size(case: &Case) -> String {
+    if let Some(steps) = &case.config.steps {
+        let count = |has: fn(&Step) -> bool, what| counted(steps.iter().filter(|it| has(it)).count() as u64, what);
+        let (mistakes, faults) = (count(|it| it.mistake.is_some(), "mistake"), count(|it| it.fault.is_some(), "fault"));
+        return format!("{} with {mistakes} and {faults}", count(|_| true, "step"));
+    }
     let kinds: BTreeSet<_> = case.faults.iter().map(|fault| fault.kind).collect();
     let config = &case.config;
     let seconds = trial::seconds(config.faults_ns + config.calm_ns);
@@ -253,9 +258,14 @@ fn size(case: &Case) -> String {
     format!("{faults} of {kinds}, {seconds:.0} s, {} operations/s{pods}", config.rate)
 }
 
-/// Describes the size of a trial, and lists its faults.
+/// Describes the size of a trial, and lists its faults, or the commands of its administrator.
 fn schedule(case: &Case) -> String {
     let mut text = size(case);
+    if case.config.steps.is_some() {
+        let record = trial::judged(trial::of_case(case)).record;
+        let until_ns = trial::failed_ns(&record, &case.fails).unwrap_or(Ns::MAX);
+        record::transcript(&record.happenings, until_ns).iter().for_each(|line| text += &format!("\n  {line}"));
+    }
     for fault in &case.faults {
         text += &format!(
             "\n  {:<20} at {:.3} s for {:.3} s: {:?}",

@@ -7,7 +7,7 @@
 //! **Invariant:** every case that is kept failed when it was tried (`only_what_failed_is_kept`).
 
 use faults::{Fault, Kind, Ns};
-use record::{Case, Cluster, Config};
+use record::{Case, Cluster, Config, Step};
 use std::collections::BTreeSet;
 
 /// Runs smaller trials.
@@ -33,7 +33,10 @@ pub enum StopReason {
 /// with the reason. `failed_ns` is the time of the failure, if known.
 pub fn reduce(case: Case, failed_ns: Option<Ns>, attempt: &mut impl Attempt) -> (Case, Result<(), StopReason>) {
     let mut reduction = Reduction { best: case, attempt };
-    let stopped = reduction.until(failed_ns).and_then(|()| reduction.all());
+    let stopped = match reduction.best.config.steps {
+        Some(_) => reduction.steps(),
+        None => reduction.until(failed_ns).and_then(|()| reduction.all()),
+    };
     (reduction.best, stopped)
 }
 
@@ -61,6 +64,27 @@ impl<A: Attempt> Reduction<'_, A> {
             self.durations()?;
             // Another order of ready tasks alone is not progress.
             if (Case { executor_seed: before.executor_seed, ..self.best.clone() }) == before {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes an administrator's steps from the last to the second, and then their faults and mistakes.
+    fn steps(&mut self) -> Result<(), StopReason> {
+        let edits: [(&str, fn(&mut Vec<Step>, usize)); 3] = [
+            ("one step less", |steps, at| _ = (at > 0).then(|| steps.remove(at))),
+            ("one fault less", |steps, at| steps[at].fault = None),
+            ("one mistake less", |steps, at| steps[at].mistake = None),
+        ];
+        for _ in 0..MAX_ROUNDS {
+            let before = self.best.config.steps.clone();
+            for (change, edit) in edits {
+                for at in (0..self.best.config.steps.as_ref().map_or(0, Vec::len)).rev() {
+                    self.configured(change, |config| config.steps.iter_mut().for_each(|steps| edit(steps, at)))?;
+                }
+            }
+            if self.best.config.steps == before {
                 break;
             }
         }

@@ -1,6 +1,7 @@
 //! The simulators, tested through `rt` as product code uses them.
 #![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
 
+mod children;
 mod clocks;
 mod common;
 mod determinism;

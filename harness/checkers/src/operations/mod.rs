@@ -1,0 +1,229 @@
+//! Checks the guarantees of the scenario `operations` against the administrator's transcript and the surveys between
+//! its commands.
+//!
+//! After each command the servers are surveyed until they are healthy or have had time to settle. Such a series is a
+//! *rest*. Only its last survey counts, and `status` is blamed only for what its last two have in common.
+
+use crate::findings::Findings;
+use faults::Ns;
+use record::{AccessKind, Effect, Guarantee, Happening, ServerEvidence, Survey, Verdict};
+use std::collections::BTreeSet;
+
+pub(crate) type Happenings = [(Ns, Happening)];
+
+/// Difference between two clocks from which `status` has to name it.
+const WRONG_CLOCK_S: u64 = 3600;
+
+/// A series of surveys without a command between them.
+struct Rest<'a> {
+    at_ns: Ns,
+    last: &'a Survey,
+    previous: Option<&'a Survey>,
+    /// Everything since the last survey of the rest before.
+    since: &'a Happenings,
+}
+
+fn rests(happenings: &Happenings) -> Vec<Rest<'_>> {
+    let (mut rests, mut from, mut continues) = (Vec::<Rest<'_>>::new(), 0, false);
+    for (index, (at_ns, happening)) in happenings.iter().enumerate() {
+        match happening {
+            Happening::Survey(last) => {
+                let previous = rests.pop_if(|_| continues);
+                let start = from - previous.as_ref().map_or(0, |rest| rest.since.len());
+                let since = &happenings[start..=index];
+                rests.push(Rest { at_ns: *at_ns, last, previous: previous.map(|rest| rest.last), since });
+                (from, continues) = (index + 1, true);
+            }
+            Happening::Command(_) | Happening::Repaired { .. } => continues = false,
+            Happening::Written { .. } | Happening::Access { .. } => {}
+        }
+    }
+    rests
+}
+
+impl Rest<'_> {
+    fn effect(&self) -> Effect {
+        let effect = |(_, it): &(Ns, Happening)| if let Happening::Command(it) = it { Some(it.effect) } else { None };
+        self.since.iter().filter_map(effect).max().unwrap_or(Effect::Harmless)
+    }
+
+    fn last_command(&self) -> String {
+        record::transcript(self.since, Ns::MAX).pop().unwrap_or_default()
+    }
+
+    /// Returns the complaints that `find` has about both of the last two surveys.
+    fn lasting(&self, find: impl Fn(&Survey) -> Vec<String>) -> Vec<String> {
+        let before = self.previous.map(&find).unwrap_or_default();
+        find(self.last).into_iter().filter(|it| before.contains(it)).collect()
+    }
+}
+
+fn names(hosts: &BTreeSet<&str>) -> String {
+    Vec::from_iter(hosts.iter().copied()).join(", ")
+}
+
+/// Returns the writes that a cluster had at a survey.
+fn writes_of(survey: &Survey, cluster: &BTreeSet<&str>) -> BTreeSet<u32> {
+    cluster.iter().flat_map(|host| &survey.servers[*host].writes).copied().collect()
+}
+
+/// C100.
+pub(crate) fn commands_do_no_harm(happenings: &Happenings) -> Verdict {
+    let mut findings = Findings::of(Guarantee::C100);
+    for pair in rests(happenings).windows(2).filter(|pair| pair[1].effect() == Effect::Harmless) {
+        let (before, rest) = (pair[0].last, &pair[1]);
+        for cluster in before.clusters() {
+            findings.tested(1);
+            let mut wanted = writes_of(before, &cluster);
+            wanted.extend(rest.since.iter().filter_map(|(_, it)| match it {
+                Happening::Written { host, write } if cluster.contains(host.as_str()) => Some(*write),
+                _ => None,
+            }));
+            let after = rest.last.clusters();
+            let heir = after.iter().find(|it| !it.is_disjoint(&cluster));
+            let lost = heir.map(|heir| wanted.difference(&writes_of(rest.last, heir)).count());
+            // A wrong clock or a cut link may break a connection only when a command has it opened again.
+            let is_calm = before.is_connected && before.has_right_clocks();
+            let harm = match lost {
+                None if is_calm || !after.is_empty() => "stopped".to_owned(),
+                None | Some(0) => continue,
+                Some(lost) => format!("lost {lost} acknowledged writes"),
+            };
+            findings.violated(
+                rest.at_ns,
+                format!("the cluster of {} {harm} after `{}`", names(&cluster), rest.last_command()),
+            );
+        }
+    }
+    findings.verdict()
+}
+
+/// C101.
+pub(crate) fn splits_are_reported(happenings: &Happenings) -> Verdict {
+    let mut findings = Findings::of(Guarantee::C101);
+    for rest in rests(happenings) {
+        findings.tested(u64::from(rest.last.servers.len() > 1));
+        for split in rest.lasting(unreported_splits) {
+            findings.violated(rest.at_ns, format!("{split}, and `status` succeeds, after `{}`", rest.last_command()));
+        }
+    }
+    findings.verdict()
+}
+
+fn unreported_splits(survey: &Survey) -> Vec<String> {
+    let server = |host: &str| &survey.servers[host];
+    let clusters = survey.clusters();
+    let content = || clusters.iter().filter(|cluster| cluster.iter().all(|host| server(host).status.is_none()));
+    let mut splits = Vec::new();
+    for cluster in content() {
+        let differ = |flag: &&String| {
+            cluster.iter().map(|host| server(host).settings.get(*flag)).collect::<BTreeSet<_>>().len() > 1
+        };
+        let flags: BTreeSet<&String> = cluster.iter().flat_map(|host| server(host).settings.keys()).collect();
+        splits.extend(flags.into_iter().filter(differ).map(|flag| format!("{} differ in {flag}", names(cluster))));
+
+        let finds =
+            |own: &ServerEvidence, host: &str| own.known.contains(host) && own.authority == server(host).authority;
+        let is_found =
+            |other: &&BTreeSet<&str>| cluster.iter().any(|own| other.iter().any(|host| finds(server(own), host)));
+        if survey.is_connected && survey.has_right_clocks() {
+            let twins = content().filter(|other| *other != cluster).filter(is_found);
+            splits.extend(twins.map(|it| format!("{} and {} are two clusters with one CA", names(cluster), names(it))));
+        }
+    }
+    splits
+}
+
+/// C102.
+pub(crate) fn status_is_honest(happenings: &Happenings) -> Verdict {
+    let mut findings = Findings::of(Guarantee::C102);
+    for rest in rests(happenings) {
+        findings.tested(rest.last.servers.keys().filter(|host| !rest.last.flaws(host).is_empty()).count() as u64);
+        for lie in rest.lasting(|survey| survey.servers.keys().flat_map(|host| lies(survey, host)).collect()) {
+            findings.violated(rest.at_ns, format!("{lie}, after `{}`", rest.last_command()));
+        }
+    }
+    findings.verdict()
+}
+
+fn lies(survey: &Survey, host: &str) -> Vec<String> {
+    let own = &survey.servers[host];
+    let mut lies = Vec::new();
+    if own.status.is_none() {
+        lies.extend(survey.flaws(host).into_iter().map(|flaw| format!("`status` succeeds on {host}, but {flaw}")));
+    }
+    let fellows: Vec<_> = own.members.iter().filter_map(|member| survey.servers.get(member)).collect();
+    let is_off = |other: &&ServerEvidence| {
+        other.authority == own.authority && other.clock_error_s.abs_diff(own.clock_error_s) >= WRONG_CLOCK_S
+    };
+    if survey.is_connected && fellows.iter().any(is_off) {
+        let status = own.status.as_deref().unwrap_or_default();
+        if !status.contains("clock") {
+            lies.push(format!("`status` on {host} does not name a clock that is wrong"));
+        }
+        if fellows.len() == own.members.len() && status.contains("seaworthy recover") {
+            lies.push(format!("`status` on {host} advises `recover` for a clock that is wrong"));
+        }
+    }
+    lies
+}
+
+/// C103.
+pub(crate) fn remedies_heal(happenings: &Happenings) -> Verdict {
+    let mut findings = Findings::of(Guarantee::C103);
+    // The writes of each cluster at the last survey that found any, unless data was destroyed since.
+    let mut kept: Vec<BTreeSet<u32>> = Vec::new();
+    // The same when the repair began. Its own commands are no excuse.
+    let (mut wanted, mut last) = (None, None);
+    for (at_ns, happening) in happenings {
+        match happening {
+            Happening::Survey(survey) => {
+                let writes: Vec<_> = survey.clusters().iter().map(|cluster| writes_of(survey, cluster)).collect();
+                kept = if writes.is_empty() { kept } else { writes };
+                last = Some(survey);
+            }
+            Happening::Command(command) if command.line == record::REPAIR_BEGINS => wanted = Some(kept.clone()),
+            Happening::Command(command) if command.effect == Effect::Destroys => kept.clear(),
+            Happening::Repaired { flaws } => {
+                findings.tested(1);
+                let wanted = wanted.take().unwrap_or_default();
+                let now =
+                    last.and_then(|survey| Some(writes_of(survey, survey.clusters().first()?))).unwrap_or_default();
+                let lost = wanted.iter().map(|writes| writes.difference(&now).count()).min().unwrap_or(0);
+                if !flaws.is_empty() {
+                    findings.violated(*at_ns, format!("after all printed remedies, {}", flaws.join("; ")));
+                } else if lost > 0 {
+                    findings.violated(*at_ns, format!("the printed remedies lost {lost} acknowledged writes"));
+                }
+            }
+            Happening::Command(_) | Happening::Written { .. } | Happening::Access { .. } => {}
+        }
+    }
+    findings.verdict()
+}
+
+/// C104.
+pub(crate) fn credentials_last_and_end(happenings: &Happenings) -> Verdict {
+    access(Guarantee::C104, AccessKind::Lifetime, happenings)
+}
+
+/// C105.
+pub(crate) fn credentials_yield_no_more(happenings: &Happenings) -> Verdict {
+    access(Guarantee::C105, AccessKind::Rights, happenings)
+}
+
+fn access(guarantee: Guarantee, judged: AccessKind, happenings: &Happenings) -> Verdict {
+    let mut findings = Findings::of(guarantee);
+    for (at_ns, happening) in happenings {
+        let Happening::Access { credential, target, kind, is_due, is_granted } = happening else { continue };
+        findings.tested(u64::from(*kind == judged));
+        if *kind == judged && is_due != is_granted {
+            let outcome = if *is_granted { "accepted" } else { "refused" };
+            findings.violated(*at_ns, format!("{credential} is {outcome} by {target}"));
+        }
+    }
+    findings.verdict()
+}
+
+#[cfg(test)]
+mod tests;

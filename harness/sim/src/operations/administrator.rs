@@ -1,0 +1,351 @@
+//! Takes the steps of a trial: follows procedures, surveys between their commands, and repairs the cluster.
+
+use super::credentials::Credentials;
+use super::mistakes::{self, OLD_FILES};
+use super::plan::pick;
+use super::remedies::{self, Repair, Situation};
+use super::shell::Shell;
+use super::site::{Action, Arguments, DATA, HOME, Host, Site, Unit};
+use super::survey::Surveyor;
+use super::users::Caller;
+use super::{rights, runbook};
+use client::Method;
+use record::{Effect, Happening, Step, StepFault, Task};
+use rt::lock;
+use rt::random::Random;
+use rt::time::sleep;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Procedures and pauses of one repair: enough to mend every machine twice.
+const MAX_ROUNDS: usize = 20;
+/// Pauses in a row after which a repair is given up. Together they are longer than the two minutes for which a process
+/// tries to join before it says why it cannot.
+const MAX_PAUSES: u32 = 4;
+const PAUSE: Duration = Duration::from_secs(20);
+
+pub(super) struct Administrator {
+    shell: Arc<Shell>,
+    surveyor: Surveyor,
+    credentials: Credentials,
+    /// True if a machine was disturbed since the last survey.
+    is_unsurveyed: bool,
+    /// The last restore or recovery on each machine.
+    successions: BTreeMap<Host, Arguments>,
+    /// The number of writes that each server had when it last worked.
+    progress: BTreeMap<Host, usize>,
+}
+
+/// Returns the actions of a step, with its mistake.
+pub(super) fn actions(step: Step, site: &Site) -> Vec<(Host, Action)> {
+    let phases = runbook::procedure(step.task, site, &mut choices(step, 0)).unwrap_or_default();
+    match step.mistake {
+        Some(mistake) => mistakes::spoil(phases, mistake, site, &mut choices(step, 1)),
+        None => runbook::flatten(&phases),
+    }
+}
+
+/// Returns a random stream of a step. Its task, mistake and fault each have their own, so that shrinking one keeps the others.
+pub(super) fn choices(step: Step, stream: u64) -> Random {
+    Random::from_seed(u64::from(step.seed) << 2 | stream)
+}
+
+impl Administrator {
+    pub(super) fn new(surveyor: Surveyor) -> Self {
+        let (shell, credentials) = (Arc::clone(&surveyor.shell), Credentials::default());
+        Self {
+            shell,
+            surveyor,
+            credentials,
+            is_unsurveyed: false,
+            successions: BTreeMap::new(),
+            progress: BTreeMap::new(),
+        }
+    }
+
+    /// Takes a step. Returns false if the cluster is beyond repair.
+    pub(super) async fn take(&mut self, step: Step) -> bool {
+        match step.task {
+            Task::Repair => return self.repair().await,
+            Task::Audit if self.is_healthy() => _ = rights::audit(&self.shell, self.shell.site().working[0]).await,
+            _ => self.work(step).await,
+        }
+        true
+    }
+
+    fn is_healthy(&self) -> bool {
+        let is_calm = Host::all().all(|host| self.shell.clock_error_s(host) == 0 && !self.shell.is_cut(host));
+        is_calm && !self.is_unsurveyed && !self.shell.site().working.is_empty() && self.surveyor.flaws().is_empty()
+    }
+
+    async fn work(&mut self, step: Step) {
+        let site = self.shell.site();
+        let actions = actions(step, &site);
+        if actions.iter().any(|(_, it)| matches!(it, Action::Copy { from: Host::Other, .. })) {
+            self.found_other_cluster().await;
+        }
+        let mut random = choices(step, 2);
+        let commands: Vec<usize> = (0..actions.len()).filter(|at| runs_program(&actions[*at].1)).collect();
+        let victims: Vec<Host> =
+            site.units.keys().copied().chain(actions.iter().map(|it| it.0)).filter(|it| *it != Host::Desk).collect();
+        let strike = step.fault.zip(pick(&mut random, &commands)).zip(pick(&mut random, &victims));
+        let mut struck = None;
+        for (at, (host, action)) in actions.into_iter().enumerate() {
+            self.prepare(host, &action).await;
+            if let Some(((fault, _), victim)) = strike.filter(|((_, due), _)| *due == at) {
+                struck = Some(self.strike(fault, victim, &mut random));
+            }
+            if !self.act(host, action).await {
+                break;
+            }
+        }
+        if let Some((striking, end)) = struck {
+            _ = striking.await;
+            self.is_unsurveyed = true;
+            if let Some((victim, end)) = end {
+                self.act(victim, end).await;
+            }
+        }
+        if self.is_unsurveyed {
+            self.rest().await;
+        }
+        self.check_credentials().await;
+    }
+
+    /// Lets a fault strike in a moment. Also returns the action that ends it with the step, unless it lasts until a repair.
+    fn strike(
+        &self,
+        fault: StepFault,
+        victim: Host,
+        random: &mut Random,
+    ) -> (rt::task::JoinHandle<()>, Option<(Host, Action)>) {
+        let (begin, end) = match fault {
+            StepFault::Partition => (Action::Cut, Some(Action::Heal)),
+            StepFault::PowerLoss => (Action::PowerOff, Some(Action::PowerOn)),
+            StepFault::Kill => (Action::Kill, None),
+        };
+        let (shell, delay) = (Arc::clone(&self.shell), Duration::from_micros(100 << random.below(14)));
+        let striking = rt::task::spawn("fault", async move {
+            sleep(delay).await;
+            shell.change(victim, &begin);
+        });
+        (striking, end.filter(|_| random.chance(700)).map(|end| (victim, end)))
+    }
+
+    async fn check_credentials(&mut self) {
+        if self.is_healthy() {
+            self.credentials.check(&self.shell, &self.surveyor.last).await;
+        }
+    }
+
+    /// Leaves the tokens and a snapshot of another cluster on its machine.
+    async fn found_other_cluster(&self) {
+        if !self.shell.data_file(Host::Other, "VERSION").is_empty() {
+            return;
+        }
+        let server = Site::default().first_server(Host::Other);
+        self.shell.start(Host::Other, Unit { given: server.clone(), usual: server });
+        sleep(Duration::from_secs(5)).await;
+        self.shell.run(Host::Other, &Arguments::of("snapshot save snapshot"), None).await;
+        self.shell.stop(Host::Other).await;
+    }
+
+    /// Separates the effect of a command from what the administrator has done to the machines before it.
+    async fn prepare(&mut self, host: Host, action: &Action) {
+        if matches!(action, Action::Start { .. })
+            && self.shell.is_active(host)
+            && self.shell.world.is_powered(self.shell.id(host))
+        {
+            self.shell.stop(host).await;
+            self.is_unsurveyed = true;
+        }
+        let is_judged = runs_program(action) || matches!(action, Action::Heal | Action::PowerOn | Action::SetClock(0));
+        if is_judged && std::mem::take(&mut self.is_unsurveyed) {
+            self.surveyor.survey().await;
+            self.surveyed();
+        }
+    }
+
+    async fn rest(&mut self) {
+        self.surveyor.rest().await;
+        self.is_unsurveyed = false;
+        self.surveyed();
+    }
+
+    fn surveyed(&mut self) {
+        let (shell, survey) = (&self.shell, &self.surveyor.last);
+        self.credentials.surveyed(survey);
+        for host in Host::SERVERS {
+            let server = survey.servers.get(&host.to_string()).filter(|it| it.write.is_some());
+            self.progress.extend(server.map(|server| (host, server.writes.len())));
+        }
+        let first = Host::SERVERS[0];
+        let files = [(first, DATA, "server-token"), (first, DATA, "agent-token"), (Host::Desk, HOME, "snapshot")];
+        for (host, dir, name) in files {
+            let old = format!("{OLD_FILES}/{name}");
+            if shell.world.read_file(shell.id(Host::Desk), &old).is_none() {
+                shell.copy((host, &format!("{dir}/{name}")), (Host::Desk, &old));
+            }
+        }
+    }
+
+    /// Takes an action, and returns whether the procedure can go on.
+    async fn act(&mut self, host: Host, action: Action) -> bool {
+        let shell = Arc::clone(&self.shell);
+        if !shell.world.is_powered(shell.id(host)) && action != Action::PowerOn {
+            return false;
+        }
+        self.prepare(host, &action).await;
+        match action {
+            Action::Run(arguments) => return self.run(host, arguments, None).await,
+            Action::Interrupt(arguments, after) => _ = self.run(host, arguments, Some(after)).await,
+            Action::Start { given, usual } => {
+                shell.start(host, Unit { given, usual });
+                self.rest().await;
+                return shell.is_running(host);
+            }
+            Action::Stop | Action::Disable => {
+                self.is_unsurveyed |= shell.is_active(host);
+                shell.stop(host).await;
+                if action == Action::Disable {
+                    lock(&shell.site).units.remove(&host);
+                }
+            }
+            Action::Sleep(duration) => sleep(duration).await,
+            Action::DeleteNode(name) => {
+                shell.record_command(Host::Desk, format!("kubectl delete node {name}"), Effect::Harmless);
+                self.credentials.node_changed();
+                let Some(server) = shell.site().working.first().copied() else { return false };
+                let path = format!("/api/v1/nodes/{name}");
+                Caller::administrator(&shell, server).send(Method::DELETE, &path, Default::default()).await;
+            }
+            Action::Copy { from, .. } => {
+                let known = self.surveyor.known.get(&from).cloned().unwrap_or_default();
+                if matches!(&action, Action::Copy { source, .. } if source == DATA || source.ends_with("/snapshot")) {
+                    self.surveyor.known.insert(host, known);
+                }
+                return shell.change(host, &action);
+            }
+            Action::Erase(ref path) => {
+                if path == DATA {
+                    self.surveyor.known.remove(&host);
+                    self.progress.remove(&host);
+                    self.is_unsurveyed = true;
+                }
+                shell.change(host, &action);
+            }
+            Action::Heal | Action::PowerOn | Action::SetClock(0) | Action::PassDays(_) => {
+                shell.change(host, &action);
+                self.rest().await;
+            }
+            Action::SetClock(_) | Action::Kill | Action::PowerOff | Action::Cut => {
+                shell.change(host, &action);
+                self.is_unsurveyed = true;
+            }
+        }
+        true
+    }
+
+    async fn run(&mut self, host: Host, arguments: Arguments, limit: Option<Duration>) -> bool {
+        let output = self.shell.run(host, &arguments, limit).await;
+        self.credentials.command_ended(host, &arguments, &output);
+        match arguments.command.as_str() {
+            "snapshot status snapshot" => lock(&self.shell.site).has_backup = output.succeeded(),
+            "snapshot restore snapshot" | "recover" => _ = self.successions.insert(host, arguments),
+            _ => {}
+        }
+        self.rest().await;
+        output.succeeded()
+    }
+
+    /// Ends all faults, starts what is stopped, and follows remedies until the cluster is healthy. Returns whether it is.
+    async fn repair(&mut self) -> bool {
+        let shell = Arc::clone(&self.shell);
+        shell.record_command(Host::Desk, record::REPAIR_BEGINS.to_owned(), Effect::Harmless);
+        for host in Host::all() {
+            if !shell.world.is_powered(shell.id(host)) {
+                self.act(host, Action::PowerOn).await;
+            }
+            if shell.is_cut(host) {
+                self.act(host, Action::Heal).await;
+            }
+        }
+        for (host, Unit { given, usual }) in shell.site().units {
+            if !shell.is_active(host) {
+                self.act(host, Action::Start { given, usual }).await;
+            }
+        }
+        let (mut repair, mut pauses, mut flaws) = (Repair::default(), 0, Vec::new());
+        for _ in 0..MAX_ROUNDS {
+            self.rest().await;
+            let silent = self.surveyor.silent_nodes().await;
+            flaws = self.surveyor.flaws();
+            flaws.extend(silent.iter().map(|node| format!("the agent on {node} renews no Lease")));
+            let situation = self.situation(silent, pauses > 1).await;
+            // No message can help once the administrator has erased all data, or before there is any.
+            if situation.survivors.is_empty() || self.progress.is_empty() {
+                return false;
+            }
+            if flaws.is_empty() || pauses == MAX_PAUSES {
+                break;
+            }
+            let Some(actions) = repair.next(&situation, &shell.site()) else {
+                pauses += 1;
+                sleep(PAUSE).await;
+                continue;
+            };
+            pauses = 0;
+            for (host, action) in actions {
+                if !self.act(host, action).await {
+                    break;
+                }
+            }
+        }
+        let failing = Host::all().filter(|host| flaws.iter().any(|flaw| flaw.contains(&format!("{host} "))));
+        let last_words: Vec<_> =
+            failing.filter_map(|host| Some(format!("{host} logs: {}", shell.service_log(host).pop()?))).collect();
+        let is_healthy = flaws.is_empty();
+        shell.record(Happening::Repaired { flaws: [flaws, last_words].concat() });
+        self.check_credentials().await;
+        is_healthy
+    }
+
+    async fn situation(&self, silent_nodes: Vec<Host>, has_waited: bool) -> Situation {
+        let (shell, site, survey) = (&self.shell, self.shell.site(), &self.surveyor.last);
+        let server = |host: &Host| survey.servers.get(&host.to_string());
+        let (working, failing): (Vec<Host>, Vec<Host>) =
+            site.servers().into_iter().partition(|host| server(host).is_some_and(|it| it.write.is_some()));
+        let mut situation = Situation {
+            failing: [failing, silent_nodes].concat(),
+            wrong_clocks: Host::all().filter(|host| shell.clock_error_s(*host) != 0).collect(),
+            rivals: working.into_iter().filter(|host| !site.working.contains(host)).collect(),
+            survivors: site.servers(),
+            unfinished: self.successions.clone(),
+            has_waited,
+            ..Situation::default()
+        };
+        let has_data =
+            |host: &Host| ["store/VERSION", "UNFINISHED"].iter().any(|file| !shell.data_file(*host, file).is_empty());
+        situation.survivors.retain(has_data);
+        situation.survivors.sort_by_key(|host| std::cmp::Reverse(self.progress.get(host)));
+        for host in site.servers() {
+            let status = server(&host).and_then(|it| it.status.as_deref()).unwrap_or_default();
+            situation.advice.extend(remedies::read(status, host, true, &site));
+        }
+        for host in &situation.failing {
+            situation.advice.extend(remedies::read(&shell.service_log(*host).join("\n"), *host, false, &site));
+        }
+        if let Some(host) = site.working.first() {
+            let table = shell.run_quietly(*host, &Arguments::of("rotate status")).await.stdout;
+            let unfinished = table.lines().filter(|line| !line.contains(" off;"));
+            let next = unfinished.filter_map(|line| line.split_once("next: ")?.1.split(';').next());
+            situation.rotation_steps = next.map(str::to_owned).collect();
+        }
+        situation
+    }
+}
+
+fn runs_program(action: &Action) -> bool {
+    matches!(action, Action::Run(_) | Action::Interrupt(..) | Action::Start { .. })
+}

@@ -1,0 +1,101 @@
+//! The scenario `operations`: an administrator who makes mistakes runs the program `seaworthy` by its command line, with
+//! real TLS, while users write and faults strike.
+//!
+//! ```text
+//! seed ─▶ plan: steps ─▶ runbook: procedure ─▶ mistakes ─▶ administrator ─▶ shell ─▶ simulated machines
+//!                                                            ▲    │                     │
+//!                              remedies ◀─ status, logs ─────┘    └─ survey, credentials, rights ─▶ record
+//! ```
+//!
+//! **Invariant:** every command of the program is run, or has a reason (`every_command_is_run_or_has_a_reason`).
+
+mod administrator;
+mod credentials;
+mod mistakes;
+mod plan;
+mod remedies;
+mod rights;
+mod runbook;
+mod shell;
+mod site;
+mod survey;
+#[cfg(test)]
+mod tests;
+mod users;
+
+pub(crate) use plan::draw;
+
+use crate::listener::{self, Heard};
+use crate::log::Log;
+use crate::stage::{SECOND, panic_record, thread_cpu_ns};
+use crate::{Cost, Outcome, Trial, empty_record};
+use administrator::Administrator;
+use record::{Config, Record, Step};
+use rt::lock;
+use rt::process::Stream;
+use shell::{Journal, Shell, Style};
+use simulator::World;
+use site::Host;
+use std::sync::Arc;
+use survey::Surveyor;
+
+/// Returns the configuration of the scenario. Its steps decide how long a trial lasts.
+pub(crate) fn scenario(store: Config) -> Config {
+    let members = Host::SERVERS.len() as u32;
+    Config {
+        members,
+        one_more_permille: 0,
+        client_hosts: 0,
+        faults_ns: 0,
+        calm_ns: 0,
+        steps: Some(Vec::new()),
+        ..store
+    }
+}
+
+/// Runs a trial in `world`.
+pub(crate) async fn run(world: World, trial: Trial, steps: Vec<Step>) -> Outcome {
+    let mut random = administrator::choices(steps.first().copied().unwrap_or(plan::REPAIR), 3);
+    let styles = [Style::Flags, Style::Flags, Style::Flags, Style::TokenVariable, Style::ConfigFile];
+    let style = plan::pick(&mut random, &styles).unwrap_or(Style::Flags);
+    let shell = Shell::new(world.clone(), runbook::design(&mut random), style, Log::new(trial.keep_log));
+    let heard = Arc::clone(&shell);
+    let _listening = listener::listen(move |event| match Heard::of(event) {
+        Some(Heard::Mark(mark)) => *lock(&heard.journal).marks.entry(mark).or_default() += 1,
+        Some(Heard::Warning(text)) => _ = rt::process::write(Stream::Error, &(text + "\n")),
+        None => {}
+    });
+
+    let (desk, writes) = (shell.id(Host::Desk), Arc::default());
+    world.start(desk, || Box::pin(std::future::pending()));
+    world.spawn_on(desk, "users", users::write(Arc::clone(&shell), Arc::clone(&writes)));
+    world.spawn("checkpoints", checkpoints(Arc::clone(&shell)));
+    let surveyor = Surveyor { shell: Arc::clone(&shell), writes, known: Default::default(), last: Default::default() };
+    let mut administrator = Administrator::new(surveyor);
+    let work = async move {
+        let last = (steps.last() != Some(&plan::REPAIR)).then_some(plan::REPAIR);
+        for step in steps.into_iter().chain(last) {
+            if !administrator.take(step).await {
+                break;
+            }
+        }
+    };
+    // A panic of the administrator ends the desk's process, and is in the record.
+    _ = world.spawn_on(desk, "administrator", work).await;
+
+    let Journal { happenings, mut strikes, marks, log, .. } = std::mem::take(&mut *lock(&shell.journal));
+    let (ended_ns, (log_hash, checkpoints, log)) = (world.now_ns(), log.finish());
+    strikes.iter_mut().for_each(|strike| strike.until_ns = strike.until_ns.min(ended_ns));
+    let panics = world.panics().iter().map(panic_record).collect();
+    let record = Record { happenings, strikes, marks, ended_ns, log_hash, checkpoints, panics, ..empty_record(&trial) };
+    let cost = Cost { cpu_ns: thread_cpu_ns(), network_events: world.stats().network.events, profile: world.profile() };
+    Outcome { record, log, cost }
+}
+
+async fn checkpoints(shell: Arc<Shell>) {
+    loop {
+        shell.world.sleep_ns(SECOND).await;
+        let (now_ns, digest) = (shell.world.now_ns(), shell.world.net_digest());
+        lock(&shell.journal).log.checkpoint(now_ns, digest);
+    }
+}

@@ -1,0 +1,183 @@
+//! Turns printed remedies into procedures. Pure.
+//!
+//! The administrator takes the mildest remedy first, and one that may lose data only after waiting. Besides remedies, it
+//! knows only that a service which fails may have a typing error in its flags.
+
+use super::runbook::{self, flatten};
+use super::site::{Action, Arguments, Host, Site};
+use remedy::Remedy;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A remedy that a machine has printed.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Advice {
+    pub(super) remedy: Remedy,
+    /// The name of the server or node that it is about.
+    pub(super) name: String,
+    /// The machine that it is about, unless none runs under that name.
+    pub(super) host: Option<Host>,
+}
+
+/// The facts that the administrator can look up before a repair.
+#[derive(Debug, Default)]
+pub(super) struct Situation {
+    pub(super) advice: BTreeSet<Advice>,
+    /// Machines whose server takes no writes, or whose agent is silent.
+    pub(super) failing: Vec<Host>,
+    pub(super) wrong_clocks: Vec<Host>,
+    /// The servers of other clusters than the largest.
+    pub(super) rivals: Vec<Host>,
+    /// The servers that have a store, the one with most writes first.
+    pub(super) survivors: Vec<Host>,
+    /// The last restore or recovery on each machine.
+    pub(super) unfinished: BTreeMap<Host, Arguments>,
+    /// The commands that `rotate status` names.
+    pub(super) rotation_steps: Vec<String>,
+    /// True if waiting has not helped.
+    pub(super) has_waited: bool,
+}
+
+/// Returns the advice in the log of `host`, or in the problems that `status` lists there.
+pub(super) fn read(text: &str, host: Host, is_status: bool, site: &Site) -> Vec<Advice> {
+    let mut advice = Vec::new();
+    for line in text.lines() {
+        let names = line.split_once(": ").map(|(names, _)| names.split(", ").collect::<Vec<_>>());
+        let names =
+            names.filter(|names| is_status && names.iter().all(|name| !name.contains(' ') && *name != "seaworthy"));
+        for remedy in Remedy::find(line) {
+            let Some(names) = &names else {
+                advice.push(Advice { remedy, name: site.name(host), host: Some(host) });
+                continue;
+            };
+            for name in names {
+                // Of two machines with one name, the copy is the one that has another host name.
+                let hosts = site.units.keys().copied().filter(|host| site.name(*host) == *name);
+                let host = hosts.max_by_key(|host| (host.to_string() != *name) == (remedy == Remedy::SeparateClones));
+                advice.push(Advice { remedy, name: (*name).to_owned(), host });
+            }
+        }
+    }
+    advice
+}
+
+/// The remedies from the mildest to the most drastic.
+pub(super) const ORDER: [Remedy; 21] = {
+    use Remedy::*;
+    [
+        CorrectClock,
+        RepeatCommand,
+        UseClusterSettings,
+        GiveToken,
+        CopyToken,
+        KeepOneCluster,
+        StartAsUsual,
+        Rejoin,
+        RejoinOrRecover,
+        CheckPeerPort,
+        StartServer,
+        StartAllServers,
+        SeparateClones,
+        RejoinAgent,
+        ReplaceNode,
+        GiveAgentToken,
+        GiveServer,
+        ContinueRotation,
+        RotateAuthority,
+        StartOrRecover,
+        RestoreSnapshot,
+    ]
+};
+
+/// Times that the same advice is followed.
+const MAX_ATTEMPTS: u32 = 2;
+
+/// The remedies that a repair has followed so far.
+#[derive(Default)]
+pub(super) struct Repair {
+    attempts: BTreeMap<Advice, u32>,
+}
+
+impl Repair {
+    /// Returns the next procedure, or `None` if nothing is left but to wait.
+    pub(super) fn next(&mut self, situation: &Situation, site: &Site) -> Option<Vec<(Host, Action)>> {
+        let mistyped =
+            site.units.iter().find(|(host, unit)| unit.given != unit.usual && situation.failing.contains(host));
+        let mut advice: Vec<&Advice> = situation.advice.iter().collect();
+        advice.sort_by_key(|it| ORDER.iter().position(|remedy| *remedy == it.remedy));
+        if let Some((host, unit)) = mistyped {
+            return Some(vec![(*host, Action::start(unit.usual.clone()))]);
+        }
+        advice.into_iter().find_map(|advice| {
+            let attempts = self.attempts.entry(advice.clone()).or_default();
+            let actions = follow(advice, situation, site).filter(|it| !it.is_empty() && *attempts < MAX_ATTEMPTS)?;
+            *attempts += 1;
+            Some(actions)
+        })
+    }
+}
+
+fn follow(advice: &Advice, situation: &Situation, site: &Site) -> Option<Vec<(Host, Action)>> {
+    let Advice { remedy, name, host } = advice;
+    let on = |host: Host, actions: Vec<Action>| Some(actions.into_iter().map(|action| (host, action)).collect());
+    let working = site.working.iter().copied().find(|other| Some(*other) != *host);
+    let source = working.or(situation.survivors.iter().copied().find(|other| Some(*other) != *host));
+    let rejoin = |hosts: &[Host]| Some(flatten(&[runbook::join(site, hosts, working?)]));
+    let new_agent =
+        |host, first: Vec<Action>| Some([on(host, first)?, flatten(&[runbook::add_node(host, working?)])].concat());
+    let is_stuck = situation.has_waited && site.working.is_empty();
+    let recover = || {
+        let survivor = situation.survivors.first().filter(|_| is_stuck)?;
+        Some(flatten(&[runbook::recover(site, *survivor)]))
+    };
+    let restore = || (is_stuck && site.has_backup).then_some(flatten(&[runbook::restore(site, (*host)?, false)]));
+    match remedy {
+        Remedy::CorrectClock => Some(situation.wrong_clocks.iter().map(|host| (*host, Action::SetClock(0))).collect()),
+        Remedy::RepeatCommand => {
+            let (host, command) = situation.unfinished.get_key_value(host.as_ref()?)?;
+            on(*host, vec![Action::Stop, Action::Run(command.clone()), Action::start(site.same_server(*host))])
+        }
+        Remedy::UseClusterSettings => {
+            let mut actions = Vec::new();
+            for (host, unit) in site.units.iter().filter(|(host, _)| host.is_server()) {
+                // A server that has none of these flags takes the ranges of its cluster.
+                let usual = unit.usual.clone().without("service-cidr").without("pod-cidr");
+                actions.extend((unit.given != usual).then(|| (*host, Action::start(usual))));
+            }
+            Some(actions)
+        }
+        Remedy::GiveToken | Remedy::CopyToken | Remedy::GiveAgentToken => {
+            let (host, unit) = site.units.get_key_value(host.as_ref()?)?;
+            let token = Action::fetch_token(source?, if host.is_server() { "server" } else { "agent" });
+            on(*host, vec![token, Action::start(unit.usual.clone().without("token-file").with("token-file", "token"))])
+        }
+        Remedy::KeepOneCluster => Some(flatten(&[runbook::join(site, &situation.rivals, *site.working.first()?)])),
+        Remedy::Rejoin => rejoin(&[(*host)?]),
+        Remedy::RejoinOrRecover => rejoin(&[(*host)?]).or_else(recover).or_else(restore),
+        Remedy::StartServer | Remedy::CheckPeerPort => match host {
+            None => on(working?, vec![Action::Run(Arguments::of(format!("member remove {name}")))]),
+            Some(host) => rejoin(&[*host]).filter(|_| situation.has_waited),
+        },
+        // Every service that is set up has been started, and every link works.
+        Remedy::StartAllServers | Remedy::StartAsUsual => None,
+        Remedy::StartOrRecover => recover(),
+        Remedy::RestoreSnapshot => restore(),
+        Remedy::ContinueRotation => {
+            let step = |command: &String| {
+                let arguments = Arguments::of(command.trim_start_matches("seaworthy "));
+                Action::Run(if command.ends_with("retire") { arguments.with("yes", "") } else { arguments })
+            };
+            on(*site.working.first()?, situation.rotation_steps.iter().map(step).collect())
+        }
+        Remedy::RotateAuthority => Some(flatten(&runbook::rotate(*site.working.first()?, "authority"))),
+        Remedy::GiveServer => new_agent((*host)?, Vec::new()),
+        Remedy::RejoinAgent => new_agent((*host)?, vec![Action::Stop, Action::Erase("/data/agent.json".to_owned())]),
+        Remedy::ReplaceNode => {
+            let host = (*host)?;
+            new_agent(host, vec![Action::Stop, Action::erase_data(), Action::DeleteNode(host.to_string())])
+        }
+        Remedy::SeparateClones => {
+            let copy = site.nodes().into_iter().find(|host| site.name(*host) == *name && host.to_string() != *name)?;
+            new_agent(copy, vec![Action::Stop, Action::erase_data()])
+        }
+    }
+}

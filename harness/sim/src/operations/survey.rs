@@ -1,0 +1,178 @@
+//! Finds out what really works, by requests and from files. `status` is run too, but only to be judged.
+
+use super::shell::Shell;
+use super::site::{Arguments, Host};
+use super::users::Caller;
+use client::Method;
+use futures::future::join_all;
+use record::{Happening, ServerEvidence, Survey};
+use rt::lock;
+use rt::time::sleep;
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::AtomicU32;
+use std::time::Duration;
+
+/// Pause before a survey: longer than an election.
+const PAUSE: Duration = Duration::from_secs(5);
+/// Surveys of a cluster that does not become healthy. They give it half a minute.
+const MAX_SURVEYS: usize = 5;
+/// Longer than the interval at which an agent renews its Lease.
+const HEARTBEAT: Duration = Duration::from_secs(12);
+/// Flags that must be the same on all servers, and whose effect no request shows.
+const COMMON_FLAGS: [&str; 2] = ["disable", "enable-admission-plugins"];
+
+/// The observer of a trial.
+pub(super) struct Surveyor {
+    pub(super) shell: Arc<Shell>,
+    pub(super) writes: Arc<AtomicU32>,
+    /// The servers that the data of each machine has named. It travels with snapshots and copies.
+    pub(super) known: BTreeMap<Host, BTreeSet<Host>>,
+    pub(super) last: Survey,
+}
+
+impl Surveyor {
+    /// Surveys the servers until they are healthy, or have had their time.
+    pub(super) async fn rest(&mut self) {
+        for _ in 0..MAX_SURVEYS {
+            self.survey().await;
+            if self.flaws().is_empty() {
+                return;
+            }
+        }
+    }
+
+    /// Returns what is wrong with the servers that are set up.
+    pub(super) fn flaws(&self) -> Vec<String> {
+        let (survey, mut flaws) = (&self.last, BTreeSet::new());
+        for host in self.shell.site().servers().iter().map(Host::to_string) {
+            let Some(server) = survey.servers.get(&host) else {
+                flaws.insert(format!("{host} does not run"));
+                continue;
+            };
+            flaws.extend(survey.flaws(&host));
+            flaws.extend(server.status.iter().map(|problems| format!("`status` on {host} says: {problems}")));
+        }
+        let settings: BTreeSet<_> =
+            survey.servers.values().filter(|it| it.write.is_some()).map(|it| &it.settings).collect();
+        flaws.extend((survey.clusters().len() > 1).then(|| "there are several clusters".to_owned()));
+        flaws.extend((settings.len() > 1).then(|| "the servers' settings differ".to_owned()));
+        flaws.into_iter().collect()
+    }
+
+    /// Takes and records one survey.
+    pub(super) async fn survey(&mut self) {
+        loop {
+            sleep(PAUSE).await;
+            let commands = lock(&self.shell.journal).commands;
+            self.last = self.observe().await;
+            // After a fault in the middle, the evidence would be of two states.
+            if commands == lock(&self.shell.journal).commands {
+                break;
+            }
+        }
+        let largest = self.last.clusters().into_iter().max_by_key(|it| it.len()).unwrap_or_default();
+        let working = Host::SERVERS.into_iter().filter(|host| largest.contains(host.to_string().as_str()));
+        lock(&self.shell.site).working = working.collect();
+        Host::all().for_each(|host| _ = self.shell.service_log(host));
+        self.shell.record(Happening::Survey(self.last.clone()));
+    }
+
+    async fn observe(&mut self) -> Survey {
+        let (shell, site) = (&*self.shell, self.shell.site());
+        let hosts: Vec<Host> = Host::SERVERS.into_iter().filter(|host| shell.is_running(*host)).collect();
+        let callers: Vec<Caller> = hosts.iter().map(|host| Caller::administrator(shell, *host)).collect();
+        let writes: Vec<_> = callers.iter().map(|caller| caller.write(&self.writes)).collect();
+        let writes = join_all(writes).await;
+        let examine: Vec<_> = (0..hosts.len()).map(|at| examine(shell, hosts[at], &callers[at], writes[at])).collect();
+        let mut servers = BTreeMap::new();
+        for (host, mut server) in hosts.iter().zip(join_all(examine).await) {
+            let known = self.known.entry(*host).or_default();
+            known.extend(Host::named_in(&shell.data_file(*host, "cluster.json")));
+            let given = site.units.get(host).map(|unit| &unit.given);
+            let flags = given.map(|given| given.words().join(" ")).unwrap_or_default();
+            server.known = known.iter().copied().chain(Host::named_in(&flags)).map(|it| it.to_string()).collect();
+            for flag in COMMON_FLAGS {
+                server
+                    .settings
+                    .insert(format!("--{flag}"), given.and_then(|it| it.value(flag)).unwrap_or_default().to_owned());
+            }
+            servers.insert(host.to_string(), server);
+        }
+        let agents: Vec<Host> = Host::NODES.into_iter().filter(|host| shell.is_running(*host)).collect();
+        let identity =
+            |host: &Host| (site.name(*host), shell.data_file(*host, "machine-secret"), shell.clock_error_s(*host));
+        let is_cloned = |host: &&Host| agents.iter().any(|other| other != *host && identity(other) == identity(host));
+        Survey {
+            servers,
+            is_connected: !Host::all().any(|host| shell.is_cut(host)),
+            cloned_nodes: agents.iter().filter(is_cloned).map(|host| site.name(*host)).collect(),
+        }
+    }
+
+    /// Returns the machines whose agents are set up but renew no Lease.
+    pub(super) async fn silent_nodes(&self) -> Vec<Host> {
+        let site = self.shell.site();
+        let Some(caller) = site.working.first().map(|host| Caller::administrator(&self.shell, *host)) else {
+            return site.nodes();
+        };
+        let before = lease_versions(&caller).await;
+        sleep(HEARTBEAT).await;
+        let after = lease_versions(&caller).await;
+        let is_silent = |host: &Host| {
+            !self.shell.is_running(*host) || before.get(&site.name(*host)) == after.get(&site.name(*host))
+        };
+        site.nodes().into_iter().filter(is_silent).collect()
+    }
+}
+
+async fn lease_versions(caller: &Caller) -> BTreeMap<String, String> {
+    let leases = caller.get("/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases").await.unwrap_or_default();
+    let version = |lease: &Value| (text(&lease["metadata"]["name"]), text(&lease["metadata"]["resourceVersion"]));
+    leases["items"].as_array().into_iter().flatten().map(version).collect()
+}
+
+pub(super) fn text(value: &Value) -> String {
+    value.as_str().unwrap_or_default().to_owned()
+}
+
+async fn examine(shell: &Shell, host: Host, caller: &Caller, write: Option<u32>) -> ServerEvidence {
+    let cluster: Value = serde_json::from_str(&shell.data_file(host, "cluster.json")).unwrap_or_default();
+    let mut server = ServerEvidence {
+        write,
+        members: Host::named_in(&cluster["others"].to_string()).map(|it| it.to_string()).collect(),
+        authority: rt::hash::fnv64(shell.data_file(host, "authority.pem")),
+        settings: BTreeMap::from([("--pod-cidr".to_owned(), text(&cluster["ranges"]["pods"]))]),
+        clock_error_s: shell.clock_error_s(host),
+        ..ServerEvidence::default()
+    };
+    if write.is_some() {
+        server.writes = caller.writes().await;
+        server.settings.extend(service_range(caller).await.map(|range| ("--service-cidr".to_owned(), range)));
+        let kubeconfig =
+            client::kubeconfig::parse(shell.data_file(host, "kubeconfig").as_bytes(), &|_| Ok(String::new()));
+        if let Ok(kubeconfig) = kubeconfig {
+            server.is_trusted = Caller::new(host, kubeconfig).get("/version").await.is_some();
+        }
+    }
+    server.status = problems(shell, host).await;
+    server
+}
+
+/// Returns the first two bytes of the address that a new Service would get.
+async fn service_range(caller: &Caller) -> Option<String> {
+    let service = json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "probe"}, "spec": {"ports": [{"port": 80}]}});
+    let created = caller.call(Method::POST, "/api/v1/namespaces/default/services?dryRun=All", service).await?;
+    Some(text(&created["spec"]["clusterIP"]).split('.').take(2).collect::<Vec<_>>().join("."))
+}
+
+/// Returns the problems that `status` lists, one a line, or its error. Returns `None` if it succeeds.
+async fn problems(shell: &Shell, host: Host) -> Option<String> {
+    let output = shell.run_quietly(host, &Arguments::of("status").with("output", "json")).await;
+    let status: Value = serde_json::from_str(&output.stdout).unwrap_or_default();
+    let listed = status["problems"].as_array().map(|all| all.iter().map(text).collect::<Vec<_>>().join("\n"));
+    let problems = (!output.succeeded()).then(|| listed.unwrap_or(output.stderr))?;
+    shell.log(host, &format!("status: {problems}"));
+    Some(problems)
+}
