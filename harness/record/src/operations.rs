@@ -139,6 +139,7 @@ pub enum Effect {
 /// The state of the running servers at one moment.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Survey {
+    pub begun_ns: Ns,
     /// By host.
     pub servers: BTreeMap<String, ServerEvidence>,
     /// True if no link is cut.

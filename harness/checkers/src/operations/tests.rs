@@ -3,7 +3,7 @@ use record::ShellCommand;
 
 /// Parses clusters such as `s1 s2=1 2|s3=1`: servers that work, with the writes that they have besides their own.
 fn survey(clusters: &str, change: impl Fn(&str, &mut ServerEvidence)) -> Happening {
-    let mut survey = Survey { is_connected: true, ..Survey::default() };
+    let mut survey = Survey { begun_ns: Ns::MAX, is_connected: true, ..Survey::default() };
     for (hosts, writes) in clusters.split('|').filter_map(|cluster| cluster.split_once('=')) {
         let own = |host: &str| 100 + host[1..].parse::<u32>().unwrap();
         let writes = writes.split(' ').map(|it| it.parse().unwrap()).chain(hosts.split(' ').map(own)).collect();

@@ -2,7 +2,7 @@
 
 use super::plan::pick;
 use super::site::{Action, Arguments, DATA, HOME, Host, Site};
-use record::Task;
+use record::{Step, Task};
 use rt::random::Random;
 use std::rc::Rc;
 use std::time::Duration;
@@ -49,13 +49,14 @@ pub(super) fn flatten(phases: &[Phase<'_>]) -> Vec<(Host, Action)> {
     phases.iter().flat_map(of_phase).collect()
 }
 
-/// Decides the size and the settings of a new cluster.
-pub(super) fn design(random: &mut Random) -> Site {
-    let settings = [("service-cidr", "10.50.0.0/16"), ("pod-cidr", "127.32.0.0/11"), ("store-format", "3")];
-    let odds = |flag| if flag == "store-format" { 150 } else { 400 };
-    let settings = settings.into_iter().filter(|(flag, _)| random.chance(odds(*flag)));
+/// Decides the settings of a new cluster. One that is upgraded later begins with an old store format, in which members
+/// cannot join.
+pub(super) fn design(steps: &[Step], random: &mut Random) -> Site {
+    let ranges = [("service-cidr", "10.50.0.0/16"), ("pod-cidr", "127.32.0.0/11")];
+    let is_old = steps.iter().any(|step| step.task == Task::Upgrade);
+    let settings = ranges.into_iter().filter(|_| random.chance(400)).chain(is_old.then_some(("store-format", "3")));
     let settings = settings.map(|(flag, value)| (flag, value.to_owned())).collect();
-    let founders = if random.chance(400) { Host::SERVERS[..3].to_vec() } else { Vec::new() };
+    let founders = if random.chance(400) || is_old { Host::SERVERS[..3].to_vec() } else { Vec::new() };
     Site { founders, settings, ..Site::default() }
 }
 

@@ -219,6 +219,9 @@ impl Shell {
         let supervisor = self.world.spawn("service", supervise).abort_on_drop();
         self.machine(host, |it| (it.supervisor, it.log) = (Some(supervisor), Vec::new()));
         let mut site = lock(&self.site);
+        if host.is_server() && unit.usual.value("store-format").is_none() {
+            site.settings.retain(|(flag, _)| *flag != "store-format");
+        }
         if host != Host::Other {
             site.units.insert(host, unit);
         }

@@ -33,13 +33,18 @@ pub(super) struct Surveyor {
 }
 
 impl Surveyor {
-    /// Surveys the servers until they are healthy, or have had their time.
+    /// Surveys the servers until they are healthy, or have had their time. That is short if nothing changes, `status`
+    /// complains everywhere, and no cluster has gone.
     pub(super) async fn rest(&mut self) {
+        let (clusters, mut before) = (self.last.clusters().len(), Vec::new());
         for _ in 0..MAX_SURVEYS {
             self.survey().await;
-            if self.flaws().is_empty() {
+            let flaws = self.flaws();
+            let is_reported = self.last.servers.values().all(|server| server.status.is_some());
+            if flaws.is_empty() || (flaws == before && is_reported && self.last.clusters().len() >= clusters) {
                 return;
             }
+            before = flaws;
         }
     }
 
@@ -80,7 +85,7 @@ impl Surveyor {
     }
 
     async fn observe(&mut self) -> Survey {
-        let (shell, site) = (&*self.shell, self.shell.site());
+        let (shell, site, begun_ns) = (&*self.shell, self.shell.site(), self.shell.world.now_ns());
         let hosts: Vec<Host> = Host::SERVERS.into_iter().filter(|host| shell.is_running(*host)).collect();
         let callers: Vec<Caller> = hosts.iter().map(|host| Caller::administrator(shell, *host)).collect();
         let writes: Vec<_> = callers.iter().map(|caller| caller.write(&self.writes)).collect();
@@ -105,6 +110,7 @@ impl Surveyor {
             |host: &Host| (site.name(*host), shell.data_file(*host, "machine-secret"), shell.clock_error_s(*host));
         let is_cloned = |host: &&Host| agents.iter().any(|other| other != *host && identity(other) == identity(host));
         Survey {
+            begun_ns,
             servers,
             is_connected: !Host::all().any(|host| shell.is_cut(host)),
             cloned_nodes: agents.iter().filter(is_cloned).map(|host| site.name(*host)).collect(),

@@ -10,7 +10,7 @@ const ALWAYS_RUN: [&str; 3] = ["status", "kubeconfig", "rotate status"];
 fn every_command_is_run_or_has_a_reason() {
     let mut run: BTreeSet<String> = ALWAYS_RUN.map(str::to_owned).into();
     for steps in (0..300).map(plan::draw) {
-        let mut site = runbook::design(&mut administrator::choices(steps[0], 3));
+        let mut site = runbook::design(&steps, &mut administrator::choices(steps[0], 3));
         for step in steps {
             for (host, action) in administrator::actions(step, &site) {
                 if let Action::Run(arguments) | Action::Start { given: arguments, .. } = &action {

@@ -80,6 +80,7 @@ pub const JOBS: &[Job] = &[
         steps: &[
             "cargo trial determinism --scenario store --seeds {{5|1 --same-build}}",
             "cargo trial determinism --scenario squall --seeds {{3|1 --same-build}}",
+            "cargo trial determinism --scenario operations --seeds {{5|1 --same-build}}",
             "cargo trial determinism --scenario cloud --seeds {{2|1 --same-build}}",
             "cargo trial determinism --scenario scripts --seeds {{30|1 --same-build}}",
         ],
