@@ -222,6 +222,7 @@ fn stages(once: bool) -> Vec<Stage> {
                     trial("trials of the store", "run --scenario store --seeds 30"),
                     trial("trials, orchestrator", "run --scenario squall --seeds 13"),
                     trial("trials, cloud", "run --scenario cloud --seeds 4"),
+                    trial("trials, operations", "run --scenario operations --seeds 6"),
                     trial("conformance, simulated", "run --scenario conformance --seeds 1"),
                     trial("scripts, recorded", "scripts --oracle kubernetes"),
                     trial(

@@ -75,9 +75,11 @@ pub(crate) fn commands_do_no_harm(happenings: &Happenings) -> Verdict {
         for cluster in before.clusters() {
             findings.tested(1);
             let mut wanted = writes_of(before, &cluster);
-            wanted.extend(rest.since.iter().filter(|(at_ns, _)| *at_ns < rest.last.begun_ns).filter_map(|(_, it)| match it {
-                Happening::Written { host, write } if cluster.contains(host.as_str()) => Some(*write),
-                _ => None,
+            wanted.extend(rest.since.iter().filter(|(at_ns, _)| *at_ns < rest.last.begun_ns).filter_map(|(_, it)| {
+                match it {
+                    Happening::Written { host, write } if cluster.contains(host.as_str()) => Some(*write),
+                    _ => None,
+                }
             }));
             let after = rest.last.clusters();
             let heir = after.iter().find(|it| !it.is_disjoint(&cluster));

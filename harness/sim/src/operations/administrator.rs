@@ -1,14 +1,14 @@
 //! Takes the steps of a trial: follows procedures, surveys between their commands, and repairs the cluster.
 
 use super::credentials::Credentials;
-use super::mistakes::{self, OLD_FILES};
-use super::plan::pick;
+use super::mistakes::OLD_FILES;
+use super::plan::{actions, choices};
 use super::remedies::{self, Repair, Situation};
+use super::rights;
 use super::shell::Shell;
-use super::site::{Action, Arguments, DATA, HOME, Host, Site, Unit};
+use super::site::{Action, Arguments, DATA, HOME, Host, Site, Unit, pick};
 use super::survey::Surveyor;
 use super::users::Caller;
-use super::{rights, runbook};
 use client::Method;
 use record::{Effect, Happening, Step, StepFault, Task};
 use rt::lock;
@@ -35,20 +35,6 @@ pub(super) struct Administrator {
     successions: BTreeMap<Host, Arguments>,
     /// The number of writes that each server had when it last worked.
     progress: BTreeMap<Host, usize>,
-}
-
-/// Returns the actions of a step, with its mistake.
-pub(super) fn actions(step: Step, site: &Site) -> Vec<(Host, Action)> {
-    let phases = runbook::procedure(step.task, site, &mut choices(step, 0)).unwrap_or_default();
-    match step.mistake {
-        Some(mistake) => mistakes::spoil(phases, mistake, site, &mut choices(step, 1)),
-        None => runbook::flatten(&phases),
-    }
-}
-
-/// Returns a random stream of a step. Its task, mistake and fault each have their own, so that shrinking one keeps the others.
-pub(super) fn choices(step: Step, stream: u64) -> Random {
-    Random::from_seed(u64::from(step.seed) << 2 | stream)
 }
 
 impl Administrator {

@@ -1,9 +1,8 @@
 //! The rules by which procedures go wrong. None knows a procedure: each changes a phase, a flag or a file that the seed
 //! chooses. Pure.
 
-use super::plan::pick;
 use super::runbook::{Phase, flatten};
-use super::site::{Action, Arguments, DATA, HOME, Host, Site};
+use super::site::{Action, Arguments, DATA, HOME, Host, Site, pick};
 use record::Mistake;
 use rt::random::Random;
 use std::time::Duration;

@@ -55,9 +55,9 @@ pub(crate) fn scenario(store: Config) -> Config {
 
 /// Runs a trial in `world`.
 pub(crate) async fn run(world: World, trial: Trial, steps: Vec<Step>) -> Outcome {
-    let mut random = administrator::choices(steps.first().copied().unwrap_or(plan::REPAIR), 3);
+    let mut random = plan::choices(steps.first().copied().unwrap_or(plan::REPAIR), 3);
     let styles = [Style::Flags, Style::Flags, Style::Flags, Style::TokenVariable, Style::ConfigFile];
-    let style = plan::pick(&mut random, &styles).unwrap_or(Style::Flags);
+    let style = site::pick(&mut random, &styles).unwrap_or(Style::Flags);
     let shell = Shell::new(world.clone(), runbook::design(&steps, &mut random), style, Log::new(trial.keep_log));
     let heard = Arc::clone(&shell);
     let _listening = listener::listen(move |event| match Heard::of(event) {

@@ -1,5 +1,7 @@
-//! Draws the steps of a trial from its seed.
+//! Draws the steps of a trial from its seed, and turns each into actions. Pure.
 
+use super::site::{Action, Host, Site, Unit, pick};
+use super::{mistakes, runbook};
 use record::{Mistake, Step, StepFault, Task};
 use rt::random::Random;
 
@@ -10,19 +12,20 @@ const TASKS: [(Task, usize); 15] = [
     (Task::ReplaceServer, 3),
     (Task::RestartServer, 3),
     (Task::Upgrade, 1),
-    (Task::AddNode, 2),
+    (Task::AddNode, 3),
     (Task::RevokeNode, 1),
-    (Task::BackUp, 3),
+    (Task::BackUp, 2),
     (Task::TryBackup, 2),
-    (Task::Restore, 4),
+    (Task::Restore, 6),
     (Task::Recover, 3),
     (Task::RotateAtOnce, 3),
-    (Task::RotateInSteps, 3),
+    (Task::RotateInSteps, 4),
     (Task::Wait, 2),
     (Task::Audit, 1),
 ];
 
-const MISTAKES: [Mistake; 11] = {
+/// Those that have most ways to go are listed twice.
+const MISTAKES: [Mistake; 14] = {
     use Mistake::*;
     [
         WrongHost,
@@ -35,6 +38,9 @@ const MISTAKES: [Mistake; 11] = {
         OldFile,
         ForeignFile,
         ClonedDirectory,
+        WrongClock,
+        StepLeftOut,
+        EveryHost,
         WrongClock,
     ]
 };
@@ -50,12 +56,16 @@ pub(crate) fn draw(seed: u64) -> Vec<Step> {
     let mut steps = Vec::new();
     for number in 0..random.range(4..9) {
         let task = if number == 0 { Task::Found } else { pick(&mut random, &weighted).unwrap_or(Task::Wait) };
-        let has_commands = !matches!(task, Task::Wait | Task::Audit);
+        let step = Step { task, seed: random.next_u64() as u32, mistake: None, fault: None };
         let odds = if number == 0 { 200 } else { 500 };
-        let mistake = pick(&mut random, &MISTAKES).filter(|_| has_commands && random.chance(odds));
+        let mistake = pick(&mut random, &possible_mistakes(step)).filter(|_| random.chance(odds));
         let faults = [StepFault::Partition, StepFault::PowerLoss, StepFault::Kill];
-        let fault = pick(&mut random, &faults).filter(|_| has_commands && random.chance(odds / 2));
-        steps.push(Step { task, seed: random.next_u64() as u32, mistake, fault });
+        let fault = pick(&mut random, &faults).filter(|_| random.chance(odds / 2));
+        let fault = fault.filter(|_| !matches!(task, Task::Wait | Task::Audit));
+        if matches!(task, Task::Restore | Task::TryBackup) && !steps.iter().any(|it: &Step| it.task == Task::BackUp) {
+            steps.push(Step { task: Task::BackUp, ..step });
+        }
+        steps.push(Step { mistake, fault, ..step });
         if (mistake.is_some() || fault.is_some()) && random.chance(500) {
             steps.push(REPAIR);
         }
@@ -63,9 +73,30 @@ pub(crate) fn draw(seed: u64) -> Vec<Step> {
     steps
 }
 
-pub(super) const REPAIR: Step = Step { task: Task::Repair, seed: 0, mistake: None, fault: None };
-
-/// Returns one of `items`, unless there are none.
-pub(super) fn pick<T: Copy>(random: &mut Random, items: &[T]) -> Option<T> {
-    (!items.is_empty()).then(|| items[random.below(items.len() as u64) as usize])
+/// Returns the mistakes that change a step in a cluster of three servers and a node.
+fn possible_mistakes(step: Step) -> Vec<Mistake> {
+    let mut site = Site { has_backup: true, ..Site::default() };
+    for host in Host::SERVERS[..3].iter().chain(&Host::NODES[..1]).filter(|_| step.task != Task::Found) {
+        let usual = site.first_server(*host);
+        site.units.insert(*host, Unit { given: usual.clone(), usual });
+    }
+    let changes = |mistake: &Mistake| actions(Step { mistake: Some(*mistake), ..step }, &site) != actions(step, &site);
+    MISTAKES.into_iter().filter(changes).collect()
 }
+
+/// Returns the actions of a step, with its mistake.
+pub(super) fn actions(step: Step, site: &Site) -> Vec<(Host, Action)> {
+    let phases = runbook::procedure(step.task, site, &mut choices(step, 0)).unwrap_or_default();
+    match step.mistake {
+        Some(mistake) => mistakes::spoil(phases, mistake, site, &mut choices(step, 1)),
+        None => runbook::flatten(&phases),
+    }
+}
+
+/// Returns a random stream of a step. Its task, mistake and fault each have their own, so that shrinking one keeps the
+/// others.
+pub(super) fn choices(step: Step, stream: u64) -> Random {
+    Random::from_seed(u64::from(step.seed) << 2 | stream)
+}
+
+pub(super) const REPAIR: Step = Step { task: Task::Repair, seed: 0, mistake: None, fault: None };

@@ -129,7 +129,8 @@ fn follow(advice: &Advice, situation: &Situation, site: &Site) -> Option<Vec<(Ho
         let survivor = situation.survivors.first().filter(|_| is_stuck)?;
         Some(flatten(&[runbook::recover(site, *survivor)]))
     };
-    let restore = || (is_stuck && site.has_backup).then_some(flatten(&[runbook::restore(site, (*host)?, false)]));
+    let restore =
+        || (is_stuck && site.has_backup).then_some(flatten(&[runbook::restore(site, (*host)?, false, false)]));
     match remedy {
         Remedy::CorrectClock => Some(situation.wrong_clocks.iter().map(|host| (*host, Action::SetClock(0))).collect()),
         Remedy::RepeatCommand => {

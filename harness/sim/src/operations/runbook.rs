@@ -1,7 +1,6 @@
 //! The procedures of docs/operations.md, as a careful administrator follows them. Pure.
 
-use super::plan::pick;
-use super::site::{Action, Arguments, DATA, HOME, Host, Site};
+use super::site::{Action, Arguments, DATA, HOME, Host, Site, pick};
 use record::{Step, Task};
 use rt::random::Random;
 use std::rc::Rc;
@@ -104,12 +103,17 @@ pub(super) fn procedure<'a>(task: Task, site: &'a Site, random: &mut Random) -> 
         }
         Task::BackUp => back_up(site, target, random.chance(200)),
         Task::TryBackup => {
+            let (spare, is_isolated) = ([spare?], random.chance(500));
+            let link = |action: Action| on(if is_isolated { &spare } else { &[] }, move |_| vec![action.clone()]);
+            let restore = restore(site, spare[0], false, !is_isolated && random.chance(500));
             let try_out = |_| vec![Action::Sleep(Duration::from_secs(20)), Action::Disable, Action::erase_data()];
-            [first_backup(site, via), vec![restore(site, spare?, false), on(&[spare?], try_out)]].concat()
+            [first_backup(site, via), vec![link(Action::Cut), restore, on(&spare, try_out), link(Action::Heal)]]
+                .concat()
         }
         Task::Restore => {
             let stop = on(&servers, |_| vec![Action::Stop]);
-            [first_backup(site, via), vec![stop, restore(site, target, listed), join(site, &others, target)]].concat()
+            [first_backup(site, via), vec![stop, restore(site, target, listed, false), join(site, &others, target)]]
+                .concat()
         }
         Task::Recover if others.is_empty() => return None,
         Task::Recover if random.chance(500) => vec![on(&others, |_| vec![Action::PowerOff]), recover(site, target)],
@@ -182,14 +186,16 @@ fn first_backup(site: &Site, host: Host) -> Vec<Phase<'_>> {
 }
 
 /// Restores the last backup, and starts the server with the flags that it had, or with those that the command prints.
-pub(super) fn restore(site: &Site, host: Host, keeps_flags: bool) -> Phase<'_> {
+pub(super) fn restore(site: &Site, host: Host, keeps_flags: bool, is_forced: bool) -> Phase<'_> {
+    let command = Arguments::of("snapshot restore snapshot").with("token-file", "token");
+    let command = if is_forced { command.with("force", "") } else { command };
     on(&[host], move |host| {
         vec![
             Action::Stop,
             Action::erase_data(),
             copy(Host::Desk, &format!("{HOME}/snapshot"), "snapshot"),
             copy(Host::Desk, &format!("{HOME}/server-token"), "token"),
-            Action::Run(Arguments::of("snapshot restore snapshot").with("token-file", "token")),
+            Action::Run(command.clone()),
             Action::start(if keeps_flags { site.same_server(host) } else { site.first_server(host) }),
         ]
     })

@@ -1,5 +1,6 @@
 //! The machines of a trial as the administrator knows them, and the actions that can be taken on them.
 
+use rt::random::Random;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr};
@@ -222,4 +223,9 @@ impl Site {
             .with("server", via.api())
             .with("token-file", "token")
     }
+}
+
+/// Returns one of `items`, unless there are none.
+pub(super) fn pick<T: Copy>(random: &mut Random, items: &[T]) -> Option<T> {
+    (!items.is_empty()).then(|| items[random.below(items.len() as u64) as usize])
 }

@@ -1,6 +1,6 @@
+use super::plan;
 use super::runbook::{self, NEVER_RUN};
 use super::site::{Action, Unit};
-use super::{administrator, plan};
 use std::collections::BTreeSet;
 
 /// Commands that surveys, credentials and repairs run, outside of procedures.
@@ -10,9 +10,9 @@ const ALWAYS_RUN: [&str; 3] = ["status", "kubeconfig", "rotate status"];
 fn every_command_is_run_or_has_a_reason() {
     let mut run: BTreeSet<String> = ALWAYS_RUN.map(str::to_owned).into();
     for steps in (0..300).map(plan::draw) {
-        let mut site = runbook::design(&steps, &mut administrator::choices(steps[0], 3));
+        let mut site = runbook::design(&steps, &mut plan::choices(steps[0], 3));
         for step in steps {
-            for (host, action) in administrator::actions(step, &site) {
+            for (host, action) in plan::actions(step, &site) {
                 if let Action::Run(arguments) | Action::Start { given: arguments, .. } = &action {
                     run.insert(arguments.command.clone());
                 }
