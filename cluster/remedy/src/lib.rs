@@ -36,6 +36,7 @@ remedies! {
     Rejoin "move this data directory away and start with an empty one"
     RejoinOrRecover "If a majority of the members still runs, move this data directory away and start with an empty one. \
         Otherwise run `seaworthy recover` on a surviving server, or `seaworthy snapshot restore`"
+    RecoverOnLeader "stop the others and run `seaworthy recover` on the last leader"
     RestoreSnapshot "run `seaworthy snapshot restore` into a new directory"
     RepeatCommand "repeat that command"
     KeepOneCluster "choose the cluster to keep, stop the servers of the other, and let them join with empty data directories"
@@ -45,6 +46,8 @@ remedies! {
     GiveToken "give the cluster's token with --token-file or SEAWORTHY_TOKEN"
     CopyToken "copy the token from a server of this cluster again"
     GiveJoin "set --join to the URL of another server that runs"
+    RunNewestVersion "run the newest version here, without --store-format"
+    FinishUpgrade "restart the servers one by one with the newest version, without --store-format"
     UseClusterSettings "restart it with the same flags as the other servers"
 
     // Clocks and keys.

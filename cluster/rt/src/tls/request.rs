@@ -245,7 +245,7 @@ mod tests {
         let mut der = CertificateSigningRequestDer::from_pem_slice(pem.as_bytes()).unwrap().to_vec();
         let name = der.windows(3).position(|bytes| bytes == b"a.b").unwrap();
         der[name] = b'b';
-        let changed = pem::encode(&Pem::new("CERTIFICATE REQUEST", der));
+        let changed = encode("CERTIFICATE REQUEST", der);
         assert_eq!(why(&changed), "the signature of the request is not valid");
         assert_eq!(why(&pem.replace("REQUEST", "X")), "PEM block type must be CERTIFICATE REQUEST");
         assert_eq!(

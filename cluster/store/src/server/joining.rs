@@ -112,11 +112,7 @@ impl Newcomer {
             )));
         }
         Ok(if !roster.is_agreed() {
-            Step::Wait(format!(
-                "the cluster has not agreed on store format {}, without which its members cannot change. If a member's \
-                 data is lost, stop the others and run `seaworthy recover` on the last leader",
-                Format::ROSTER
-            ))
+            Step::Wait(super::membership::frozen_members())
         } else if *leads {
             Step::Apply { leader: address.clone(), cluster: roster.cluster }
         } else {
@@ -154,7 +150,10 @@ impl Newcomer {
         }
         if !obstacles.is_empty() {
             let obstacles = obstacles.join("; ");
-            return Step::Wait(format!("a cluster is founded only if all listed members are empty, but {obstacles}"));
+            return Step::Wait(format!(
+                "a cluster is founded only if all listed members are empty, but {obstacles}. If it exists already, {}",
+                Remedy::GiveJoin
+            ));
         }
         if config.members.keys().next() != Some(&config.id) {
             return Step::Wait("the first of the listed members has not founded the cluster yet".to_owned());

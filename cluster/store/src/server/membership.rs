@@ -63,8 +63,8 @@ impl MemberLoop {
             Inquiry::Describe => None,
             Inquiry::Join { cluster, .. } | Inquiry::Remove { cluster, .. } if cluster != roster.cluster => None,
             Inquiry::Join { reads, .. } if reads < agreed => Some(Err(MembershipError::Refused(format!(
-                "the cluster writes store format {agreed}, but this member reads only up to {reads}; run the same version \
-                 as the other members"
+                "the cluster writes store format {agreed}, but this member reads only up to {reads}; {}",
+                Remedy::RunNewestVersion
             )))),
             Inquiry::Join { address, disk, .. } => roster.id_of(disk).is_none().then(|| {
                 let seen = self.observations();
@@ -139,10 +139,7 @@ impl Local {
                 return Err(MembershipError::Unavailable(format!("this member is still joining: {why}")));
             }
             if self.format() < Format::ROSTER {
-                return Err(MembershipError::Refused(format!(
-                    "members can change once all of them run store format {}; upgrade them first",
-                    Format::ROSTER
-                )));
+                return Err(MembershipError::Refused(frozen_members()));
             }
             let (began, config) = (Instant::now(), &self.shared.config);
             while began.elapsed() < REMOVAL_TIMEOUT {
@@ -171,4 +168,15 @@ impl Local {
             )))
         })
     }
+}
+
+/// Explains why a cluster of an old format neither admits nor removes a member.
+pub(super) fn frozen_members() -> String {
+    format!(
+        "the cluster has not agreed on store format {}, without which its members cannot change; {}. If a member's data is \
+         lost, {}",
+        Format::ROSTER,
+        Remedy::FinishUpgrade,
+        Remedy::RecoverOnLeader
+    )
 }

@@ -81,7 +81,7 @@ pub enum StopReason {
     #[error("the disk failed: {0}; check the disk, then restart this member")]
     Disk(String),
     /// The log has an entry that this build cannot read.
-    #[error("entry {index} of the log: {why}; run the same version as the other members")]
+    #[error("entry {index} of the log: {why}; {}", remedy::Remedy::RunNewestVersion)]
     ForeignEntry { index: Index, why: String },
     /// The member must not continue with its directory.
     #[error(transparent)]

@@ -41,7 +41,7 @@ pub enum StartError {
     Snapshot(#[from] SnapshotError),
     /// The newest snapshot can be loaded, but its state cannot be restored.
     #[error("{dir}: {error}{}", match .error {
-        RestoreError::Format(_) => "; run the version that wrote it".to_owned(),
+        RestoreError::Format(_) => format!("; {}", Remedy::RunNewestVersion),
         RestoreError::Damaged(_) => format!(". {REMEDY}"),
     })]
     Restore {

@@ -175,9 +175,11 @@ fn check_name(owner: &Owner, roster: &Roster, config: &MemberConfig) -> Result<(
         return Ok(());
     }
     Err(StartError::Config(format!(
-        "{} belongs to {}, which is named {name}, not {}. Start it under that name, or with this member's own directory",
+        "{} belongs to {}, which is named {name}, not {}. Start it under that name, or with this member's own directory. To \
+         join as a new member, {}",
         config.data_dir,
         owner.identity,
-        config.own().name
+        config.own().name,
+        Remedy::Rejoin
     )))
 }

@@ -563,7 +563,7 @@ fn a_member_that_goes_back_too_late_stops_and_says_what_to_run() {
         assert!(matches!(stop, (1, StopReason::ForeignEntry { .. })), "{stop:?}");
         let why = stop.1.to_string();
         assert!(
-            why.contains("it has format 2, but this version reads only up to format 1; run the same version"),
+            why.contains("it has format 2, but this version reads only up to format 1; run the newest version"),
             "{why}"
         );
         put(&client, "a", "2").await;

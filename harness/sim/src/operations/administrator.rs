@@ -33,6 +33,8 @@ pub(super) struct Administrator {
     is_unsurveyed: bool,
     /// The last restore or recovery on each machine.
     successions: BTreeMap<Host, Arguments>,
+    /// The error of the last command, with its machine, if it failed.
+    refusal: Option<(Host, String)>,
     /// The number of writes that each server had when it last worked.
     progress: BTreeMap<Host, usize>,
 }
@@ -46,6 +48,7 @@ impl Administrator {
             credentials,
             is_unsurveyed: false,
             successions: BTreeMap::new(),
+            refusal: None,
             progress: BTreeMap::new(),
         }
     }
@@ -235,6 +238,7 @@ impl Administrator {
 
     async fn run(&mut self, host: Host, arguments: Arguments, limit: Option<Duration>) -> bool {
         let output = self.shell.run(host, &arguments, limit).await;
+        self.refusal = (!output.succeeded()).then(|| (host, output.stderr.clone()));
         self.credentials.command_ended(host, &arguments, &output);
         match arguments.command.as_str() {
             "snapshot status snapshot" => lock(&self.shell.site).has_backup = output.succeeded(),
@@ -262,6 +266,7 @@ impl Administrator {
                 self.act(host, Action::Start { given, usual }).await;
             }
         }
+        self.refusal = None;
         let (mut repair, mut pauses, mut flaws) = (Repair::default(), 0, Vec::new());
         for _ in 0..MAX_ROUNDS {
             self.rest().await;
@@ -319,6 +324,9 @@ impl Administrator {
             let status = server(&host).and_then(|it| it.status.as_deref()).unwrap_or_default();
             situation.advice.extend(remedies::read(status, host, true, &site));
         }
+        situation
+            .advice
+            .extend(self.refusal.iter().flat_map(|(host, error)| remedies::read(error, *host, false, &site)));
         for host in &situation.failing {
             situation.advice.extend(remedies::read(&shell.service_log(*host).join("\n"), *host, false, &site));
         }

@@ -61,18 +61,22 @@ pub(super) fn read(text: &str, host: Host, is_status: bool, site: &Site) -> Vec<
 }
 
 /// The remedies from the mildest to the most drastic.
-pub(super) const ORDER: [Remedy; 21] = {
+pub(super) const ORDER: &[Remedy] = {
     use Remedy::*;
-    [
+    &[
         CorrectClock,
+        MoveFileAway,
         RepeatCommand,
         UseClusterSettings,
+        RunNewestVersion,
+        FinishUpgrade,
         GiveToken,
         CopyToken,
         KeepOneCluster,
         StartAsUsual,
         Rejoin,
         RejoinOrRecover,
+        GiveJoin,
         CheckPeerPort,
         StartServer,
         StartAllServers,
@@ -84,6 +88,7 @@ pub(super) const ORDER: [Remedy; 21] = {
         ContinueRotation,
         RotateAuthority,
         StartOrRecover,
+        RecoverOnLeader,
         RestoreSnapshot,
     ]
 };
@@ -151,6 +156,20 @@ fn follow(advice: &Advice, situation: &Situation, site: &Site) -> Option<Vec<(Ho
             let token = Action::fetch_token(source?, if host.is_server() { "server" } else { "agent" });
             on(*host, vec![token, Action::start(unit.usual.clone().without("token-file").with("token-file", "token"))])
         }
+        Remedy::RunNewestVersion => Some(flatten(&[runbook::upgrade(site, &[(*host)?])])),
+        Remedy::FinishUpgrade => {
+            let is_old = |host: &Host| site.units[host].given.value("store-format").is_some();
+            Some(flatten(&[runbook::upgrade(site, &site.servers().into_iter().filter(is_old).collect::<Vec<_>>())]))
+        }
+        Remedy::GiveJoin => {
+            let (host, via) = ((*host)?, working?);
+            on(host, vec![Action::fetch_token(via, "server"), Action::start(site.joining_server(host, via))])
+        }
+        Remedy::RecoverOnLeader => {
+            let (leader, others) = situation.survivors.split_first().filter(|_| situation.has_waited)?;
+            let stop = others.iter().map(|host| (*host, Action::Stop)).collect();
+            Some([stop, flatten(&[runbook::recover(site, *leader), runbook::join(site, others, *leader)])].concat())
+        }
         Remedy::KeepOneCluster => Some(flatten(&[runbook::join(site, &situation.rivals, *site.working.first()?)])),
         Remedy::Rejoin => rejoin(&[(*host)?]),
         Remedy::RejoinOrRecover => rejoin(&[(*host)?]).or_else(recover).or_else(restore),
@@ -158,8 +177,9 @@ fn follow(advice: &Advice, situation: &Situation, site: &Site) -> Option<Vec<(Ho
             None => on(working?, vec![Action::Run(Arguments::of(format!("member remove {name}")))]),
             Some(host) => rejoin(&[*host]).filter(|_| situation.has_waited),
         },
-        // Every service that is set up has been started, and every link works.
-        Remedy::StartAllServers | Remedy::StartAsUsual => None,
+        Remedy::StartAsUsual => on((*host)?, vec![Action::start(site.same_server((*host)?))]),
+        // Every service that is set up has been started, and no mistake damages a file.
+        Remedy::StartAllServers | Remedy::MoveFileAway => None,
         Remedy::StartOrRecover => recover(),
         Remedy::RestoreSnapshot => restore(),
         Remedy::ContinueRotation => {

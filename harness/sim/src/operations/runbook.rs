@@ -89,7 +89,7 @@ pub(super) fn procedure<'a>(task: Task, site: &'a Site, random: &mut Random) -> 
             vec![on(&[target], decommission), on(&[target], rejoin)]
         }
         Task::RestartServer => vec![on(&[target], |host| vec![Action::start(site.same_server(host))])],
-        Task::Upgrade => vec![on(&servers, |host| vec![Action::start(site.same_server(host).without("store-format"))])],
+        Task::Upgrade => vec![upgrade(site, &servers)],
         Task::AddNode => vec![add_node(Host::NODES.into_iter().find(|host| !site.units.contains_key(host))?, via)],
         Task::RevokeNode => {
             let node = pick(random, &site.nodes())?;
@@ -153,6 +153,10 @@ pub(super) fn join<'a>(site: &'a Site, hosts: &[Host], via: Host) -> Phase<'a> {
         let start = Action::start(site.joining_server(host, via));
         vec![Action::Stop, Action::erase_data(), Action::fetch_token(via, "server"), start]
     })
+}
+
+pub(super) fn upgrade<'a>(site: &'a Site, hosts: &[Host]) -> Phase<'a> {
+    on(hosts, |host| vec![Action::start(site.same_server(host).without("store-format"))])
 }
 
 pub(super) fn add_node<'a>(host: Host, via: Host) -> Phase<'a> {

@@ -35,5 +35,5 @@ fn every_command_is_run_or_has_a_reason() {
 
 #[test]
 fn the_administrator_has_a_place_for_every_remedy() {
-    assert_eq!(BTreeSet::from(super::remedies::ORDER), remedy::Remedy::ALL.iter().copied().collect());
+    assert_eq!(BTreeSet::from_iter(super::remedies::ORDER), BTreeSet::from_iter(remedy::Remedy::ALL));
 }
