@@ -65,6 +65,7 @@ mod write;
 
 pub use self::core::Core;
 pub use access::server_names::{ServerNames, node_alias};
+pub use admission::certificates::RESERVED_PREFIX;
 pub use answer::openid::public_keys;
 pub use audit::event::Level as AuditLevel;
 pub use audit::{AuditConfig, AuditCounts, AuditFile, AuditFormat, AuditMode, AuditPolicy};

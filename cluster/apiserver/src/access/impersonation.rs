@@ -26,6 +26,9 @@ const EXTRA_PREFIX: &str = "impersonate-extra-";
 const ANONYMOUS: &str = "system:anonymous";
 const UNAUTHENTICATED: &str = "system:unauthenticated";
 
+/// Prefixes of the paths that hand out keys, which would outlast the right to impersonate.
+const KEY_PATHS: [&str; 2] = ["/seaworthy/join/", "/seaworthy/keys/keyring"];
+
 /// Returns the user whom the sender of a request impersonates, if there is one.
 ///
 /// # Errors
@@ -39,6 +42,17 @@ pub async fn impersonated(core: &Core, sender: &User, headers: &HeaderMap) -> Re
         }
     }
     Ok(Some(with_implied_groups(wanted)))
+}
+
+/// Checks that a path may be requested in another user's name.
+///
+/// # Errors
+/// 403 if it hands out keys.
+pub fn check_path(path: &str) -> Result<(), Status> {
+    if KEY_PATHS.iter().any(|prefix| path.starts_with(prefix)) {
+        return Err(Status::new(403, "Forbidden", format!("{path} hands out keys, and allows no impersonation")));
+    }
+    Ok(())
 }
 
 /// Removes the impersonation headers, which are only for this server.

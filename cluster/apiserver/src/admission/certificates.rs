@@ -20,6 +20,11 @@ const GROUP: &str = "certificates.k8s.io";
 const CLIENTS: &str = "kubernetes.io/kube-apiserver-client";
 const NODE_CLIENTS: &str = "kubernetes.io/kube-apiserver-client-kubelet";
 const NODE_SERVERS: &str = "kubernetes.io/kubelet-serving";
+/// Signer of certificates for any purpose.
+const LEGACY: &str = "kubernetes.io/legacy-unknown";
+
+/// Prefix of the users and groups that stand for join tokens, servers and the networks of nodes.
+pub const RESERVED_PREFIX: &str = "seaworthy:";
 
 #[derive(Deserialize)]
 struct Object {
@@ -110,9 +115,17 @@ fn check_new(request: &AdmissionRequest<'_>, new: &Stored) -> Result<(), Status>
             ));
         }
     };
-    if spec.signer_name == CLIENTS && asked.subject.organizations.iter().any(|group| group == MASTERS) {
+    let (signer, subject) = (&*spec.signer_name, &asked.subject);
+    if [CLIENTS, LEGACY].contains(&signer) && subject.organizations.iter().any(|group| group == MASTERS) {
         mark::sometimes!("certificate for administrators refused");
-        let why = format!("use of {CLIENTS} signer with {MASTERS} group is not allowed");
+        let why = format!("use of {signer} signer with {MASTERS} group is not allowed");
+        return Err(Status::forbidden(resource, name, &why));
+    }
+    let mut names = subject.organizations.iter().chain([&subject.common_name]);
+    if [CLIENTS, NODE_CLIENTS, NODE_SERVERS, LEGACY].contains(&signer)
+        && let Some(reserved) = names.find(|name| name.starts_with(RESERVED_PREFIX))
+    {
+        let why = format!("use of {signer} signer with the reserved name {reserved} is not allowed");
         return Err(Status::forbidden(resource, name, &why));
     }
     let own = node_name(request.user).filter(|_| [NODE_CLIENTS, NODE_SERVERS].contains(&&*spec.signer_name));

@@ -90,7 +90,11 @@ pub(super) async fn admit(
     call.audit.begin(sender.as_ref().ok(), &attributes).await?;
     let sender = sender?;
     let impersonated = impersonation::impersonated(core, &sender, call.headers).await?;
-    let user = impersonated.inspect(|user| call.audit.impersonated(user)).unwrap_or(sender);
+    if let Some(user) = &impersonated {
+        call.audit.impersonated(user);
+        impersonation::check_path(call.path)?;
+    }
+    let user = impersonated.unwrap_or(sender);
     authorize(core, &user, call, &attributes).await?;
     let queue = fairness::classify(&user, &attributes);
     Ok(Turn { user, queue, is_known: true, waited: Duration::ZERO })

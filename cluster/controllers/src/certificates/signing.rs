@@ -6,7 +6,7 @@ use crate::issuer::Issuer;
 use api::certificates::v1::CertificateSigningRequest;
 use api::{ByteString, Timestamp};
 use client::{Caches, Controller, Key, Now, Plan, Watch, Write};
-use rt::tls::{IssueTerms, Pair, SigningRequest, Validity};
+use rt::tls::{IssueTerms, Pair, SigningRequest, Subject, Validity};
 
 /// Longest lifetime of a certificate; upstream's default of `--cluster-signing-duration`.
 const MAX_SECONDS: i64 = 365 * 24 * 3600;
@@ -58,7 +58,7 @@ pub(super) fn plan(request: &CertificateSigningRequest, authority: &Pair, now: T
         // Others have signers of their own.
         _ => return Plan::nothing(),
     };
-    if let Err(why) = checked {
+    if let Err(why) = checked.and_then(|()| check_subject(&asked.subject)) {
         mark::sometimes!("approved request for a certificate fails");
         let failed = with_condition(request, FAILED, "SignerValidationFailure", why);
         return Plan::write(Write::update_status(&failed));
@@ -79,6 +79,14 @@ fn waiting(why: impl ToString) -> Plan {
     let mut plan = Plan::nothing();
     plan.wait(why.to_string());
     plan
+}
+
+/// Refuses the identities that yield the cluster's keys. Admission does too, but an older server may have stored the request.
+fn check_subject(subject: &Subject) -> Result<(), String> {
+    let mut names = subject.organizations.iter().chain([&subject.common_name]);
+    let masters = subject.organizations.iter().find(|group| *group == "system:masters");
+    let reserved = masters.or_else(|| names.find(|name| name.starts_with("seaworthy:")));
+    reserved.map_or(Ok(()), |name| Err(format!("the name {name} is reserved")))
 }
 
 fn check_client(usages: &[String]) -> Result<(), String> {

@@ -221,3 +221,21 @@ fn usages_have_their_place_in_certificates() {
     assert_eq!((both.key_usage, both.purposes.len()), (0x8080, 1));
     assert_eq!(read(&["x", "any"]).unwrap_err(), r#"unrecognized usage values: ["x"]"#);
 }
+
+#[test]
+fn no_signer_issues_a_name_that_yields_keys() {
+    for (user, group) in [("seaworthy:join:server", "dev"), ("ann", "seaworthy:members"), ("ann", "system:masters")] {
+        let wanted = rt::tls::CertificateRequest {
+            common_name: user.to_owned(),
+            organization: Some(group.to_owned()),
+            names: Vec::new(),
+            usage: rt::tls::Usage::Client,
+        };
+        let pem = rt::tls::request(&wanted).unwrap().certificate;
+        for signer in ["kube-apiserver-client", "legacy-unknown"] {
+            let request = request(&pem, signer, "client auth", 0, &["Approved"]);
+            let plan = show(&signing::plan(&request, &authority(), at(NOW)));
+            assert!(plan.contains("Failed") && plan.contains("is reserved"), "{plan}");
+        }
+    }
+}

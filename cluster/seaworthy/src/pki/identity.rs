@@ -12,7 +12,7 @@ use rt::Live;
 use rt::disk::Dir;
 use rt::task::BoxFuture;
 use rt::time::Timestamp;
-use rt::tls::{self, CertificateRequest, ClientTls, Pair, ServerTls, TlsError, Usage, Validity};
+use rt::tls::{self, CertificateRequest, ClientTls, Pair, ServerTls, Subject, TlsError, Usage, Validity};
 use std::io;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
@@ -331,6 +331,13 @@ pub(crate) fn secret() -> String {
 pub(crate) fn is_old(certificate: &str, now: Timestamp) -> Result<bool, TlsError> {
     let from = tls::read(certificate)?.validity.from;
     Ok(is_due(Timestamp { unix_ns: from.unix_ns.saturating_add(nanoseconds(BEFORE)) }, now))
+}
+
+/// Returns whether a server has issued a certificate by itself, and not for a CertificateSigningRequest. The signers grant a
+/// year at most, and in every release a server's own certificates last for a year and [`BEFORE`].
+pub(crate) fn is_issued_by_server(subject: &Subject) -> bool {
+    let validity = subject.valid_from.zip(subject.valid_until);
+    validity.is_some_and(|(from, until)| until.unix_ns.saturating_sub(from.unix_ns) > nanoseconds(CERTIFICATE_LIFE))
 }
 
 /// Returns whether a certificate that was issued at `issued` has to be renewed: a third of its life is left, or it is

@@ -34,6 +34,10 @@ use std::time::Duration;
 /// Prefix of the paths for joining the cluster.
 pub(crate) const JOIN: &str = "/seaworthy/join/";
 
+/// Attribute of a user who has shown a join token, an instance's proof, or a node's certificate from joining.
+/// A name alone proves nothing, because signers and identity providers also hand out names.
+pub(crate) const PROVEN: &str = "seaworthy.dev/proven";
+
 /// Group of the identities under which nodes run their network.
 const NODE_NETWORKS: &str = "seaworthy:node-networks";
 

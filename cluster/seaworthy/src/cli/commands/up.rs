@@ -64,6 +64,12 @@ fn check_open_files(nodes: u32, limit: u64) -> Result<(), String> {
 /// # Errors
 /// Returns the reason, in one sentence.
 pub async fn kubeconfig(args: KubeconfigArgs, homes: [Option<String>; 2]) -> Result<(), String> {
+    let prefix = apiserver::RESERVED_PREFIX;
+    if let Some(name) = args.group.iter().chain([&args.user]).find(|name| name.starts_with(prefix)) {
+        return Err(format!(
+            "{name} is reserved for the cluster itself; choose a name that does not begin with {prefix}"
+        ));
+    }
     let dir = data_dir(args.data_dir, homes)?;
     let authority = Authority::existing(&dir).await.map_err(|error| error.to_string())?;
     let issued = authority.client_pair(&args.user, args.group.as_deref(), Timestamp::now());

@@ -2,7 +2,7 @@
 
 use super::{Area, json, not_found, parse};
 use crate::pki::MASTERS;
-use crate::pki::join::{ForServer, JoinRequest, JoinResponse, Role, check_name, node_user};
+use crate::pki::join::{ForServer, JoinRequest, JoinResponse, PROVEN, Role, check_name, node_user};
 use crate::server::keys::ClusterSecrets;
 use crate::server::nodes::{NodeCertificates, Nodes};
 use api::Status;
@@ -21,6 +21,11 @@ impl Area for Join {
         request: ExtensionRequest<'a>,
     ) -> BoxFuture<'a, Result<ExtensionResponse, Status>> {
         Box::pin(async move {
+            if !request.user.extra.contains_key(PROVEN) && !request.user.is_in(MASTERS) {
+                let why =
+                    format!("{} has shown neither a join token nor a certificate from joining", request.user.name);
+                return Err(Status::new(403, "Forbidden", why));
+            }
             let role = match (request.method, rest) {
                 ("POST", "check") => return json(&self.nodes.check(request.user, &parse(&request)?).await?),
                 ("POST", "server") => Role::Server,

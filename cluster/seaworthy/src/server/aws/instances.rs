@@ -3,7 +3,7 @@
 //! **Invariant:** a proof yields only the certificates of its own instance, and only at that instance's address
 //! (`an_instance_joins_by_its_role_and_only_as_itself`).
 
-use crate::pki::join::{JoinRequest, Role};
+use crate::pki::join::{JoinRequest, PROVEN, Role};
 use api::Status;
 use apiserver::{Authenticator, BoxFuture, ConnectionInfo, User};
 use cloud::aws::{Aws, Proof, Session};
@@ -93,6 +93,7 @@ impl InstanceAuthenticator {
         let instance = instance.map_err(|error| failed("the server cannot look up the instance", &error))?;
         check_instance(&session.name, instance.as_ref(), self.aws.cluster(), peer)?;
         let mut user = User::new(&Role::Agent.user(), &[]);
+        user.extra.insert(PROVEN.to_owned(), Vec::new());
         user.extra.insert(ATTRIBUTE.to_owned(), vec![session.name, peer.to_string()]);
         Ok(user)
     }

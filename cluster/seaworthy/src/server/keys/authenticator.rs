@@ -5,7 +5,8 @@
 use super::follower::{manifest, revision};
 use super::shared::ClusterSecrets;
 use crate::pki::MASTERS;
-use crate::pki::join::{JOIN, Role};
+use crate::pki::identity;
+use crate::pki::join::{JOIN, PROVEN, Role, node_user};
 use crate::pki::keyring::{Fingerprint, KeyKind, Keyring};
 use api::Status;
 use apiserver::{Authenticator, ConnectionInfo, Credentials, User};
@@ -50,7 +51,17 @@ impl KeyAuthenticator {
 impl Authenticator for KeyAuthenticator {
     fn authenticate(&self, connection: &ConnectionInfo<'_>) -> Result<User, Status> {
         // Most requests come with a certificate, and need no look at the store.
-        Credentials::new().authenticate(connection).or_else(|_| self.credentials()?.authenticate(connection))
+        let (mut user, is_proven) = match Credentials::new().authenticate(connection) {
+            Ok(user) => {
+                let is_node = user.name.starts_with(&node_user(""));
+                (user, is_node && connection.subject.is_some_and(identity::is_issued_by_server))
+            }
+            Err(_) => (self.credentials()?.authenticate(connection)?, true),
+        };
+        if is_proven && connection.path.starts_with(JOIN) {
+            user.extra.insert(PROVEN.to_owned(), Vec::new());
+        }
+        Ok(user)
     }
 
     fn user_of_token(&self, token: &str) -> Option<User> {
