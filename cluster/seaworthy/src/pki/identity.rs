@@ -120,11 +120,6 @@ impl Authority {
         format!("{:016x}", rt::hash::fnv64(format!("{}{}", roots.bundle, roots.issuer.certificate)))
     }
 
-    /// Returns whether the authority ends before a certificate that it would issue now.
-    pub(crate) fn expires_soon(&self, now: Timestamp) -> Result<bool, TlsError> {
-        Ok(tls::read(&self.issuer().certificate)?.validity.until < validity(now, CERTIFICATE_LIFE).until)
-    }
-
     /// Returns the end of the certificates of this process.
     pub(crate) fn certificates_end(&self) -> Timestamp {
         validity(rt::lock(&self.issued).at, CERTIFICATE_LIFE).until

@@ -3,7 +3,7 @@
 use crate::pki::identity::{self, Roots};
 use crate::pki::join::{ForServer, JoinToken, Role, Secrets};
 use rt::time::Timestamp;
-use rt::tls::{TlsError, TokenKey, public_key_hash};
+use rt::tls::{TlsError, TokenKey, Validity, public_key_hash};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -33,6 +33,9 @@ impl KeyKind {
     /// The kinds that every cluster has. An upgraded one has no encryption key until its first rotation.
     pub(crate) const REQUIRED: [Self; 5] =
         [Self::ServerToken, Self::AgentToken, Self::AdminToken, Self::Authority, Self::ServiceAccountKey];
+
+    /// The kinds that end with the authority which they pin.
+    pub const JOIN_TOKENS: [Self; 2] = [Self::ServerToken, Self::AgentToken];
 
     pub(crate) fn all() -> impl Iterator<Item = Self> {
         Self::REQUIRED.into_iter().chain([Self::EncryptionKey])
@@ -192,6 +195,19 @@ impl Keyring {
     /// Returns the authority of the API servers' certificates, with its key.
     pub(crate) fn serving_authority(&self) -> &str {
         self.key(self.slot(KeyKind::Authority).previous.as_ref()).unwrap_or_else(|| self.current(KeyKind::Authority))
+    }
+
+    /// Returns the validity of the authority that a rotation is introducing, or has switched to.
+    pub(crate) fn new_authority(&self) -> Option<Validity> {
+        let Slot { next, current, previous } = self.slot(KeyKind::Authority);
+        let new = next.as_ref().or(current.as_ref().filter(|_| previous.is_some()));
+        Some(rt::tls::read(self.key(new)?).ok()?.validity)
+    }
+
+    /// Returns whether the next authority was made by a wrong clock, so that no client would accept it at `now`.
+    pub(crate) fn is_next_authority_invalid(&self, now: Timestamp) -> bool {
+        self.slot(KeyKind::Authority).next.is_some()
+            && self.new_authority().is_some_and(|validity| !(validity.from..validity.until).contains(&now))
     }
 
     pub(crate) fn roots(&self) -> Roots {

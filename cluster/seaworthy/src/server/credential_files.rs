@@ -48,7 +48,7 @@ impl CredentialFiles {
     async fn keep_former_token(&self, current: &JoinToken) -> std::io::Result<()> {
         let written = files::read(&self.dir, &token_file(Role::Server)).await?;
         let written = written.and_then(|text| text.parse::<JoinToken>().ok());
-        let Some(former) = written.filter(|token| token.secret != current.secret) else { return Ok(()) };
+        let Some(former) = written.filter(|token| token != current) else { return Ok(()) };
         let kept = files::read(&self.dir, FORMER_TOKENS).await?.unwrap_or_default();
         if kept.contains(&former.secret) {
             return Ok(());

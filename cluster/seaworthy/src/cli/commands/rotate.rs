@@ -110,6 +110,9 @@ async fn stepwise(admin: &AdminClient, kind: KeyKind, step: Step) -> Result<(), 
         let impacts: Vec<Impact> = admin.get(&format!("keys/{kind}/impact")).await?;
         if impacts.is_empty() {
             confirmed(admin, kind, phase).await?;
+            if kind == KeyKind::Authority {
+                finish_join_tokens(admin, &States::new()).await?;
+            }
             return Ok(say(&format!("There is no old {kind} to retire."))?);
         }
         say(&format!("These stop working when the old {kind} is retired:"))?;
@@ -120,11 +123,31 @@ async fn stepwise(admin: &AdminClient, kind: KeyKind, step: Step) -> Result<(), 
             return Err(Failure::Failed("nothing was changed; repeat the command with --yes to confirm".to_owned()));
         }
     }
+    let before: States = admin.get("keys").await?;
     admin.post::<States>(&format!("keys/{kind}/{name}"), &()).await?;
     confirmed(admin, kind, phase).await?;
+    if (kind, phase) == (KeyKind::Authority, Phase::Settled) {
+        finish_join_tokens(admin, &before).await?;
+    }
     say(outcome(kind, phase))?;
     if phase != Phase::Settled {
         say(&format!("Next: {}", phase.next_command(kind)))?;
+    }
+    Ok(())
+}
+
+/// Waits for the join tokens that replace those of `before`. Begins their rotation itself if the server that has retired the
+/// authority is of an older release, or was lost with the new tokens.
+async fn finish_join_tokens(admin: &AdminClient, before: &States) -> Result<(), Failure> {
+    for kind in KeyKind::JOIN_TOKENS {
+        let mut state = wait(admin, kind, Phase::Settled).await?;
+        if state.phase != Phase::Settled || before.get(&kind).is_some_and(|old| old.fingerprint == state.fingerprint) {
+            admin.post::<States>(&format!("keys/{kind}/trust"), &()).await?;
+            state = wait(admin, kind, Phase::Settled).await?;
+        }
+        if state.phase != Phase::Settled {
+            return Err(unfinished(kind, &state));
+        }
     }
     Ok(())
 }
@@ -197,7 +220,9 @@ fn outcome(kind: KeyKind, phase: Phase) -> &'static str {
              Hand out new kubeconfigs now, and restart the pods that use the API."
         }
         (KeyKind::Authority, Phase::Settled) => {
-            "The old authority is retired. Copy server-token and agent-token again, and save a new snapshot."
+            "The old authority is retired, and both join tokens are replaced. Copy server-token and agent-token again, and save a \
+             new snapshot.\n\
+             Older snapshots need the old server token, now in DATA-DIR/former-server-tokens."
         }
         (KeyKind::ServiceAccountKey, Phase::Trusting) => {
             "All servers accept a new key besides the old one. Outside verifiers may cache /openid/v1/jwks for an hour."

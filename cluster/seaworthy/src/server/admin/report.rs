@@ -9,6 +9,8 @@ use std::collections::BTreeMap;
 pub struct Report {
     /// The end of each certificate in Unix seconds, by a name such as `authority`.
     pub certificates: BTreeMap<String, i64>,
+    /// The beginning of each authority's certificate in Unix seconds, by the same names.
+    pub valid_from: BTreeMap<String, i64>,
     /// The newest snapshot that this server knows of.
     pub last_snapshot: Option<LastSnapshot>,
     /// The state and next step of each unfinished rotation, by the name of its key.

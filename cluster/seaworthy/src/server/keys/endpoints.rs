@@ -46,12 +46,8 @@ impl Area for Follower {
                 }
                 ("GET", Some(kind), "impact") if kind.is_stepped() => return json(&self.impact(kind).await?),
                 ("POST", Some(kind), "trust") => self.trust(kind).await?,
-                ("POST", Some(kind), "switch") if kind.is_stepped() => {
-                    self.change(kind, &[], |entry, members| entry.switch(kind, members, now())).await?;
-                }
-                ("POST", Some(kind), "retire") if kind.is_stepped() => {
-                    self.change(kind, &[], |entry, members| entry.retire(kind, members, now())).await?;
-                }
+                ("POST", Some(kind), "switch") if kind.is_stepped() => self.switch(kind).await?,
+                ("POST", Some(kind), "retire") if kind.is_stepped() => self.retire(kind).await?,
                 _ => return Err(not_found()),
             }
             json(&self.states().await?)
@@ -62,6 +58,10 @@ impl Area for Follower {
         let authority = &self.shared.authority;
         if let Ok(certificate) = rt::tls::read(&authority.certificate()) {
             report.certificates.insert("authority".to_owned(), seconds(certificate.validity.until));
+            report.valid_from.insert("authority".to_owned(), seconds(certificate.validity.from));
+        }
+        if let Some(validity) = self.shared.keyring().new_authority() {
+            report.valid_from.insert("new authority".to_owned(), seconds(validity.from));
         }
         report.certificates.insert("server".to_owned(), seconds(authority.certificates_end()));
         report.problems.extend(self.problem.get());

@@ -6,6 +6,7 @@
 
 use super::manifest::{Entry, Manifest, Members, Phase, Refusal};
 use super::shared::{ClusterSecrets, fetch};
+use crate::pki::identity;
 use crate::pki::keyring::{Fingerprint, KeyKind, Keyring};
 use crate::server::credential_files::CredentialFiles;
 use api::Status;
@@ -28,6 +29,9 @@ const POLL: Duration = Duration::from_millis(200);
 
 /// Pause before a failed round is repeated, unless the manifest or the roster changes.
 const RETRY: Duration = Duration::from_secs(1);
+
+/// Interval between warnings of the same problem.
+const WARN_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Limit of attempts to write the manifest. Each conflict means that another server has made progress.
 const MAX_ATTEMPTS: usize = 32;
@@ -64,7 +68,7 @@ impl Follower {
     }
 
     async fn watch(&self) {
-        let (mut seen, mut retry_at, mut logged) = (None, None, None);
+        let (mut seen, mut retry_at, mut logged, mut logged_at) = (None, None, None, Instant::now());
         loop {
             let is_joining = self.store.joining().is_some();
             let state = Some((revision(&self.store.latest()), self.store.roster().version, is_joining));
@@ -79,8 +83,11 @@ impl Follower {
                 // The first attempt may come before the server that made a key has saved it.
                 if state == seen || retry_at.is_none() {
                     let before = std::mem::replace(&mut logged, self.problem.get());
-                    if let Some(problem) = logged.as_ref().filter(|_| logged != before) {
+                    if let Some(problem) =
+                        logged.as_ref().filter(|_| logged != before || logged_at.elapsed() > WARN_INTERVAL)
+                    {
                         tracing::warn!("{problem}");
+                        logged_at = Instant::now();
                     }
                 }
                 seen = state;
@@ -115,7 +122,8 @@ impl Follower {
             return Ok(Some(progress.to_string()));
         }
         // The result says nothing about a later rotation.
-        let retire = |entry: &mut Entry, members: &Members| {
+        let retire = |manifest: &mut Manifest, members: &Members| {
+            let entry = manifest.entry(KIND);
             if entry.slot == before.slot { entry.retire(KIND, members, now()) } else { Ok(()) }
         };
         self.change(KIND, &[], retire).await.map(|()| None)
@@ -125,20 +133,53 @@ impl Follower {
     pub(super) async fn trust(&self, kind: KeyKind) -> Result<(), Status> {
         let key = kind.generate(Timestamp::now()).map_err(Status::internal)?;
         let new = Fingerprint::of(&key);
-        self.change(kind, &[key], |entry, _| entry.trust(kind, new.clone(), &self.shared.keyring(), now())).await
+        let trust = |manifest: &mut Manifest, _: &Members| {
+            let (entry, keyring) = (manifest.entry(kind), self.shared.keyring());
+            if kind == KeyKind::Authority
+                && entry.slot == *keyring.slot(kind)
+                && keyring.is_next_authority_invalid(Timestamp::now())
+            {
+                entry.slot.next = None;
+            }
+            entry.trust(kind, new.clone(), &keyring, now())
+        };
+        self.change(kind, &[key], trust).await
+    }
+
+    /// Puts the new key of a rotation in steps to use.
+    pub(super) async fn switch(&self, kind: KeyKind) -> Result<(), Status> {
+        let switch = |manifest: &mut Manifest, members: &Members| {
+            if kind == KeyKind::Authority && self.shared.keyring().is_next_authority_invalid(Timestamp::now()) {
+                return Err(Refusal::InvalidAuthority);
+            }
+            manifest.entry(kind).switch(kind, members, now())
+        };
+        self.change(kind, &[], switch).await
+    }
+
+    /// Drops the old key of a rotation in steps.
+    pub(super) async fn retire(&self, kind: KeyKind) -> Result<(), Status> {
+        if kind != KeyKind::Authority {
+            return self.change(kind, &[], |manifest, members| manifest.entry(kind).retire(kind, members, now())).await;
+        }
+        let secrets = [identity::secret(), identity::secret()];
+        let retire = |manifest: &mut Manifest, members: &Members| {
+            manifest.retire_authority(&secrets, &self.shared.keyring(), members, now())
+        };
+        self.change(kind, &secrets, retire).await
     }
 
     /// Applies a step to the manifest and follows it. `made` has the keys that the step introduces.
-    pub(super) async fn change(
+    async fn change(
         &self,
         kind: KeyKind,
         made: &[String],
-        step: impl Fn(&mut Entry, &Members) -> Result<(), Refusal>,
+        step: impl Fn(&mut Manifest, &Members) -> Result<(), Refusal>,
     ) -> Result<(), Status> {
         let _turn = self.turn.lock().await;
         for _ in 0..MAX_ATTEMPTS {
             let (mut manifest, read_at) = self.level(made).await?;
-            step(manifest.entries.entry(kind).or_default(), &self.members()).map_err(conflict)?;
+            step(&mut manifest, &self.members()).map_err(conflict)?;
             if self.write(&manifest, read_at).await? {
                 tracing::info!(%kind, phase = ?manifest.entries[&kind].phase, "took a step of a rotation");
                 return self.level(made).await.map(drop);
@@ -229,7 +270,8 @@ impl Follower {
     pub(super) fn members(&self) -> Members {
         let roster = self.store.roster();
         let names = roster.members.iter().map(|(id, member)| (*id, member.address.name.clone())).collect();
-        Members { cluster: roster.cluster, own: self.store.member(), names }
+        let voters = roster.members.iter().filter(|(_, member)| member.voter).map(|(id, _)| *id).collect();
+        Members { cluster: roster.cluster, own: self.store.member(), names, voters }
     }
 
     /// Returns the addresses of the other API servers, beginning with those whose members were heard lately.

@@ -56,7 +56,7 @@ impl Survey {
         let (new, revision) = (authority.issuer().certificate, authority.revision());
         self.always("Kubeconfigs and client certificates from before the switch; copy or create them again");
         self.always(
-            "Copies of the join tokens and prepared user data; copy server-token and agent-token again afterwards",
+            "Both join tokens, which are replaced, and prepared user data; copy server-token and agent-token again afterwards",
         );
         let is_behind = |node: &Node| {
             !authority.is_local_node(node.name())

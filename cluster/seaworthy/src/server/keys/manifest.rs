@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! Settled ── trust ─▶ Trusting ── all have it: switch ─▶ Switched ── all use it: retire ─▶ Settled
-//!                         └── a token that a majority has: switch ───────────────────────────▶┘
+//!                         └── a token that most voters have: switch ─────────────────────────▶┘
 //! ```
 //!
 //! Every change of the manifest is a compare-and-swap, and every step clears the acknowledgements of its kind.
@@ -54,6 +54,7 @@ pub(super) struct Members {
     pub(super) own: u64,
     /// Voters and learners by ID.
     pub(super) names: BTreeMap<u64, String>,
+    pub(super) voters: BTreeSet<u64>,
 }
 
 /// The reason why a step cannot be taken, as a sentence for the operator.
@@ -66,6 +67,12 @@ pub(super) enum Refusal {
         .0.join(", "), Remedy::StartAllServers
     )]
     Waiting(Vec<String>),
+    #[error(
+        "the new authority is not valid by this server's clock; {}, and {} again",
+        Remedy::CorrectClock,
+        Remedy::RotateAuthority
+    )]
+    InvalidAuthority,
 }
 
 impl Phase {
@@ -143,6 +150,28 @@ impl Manifest {
         }
     }
 
+    pub(super) fn entry(&mut self, kind: KeyKind) -> &mut Entry {
+        self.entries.entry(kind).or_default()
+    }
+
+    /// Drops the old authority, and begins to replace the join tokens with `secrets`. Otherwise an old token could fetch the
+    /// new authority's key, because servers check only its secret.
+    pub(super) fn retire_authority(
+        &mut self,
+        secrets: &[String; 2],
+        keyring: &Keyring,
+        members: &Members,
+        now: i64,
+    ) -> Result<(), Refusal> {
+        let authority = self.entry(KeyKind::Authority);
+        if authority.phase == Phase::Settled {
+            return Ok(());
+        }
+        authority.retire(KeyKind::Authority, members, now)?;
+        let mut tokens = KeyKind::JOIN_TOKENS.into_iter().zip(secrets);
+        tokens.try_for_each(|(kind, secret)| self.entry(kind).trust(kind, Fingerprint::of(secret), keyring, now))
+    }
+
     /// Returns the valid token of a kind, if `keyring` has it. Either the manifest or the keyring may be the more recent.
     pub(super) fn valid_token<'a>(&self, kind: KeyKind, keyring: &'a Keyring) -> Option<&'a str> {
         let agreed = self.entries.get(&kind).and_then(|entry| entry.slot.current.as_ref());
@@ -176,10 +205,11 @@ impl Entry {
     pub(super) fn switch(&mut self, kind: KeyKind, members: &Members, now: i64) -> Result<(), Refusal> {
         let slot = Slot { next: None, current: self.slot.next.clone(), previous: self.slot.current.clone() };
         let waiting = self.waiting(members);
+        let has_majority = 2 * members.voters.intersection(&self.acknowledged).count() > members.voters.len();
         match self.phase {
             Phase::Settled => return Err(Refusal::OutOfOrder(self.phase.next_command(kind))),
             // A leak cannot wait for a server that is down, and that server needs no token to catch up.
-            Phase::Trusting if kind.is_token() && 2 * waiting.len() < members.names.len() => {
+            Phase::Trusting if kind.is_token() && has_majority => {
                 self.enter(Phase::Settled, Slot { previous: None, ..slot }, now);
             }
             Phase::Trusting if waiting.is_empty() => self.enter(Phase::Switched, slot, now),
@@ -217,7 +247,8 @@ impl Entry {
             )
         } else {
             format!(
-                "the cluster's {kind} is missing here; let this server reach the API of one that has it, or restore a snapshot"
+                "the cluster's {kind} is missing here; let this server reach the API of one that has it. If none has it, {}",
+                Remedy::RestoreSnapshot
             )
         }
     }

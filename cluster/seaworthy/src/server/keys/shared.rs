@@ -55,14 +55,6 @@ impl ClusterSecrets {
             }
         }
         files.require_encryption_keys(&keyring)?;
-        if authority.expires_soon(now)? {
-            if others.is_empty() && keyring.slot(KeyKind::Authority).next.is_none() {
-                tracing::warn!("the cluster's CA expires soon and is replaced: distribute new kubeconfigs");
-                keyring.replace(KeyKind::Authority, KeyKind::Authority.generate(now)?);
-            } else {
-                tracing::warn!("the cluster's CA expires within a year: replace it with `seaworthy rotate authority`");
-            }
-        }
         files.save(&keyring).await?;
         authority.rotate(keyring.roots(), now)?;
         Ok(Self { authority, keyring: Live::new(Arc::new(keyring)), subscribers: Arc::default(), files })

@@ -10,6 +10,7 @@ struct Server {
     unsaved: Vec<String>,
     round: Option<Round>,
     is_down: bool,
+    is_learner: bool,
     /// False until it has caught up after joining.
     has_caught_up: bool,
 }
@@ -53,7 +54,9 @@ impl World {
     }
 
     fn members(&self, own: u64) -> Members {
-        Members { cluster: 1, own, names: self.servers.keys().map(|id| (*id, format!("s{id}"))).collect() }
+        let names = self.servers.keys().map(|id| (*id, format!("s{id}"))).collect();
+        let voters = self.servers.iter().filter(|(_, server)| !server.is_learner).map(|(id, _)| *id).collect();
+        Members { cluster: 1, own, names, voters }
     }
 
     fn running(&self) -> Vec<u64> {
@@ -195,6 +198,20 @@ fn only_tokens_rotate_while_a_minority_is_down() {
     assert_eq!(world.command(1, KeyKind::Authority, Phase::Switched), Err(Refusal::Waiting(vec!["s3".to_owned()])));
     world.servers.remove(&3);
     assert_eq!(world.command(1, KeyKind::Authority, Phase::Switched), Ok(()));
+}
+
+#[test]
+fn learners_neither_block_nor_carry_the_rotation_of_a_token() {
+    let rotates = |size, learners: &[u64], down: &[u64]| {
+        let mut world = World::new(size);
+        learners.iter().for_each(|id| world.server(*id).is_learner = true);
+        down.iter().for_each(|id| world.server(*id).is_down = true);
+        world.command(1, KeyKind::AdminToken, Phase::Trusting).unwrap();
+        world.settle();
+        world.server(1).disk.admin_token() != first_keys().admin_token()
+    };
+    assert!(rotates(2, &[2], &[2]) && rotates(5, &[4, 5], &[3, 4, 5]));
+    assert!(!rotates(5, &[4, 5], &[2, 3]));
 }
 
 #[test]
