@@ -20,7 +20,7 @@ use crate::server::membership::addresses::host;
 use crate::server::membership::{Census, ClusterError, KnownCluster, Stage, Tracker, neighbours, settings};
 use crate::server::nodes::Nodes;
 use crate::server::options::ServerOptions;
-use crate::server::status::StatusEndpoint;
+use crate::server::status::{StatusEndpoint, warn_of_authority};
 use cloud::aws::Aws;
 use roles::{Control, ControlConfig, ServerError, StoreHandle};
 use rt::task::AbortOnDrop;
@@ -119,6 +119,8 @@ impl Launch<'_> {
         let snapshots = Snapshots::new(Source { store: backend.store(), shared: shared.clone(), origin });
         tasks.extend(self.options.snapshots.clone().map(|schedule| snapshots.schedule(schedule, bucket)));
         areas.add("snapshot", snapshots);
+
+        tasks.push(rt::task::spawn("authority", warn_of_authority(areas.clone())).abort_on_drop());
 
         // Added last, because it reports on the other areas.
         let tls = shared.authority.client("seaworthy-status", Some(MASTERS), now)?;

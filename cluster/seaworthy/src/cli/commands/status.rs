@@ -4,6 +4,7 @@ use super::output::{OutputArgs, size, table};
 use super::{ClusterArgs, Failure};
 use crate::server::status::{ClusterStatus, MemberStatus, ServerStatus};
 use clap::Args;
+use remedy::Remedy;
 use std::collections::{BTreeMap, BTreeSet};
 
 const EXAMPLES: &str = "\
@@ -25,7 +26,12 @@ pub struct StatusArgs {
 
 /// Prints the status, and fails if something needs attention.
 pub async fn run(args: StatusArgs) -> Result<(), Failure> {
-    let status: ClusterStatus = args.cluster.connect().await?.get("status").await?;
+    let status: ClusterStatus = match args.cluster.connect().await?.get("status").await {
+        Err(error) if error.code == 0 && Remedy::find(&error.message).is_empty() => {
+            return Err(Failure::Failed(format!("{error}: {}", Remedy::StartAllServers)));
+        }
+        status => status?,
+    };
     args.output.print(&status, text)?;
     if status.problems.is_empty() { Ok(()) } else { Err(Failure::Failed("the cluster needs attention".to_owned())) }
 }

@@ -1,5 +1,6 @@
 //! The client of all commands that operate a running cluster.
 
+use super::clock::{self, MAX_SKEW_SECONDS, Unverified};
 use super::{PREFIX, not_found};
 use crate::pki::MASTERS;
 use crate::pki::identity::Authority;
@@ -9,6 +10,7 @@ use bytes::Bytes;
 use client::{Client, ClientConfig, JSON, Lines, Method};
 use rt::task::BoxFuture;
 use rt::time::Timestamp;
+use rt::tls::ClientTls;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::fmt::Display;
@@ -20,7 +22,11 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 /// A client of the endpoints under `/seaworthy/`, to which its paths are relative. It tries the next server if one is
 /// unreachable or answers 503.
 #[derive(Clone)]
-pub struct AdminClient(Client);
+pub struct AdminClient {
+    client: Client,
+    servers: Vec<String>,
+    tls: ClientTls,
+}
 
 /// A failed request.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -36,8 +42,9 @@ impl AdminClient {
     /// Creates a client with the servers and credentials of `config`.
     pub fn new(config: ClientConfig) -> Self {
         let attempts = u32::try_from(config.endpoints.len() + 1).unwrap_or(u32::MAX);
+        let (servers, tls) = (config.endpoints.clone(), config.tls.clone());
         let client = Client::new(ClientConfig { user_agent: "seaworthy".to_owned(), ..config });
-        Self(client.with_limits(TIMEOUT, attempts))
+        Self { client: client.with_limits(TIMEOUT, attempts), servers, tls }
     }
 
     /// Creates a client from the data directory of a server or of `up`, which may be in use. It prefers that server.
@@ -64,7 +71,7 @@ impl AdminClient {
 
     /// Returns a client of the Kubernetes API with the same servers and credentials.
     pub fn client(&self) -> &Client {
-        &self.0
+        &self.client
     }
 
     /// Reads a JSON document.
@@ -89,11 +96,42 @@ impl AdminClient {
     /// # Errors
     /// Fails if no server answers with success.
     pub async fn download(&self, path: &str) -> Result<Lines, AdminError> {
-        Ok(self.0.lines(&format!("{PREFIX}{path}"), TIMEOUT).await?)
+        match self.client.lines(&format!("{PREFIX}{path}"), TIMEOUT).await {
+            Ok(lines) => Ok(lines),
+            Err(error) => Err(self.explain(error).await),
+        }
     }
 
     async fn send(&self, method: Method, path: &str, body: Vec<u8>) -> Result<Bytes, AdminError> {
-        Ok(self.0.request(method, &format!("{PREFIX}{path}"), JSON, body.into()).await?.success()?)
+        let response = self.client.request(method, &format!("{PREFIX}{path}"), JSON, body.into()).await;
+        match response.and_then(client::Response::success) {
+            Ok(body) => Ok(body),
+            Err(error) => Err(self.explain(error).await),
+        }
+    }
+
+    /// Names a wrong clock if that is why no server was reached, or the credentials were refused.
+    async fn explain(&self, error: client::Error) -> AdminError {
+        let is_refused = error.code() == 401;
+        if !is_refused && !matches!(error, client::Error::Unreachable(_)) {
+            return error.into();
+        }
+        let examine = |server: &String| {
+            let (server, tls) = (server.clone(), self.tls.clone());
+            let mismatch = async move {
+                let is_invalid = clock::unverified(&server, &tls).await == Some(Unverified::Validity);
+                let offset = if is_invalid || is_refused { clock::probe(&server).await } else { None };
+                let is_skewed = offset.is_some_and(|offset| offset.abs() > MAX_SKEW_SECONDS);
+                (is_invalid || is_skewed).then(|| clock::mismatch(&format!("the server at {server}"), offset))
+            };
+            rt::task::spawn("probe", mismatch).abort_on_drop()
+        };
+        for task in self.servers.iter().map(examine).collect::<Vec<_>>() {
+            if let Ok(Some(message)) = task.await {
+                return AdminError { code: error.code(), message };
+            }
+        }
+        error.into()
     }
 }
 

@@ -7,6 +7,7 @@
 //! An administrator's request reaches its area without a read from the store, so also on a server that has no leader.
 
 mod client;
+pub(crate) mod clock;
 pub(crate) mod join;
 mod report;
 

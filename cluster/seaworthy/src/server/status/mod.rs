@@ -7,23 +7,30 @@
 //!
 //! Neither needs a majority.
 
+mod clocks;
 pub(crate) mod metrics;
 mod problems;
 
-use crate::server::admin::{self, AdminClient, Area, Areas, LastSnapshot, Report};
+use crate::server::admin::clock::{self, Unverified};
+use crate::server::admin::{self, Area, Areas, LastSnapshot, Report};
 use crate::server::membership::{MemberInfo, MemberList, MemberRole, Tracker};
 use api::Status;
 use apiserver::{BoxFuture, ExtensionRequest, ExtensionResponse};
-use client::ClientConfig;
-use remedy::Remedy;
+use client::{Client, ClientConfig, JSON, Method};
 use roles::StoreHandle;
-use rt::time::{Timestamp, timeout};
+use rt::time::{Timestamp, sleep, timeout};
 use rt::tls::ClientTls;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 /// Time limit for the status of another server, which answers from memory.
 const TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Interval between warnings of an authority that is not valid.
+const WARN_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Number of those intervals between warnings of an authority in its last year: a day.
+const INTERVALS_PER_DAY: u64 = 24 * 60;
 
 /// The status of all servers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -119,32 +126,50 @@ impl ServerStatus {
     }
 }
 
-/// The response of a server, or a predicate that says why there is none.
-type Answer = Result<ServerStatus, String>;
+/// The result of asking a member's address.
+#[derive(Clone, Debug)]
+struct Answer {
+    status: Result<ServerStatus, Absence>,
+    /// Seconds by which the clock there is ahead of this server's.
+    offset_seconds: Option<i64>,
+}
+
+/// The reason why a member's status is missing.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Absence {
+    Silent,
+    /// Another server has its address, with the reason why that one is not ready.
+    Displaced(Option<String>),
+    Unverified(Unverified),
+    /// It does not accept this server's certificate.
+    Unauthorized,
+    OlderRelease,
+    Failed(String),
+}
 
 impl ClusterStatus {
-    /// Combines the members with their answers, which are in the same order.
-    fn new(MemberList { cluster_id, members }: MemberList, answers: Vec<Answer>, now: Timestamp) -> Self {
+    /// Combines the members with their answers, which are in the same order. `own` is the name of the server that has asked.
+    fn new(MemberList { cluster_id, members }: MemberList, answers: Vec<Answer>, own: &str, now: Timestamp) -> Self {
         let identified = |(member, answer): (MemberInfo, Answer)| {
-            let answer = answer.and_then(|status| problems::identify(&cluster_id, &member, status));
-            (member, answer)
+            let status = answer.status.and_then(|status| problems::identify(&cluster_id, &member, status));
+            (member, Answer { status, ..answer })
         };
         let answers: Vec<(MemberInfo, Answer)> = members.into_iter().zip(answers).map(identified).collect();
-        let servers = || answers.iter().filter_map(|(_, answer)| answer.as_ref().ok());
+        let servers = || answers.iter().filter_map(|(_, answer)| answer.status.as_ref().ok());
         let newest = servers().map(|server| server.applied).max().unwrap_or(0);
         let snapshots = servers().filter_map(|server| server.report.last_snapshot.clone());
         let leader = answers.iter().find(|(member, _)| member.role == MemberRole::Leader);
         let status = |(member, answer): &(MemberInfo, Answer)| MemberStatus {
             member: member.clone(),
-            lag: answer.as_ref().ok().map(|server| newest - server.applied),
-            status: answer.clone().ok(),
+            lag: answer.status.as_ref().ok().map(|server| newest - server.applied),
+            status: answer.status.clone().ok(),
         };
         Self {
             cluster_id,
             leader: leader.map(|(member, _)| member.server.name.clone()),
             members: answers.iter().map(status).collect(),
             last_snapshot: snapshots.max_by_key(|snapshot| snapshot.unix_seconds),
-            problems: problems::of_cluster(&answers, newest, now),
+            problems: problems::of_cluster(&answers, own, newest, now),
         }
     }
 }
@@ -183,25 +208,52 @@ impl StatusEndpoint {
         let (list, own) = (self.tracker.members().await, self.tracker.known().own);
         // All are read at once, or the wait for a silent server would look like lag.
         let spawn = |member: &MemberInfo| {
-            let local = (member.server == own).then(|| self.own());
+            let local = (member.server == own).then(|| Answer { status: Ok(self.own()), offset_seconds: Some(0) });
             let remote = ask(member.server.api.clone(), self.tls.clone());
-            let answer = async move { if let Some(status) = local { Ok(status) } else { remote.await } };
+            let answer = async move { if let Some(answer) = local { answer } else { remote.await } };
             rt::task::spawn("status", answer).abort_on_drop()
         };
         let mut answers = Vec::new();
         for task in list.members.iter().map(spawn).collect::<Vec<_>>() {
             answers.push(task.await.map_err(Status::internal)?);
         }
-        Ok(ClusterStatus::new(list, answers, Timestamp::now()))
+        Ok(ClusterStatus::new(list, answers, &own.name, Timestamp::now()))
     }
 }
 
 async fn ask(api: String, tls: ClientTls) -> Answer {
-    let client = AdminClient::new(ClientConfig { tls, ..ClientConfig::new(vec![api.clone()], "") });
-    match timeout(TIMEOUT, client.get("status/own")).await {
-        Ok(Ok(status)) => Ok(status),
-        Ok(Err(error)) if error.code == 404 => Err("runs an older release; upgrade it".to_owned()),
-        Ok(Err(error)) if error.code != 0 => Err(format!("does not give its status: {error}")),
-        Ok(Err(_)) | Err(_) => Err(format!("does not answer at {api}; {}", Remedy::StartServer)),
+    let client = Client::new(ClientConfig { tls: tls.clone(), ..ClientConfig::new(vec![api.clone()], "seaworthy") });
+    let client = client.with_limits(TIMEOUT, 2);
+    let request = client.request(Method::GET, "/seaworthy/status/own", JSON, Vec::new().into());
+    let response = match timeout(TIMEOUT, request).await {
+        Ok(Ok(response)) => response,
+        Ok(Err(_)) => {
+            let why = clock::unverified(&api, &tls).await;
+            let offset_seconds = if why == Some(Unverified::Validity) { clock::probe(&api).await } else { None };
+            return Answer { status: Err(why.map_or(Absence::Silent, Absence::Unverified)), offset_seconds };
+        }
+        Err(_) => return Answer { status: Err(Absence::Silent), offset_seconds: None },
+    };
+    let offset_seconds = clock::offset(&response);
+    let status = match response.success() {
+        Ok(body) => serde_json::from_slice(&body).map_err(|error| Absence::Failed(error.to_string())),
+        Err(error) if error.code() == 401 => Err(Absence::Unauthorized),
+        Err(error) if error.code() == 404 => Err(Absence::OlderRelease),
+        Err(error) => Err(Absence::Failed(error.to_string())),
+    };
+    Answer { status, offset_seconds }
+}
+
+/// Warns for as long as the authority needs a rotation.
+pub(crate) async fn warn_of_authority(areas: Areas) {
+    for round in 0..u64::MAX {
+        let (report, now) = (areas.report(), Timestamp::now());
+        let seconds = now.unix_ns / 1_000_000_000;
+        let is_invalid = report.valid_from.values().any(|from| *from > seconds)
+            || report.certificates.values().any(|end| *end < seconds);
+        if is_invalid || round % INTERVALS_PER_DAY == 0 {
+            problems::of_certificates(&report, now).iter().for_each(|problem| tracing::warn!("{problem}"));
+        }
+        sleep(WARN_INTERVAL).await;
     }
 }

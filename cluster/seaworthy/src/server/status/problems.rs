@@ -1,6 +1,8 @@
 //! Decides what needs an operator's attention. Pure.
 
-use super::{Answer, ServerStatus};
+use super::{Absence, Answer, ServerStatus, clocks};
+use crate::server::admin::Report;
+use crate::server::admin::clock::Unverified;
 use crate::server::membership::{MemberInfo, MemberRole, settings};
 use remedy::Remedy;
 use rt::time::Timestamp;
@@ -14,23 +16,40 @@ const QUOTA_PERCENT: u64 = 80;
 /// Time before its end from which a certificate needs attention. Automatic renewal is due a month earlier.
 const CERTIFICATE_DAYS: i64 = 90;
 
+/// The same for the authority. In its last year, the certificates that it issues end with it.
+const AUTHORITY_DAYS: i64 = 365;
+
 /// Accepts the answer from a member's address only if it comes from that member.
-pub(super) fn identify(cluster_id: &str, member: &MemberInfo, status: ServerStatus) -> Answer {
-    if member.role == MemberRole::Listed || (status.id == member.id && status.cluster_id == cluster_id) {
+pub(super) fn identify(cluster_id: &str, member: &MemberInfo, status: ServerStatus) -> Result<ServerStatus, Absence> {
+    // A learner knows neither ID until the leader has reached it.
+    let is_arriving =
+        member.role == MemberRole::Learner && status.unready.is_some() && [0, member.id].contains(&status.id);
+    if member.role == MemberRole::Listed || is_arriving || (status.id == member.id && status.cluster_id == cluster_id) {
         return Ok(status);
     }
-    let state = status.unready.map_or("check the addresses".to_owned(), |why| format!("it is not ready: {why}"));
-    Err(format!("another server than member {} answers at {}; {state}", member.id, member.server.api))
+    Err(Absence::Displaced(status.unready))
 }
 
-/// Returns the problems of a cluster in which `newest` is the highest applied index. A problem that several servers have
-/// is listed once, after their names.
-pub(super) fn of_cluster(answers: &[(MemberInfo, Answer)], newest: u64, now: Timestamp) -> Vec<String> {
+/// Returns the problems of a cluster as the server `own` sees it. `newest` is the highest applied index. A problem that
+/// several servers have is listed once, after their names.
+pub(super) fn of_cluster(answers: &[(MemberInfo, Answer)], own: &str, newest: u64, now: Timestamp) -> Vec<String> {
+    let offsets = answers.iter().filter_map(|(member, answer)| Some((&*member.server.name, answer.offset_seconds?)));
+    let clocks = clocks::compare(&offsets.collect::<Vec<_>>());
     let mut grouped: Vec<(String, Vec<&str>)> = Vec::new();
     for (member, answer) in answers {
-        let mut problems = answer.as_ref().map_or_else(|why| vec![why.clone()], |server| of_server(server, now));
-        if let Some(lag) = answer.as_ref().ok().map(|server| newest - server.applied).filter(|lag| *lag > MAX_LAG) {
+        let mut problems = match &answer.status {
+            // Certificates cannot be judged until the clocks agree.
+            Ok(server) if !clocks.is_empty() => of_operation(server),
+            Ok(server) => of_server(server, now),
+            Err(Absence::Unverified(Unverified::Validity) | Absence::Unauthorized) if !clocks.is_empty() => Vec::new(),
+            Err(absence) => vec![of_absence(member, absence, own)],
+        };
+        let lag = answer.status.as_ref().ok().map(|server| newest - server.applied);
+        if let Some(lag) = lag.filter(|lag| *lag > MAX_LAG) {
             problems.push(format!("{lag} entries behind; check its disk and network"));
+        }
+        if member.role == MemberRole::Learner {
+            problems.push(format!("has no vote yet; if that lasts, {}, {}", Remedy::CheckPeerPort, member.server.peer));
         }
         for problem in problems {
             match grouped.iter_mut().find(|(known, _)| *known == problem) {
@@ -40,21 +59,56 @@ pub(super) fn of_cluster(answers: &[(MemberInfo, Answer)], newest: u64, now: Tim
         }
     }
     let named = grouped.into_iter().map(|(problem, names)| format!("{}: {problem}", names.join(", ")));
-    let running = answers.iter().filter_map(|(member, answer)| Some((&*member.server.name, answer.as_ref().ok()?)));
+    let running = answers.iter().filter_map(|(member, answer)| Some((&*member.server.name, answer.status.as_ref().ok()?)));
     let settings: Vec<_> = running.map(|(name, server)| (name, &server.report.settings)).collect();
-    majority(answers).into_iter().chain(named).chain(settings::differences(&settings)).collect()
+    let has_invalid = answers.iter().any(|(_, answer)| answer.status == Err(Absence::Unverified(Unverified::Validity)));
+    let majority = majority(answers).filter(|_| clocks.is_empty() && !has_invalid);
+    majority.into_iter().chain(clocks).chain(named).chain(settings::differences(&settings)).collect()
 }
 
+/// Advises a recovery only if too few voters run. One that cannot be verified or gives an error runs, and may have newer writes.
 fn majority(answers: &[(MemberInfo, Answer)]) -> Option<String> {
     let voters = || answers.iter().filter(|(member, _)| member.role == MemberRole::Voter);
-    let (all, answering) = (voters().count(), voters().filter(|(_, answer)| answer.is_ok()).count());
+    let runs = |answer: &Answer| !matches!(answer.status, Err(Absence::Silent | Absence::Displaced(_)));
+    let (all, answering) = (voters().count(), voters().filter(|(_, answer)| runs(answer)).count());
     let has_leader = answers.iter().any(|(member, _)| member.role == MemberRole::Leader);
     (!has_leader && all > 0 && 2 * answering <= all)
         .then(|| format!("no majority: {answering} of {all} voters answered; {}", Remedy::StartOrRecover))
 }
 
+fn of_absence(member: &MemberInfo, absence: &Absence, own: &str) -> String {
+    let (id, api) = (member.id, &member.server.api);
+    match absence {
+        Absence::Silent => format!("does not answer at {api}; {}", Remedy::StartServer),
+        Absence::Displaced(None) => {
+            format!("another server than member {id} answers at {api}; check the address, then {}", Remedy::StartServer)
+        }
+        Absence::Displaced(Some(why)) => {
+            format!("another server than member {id} answers at {api}; it is not ready: {why}")
+        }
+        Absence::Unverified(Unverified::Validity) => {
+            format!("runs, but its certificate is not valid by the clock of {own}; {}", Remedy::CorrectClock)
+        }
+        Absence::Unverified(Unverified::Identity(error)) => format!(
+            "the server at {api} runs, but cannot be verified ({error}); if it is of another cluster, {}",
+            Remedy::KeepOneCluster
+        ),
+        Absence::Unauthorized => format!(
+            "runs, but refuses the certificate of {own}; if it is of another cluster, {}",
+            Remedy::KeepOneCluster
+        ),
+        Absence::OlderRelease => "runs an older release; upgrade it".to_owned(),
+        Absence::Failed(error) => format!("does not give its status: {error}"),
+    }
+}
+
 /// Returns the problems that a server can see by itself.
 pub(super) fn of_server(server: &ServerStatus, now: Timestamp) -> Vec<String> {
+    [of_operation(server), of_certificates(&server.report, now)].concat()
+}
+
+/// Returns those of them that do not depend on the time.
+fn of_operation(server: &ServerStatus) -> Vec<String> {
     let mut problems: Vec<String> = server.unready.iter().map(|why| format!("not ready: {why}")).collect();
     problems.extend(server.diverged.iter().map(|id| {
         format!("alarm: its data differs from that of member {id}; save a snapshot of each, then replace the wrong one")
@@ -65,21 +119,39 @@ pub(super) fn of_server(server: &ServerStatus, now: Timestamp) -> Vec<String> {
     } else if percent >= QUOTA_PERCENT {
         problems.push(format!("the store uses {percent}% of its quota; delete objects, or raise --quota-bytes"));
     }
-    for (name, end) in &server.report.certificates {
-        let when = match end.saturating_sub(now.unix_ns / 1_000_000_000).div_euclid(24 * 3600) {
-            ..0 => "has expired".to_owned(),
-            days @ 0..CERTIFICATE_DAYS => format!("expires in {days} days"),
-            _ => continue,
-        };
-        let remedy = if name == "authority" { Remedy::RotateAuthority.text() } else { "see the server's log" };
-        problems.push(format!("the {name} certificate {when}; {remedy}"));
-    }
     let rotations = server.report.rotations.iter();
     problems.extend(
         rotations
             .map(|(key, state)| format!("the rotation of {key} is unfinished: {state}; {}", Remedy::ContinueRotation)),
     );
     problems.extend(server.report.problems.iter().cloned());
+    problems
+}
+
+/// Returns the problems of certificates that are not valid yet, or end soon.
+pub(super) fn of_certificates(report: &Report, now: Timestamp) -> Vec<String> {
+    let now = now.unix_ns / 1_000_000_000;
+    let time = |seconds| api::Timestamp::from_second(seconds).unwrap_or(api::Timestamp::MAX);
+    let rotate =
+        if report.rotations.contains_key("authority") { Remedy::ContinueRotation } else { Remedy::RotateAuthority };
+    let either =
+        format!("it is {:.10} here; {}, or if it is right, {rotate}", time(now).to_string(), Remedy::CorrectClock);
+    let early = report.valid_from.iter().filter(|(_, from)| **from > now);
+    let mut problems: Vec<String> = early
+        .map(|(name, from)| format!("the {name} certificate is not valid before {}, and {either}", time(*from)))
+        .collect();
+    for (name, end) in &report.certificates {
+        let days = end.saturating_sub(now).div_euclid(24 * 3600);
+        problems.push(match (name == "authority", days) {
+            (true, ..0) => format!("the authority certificate has expired, as {either}"),
+            (true, ..AUTHORITY_DAYS) => format!("the authority certificate expires in {days} days; {rotate}"),
+            (false, ..0) => format!("the {name} certificate has expired; see the server's log"),
+            (false, ..CERTIFICATE_DAYS) => {
+                format!("the {name} certificate expires in {days} days; see the server's log")
+            }
+            (true | false, _) => continue,
+        });
+    }
     problems
 }
 
@@ -92,28 +164,69 @@ mod tests {
 
     /// Judges three healthy servers after a change; `None` is a server that does not answer.
     fn check(leader: u64, change: impl Fn(ServerStatus) -> Option<ServerStatus>, expected: Expect) {
-        let member = |id| MemberInfo {
+        let role = |id| if id == leader { MemberRole::Leader } else { MemberRole::Voter };
+        let answer = |id| Answer { status: change(healthy(id)).ok_or(Absence::Silent), offset_seconds: None };
+        expected.assert_eq(&judge([1, 2, 3].map(|id| (role(id), answer(id)))));
+    }
+
+    fn healthy(id: u64) -> ServerStatus {
+        ServerStatus { id, applied: 9_000, bytes: 79, quota_bytes: 100, ..ServerStatus::default() }
+    }
+
+    /// Returns the problems that s1 finds.
+    fn judge<const N: usize>(servers: [(MemberRole, Answer); N]) -> String {
+        let member = |(id, (role, _)): (u64, &(MemberRole, Answer))| MemberInfo {
             id,
-            server: Named { name: format!("s{id}"), peer: String::new(), api: format!("s{id}:6443") },
-            role: if id == leader { MemberRole::Leader } else { MemberRole::Voter },
+            server: Named { name: format!("s{id}"), peer: format!("s{id}:2380"), api: format!("s{id}:6443") },
+            role: *role,
         };
-        let healthy = |id| ServerStatus { id, applied: 9_000, bytes: 79, quota_bytes: 100, ..ServerStatus::default() };
-        let answers = (1..=3).map(|id| change(healthy(id)).ok_or("silent".to_owned())).collect();
-        let list = MemberList { cluster_id: String::new(), members: (1..=3).map(member).collect() };
-        expected.assert_eq(&ClusterStatus::new(list, answers, Timestamp { unix_ns: 0 }).problems.join("\n"));
+        let list = MemberList { cluster_id: String::new(), members: (1..).zip(&servers).map(member).collect() };
+        let answers = servers.into_iter().map(|(_, answer)| answer).collect();
+        ClusterStatus::new(list, answers, "s1", Timestamp { unix_ns: 0 }).problems.join("\n")
     }
 
     #[test]
     fn a_lost_majority_comes_first() {
         check(1, Some, expect![""]);
-        check(1, |server| (server.id < 3).then_some(server), expect!["s3: silent"]);
         check(
             0,
             |server| (server.id == 1).then_some(server),
             expect![[r#"
             no majority: 1 of 3 voters answered; start the other servers, or run `seaworthy recover` if they are lost for good
-            s2, s3: silent"#]],
+            s2: does not answer at s2:6443; start it, replace it, or remove it with `seaworthy member remove`
+            s3: does not answer at s3:6443; start it, replace it, or remove it with `seaworthy member remove`"#]],
         );
+    }
+
+    #[test]
+    fn servers_that_cannot_be_verified_are_not_lost() {
+        let beside = |absence: Absence, offset_seconds| {
+            let mut own = healthy(1);
+            own.report.valid_from.insert("authority".to_owned(), if offset_seconds > Some(0) { 7_200 } else { 0 });
+            let own = (MemberRole::Voter, Answer { status: Ok(own), offset_seconds: Some(0) });
+            let other = (MemberRole::Voter, Answer { status: Err(absence), offset_seconds });
+            judge([own, other.clone(), other])
+        };
+        let invalid = || Absence::Unverified(Unverified::Validity);
+        expect!["s1: its clock is 3 hours behind those of s2, s3; correct the clock that is wrong"]
+            .assert_eq(&beside(invalid(), Some(10_800)));
+        expect!["s1: its clock is 3 hours ahead of those of s2, s3; correct the clock that is wrong"]
+            .assert_eq(&beside(Absence::Unauthorized, Some(-10_800)));
+        expect!["s2, s3: runs, but its certificate is not valid by the clock of s1; correct the clock that is wrong"]
+            .assert_eq(&beside(invalid(), None));
+        for absence in [Absence::Unverified(Unverified::Identity(String::new())), Absence::Unauthorized] {
+            assert_eq!(Remedy::find(&beside(absence, None)), [Remedy::KeepOneCluster]);
+        }
+    }
+
+    #[test]
+    fn a_learner_is_listed_with_its_peer_address() {
+        let answer = |status| Answer { status: Ok(status), offset_seconds: Some(0) };
+        let waiting = ServerStatus { id: 0, unready: Some("it is joining".to_owned()), ..healthy(2) };
+        expect![[r#"
+            s2: not ready: it is joining
+            s2: has no vote yet; if that lasts, check that the other servers reach its peer port, s2:2380"#]]
+        .assert_eq(&judge([(MemberRole::Leader, answer(healthy(1))), (MemberRole::Learner, answer(waiting))]));
     }
 
     #[test]
@@ -132,14 +245,14 @@ mod tests {
             s1: alarm: its data differs from that of member 2; save a snapshot of each, then replace the wrong one
             s1, s2: the store uses 80% of its quota; delete objects, or raise --quota-bytes
             s2: 5001 entries behind; check its disk and network
-            s3: another server than member 3 answers at s3:6443; check the addresses"#]],
+            s3: another server than member 3 answers at s3:6443; check the address, then start it, replace it, or remove it with `seaworthy member remove`"#]],
         );
     }
 
     #[test]
-    fn certificates_need_attention_in_their_last_90_days() {
+    fn the_authority_needs_attention_in_its_last_year() {
         let change = |mut server: ServerStatus| {
-            let end = [90 * 86_400, 90 * 86_400 - 1, -1][server.id as usize - 1];
+            let end = [365 * 86_400, 365 * 86_400 - 1, -1][server.id as usize - 1];
             server.report.certificates.insert("authority".to_owned(), end);
             Some(server)
         };
@@ -147,8 +260,17 @@ mod tests {
             1,
             change,
             expect![[r#"
-            s2: the authority certificate expires in 89 days; run `seaworthy rotate authority trust`
-            s3: the authority certificate has expired; run `seaworthy rotate authority trust`"#]],
+            s2: the authority certificate expires in 364 days; run `seaworthy rotate authority trust`
+            s3: the authority certificate has expired, as it is 1970-01-01 here; correct the clock that is wrong, or if it is right, run `seaworthy rotate authority trust`"#]],
         );
+    }
+
+    #[test]
+    fn an_authority_that_is_not_valid_yet_is_rotated_once() {
+        let mut report = Report { valid_from: [("authority".to_owned(), 1)].into(), ..Report::default() };
+        let remedies = |report: &Report| Remedy::find(&of_certificates(report, Timestamp { unix_ns: 0 }).concat());
+        assert_eq!(remedies(&report), [Remedy::CorrectClock, Remedy::RotateAuthority]);
+        report.rotations.insert("authority".to_owned(), String::new());
+        assert_eq!(remedies(&report), [Remedy::CorrectClock, Remedy::ContinueRotation]);
     }
 }

@@ -1,0 +1,64 @@
+//! Compares the clocks of servers. Pure.
+
+use crate::server::admin::clock::{MAX_SKEW_SECONDS, describe};
+use remedy::Remedy;
+
+/// Returns the problems of clocks, given each server's name and its offset in seconds from any one clock. If most clocks
+/// agree, the others are taken to be wrong.
+pub(super) fn compare(clocks: &[(&str, i64)]) -> Vec<String> {
+    let mut sorted = clocks.to_vec();
+    sorted.sort_by_key(|(_, offset)| *offset);
+    let (Some(&(slowest, least)), Some(&(fastest, most))) = (sorted.first(), sorted.last()) else { return Vec::new() };
+    if most - least <= MAX_SKEW_SECONDS {
+        return Vec::new();
+    }
+    let names = |clocks: &[(&str, i64)]| clocks.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(", ");
+    let (_, median) = sorted[sorted.len() / 2];
+    let (right, wrong): (Vec<_>, Vec<_>) =
+        clocks.iter().copied().partition(|(_, offset)| (offset - median).abs() <= MAX_SKEW_SECONDS / 2);
+    let remedy = Remedy::CorrectClock;
+    if right.len() <= wrong.len() {
+        let (all, difference) = (names(clocks), describe(most - least));
+        return vec![format!("{all}: the clock of {fastest} is {difference} that of {slowest}; {remedy}")];
+    }
+    let problem = |(name, offset): &(&str, i64)| {
+        format!("{name}: its clock is {} those of {}; {remedy}", describe(offset - median), names(&right))
+    };
+    wrong.iter().map(problem).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use expect_test::{Expect, expect};
+
+    fn check(offsets: &[i64], expected: Expect) {
+        let clocks: Vec<_> = ["s1", "s2", "s3"].into_iter().zip(offsets.iter().copied()).collect();
+        expected.assert_eq(&compare(&clocks).join("\n"));
+    }
+
+    #[test]
+    fn the_minority_is_wrong_whoever_asks() {
+        let expected = || expect!["s3: its clock is 3 hours behind those of s1, s2; correct the clock that is wrong"];
+        check(&[0, 1, -10_800], expected());
+        check(&[10_800, 10_801, 0], expected());
+    }
+
+    #[test]
+    fn without_a_majority_all_are_named() {
+        check(
+            &[0, 600],
+            expect!["s1, s2: the clock of s2 is 10 minutes ahead of that of s1; correct the clock that is wrong"],
+        );
+        check(
+            &[0, 150, -150],
+            expect!["s1, s2, s3: the clock of s2 is 5 minutes ahead of that of s3; correct the clock that is wrong"],
+        );
+    }
+
+    #[test]
+    fn three_minutes_are_no_problem() {
+        check(&[0, 180, 7], expect![""]);
+        check(&[], expect![""]);
+    }
+}
