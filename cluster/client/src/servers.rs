@@ -61,6 +61,7 @@ struct State {
     restores: u64,
     /// Counts restores too.
     rewinds: u64,
+    refused: Option<u64>,
     silences: BTreeMap<String, Arc<SilenceSender>>,
 }
 
@@ -89,6 +90,11 @@ impl Servers {
     /// Returns everything that was learned.
     pub fn learned(&self) -> Learned {
         lock(&self.0.state).learned.clone()
+    }
+
+    /// Returns the earlier generation whose response was refused last, if there was one since the previous call.
+    pub fn take_refused(&self) -> Option<u64> {
+        lock(&self.0.state).refused.take()
     }
 
     /// Replaces everything that was learned.
@@ -177,7 +183,11 @@ impl Servers {
     pub(crate) fn accept(&self, generation: u64) -> bool {
         let mut state = lock(&self.0.state);
         match state.learned.generation {
-            Some(known) if generation <= known || self.0.is_pinned => return generation == known,
+            Some(known) if generation < known => {
+                state.refused = Some(generation);
+                return false;
+            }
+            Some(known) if generation == known || self.0.is_pinned => return generation == known,
             Some(_) => {
                 sometimes!("client moves to a restored cluster");
                 state.restores += 1;
@@ -218,6 +228,7 @@ mod tests {
         let servers = Servers::new(Vec::new());
         assert_eq!([3, 3, 0, 7, 3, 7].map(|it| servers.accept(it)), [true, true, false, true, false, true]);
         assert_eq!(lock(&servers.0.state).rewinds, 1);
+        assert_eq!([servers.take_refused(), servers.take_refused()], [Some(3), None]);
     }
 
     #[test]

@@ -11,7 +11,9 @@ use crate::agent::process::AgentProcessConfig;
 use crate::agent::{AgentProcessError, aws};
 use crate::data_dir::DataDir;
 use crate::pki::identity::{is_old, secret};
-use crate::pki::join::{Caller, CheckIn, Checked, JoinError, JoinRequest, JoinResponse, JoinToken, Role, node_user};
+use crate::pki::join::{
+    Caller, CheckIn, Checked, JoinError, JoinRequest, JoinResponse, JoinToken, Role, has_authority, node_user,
+};
 use client::Servers;
 use cloud::aws::Aws;
 use remedy::Remedy;
@@ -21,6 +23,7 @@ use rt::time::{Instant, Timestamp, sleep};
 use rt::tls::{self, ClientTls, Pair, ServerTls, TlsError, public_key_hash};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
+use std::mem::{Discriminant, discriminant};
 use std::net::IpAddr;
 use std::time::Duration;
 use telemetry::{Metric, Registry};
@@ -55,6 +58,8 @@ pub(crate) struct AgentKeys {
     caller: Caller,
     /// The age of the certificates is no reason to renew them before this time.
     paused_until: Instant,
+    /// The earlier generation whose server has answered last, and when.
+    refused: Option<(u64, Instant)>,
     client: ClientTls,
     network: ClientTls,
     server: Option<ServerTls>,
@@ -110,10 +115,7 @@ impl AgentKeys {
         let dir = data.dir.clone();
         let kept: Option<Kept> =
             read(&dir, FILE).await?.as_deref().map(serde_json::from_str).transpose().map_err(|error| {
-                AgentProcessError::Config(format!(
-                    "{}/{FILE} is damaged: {error}; remove it, and join again with a token",
-                    dir.path()
-                ))
+                AgentProcessError::Config(format!("{}/{FILE} is damaged: {error}; {}", dir.path(), Remedy::RejoinAgent))
             })?;
         let kept = kept.filter(|kept| is_for(&kept.has, &config.node));
         let machine = machine_secret(&dir).await?;
@@ -136,10 +138,10 @@ impl AgentKeys {
                 return Err(AgentProcessError::Config("joining needs --aws-authority or a token".to_owned()));
             }
             (_, None) => {
-                return Err(AgentProcessError::Config(
-                    "joining needs a token: set --token-file or SEAWORTHY_TOKEN; servers keep it in DATA-DIR/agent-token"
-                        .to_owned(),
-                ));
+                return Err(AgentProcessError::Config(format!(
+                    "joining needs a token: {}; servers keep it in DATA-DIR/agent-token",
+                    Remedy::GiveToken
+                )));
             }
         };
         if servers.learned().addresses.is_empty() {
@@ -148,7 +150,8 @@ impl AgentKeys {
         let (client, network, server) = secured(&kept.has)?;
         if server.is_none() {
             tracing::warn!(
-                "this agent has no server certificate, so kubectl logs and exec do not work: join again with a token"
+                "this agent has no server certificate, so kubectl logs and exec do not work; {}",
+                Remedy::GiveAgentToken
             );
         }
         let shared = NetworkKeys::new(&kept.has.authority, network_keys(&kept.has)?.clone());
@@ -161,6 +164,7 @@ impl AgentKeys {
             kept,
             caller,
             paused_until: Instant::now(),
+            refused: None,
             client,
             network,
             server,
@@ -181,28 +185,42 @@ impl AgentKeys {
 
     /// Renews the certificates whenever they are due.
     pub(crate) async fn renew(mut self) {
-        let mut warned: Option<(Instant, bool)> = None;
+        let mut warned: Vec<(Option<Discriminant<JoinError>>, Instant)> = Vec::new();
         loop {
             let outcome = self.renew_if_due().await;
             self.record_metrics(outcome.is_err() && is_aged(&self.kept.has));
-            match outcome {
-                Ok(()) => warned = None,
+            if let Some(generation) = self.servers.take_refused() {
+                self.refused = Some((generation, Instant::now()));
+            }
+            match outcome.map_err(|error| self.blame_generation(error)) {
+                Ok(()) => {
+                    warned.clear();
+                    self.refused = None;
+                }
                 Err(error) => {
-                    let is_outage = matches!(error, AgentProcessError::Join(JoinError::Unreachable(_)));
-                    if warned.is_none_or(|(at, was_outage)| at.elapsed() > PAUSE || (was_outage && !is_outage)) {
-                        match error {
-                            AgentProcessError::Join(JoinError::Unreachable(error)) => tracing::warn!(
-                                error,
-                                "no server is available; if all have moved, {}",
-                                Remedy::GiveServer
-                            ),
-                            error => tracing::warn!(%error, "cannot confirm or renew this agent's certificates"),
-                        }
-                        warned = Some((Instant::now(), is_outage));
+                    let cause =
+                        if let AgentProcessError::Join(error) = &error { Some(discriminant(error)) } else { None };
+                    warned.retain(|(_, at)| at.elapsed() < PAUSE);
+                    if warned.iter().all(|(known, _)| *known != cause) {
+                        warn(&error);
+                        warned.push((cause, Instant::now()));
                     }
                 }
             }
             sleep(CHECK_EVERY).await;
+        }
+    }
+
+    /// Replaces the error of an outage during which servers of an earlier generation answer.
+    fn blame_generation(&self, error: AgentProcessError) -> AgentProcessError {
+        let refused = self.refused.filter(|(_, at)| at.elapsed() < PAUSE);
+        match (&error, self.servers.learned().generation, refused) {
+            (
+                AgentProcessError::Join(JoinError::Unreachable(_) | JoinError::Untrusted { .. }),
+                Some(own),
+                Some((refused, _)),
+            ) => JoinError::EarlierGeneration { own, refused }.into(),
+            _ => error,
         }
     }
 
@@ -223,22 +241,36 @@ impl AgentKeys {
             Ok(true) => self.caller.post(Role::Agent.name(), &self.request).await,
             Err(error) => Err(error),
         };
+        if let Err(JoinError::Untrusted { server, .. }) = &answer {
+            for hash in &self.kept.retired {
+                if has_authority(server, hash).await {
+                    return Err(JoinError::Retired(server.clone()).into());
+                }
+            }
+        }
         let has = match (answer, &self.credential) {
             // The certificate expired, or its authority was retired, while the machine was off.
-            (Err(error @ (JoinError::Expired | JoinError::Untrusted(_))), Some(credential)) => {
+            (Err(error @ (JoinError::Expired | JoinError::Untrusted { .. })), Some(credential)) => {
                 let token = &credential.token().await?;
                 if self.kept.retired.contains(&token.hash) {
                     return Err(error.into());
                 }
                 let request = JoinRequest { past: self.kept.has.agent.clone(), ..self.request.clone() };
-                Caller::with_token(&self.servers, token, Role::Agent)?.post(Role::Agent.name(), &request).await?
+                match Caller::with_token(&self.servers, token, Role::Agent)?.post(Role::Agent.name(), &request).await {
+                    // A new copy of the token is not enough: the agent reads it only at its start.
+                    Err(JoinError::Foreign(_)) => return Err(error.into()),
+                    answer => answer?,
+                }
             }
             (answer, _) => answer?,
         };
         self.install(has).await?;
         tracing::info!("renewed this agent's certificates");
         if is_aged(&self.kept.has) {
-            tracing::warn!("new certificates already seem old; compare the clock of this machine with the servers'");
+            tracing::warn!(
+                "new certificates already seem old; compare the clock of this machine with the servers', and {}",
+                Remedy::CorrectClock
+            );
         }
         if is_aged(&self.kept.has) || self.is_incomplete() {
             self.paused_until = Instant::now() + PAUSE;
@@ -283,6 +315,18 @@ impl AgentKeys {
             shown.renew(&newer);
         }
         Ok(())
+    }
+}
+
+fn warn(error: &AgentProcessError) {
+    match error {
+        AgentProcessError::Join(JoinError::Unreachable(error)) => {
+            tracing::warn!(error, "no server is available; if all have moved, {}", Remedy::GiveServer);
+        }
+        AgentProcessError::Join(JoinError::EarlierGeneration { .. } | JoinError::Retired(_)) => {
+            tracing::warn!("{error}")
+        }
+        error => tracing::warn!(%error, "cannot confirm or renew this agent's certificates"),
     }
 }
 

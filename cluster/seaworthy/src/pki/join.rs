@@ -269,9 +269,33 @@ pub enum JoinError {
     },
     /// An agent that has joined cannot verify a server.
     #[error(
-        "cannot verify the server at {0}; if the authority was rotated meanwhile, {remedy}", remedy = Remedy::GiveAgentToken
+        "cannot verify the server at {server} ({error}); if the authority was rotated meanwhile, {}",
+        Remedy::GiveAgentToken
     )]
-    Untrusted(String),
+    Untrusted {
+        /// The server's address.
+        server: String,
+        /// The error of the handshake.
+        error: String,
+    },
+    /// A server has an authority that the agent has seen retired.
+    #[error(
+        "this agent refuses the server at {0}, whose certificate authority was retired; if the cluster was restored from an \
+         older snapshot, {remedy}", remedy = Remedy::RejoinAgent
+    )]
+    Retired(String),
+    /// The only servers that answer are from before a restore that the agent has seen.
+    #[error(
+        "no server is available in generation {own}, and this agent refuses those of the earlier generation {refused}; if \
+         the restored cluster was a test or is gone for good, {}",
+        Remedy::RejoinAgent
+    )]
+    EarlierGeneration {
+        /// The latest generation that the agent has seen.
+        own: u64,
+        /// The generation of the servers.
+        refused: u64,
+    },
     /// The servers cannot verify an agent's certificate.
     #[error(
         "by the servers' clock, this agent's certificate is not valid; {}, or {}",
@@ -406,12 +430,18 @@ impl Caller {
                 return Some(match self.pinned {
                     Some(_) if self.is_instance => JoinError::OtherAuthority(server),
                     Some(_) => JoinError::Foreign(server),
-                    None => JoinError::Untrusted(format!("{server} ({error})")),
+                    None => JoinError::Untrusted { server, error: error.to_string() },
                 });
             }
         }
         None
     }
+}
+
+/// Returns whether the server at `address` has the authority with this hash. Sends nothing after the handshake.
+pub(crate) async fn has_authority(address: &str, hash: &str) -> bool {
+    let Ok(tls) = ClientTls::pinned(hash) else { return false };
+    matches!(timeout(HANDSHAKE, TcpStream::connect_secured(address, &tls)).await, Ok(Ok(_)))
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@
 
 use api::Status;
 use apiserver::machines::Machine;
+use remedy::Remedy;
 
 /// The state of a node's name.
 #[derive(Clone, Debug, Default)]
@@ -40,15 +41,14 @@ pub(super) fn claim(name: &Name, applicant: &Applicant, new_tag: &str) -> Result
         |it: &Machine| tag.as_ref() == Some(&it.tag) || (!secret_hash.is_empty() && *secret_hash == it.secret_hash);
     match holder {
         Some(holder) if holder.revoked && (is_applicant(&holder) || name.is_in_use) => {
-            let remedy = format!("run `kubectl delete node {node}` and join with an empty data directory");
-            Err(Status::new(403, "Forbidden", format!("node {node} was revoked; to use its name again, {remedy}")))
+            let remedy = Remedy::ReplaceNode;
+            Err(Status::new(403, "Forbidden", format!("node {node} was revoked; to join again, {remedy}")))
         }
         Some(holder) if is_applicant(&holder) && secret_hash.is_empty() => Ok(holder),
         Some(holder) if is_applicant(&holder) => Ok(Machine { secret_hash: secret_hash.clone(), ..holder }),
         Some(_) | None if name.is_in_use || !has_token => {
             let upgrade = if secret_hash.is_empty() { "; if this is that machine, upgrade its agent" } else { "" };
-            let remedy =
-                format!("choose another with --node, or run `kubectl delete node {node}` if that machine is gone");
+            let remedy = format!("{} (`kubectl delete node {node}` only if that machine is gone)", Remedy::ReplaceNode);
             Err(Status::new(409, "Conflict", format!("the name {node} belongs to another machine; {remedy}{upgrade}")))
         }
         Some(_) | None => Ok(Machine {
