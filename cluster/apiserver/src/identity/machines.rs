@@ -7,10 +7,13 @@ use crate::storage::lookup;
 use api::core::v1::Node;
 use rt::tls::Subject;
 use serde::{Deserialize, Serialize};
-use store::mvcc::Tree;
+use store::mvcc::{Span, Tree};
 
 /// Prefixes of the user names of a node's agent and of its network.
 const USERS: [&str; 2] = ["system:node:", "seaworthy:node-network:"];
+
+/// The range of the records' keys in the store.
+const KEYS: [&str; 2] = ["/seaworthy/machines/", "/seaworthy/machines0"];
 
 /// Ending that makes a tag a host name, which never resolves.
 pub const TAG_SUFFIX: &str = ".machine.seaworthy.invalid";
@@ -34,12 +37,46 @@ pub struct Machine {
     pub trust: String,
     /// True if it is shut out.
     pub revoked: bool,
+    pub presence: Presence,
+}
+
+/// The agents that have lately checked in with a machine's credentials. Several at a time mean that its disk was copied.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Presence {
+    /// In the order of their claim to the node.
+    pub agents: Vec<Sighting>,
+    /// Number of check-ins with which a listed agent has followed another.
+    pub turns: u32,
+    /// Time of the last check-in while several are listed, in seconds since 1970.
+    pub seconds: i64,
+}
+
+/// One process of an agent.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Sighting {
+    /// A text that it draws at its start; empty for older agents.
+    pub process: String,
+    /// The address that it gives its node.
+    pub address: String,
+    /// Number of check-ins by others since its last one.
+    pub missed: usize,
 }
 
 impl Machine {
     /// Returns the key of a node's record in the store.
     pub fn key(node: &str) -> String {
-        format!("/seaworthy/machines/{node}")
+        format!("{}{node}", KEYS[0])
+    }
+
+    /// Returns all readable records, with the names of their nodes.
+    pub fn all(tree: &Tree) -> Vec<(String, Self)> {
+        let span = Span::new(KEYS[0].into(), KEYS[1].into());
+        let parse = |key: &[u8], value: &[u8]| {
+            Some((str::from_utf8(key).ok()?.strip_prefix(KEYS[0])?.to_owned(), serde_json::from_slice(value).ok()?))
+        };
+        tree.latest(&span).filter_map(|stored| parse(&stored.kv.key, &stored.kv.value)).collect()
     }
 
     /// Returns the record of a node. One that cannot be read admits nobody.

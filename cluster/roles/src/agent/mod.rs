@@ -21,9 +21,9 @@ use kubelet::images::{CredentialProvider, DockerConfig};
 use kubelet::{ContainerRuntime, Registration};
 use linux::Linux;
 use proxy::{ProxyConfig, ProxyView};
-use rt::lock;
 use rt::task::{AbortOnDrop, BoxFuture};
 use rt::tls::{ClientTls, ServerTls};
+use rt::{Live, lock};
 use std::fmt;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -88,6 +88,8 @@ pub struct AgentConfig {
     pub proxy: Arc<ProxyView>,
     /// The metrics that the agent's own server shows.
     pub metrics: Registry,
+    /// True while another machine runs this node. The components are then stopped, and the containers are left alone.
+    pub standby: Live<bool>,
 }
 
 impl AgentConfig {
@@ -116,6 +118,7 @@ impl AgentConfig {
             serves_services: true,
             proxy: Arc::default(),
             metrics: Registry::enabled(),
+            standby: Live::default(),
         }
     }
 }
@@ -268,15 +271,19 @@ impl Base {
         Ok(Components { kubelet, _proxy: proxy, _network: network, _plugins: plugins })
     }
 
-    /// Replaces the components each time that the cluster goes back in time.
+    /// Replaces the components each time that the cluster goes back in time, and stops them during a standby.
     async fn replace(self, mut rewound: BoxFuture<'static, ()>, components: Arc<Mutex<Option<Components>>>) {
         loop {
-            rewound.await;
-            tracing::info!("the cluster went back to an earlier state; reading all objects again");
+            tokio::select! {
+                biased;
+                () = rewound => tracing::info!("the cluster went back to an earlier state; reading all objects again"),
+                () = self.standby_is(true) => tracing::info!("leaving the node to another machine"),
+            }
             // Not a graceful stop: pending writes follow from objects that no longer count.
             *lock(&components) = None;
             let started = loop {
                 rt::time::sleep(RESTART_PAUSE).await;
+                self.standby_is(false).await;
                 rewound = self.servers.rewound();
                 match self.start().await {
                     Ok(started) => break started,
@@ -284,6 +291,16 @@ impl Base {
                 }
             };
             *lock(&components) = Some(started);
+        }
+    }
+
+    async fn standby_is(&self, wanted: bool) {
+        loop {
+            let changed = self.config.standby.changed();
+            if self.config.standby.get() == wanted {
+                return;
+            }
+            changed.await;
         }
     }
 }

@@ -12,12 +12,14 @@ use crate::agent::{AgentProcessError, aws};
 use crate::data_dir::DataDir;
 use crate::pki::identity::{is_old, secret};
 use crate::pki::join::{
-    Caller, CheckIn, Checked, JoinError, JoinRequest, JoinResponse, JoinToken, Role, has_authority, node_user,
+    Caller, CheckIn, Checked, Clones, JoinError, JoinRequest, JoinResponse, JoinToken, Role, has_authority, node_user,
 };
-use client::Servers;
+use api::core::v1::ObjectReference;
+use client::{Client, ClientConfig, Note, Recorder, Servers};
 use cloud::aws::Aws;
 use remedy::Remedy;
 use roles::{Keys, NetworkKeys, files, known_servers};
+use rt::Live;
 use rt::disk::Dir;
 use rt::time::{Instant, Timestamp, sleep};
 use rt::tls::{self, ClientTls, Pair, ServerTls, TlsError, public_key_hash};
@@ -60,6 +62,12 @@ pub(crate) struct AgentKeys {
     paused_until: Instant,
     /// The earlier generation whose server has answered last, and when.
     refused: Option<(u64, Instant)>,
+    /// Tells this process from others with the same credentials.
+    process: String,
+    standby: Live<bool>,
+    /// Time of the last warning of copies, while there are any.
+    warned_of_clones: Option<Instant>,
+    recorder: Recorder,
     client: ClientTls,
     network: ClientTls,
     server: Option<ServerTls>,
@@ -156,6 +164,8 @@ impl AgentKeys {
         }
         let shared = NetworkKeys::new(&kept.has.authority, network_keys(&kept.has)?.clone());
         let caller = Caller::with_certificate(&servers, &client);
+        let events = ClientConfig { tls: client.clone(), ..ClientConfig::new(Vec::new(), "kubelet") };
+        let recorder = Recorder::new(Client::with_servers(events, &servers), "kubelet", &config.node);
         Ok(Self {
             request,
             servers,
@@ -165,6 +175,10 @@ impl AgentKeys {
             caller,
             paused_until: Instant::now(),
             refused: None,
+            process: hex::encode(rt::random::secret::<8>("agent process")),
+            standby: Live::default(),
+            warned_of_clones: None,
+            recorder,
             client,
             network,
             server,
@@ -180,6 +194,7 @@ impl AgentKeys {
         agent.network_tls = self.network.clone();
         agent.server_tls = self.server.clone();
         agent.keys = Some(self.shared.clone());
+        agent.standby = self.standby.clone();
         agent.metrics = self.metrics.clone();
     }
 
@@ -279,15 +294,49 @@ impl AgentKeys {
     }
 
     /// Reports the certificates on disk, and returns whether the servers would issue other ones.
-    async fn check_in(&self) -> Result<bool, JoinError> {
-        let report =
-            CheckIn { node: self.request.clone(), trust: self.kept.has.trust.clone(), names: self.serving_names() };
+    async fn check_in(&mut self) -> Result<bool, JoinError> {
+        let report = CheckIn {
+            node: self.request.clone(),
+            trust: self.kept.has.trust.clone(),
+            names: self.serving_names(),
+            process: self.process.clone(),
+        };
         match self.caller.post("check", &report).await {
-            Ok(Checked { renew }) => Ok(renew),
+            Ok(Checked { renew, clones, stand_by }) => {
+                self.face_clones(clones, stand_by);
+                Ok(renew)
+            }
             // Older servers have no such path.
             Err(JoinError::Refused(_)) => Ok(false),
             Err(error) => Err(error),
         }
+    }
+
+    fn face_clones(&mut self, clones: Option<Clones>, stand_by: bool) {
+        if self.standby.get() != stand_by {
+            self.standby.set(stand_by);
+            self.warned_of_clones = None;
+        }
+        let Some(clones) = clones else {
+            self.warned_of_clones = None;
+            return;
+        };
+        if self.warned_of_clones.is_some_and(|at| at.elapsed() < PAUSE) {
+            return;
+        }
+        self.warned_of_clones = Some(Instant::now());
+        let (node, message) = (&self.request.name, clones.describe());
+        let role = if stand_by { "is a copy, and stands by" } else { "is the first, and keeps the node" };
+        tracing::warn!("{node}: {message}. This machine {role}");
+        // As in Kubernetes, the Events of a node have its name as their UID.
+        let regarding = ObjectReference {
+            api_version: Some("v1".to_owned()),
+            kind: Some("Node".to_owned()),
+            name: Some(node.clone()),
+            uid: Some(node.clone()),
+            ..ObjectReference::default()
+        };
+        self.recorder.record(&Note { regarding, warning: true, reason: "DuplicateNodeIdentity", message });
     }
 
     fn serving_names(&self) -> Vec<String> {

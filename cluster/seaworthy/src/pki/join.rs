@@ -202,12 +202,42 @@ pub(crate) struct CheckIn {
     pub(crate) trust: String,
     /// The names in the certificate of its server.
     pub(crate) names: Vec<String>,
+    /// A text that the agent draws at its start. Older agents have none.
+    #[serde(default)]
+    pub(crate) process: String,
 }
 
 /// The response to a [`CheckIn`].
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Checked {
     pub(crate) renew: bool,
+    /// Present if several agents run as this node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) clones: Option<Clones>,
+    /// True if another of them runs the node.
+    #[serde(default)]
+    pub(crate) stand_by: bool,
+}
+
+/// Running agents that share a node's identity.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Clones {
+    /// The address of the one that runs the node.
+    pub(crate) original: String,
+    /// The addresses of the others.
+    pub(crate) copies: Vec<String>,
+}
+
+impl Clones {
+    /// Returns the problem with its remedy.
+    pub(crate) fn describe(&self) -> String {
+        format!(
+            "several running machines have this node's identity: the first at {}, and a copy at {}; {}",
+            self.original,
+            self.copies.join(" and "),
+            Remedy::SeparateClones
+        )
+    }
 }
 
 /// The secrets that all servers share.

@@ -19,6 +19,8 @@ pub struct Report {
     pub settings: BTreeMap<String, String>,
     /// Conditions that need attention, each a sentence with its remedy.
     pub problems: Vec<String>,
+    /// The same for nodes, by their names.
+    pub nodes: BTreeMap<String, String>,
 }
 
 /// A snapshot that was saved.

@@ -3,18 +3,19 @@
 //! | request | from | effect |
 //! |---|---|---|
 //! | `POST /seaworthy/join/agent` | the agents' token, or the node | claims or keeps the name, and issues certificates |
-//! | `POST /seaworthy/join/check` | the node, every few seconds | records what it trusts, and says whether to renew |
+//! | `POST /seaworthy/join/check` | the node, every few seconds | records what it trusts, and says whether to renew or to stand by |
 //! | `POST /seaworthy/nodes/revoke` | an administrator | shuts the node out |
 //!
 //! API servers enforce the resulting [`Machine`] records. None is written before [`Format::ROSTER`], because older servers would
 //! renew certificates without their tags.
 
+mod clones;
 mod ownership;
 mod records;
 
 use crate::pki::identity::{Authority, secret};
 use crate::pki::join::{CheckIn, Checked, JoinRequest, node_user};
-use crate::server::admin::{Area, json, not_found, parse};
+use crate::server::admin::{Area, Report, json, not_found, parse};
 use crate::server::control_settings::SERVER_NAMES;
 use api::Status;
 use apiserver::machines::{Machine, TAG_ATTRIBUTE, TAG_SUFFIX, tag_of};
@@ -27,8 +28,8 @@ use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 use store::Format;
 
-/// Longest revision of the authorities that a node may store: that of a SHA-256 hash.
-const MAX_TRUST_BYTES: usize = 64;
+/// Longest text that a node may store, such as the revision of the authorities: that of a SHA-256 hash.
+const MAX_TEXT_BYTES: usize = 64;
 
 /// The nodes of a cluster, as one server admits them.
 #[derive(Clone)]
@@ -93,18 +94,33 @@ impl Nodes {
         if applicant.has_token {
             return Err(Status::new(403, "Forbidden", format!("{} is not node {node}", user.name)));
         }
-        if report.trust.len() > MAX_TRUST_BYTES {
-            return Err(Status::bad_request("the revision of the authorities is too long"));
+        if report.trust.len().max(report.process.len()) > MAX_TEXT_BYTES {
+            return Err(Status::bad_request("the revision of the authorities or the ID of the process is too long"));
         }
-        let stored = Machine::read(&self.store.latest(), node);
-        let is_current = stored.is_some_and(|it| it.trust == report.trust && it.secret_hash == applicant.secret_hash);
-        if !is_current && self.store.format() >= Format::ROSTER {
-            let decide =
-                |name: &_| Ok(Machine { trust: report.trust.clone(), ..ownership::claim(name, &applicant, "")? });
-            records::update(&self.store, node, decide).await?;
+        let (address, seconds) = (report.node.ip.map(|ip| ip.to_string()).unwrap_or_default(), now_seconds());
+        let observed = |machine: Machine| Machine {
+            trust: report.trust.clone(),
+            presence: clones::observe(&machine.presence, &report.process, &address, seconds),
+            ..machine
+        };
+        let stored = Machine::read(&self.store.latest(), node).unwrap_or_default();
+        let is_current = stored.trust == report.trust && stored.secret_hash == applicant.secret_hash;
+        let mut machine = observed(stored.clone());
+        if (!is_current || machine != stored) && self.store.format() >= Format::ROSTER {
+            match records::update(&self.store, node, |name| ownership::claim(name, &applicant, "").map(observed)).await
+            {
+                Ok(updated) => machine = updated,
+                // A store that takes no writes must not keep an agent from hearing that it has to renew.
+                Err(error) if is_current => tracing::debug!(node, %error, "cannot record a check-in"),
+                Err(error) => return Err(error),
+            }
         }
         let has_other_names = report.node.ip.is_some_and(|ip| self.serving_names(node, ip) != report.names);
-        Ok(Checked { renew: has_other_names || report.trust != self.authority.revision() })
+        Ok(Checked {
+            renew: has_other_names || report.trust != self.authority.revision(),
+            clones: clones::find(&machine.presence, seconds),
+            stand_by: clones::must_stand_by(&machine.presence, &report.process),
+        })
     }
 
     fn applicant(&self, user: &User, request: &JoinRequest) -> Applicant {
@@ -148,4 +164,16 @@ impl Area for Nodes {
             json(&())
         })
     }
+
+    fn report(&self, report: &mut Report) {
+        let machines = Machine::all(&self.store.latest()).into_iter().filter(|(_, machine)| !machine.revoked);
+        let seconds = now_seconds();
+        let problem =
+            |(node, machine): (String, Machine)| Some((node, clones::find(&machine.presence, seconds)?.describe()));
+        report.nodes.extend(machines.filter_map(problem));
+    }
+}
+
+fn now_seconds() -> i64 {
+    Timestamp::now().unix_ns / 1_000_000_000
 }

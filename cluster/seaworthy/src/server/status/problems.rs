@@ -6,6 +6,7 @@ use crate::server::admin::clock::Unverified;
 use crate::server::membership::{MemberInfo, MemberRole, settings};
 use remedy::Remedy;
 use rt::time::Timestamp;
+use std::collections::BTreeMap;
 
 /// Number of entries by which a member may be behind: several seconds of writes on a busy cluster.
 const MAX_LAG: u64 = 5_000;
@@ -63,7 +64,11 @@ pub(super) fn of_cluster(answers: &[(MemberInfo, Answer)], own: &str, newest: u6
     let settings: Vec<_> = running.map(|(name, server)| (name, &server.report.settings)).collect();
     let has_invalid = answers.iter().any(|(_, answer)| answer.status == Err(Absence::Unverified(Unverified::Validity)));
     let majority = majority(answers).filter(|_| clocks.is_empty() && !has_invalid);
-    majority.into_iter().chain(clocks).chain(named).chain(settings::differences(&settings)).collect()
+    // The most advanced server has the latest records.
+    let latest = answers.iter().filter_map(|(_, answer)| answer.status.as_ref().ok()).filter(|it| it.applied == newest);
+    let nodes: BTreeMap<_, _> = latest.flat_map(|server| &server.report.nodes).collect();
+    let nodes = nodes.into_iter().map(|(node, problem)| format!("{node}: {problem}"));
+    majority.into_iter().chain(clocks).chain(named).chain(settings::differences(&settings)).chain(nodes).collect()
 }
 
 /// Advises a recovery only if too few voters run. One that cannot be verified or gives an error runs, and may have newer writes.
