@@ -40,6 +40,7 @@ remedies! {
     RestoreSnapshot "run `seaworthy snapshot restore` into a new directory"
     RepeatCommand "repeat that command"
     KeepOneCluster "choose the cluster to keep, stop the servers of the other, and let them join with empty data directories"
+    MoveFileAway "move it away, and the server writes it again"
     CheckPeerPort "check that the other servers reach its peer port"
 
     // Settings.

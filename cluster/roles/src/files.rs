@@ -47,6 +47,11 @@ pub async fn replace(dir: &Dir, name: &str, text: &str) -> io::Result<()> {
     dir.replace(name, &format!(".{name}.tmp"), text.to_owned()).await
 }
 
+/// Returns whether `found` is what a crash or a cut-off copy leaves of `whole`: its beginning, white space or zeros.
+pub fn is_remnant(found: &str, whole: &str) -> bool {
+    whole.starts_with(found.trim_end_matches(|letter: char| letter == '\0' || letter.is_whitespace()))
+}
+
 /// Splits a path into its directory and its last part.
 pub fn split(path: &str) -> (&str, &str) {
     match path.rsplit_once('/') {

@@ -35,6 +35,18 @@ impl Purpose {
             Purpose::Agent => "seaworthy agent 1\n",
         }
     }
+
+    /// Returns whether a directory with these files can have this purpose. Those of `up` look like a server's.
+    fn fits(self, names: &[String]) -> bool {
+        let has = |wanted: [&str; 2]| names.iter().any(|name| wanted.contains(&name.as_str()));
+        let is_new = names.iter().all(|name| name == VERSION || OF_A_NEW_DIRECTORY.contains(&name.as_str()));
+        is_new
+            || match self {
+                Purpose::Up => false,
+                Purpose::Server => has(["keys.json", "authority.pem"]),
+                Purpose::Agent => has(["agent.json", "machine-secret"]),
+            }
+    }
 }
 
 const LOCK: &str = "LOCK";
@@ -66,6 +78,12 @@ pub enum DataDirError {
         /// The content of its VERSION.
         found: String,
     },
+    /// Its VERSION is empty or cut off, and its other files do not show its purpose.
+    #[error(
+        "{path}/VERSION is empty or cut off; if this command has created the directory, write the line {line:?} to that \
+         file, and otherwise choose another directory with --data-dir"
+    )]
+    Unmarked { path: String, line: &'static str },
     /// It has no VERSION, but other files.
     #[error("{path} contains {found:?} and is not a data directory; choose an empty or a new directory")]
     NotOurs {
@@ -110,6 +128,13 @@ impl DataDir {
         match version {
             Some(found) if found == purpose.format() => {}
             Some(found) if purpose == Purpose::Server && found == Purpose::Up.format() => {}
+            Some(found) if files::is_remnant(&found, purpose.format()) => {
+                if !purpose.fits(&dir.list().await.map_err(io)?) {
+                    return Err(DataDirError::Unmarked { path: path.to_owned(), line: purpose.format().trim() });
+                }
+                tracing::warn!("writing {path}/{VERSION} again, which was empty or cut off");
+                files::replace(&dir, VERSION, purpose.format()).await.map_err(io)?;
+            }
             Some(found) => {
                 return Err(DataDirError::Format { path: path.to_owned(), found: found.trim().to_owned() });
             }

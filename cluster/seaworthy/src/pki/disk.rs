@@ -76,7 +76,9 @@ impl KeyFiles {
     /// Returns the places in a data directory. Without `key_file`, the encryption keys stay where they are.
     pub(crate) async fn locate(dir: &Dir, key_file: Option<&str>) -> Result<Self, IdentityError> {
         let remembered = stored(dir).await?.and_then(|stored| stored.key_file);
-        Ok(Self { dir: dir.clone(), key_file: key_file.map(str::to_owned).or(remembered) })
+        // The next start may have another working directory.
+        let absolute = |file: String| rt::process::absolute(&file).map_err(|error| IdentityError::Io { file, error });
+        Ok(Self { dir: dir.clone(), key_file: key_file.map(str::to_owned).or(remembered).map(absolute).transpose()? })
     }
 
     /// Returns the keyring of a starting server, or a new one for a new directory. It may lack its encryption keys.
@@ -139,8 +141,10 @@ impl KeyFiles {
     pub(crate) async fn encryption_keys(&self) -> Result<Vec<String>, IdentityError> {
         let mut keys = Vec::new();
         for file in self.key_file.iter().chain([&path(&self.dir, KEY_FILE)]) {
-            let (dir, name) = parent(file).await?;
-            let text = read(&dir, name).await?.unwrap_or_default();
+            // Creates no directory: the path may be wrong, or its disk not mounted.
+            let bytes = files::peek(file).await.map_err(|error| IdentityError::Io { file: file.clone(), error })?;
+            let text =
+                String::from_utf8(bytes.unwrap_or_default()).map_err(|_| IdentityError::NotKeyFile(file.clone()))?;
             for line in text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#')) {
                 hex::decode_to_slice(line, &mut [0; 32]).map_err(|_| IdentityError::NotKeyFile(file.clone()))?;
                 keys.push(line.to_owned());

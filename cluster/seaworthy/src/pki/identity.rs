@@ -7,6 +7,7 @@ use crate::pki::join::{network_user, node_user};
 use crate::pki::keyring::{KeyKind, Keyring};
 use crate::pki::renewal::Issued;
 use apiserver::CERTIFICATES_BACKDATED as BEFORE;
+use remedy::Remedy;
 use roles::{NetworkKeys, files};
 use rt::Live;
 use rt::disk::Dir;
@@ -40,18 +41,18 @@ pub enum IdentityError {
     #[error("{0} is damaged; copy this one file from another server or a backup")]
     Damaged(String),
     /// A file is invalid whose keys are elsewhere too.
-    #[error("{0} is damaged; move it away, and the server writes it again with the cluster's keys")]
+    #[error("{0} is damaged; {remedy} with the cluster's keys", remedy = Remedy::MoveFileAway)]
     DamagedCopy(String),
     /// A file has a key that the other servers do not.
     #[error(
-        "{file} does not hold the cluster's {kind}; move it away, and the server writes it again. `seaworthy rotate {kind}` \
-         replaces the key on all servers"
+        "{file} does not hold the cluster's {kind}; {}. `seaworthy rotate {kind}` replaces the key on all servers",
+        Remedy::MoveFileAway
     )]
     Edited { file: String, kind: KeyKind },
     /// The key file is missing, or of another cluster or time.
     #[error(
         "{0} does not hold the key that encrypts this cluster's Secrets, and no other server has supplied it; set \
-         --encryption-key-file to the right file, start another server first, or restore a snapshot"
+         --encryption-key-file to the right file, start another server first, or {remedy}", remedy = Remedy::RestoreSnapshot
     )]
     NoEncryptionKey(String),
     /// The key file has other content.

@@ -2,6 +2,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use remedy::Remedy;
 use roles::files;
 use rt::disk::Dir;
 use rt::task::BoxFuture;
@@ -61,7 +62,7 @@ current-context: {NAME}
 #[derive(Debug, thiserror::Error)]
 pub enum WriteError {
     /// Somebody else wrote the file.
-    #[error("{0} was not written by seaworthy and is not overwritten; choose another file with --kubeconfig")]
+    #[error("{0} was not written by seaworthy and is not overwritten; {remedy}", remedy = Remedy::MoveFileAway)]
     Foreign(String),
     /// Reading or writing the file failed.
     #[error("{path}: {error}")]
@@ -77,10 +78,12 @@ pub fn write<'a>(path: &'a str, text: &'a str) -> BoxFuture<'a, Result<(), Write
         let io = |error| WriteError::Io { path: path.to_owned(), error };
         let (dir, name) = files::split(path);
         let dir = Dir::open(dir).await.map_err(io)?;
-        match files::read(&dir, name).await.map_err(io)? {
+        let foreign = || WriteError::Foreign(path.to_owned());
+        let there = files::read(&dir, name).await;
+        match there.map_err(|error| if error.kind() == io::ErrorKind::InvalidData { foreign() } else { io(error) })? {
             Some(there) if there == text => Ok(()),
-            Some(there) if !there.starts_with(MARK) => {
-                let ours = updated(&there, text).ok_or_else(|| WriteError::Foreign(path.to_owned()))?;
+            Some(there) if !there.starts_with(MARK) && !files::is_remnant(&there, MARK) => {
+                let ours = updated(&there, text).ok_or_else(foreign)?;
                 if ours == there { Ok(()) } else { files::replace(&dir, name, &ours).await.map_err(io) }
             }
             Some(_) | None => files::replace(&dir, name, text).await.map_err(io),

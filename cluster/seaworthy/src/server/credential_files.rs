@@ -60,7 +60,8 @@ impl CredentialFiles {
     async fn refresh_kubeconfig(&self, keyring: &Keyring) -> std::io::Result<()> {
         let (dir, name) = files::split(&self.kubeconfig);
         let dir = Dir::open(dir).await?;
-        let Some(text) = files::read(&dir, name).await? else { return Ok(()) };
+        // Writing the file reports why it cannot be read.
+        let Ok(Some(text)) = files::read(&dir, name).await else { return Ok(()) };
         let is_ours = |data: &str| {
             let pem = STANDARD.decode(data).unwrap_or_default();
             public_key_hash(&String::from_utf8_lossy(&pem)).is_ok_and(|hash| keyring.recognizes(&hash))

@@ -440,9 +440,9 @@ pub struct KubeconfigArgs {
     /// Data directory of `up` or of a server. [default: that of `up`]
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<String>,
-    /// Address of the API server.
-    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:6443")]
-    pub server: String,
+    /// Address of the API server. [default: that of the data directory's server]
+    #[arg(long, value_name = "HOST:PORT")]
+    pub server: Option<String>,
     /// Name of the user.
     #[arg(long, value_name = "NAME")]
     pub user: String,

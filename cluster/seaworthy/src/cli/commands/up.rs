@@ -7,6 +7,7 @@ use crate::cli::console::{FAILED, USAGE, ended, fail, note, say};
 use crate::pki::identity::Authority;
 use crate::pki::kubeconfig::{self, KubeconfigCredentials};
 use crate::server::ServerProcessError;
+use crate::server::membership::KnownCluster;
 use crate::up::{Up, UpConfig, UpError};
 use roles::PodRange;
 use rt::time::{Instant, Timestamp, timeout};
@@ -74,12 +75,22 @@ pub async fn kubeconfig(args: KubeconfigArgs, homes: [Option<String>; 2]) -> Res
     let authority = Authority::existing(&dir).await.map_err(|error| error.to_string())?;
     let issued = authority.client_pair(&args.user, args.group.as_deref(), Timestamp::now());
     let pair = issued.map_err(|error| error.to_string())?;
-    let text = kubeconfig::text(&args.server, &authority.certificate(), &KubeconfigCredentials::Certificate(pair));
+    let server = match args.server {
+        Some(server) => server,
+        None => api_server_of(&dir).await?,
+    };
+    let text = kubeconfig::text(&server, &authority.certificate(), &KubeconfigCredentials::Certificate(pair));
     say(text.trim_end()).map_err(|error| error.to_string())?;
     let (user, group) = (&args.user, args.group.as_deref());
-    let roles = crate::pki::rights::roles_of(&dir, &authority, &args.server, user, group).await;
+    let roles = crate::pki::rights::roles_of(&dir, &authority, &server, user, group).await;
     note(&rights(user, group, roles));
     Ok(())
+}
+
+/// Returns `host:port` of the API server of a data directory. Those of older releases do not have it, and get the default of `up`.
+async fn api_server_of(dir: &str) -> Result<String, String> {
+    let known = KnownCluster::read(dir).await.map_err(|error| error.to_string())?;
+    Ok(known.map_or("127.0.0.1:6443".to_owned(), |known| known.own.api))
 }
 
 /// Says which roles a user has, and how to give it one.
