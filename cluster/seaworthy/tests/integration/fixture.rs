@@ -224,6 +224,21 @@ impl Cluster {
         command
     }
 
+    /// Takes all three steps of a rotation of the authority.
+    #[track_caller]
+    pub fn rotate_authority(&self, server: &str) {
+        for step in ["trust", "switch", "retire --yes"] {
+            self.ok(&format!("rotate authority {step} --data-dir {server}"));
+        }
+    }
+
+    /// Returns the authority in a server's data directory, with its key.
+    pub fn authority(&self, server: &str) -> rt::tls::Pair {
+        let text = fs::read_to_string(self.path(server).join("authority.pem")).unwrap();
+        let (certificate, key) = text.split_at(text.find("-----BEGIN PRIVATE KEY-----").unwrap());
+        rt::tls::Pair { certificate: certificate.to_owned(), key: key.to_owned() }
+    }
+
     /// Returns the settings in a server's kubeconfig.
     pub fn client_config(&self, server: &str) -> ClientConfig {
         let text = fs::read(self.path(server).join("kubeconfig")).unwrap();

@@ -277,7 +277,7 @@ fn more_nodes_than_addresses_are_refused() {
 }
 
 #[test]
-fn an_authority_that_expires_soon_is_made_anew() {
+fn an_authority_that_expires_soon_is_kept() {
     let place = Place::new("expiry");
     with(place.config(), async |_| ());
     let file = place.0.join("data/authority.pem");
@@ -292,7 +292,7 @@ fn an_authority_that_expires_soon_is_made_anew() {
         let reached = TcpStream::connect_secured(&up.address().to_string(), &old).await;
         reached.is_ok()
     });
-    assert!(!kept && !fs::read_to_string(&file).unwrap().contains(&soon.certificate));
+    assert!(kept && fs::read_to_string(&file).unwrap().contains(&soon.certificate));
 }
 
 #[test]
