@@ -201,6 +201,7 @@ pub(super) fn next_steps(data_dir: &str, flags: &str, api: &str) -> String {
 3. Add servers, each with an empty data directory and a copy of {data_dir}/server-token:
      seaworthy server --join https://{api} --token-file server-token
 4. If no new server has the address of an old one, restart each agent with --server {api}.
+   If the CA was rotated after the snapshot, remove each agent's agent.json and restart it with this cluster's agent-token.
 5. Save a snapshot."
     )
 }
