@@ -60,7 +60,8 @@ pub(super) fn of_cluster(answers: &[(MemberInfo, Answer)], own: &str, newest: u6
         }
     }
     let named = grouped.into_iter().map(|(problem, names)| format!("{}: {problem}", names.join(", ")));
-    let running = answers.iter().filter_map(|(member, answer)| Some((&*member.server.name, answer.status.as_ref().ok()?)));
+    let running =
+        answers.iter().filter_map(|(member, answer)| Some((&*member.server.name, answer.status.as_ref().ok()?)));
     let settings: Vec<_> = running.map(|(name, server)| (name, &server.report.settings)).collect();
     let has_invalid = answers.iter().any(|(_, answer)| answer.status == Err(Absence::Unverified(Unverified::Validity)));
     let majority = majority(answers).filter(|_| clocks.is_empty() && !has_invalid);
