@@ -305,12 +305,10 @@ impl Administrator {
     async fn situation(&self, silent_nodes: Vec<Host>, has_waited: bool) -> Situation {
         let (shell, site, survey) = (&self.shell, self.shell.site(), &self.surveyor.last);
         let server = |host: &Host| survey.servers.get(&host.to_string());
-        let (working, failing): (Vec<Host>, Vec<Host>) =
-            site.servers().into_iter().partition(|host| server(host).is_some_and(|it| it.write.is_some()));
+        let failing = site.servers().into_iter().filter(|host| server(host).is_none_or(|it| it.write.is_none()));
         let mut situation = Situation {
-            failing: [failing, silent_nodes].concat(),
+            failing: failing.chain(silent_nodes).collect(),
             wrong_clocks: Host::all().filter(|host| shell.clock_error_s(*host) != 0).collect(),
-            rivals: working.into_iter().filter(|host| !site.working.contains(host)).collect(),
             survivors: site.servers(),
             unfinished: self.successions.clone(),
             has_waited,

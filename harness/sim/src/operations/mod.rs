@@ -70,8 +70,7 @@ pub(crate) async fn run(world: World, trial: Trial, steps: Vec<Step>) -> Outcome
     world.start(desk, || Box::pin(std::future::pending()));
     world.spawn_on(desk, "users", users::write(Arc::clone(&shell), Arc::clone(&writes)));
     world.spawn("checkpoints", checkpoints(Arc::clone(&shell)));
-    let surveyor = Surveyor { shell: Arc::clone(&shell), writes, known: Default::default(), last: Default::default() };
-    let mut administrator = Administrator::new(surveyor);
+    let mut administrator = Administrator::new(Surveyor::new(Arc::clone(&shell), writes));
     let work = async move {
         let last = (steps.last() != Some(&plan::REPAIR)).then_some(plan::REPAIR);
         for step in steps.into_iter().chain(last) {

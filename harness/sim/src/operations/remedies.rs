@@ -25,8 +25,6 @@ pub(super) struct Situation {
     /// Machines whose server takes no writes, or whose agent is silent.
     pub(super) failing: Vec<Host>,
     pub(super) wrong_clocks: Vec<Host>,
-    /// The servers of other clusters than the largest.
-    pub(super) rivals: Vec<Host>,
     /// The servers that have a store, the one with most writes first.
     pub(super) survivors: Vec<Host>,
     /// The last restore or recovery on each machine.
@@ -170,7 +168,10 @@ fn follow(advice: &Advice, situation: &Situation, site: &Site) -> Option<Vec<(Ho
             let stop = others.iter().map(|host| (*host, Action::Stop)).collect();
             Some([stop, flatten(&[runbook::recover(site, *leader), runbook::join(site, others, *leader)])].concat())
         }
-        Remedy::KeepOneCluster => Some(flatten(&[runbook::join(site, &situation.rivals, *site.working.first()?)])),
+        Remedy::KeepOneCluster => {
+            let others: Vec<Host> = site.servers().into_iter().filter(|host| !site.working.contains(host)).collect();
+            Some(flatten(&[runbook::join(site, &others, *site.working.first()?)]))
+        }
         Remedy::Rejoin => rejoin(&[(*host)?]),
         Remedy::RejoinOrRecover => rejoin(&[(*host)?]).or_else(recover).or_else(restore),
         Remedy::StartServer | Remedy::CheckPeerPort => match host {
@@ -189,7 +190,9 @@ fn follow(advice: &Advice, situation: &Situation, site: &Site) -> Option<Vec<(Ho
             };
             on(*site.working.first()?, situation.rotation_steps.iter().map(step).collect())
         }
-        Remedy::RotateAuthority => Some(flatten(&runbook::rotate(*site.working.first()?, "authority"))),
+        Remedy::RotateAuthority => {
+            Some(flatten(&runbook::rotate(host.filter(|it| site.working.contains(it))?, "authority")))
+        }
         Remedy::GiveServer => new_agent((*host)?, Vec::new()),
         Remedy::RejoinAgent => new_agent((*host)?, vec![Action::Stop, Action::Erase("/data/agent.json".to_owned())]),
         Remedy::ReplaceNode => {

@@ -161,8 +161,10 @@ impl Shell {
             (ExitReason::Panicked(_), None) => "panics".to_owned(),
             (ExitReason::Killed | ExitReason::PoweredOff | ExitReason::Ended, None) => return,
         };
-        if let Some((_, Happening::Command(command))) = lock(&self.journal).happenings.get_mut(command) {
-            command.failure.get_or_insert(failure);
+        let happenings = &mut lock(&self.journal).happenings;
+        let is_past = happenings.iter().skip(command + 1).any(|(_, it)| matches!(it, Happening::Command(_)));
+        if let Some((_, Happening::Command(command))) = happenings.get_mut(command) {
+            command.failure.get_or_insert(if is_past { format!("later {failure}") } else { failure });
         }
     }
 
@@ -189,10 +191,14 @@ impl Shell {
 
     /// Runs a command of the transcript, and kills it after `limit` if there is one.
     pub(super) async fn run(&self, host: Host, arguments: &Arguments, limit: Option<Duration>) -> Output {
-        let prefix = limit.map(|it| format!("timeout -s KILL {} ", it.as_secs_f64())).unwrap_or_default();
-        let is_forced = arguments.value("force").is_some();
-        let line = format!("{prefix}seaworthy {}", arguments.words().join(" "));
-        let command = self.record_command(host, line, if is_forced { Effect::Destroys } else { Effect::Harmless });
+        let prefix = limit.map(|it| format!("timeout -s KILL {:.4} ", it.as_secs_f64())).unwrap_or_default();
+        let effect = match arguments.command.as_str() {
+            _ if arguments.value("force").is_some() => Effect::Destroys,
+            // It is killed, and may be a voter by then.
+            "server" => Effect::Disrupts,
+            _ => Effect::Harmless,
+        };
+        let command = self.record_command(host, format!("{prefix}seaworthy {}", arguments.words().join(" ")), effect);
         let output = self.run_for(host, arguments, limit.unwrap_or(PATIENCE)).await;
         self.log(host, &format!("{}{}", output.stdout, output.stderr));
         self.record_failure(command, &output.status, output.stderr.lines().last());

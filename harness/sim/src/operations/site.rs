@@ -163,7 +163,7 @@ pub(super) struct Unit {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Site {
     pub(super) units: BTreeMap<Host, Unit>,
-    /// The servers that took writes when the administrator last looked, of the largest cluster if there are several.
+    /// The servers that took writes when the administrator last looked, of the cluster that is in use.
     pub(super) working: Vec<Host>,
     /// The servers that were founded with a `--server` list.
     pub(super) founders: Vec<Host>,

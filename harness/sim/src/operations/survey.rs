@@ -26,13 +26,19 @@ const COMMON_FLAGS: [&str; 2] = ["disable", "enable-admission-plugins"];
 /// The observer of a trial.
 pub(super) struct Surveyor {
     pub(super) shell: Arc<Shell>,
-    pub(super) writes: Arc<AtomicU32>,
+    writes: Arc<AtomicU32>,
     /// The servers that the data of each machine has named. It travels with snapshots and copies.
     pub(super) known: BTreeMap<Host, BTreeSet<Host>>,
     pub(super) last: Survey,
+    /// The latest write to the cluster that the administrator uses, which tells it from others.
+    anchor: u32,
 }
 
 impl Surveyor {
+    pub(super) fn new(shell: Arc<Shell>, writes: Arc<AtomicU32>) -> Self {
+        Self { shell, writes, known: BTreeMap::new(), last: Survey::default(), anchor: 0 }
+    }
+
     /// Surveys the servers until they are healthy, or have had their time. That is short if nothing changes, `status`
     /// complains everywhere, and no cluster has gone.
     pub(super) async fn rest(&mut self) {
@@ -77,8 +83,13 @@ impl Surveyor {
                 break;
             }
         }
-        let largest = self.last.clusters().into_iter().max_by_key(|it| it.len()).unwrap_or_default();
-        let working = Host::SERVERS.into_iter().filter(|host| largest.contains(host.to_string().as_str()));
+        let clusters = self.last.clusters();
+        let has_anchor = |cluster: &BTreeSet<&str>| {
+            cluster.iter().any(|host| self.last.servers[*host].writes.contains(&self.anchor))
+        };
+        let chosen = clusters.into_iter().max_by_key(|it| (has_anchor(it), it.len())).unwrap_or_default();
+        self.anchor = chosen.first().and_then(|host| self.last.servers[*host].write).unwrap_or(self.anchor);
+        let working = Host::SERVERS.into_iter().filter(|host| chosen.contains(host.to_string().as_str()));
         lock(&self.shell.site).working = working.collect();
         Host::all().for_each(|host| _ = self.shell.service_log(host));
         self.shell.record(Happening::Survey(self.last.clone()));

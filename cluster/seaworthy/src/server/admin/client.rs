@@ -56,7 +56,7 @@ impl AdminClient {
             let authority = Authority::existing(path).await?;
             let known = KnownCluster::read(path).await?.ok_or_else(|| {
                 ServerProcessError::Config(format!(
-                    "no server of this version has run on {path}; start it, or use --kubeconfig"
+                    "no server of this version has been part of a cluster with {path} yet; start it and read its log, or use --kubeconfig"
                 ))
             })?;
             Self::of_authority(&authority, known.api_servers())

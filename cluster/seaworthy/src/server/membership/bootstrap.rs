@@ -182,9 +182,9 @@ impl Bootstrap<'_> {
 
     /// Waits for an invitation. Returns `None` if a listed server is of a release that has none.
     async fn invitation(&self, apis: &[String]) -> Result<Option<Invitation>, ServerProcessError> {
-        let authority = Authority::existing(self.dir.path()).await?;
-        let client = AdminClient::of_authority(&authority, apis.to_vec())?;
         loop {
+            // Each attempt has a new certificate, because the clock may have been corrected.
+            let client = AdminClient::of_authority(&Authority::existing(self.dir.path()).await?, apis.to_vec())?;
             match client.get("members/invitation").await {
                 Ok(invitation) => return Ok(Some(invitation)),
                 Err(error) if error.code == 404 && self.config.join.is_empty() => return Ok(None),
