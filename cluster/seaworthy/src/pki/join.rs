@@ -53,6 +53,9 @@ const HANDSHAKE: Duration = Duration::from_secs(3);
 /// Time limit for reaching any server.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
+/// Time between warnings of a join that waits. Machines that boot together need less.
+const WARN_EVERY: Duration = Duration::from_secs(15);
+
 /// The role in which a process joins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
@@ -265,9 +268,10 @@ pub(crate) fn check_name(name: &str) -> Result<(), Status> {
 pub enum JoinError {
     /// The token is for another role.
     #[error(
-        "the token is for the role {}; to join as {1}, copy {1}-token from a server's data directory",
+        "the token is for the role {}, and joining as {1} needs {1}-token from a server's data directory; {remedy}",
         .has.name(),
-        .needs.name()
+        .needs.name(),
+        remedy = Remedy::CopyToken
     )]
     Role {
         /// The token's role.
@@ -367,6 +371,15 @@ pub(crate) async fn ask(
     Caller::with_token(&Servers::new(servers.to_vec()), token, role)?.join(role, &request).await
 }
 
+/// Logs why a process has not joined yet, and the remedy.
+pub(crate) fn warn_of_waiting(role: Role, error: &dyn fmt::Display) {
+    let remedy = match role {
+        Role::Server => Remedy::GiveJoin,
+        Role::Agent => Remedy::GiveServer,
+    };
+    tracing::warn!("this {} is waiting to join: {error}. If that server is gone, {remedy}", role.name());
+}
+
 /// A client of the paths for joining.
 pub(crate) struct Caller {
     client: Client,
@@ -404,10 +417,16 @@ impl Caller {
     /// Sends a request to join until a server decides it, for [`TIMEOUT`] at most.
     pub(crate) async fn join(&self, role: Role, request: &JoinRequest) -> Result<JoinResponse, JoinError> {
         let began = Instant::now();
+        let mut warned = began;
         let welcome: JoinResponse = loop {
             match self.post(role.name(), request).await {
                 Err(JoinError::Unreachable(error)) if began.elapsed() < TIMEOUT => {
-                    tracing::info!(error, "waiting to join, which needs a running majority of the servers");
+                    if warned.elapsed() < WARN_EVERY {
+                        tracing::info!(error, "waiting to join, which needs a running majority of the servers");
+                    } else {
+                        warned = Instant::now();
+                        warn_of_waiting(role, &error);
+                    }
                     sleep(RETRY).await;
                 }
                 decided => break decided?,

@@ -2,6 +2,7 @@
 
 mod aims;
 mod membership;
+mod operations;
 mod small;
 mod trial;
 mod turmoil;

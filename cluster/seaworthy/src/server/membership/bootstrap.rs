@@ -171,7 +171,7 @@ impl Bootstrap<'_> {
     async fn fetch_keys(&self, apis: &[String], token: &JoinToken) -> Result<(), ServerProcessError> {
         let keyring = loop {
             match ask_for_keys(apis, token, &self.own.name).await {
-                Err(error @ JoinError::Unreachable(_)) => warn_of_waiting(&error),
+                Err(error @ JoinError::Unreachable(_)) => join::warn_of_waiting(Role::Server, &error),
                 answer => break answer?,
             }
             sleep(RETRY).await;
@@ -189,7 +189,7 @@ impl Bootstrap<'_> {
                 Ok(invitation) => return Ok(Some(invitation)),
                 Err(error) if error.code == 404 && self.config.join.is_empty() => return Ok(None),
                 // 404 comes from a server that has not been upgraded yet.
-                Err(error) if matches!(error.code, 0 | 404 | 500..) => warn_of_waiting(&error),
+                Err(error) if matches!(error.code, 0 | 404 | 500..) => join::warn_of_waiting(Role::Server, &error),
                 Err(error) if error.code == 401 => {
                     let remedy = Remedy::CorrectClock;
                     tracing::warn!("this server is waiting to join: the others reject its new certificate; {remedy}");
@@ -215,10 +215,6 @@ pub(crate) async fn ask_for_keys(apis: &[String], token: &JoinToken, name: &str)
     let welcome = join::ask(apis, token, Role::Server, name, None).await?;
     let given = welcome.server.ok_or_else(|| JoinError::NotUnderstood("it contains no keys".to_owned()))?;
     Ok(given.keyring(&welcome.authority))
-}
-
-fn warn_of_waiting(error: &dyn std::fmt::Display) {
-    tracing::warn!("this server is waiting to join: {error}. If that server is gone, {}", Remedy::GiveJoin);
 }
 
 fn token_missing() -> ServerProcessError {

@@ -31,6 +31,19 @@ fn only_rt_touches_the_machine() {
     assert!(violations.is_empty(), "\n{}", violations.join("\n"));
 }
 
+/// The other half is `the_production_program_contains_no_simulator`.
+#[test]
+fn seeded_keys_exist_only_in_the_harness() {
+    let with = |files: &[(String, String)], text: &str| -> Vec<String> {
+        files.iter().filter(|(_, it)| it.contains(text)).map(|(path, _)| path.clone()).collect()
+    };
+    let (product, all) = (sources::read_cluster(&root()), sources::read_workspace(&root()));
+    assert_eq!(with(&product, "impl Cryptography for"), ["cluster/rt/src/real/mod.rs"]);
+    // These are the only generators of ring that do not ask the kernel.
+    assert_eq!(with(&product, "ring::test"), [""; 0]);
+    assert!(with(&all, "ring::test").contains(&"harness/simulator/src/cryptography.rs".to_owned()));
+}
+
 #[test]
 fn public_items_are_documented() {
     let files = sources::read_workspace(&root());
