@@ -398,7 +398,7 @@ mod tests {
                     }
                 }),
             };
-            let _listening = tracing::subscriber::set_default(listener);
+            let _listening = listen(move |event| listener.heard(event));
             let process = || async {
                 for index in 0..4 {
                     mark::effect("controller", "key", index, true);

@@ -5,11 +5,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-const SOUND: &str = env!("CARGO_BIN_EXE_replicated");
-const CRASH: &str = env!("CARGO_BIN_EXE_planted-crash");
-const STALE: &str = env!("CARGO_BIN_EXE_planted-stale");
-const ABORT: &str = env!("CARGO_BIN_EXE_planted-abort");
-const MISSED: &str = env!("CARGO_BIN_EXE_planted-missed");
+const SOUND: &str = "replicated";
+const CRASH: &str = "planted-crash";
+const STALE: &str = "planted-stale";
+const ABORT: &str = "planted-abort";
+const MISSED: &str = "planted-missed";
 
 /// Runs a program's trials with these seeds, or the one trial that a plan file describes.
 fn run(program: &str, strikes: &str, seeds: std::ops::Range<u64>, out: &Path, plan: Option<&Path>) -> Output {
@@ -17,6 +17,8 @@ fn run(program: &str, strikes: &str, seeds: std::ops::Range<u64>, out: &Path, pl
         "seed": seeds.start, "seeds": seeds.end - seeds.start, "strikes": [strikes], "jobs": 2,
         "out": out, "plan": plan, "json": plan.is_none(), "called": "again",
     });
+    // Shells such as dash, which runs the compiler's wrapper, drop the variables of programs with a hyphen in their name.
+    let program = Path::new(env!("CARGO_BIN_EXE_replicated")).with_file_name(program);
     Command::new(program).arg(orders.to_string()).output().expect("the program runs")
 }
 
