@@ -79,18 +79,20 @@ impl Summary {
             (self.simulated_ns / 1_000_000_000, if self.real.is_some() { "real" } else { "simulated" });
         let plural = if faults == 1 { "" } else { "s" };
         let head = line(colour, &format!("{headline} ({faults} fault{plural} in {seconds} s of {time} time)"));
-        let text = |naming| {
+        let text = |(naming, has_times)| {
             let parts = [
                 vec![head.clone()],
                 self.failure_lines(repeat),
                 self.subject_lines(naming),
                 self.exemption_lines(),
-                self.healing_lines(),
+                if has_times { self.healing_lines() } else { Vec::new() },
                 self.left_out_lines(),
             ];
             paragraphs(&parts)
         };
-        Some(text(Naming::Titles)).filter(|it| it.lines().count() <= LINES).unwrap_or_else(|| text(Naming::Ids))
+        // A verdict that is too long loses the names first, and then the times, which the report has too.
+        let mut forms = [(Naming::Titles, true), (Naming::Ids, true)].into_iter().map(text);
+        forms.find(|it| it.lines().count() <= LINES).unwrap_or_else(|| text((Naming::Ids, false)))
     }
 
     /// Returns the overall result in one line.

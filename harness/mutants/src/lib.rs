@@ -104,8 +104,8 @@ const IGNORANT: [&str; 3] = ["faults", "workloads", "harness/checkers"];
 pub const STORES: [&str; 4] = ["store", "store-5", "busy", "calm"];
 
 /// Scenarios of a whole orchestrator.
-pub const CLUSTERS: [&str; 7] =
-    ["deployments", "harbour", "squall", "self-healing", "cloud", "conformance", "conformance-storm"];
+pub const CLUSTERS: [&str; 8] =
+    ["deployments", "harbour", "squall", "self-healing", "cloud", "operations", "conformance", "conformance-storm"];
 
 /// Name of a failure that is no guarantee's: product code panicked, or a process died.
 pub const CRASH: &str = "crash";

@@ -231,7 +231,7 @@ mod tests {
         let (clusters, stores): (Vec<&str>, Vec<&str>) = sim::SCENARIOS
             .iter()
             .map(|(name, _)| *name)
-            .partition(|name| sim::scenario(name).is_some_and(|config| config.cluster.is_some()));
+            .partition(|name| sim::scenario(name).is_some_and(|it| it.cluster.is_some() || it.steps.is_some()));
         assert_eq!((stores, clusters), (mutants::STORES.to_vec(), mutants::CLUSTERS.to_vec()));
     }
 
