@@ -47,6 +47,7 @@ remedies! {
     GiveToken "give the cluster's token with --token-file or SEAWORTHY_TOKEN"
     CopyToken "copy the token from a server of this cluster again"
     GiveJoin "set --join to the URL of another server that runs"
+    ChooseAnotherName "choose another name, or stop that member to replace it"
     RunNewestVersion "run the newest version here, without --store-format"
     FinishUpgrade "restart the servers one by one with the newest version, without --store-format"
     UseClusterSettings "restart it with the same flags as the other servers"

@@ -165,6 +165,8 @@ pub struct ServerEvidence {
     pub settings: BTreeMap<String, String>,
     /// True if its own kubeconfig works on a machine with the right time.
     pub is_trusted: bool,
+    /// True if its API port accepts no connections yet, so that others cannot learn its time.
+    pub is_starting: bool,
     /// Seconds by which its clock is ahead.
     pub clock_error_s: i64,
     /// The output of `seaworthy status` on its host, if that failed.

@@ -332,9 +332,9 @@ pub enum JoinError {
     },
     /// The servers cannot verify an agent's certificate.
     #[error(
-        "by the servers' clock, this agent's certificate is not valid; {}, or {}",
-        Remedy::CorrectClock,
-        Remedy::GiveAgentToken
+        "this agent's certificate is of a retired authority, or not valid by the servers' clock; {}, or {}",
+        Remedy::GiveAgentToken,
+        Remedy::CorrectClock
     )]
     Expired,
     /// The node was revoked, or has another machine.

@@ -58,6 +58,16 @@ fn a_lone_server_keeps_an_authority_of_any_validity_until_it_is_rotated() {
 }
 
 #[test]
+fn a_rotation_without_pauses_keeps_the_nodes_that_run() {
+    let mut c = Cluster::new("hasty-rotation");
+    c.found(&["s1"], "");
+    c.agent("n1", "s1", "");
+    c.run_pod("s1", "before");
+    c.rotate_authority("s1");
+    c.run_pod("s1", "after");
+}
+
+#[test]
 fn a_certificate_outside_its_validity_is_blamed_on_a_clock() {
     let mut c = Cluster::new("clock");
     c.found(&["s1", "s2"], "");
@@ -94,6 +104,10 @@ fn a_certificate_outside_its_validity_is_blamed_on_a_clock() {
     for said in [problems(&c), c.run("status --kubeconfig s2/kubeconfig").stderr] {
         assert!(said.contains("2 days ahead of") && Remedy::find(&said) == [Remedy::CorrectClock], "{said}");
     }
+    let joining =
+        format!("--address {},{} --join {} --token-file server-token", c.peer("s9"), c.api("s9"), c.api("s1"));
+    c.start("s9", &format!("server --name s2 --data-dir s9 {joining}"));
+    c.logged("s9", "the member named s2 still runs");
     drop(stop);
     server.join().unwrap();
 }

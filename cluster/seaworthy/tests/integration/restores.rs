@@ -86,6 +86,37 @@ fn a_cluster_is_found_through_the_servers_it_knows_and_after_a_rotation() {
 }
 
 #[test]
+fn a_snapshot_from_before_the_cluster_grew_gives_a_cluster_that_reports_the_old_one() {
+    let mut c = Cluster::new("restore-grown");
+    c.found(&["s1"], "");
+    c.ok("snapshot save a.snapshot --data-dir s1");
+    for name in ["s2", "s3"] {
+        join(&mut c, name);
+        c.ready(name);
+    }
+    is_healthy(&c, "s1");
+    c.wipe("s1");
+    let said = c.ok(&restore("s1"));
+    assert!(said.contains(&format!("No majority runs at {}.", c.api("s1"))), "{said}");
+    c.restart("s1");
+    c.ready("s1");
+    reports(&c, "s1", Remedy::KeepOneCluster);
+}
+
+#[test]
+fn a_new_cluster_at_the_address_of_a_removed_server_is_reported() {
+    let mut c = Cluster::new("founded-again");
+    c.found(&["s1"], "");
+    join(&mut c, "s2");
+    c.ready("s2");
+    is_healthy(&c, "s1");
+    c.ok("member remove s1 --data-dir s2");
+    c.wipe("s1");
+    c.restart("s1");
+    assert!(reports(&c, "s2", Remedy::KeepOneCluster).contains("other credentials"));
+}
+
+#[test]
 fn one_snapshot_restored_on_each_server_is_refused_or_reported() {
     let mut c = Cluster::new("restore-thrice");
     c.found(&["s1"], "");

@@ -108,7 +108,8 @@ impl Newcomer {
             |other: Identity| roster.named(name).any(|(member, _)| other == Identity { member, ..*identity });
         if let Some((address, _)) = members.clone().find(|(_, member)| has_name(member.identity)) {
             return Err(StartError::Config(format!(
-                "the member named {name} still answers at {address}; choose another name, or stop that member to replace it"
+                "the member named {name} still answers at {address}; {}",
+                Remedy::ChooseAnotherName
             )));
         }
         Ok(if !roster.is_agreed() {

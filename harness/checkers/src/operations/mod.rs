@@ -14,6 +14,9 @@ pub(crate) type Happenings = [(Ns, Happening)];
 /// Difference between two clocks from which `status` has to name it.
 const WRONG_CLOCK_S: u64 = 3600;
 
+/// The commands that make a new cluster from the data of another.
+const SUCCESSIONS: [&str; 2] = ["seaworthy recover", "seaworthy snapshot restore"];
+
 /// A series of surveys without a command between them.
 struct Rest<'a> {
     at_ns: Ns,
@@ -156,9 +159,11 @@ fn lies(survey: &Survey, host: &str) -> Vec<String> {
     }
     let fellows: Vec<_> = own.members.iter().filter_map(|member| survey.servers.get(member)).collect();
     let is_off = |other: &&ServerEvidence| {
-        other.authority == own.authority && other.clock_error_s.abs_diff(own.clock_error_s) >= WRONG_CLOCK_S
+        !other.is_starting
+            && other.authority == own.authority
+            && other.clock_error_s.abs_diff(own.clock_error_s) >= WRONG_CLOCK_S
     };
-    if survey.is_connected && fellows.iter().any(is_off) {
+    if survey.is_connected && !own.is_starting && fellows.iter().any(is_off) {
         let status = own.status.as_deref().unwrap_or_default();
         if !status.contains("clock") {
             lies.push(format!("`status` on {host} does not name a clock that is wrong"));
@@ -176,15 +181,25 @@ pub(crate) fn remedies_heal(happenings: &Happenings) -> Verdict {
     // The writes of each cluster at the last survey that found any, unless data was destroyed since.
     let mut kept: Vec<BTreeSet<u32>> = Vec::new();
     // The same when the repair began. Its own commands are no excuse.
-    let (mut wanted, mut last) = (None, None);
+    let (mut wanted, mut last) = (None::<Vec<_>>, None);
+    let mut has_new_cluster = false;
     for (at_ns, happening) in happenings {
         match happening {
             Happening::Survey(survey) => {
                 let writes: Vec<_> = survey.clusters().iter().map(|cluster| writes_of(survey, cluster)).collect();
+                // A cluster that was off has returned beside another one, and the administrator may keep either.
+                if let Some(wanted) = wanted.as_mut().filter(|_| writes.len() > 1 && !has_new_cluster) {
+                    wanted.extend(writes.clone());
+                }
                 kept = if writes.is_empty() { kept } else { writes };
                 last = Some(survey);
             }
-            Happening::Command(command) if command.line == record::REPAIR_BEGINS => wanted = Some(kept.clone()),
+            Happening::Command(command) if command.line == record::REPAIR_BEGINS => {
+                (wanted, has_new_cluster) = (Some(kept.clone()), false);
+            }
+            Happening::Command(command) if SUCCESSIONS.iter().any(|it| command.line.contains(it)) => {
+                has_new_cluster = true;
+            }
             Happening::Command(command) if command.effect == Effect::Destroys => kept.clear(),
             Happening::Repaired { flaws } => {
                 findings.tested(1);

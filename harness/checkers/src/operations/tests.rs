@@ -96,6 +96,17 @@ fn a_repair_must_heal_and_keep_what_was_left() {
 }
 
 #[test]
+fn either_of_two_clusters_may_be_kept_unless_a_remedy_has_made_one() {
+    let repair = |line| {
+        let (begin, end) = (command(record::REPAIR_BEGINS, Effect::Harmless), Happening::Repaired { flaws: vec![] });
+        let second = command(line, Effect::Harmless);
+        check(remedies_heal, &[plain("s1=1 2"), begin, second, plain("s1=1 2|s2=1"), plain("s1 s2=1"), end])
+    };
+    assert_eq!(repair("# The power returns."), "");
+    assert_eq!(repair("seaworthy recover --yes"), "the printed remedies lost 1 acknowledged writes");
+}
+
+#[test]
 fn access_must_be_as_it_is_due() {
     let access = |kind, is_due, is_granted| Happening::Access {
         credential: "a".into(),

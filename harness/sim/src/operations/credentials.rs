@@ -192,7 +192,13 @@ impl Credentials {
         let since = survey.servers[&host.to_string()].write.ok_or(host);
         // An agent's certificate may be older than today, so its end is known only in the first year.
         let node = site.nodes().first().copied().filter(|_| site.days == 0);
-        let of_node = node.and_then(|node| of_node(shell, node).into_iter().next());
+        let mut of_node = node.and_then(|node| of_node(shell, node).into_iter().next());
+        // An agent that has not followed a restore has the certificate of another cluster. C103 judges that.
+        if let Some(credential) = &of_node
+            && Caller::new(host, credential.secret.client(Some(&authorities))).get("/api").await.is_none()
+        {
+            of_node = None;
+        }
         for credential in hand_out(shell, host).await.into_iter().chain(of_node) {
             let is_held =
                 |held: &Held| held.credential.name == credential.name && !held.is_retired && held.day == site.days;

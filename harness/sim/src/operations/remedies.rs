@@ -75,6 +75,7 @@ pub(super) const ORDER: &[Remedy] = {
         Rejoin,
         RejoinOrRecover,
         GiveJoin,
+        ChooseAnotherName,
         CheckPeerPort,
         StartServer,
         StartAllServers,
@@ -162,6 +163,10 @@ fn follow(advice: &Advice, situation: &Situation, site: &Site) -> Option<Vec<(Ho
         Remedy::GiveJoin => {
             let (host, via) = ((*host)?, working?);
             on(host, vec![Action::fetch_token(via, "server"), Action::start(site.joining_server(host, via))])
+        }
+        Remedy::ChooseAnotherName => {
+            let (host, unit) = site.units.get_key_value(host.as_ref()?)?;
+            on(*host, vec![Action::start(unit.usual.clone().without("name").with("name", format!("{name}b")))])
         }
         Remedy::RecoverOnLeader => {
             let (leader, others) = situation.survivors.split_first().filter(|_| situation.has_waited)?;

@@ -7,7 +7,8 @@ use client::Method;
 use futures::future::join_all;
 use record::{Happening, ServerEvidence, Survey};
 use rt::lock;
-use rt::time::sleep;
+use rt::net::TcpStream;
+use rt::time::{sleep, timeout};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -172,6 +173,8 @@ async fn examine(shell: &Shell, host: Host, caller: &Caller, write: Option<u32>)
         if let Ok(kubeconfig) = kubeconfig {
             server.is_trusted = Caller::new(host, kubeconfig).get("/version").await.is_some();
         }
+    } else {
+        server.is_starting = matches!(timeout(PAUSE, TcpStream::connect(&host.api())).await, Ok(Err(_)));
     }
     server.status = problems(shell, host).await;
     server

@@ -35,7 +35,12 @@ pub struct RecoverArgs {
 pub async fn run(RecoverArgs { data_dir, config, yes, force }: RecoverArgs) -> Result<(), Failure> {
     let data_dir = ClusterArgs { data_dir, config, kubeconfig: None }.data_dir().await?;
     let Some(recovery) = Recovery::examine(&data_dir, force).await? else {
-        return Ok(say(&format!("{data_dir} is already the only server of its cluster; start it as usual."))?);
+        let next = if force {
+            "Its next start goes ahead, even beside the cluster that it was restored or recovered from"
+        } else {
+            "Start it as usual; if that was refused, the refusal names the next step"
+        };
+        return Ok(say(&format!("{data_dir} is already the only server of its cluster. {next}."))?);
     };
     say(&risks(&recovery))?;
     if !yes {

@@ -128,7 +128,7 @@ async fn restore(args: RestoreArgs) -> Result<(), Failure> {
     }
     let key_file = value(args.encryption_key_file, file.encryption_key_file);
     let target = Target { data_dir: &data_dir, key_file: key_file.as_deref(), etcd: etcd.as_ref(), force: args.force };
-    let Restored { snapshot, cluster, is_up, pods, services } =
+    let Restored { snapshot, cluster, asked, is_up, pods, services } =
         backup::restore(&args.snapshot.file, &tokens, target).await?;
     let mut steps = if is_up {
         let runtime = if pods.is_hollow() { "" } else { " --runtime containerd" };
@@ -139,6 +139,15 @@ async fn restore(args: RestoreArgs) -> Result<(), Failure> {
     } else {
         next_steps(&data_dir, &format!(" --name {} --address HOST", snapshot.server), "HOST:6443")
     };
+    if !is_up && !asked.is_empty() {
+        steps = format!(
+            "No majority runs at {}. Servers that joined or moved after the snapshot were not asked.
+If a majority of them runs, do not start this directory: it would take the cluster's nodes. Join with an empty one instead.
+
+{steps}",
+            asked.join(", ")
+        );
+    }
     if etcd.is_some() {
         steps.push_str("\nGive every server the same --etcd flags as this command.");
     }
@@ -201,7 +210,7 @@ pub(super) fn next_steps(data_dir: &str, flags: &str, api: &str) -> String {
 3. Add servers, each with an empty data directory and a copy of {data_dir}/server-token:
      seaworthy server --join https://{api} --token-file server-token
 4. If no new server has the address of an old one, restart each agent with --server {api}.
-   If the CA was rotated after the snapshot, remove each agent's agent.json and restart it with this cluster's agent-token.
+   If the CA was rotated since this data was saved, remove each agent's agent.json and restart it with this cluster's agent-token.
 5. Save a snapshot."
     )
 }

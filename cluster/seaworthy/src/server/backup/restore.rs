@@ -37,6 +37,8 @@ pub struct Target<'a> {
 pub struct Restored {
     pub snapshot: Header,
     pub cluster: Successor,
+    /// The API addresses at which no majority of the old cluster was found.
+    pub asked: Vec<String>,
     /// True if the snapshot was taken of `seaworthy up`.
     pub is_up: bool,
     /// Range of the restored pods' addresses.
@@ -75,6 +77,7 @@ pub(super) async fn restore_as(
     let own = server.cloned().unwrap_or_else(|| origin.server.clone());
     let known =
         KnownCluster::new(own, vec![origin.server], ranges, None).succeeded(state.roster().map(AsRef::as_ref), force);
+    let asked = if force { Vec::new() } else { known.relatives.clone() };
     if !force {
         require_gone(&known, &Authority::new(keyring.roots(), Timestamp::now()), &snapshot).await?;
     }
@@ -92,7 +95,7 @@ pub(super) async fn restore_as(
     let purpose = if is_up { Purpose::Up } else { Purpose::Server };
     files::replace(&dir, VERSION, purpose.format()).await.map_err(at(data_dir))?;
     successor::finish(&dir).await?;
-    Ok(Restored { snapshot, cluster, is_up, pods: ranges.pods, services: ranges.services })
+    Ok(Restored { snapshot, cluster, asked, is_up, pods: ranges.pods, services: ranges.services })
 }
 
 async fn require_gone(known: &KnownCluster, authority: &Authority, snapshot: &Header) -> Result<(), BackupError> {

@@ -10,8 +10,10 @@ use apiserver::machines::Machine;
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use client::{Client, ListOptions};
+use rt::time::{Instant, sleep};
 use rt::tls::{self, TokenKey};
 use serde::{Deserialize, Serialize};
+use std::time::Duration;
 
 /// Number of objects in a page of a listing, as with kubectl.
 const PAGE: u32 = 500;
@@ -21,6 +23,9 @@ const MAX_TOKEN_AGE_SECONDS: i64 = 24 * 3600;
 
 /// Time for the agent to write a renewed token, and for the pod to read it.
 const RELOAD_SECONDS: i64 = 180;
+
+/// Time after the switch for which the list waits for nodes to renew their certificates: four of an agent's check-ins.
+const NODE_GRACE_SECONDS: i64 = 12;
 
 /// A group of credentials or objects that depend on an old key.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -52,7 +57,7 @@ struct Survey {
 
 impl Survey {
     async fn authority(&mut self, follower: &Follower, switched: i64) -> Result<(), Status> {
-        let (authority, tree) = (&follower.shared.authority, follower.store.latest());
+        let authority = &follower.shared.authority;
         let (new, revision) = (authority.issuer().certificate, authority.revision());
         self.always("Kubeconfigs and client certificates from before the switch; copy or create them again");
         self.always(
@@ -60,8 +65,14 @@ impl Survey {
         );
         let is_behind = |node: &Node| {
             !authority.is_local_node(node.name())
-                && Machine::read(&tree, node.name()).is_none_or(|machine| machine.trust != revision)
+                && Machine::read(&follower.store.latest(), node.name()).is_none_or(|machine| machine.trust != revision)
         };
+        // In a script, `retire` follows `switch` before running agents have checked in.
+        let grace_seconds = (switched + NODE_GRACE_SECONDS - now()).min(NODE_GRACE_SECONDS);
+        let deadline = Instant::now() + Duration::from_secs(grace_seconds.try_into().unwrap_or(0));
+        while Instant::now() < deadline && !self.names("", is_behind).await?.is_empty() {
+            sleep(Duration::from_secs(1)).await;
+        }
         self.objects("Nodes that have not renewed their certificates; start or upgrade their agents", "", is_behind)
             .await?;
         let is_old = |request: &CertificateSigningRequest| {
@@ -107,6 +118,14 @@ impl Survey {
         fields: &str,
         is_affected: impl Fn(&T) -> bool,
     ) -> Result<(), Status> {
+        let names = self.names(fields, is_affected).await?;
+        if !names.is_empty() {
+            self.found.push(Impact { description: description.to_owned(), names });
+        }
+        Ok(())
+    }
+
+    async fn names<T: Object>(&self, fields: &str, is_affected: impl Fn(&T) -> bool) -> Result<Vec<String>, Status> {
         let (mut names, mut next) = (Vec::new(), Some(String::new()));
         while let Some(continue_token) = next {
             let options = ListOptions {
@@ -122,10 +141,7 @@ impl Survey {
             }
             next = page.continue_token;
         }
-        if !names.is_empty() {
-            self.found.push(Impact { description: description.to_owned(), names });
-        }
-        Ok(())
+        Ok(names)
     }
 }
 

@@ -3,6 +3,7 @@
 //! **Invariant:** a server takes its cluster's ranges or does not start (`a_server_takes_the_ranges_of_its_cluster_or_is_refused`
 //! in tests/integration/restores.rs).
 
+use super::census::Probed;
 use super::endpoint::Invitation;
 use super::{ClusterError, KnownCluster, Named, Ranges, Stage, addresses, census, strangers};
 use crate::pki::MASTERS;
@@ -78,6 +79,7 @@ impl Bootstrap<'_> {
         let ranges = match (invitation, remembered) {
             (Some(invitation), _) => {
                 self.check_store(&invitation)?;
+                self.check_namesake(&invitation).await?;
                 if is_joining {
                     addresses::extend(&mut list, invitation.servers);
                 }
@@ -136,6 +138,19 @@ impl Bootstrap<'_> {
             (true, true) | (false, false) => return Ok(()),
         };
         Err(ServerProcessError::Config(format!("the cluster {kind} --etcd flags: {}", Remedy::UseClusterSettings)))
+    }
+
+    /// Refuses to replace a member that runs with a wrong clock. The store takes it for lost, because its handshakes fail.
+    async fn check_namesake(&self, invitation: &Invitation) -> Result<(), ServerProcessError> {
+        let is_namesake = |it: &&Named| it.name == self.own.name && it.api != self.own.api;
+        let Some(Named { name, api, .. }) = invitation.servers.iter().find(is_namesake) else { return Ok(()) };
+        let tls = Authority::existing(self.dir.path()).await?.client("admin", Some(MASTERS), Timestamp::now())?;
+        let Probed::WrongClock(why) = census::probe(api.clone(), tls).await else { return Ok(()) };
+        Err(ServerProcessError::Config(format!(
+            "the member named {name} still runs at {api}, with a clock that differs from this one ({why}); {}, or {}",
+            Remedy::CorrectClock,
+            Remedy::ChooseAnotherName
+        )))
     }
 
     /// Leaves the directory with keys, or without any if the server may create them.

@@ -187,7 +187,7 @@ pub(super) async fn each<T: Send + 'static, F: Future<Output = T> + Send + 'stat
 }
 
 /// Asks a server. Whatever completes a TLS handshake counts as running.
-async fn probe(address: String, tls: ClientTls) -> Probed {
+pub(super) async fn probe(address: String, tls: ClientTls) -> Probed {
     match timeout(TIMEOUT, TcpStream::connect_secured(&address, &tls)).await {
         Ok(Ok(_)) => {}
         Ok(Err(error)) if client::is_outside_validity(&error) => return Probed::WrongClock(error.to_string()),
@@ -216,7 +216,7 @@ async fn readiness(address: &str) -> Option<bool> {
 }
 
 /// Asks a server for its account, which it also gives without a leader.
-pub(super) async fn ask(address: String, tls: ClientTls) -> Result<Answer, client::Error> {
+async fn ask(address: String, tls: ClientTls) -> Result<Answer, client::Error> {
     /// The part of `/debug/view` that matters here. Every release serves it.
     #[derive(Deserialize)]
     struct ServerView {

@@ -5,12 +5,12 @@
 //! | `GET` | the [`MemberList`] |
 //! | `POST remove`, with a [`RemoveRequest`] | the [`Removal`] |
 //! | `GET invitation` | the servers and ranges for a server that joins |
+//! | `POST introduce`, with the API address of a server of another cluster | nothing |
 
 use super::{Named, Ranges, Tracker};
 use crate::server::admin::{self, Area, Report};
 use api::Status;
 use apiserver::{BoxFuture, ExtensionRequest, ExtensionResponse};
-use remedy::Remedy;
 use roles::StoreHandle;
 use rt::time::timeout;
 use serde::{Deserialize, Serialize};
@@ -105,6 +105,10 @@ impl Area for Tracker {
                 ("GET", "") => admin::json(&self.members().await),
                 ("GET", "invitation") => admin::json(&self.invitation().await?),
                 ("POST", "remove") => admin::json(&self.remove(admin::parse(&request)?).await?),
+                ("POST", "introduce") => {
+                    self.introduce(admin::parse(&request)?);
+                    admin::json(&())
+                }
                 _ => Err(admin::not_found()),
             }
         })
@@ -164,8 +168,7 @@ impl Tracker {
                 return Err(Status::unavailable(error.to_string()));
             }
             return Err(Status::unavailable(format!(
-                "only a majority of the servers can remove one ({error}); {}",
-                Remedy::StartOrRecover
+                "only a majority of the servers can remove one ({error}); `seaworthy status` says how to get it back"
             )));
         }
         let members = self.members().await.members;

@@ -138,7 +138,7 @@ impl Ranges {
 }
 
 /// Keeps the first of the addresses, each once.
-fn bounded(addresses: impl Iterator<Item = String>) -> Vec<String> {
+pub(super) fn bounded(addresses: impl Iterator<Item = String>) -> Vec<String> {
     let mut seen = BTreeSet::new();
     addresses.filter(|address| seen.insert(address.clone())).take(MAX_RELATIVES).collect()
 }

@@ -1,10 +1,13 @@
 //! Keeps asking at the addresses that a server knows besides those of its running fellows: from its flags, its roster and
 //! its past. Another cluster with the same credentials there is reported, and the own one tells where its members have moved.
 //!
+//! Often only one of two clusters knows the other's addresses, so a server that finds another cluster introduces itself there.
+//!
 //! The answers never stop a server. Each of two clusters may have writes that the other lacks.
 
-use super::census::{self, Answer};
+use super::census::{self, Answer, Probed};
 use super::{KnownCluster, Tracker};
+use client::{Client, JSON, Method};
 use remedy::Remedy;
 use roles::StoreHandle;
 use rt::time::sleep;
@@ -40,11 +43,18 @@ pub(crate) async fn watch(tracker: Tracker, given: Vec<String>, tls: ClientTls) 
     let mut suspects = BTreeSet::new();
     loop {
         let (store, known) = (&tracker.store, tracker.known());
-        let answers = census::each(addresses(store, &known, &given), |address| census::ask(address, tls.clone())).await;
-        let own = Own::of(store, known.own.api);
+        let asked = addresses(store, &known, &[given.clone(), tracker.introduced()].concat());
+        let answers = census::each(asked, |address| census::probe(address, tls.clone())).await;
+        // `status` reports a stranger in a member's place by itself.
+        let is_stranger = |address: &&String| {
+            matches!(answers.get(*address), Some(Probed::Closed { is_ready: true, .. }))
+                && !known.api_servers().contains(address)
+        };
+        let strangers: BTreeSet<String> = given.iter().filter(is_stranger).map(|it| stranger_problem(it)).collect();
+        let own = Own::of(store, known.own.api.clone());
         let (mut rivals, mut peers, mut twins) = (BTreeMap::new(), BTreeSet::new(), BTreeSet::new());
         for (address, answer) in answers {
-            let Ok(answer) = answer else { continue };
+            let Probed::Answered(answer) = answer else { continue };
             let Some((relation, list)) = own.as_ref().and_then(|own| own.relation(&answer)).zip(answer.list) else {
                 continue;
             };
@@ -60,12 +70,20 @@ pub(crate) async fn watch(tracker: Tracker, given: Vec<String>, tls: ClientTls) 
             }
         }
         suspects = twins;
-        tracker.set_rivals(rivals.iter().map(|(id, addresses)| problem(id, addresses)).collect());
+        tracker.set_rivals(rivals.iter().map(|(id, addresses)| problem(id, addresses)).chain(strangers).collect());
         if let StoreHandle::Embedded(local) = store {
             local.look_for_members(peers);
         }
+        let introduce = |address| introduce(census::client_of(address, tls.clone()), known.own.api.clone());
+        census::each(rivals.into_values().flatten().collect(), introduce).await;
         sleep(INTERVAL).await;
     }
+}
+
+/// Tells a server where this one is. The next round repeats it, so errors do not matter.
+async fn introduce(client: Client, own_api: String) {
+    let body = serde_json::Value::from(own_api).to_string();
+    drop(client.request(Method::POST, "/seaworthy/members/introduce", JSON, body.into_bytes().into()).await);
 }
 
 /// Returns the addresses to ask. Fellows are left out while all of them run.
@@ -107,8 +125,16 @@ impl Own {
 fn problem(cluster_id: &str, addresses: &[String]) -> String {
     format!(
         "another cluster with the same credentials runs at {}, with the ID {cluster_id}. Each lacks the other's writes, so \
-         save a snapshot of both; then {}",
+         save a snapshot of both; then {}. Agents that have followed the other say in their logs how to return",
         addresses.join(" and "),
+        Remedy::KeepOneCluster
+    )
+}
+
+fn stranger_problem(address: &str) -> String {
+    format!(
+        "its flags name {address}, where a cluster with other credentials runs. If that machine was given up, correct the \
+         flags; otherwise {}",
         Remedy::KeepOneCluster
     )
 }

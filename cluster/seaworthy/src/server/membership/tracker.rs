@@ -1,7 +1,7 @@
 //! Follows the store's roster while a server runs, and keeps the data directory up to date with it.
 
 use super::settings::Settings;
-use super::{ClusterError, KnownCluster, Stage};
+use super::{ClusterError, KnownCluster, Stage, known};
 use crate::server::ServerProcessError;
 use remedy::Remedy;
 use roles::StoreHandle;
@@ -40,6 +40,8 @@ struct State {
     saved: Option<Result<(), String>>,
     /// A problem for each other cluster with the same credentials.
     rivals: Vec<String>,
+    /// API addresses of servers that have found this one to be of another cluster, the latest first.
+    introduced: Vec<String>,
 }
 
 impl Tracker {
@@ -52,7 +54,8 @@ impl Tracker {
         problem: Option<String>,
         settings: Settings,
     ) -> Self {
-        let state = Arc::new(Mutex::new(State { known, member: 0, saved: None, rivals: Vec::new() }));
+        let state =
+            Arc::new(Mutex::new(State { known, member: 0, saved: None, rivals: Vec::new(), introduced: Vec::new() }));
         Self { store, closed, problem, settings, dir, state }
     }
 
@@ -63,6 +66,15 @@ impl Tracker {
     pub(super) fn set_rivals(&self, rivals: Vec<String>) {
         let before = std::mem::replace(&mut rt::lock(&self.state).rivals, rivals.clone());
         rivals.iter().filter(|problem| !before.contains(problem)).for_each(|problem| tracing::warn!("{problem}"));
+    }
+
+    pub(super) fn introduce(&self, address: String) {
+        let introduced = &mut rt::lock(&self.state).introduced;
+        *introduced = known::bounded([address].into_iter().chain(std::mem::take(introduced)));
+    }
+
+    pub(super) fn introduced(&self) -> Vec<String> {
+        rt::lock(&self.state).introduced.clone()
     }
 
     /// Returns the conditions that need attention.
