@@ -197,8 +197,8 @@ fn general_name(name: &AlternativeName) -> der::Result<GeneralName> {
 mod tests {
     use super::*;
     use crate::tls::{authority, read};
+    use rcgen::KeyPair;
     use rcgen::{CertificateParams, DnType, PKCS_ECDSA_P384_SHA384, PKCS_ED25519};
-    use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256};
 
     const CLIENT: &str = "1.3.6.1.5.5.7.3.2";
 

@@ -71,6 +71,11 @@ fn a_rotation_without_pauses_keeps_the_nodes_that_run() {
 fn a_certificate_outside_its_validity_is_blamed_on_a_clock() {
     let mut c = Cluster::new("clock");
     c.found(&["s1", "s2"], "");
+    // This server asks for the name s2, and has its keys afterwards.
+    let joining =
+        format!("--address {},{} --join {} --token-file server-token", c.peer("s9"), c.api("s9"), c.api("s1"));
+    c.start("s9", &format!("server --name s2 --data-dir s9 {joining}"));
+    c.logged("s9", Remedy::ChooseAnotherName.text());
     c.kill("s2");
     until("s2 counts as lost", || Remedy::find(&problems(&c)).contains(&Remedy::StartOrRecover));
 
@@ -104,9 +109,7 @@ fn a_certificate_outside_its_validity_is_blamed_on_a_clock() {
     for said in [problems(&c), c.run("status --kubeconfig s2/kubeconfig").stderr] {
         assert!(said.contains("2 days ahead of") && Remedy::find(&said) == [Remedy::CorrectClock], "{said}");
     }
-    let joining =
-        format!("--address {},{} --join {} --token-file server-token", c.peer("s9"), c.api("s9"), c.api("s1"));
-    c.start("s9", &format!("server --name s2 --data-dir s9 {joining}"));
+    c.restart("s9");
     c.logged("s9", "the member named s2 still runs");
     drop(stop);
     server.join().unwrap();
