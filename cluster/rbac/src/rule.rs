@@ -113,7 +113,7 @@ impl Rules {
 
     /// Returns whether any rule allows a request.
     pub(crate) fn allow(&self, asked: &Attributes<'_>) -> bool {
-        let wanted = resource_bit(asked.resource);
+        let wanted = resource_bit(without_subresource(asked.resource));
         let may_match = |bits: u64| !asked.is_resource() || bits & wanted != 0;
         self.resources.iter().zip(&self.rules).any(|(bits, rule)| may_match(*bits) && rule.allows(asked))
     }
@@ -121,13 +121,17 @@ impl Rules {
 
 impl From<Vec<PolicyRule>> for Rules {
     fn from(rules: Vec<PolicyRule>) -> Self {
-        let of_pattern = |pattern: &String| match pattern.split_once('/').map_or(&**pattern, |(resource, _)| resource) {
+        let of_pattern = |pattern: &String| match without_subresource(pattern) {
             ALL => u64::MAX,
             resource => resource_bit(resource),
         };
         let of_rule = |rule: &PolicyRule| rule.resources.iter().map(of_pattern).fold(0, |bits, more| bits | more);
         Self { resources: rules.iter().map(of_rule).collect(), rules }
     }
+}
+
+fn without_subresource(resource: &str) -> &str {
+    resource.split_once('/').map_or(resource, |(resource, _)| resource)
 }
 
 /// Returns one of 64 bits, by the hash of a resource's name.
@@ -139,17 +143,15 @@ fn has(texts: &[String], wanted: &str) -> bool {
     texts.iter().any(|text| text == ALL || text == wanted)
 }
 
+/// Compares a rule's resource with the resource and the subresource joined by `/`. A review may have the slash in its
+/// resource already.
 fn is_resource(rule: &str, asked: &Attributes<'_>) -> bool {
-    if rule == ALL {
-        return true;
-    }
-    match rule.split_once('/') {
-        None => asked.subresource.is_empty() && rule == asked.resource,
-        Some((resource, subresource)) => {
-            !asked.subresource.is_empty()
-                && subresource == asked.subresource
-                && (resource == ALL || resource == asked.resource)
-        }
+    let is_subresource_of =
+        |resource: &str| rule.strip_prefix(resource).and_then(|rest| rest.strip_prefix('/')) == Some(asked.subresource);
+    match asked.subresource {
+        _ if rule == ALL => true,
+        "" => rule == asked.resource,
+        _ => is_subresource_of(asked.resource) || is_subresource_of(ALL),
     }
 }
 

@@ -114,3 +114,41 @@ fn questions_are_discovered_and_nothing_else_can_be_done_with_them() {
         assert_eq!(get(&format!("{ACCESS}/a")).await.code, 404);
     });
 }
+
+/// prometheus-operator asks in this form. The expected answers are those of Kubernetes 1.34.
+#[test]
+fn a_subresource_can_be_asked_about_as_part_of_the_resource() {
+    block_on(async {
+        let open = Api::new().await;
+        let group = "rbac.authorization.k8s.io";
+        let resources = ["pods/status", "*/scale", "services", "userextras/a/b"];
+        let rules = json!([{"apiGroups": [""], "resources": resources, "verbs": ["update"]}]);
+        let role = json!({"metadata": {"name": "u"}, "rules": rules});
+        let binding = json!({
+            "metadata": {"name": "u"},
+            "roleRef": {"apiGroup": group, "kind": "ClusterRole", "name": "u"},
+            "subjects": [{"apiGroup": group, "kind": "User", "name": "u"}],
+        });
+        open.create(&format!("/apis/{group}/v1/clusterroles"), &role).await;
+        open.create(&format!("/apis/{group}/v1/clusterrolebindings"), &binding).await;
+        let api = open.guarded().await;
+        for (resource, subresource, allowed) in [
+            ("pods/status", "", true),
+            ("pods", "status", true),
+            ("pods", "", false),
+            ("pods/status", "x", false),
+            ("x", "scale", true),
+            ("x/scale", "", false),
+            ("services/status", "", false),
+            ("services/", "", false),
+            ("userextras/a", "b", true),
+            ("userextras", "a/b", true),
+        ] {
+            let asked = json!({"verb": "update", "resource": resource, "subresource": subresource});
+            let body = json!({"spec": {"resourceAttributes": asked}}).to_string();
+            let headers = [("authorization", "Bearer secret-of-ann"), ("impersonate-user", "u")];
+            let answer = api.send("POST", ACCESS, &headers, body.as_bytes()).await;
+            assert_eq!(answer.body["status"]["allowed"], allowed, "{asked}: {}", answer.text);
+        }
+    });
+}
