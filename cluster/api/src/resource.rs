@@ -9,6 +9,7 @@
 //!
 //! [`Kinds`] is immutable and replaced as a whole, so a request or a set of informers sees one consistent state of it.
 
+use crate::go::url::escape_segment;
 use crate::kinds::{rules, versions};
 use k8s_openapi::{Metadata, Resource as _};
 use std::borrow::Cow;
@@ -180,8 +181,13 @@ impl Resource {
     }
 
     /// Returns the path of the collection, or of an object in it, without a trailing slash. An empty `namespace` stands
-    /// for the collection of all namespaces, and cluster-scoped resources ignore it.
+    /// for the collection of all namespaces, and cluster-scoped resources ignore it. Both names are escaped.
     pub fn path(&self, namespace: &str, name: &str) -> String {
+        self.path_template(&escape_segment(namespace), &escape_segment(name))
+    }
+
+    /// Does the same as [`path`](Self::path) without escaping, for placeholders such as `{name}`.
+    pub fn path_template(&self, namespace: &str, name: &str) -> String {
         let mut path = if self.group.is_empty() {
             format!("/api/{}", self.version)
         } else {

@@ -20,6 +20,8 @@ const PATH: &AsciiSet = &COMPONENT
     .remove(b';')
     .remove(b'=')
     .remove(b'@');
+/// The characters to escape in one segment of a path.
+const SEGMENT: &AsciiSet = &PATH.add(b'/');
 
 /// The parts of a URL. All but the host are escaped.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -132,9 +134,35 @@ pub fn split_port(host: &str) -> (&str, &str) {
     (name.strip_prefix('[').and_then(|name| name.strip_suffix(']')).unwrap_or(name), port)
 }
 
+/// Resolves a path against an absolute one, and removes the segments `.` and `..`.
+pub fn resolve(base: &str, path: &str) -> String {
+    let merged = match base.rsplit_once('/') {
+        _ if path.is_empty() => base.to_owned(),
+        Some((directory, _)) if !path.starts_with('/') => format!("{directory}/{path}"),
+        _ => path.to_owned(),
+    };
+    let mut segments = Vec::new();
+    for segment in merged.split('/').skip(1) {
+        match segment {
+            "." => {}
+            ".." => segments.truncate(segments.len().saturating_sub(1)),
+            _ => segments.push(segment),
+        }
+    }
+    if merged.ends_with("/.") || merged.ends_with("/..") {
+        segments.push("");
+    }
+    format!("/{}", segments.join("/"))
+}
+
 /// Escapes a path in which `%`, `?` and `#` have no special meaning.
 pub fn escape_literal_path(path: &[u8]) -> String {
     percent_encode(path, PATH).collect()
+}
+
+/// Escapes a name so that it stays one segment of a path. Unlike [`escape`], it leaves `:` and the like readable.
+pub fn escape_segment(name: &str) -> Cow<'_, str> {
+    percent_encode(name.as_bytes(), SEGMENT).into()
 }
 
 /// Escapes a value for a query or for one segment of a path. A space becomes `%20`.

@@ -133,7 +133,7 @@ impl Round<'_> {
             Ok(resource) => resource,
             Err(why) => return self.fail(ABLE, "FailedGetScale", NO_SCALE, &why),
         };
-        let path = format!("{}/scale", resource.path(self.autoscaler.namespace(), &api::go::url::escape(&target.name)));
+        let path = format!("{}/scale", resource.path(self.autoscaler.namespace(), &target.name));
         if !memory.answers.contains_key(&path) {
             return self.plan.reads.push(path);
         }

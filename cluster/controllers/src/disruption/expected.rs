@@ -75,7 +75,7 @@ pub fn scale_path(caches: &Caches, pod: &Pod) -> Option<String> {
     let owner = pod.controller()?;
     let kind = caches.resource(owner.api_version.split_once('/').map_or("", |(group, _)| group), &owner.kind)?;
     let is_cached = kind.is::<StatefulSet>() || kind.is::<ReplicaSet>() || kind.is::<ReplicationController>();
-    (has_scale(kind) && !is_cached).then(|| kind.path(pod.namespace(), &api::go::url::escape(&owner.name)) + "/scale")
+    (has_scale(kind) && !is_cached).then(|| kind.path(pod.namespace(), &owner.name) + "/scale")
 }
 
 /// Returns the size of a pod's controller. `scales` has the answers for [`scale_path`].

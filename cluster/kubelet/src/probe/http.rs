@@ -4,7 +4,7 @@
 
 use super::check::{dial_error, join, port};
 use api::core::v1::{Container, HTTPGetAction};
-use api::go::url::{Url, escape_literal_path, split_port};
+use api::go::url::{Url, escape_literal_path, resolve, split_port};
 use http::header::{ACCEPT, AUTHORIZATION, CONNECTION, CONTENT_LENGTH, HOST, LOCATION, TRANSFER_ENCODING, USER_AGENT};
 use http::{HeaderMap, HeaderName, HeaderValue, Request};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
@@ -139,27 +139,6 @@ impl Get {
 fn target(path: &str, query: &str) -> String {
     let separator = if query.is_empty() { "" } else { "?" };
     format!("/{}{separator}{}", path.strip_prefix('/').unwrap_or(path), utf8_percent_encode(query, NOT_IN_QUERY))
-}
-
-/// Resolves a path against an absolute one, and removes the segments `.` and `..`.
-fn resolve(base: &str, path: &str) -> String {
-    let merged = match base.rsplit_once('/') {
-        _ if path.is_empty() => base.to_owned(),
-        Some((directory, _)) if !path.starts_with('/') => format!("{directory}/{path}"),
-        _ => path.to_owned(),
-    };
-    let mut segments = Vec::new();
-    for segment in merged.split('/').skip(1) {
-        match segment {
-            "." => {}
-            ".." => segments.truncate(segments.len().saturating_sub(1)),
-            _ => segments.push(segment),
-        }
-    }
-    if merged.ends_with("/.") || merged.ends_with("/..") {
-        segments.push("");
-    }
-    format!("/{}", segments.join("/"))
 }
 
 /// Returns the headers of an action with their defaults. An empty `User-Agent` or `Accept` removes that header.

@@ -373,12 +373,12 @@ fn add_paths(resource: &Resource, custom: Option<&CustomVersion>, paths: &mut Ma
     let own = &*resource.type_name;
     let operation =
         |action, parameters, takes, gives| Operation { action, kind, parameters, takes, gives, is_custom }.describe();
-    let collection = resource.path("{namespace}", "");
+    let collection = resource.path_template("{namespace}", "");
     if resource.source == Source::Review {
         paths.insert(collection, json!({"post": operation("post", WRITE, Some(own), own)}));
         return;
     }
-    let one = resource.path("{namespace}", "{name}");
+    let one = resource.path_template("{namespace}", "{name}");
     let mut of_all = json!({
         "get": operation("list", LIST, None, &list),
         "post": operation("post", WRITE, Some(own), own),
