@@ -6,8 +6,9 @@ use super::{Backend, Security, service};
 use crate::core::Core;
 use crate::core::connections::Conversation;
 use admission::{Client, Endpoint, MAX_RESPONSE_BYTES};
+use api::go::url::{Url, escape_literal_path, resolve, split_port, unescape};
 use bytes::Bytes;
-use http::{HeaderMap, HeaderValue, Method, Uri, header};
+use http::{HeaderMap, HeaderValue, Method, Response, header};
 use http_body_util::{BodyExt, Full, Limited};
 use rt::time::timeout;
 use rt::tls::{ClientTls, SYSTEM_AUTHORITIES};
@@ -16,45 +17,108 @@ use std::time::Duration;
 /// Maximum size of the machine's list of authorities, which usually has 200 KiB.
 const MAX_AUTHORITIES_BYTES: usize = 4 << 20;
 
+/// Maximum number of requests of one call, as in Go's client.
+const MAX_REQUESTS: usize = 10;
+
 /// Posts JSON to a webhook, and returns the status code and the body of its response.
 ///
 /// # Errors
 /// The reason why no complete response arrived within `limit`, in the form that Go gives it.
 pub async fn post(core: &Core, client: &Client, body: Bytes, limit: Duration) -> Result<(u16, Bytes), String> {
-    let url = match &client.endpoint {
-        Endpoint::Url(url) => url.clone(),
-        Endpoint::Service { namespace, name, port, path } => format!("https://{name}.{namespace}.svc:{port}{path}"),
+    let (host, path) = match &client.endpoint {
+        Endpoint::Url(url) => {
+            let url = Url::parse(url)?;
+            (url.host, clean(&unescape(&url.path)?))
+        }
+        Endpoint::Service { namespace, name, port, path } => {
+            (format!("{name}.{namespace}.svc:{port}"), clean(path.as_bytes()))
+        }
     };
-    let url = format!("{url}?timeout={}s", limit.as_secs());
-    let outcome = timeout(limit, exchange(core, client, &url, body)).await;
+    let target = format!("{path}?timeout={}s", limit.as_secs());
+    let outcome = timeout(limit, follow(core, client, &with_port(&host), target.clone(), body)).await;
     outcome
         .unwrap_or_else(|_| Err("context deadline exceeded".to_owned()))
-        .map_err(|why| format!("Post {url:?}: {why}"))
+        .map_err(|why| format!("Post {:?}: {why}", format!("https://{host}{target}")))
 }
 
-async fn exchange(core: &Core, client: &Client, url: &str, body: Bytes) -> Result<(u16, Bytes), String> {
-    let url: Uri = url.parse().map_err(|error| format!("invalid URL: {error}"))?;
-    let host = format!("{}:{}", url.host().unwrap_or_default(), url.port_u16().unwrap_or(443));
+/// Escapes a path, and removes empty segments, `.` and `..`, as Go's `path.Clean` does.
+fn clean(path: &[u8]) -> String {
+    let path = escape_literal_path(path);
+    let mut segments = Vec::new();
+    for segment in path.split('/') {
+        match segment {
+            "" | "." => {}
+            ".." => segments.truncate(segments.len().saturating_sub(1)),
+            _ => segments.push(segment),
+        }
+    }
+    format!("/{}", segments.join("/"))
+}
+
+fn with_port(host: &str) -> String {
+    if split_port(host).1.is_empty() { format!("{}:443", host.trim_end_matches(':')) } else { host.to_owned() }
+}
+
+/// Posts to `target`, and again wherever a redirect asks for the same request.
+async fn follow(
+    core: &Core,
+    client: &Client,
+    host: &str,
+    mut target: String,
+    body: Bytes,
+) -> Result<(u16, Bytes), String> {
+    for _ in 0..MAX_REQUESTS {
+        let response = exchange(core, client, host, &target, body.clone()).await?;
+        let location = response.headers().get(header::LOCATION).and_then(|location| location.to_str().ok());
+        match (response.status().as_u16(), location) {
+            (307 | 308, Some(location)) => target = redirected(host, &target, location)?,
+            (code, _) => return Ok((code, response.into_body())),
+        }
+    }
+    Err(format!("stopped after {MAX_REQUESTS} redirects"))
+}
+
+/// Returns the target to which a redirect leads. Unlike Kubernetes, it refuses other servers: otherwise whoever runs a
+/// webhook could send the API server to any address of its network (CVE-2020-8561).
+fn redirected(host: &str, target: &str, location: &str) -> Result<String, String> {
+    let to = Url::parse(location)?;
+    let base = match (&*to.scheme, &*to.host) {
+        ("", "") => target,
+        ("" | "https", other) if with_port(other).eq_ignore_ascii_case(host) => "/",
+        _ => return Err(format!("refused a redirect to another server, {location:?}; register the webhook there")),
+    };
+    let (path, query) = base.split_once('?').unwrap_or((base, ""));
+    let query = if to.path.is_empty() && to.query.is_empty() { query } else { &to.query };
+    let path = resolve(path, &to.path);
+    Ok(if query.is_empty() { path } else { format!("{path}?{query}") })
+}
+
+async fn exchange(
+    core: &Core,
+    client: &Client,
+    host: &str,
+    target: &str,
+    body: Bytes,
+) -> Result<Response<Bytes>, String> {
     let mut backend = match &client.endpoint {
-        Endpoint::Url(_) => Backend::new(&host),
+        Endpoint::Url(_) => Backend::new(host),
         Endpoint::Service { namespace, name, port, .. } => {
             service::endpoint_of(core, namespace, name, *port).map_err(|status| status.message)?
         }
     };
-    let target = format!("{}?{}", url.path(), url.query().unwrap_or_default());
-    backend.security = Security::Named { tls: ClientTls::default(), host: host.clone() };
+    backend.security = Security::Named { tls: ClientTls::default(), host: host.to_owned() };
     // The webhook may have closed an idle connection just now. Calls have no effects that a second one would repeat.
     if let Some(conversation) = core.connections.take(client, &backend.address)
-        && let Ok(response) = send(core, client, &backend, conversation, &target, body.clone()).await
+        && let Ok(response) = send(core, client, &backend, conversation, target, body.clone()).await
     {
         return Ok(response);
     }
     if !core.config.tls.is_plain() {
         let tls = ClientTls::for_others(&authorities(&client.ca_bundle).await?);
         let tls = tls.map_err(|error| format!("unable to load root certificates: {error}"))?;
-        backend.security = Security::Named { tls, host };
+        backend.security = Security::Named { tls, host: host.to_owned() };
     }
-    send(core, client, &backend, backend.open(core).await?, &target, body).await
+    send(core, client, &backend, backend.open(core).await?, target, body).await
 }
 
 async fn send(
@@ -64,7 +128,7 @@ async fn send(
     mut conversation: Conversation,
     target: &str,
     body: Bytes,
-) -> Result<(u16, Bytes), String> {
+) -> Result<Response<Bytes>, String> {
     let json = HeaderValue::from_static("application/json");
     let agent = HeaderValue::from_static("kube-apiserver-admission");
     let headers = HeaderMap::from_iter([
@@ -76,11 +140,11 @@ async fn send(
     let request = backend.request(Method::POST, target, &headers, body).map_err(|error| error.to_string())?;
     conversation.0.ready().await.map_err(|error| error.to_string())?;
     let response = conversation.0.send_request(request).await.map_err(|error| error.to_string())?;
-    let code = response.status().as_u16();
-    let body = Limited::new(response.into_body(), MAX_RESPONSE_BYTES).collect().await;
+    let (head, body) = response.into_parts();
+    let body = Limited::new(body, MAX_RESPONSE_BYTES).collect().await;
     let body = body.map_err(|error| error.to_string())?.to_bytes();
     core.connections.keep(client, backend.address.clone(), conversation);
-    Ok((code, body))
+    Ok(Response::from_parts(head, body))
 }
 
 /// Returns the authorities in a `caBundle`, or those of this machine if it is empty.

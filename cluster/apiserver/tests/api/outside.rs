@@ -9,7 +9,7 @@ use hyper::service::service_fn;
 use rt::lock;
 use rt::net::TcpListener;
 use rt::task::{AbortOnDrop, BoxFuture};
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
@@ -54,7 +54,7 @@ impl Outside {
                         let received =
                             Received { target: head.uri.to_string(), headers: head.headers, body, connection };
                         lock(&log).push(received.clone());
-                        Ok::<_, hyper::Error>(Response::new(Full::new(Bytes::from(answer(received).await.to_string()))))
+                        Ok::<_, hyper::Error>(response(&answer(received).await))
                     }
                 });
                 let served = http1::Builder::new().serve_connection(rt::http::Io::new(stream), serve);
@@ -72,4 +72,17 @@ impl Outside {
     pub fn take(&self) -> Vec<Received> {
         std::mem::take(&mut lock(&self.received))
     }
+}
+
+/// Returns the answer with which a server redirects its client.
+pub fn redirect(code: u16, location: &str) -> Value {
+    json!({"redirect": code, "location": location})
+}
+
+fn response(answer: &Value) -> Response<Full<Bytes>> {
+    let mut response = Response::builder();
+    if let (Some(code), Some(location)) = (answer["redirect"].as_u64(), answer["location"].as_str()) {
+        response = response.status(code.to_string().as_str()).header("location", location);
+    }
+    response.body(Full::new(Bytes::from(answer.to_string()))).expect("a response")
 }

@@ -2,7 +2,7 @@
 
 use crate::common::{Api, brief, pod};
 use crate::custom::{BOATS, boat, definition, establish, with_webhook};
-use crate::outside::{Outside, Received};
+use crate::outside::{Outside, Received, redirect};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use expect_test::expect;
@@ -59,6 +59,72 @@ fn what_a_webhook_adds_to_a_pod_gets_defaults_and_a_token_and_has_no_owner() {
         let seen = &asked.body["request"]["object"];
         assert_eq!((asked.target.as_str(), &seen["spec"]["dnsPolicy"]), ("/hook?timeout=10s", &json!("ClusterFirst")));
         assert!(seen["metadata"].get("name").is_none() && seen["metadata"].get("uid").is_none(), "{seen}");
+    });
+}
+
+/// Creates a ConfigMap past a webhook at `path`. Returns the response, and the targets of the webhook's requests.
+async fn create_past(webhook: &Outside, path: &str) -> (String, Vec<String>) {
+    let api = Api::new().await;
+    let url = format!("https://{}{path}", webhook.address);
+    register(&api, "validating", webhook, "configmaps", json!({"clientConfig": {"url": url}})).await;
+    let created = api.call("POST", MAPS, r#"{"metadata":{"name":"m"}}"#).await;
+    (brief(&created), webhook.take().into_iter().map(|asked| asked.target).collect())
+}
+
+/// envtest registers paths with a double slash. The expected paths are those that Kubernetes 1.34 posts to.
+#[test]
+fn the_path_of_a_webhook_is_cleaned() {
+    block_on(async {
+        let webhook = Outside::start(|asked| answer(&asked, json!({"allowed": true}))).await;
+        for (path, cleaned) in [
+            ("//a", "/a"),
+            ("/a//b", "/a/b"),
+            ("/a/./b", "/a/b"),
+            ("/a/", "/a"),
+            ("/a/../b", "/b"),
+            ("/a//../../b", "/b"),
+            ("", "/"),
+            ("/a%2Fb%20c/%2e%2e/d e", "/a/d%20e"),
+        ] {
+            assert_eq!(create_past(&webhook, path).await, ("201".to_owned(), vec![format!("{cleaned}?timeout=10s")]));
+        }
+    });
+}
+
+#[test]
+fn a_redirect_is_followed_if_it_keeps_the_request_and_the_server() {
+    block_on(async {
+        let other = Outside::start(|asked| answer(&asked, json!({"allowed": true}))).await;
+        let elsewhere = other.url();
+        let webhook = Outside::start(move |asked| {
+            let own = asked.headers["host"].to_str().expect("text");
+            match asked.target.split('?').next().unwrap_or_default() {
+                "/307" => redirect(307, "/target"),
+                "/a/308" => redirect(308, "../target?x=1"),
+                "/whole" => redirect(307, &format!("https://{own}/target")),
+                "/302" => redirect(302, "/target"),
+                "/plain" => redirect(307, &format!("http://{own}/target")),
+                "/away" => redirect(307, &elsewhere),
+                "/loop" => redirect(307, "/loop"),
+                _ => answer(&asked, json!({"allowed": true})),
+            }
+        })
+        .await;
+        for (path, target) in [("/307", "/target"), ("/a/308", "/target?x=1"), ("/whole", "/target")] {
+            let (created, asked) = create_past(&webhook, path).await;
+            assert_eq!((&*created, &asked[1..]), ("201", &[target.to_owned()][..]), "{path}");
+        }
+        for (path, requests, why) in [
+            ("/302", 1, "302"),
+            ("/plain", 1, "another server"),
+            ("/away", 1, "another server"),
+            ("/loop", 10, "stopped after 10 redirects"),
+        ] {
+            let (refused, asked) = create_past(&webhook, path).await;
+            assert!(refused.starts_with("500") && refused.contains(why), "{path}: {refused}");
+            assert_eq!(asked.len(), requests, "{path}");
+        }
+        assert!(other.take().is_empty());
     });
 }
 
