@@ -47,6 +47,8 @@ pub struct Config {
     pub ingress: bool,
     /// If false, the StorageClass `local-path` is deleted. Its volumes stay.
     pub local_storage: bool,
+    /// If false, as under envtest, new namespaces get no account `default`, and pods neither need an account nor get a token.
+    pub service_accounts: bool,
     /// First and last node port of Services; upstream's range by default.
     pub node_ports: (u16, u16),
     /// Approximate time between bookmarks for a watch that requested them.
@@ -86,13 +88,26 @@ pub struct AdmissionPlugins {
     /// `OwnerReferencesPermissionEnforcement`: only who may delete an object changes its owners, and only who may update
     /// an owner's finalizers makes its deletion wait.
     pub owner_references: bool,
+    /// `DenyServiceExternalIPs`: no Service gets an external IP that it does not have already.
+    pub deny_external_ips: bool,
+}
+
+const OWNER_REFERENCES: &str = "OwnerReferencesPermissionEnforcement";
+const DENY_EXTERNAL_IPS: &str = "DenyServiceExternalIPs";
+
+impl AdmissionPlugins {
+    /// Returns the names of the enabled plugins.
+    pub fn names(self) -> impl Iterator<Item = &'static str> {
+        let Self { owner_references, deny_external_ips } = self;
+        [deny_external_ips.then_some(DENY_EXTERNAL_IPS), owner_references.then_some(OWNER_REFERENCES)]
+            .into_iter()
+            .flatten()
+    }
 }
 
 /// Error for an admission plugin that does not exist, as a sentence for the operator.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "there is no admission plugin {0:?} to enable; OwnerReferencesPermissionEnforcement is the one that is off by default"
-)]
+#[error("there is no admission plugin {0:?} to enable; {DENY_EXTERNAL_IPS} and {OWNER_REFERENCES} are off by default")]
 pub struct AdmissionPluginError(String);
 
 /// Plugins that cannot be disabled. Enabling them is allowed, because configurations for Kubernetes often do.
@@ -128,7 +143,8 @@ impl FromStr for AdmissionPlugins {
         let mut plugins = Self::default();
         for name in text.split(',').map(str::trim) {
             match name {
-                "OwnerReferencesPermissionEnforcement" => plugins.owner_references = true,
+                OWNER_REFERENCES => plugins.owner_references = true,
+                DENY_EXTERNAL_IPS => plugins.deny_external_ips = true,
                 name if ALWAYS_ENABLED.contains(&name) => {}
                 _ => return Err(AdmissionPluginError(name.to_owned())),
             }
@@ -166,6 +182,7 @@ impl Config {
             node_gateways: false,
             ingress: true,
             local_storage: true,
+            service_accounts: true,
             node_ports: (30_000, 32_767),
             bookmark_interval: Duration::from_secs(10),
             history: Some(Duration::from_secs(300)),
@@ -262,9 +279,11 @@ mod tests {
 
     #[test]
     fn only_plugins_that_exist_can_be_enabled() {
-        let read = |text: &str| text.parse::<AdmissionPlugins>().map(|plugins| plugins.owner_references);
-        assert_eq!(read("NodeRestriction"), Ok(false));
-        assert_eq!(read("NodeRestriction, OwnerReferencesPermissionEnforcement"), Ok(true));
+        let read = |text: &str| text.parse::<AdmissionPlugins>().map(|plugins| Vec::from_iter(plugins.names()));
+        assert_eq!(read("NodeRestriction"), Ok(Vec::new()));
+        for name in ["OwnerReferencesPermissionEnforcement", "DenyServiceExternalIPs"] {
+            assert_eq!(read(&format!("NodeRestriction, {name}")), Ok(vec![name]));
+        }
         assert_eq!(read("AlwaysPullImages"), Err(AdmissionPluginError("AlwaysPullImages".to_owned())));
     }
 

@@ -34,6 +34,9 @@ const OLD_ANNOTATIONS: &[(&str, &str)] = &[
     ("security.alpha.kubernetes.io/sysctls", "non-functional in v1.11+; use the \"sysctls\" field instead"),
     ("security.alpha.kubernetes.io/unsafe-sysctls", "non-functional in v1.11+; use the \"sysctls\" field instead"),
 ];
+/// Annotations that nodes pass on to the container runtime, but that the built-in pod network does not act on.
+const BANDWIDTH: [&str; 2] = ["kubernetes.io/egress-bandwidth", "kubernetes.io/ingress-bandwidth"];
+const NO_BANDWIDTH: &str = "ignored by Seaworthy's pod network; only a CNI plugin of your own can limit bandwidth";
 const NO_APP_ARMOR: &str = "deprecated since v1.30; use the \"appArmorProfile\" field instead";
 const NO_SECCOMP: &str = "non-functional in v1.27+; use the \"seccompProfile\" field instead";
 
@@ -185,7 +188,7 @@ fn of_pod(spec: &PodSpec, metadata: &ObjectMeta, path: &Path<'_>, meta_path: &Pa
     let annotations = metadata.annotations.clone().unwrap_or_default();
     let has_seccomp = spec.security_context.as_ref().is_some_and(|context| context.seccomp_profile.is_some());
     let seccomp = (!has_seccomp).then_some((POD_SECCOMP, NO_SECCOMP));
-    for (key, why) in OLD_ANNOTATIONS.iter().copied().chain(seccomp) {
+    for (key, why) in OLD_ANNOTATIONS.iter().copied().chain(seccomp).chain(BANDWIDTH.map(|key| (key, NO_BANDWIDTH))) {
         if annotations.contains_key(key) {
             warnings.push(format!("{}: {why}", meta_path.child("annotations").key(key)));
         }

@@ -13,6 +13,14 @@ pub(crate) use resources::{has_pod_level_resources, is_pod_level_resource};
 
 use crate::core::v1::{Container, Pod, PodSpec};
 
+/// Annotation of a mirror pod, with which the API shows a static pod: one that a kubelet read from a file.
+pub const MIRROR: &str = "kubernetes.io/config.mirror";
+
+/// Returns whether a pod is a mirror pod.
+pub fn is_mirror(pod: &Pod) -> bool {
+    pod.metadata.annotations.as_ref().is_some_and(|annotations| annotations.contains_key(MIRROR))
+}
+
 /// Returns a pod's phase, or an empty string if it has none yet.
 pub fn phase(pod: &Pod) -> &str {
     pod.status.as_ref().and_then(|status| status.phase.as_deref()).unwrap_or_default()

@@ -18,6 +18,7 @@ mod claim_resize;
 mod default_class;
 pub mod dynamic;
 mod escalation;
+mod external_ips;
 mod limit_ranger;
 mod mountable_secrets;
 mod node_restriction;
@@ -94,6 +95,7 @@ pub fn validate(
     owner_references::check(request, change)?;
     claim_resize::check(request, change, txn)?;
     certificates::check(request, change)?;
+    external_ips::check(request, change)?;
     // Last, as upstream: what is refused anyway does not wait for others that use the same quotas.
     quota::check(request, change, txn)?;
     Ok(warnings)
@@ -203,7 +205,9 @@ pub fn on_create(core: &Core, tree: &Tree, resource: &Arc<Resource>, object: &mu
         ("", "Pod") => {
             // The order is upstream's, since a later plugin sees what an earlier one added.
             limit_ranger::set_defaults(tree, object);
-            service_account::admit(tree, resource, object)?;
+            if core.config.service_accounts {
+                service_account::admit(tree, resource, object)?;
+            }
             priority::admit(tree, resource, object)?;
             default_tolerations(object);
             if let Some(region) = &core.config.pod_roles_region {

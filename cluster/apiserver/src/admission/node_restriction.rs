@@ -114,8 +114,8 @@ fn check_pod(request: &AdmissionRequest<'_>, node: &str, Change { old, new }: Ch
 fn check_mirror_pod(request: &AdmissionRequest<'_>, node: &str, new: &Stored) -> Checked {
     let pod: Pod = new.parse()?;
     let refused = |why: String| Ok(Err(why));
-    if !pod.metadata.annotations.iter().any(|annotations| annotations.contains_key(references::MIRROR)) {
-        let mirror = references::MIRROR;
+    if !api::pod::is_mirror(&pod) {
+        let mirror = api::pod::MIRROR;
         return refused(format!("pod does not have {mirror:?} annotation, node {node:?} can only create mirror pods"));
     }
     if pod.spec.as_ref().and_then(|spec| spec.node_name.as_deref()) != Some(node) {

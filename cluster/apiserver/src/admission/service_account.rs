@@ -6,7 +6,7 @@
 
 use super::mountable_secrets::MountableSecrets;
 use super::{AdmissionRequest, Change};
-use crate::identity::references::{MIRROR, names_secret};
+use crate::identity::references::names_secret;
 use crate::identity::token::MOUNTED_SECONDS;
 use crate::model;
 use crate::storage::stored::{PLAIN, map_at, meta, meta_text, seconds};
@@ -14,6 +14,7 @@ use crate::storage::{keys, lookup};
 use crate::txn::pending::PendingTxn;
 use api::codec::Decode;
 use api::core::v1::{LocalObjectReference, ObjectReference, Pod, PodSpec};
+use api::pod::MIRROR;
 use api::resource::Subresource;
 use api::{Resource, Status, Timestamp, resource};
 use rt::hash::fnv64;
@@ -143,9 +144,8 @@ pub(super) fn annotations_for(tree: &Tree, pod: &Value) -> Option<BTreeMap<Strin
 /// clients to try again.
 pub fn check_ephemeral(request: &AdmissionRequest<'_>, change: Change<'_>) -> Result<(), Status> {
     let target = request.target;
-    let Some(new) = change.new.filter(|_| target.subresource == Some(Subresource::EphemeralContainers)) else {
-        return Ok(());
-    };
+    let applies = request.core.config.service_accounts && target.subresource == Some(Subresource::EphemeralContainers);
+    let Some(new) = change.new.filter(|_| applies) else { return Ok(()) };
     let forbidden = |why: String| Status::forbidden(&target.resource, &target.name, &why);
     let Some(spec) = new.parse::<Pod>()?.spec else { return Ok(()) };
     let Some(account) = spec.service_account_name.filter(|name| !name.is_empty()) else {

@@ -4,16 +4,13 @@ use api::core::v1::{Container, EphemeralContainer, PersistentVolume, Pod, Volume
 use api::core::v1::{EnvFromSource, EnvVar, ObjectReference, PodSpec, SecretReference};
 use rbac::{Object, PodReferences};
 
-/// Annotation of mirror pods: they show a pod that a node's agent runs by itself.
-pub const MIRROR: &str = "kubernetes.io/config.mirror";
-
 /// Returns the node of a pod and the objects that it names.
 ///
 /// A mirror pod names none: otherwise a node could create one to reach whatever it likes.
 pub fn of_pod(pod: &Pod) -> PodReferences {
     let Some(spec) = &pod.spec else { return PodReferences::default() };
     let node = spec.node_name.clone().unwrap_or_default();
-    if pod.metadata.annotations.as_ref().is_some_and(|annotations| annotations.contains_key(MIRROR)) {
+    if api::pod::is_mirror(pod) {
         return PodReferences { node, objects: Vec::new() };
     }
     PodReferences { node, objects: objects_of(pod, spec) }
@@ -173,7 +170,7 @@ mod tests {
     #[test]
     fn a_mirror_pod_refers_to_nothing() {
         let pod = json!({
-            "metadata": {"name": "p", "namespace": "a", "annotations": {MIRROR: "x"}},
+            "metadata": {"name": "p", "namespace": "a", "annotations": {api::pod::MIRROR: "x"}},
             "spec": {"nodeName": "n1", "containers": [], "volumes": [{"name": "a", "secret": {"secretName": "s"}}]},
         });
         let found = of_pod(&serde_json::from_value(pod).unwrap());

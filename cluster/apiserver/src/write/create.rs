@@ -40,6 +40,8 @@ pub struct Creation<'a> {
     pub owners: Owners<'a>,
     /// Lease to bind the object to if its kind expires; otherwise 0.
     pub lease: i64,
+    /// True if the client sent a `resourceVersion`. Upstream refuses that only when it stores the object.
+    pub has_version: bool,
 }
 
 /// The origin of a new object's name.
@@ -66,9 +68,6 @@ impl Core {
         caller: &Caller<'_>,
     ) -> Result<(Stored, Vec<String>), Status> {
         place(target, &mut object)?;
-        if !meta_text(&object, "resourceVersion").is_empty() {
-            return Err(Status::new(500, "", "resourceVersion should not be set on objects to be created"));
-        }
         let prefix = meta_text(&object, "generateName").to_owned();
         if !meta_text(&object, "name").is_empty() || prefix.is_empty() {
             return self.create_named(target, object, Naming::Body, dry_run, caller).await;
@@ -106,14 +105,19 @@ impl Core {
     ) -> Result<(Stored, Vec<String>), Status> {
         let resource = &target.resource;
         let sent = remove_meta(&mut object, "managedFields");
+        // Upstream ignores a version that is no number.
+        let version = meta_text(&object, "resourceVersion").parse::<u64>().unwrap_or(0);
+        remove_meta(&mut object, "resourceVersion");
         self.stamp_new(resource, &mut object, caller);
         let lease = self.lease_of(resource).await?;
         let target = &Target { name: meta_text(&object, "name").to_owned(), ..target.clone() };
-        let creation = Creation { object: &object, name, owners: Owners::Changed { sent: sent.as_ref() }, lease };
+        let owners = Owners::Changed { sent: sent.as_ref() };
+        let creation = Creation { object: &object, name, owners, lease, has_version: version != 0 };
         let decide =
             |tree| async move { Attempt { core: self, tree: &tree, target, caller, dry_run }.create(creation).await };
         let ((value, warnings), revision) = self.transact(caller.fence, (resource, &target.name), decide).await?;
-        Ok((Stored::new(resource, value, if dry_run { 0 } else { revision }), warnings))
+        let revision = if dry_run { i64::try_from(version).unwrap_or(0) } else { revision };
+        Ok((Stored::new(resource, value, revision), warnings))
     }
 
     /// Sets the fields of a new object that only the server knows.
@@ -151,7 +155,9 @@ impl Attempt<'_> {
         let target = &Target { name: meta_text(&admitted, "name").to_owned(), ..self.target.clone() };
         let this = Attempt { target, ..self };
         let (key, mut warnings) = (this.key(), Vec::new());
-        let taken = || tree.get(&key).map_or(Ok(()), |_| Err(Status::already_exists(resource, &target.name)));
+        let refuses_version = creation.has_version && !self.dry_run;
+        let existing = !refuses_version && tree.get(&key).is_some();
+        let taken = || if existing { Err(Status::already_exists(resource, &target.name)) } else { Ok(()) };
         let new = if is_completed(resource) {
             let mut object = model::prepare(target, Value::clone(&admitted), None, &mut warnings)?;
             taken()?;
@@ -175,13 +181,16 @@ impl Attempt<'_> {
         if let Some(review) = &review {
             Box::pin(review.validate(&target.name, Some(new.decode()?), None)).await?;
         }
+        if refuses_version {
+            return Err(Status::new(500, "", "resourceVersion should not be set on objects to be created"));
+        }
         let value = this.stored_value(&new).await?;
         if let Some(fence) = self.caller.fence {
             fence.guard_create(tree, &mut txn, (resource, &target.name))?;
         }
         txn.expect(key.clone(), 0);
         txn.put_until(key, value.clone(), creation.lease);
-        if resource.is::<api::core::v1::Namespace>() {
+        if resource.is::<api::core::v1::Namespace>() && core.config.service_accounts {
             let uid = new_uid(&mut core.random());
             admission::with_namespace(tree, &target.name, &uid, core.now(), &mut txn)?;
         }

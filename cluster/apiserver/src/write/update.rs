@@ -325,7 +325,8 @@ impl Attempt<'_> {
         let owners = decided.as_deref().map_or(Owners::Changed { sent: how.sent }, Owners::Decided);
         let given =
             |(value, admitted)| EditOutcome { value, kept: 0, created: true, warnings: [warnings, admitted].concat() };
-        Ok(match self.create(Creation { object: &object, name: Naming::Path, owners, lease: how.lease }).await? {
+        let creation = Creation { object: &object, name: Naming::Path, owners, lease: how.lease, has_version: false };
+        Ok(match self.create(creation).await? {
             Decision::Write(txn, value) => Decision::Write(txn, given(value)),
             Decision::Keep(value) => Decision::Keep(given(value)),
         })

@@ -252,6 +252,59 @@ fn a_pod_is_replaced_by_a_state_without_the_clusters_defaults() {
     });
 }
 
+/// The rules and the message are those of upstream's plugin.
+#[test]
+fn external_ips_can_only_be_kept_or_removed_if_the_configuration_says_so() {
+    block_on(async {
+        let open = Api::new().await;
+        let admission_plugins = "DenyServiceExternalIPs".parse().expect("a plugin");
+        let strict = open.guarded_with(Config { admission_plugins, ..open.core.config.clone() }).await;
+        let service = |name: &str, ips: &[&str]| json!({"metadata": {"name": name}, "spec": {"ports": [{"port": 80}], "externalIPs": ips}});
+        let ask = async |method: &str, name: &str, ips: &[&str]| {
+            let (form, path) = match method {
+                "POST" => ("application/json", format!("{NAMESPACE}/services")),
+                _ => ("application/merge-patch+json", format!("{NAMESPACE}/services/{name}")),
+            };
+            let headers = [("authorization", "Bearer secret-of-ann"), ("content-type", form)];
+            strict.send(method, &path, &headers, service(name, ips).to_string().as_bytes()).await
+        };
+        let [one, two] = ["192.0.2.1", "192.0.2.2"];
+        open.create(&format!("{NAMESPACE}/services"), &service("old", &[one, two])).await;
+        check(
+            &ask("POST", "new", &[one]).await,
+            expect![[
+                r#"403 Forbidden: services "new" is forbidden: Use of external IPs is denied by admission control"#
+            ]],
+        );
+        for (method, name, ips, code) in [
+            ("POST", "new", &[][..], 201),
+            ("PATCH", "new", &[one], 403),
+            ("PATCH", "old", &[two, one], 200),
+            ("PATCH", "old", &[two], 200),
+            ("PATCH", "old", &[one], 403),
+            ("PATCH", "old", &[], 200),
+        ] {
+            assert_eq!(ask(method, name, ips).await.code, code, "{method} {name} {ips:?}");
+        }
+    });
+}
+
+#[test]
+fn limits_of_bandwidth_cause_a_warning() {
+    block_on(async {
+        let mut limited: Value = serde_json::from_str(&pod("p")).expect("a pod");
+        limited["metadata"]["annotations"] =
+            json!({"kubernetes.io/ingress-bandwidth": "1M", "kubernetes.io/egress-bandwidth": "1M"});
+        check(
+            &Api::new().await.call("POST", PODS, &limited.to_string()).await,
+            expect![[r#"
+                201
+                299 - "metadata.annotations[kubernetes.io/egress-bandwidth]: ignored by Seaworthy's pod network; only a CNI plugin of your own can limit bandwidth"
+                299 - "metadata.annotations[kubernetes.io/ingress-bandwidth]: ignored by Seaworthy's pod network; only a CNI plugin of your own can limit bandwidth""#]],
+        );
+    });
+}
+
 #[test]
 fn owners_are_changed_by_those_who_may_delete_if_the_configuration_says_so() {
     block_on(async {

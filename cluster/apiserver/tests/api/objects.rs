@@ -540,3 +540,48 @@ fn patches_of_many_at_once_all_apply() {
         assert_eq!(all.body["data"].as_object().unwrap().len(), 80);
     });
 }
+
+/// The expected answers are those of Kubernetes 1.34, where only the storage refuses a version.
+#[test]
+fn the_version_of_a_new_object_is_checked_last_and_not_in_a_dry_run() {
+    rt::task::block_on(async {
+        let api = Api::new().await;
+        let post = async |query: &str, name: &str, version: &str| {
+            let body = json!({"metadata": {"name": name, "resourceVersion": version}}).to_string();
+            api.call("POST", &format!("/api/v1/namespaces/a/configmaps{query}"), &body).await
+        };
+        assert_eq!(post("", "taken", "").await.code, 201);
+        let tried = post("?dryRun=All", "new", "5").await;
+        assert_eq!((tried.code, &tried.body["metadata"]["resourceVersion"]), (201, &json!("5")));
+        for (query, name, version, code) in [
+            ("?dryRun=All", "taken", "5", 409),
+            ("", "@x", "5", 422),
+            ("", "new", "5", 500),
+            ("", "taken", "5", 500),
+            ("", "zero", "0", 201),
+            ("", "text", "x", 201),
+        ] {
+            assert_eq!(post(query, name, version).await.code, code, "{query} {name}");
+        }
+        assert_eq!(api.call("GET", "/api/v1/namespaces/a/configmaps/new", "").await.code, 404);
+    });
+}
+
+/// A pod names its Secrets with any text, and the node's agent asks for them by these paths.
+#[test]
+fn the_path_of_a_name_leads_to_no_other_object() {
+    rt::task::block_on(async {
+        let api = Api::new().await;
+        let secrets = api::resource::of::<api::core::v1::Secret>();
+        api.create(&secrets.path("a", ""), &json!({"metadata": {"name": "marker"}})).await;
+        assert_eq!(api.call("GET", &secrets.path("a", "marker"), "").await.code, 200);
+        for name in ["marker?x", "marker#x", "marker/", "%6Darker", "../secrets/marker", "?", "/", "..", "a b", "é"] {
+            let answer = api.call("GET", &secrets.path("a", name), "").await;
+            assert!(matches!(answer.code, 400 | 404), "{name}: {}", answer.text);
+        }
+        assert_eq!(api.call("GET", &secrets.path("a/secrets/marker?", "x"), "").await.code, 404);
+        let roles = api::resource::of::<api::rbac::v1::ClusterRole>();
+        api.create(&roles.path("", ""), &json!({"metadata": {"name": "a:b c?"}})).await;
+        assert_eq!(api.call("GET", &roles.path("", "a:b c?"), "").await.code, 200);
+    });
+}

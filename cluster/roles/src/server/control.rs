@@ -170,6 +170,7 @@ impl Control {
         config.controllers.load_balancers &= config.cloud.is_none();
         config.api.ingress = !config.disabled.contains(disabled::INGRESS);
         config.api.local_storage = !config.disabled.contains(disabled::LOCAL_STORAGE);
+        config.api.service_accounts = !config.disabled.is_all();
         let authenticator = config.authenticator();
         if config.sole {
             while !store.has_leader() {

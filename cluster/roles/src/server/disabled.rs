@@ -7,6 +7,8 @@ pub(crate) const INGRESS: &str = "ingress";
 pub(crate) const LOAD_BALANCERS: &str = "servicelb";
 pub(crate) const LOCAL_STORAGE: &str = "local-storage";
 pub(crate) const SCHEDULER: &str = "scheduler";
+/// Stands for all components and controllers, also those of later releases.
+const ALL: &str = "*";
 
 /// Other names of components, in the form of [`normalized`]: those of k3s and Kubernetes.
 const ALIASES: [(&str, &str); 13] = [
@@ -45,7 +47,12 @@ impl Disabled {
 
     /// Returns whether the component or controller with exactly this name is disabled.
     pub fn contains(&self, name: &str) -> bool {
-        self.0.contains(name)
+        self.is_all() || self.0.contains(name)
+    }
+
+    /// Returns whether the API server runs alone.
+    pub fn is_all(&self) -> bool {
+        self.0.contains(ALL)
     }
 
     /// Returns the names of the disabled components and controllers.
@@ -53,7 +60,8 @@ impl Disabled {
         self.0.iter().copied()
     }
 
-    /// Creates the controllers that run. That of load balancers always does, to withdraw its addresses.
+    /// Creates the controllers that run. That of load balancers does even without `servicelb`, to withdraw its
+    /// addresses.
     pub(crate) fn controllers(&self, config: &controllers::Config) -> Vec<Box<dyn Controller>> {
         let config = controllers::Config {
             load_balancers: config.load_balancers && !self.contains(LOAD_BALANCERS),
@@ -70,6 +78,7 @@ fn names() -> Vec<&'static str> {
         .into_iter()
         .chain(cloudcontrol::NAMES)
         .chain(controllers)
+        .chain([ALL])
         .collect()
 }
 

@@ -68,6 +68,29 @@ fn disabled_components_step_aside_and_come_back() {
     until("all components again", || built_in(&cluster) == [true; 3] && served(&cluster) == [true; 2]);
 }
 
+/// envtest runs kube-apiserver without controllers, nodes and the admission plugin `ServiceAccount`.
+#[test]
+fn the_api_server_runs_alone_as_under_envtest() {
+    let mut cluster = Cluster::new("alone");
+    restart(&mut cluster, "--disable *");
+    post(&cluster, "/api/v1/namespaces", &json!({"metadata": {"name": "a"}}));
+    let (labels, spec) = (json!({"a": "b"}), json!({"containers": [{"name": "c", "image": "i"}]}));
+    let pod = post(&cluster, "/api/v1/namespaces/a/pods", &json!({"metadata": {"name": "p"}, "spec": spec}));
+    assert!(pod["spec"]["serviceAccountName"].is_null() && pod["spec"]["volumes"].is_null(), "{pod}");
+    let spec = json!({"selector": labels, "template": {"metadata": {"labels": labels}, "spec": spec}});
+    post(&cluster, "/api/v1/namespaces/a/replicationcontrollers", &json!({"metadata": {"name": "r"}, "spec": spec}));
+    let counts = |cluster: &Cluster| {
+        ["nodes", "namespaces/a/serviceaccounts", "namespaces/a/configmaps", "namespaces/a/pods"]
+            .map(|kind| get(cluster, &format!("/api/v1/{kind}"))["items"].as_array().map_or(0, Vec::len))
+    };
+    // A restart gives controllers, if there were any, time to act.
+    restart(&mut cluster, "--disable *");
+    assert_eq!(counts(&cluster), [0, 0, 0, 1]);
+
+    restart(&mut cluster, "");
+    until("a node and the controllers' objects", || counts(&cluster) == [1, 1, 1, 2]);
+}
+
 #[test]
 fn tokens_of_earlier_issuers_stay_valid() {
     let (mut cluster, mut tokens) = (Cluster::new("issuer"), Vec::new());

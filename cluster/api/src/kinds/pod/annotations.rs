@@ -4,10 +4,9 @@ use super::volumes::validate_relative;
 use crate::ObjectExt;
 use crate::core::v1::{AppArmorProfile, Pod, PodSpec};
 use crate::field::{Errors, METADATA, Path, list};
+use crate::pod::MIRROR;
 use std::collections::BTreeMap;
 
-/// Marks a mirror pod, with which the API shows a pod that the kubelet read from a file.
-pub(super) const MIRROR: &str = "kubernetes.io/config.mirror";
 /// With a container's name, the predecessor of its `appArmorProfile`.
 pub(in crate::kinds) const APP_ARMOR: &str = "container.apparmor.security.beta.kubernetes.io/";
 /// With a container's name, the predecessor of its `seccompProfile`.

@@ -1,10 +1,10 @@
 //! The subresource `resize`, which changes the resources of a pod's containers while they run.
 
-use super::{annotations, spec};
+use super::spec;
+use crate::ObjectMeta;
 use crate::core::v1::{Container, Pod, PodSpec, ResourceRequirements};
 use crate::field::{Errors, Path, SPEC, list};
-use crate::pod::{QosClass, is_sidecar};
-use crate::{ObjectExt, ObjectMeta};
+use crate::pod::{QosClass, is_mirror, is_sidecar};
 
 /// Keeps everything of the old pod except for the resources of its containers. If containers were added, removed or
 /// moved, the new spec stays, so that validation refuses it.
@@ -28,7 +28,7 @@ pub(super) fn keep_the_rest(new: &mut Pod, old: &Pod) {
 
 /// Validates an update of `resize`.
 pub(super) fn validate(new: &Pod, old: &Pod, errors: &mut Errors) {
-    if old.annotations().contains_key(annotations::MIRROR) {
+    if is_mirror(old) {
         errors.forbidden(&Path::Root("[]"), "static pods cannot be resized");
         return;
     }

@@ -146,7 +146,7 @@ pub struct UpArgs {
     /// Additional name or address at which clients reach the API server; can be repeated.
     #[arg(long = "name", value_name = "NAME")]
     pub names: Vec<String>,
-    /// Number of hollow nodes. [default: 1]
+    /// Number of hollow nodes. [default: 1, or 0 with --disable '*']
     #[arg(long, value_name = "N")]
     pub hollow_nodes: Option<u32>,
     /// CIDR range of pod IP addresses. Hollow pods need a range in 127.0.0.0/8. [default: 127.64.0.0/10, or

@@ -22,7 +22,7 @@ pub struct OptionArgs {
     #[arg(long, value_name = "N")]
     pub max_requests_inflight: Option<String>,
     /// Admission plugins to enable besides those that always are, separated by commas:
-    /// OwnerReferencesPermissionEnforcement. The same for all servers.
+    /// DenyServiceExternalIPs, OwnerReferencesPermissionEnforcement. The same for all servers.
     #[arg(long, value_name = "NAMES")]
     pub enable_admission_plugins: Option<String>,
     /// File in which this server keeps the keys that encrypt Secrets, for example on another disk. The server writes it.
@@ -30,7 +30,8 @@ pub struct OptionArgs {
     #[arg(long, value_name = "FILE")]
     pub encryption_key_file: Option<String>,
     /// Built-in components to turn off, separated by commas: ingress, servicelb, local-storage, scheduler, or a controller
-    /// such as cronjob-controller. Can be repeated. The same for all servers.
+    /// such as cronjob-controller. '*' leaves the API server alone, as suites written for envtest expect. Can be repeated.
+    /// The same for all servers.
     #[arg(long, value_name = "NAMES")]
     pub disable: Vec<String>,
     /// KubeSchedulerConfiguration file with the scheduler's profiles, in YAML or JSON. The same for all servers.

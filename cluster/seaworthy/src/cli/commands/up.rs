@@ -34,16 +34,17 @@ pub fn up_config(
     check_open_files(args.hollow_nodes.unwrap_or(0), rt::open_files_limit())?;
     let (pods, listen) =
         if runtime.is_real() { (PodRange::real(), "0.0.0.0:6443") } else { (PodRange::default(), "127.0.0.1:6443") };
+    let options = args.options.options(&mut ServerFile::default(), &Source::default(), read)?;
     Ok(UpConfig {
         listen: args.listen.map_or(listen.to_owned(), |listen| listen.to_string()),
         names: args.names,
-        nodes: args.hollow_nodes.unwrap_or(1),
+        nodes: args.hollow_nodes.unwrap_or(if options.disabled.is_all() { 0 } else { 1 }),
         pods: args.pod_cidr.unwrap_or(pods),
         services: args.service_cidr.unwrap_or_default(),
         runtime,
         registration: args.registration.registration(&mut AgentFile::default(), &Source::default())?,
         kubeconfig: args.kubeconfig,
-        options: args.options.options(&mut ServerFile::default(), &Source::default(), read)?,
+        options,
         data_dir,
     })
 }

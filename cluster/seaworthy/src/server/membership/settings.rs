@@ -11,13 +11,12 @@ pub(crate) type Settings = BTreeMap<String, String>;
 /// Returns the settings of a server. None is secret.
 pub(crate) fn of(ranges: Ranges, options: &ServerOptions) -> Settings {
     let (issuer, oidc) = (&options.issuer, options.oidc.as_ref());
-    let plugins = options.admission_plugins.owner_references.then_some("OwnerReferencesPermissionEnforcement");
     let bucket = options.aws.as_ref().and_then(|aws| aws.bucket.as_ref());
     let mut settings = vec![
         ("--pod-cidr", ranges.pods.to_string()),
         ("--service-cidr", ranges.services.to_string()),
         ("--disable", set(options.disabled.names())),
-        ("--enable-admission-plugins", set(plugins)),
+        ("--enable-admission-plugins", set(options.admission_plugins.names())),
         ("--scheduler-config", options.scheduler_fingerprint.clone().unwrap_or_default()),
         ("--service-account-issuer", issuer.issuers.join(",")),
         ("--service-account-jwks-uri", issuer.jwks_uri.clone().unwrap_or_default()),
