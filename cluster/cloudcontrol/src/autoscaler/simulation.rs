@@ -7,6 +7,7 @@ use api::{ObjectExt, ObjectMeta, QuantityText, is_node_ready};
 use client::Caches;
 use cloud::{Group, InstanceType, tags};
 use controllers::pod;
+use kubelet::upkeep::default_reserved_memory;
 use scheduler::Profiles;
 use scheduler::cache::Cache;
 use scheduler::filter::State;
@@ -20,7 +21,7 @@ const NODE_RESOURCE: &str = "k8s.io/cluster-autoscaler/node-template/resources/"
 /// Share of an instance type's memory that the kernel is assumed to leave.
 const USABLE_PERCENT: u64 = 92;
 /// Memory below which a node evicts pods.
-const EVICTION_MIB: u64 = 100;
+const EVICTION_BYTES: i64 = 100 << 20;
 
 /// A copy of the cluster in which pods can be moved.
 #[derive(Clone)]
@@ -139,7 +140,7 @@ pub(super) fn template(group: &Group, size: &InstanceType, nodes: &Nodes<'_>) ->
     ];
     let labels = labels.into_iter().chain(tagged(tags::NODE_LABEL));
     let mut labels: BTreeMap<_, _> = labels.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
-    let memory = format!("{}Mi", (size.memory_mib * USABLE_PERCENT / 100).saturating_sub(EVICTION_MIB));
+    let memory = allocatable_memory(size).to_string();
     let cpus = size.cpus.to_string();
     let amounts = [("cpu", &*cpus), ("memory", &*memory), ("pods", "110")].into_iter();
     let amount = |(name, amount): (&str, &str)| (name.to_owned(), QuantityText(amount.to_owned()));
@@ -158,4 +159,10 @@ pub(super) fn template(group: &Group, size: &InstanceType, nodes: &Nodes<'_>) ->
         spec: Some(NodeSpec { taints: Some(taints.collect()), ..NodeSpec::default() }),
         status: Some(NodeStatus { allocatable: Some(allocatable), ..NodeStatus::default() }),
     }
+}
+
+/// Estimates the bytes of memory that a new node of an instance type has for pods.
+fn allocatable_memory(size: &InstanceType) -> i64 {
+    let usable = i64::try_from((size.memory_mib * USABLE_PERCENT / 100) << 20).unwrap_or(i64::MAX);
+    (usable - default_reserved_memory(usable) - EVICTION_BYTES).max(0)
 }

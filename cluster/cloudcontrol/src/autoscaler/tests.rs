@@ -32,6 +32,18 @@ fn a_group_grows_from_zero_by_the_nodes_that_pods_and_daemons_need() {
 }
 
 #[test]
+fn an_empty_group_does_not_count_on_reserved_memory() {
+    let told = |memory: &str| {
+        let mut pod = json!(pod("x", "1", json!({})));
+        pod["spec"]["containers"][0]["resources"]["requests"]["memory"] = memory.into();
+        check(&Caches::new().with(from_value::<api::core::v1::Pod>(pod).unwrap()), vec![group("a", &[])], 0)
+    };
+    // Of 16 GiB the kernel leaves 14.7, and the node reserves a tenth of that.
+    assert_eq!(told("13Gi"), resized("a", 1));
+    assert!(told("14Gi").contains("Insufficient memory"));
+}
+
+#[test]
 fn requested_nodes_count_even_if_the_listing_is_stale() {
     let (caches, mut autoscaler) = (Caches::new().with(pod("x", "3", json!({}))), autoscaler());
     autoscaler.answered(&Change::SetDesiredCapacity { group: "b".to_owned(), desired: 1 }, None, Duration::ZERO);

@@ -3,7 +3,7 @@
 use super::Message;
 use super::core::Core;
 use super::effects::{self, Work};
-use super::entry::Entry;
+use super::entry::{Entry, must_go};
 use super::hooks;
 use super::view::Inner;
 use crate::pod::{Decision, Record, SANDBOX, Step, View, Wanted, ephemeral, pod_actions, same};
@@ -28,7 +28,7 @@ impl Core {
         entry.facts.notice(&entry.listing, now);
         entry.facts.resize = resize;
         entry.facts.removed = entry.gone;
-        let deleted = entry.gone || entry.pod.is_terminating();
+        let deleted = entry.gone || must_go(&entry.pod);
         let decision = pod_actions(&View {
             pod: &entry.pod,
             ephemeral: &ephemeral(&entry.pod),
@@ -177,7 +177,7 @@ impl Core {
             return;
         }
         let known = entry.pod.status.as_ref().is_some_and(|theirs| same(&decision.status, theirs));
-        let delete = decision.ended && entry.pod.is_terminating();
+        let delete = decision.ended && must_go(&entry.pod);
         // Queue a changed status even if the API shows the same one: it has to replace an older one that may be queued.
         // The writer compares with the API before it writes.
         if changed || delete || (!known && !entry.told) {

@@ -22,28 +22,32 @@ pub(super) struct Groups {
     linux: Linux,
     metrics: Registry,
     pub(super) driver: CgroupDriver,
+    pod_pids: Bound,
 }
 
 impl Groups {
     pub(super) fn new(linux: &Linux, config: &AgentConfig, metrics: &Registry) -> Option<Self> {
-        config.containers.cgroup_driver.map(|driver| Self { linux: linux.clone(), metrics: metrics.clone(), driver })
+        let pids_max = config.machine.as_ref().map_or(0, |machine| machine.facts.pids_max);
+        let (driver, pod_pids) =
+            (config.containers.cgroup_driver?, cgroups::pod_pids(config.upkeep.pod_pids, pids_max));
+        Some(Self { linux: linux.clone(), metrics: metrics.clone(), driver, pod_pids })
     }
 
     /// Creates a pod's cgroup, with the limits that follow from the pod's spec.
     pub(super) async fn make_for(&self, pod: &Pod) -> io::Result<()> {
-        self.make(&cgroups::pod(pod), &cgroups::pod_limits(pod)).await
+        self.make(&cgroups::pod(pod), &cgroups::pod_limits(pod), Some(self.pod_pids)).await
     }
 
     /// Creates a cgroup, or changes the limits of an existing one.
-    pub(super) async fn make(&self, names: &[String], resources: &Resources) -> io::Result<()> {
+    pub(super) async fn make(&self, names: &[String], resources: &Resources, pids: Option<Bound>) -> io::Result<()> {
         let _timer = self.metrics.time(CGROUP_MANAGER, ["update"]);
         let path = cgroups::path(names, self.driver);
         match self.driver {
             CgroupDriver::Cgroupfs => {
                 self.linux.cgroups.create(&path).await?;
-                self.linux.cgroups.limit(&path, limits(resources)).await
+                self.linux.cgroups.limit(&path, limits(resources, pids)).await
             }
-            CgroupDriver::Systemd => self.run(&systemd::start_slice(slice(&path), resources)).await,
+            CgroupDriver::Systemd => self.run(&systemd::start_slice(slice(&path), resources, pids)).await,
         }
     }
 
@@ -72,13 +76,13 @@ fn slice(path: &str) -> &str {
     path.rsplit('/').next().unwrap_or(path)
 }
 
-fn limits(resources: &Resources) -> Limits {
+fn limits(resources: &Resources, pids: Option<Bound>) -> Limits {
     let bound = |value: i64| u64::try_from(value).ok().filter(|value| *value > 0).map_or(Bound::Unlimited, Bound::Max);
     let period_us = u64::try_from(resources.cpu_period_us).ok().filter(|period| *period > 0);
     Limits {
         cpu_shares: u64::try_from(resources.cpu_shares).ok(),
         cpu_quota: period_us.map(|period_us| Quota { time_us: bound(resources.cpu_quota_us), period_us }),
         memory_bytes: Some(bound(resources.memory_limit_bytes)),
-        pids: None,
+        pids,
     }
 }

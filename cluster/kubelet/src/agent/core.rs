@@ -1,7 +1,7 @@
 //! The agent's event loop: takes in events, and marks the affected pods for a decision (`attend`).
 
 use super::effects::Tools;
-use super::entry::Entry;
+use super::entry::{Entry, must_go};
 use super::listing::{self, Listed};
 use super::view::AgentState;
 use super::writer::{Writer, revision};
@@ -296,7 +296,7 @@ impl Core {
         if self.tools.records.get(&uid).is_none() {
             let mut record = Record::new(&pod, &listed.listing, now.wall);
             let is_new = record.containers.is_empty() && record.verdict.is_none();
-            if is_new && !pod.is_terminating() && !api::pod::is_terminal(&pod) {
+            if is_new && !must_go(&pod) && !api::pod::is_terminal(&pod) {
                 self.admit(&pod, &mut record);
             }
             self.tools.records.put(record);

@@ -230,6 +230,12 @@ impl Facts {
     }
 }
 
+/// Returns whether a pod has to be ended and then deleted. Nodes run no static pods, so a mirror pod shows nothing, and
+/// goes as it does on the kubelet. Running it would make a pod that `kubectl drain` skips.
+pub(super) fn must_go(pod: &Pod) -> bool {
+    pod.is_terminating() || api::pod::is_mirror(pod)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

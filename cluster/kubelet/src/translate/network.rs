@@ -66,15 +66,19 @@ impl HostNames {
     }
 }
 
-/// Parses `/etc/resolv.conf`. As in the system's resolver, only the last lines of searches and of options count.
+/// Parses `/etc/resolv.conf`. As in the system's resolver, only the last line of searches counts. Domains lose their
+/// final dot and `.` is dropped, as by the kubelet, because it breaks lookups with musl.
 pub(crate) fn resolver(text: &str) -> Dns {
     let mut dns = Dns::default();
     for line in text.lines() {
         let mut words = line.split_whitespace().map(str::to_owned);
         match words.next().as_deref() {
             Some("nameserver") => dns.servers.extend(words.next()),
-            Some("search" | "domain") => dns.searches = words.collect(),
-            Some("options") => dns.options = words.collect(),
+            Some("search" | "domain") => {
+                let domains = words.map(|word| word.trim_end_matches('.').to_owned());
+                dns.searches = domains.filter(|domain| !domain.is_empty()).collect();
+            }
+            Some("options") => words.for_each(|option| set(&mut dns.options, option)),
             Some(_) | None => {}
         }
     }
@@ -116,7 +120,7 @@ pub(crate) fn dns(pod: &Pod, config: &AgentConfig, node: &Dns) -> (Dns, Vec<Stri
     if let Some(own) = spec.and_then(|spec| spec.dns_config.as_ref()) {
         extend(&mut dns.servers, own.nameservers.as_deref().unwrap_or_default());
         extend(&mut dns.searches, own.searches.as_deref().unwrap_or_default());
-        own.options.iter().flatten().for_each(|option| set(&mut dns.options, option));
+        own.options.iter().flatten().for_each(|option| set(&mut dns.options, spelled(option)));
     }
     let left_out = bound(&mut dns);
     (dns, left_out)
@@ -131,16 +135,20 @@ fn extend(all: &mut Vec<String>, more: &[String]) {
     }
 }
 
-/// Sets an option, and replaces one of the same name.
-fn set(options: &mut Vec<String>, option: &PodDNSConfigOption) {
+/// Returns an option as `resolv.conf` has it.
+fn spelled(option: &PodDNSConfigOption) -> String {
     let name = option.name.as_deref().unwrap_or_default();
-    let text = match option.value.as_deref() {
+    match option.value.as_deref() {
         Some(value) if !value.is_empty() => format!("{name}:{value}"),
         Some(_) | None => name.to_owned(),
-    };
-    match options.iter_mut().find(|known| known.split(':').next() == Some(name)) {
-        Some(known) => *known = text,
-        None => options.push(text),
+    }
+}
+
+/// Sets an option, and replaces one of the same name.
+fn set(options: &mut Vec<String>, option: String) {
+    match options.iter_mut().find(|known| known.split(':').next() == option.split(':').next()) {
+        Some(known) => *known = option,
+        None => options.push(option),
     }
 }
 
@@ -330,6 +338,14 @@ mod tests {
             "1.1.1.1,2.2.2.2,3.3.3.3,4.4.4.4/a/",
             expect![[r#"1.1.1.1,2.2.2.2,3.3.3.3/a/ ["Nameserver"]"#]],
         );
+    }
+
+    /// The expected results are those of the kubelet's `parseResolvConf`.
+    #[test]
+    fn the_nodes_search_domains_lose_their_dots_and_its_options_add_up() {
+        assert_eq!(resolver("search .\n").searches, [""; 0]);
+        assert_eq!(resolver("search corp. . lan\n").searches, ["corp", "lan"]);
+        assert_eq!(resolver("options ndots:1 edns0\noptions ndots:2 rotate\n").options, ["ndots:2", "edns0", "rotate"]);
     }
 
     #[test]

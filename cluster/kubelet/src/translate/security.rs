@@ -25,6 +25,8 @@ const READ_ONLY_PATHS: [&str; 5] = ["/proc/bus", "/proc/fs", "/proc/irq", "/proc
 /// Prefix of the annotation that chose a container's AppArmor profile before there were fields for it. The container's
 /// name follows.
 const APPARMOR_ANNOTATION: &str = "container.apparmor.security.beta.kubernetes.io/";
+/// Largest user ID, as in Kubernetes. A runtime may cut a larger one to 32 bits, which can make it root's.
+const MAX_USER: i64 = i32::MAX as i64;
 
 /// Returns the security settings of a container.
 ///
@@ -110,7 +112,12 @@ fn check_user(pod: &Pod, container: &Container, image: &Image) -> Result<(), Str
         (None, Some(0), _) | (None, None, "") => {
             Err(format!("container has runAsNonRoot and image will run as root {}", who()))
         }
-        (None, Some(_), _) => Ok(()),
+        (None, Some(1..=MAX_USER), _) => Ok(()),
+        (None, Some(uid), _) => Err(format!(
+            "container has runAsNonRoot and image has an invalid user id ({uid}). (Must be 1-({MAX_USER})): must be \
+             between 0 and {MAX_USER}, inclusive {}",
+            who()
+        )),
         (None, None, name) => Err(format!(
             "container has runAsNonRoot and image has non-numeric user ({name}), cannot verify user is non-root {}",
             who()
@@ -273,6 +280,29 @@ mod tests {
             masked_paths: [],
             read_only_paths: [],"#]],
         );
+    }
+
+    /// A runtime that cuts a user ID to 32 bits makes root of 4294967296. The message is the kubelet's.
+    #[test]
+    fn an_images_user_must_be_in_range_to_count_as_not_root() {
+        let shared = "{runAsNonRoot: true}";
+        check(
+            shared,
+            "{}",
+            "4294967296",
+            expect![[
+                r#"container has runAsNonRoot and image has an invalid user id (4294967296). (Must be 1-(2147483647)): must be between 0 and 2147483647, inclusive (pod: "p_d(u)", container: a)"#
+            ]],
+        );
+        check(
+            shared,
+            "{}",
+            "-1",
+            expect![[
+                r#"container has runAsNonRoot and image has an invalid user id (-1). (Must be 1-(2147483647)): must be between 0 and 2147483647, inclusive (pod: "p_d(u)", container: a)"#
+            ]],
+        );
+        check(shared, "{}", "2147483647", expect!["user: Some(2147483647,),"]);
     }
 
     #[test]

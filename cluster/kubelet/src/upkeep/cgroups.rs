@@ -12,6 +12,7 @@ use crate::runtime::Resources;
 use api::ObjectExt;
 use api::core::v1::Pod;
 use api::pod::QosClass;
+use linux::cgroups::Bound;
 use std::collections::BTreeMap;
 
 /// The manager of cgroups. The container runtime must use the same one.
@@ -32,6 +33,8 @@ const SHARES_PER_CORE: i64 = 1024;
 const PERIOD_US: i64 = 100_000;
 /// The kernel's smallest CPU quota.
 const MIN_QUOTA_US: i64 = 1000;
+/// Default limit of a pod's processes and threads. Large JVMs and databases have a few thousand.
+const DEFAULT_POD_PIDS: u64 = 16_384;
 
 /// The cgroup of all pods.
 pub const PODS: &[&str] = &["kubepods"];
@@ -111,6 +114,15 @@ pub fn pod_limits(pod: &Pod) -> Resources {
     limited
 }
 
+/// Returns the limit of a pod's processes and threads, on a machine with `pids_max` process IDs; 0 if that is unknown.
+/// By default no pod gets more than half of them.
+pub fn pod_pids(setting: Option<Bound>, pids_max: u64) -> Bound {
+    setting.unwrap_or(Bound::Max(match pids_max / 2 {
+        0 => DEFAULT_POD_PIDS,
+        half => half.min(DEFAULT_POD_PIDS),
+    }))
+}
+
 /// Returns the shares of the cgroups of the two lower QoS classes, for the running pods.
 pub fn class_limits<'a>(pods: impl Iterator<Item = &'a Pod>) -> [(Vec<String>, Resources); 2] {
     let burstable = pods.filter(|pod| QosClass::of(pod) == QosClass::Burstable);
@@ -186,6 +198,14 @@ mod tests {
                 /kubepods/besteffort/pod1-2
                 /kubepods.slice/kubepods-besteffort.slice/kubepods-besteffort-pod1_2.slice
                 shares=2 quota=0 memory=0"#]],
+        );
+    }
+
+    #[test]
+    fn a_pod_gets_half_of_the_process_ids_at_most() {
+        assert_eq!(
+            [0, 7_000, 1 << 22].map(|pids_max| pod_pids(None, pids_max)),
+            [16_384, 3_500, 16_384].map(Bound::Max)
         );
     }
 

@@ -7,7 +7,6 @@ use super::measure::{ContainerUsage, PodUsage, to_signed};
 use super::threshold::{Condition, Observed, Signal, Threshold};
 use crate::admission::Refusal;
 use crate::resources::{amount, limits, requests};
-use api::ObjectExt;
 use api::core::v1::{Pod, Taint};
 use api::matching::tolerates;
 use api::pod::QosClass;
@@ -18,10 +17,6 @@ use std::collections::BTreeSet;
 
 /// Priority from which on pods are never evicted.
 const SYSTEM_CRITICAL: i32 = 2_000_000_000;
-/// Annotation with the source of a pod, if that is not the API.
-const SOURCE: &str = "kubernetes.io/config.source";
-/// Annotation of the API's copy of a pod that has another source.
-const MIRROR: &str = "kubernetes.io/config.mirror";
 
 /// A pod that may be evicted.
 #[derive(Clone, Copy, Debug)]
@@ -64,10 +59,10 @@ fn priority(pod: &Pod) -> i32 {
     pod.spec.as_ref().and_then(|spec| spec.priority).unwrap_or(0)
 }
 
-/// Returns whether the cluster depends on a pod. Such a pod is admitted under pressure, and is never evicted.
+/// Returns whether the cluster depends on a pod. Such a pod is admitted under pressure, and is never evicted. Nodes
+/// run no static pods, so the annotations that mark those can only be a user's, and do not count.
 pub fn is_critical(pod: &Pod) -> bool {
-    let elsewhere = pod.annotations().get(SOURCE).is_some_and(|source| source != "api");
-    elsewhere || pod.annotations().contains_key(MIRROR) || priority(pod) >= SYSTEM_CRITICAL
+    priority(pod) >= SYSTEM_CRITICAL
 }
 
 /// Returns the message of an eviction, in Kubernetes' words.
@@ -152,8 +147,8 @@ pub fn admit(pod: &Pod, conditions: &BTreeSet<Condition>) -> Result<(), Refusal>
 mod tests {
     use super::*;
     use crate::runtime::ContainerStats;
-    use api::QuantityText;
     use api::core::v1::{Container, EmptyDirVolumeSource, PodSpec, ResourceRequirements, Toleration, Volume};
+    use api::{ObjectExt, QuantityText};
     use expect_test::{Expect, expect};
 
     fn amounts(resource: &str, text: &str) -> Option<std::collections::BTreeMap<String, QuantityText>> {

@@ -26,12 +26,13 @@ pub mod threshold;
 
 use crate::resources::Amounts;
 use images::ImagePolicy;
+use linux::cgroups::Bound;
 use logs::LogPolicy;
 use shutdown::ShutdownPeriod;
 use std::time::Duration;
 use threshold::{Signal, Threshold};
 
-/// The settings that keep a node healthy and limit its pods, with Kubernetes' defaults.
+/// The settings that keep a node healthy and limit its pods.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Upkeep {
     /// Resources that the system and the node's own programs need, so that pods cannot have them: `cpu` in thousandths
@@ -46,6 +47,8 @@ pub struct Upkeep {
     pub images: ImagePolicy,
     pub logs: LogPolicy,
     pub max_pods: i64,
+    /// Number of processes and threads that each pod may have; `None` for the default of [`cgroups::pod_pids`].
+    pub pod_pids: Option<Bound>,
     /// Sysctls that pods may set in addition to the safe ones.
     pub unsafe_sysctls: Vec<String>,
     /// True if an image that was pulled with a pod's credentials is kept from pods without valid ones.
@@ -63,6 +66,14 @@ impl Upkeep {
     }
 }
 
+/// Returns the bytes of memory that a new node reserves for the system by default: a tenth of the machine's. The kernel's
+/// tables, systemd, containerd and the agent need some 256 MiB, and the runtime's processes for 110 pods fit into 2 GiB.
+/// The smallest machines keep three quarters for pods.
+pub fn default_reserved_memory(machine_bytes: i64) -> i64 {
+    let mib = machine_bytes >> 20;
+    (mib / 10).clamp(256, 2048).min(mib / 4) << 20
+}
+
 impl Default for Upkeep {
     fn default() -> Self {
         Upkeep {
@@ -73,6 +84,7 @@ impl Default for Upkeep {
             images: ImagePolicy::default(),
             logs: LogPolicy::default(),
             max_pods: crate::Capacity::default().pods,
+            pod_pids: None,
             unsafe_sysctls: Vec::new(),
             verifies_pulls: true,
             shutdown: Vec::new(),

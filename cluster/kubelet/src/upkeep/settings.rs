@@ -7,11 +7,15 @@ use super::threshold::{Amount, Signal, Threshold};
 use crate::resources::amount;
 use crate::translate::sysctl_allowlist;
 use api::quantity::Quantity;
+use linux::cgroups::Bound;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+/// The kernel's largest limit of processes. With a larger one, no pod would get its cgroup.
+const MAX_PIDS: i64 = 1 << 22;
+
 impl Upkeep {
-    /// Parses settings. Missing ones have Kubernetes' defaults.
+    /// Parses settings. Missing ones have their defaults.
     ///
     /// # Errors
     /// The first invalid setting, in one sentence.
@@ -99,6 +103,13 @@ impl Upkeep {
                 let pods = value.parse::<i32>().ok().filter(|pods| *pods > 0);
                 self.max_pods = pods.ok_or("expected a whole number above 0")?.into();
             }
+            "podPidsLimit" => {
+                self.pod_pids = Some(match value.parse::<i64>() {
+                    Ok(-1 | 0) => Bound::Unlimited,
+                    Ok(pids @ 1..=MAX_PIDS) => Bound::Max(pids.unsigned_abs()),
+                    Ok(_) | Err(_) => return Err(format!("expected a number up to {MAX_PIDS}, or -1 for no limit")),
+                });
+            }
             "allowedUnsafeSysctls" => self.unsafe_sysctls.extend(sysctl_allowlist(value)?),
             _ => return Err("unknown setting".to_owned()),
         }
@@ -155,6 +166,8 @@ mod tests {
             ("maxPods=-1", "above 0"),
             ("allowedUnsafeSysctls=net.*,kernel.*", "\"kernel.*\" is not a namespaced sysctl"),
             ("allowedUnsafeSysctls=net.*.a", "not a namespaced sysctl"),
+            ("podPidsLimit=-2", "or -1 for no limit"),
+            ("podPidsLimit=4194305", "up to 4194304"),
             ("maxPod=5", "unknown setting"),
             ("evictionHard.swap=1", "unsupported eviction signal"),
             ("evictionSoft.pid.available=5%", "needs evictionSoftGracePeriod.pid.available"),

@@ -1,11 +1,12 @@
 //! Commands for systemd: slices for pods, and the longest delay of a shutdown.
 
 use crate::runtime::Resources;
+use linux::cgroups::Bound;
 use linux::processes::Program;
 
 /// Returns the commands that create a slice with these limits, in order. systemd calls the root `-.slice`, and creates
 /// the slices in between by itself.
-pub fn start_slice(slice: &str, resources: &Resources) -> [Program; 2] {
+pub fn start_slice(slice: &str, resources: &Resources, pids: Option<Bound>) -> [Program; 2] {
     let Resources { cpu_shares, cpu_quota_us, cpu_period_us, memory_limit_bytes, .. } = resources;
     let shares = u64::try_from(*cpu_shares).unwrap_or(0);
     let mut set = vec![
@@ -24,6 +25,10 @@ pub fn start_slice(slice: &str, resources: &Resources) -> [Program; 2] {
     let rounded = cpu_quota_us.saturating_mul(100).saturating_add(cpu_period_us - 1);
     let percent = rounded.checked_div(*cpu_period_us).filter(|percent| *percent > 0);
     set.push(percent.map_or("CPUQuota=".to_owned(), |percent| format!("CPUQuota={percent}%")));
+    set.extend(pids.map(|pids| match pids {
+        Bound::Unlimited => "TasksMax=infinity".to_owned(),
+        Bound::Max(tasks) => format!("TasksMax={tasks}"),
+    }));
     [
         Program { name: "systemctl".to_owned(), arguments: set, ..Program::default() },
         program("systemctl", &["start", slice]),
@@ -82,16 +87,17 @@ mod tests {
     #[test]
     fn a_slice_gets_its_limits_before_it_starts() {
         let mut resources = Resources { cpu_shares: 1024, ..Resources::default() };
-        let [set, start] = start_slice("kubepods-pod1.slice", &resources);
+        let [set, start] = start_slice("kubepods-pod1.slice", &resources, None);
         assert_eq!(
             shown(&set),
             "systemctl set-property --runtime kubepods-pod1.slice CPUWeight=100 MemoryMax=infinity CPUQuota="
         );
         assert_eq!(shown(&start), "systemctl start kubepods-pod1.slice");
         (resources.cpu_quota_us, resources.cpu_period_us, resources.memory_limit_bytes) = (150_000, 100_000, 4096);
-        assert!(shown(&start_slice("a.slice", &resources)[0]).ends_with("MemoryMax=4096 CPUQuota=150%"));
+        assert!(shown(&start_slice("a.slice", &resources, None)[0]).ends_with("MemoryMax=4096 CPUQuota=150%"));
         resources.cpu_quota_us = 12_500;
-        assert!(shown(&start_slice("a.slice", &resources)[0]).ends_with("CPUQuota=13%"));
+        assert!(shown(&start_slice("a.slice", &resources, None)[0]).ends_with("CPUQuota=13%"));
+        assert!(shown(&start_slice("a.slice", &resources, Some(Bound::Max(9)))[0]).ends_with(" TasksMax=9"));
     }
 
     #[test]

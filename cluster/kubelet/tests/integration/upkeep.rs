@@ -5,6 +5,7 @@ use api::core::v1::{Node, NodeCondition, Pod};
 use kubelet::AgentConfig;
 use kubelet::upkeep::Upkeep;
 use kubelet::upkeep::cgroups::{CgroupDriver, cgroup_parent};
+use linux::cgroups::Bound;
 use linux::machine::{Facts, Load};
 use rt::fs;
 use rt::time::sleep;
@@ -140,6 +141,57 @@ fn the_pod_with_most_processes_goes_when_process_ids_are_short() {
             assert_eq!(phase_of(&scene.api.pod(other).unwrap()), "Running");
         });
     }
+}
+
+#[test]
+fn a_pod_has_a_limit_of_processes() {
+    fn set(config: &mut AgentConfig, limit: Option<&str>) {
+        config.containers.cgroup_driver = Some(CgroupDriver::Cgroupfs);
+        config.upkeep = Upkeep::parse(limit.map(|value| ("podPidsLimit", value))).unwrap();
+    }
+    let configurations: [fn(&mut AgentConfig); 3] =
+        [|config| set(config, None), |config| set(config, Some("900")), |config| set(config, Some("-1"))];
+    // The machine has 1,000 process IDs.
+    for (configure, limit) in configurations.into_iter().zip([Bound::Max(500), Bound::Max(900), Bound::Unlimited]) {
+        let kernel = kernel();
+        with_configured_node(Some(kernel.clone()), configure, 1, move |scene| async move {
+            scene.api.create_pod(&pod("a", 0));
+            let group = cgroup_parent(&scene.ready("a").await, CgroupDriver::Cgroupfs);
+            assert_eq!(kernel.limits(&group).unwrap().pids, Some(limit));
+        });
+    }
+}
+
+fn annotated(name: &str, key: &str) -> Pod {
+    let mut pod = pod(name, 0);
+    pod.metadata.annotations = Some([(key.to_owned(), "file".to_owned())].into());
+    pod
+}
+
+/// The kubelet overwrites this annotation on every pod that it reads from the API.
+#[test]
+fn a_pod_that_claims_to_be_static_is_evicted_and_refused_like_any_other() {
+    let kernel = kernel();
+    with_node_on(Some(kernel.clone()), 1, |scene| async move {
+        scene.api.create_pod(&annotated("early", "kubernetes.io/config.source"));
+        scene.ready("early").await;
+        kernel.set_load(Load { available_bytes: GIB / 16, pids: 100 });
+        scene.phase("early", "Failed", s(30)).await;
+        scene.api.create_pod(&annotated("late", "kubernetes.io/config.source"));
+        let refused = scene.phase("late", "Failed", s(10)).await.status.unwrap();
+        assert!(refused.message.unwrap().starts_with("Pod was rejected"));
+    });
+}
+
+/// The kubelet does the same with a mirror pod for which it has no static pod.
+#[test]
+fn a_mirror_pod_is_deleted_without_running() {
+    with_node_on(Some(kernel()), 1, |scene| async move {
+        scene.api.create_pod(&annotated("mirror", "kubernetes.io/config.mirror"));
+        scene.gone("mirror", s(30)).await;
+        assert!(!scene.heard("Container started") && !scene.heard("Pulling"));
+        assert!(scene.api.history("mirror").iter().all(|pod| phase_of(pod) != "Running"));
+    });
 }
 
 #[test]

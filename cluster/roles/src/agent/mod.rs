@@ -9,6 +9,7 @@ pub mod known_servers;
 pub(crate) mod machine_check;
 pub(crate) mod network;
 pub(crate) mod network_keys;
+mod reserve;
 pub(crate) mod runtime;
 
 use crate::agent::network::NodeNetwork;
@@ -218,9 +219,15 @@ impl Base {
             kubelet.listen = Some(SocketAddr::new(config.ip, KUBELET_PORT));
             kubelet.tls = tls;
         }
+        let unusable = |error| RuntimeError::Io { file: config.data_dir.clone(), error };
+        let reserves = config.runtime.is_real() && reserve::by_default(&config.data_dir).await.map_err(unusable)?;
         let runtime: Arc<dyn ContainerRuntime> = match config.runtime.open(&config.data_dir, config.ip).await? {
             Some(Opened { runtime, cgroup_driver, capacity, folders }) => {
                 kubelet.capacity = kubelet::Capacity { pods: kubelet.capacity.pods, ..capacity };
+                if reserves {
+                    let default = kubelet::upkeep::default_reserved_memory(capacity.memory_bytes);
+                    kubelet.upkeep.reserved.entry("memory".to_owned()).or_insert(default);
+                }
                 kubelet.credential_providers.insert(0, Arc::new(DockerConfig(folders.root.clone())));
                 kubelet.folders = folders;
                 kubelet.containers.cgroup_driver = Some(cgroup_driver);

@@ -36,7 +36,7 @@ impl UpkeepLoop {
             .collect();
         let all = (cgroups::class(QosClass::Guaranteed), cgroups::node_limits(&unreserved));
         for (names, resources) in [all].into_iter().chain(cgroups::class_limits(running())) {
-            if let Err(error) = groups.make(&names, &resources).await {
+            if let Err(error) = groups.make(&names, &resources, None).await {
                 tracing::warn!(%error, group = names.join("/"), "cannot configure a cgroup");
             }
         }

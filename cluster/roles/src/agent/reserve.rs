@@ -1,0 +1,45 @@
+//! Whether a node reserves memory for the system by default.
+//!
+//! Nodes that earlier releases started reserved none, and their pods may need all of it. So only a node that was new under
+//! this release or a later one does, and a file in its directory says so.
+
+use super::claim;
+use crate::files;
+use rt::disk::Dir;
+use std::io;
+
+/// File in the agent's directory.
+const FILE: &str = "reserves-memory";
+
+/// Returns whether the agent with this directory reserves memory by default. Call it before the agent's first claim.
+///
+/// # Errors
+/// Returns errors of the disk.
+pub(crate) async fn by_default(dir: &str) -> io::Result<bool> {
+    let own = Dir::open(dir).await?;
+    if !claim::exists(dir).await {
+        files::replace(&own, FILE, "").await?;
+    }
+    Ok(files::read(&own, FILE).await?.is_some())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_new_node_reserves_memory_and_keeps_doing_so() {
+        rt::task::block_on(async {
+            let top = std::env::temp_dir().join(format!("seaworthy-reserve-{}", std::process::id()));
+            let at = |name: &str| top.join(name).to_string_lossy().into_owned();
+            claim::claim(&at("old-root"), &at("old")).await.unwrap();
+            for _ in 0..2 {
+                for (name, reserves) in [("old", false), ("new", true)] {
+                    assert_eq!(by_default(&at(name)).await.unwrap(), reserves, "{name}");
+                    claim::claim(&at(&format!("{name}-root")), &at(name)).await.unwrap();
+                }
+            }
+            rt::fs::remove_dir_all(&top.to_string_lossy()).await.unwrap();
+        });
+    }
+}
