@@ -8,11 +8,15 @@
 //! There is no bridge, because packets between pods on a bridge can bypass the firewall's rules.
 
 use linux::network::Range;
+use rt::fs;
 use std::fmt::Write;
+use std::io;
 use std::net::IpAddr;
 
 /// File name of the configuration. The runtime uses the first file in the folder.
 pub(crate) const FILE: &str = "10-seaworthy.conflist";
+/// More than any address has as text.
+const ADDRESS_BYTES: usize = 100;
 
 /// The pod network to set up for a runtime.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,6 +30,28 @@ pub struct PodNetwork {
     pub cluster_cidrs: Vec<String>,
     /// Size in bytes of the largest packet that a pod may send. If `None`, that is the kernel's default.
     pub mtu: Option<u32>,
+}
+
+/// Makes `host-local` keep the address that it gave out last in the folder `kept`, and not in `data_dir`, which a reboot
+/// clears. It would start over otherwise, with addresses that other nodes still know as those of the pods before the reboot.
+pub(crate) async fn keep_last_address(data_dir: &str, kept: &str) -> io::Result<()> {
+    let network = format!("{data_dir}/seaworthy");
+    fs::create_dir_all(&network, 0o755).await?;
+    fs::create_dir_all(kept, 0o755).await?;
+    // One for each IP family.
+    for name in ["last_reserved_ip.0", "last_reserved_ip.1"] {
+        let (link, target) = (format!("{network}/{name}"), format!("{kept}/{name}"));
+        if fs::read_link(&link).await.is_ok() {
+            continue;
+        }
+        // An earlier release has left the file itself there.
+        if let Ok(address) = fs::read(&link, ADDRESS_BYTES).await {
+            fs::write(&target, address, 0o600).await?;
+            fs::remove_file(&link).await?;
+        }
+        fs::symlink(&target, &link).await?;
+    }
+    Ok(())
 }
 
 /// A pod range of a node, with the addresses that have a meaning.
@@ -146,5 +172,23 @@ mod tests {
         for wrong in ["", "10.0.0.0", "10.0.0.0/33", "10.0.0.0/31", "a/24"] {
             assert!(network.configuration(wrong).is_err(), "{wrong}");
         }
+    }
+
+    #[test]
+    fn the_last_address_outlasts_an_upgrade_and_a_reboot() {
+        rt::task::block_on(async {
+            let dir = format!("{}/last-address-{}", std::env::temp_dir().display(), std::process::id());
+            let (run, kept) = (format!("{dir}/run"), format!("{dir}/kept"));
+            let file = format!("{run}/seaworthy/last_reserved_ip.0");
+            fs::create_dir_all(&format!("{run}/seaworthy"), 0o755).await.unwrap();
+            fs::write(&file, "10.244.0.7", 0o600).await.unwrap();
+            for _ in 0..2 {
+                keep_last_address(&run, &kept).await.unwrap();
+                keep_last_address(&run, &kept).await.unwrap();
+                assert_eq!(fs::read(&file, 100).await.unwrap(), b"10.244.0.7");
+                fs::remove_dir_all(&run).await.unwrap();
+            }
+            fs::remove_dir_all(&dir).await.unwrap();
+        });
     }
 }

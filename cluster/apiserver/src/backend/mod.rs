@@ -117,7 +117,8 @@ impl Backend {
     pub async fn open(&self, core: &Core) -> Result<Conversation, String> {
         if let Some(through) = &self.through {
             match lead(core, through).await {
-                Ok(stream) => return self.secure(core, stream).await,
+                Ok(Some(stream)) => return self.secure(core, stream).await,
+                Ok(None) => return Err(format!("pod {} does not have the address {}", through.pod.1, self.address)),
                 // This server may have a route of its own.
                 Err(error) => tracing::debug!(error, "the agent of a node does not connect to its pod"),
             }
@@ -176,8 +177,8 @@ impl Backend {
     }
 }
 
-/// Has the agent of a pod's node connect to it.
-async fn lead(core: &Core, through: &Through) -> Result<Io<Upgraded>, String> {
+/// Has the agent of a pod's node connect to it. Returns `None` if the agent says that the pod has no address.
+async fn lead(core: &Core, through: &Through) -> Result<Option<Io<Upgraded>>, String> {
     let backend = Backend::agent(through.agent);
     let (mut agent, _connection) = backend.open_directly(core).await?;
     let (namespace, pod) = &through.pod;
@@ -188,10 +189,13 @@ async fn lead(core: &Core, through: &Through) -> Result<Io<Upgraded>, String> {
         .body(no_body());
     let request = request.map_err(|error| error.to_string())?;
     let mut answer = agent.send_request(request).await.map_err(|error| error.to_string())?;
-    if answer.status() != StatusCode::SWITCHING_PROTOCOLS {
-        return Err(answer.status().to_string());
+    match answer.status() {
+        StatusCode::SWITCHING_PROTOCOLS => {
+            hyper::upgrade::on(&mut answer).await.map(|stream| Some(Io::new(stream))).map_err(|error| error.to_string())
+        }
+        StatusCode::GONE => Ok(None),
+        other => Err(other.to_string()),
     }
-    hyper::upgrade::on(&mut answer).await.map(Io::new).map_err(|error| error.to_string())
 }
 
 async fn dial(address: &str) -> Result<TcpStream, String> {

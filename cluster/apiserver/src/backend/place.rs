@@ -146,6 +146,9 @@ impl<'a> Named<'a> {
 
 /// Returns the address of a pod, with the requested port or else the first that its containers name.
 pub fn pod_address(pod: &Pod, port: &str, loopback: bool) -> Result<SocketAddr, Status> {
+    if api::pod::is_terminal(pod) {
+        return Err(Status::unavailable(format!("pod {} has ended, and no longer has its address", pod.name())));
+    }
     let containers = pod.spec.iter().flat_map(|spec| &spec.containers);
     let first =
         containers.flat_map(|container| container.ports.iter().flatten()).map(|port| port.container_port).next();

@@ -82,11 +82,11 @@ fn slices(tree: &Tree, namespace: &str, service: &str) -> Result<Vec<EndpointSli
     Ok(slices)
 }
 
-/// Returns an endpoint's pod and address if it has a pod with that address.
+/// Returns an endpoint's pod and address if it has a pod that still has that address.
 fn pod(tree: &Tree, namespace: &str, endpoint: &Endpoint) -> Option<(Pod, IpAddr)> {
     let of = endpoint.target_ref.as_ref().filter(|of| of.kind.as_deref() == Some("Pod"))?;
     let pod: Pod = lookup::typed(tree, namespace, of.name.as_deref()?).ok()?;
-    let ip = pod.status.as_ref()?.pod_ip.as_ref()?;
+    let ip = pod.status.as_ref()?.pod_ip.as_ref().filter(|_| !api::pod::is_terminal(&pod))?;
     let ip = endpoint.addresses.contains(ip).then(|| ip.parse().ok())??;
     Some((pod, ip))
 }

@@ -289,5 +289,10 @@ fn requests_go_through_to_nodes_pods_and_services() {
         });
         cluster.make("/apis/discovery.k8s.io/v1/namespaces/a/endpointslices", &slice.to_string()).await;
         assert_eq!(cluster.call("GET", through, "").await, told("GET /x  "));
+        // Whoever answers at the address of a pod that has ended is somebody else.
+        cluster.call("PATCH", &format!("{PODS}/b/status"), r#"{"status":{"phase":"Succeeded"}}"#).await;
+        assert_eq!(cluster.call("GET", through, "").await, nobody);
+        let ended = (503, "pod b has ended, and no longer has its address".to_owned());
+        assert_eq!(cluster.call("GET", &format!("{own}/x"), "").await, ended);
     });
 }

@@ -4,6 +4,7 @@
 //! ```text
 //! DIR/config.toml, registries/, cni/    written at each start
 //! DIR/root/                             images and layers of containers
+//! DIR/addresses/                        the pod address that was given out last
 //! DIR/imported.json                     archives that need no further import
 //! DIR/containerd.log
 //! RUN/containerd.sock, process, state/  cleared by a reboot, which also ends the containers
@@ -195,6 +196,11 @@ async fn run(config: &ContainerdConfig, linux: &Linux, anew: bool) -> Result<Cri
         cluster_cidrs: config.cluster_cidrs.clone(),
         mtu: config.pod_mtu,
     });
+    if let Some(network) = &network
+        && let Err(error) = crate::cni::keep_last_address(&network.data_dir, &format!("{}/addresses", config.dir)).await
+    {
+        tracing::warn!(%error, "cannot keep the last pod address; after a reboot, addresses are used again at once");
+    }
     let connection = CriConfig { socket: config.socket(), network, connect_timeout: START_TIMEOUT };
     let architecture = linux.machine.facts().await.map(|facts| facts.architecture).unwrap_or_default();
     let opening = async {

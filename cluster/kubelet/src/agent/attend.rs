@@ -23,7 +23,9 @@ impl Core {
         let Some(record) = self.tools.records.get(uid) else { return };
         let network_ready = inner.network_ready;
         let resize = self.judge_resize(inner, uid, &record);
+        let address_is_claimed = self.is_address_claimed(inner, uid);
         let Some(entry) = inner.pods.get_mut(uid) else { return };
+        entry.facts.address_is_claimed = address_is_claimed;
         let now = self.now();
         entry.facts.notice(&entry.listing, now);
         entry.facts.resize = resize;
@@ -78,6 +80,21 @@ impl Core {
                 self.spawn("kubelet-orphans", async move { volumes.clean(uids).await });
             }
         }
+    }
+
+    /// Returns [`Facts::address_is_claimed`](crate::pod::Facts::address_is_claimed) for a pod.
+    fn is_address_claimed(&self, inner: &Inner, uid: &str) -> bool {
+        let Some(listing) = inner.pods.get(uid).map(|entry| &entry.listing) else { return false };
+        if listing.containers.iter().any(|it| matches!(it.state, ContainerState::Running { .. })) {
+            return false;
+        }
+        let is_claimed = |ip: String| {
+            let pods = inner.pods.values().filter(|it| !it.gone).map(|it| &it.pod).chain(self.deferred.values());
+            let rivals = pods.filter(|pod| pod.uid() != uid && !api::pod::is_terminal(pod));
+            let rivals = rivals.filter(|pod| pod.spec.iter().all(|spec| spec.host_network != Some(true)));
+            rivals.flat_map(|pod| &pod.status).any(|status| status.pod_ip.as_ref() == Some(&ip))
+        };
+        listing.sandboxes.iter().filter(|it| it.ready).flat_map(|it| &it.ips).map(ToString::to_string).any(is_claimed)
     }
 
     fn run_post_start_hooks(&mut self, entry: &mut Entry, record: &Record) {

@@ -129,6 +129,8 @@ pub struct Facts {
     pub acknowledged: bool,
     /// True if the API no longer has the pod.
     pub removed: bool,
+    /// True if nothing of the pod runs, and the API shows its sandbox's address for another pod that has not ended.
+    pub address_is_claimed: bool,
     /// Times when ends of containers were first noticed, and their ages then, by name and attempt.
     pub noticed: BTreeMap<(String, u32), (Duration, Duration)>,
     /// Times by which containers have to end, by container id.

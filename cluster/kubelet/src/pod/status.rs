@@ -20,6 +20,7 @@ use api::object::seconds;
 use api::pod::{QosClass, is_terminal_phase};
 use client::Note;
 use client::plan::reference;
+use std::net::IpAddr;
 use std::time::Duration;
 
 /// Size limit of the termination messages of a pod, as in Kubernetes. Each container gets an equal share.
@@ -42,13 +43,11 @@ pub(super) fn status(life: &DecisionBuilder<'_>, ending: bool) -> PodStatus {
         resource_claim_statuses: life.view.pod.status.as_ref().and_then(|it| it.resource_claim_statuses.clone()),
         ..PodStatus::default()
     };
-    let shows_ip =
-        life.sandbox.is_some() || life.view.previous.pod_ip.is_some() || life.record.ip == Some(life.view.node_ip);
-    if let Some(ip) = life.record.ip.filter(|_| shows_ip) {
+    let terminal = is_terminal_phase(status.phase.as_deref());
+    if let Some(ip) = address(life, terminal) {
         status.pod_ip = Some(ip.to_string());
         status.pod_ips = Some(vec![PodIP { ip: ip.to_string() }]);
     }
-    let terminal = is_terminal_phase(status.phase.as_deref());
     if let Some(Verdict::Over { reason, message, .. }) = &life.record.verdict
         && terminal
     {
@@ -66,6 +65,15 @@ pub(super) fn status(life: &DecisionBuilder<'_>, ending: bool) -> PodStatus {
     keep_completed(life, &mut status);
     normalize(&mut status, life.containers.len());
     status
+}
+
+/// Returns the address that the status shows. A pod that has lost its sandbox gives it up, because policies and endpoints
+/// would otherwise take the address' next user for this pod. They ignore a pod that has ended, so that one keeps it, as in
+/// Kubernetes.
+fn address(life: &DecisionBuilder<'_>, terminal: bool) -> Option<IpAddr> {
+    let is_used = life.sandbox.is_some() || life.view.listing.containers.iter().any(super::record::is_running);
+    let is_kept = terminal && life.view.previous.pod_ip.is_some();
+    life.record.ip.filter(|ip| is_used || is_kept || *ip == life.view.node_ip)
 }
 
 /// Keeps the status of an init container while it runs again in a new sandbox. Unless the pod always restarts, the API refuses
@@ -323,7 +331,8 @@ fn backoff_text(seconds: u32) -> String {
 fn waiting(life: &DecisionBuilder<'_>) -> ContainerState {
     let initial = life.containers.iter().any(|named| named.kind.is_initial());
     let failure = [SANDBOX, VOLUMES].into_iter().find_map(|name| life.view.facts.failures.get(name));
-    let message = failure.map(|failure| failure.message.clone());
+    let claimed = life.view.facts.address_is_claimed.then_some("another pod's status still has this pod's address");
+    let message = failure.map(|failure| failure.message.as_str()).or(claimed).map(str::to_owned);
     waiting_state(if initial { "PodInitializing" } else { "ContainerCreating" }, message)
 }
 

@@ -14,6 +14,8 @@ const BACKOFF_FIRST_S: u32 = 10;
 const BACKOFF_MAX_S: u32 = 300;
 /// Interval for another look at a deferred resize, because other pods end without notice to this one.
 const RESIZE_AGAIN: Duration = Duration::from_secs(10);
+/// Interval for another look at an address that another pod's status has. Withdrawing it takes one write.
+const ADDRESS_AGAIN: Duration = Duration::from_millis(200);
 /// Shortest time that a container gets to end, as in Kubernetes.
 const MIN_GRACE: Duration = Duration::from_secs(2);
 
@@ -38,6 +40,11 @@ impl<'a> DecisionBuilder<'a> {
             // Init containers must not run beside the containers of a dead sandbox.
             None if self.view.listing.containers.iter().any(is_running) => return,
             None => self.make_sandbox(),
+            // Other nodes would give this pod the other one's connections and rights.
+            Some(_) if self.view.facts.address_is_claimed => {
+                sometimes!("pod waits for another to give up its address");
+                self.wake_at(self.now() + ADDRESS_AGAIN);
+            }
             Some(sandbox) => {
                 self.run_ephemeral();
                 if self.run_initial(sandbox) {

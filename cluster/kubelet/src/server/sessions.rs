@@ -131,8 +131,10 @@ pub(super) async fn connection(
     request: &mut Request<Incoming>,
 ) -> Upgrade {
     let found = find(pods, target)?;
-    let Some(ip) = found.status.pod_ip.as_deref().and_then(|ip| ip.parse::<IpAddr>().ok()) else {
-        return Err(refusal(503, "pod has no address yet"));
+    let ip = found.status.pod_ip.as_deref().and_then(|ip| ip.parse::<IpAddr>().ok());
+    // Without a sandbox, the address may be another pod's by now. The code tells the server not to try it either.
+    let Some(ip) = ip.filter(|_| found.listing.sandboxes.iter().any(|sandbox| sandbox.ready)) else {
+        return Err(refusal(410, "the pod has no address"));
     };
     let address = SocketAddr::new(ip, port).to_string();
     let mut pod = match timeout(CONNECT_LIMIT, TcpStream::connect(&address)).await {

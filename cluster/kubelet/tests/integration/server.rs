@@ -248,7 +248,7 @@ fn ports_of_a_pod_are_reached() {
 
 #[test]
 fn an_api_server_reaches_a_pods_own_address() {
-    with_server(6, |address, _| async move {
+    with_server(6, |address, hollow| async move {
         let upgrade = "Connection: Upgrade\r\nUpgrade: tcp\r\n";
         let mut stream = connect(address, &format!("POST /connect/a/p/{WEB}"), upgrade).await;
         assert!(read_until(&mut stream, "\r\n\r\n").await.starts_with("HTTP/1.1 101 "));
@@ -257,5 +257,8 @@ fn an_api_server_reaches_a_pods_own_address() {
         let refused = connect(address, "POST /connect/a/p/1", upgrade).await;
         assert!(read_until(&mut { refused }, "\r\n\r\n").await.starts_with("HTTP/1.1 502 "));
         assert!(ask(address, "POST /connect/a/other/80").await.starts_with("404 "));
+        hollow.stop_sandbox(&hollow.listing().sandboxes[0].id).await.unwrap();
+        let stopped = connect(address, &format!("POST /connect/a/p/{WEB}"), upgrade).await;
+        assert!(read_until(&mut { stopped }, "\r\n\r\n").await.starts_with("HTTP/1.1 410 "));
     });
 }

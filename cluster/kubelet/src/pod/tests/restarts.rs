@@ -49,3 +49,26 @@ fn termination_messages_share_twelve_kibibytes() {
     let status = serde_json::json!(life.decide().status);
     assert_eq!(status["containerStatuses"][0]["state"]["terminated"]["message"].as_str().map(str::len), Some(3071));
 }
+
+#[test]
+fn only_a_pod_that_runs_or_has_ended_shows_its_address() {
+    for (pod, cause, shows) in
+        [("Always: a", "reboot", false), ("Always: a", "nosandbox", true), ("Never: a", "reboot", true)]
+    {
+        let mut life = Model::new(pod);
+        life.settle();
+        life.word(cause);
+        let status = life.decide().status;
+        assert_eq!((status.pod_ip.is_some(), status.pod_ips.is_some()), (shows, shows), "{pod} {cause}");
+    }
+}
+
+#[test]
+fn nothing_starts_with_an_address_that_another_pod_still_shows() {
+    let mut life = Model::new("Always: i.x a");
+    life.facts.address_is_claimed = true;
+    assert_eq!(life.settle(), ["sandbox 0"]);
+    assert!(life.decide().wake.is_some());
+    life.facts.address_is_claimed = false;
+    assert_eq!(life.settle(), ["start x 0"]);
+}
