@@ -123,9 +123,9 @@ impl HollowState {
         let node = &self.config.node;
         self.say(id, &format!("{} {}", config.image, if adopted { "runs on" } else { "started" }));
         if adopted {
-            mark::container_adopted(node, &config.pod_uid, &config.name, id);
+            mark::container_adopted(node, &config.pod_uid, &config.name, id, &config.ip.to_string());
         } else {
-            mark::container_started(node, &config.pod_uid, &config.name, id);
+            mark::container_started(node, &config.pod_uid, &config.name, id, &config.ip.to_string());
         }
         let (namespace, pod, image) = (config.namespace.clone(), config.pod_name.clone(), config.image.clone());
         self.faults.begins(&target, Running { namespace, pod, id: id.to_owned(), image });

@@ -84,15 +84,16 @@ pub fn effect(controller: &str, key: &str, index: u64, before: bool) {
     tracing::event!(target: "effect", tracing::Level::INFO, controller, key, index, phase);
 }
 
-/// Reports that container `id`, named `container` in the pod with UID `pod_uid`, starts on `node` at this instant.
-pub fn container_started(node: &str, pod_uid: &str, container: &str, id: &str) {
-    tracing::event!(target: "container", tracing::Level::INFO, container = "started", node, pod_uid, name = container, id);
+/// Reports that container `id`, named `container` in the pod with UID `pod_uid`, starts on `node` at this instant,
+/// with the IP address `address`.
+pub fn container_started(node: &str, pod_uid: &str, container: &str, id: &str, address: &str) {
+    tracing::event!(target: "container", tracing::Level::INFO, container = "started", node, pod_uid, name = container, id, address);
 }
 
 /// Reports that container `id` is now managed by a new process of `node`. If it never started before, it starts at this
 /// instant.
-pub fn container_adopted(node: &str, pod_uid: &str, container: &str, id: &str) {
-    tracing::event!(target: "container", tracing::Level::INFO, container = "adopted", node, pod_uid, name = container, id);
+pub fn container_adopted(node: &str, pod_uid: &str, container: &str, id: &str, address: &str) {
+    tracing::event!(target: "container", tracing::Level::INFO, container = "adopted", node, pod_uid, name = container, id, address);
 }
 
 /// Reports that container `id` on `node` exits at this instant with exit code `code`.

@@ -81,7 +81,7 @@ impl Converter {
             }
             (Host::Member(member), EventKind::Logged(what)) => self.member_logged(at_ns, member, what),
             (Host::Node(node), EventKind::Logged(LogEvent::Container { event, pod_uid, name, id })) => {
-                self.container(event, Container { at_ns, node, pod_uid, name, id });
+                self.container(event, Container { at_ns, node, pod_uid, name, id, address: None });
             }
             // Agents do not lead, servers have no containers, and users have no process of their own.
             (Host::Node(_), EventKind::Logged(_)) | (Host::Member(_), EventKind::Rebooted) | (Host::Client(_), _) => {}

@@ -244,6 +244,9 @@ pub struct Container {
     pub name: String,
     /// Id that the runtime gave to this instance of the container.
     pub id: String,
+    /// The address with which it runs. Only starts in a simulator have one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub address: Option<IpAddr>,
 }
 
 /// A write request of a user.

@@ -349,4 +349,8 @@ macro_rules! guarantee_table { ($with:ident) => { $with! {
     /// certificates or impersonate users.
     C105 "credential rights" Operations Safety "No credential yields more than its own rights."
         => Operations(operations::credentials_yield_no_more);
+    /// No container starts with an address that the API shows for another pod that has not ended, also after a reboot or
+    /// the loss of a disk. After the faults, the API shows each running pod with the address that it really has.
+    C106 "address ownership" Network Safety "An address belongs to the pod that runs with it."
+        => Cluster(network::c106_address_ownership::check);
 } } }

@@ -39,7 +39,7 @@ const EXEMPTIONS: &[(&[Guarantee], Exemption)] = {
         (&[C11, C11B], Unseen("needs the beliefs of leaders, and Kubernetes does not fence them")),
         (&[C26, C56, C62, C63, C64, C65], Unseen("needs the mounts, files or packet filters of nodes")),
         (&[C43, C44, C46, C52], Unseen("needs the simulator's callers")),
-        (&[C68, C69], Unseen("needs the exact times of containers")),
+        (&[C68, C69, C106], Unseen("needs the exact times of containers")),
         (&[C45], NotPromised("it has no load balancer of its own")),
         (&[C28], Weaker("a cluster IP is freed by a later write")),
         (&[C35], Weaker("a restarted kubelet rejects pods that no longer suit its node")),

@@ -288,6 +288,7 @@ struct ComponentEvent {
     pod_uid: String,
     container: String,
     id: String,
+    address: String,
     code: i32,
     signal: String,
     /// Number of a write in its plan.
@@ -306,7 +307,8 @@ impl ComponentEvent {
     }
 
     fn sight(self, at_ns: Ns, node: u32, runs: impl Fn(&str) -> bool) -> Option<ClusterEvent> {
-        let container = Container { at_ns, node, pod_uid: self.pod_uid, name: self.container, id: self.id };
+        let address = self.address.parse().ok();
+        let container = Container { at_ns, node, pod_uid: self.pod_uid, name: self.container, id: self.id, address };
         match self.event.as_str() {
             "started" => Some(ClusterEvent::Started(container)),
             "exited" if runs(&container.id) => Some(ClusterEvent::Exited { container, code: self.code }),
@@ -340,6 +342,7 @@ impl Visit for ComponentEvent {
             "pod_uid" => &mut self.pod_uid,
             "name" => &mut self.container,
             "id" => &mut self.id,
+            "address" => &mut self.address,
             "signal" => &mut self.signal,
             _ => return,
         };

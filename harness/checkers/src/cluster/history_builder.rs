@@ -206,6 +206,7 @@ impl ClusterHistoryBuilder {
             pod_uid: pod_uid.to_owned(),
             name: name.to_owned(),
             id: id.to_owned(),
+            address: None,
         }
     }
 

@@ -106,7 +106,8 @@ fn held(object: &Object) -> BTreeSet<String> {
     }
 }
 
-fn pod_ips(pod: &Pod) -> BTreeSet<&str> {
+/// Returns the addresses that a pod holds.
+pub(super) fn pod_ips(pod: &Pod) -> BTreeSet<&str> {
     let host_network = pod.spec.as_ref().is_some_and(|spec| spec.host_network == Some(true));
     let Some(status) = pod.status.as_ref().filter(|_| !host_network && !is_terminal(pod)) else {
         return BTreeSet::new();
