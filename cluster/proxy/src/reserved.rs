@@ -3,16 +3,18 @@
 //! The controller of load balancers decides only the addresses that it writes itself. External IPs, node ports and the
 //! addresses of other providers reach the proxy unchecked, and only a node knows its own programs.
 //!
-//! **Invariant:** no Service cuts off SSH, the servers or the kubelets (`no_kind_of_service_takes_a_needed_port`).
+//! **Invariant:** no Service cuts off SSH, the servers, the kubelets or a pod (`no_kind_of_service_takes_a_needed_port`).
 
 use crate::machine::Observed;
 use crate::service::{Exposure, Port};
+use api::ObjectExt;
 use api::core::v1::{Node, Service};
+use api::discovery::v1::EndpointSlice;
 use api::ingress;
 use api::networking::v1::{Ingress, IngressClass};
 use api::service::{SYSTEM_PORTS, balancer_addresses, granted_ports};
 use client::Caches;
-use rt::net::Protocol;
+use rt::net::{Protocol, Range};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
@@ -24,6 +26,11 @@ pub(crate) struct Reserved {
     machine: Observed,
     /// The addresses of all nodes.
     nodes: BTreeSet<IpAddr>,
+    /// The ranges of all nodes' pods.
+    pods: Vec<Range>,
+    /// The namespaces whose pods serve at ports of external IPs. Pods on the host's network or of another CNI plugin are in no
+    /// range.
+    served: BTreeMap<(Protocol, SocketAddr), BTreeSet<String>>,
     /// The ports that the statuses of built-in load balancers and Ingresses list.
     granted: BTreeMap<(Protocol, u16), BTreeSet<IpAddr>>,
 }
@@ -48,7 +55,8 @@ impl Reserved {
         }
         let statuses = caches.all::<Node>().flat_map(|node| &node.status);
         let nodes = ips(statuses.flat_map(|status| status.addresses.iter().flatten()).map(|it| &it.address)).collect();
-        Self { machine, nodes, granted }
+        let pods = caches.all::<Node>().flat_map(|node| crate::pod_ranges(node)).collect();
+        Self { machine, nodes, pods, served: served(caches), granted }
     }
 
     /// Takes the reserved ports out of a Service's exposure, and notes the conflicts there.
@@ -61,7 +69,7 @@ impl Reserved {
                 granted.as_ref().is_none_or(|all| all.iter().any(|it| key(*it) == Some((protocol, number))));
             for ip in external_ips.iter().chain(balancer_ips.iter().filter(|_| is_granted)) {
                 let is_owner = is_granted && granted.is_some() && balancer_ips.contains(ip);
-                if let Some(user) = self.user(*ip, port, is_owner) {
+                if let Some(user) = self.user(*ip, port, is_owner, service.namespace()) {
                     conflicts.insert(format!("{}/{} is used by {user}", SocketAddr::new(*ip, number), protocol.name()));
                     port.withheld.insert(*ip);
                 } else if !is_owner && self.is_server(*ip) && !self.is_own(*ip) {
@@ -86,7 +94,7 @@ impl Reserved {
         }
     }
 
-    fn user(&self, ip: IpAddr, port: &Port, is_owner: bool) -> Option<&'static str> {
+    fn user(&self, ip: IpAddr, port: &Port, is_owner: bool, namespace: &str) -> Option<&'static str> {
         let Port { protocol, number, .. } = *port;
         let is_machine = self.is_own(ip) || self.is_server(ip) || self.nodes.contains(&ip);
         if let Some((_, user)) = SYSTEM_PORTS.iter().find(|(it, _)| is_machine && key(*it) == Some((protocol, number)))
@@ -96,10 +104,15 @@ impl Reserved {
         let is_api =
             |at: &SocketAddr| at.port() == number && (at.ip() == ip || self.is_own(at.ip()) && self.is_own(ip));
         let listens = self.listeners(protocol, number).any(|at| at == ip || at.is_unspecified() && self.is_own(ip));
+        let serving = self.served.get(&(protocol, SocketAddr::new(ip, number)));
         if protocol == Protocol::Tcp && self.servers().any(is_api) {
             Some(SERVERS)
         } else if self.machine.services.is_some_and(|range| range.contains(ip)) {
             Some("the range of cluster IPs")
+        } else if !is_machine && self.pods.iter().any(|range| range.contains(ip)) {
+            Some("the range of pods")
+        } else if !is_owner && serving.is_some_and(|all| !all.contains(namespace)) {
+            Some("a pod of another namespace")
         } else if listens && !self.serves_itself(&port.cluster, number) {
             Some(PROGRAM)
         } else {
@@ -134,6 +147,25 @@ impl Reserved {
     }
 }
 
+/// Returns [`Reserved::served`].
+fn served(caches: &Caches) -> BTreeMap<(Protocol, SocketAddr), BTreeSet<String>> {
+    let specs = caches.all::<Service>().flat_map(|service| &service.spec);
+    let external: BTreeSet<IpAddr> = ips(specs.flat_map(|spec| spec.external_ips.iter().flatten())).collect();
+    let mut served = BTreeMap::<_, BTreeSet<String>>::new();
+    // Most clusters have no external IPs, and many endpoints.
+    for slice in caches.all::<EndpointSlice>().take_while(|_| !external.is_empty()) {
+        let pods = slice.endpoints.iter().filter(|it| it.target_ref.iter().any(|of| of.kind.as_deref() == Some("Pod")));
+        for ip in ips(pods.flat_map(|it| &it.addresses)).filter(|ip| external.contains(ip)) {
+            let ports = slice.ports.iter().flatten();
+            let ports = ports.filter_map(|it| Protocol::parse(it.protocol.as_deref()).zip(it.port?.try_into().ok()));
+            for (protocol, number) in ports {
+                served.entry((protocol, SocketAddr::new(ip, number))).or_default().insert(slice.namespace().to_owned());
+            }
+        }
+    }
+    served
+}
+
 fn key(port: api::service::Port<'_>) -> Option<(Protocol, u16)> {
     Protocol::parse(Some(port.protocol)).zip(port.number.try_into().ok())
 }
@@ -157,12 +189,18 @@ mod tests {
             servers: ["127.0.0.1:7443", "10.0.0.3:6443"].map(|at| (at.to_owned(), vec![at.parse().unwrap()])).into(),
             services: "10.96.0.0/16".parse().ok(),
         };
-        let node = json!({"metadata": {}, "status": {"addresses": [{"type": "InternalIP", "address": "10.0.0.2"}]}});
+        let addresses = json!([{"type": "InternalIP", "address": "10.0.0.2"}]);
+        let node = json!({"metadata": {}, "spec": {"podCIDR": "10.244.1.0/24"}, "status": {"addresses": addresses}});
         let ingress =
             json!({"metadata": {}, "spec": {"ingressClassName": "seaworthy"}, "status": status_with("10.0.0.1")});
         let service: Service = from_value(json!({"metadata": {}, "spec": spec, "status": status})).unwrap();
         let caches =
             Caches::new().with::<Node>(from_value(node).unwrap()).with::<Ingress>(from_value(ingress).unwrap());
+        let slice = json!({
+            "metadata": {"namespace": "other"}, "addressType": "IPv4", "ports": [{"port": 9100}],
+            "endpoints": [{"addresses": ["10.0.0.2"], "targetRef": {"kind": "Pod"}}],
+        });
+        let caches = caches.with::<EndpointSlice>(from_value(slice).unwrap());
         let mut tables = Tables::new("n1", "cluster.local");
         tables.set_reserved(Reserved::new(&caches.with(service.clone()), machine));
         tables.update(&Default::default(), Some(&service), std::iter::empty());
@@ -180,6 +218,7 @@ mod tests {
             ("10.0.0.2", &[22, 10_250], &[2222]),
             ("10.0.0.3", &[22, 2380, 6443], &[]),
             ("10.96.0.1", &[443], &[]),
+            ("10.244.1.5", &[8080], &[]),
             ("192.0.2.1", &[], &[22, 80, 6443]),
         ] {
             for port in needed.iter().chain(free) {
@@ -191,6 +230,13 @@ mod tests {
         }
         let node_port = |port: u16| redirects(json!({"ports": [{"port": 1, "nodePort": port}]}), json!({}));
         assert_eq!([30_443, 30_001].map(node_port), [false, true]);
+    }
+
+    #[test]
+    fn an_external_ip_does_not_take_the_port_of_another_namespaces_pod() {
+        let external =
+            |port: u16| redirects(json!({"ports": [{"port": port}], "externalIPs": ["10.0.0.2"]}), json!({}));
+        assert_eq!([9100, 9101].map(external), [false, true]);
     }
 
     #[test]
