@@ -145,6 +145,14 @@ pub trait Network {
     async fn bind_tcp(&self, address: &str) -> io::Result<Box<dyn TcpListener>>;
     async fn bind_or_stand_in(&self, address: SocketAddr) -> io::Result<Box<dyn TcpListener>>;
     async fn bind_udp(&self, address: &str) -> io::Result<Box<dyn UdpSocket>>;
+    /// Returns a copy of the socket with which another process listens at `address`.
+    fn share_tcp(&self, _address: SocketAddr, _pid: u32) -> io::Result<Box<dyn TcpListener>> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+    /// Returns a copy of the socket that another process has bound to `address`.
+    fn share_udp(&self, _address: SocketAddr, _pid: u32) -> io::Result<Box<dyn UdpSocket>> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
     async fn connect_unix(&self, path: &str) -> io::Result<Box<dyn Stream>>;
     async fn bind_unix(&self, path: &str, mode: u32) -> io::Result<Box<dyn UnixListener>>;
     async fn lookup_host(&self, address: &str) -> io::Result<Vec<SocketAddr>>;

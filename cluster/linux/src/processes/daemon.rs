@@ -14,6 +14,8 @@ use std::time::Duration;
 const LOOK_SOON: Duration = Duration::from_millis(20);
 /// Maximum size of the PID file: a PID and a start time.
 const NOTE_BYTES: usize = 100;
+/// What follows the name of the note in those of retired processes, before their PIDs.
+const RETIRED: &str = ".retired-";
 const NOTE_MODE: u32 = 0o644;
 const LOG_MODE: u32 = 0o600;
 const DIR_MODE: u32 = 0o755;
@@ -83,6 +85,39 @@ impl Daemon {
                 fs::rename(&unfinished, &self.note).await
             };
             noted.await.map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", self.note)))
+        })
+    }
+
+    /// Lets the process run on beside the next one, as one of the [`predecessors`](Self::predecessors).
+    ///
+    /// # Errors
+    /// Those of renaming the note.
+    pub async fn retire(&self) -> io::Result<()> {
+        if let Some(process) = self.process() {
+            fs::rename(&self.note, &format!("{}{RETIRED}{}", self.note, process.pid)).await?;
+            *rt::lock(&self.process) = None;
+        }
+        Ok(())
+    }
+
+    /// Returns the processes that were retired and still run, and forgets the others.
+    pub fn predecessors(&self) -> BoxFuture<'_, Vec<Daemon>> {
+        Box::pin(async move {
+            let Some((folder, name)) = self.note.rsplit_once('/') else { return Vec::new() };
+            let (entries, prefix) = (fs::read_dir(folder).await.unwrap_or_default(), format!("{name}{RETIRED}"));
+            let mut running = Vec::new();
+            for entry in entries.iter().filter(|entry| entry.name.starts_with(&prefix)) {
+                let note = format!("{folder}/{}", entry.name);
+                let daemon = Daemon::new(self.processes.clone(), self.program.clone(), &note);
+                daemon.find().await;
+                if daemon.process().is_some() {
+                    running.push(daemon);
+                } else {
+                    // If it fails, the next call tries again.
+                    let _ = fs::remove_file(&note).await;
+                }
+            }
+            running
         })
     }
 

@@ -159,6 +159,19 @@ impl TcpListener {
         backend::current().bind_or_stand_in(address).await.map(TcpListener)
     }
 
+    /// Listens at `address` as [`TcpListener::bind`] does, or else with the socket that one of the processes `owners` has
+    /// there. Each connection then goes to whichever accepts it first, and none is lost when the owner closes its copy.
+    ///
+    /// # Errors
+    /// Those of `bind`. Sharing needs Linux 5.6 and the right to trace the owner.
+    pub async fn bind_or_share(address: SocketAddr, owners: &[u32]) -> io::Result<TcpListener> {
+        let shared = first_shared(owners, |pid| backend::current().share_tcp(address, pid));
+        match shared {
+            Some(socket) => Ok(TcpListener(socket)),
+            None => Self::bind(&address.to_string()).await,
+        }
+    }
+
     /// Accepts the next connection and returns it with its peer's address.
     ///
     /// # Errors
@@ -175,6 +188,18 @@ impl TcpListener {
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         self.0.local_addr()
     }
+}
+
+/// Returns the socket of the first of `owners` that has it.
+fn first_shared<T>(owners: &[u32], share: impl Fn(u32) -> io::Result<T>) -> Option<T> {
+    owners.iter().find_map(|pid| match share(*pid) {
+        Ok(socket) => Some(socket),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+        Err(error) => {
+            tracing::warn!(%error, pid, "cannot share a socket with another process");
+            None
+        }
+    })
 }
 
 /// Resolves `address`. An `ip:port` resolves to itself without a lookup.

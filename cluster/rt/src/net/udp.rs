@@ -17,6 +17,19 @@ impl UdpSocket {
         backend::current().bind_udp(address).await.map(UdpSocket)
     }
 
+    /// Binds `address`, or shares the socket that one of the processes `owners` has there, as
+    /// [`TcpListener::bind_or_share`](super::TcpListener::bind_or_share) does.
+    ///
+    /// # Errors
+    /// Those of [`bind`](Self::bind).
+    pub async fn bind_or_share(address: SocketAddr, owners: &[u32]) -> io::Result<UdpSocket> {
+        let shared = super::first_shared(owners, |pid| backend::current().share_udp(address, pid));
+        match shared {
+            Some(socket) => Ok(UdpSocket(socket)),
+            None => Self::bind(&address.to_string()).await,
+        }
+    }
+
     /// Sets `address` as the peer: [`send`](Self::send) sends to it, and datagrams from elsewhere are dropped.
     ///
     /// # Errors

@@ -5,6 +5,8 @@ use super::stand_in::{self, StandIn};
 use crate::backend::{self, KernelChange, Network};
 use crate::net::{OwnedReadHalf, OwnedWriteHalf};
 use async_trait::async_trait;
+use rustix::process::{Pid, PidfdFlags, PidfdGetfdFlags, pidfd_getfd, pidfd_open};
+use socket2::Socket;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::os::unix::fs::{FileTypeExt, PermissionsExt};
@@ -51,6 +53,16 @@ impl Network for Real {
         Ok(Box::new(UdpSocket::bind(address).await?))
     }
 
+    fn share_tcp(&self, address: SocketAddr, pid: u32) -> io::Result<Box<dyn backend::TcpListener>> {
+        let socket = copy_socket(pid, address, |socket| socket.is_listener().unwrap_or(false))?;
+        Ok(Box::new(Listener { socket: TcpListener::from_std(socket.into())?, _stand_in: None }))
+    }
+
+    fn share_udp(&self, address: SocketAddr, pid: u32) -> io::Result<Box<dyn backend::UdpSocket>> {
+        let socket = copy_socket(pid, address, |socket| socket.r#type().is_ok_and(|it| it == socket2::Type::DGRAM))?;
+        Ok(Box::new(UdpSocket::from_std(socket.into())?))
+    }
+
     async fn connect_unix(&self, path: &str) -> io::Result<Box<dyn backend::Stream>> {
         Ok(Box::new(UnixStream::connect(path).await?))
     }
@@ -89,6 +101,26 @@ async fn listen(address: &str) -> io::Result<TcpListener> {
     // Listening again replaces the library's backlog of 128.
     socket2::SockRef::from(&listener).listen(BACKLOG.cast_signed())?;
     Ok(listener)
+}
+
+/// Copies a socket that a process has bound to `address`. Unlike `SO_REUSEPORT`, this needs nothing of that process, and
+/// leaves one queue of connections, which outlasts it.
+fn copy_socket(pid: u32, address: SocketAddr, fits: impl Fn(&Socket) -> bool) -> io::Result<Socket> {
+    let descriptors = std::fs::read_dir(format!("/proc/{pid}/fd"))?;
+    let process = pidfd_open(Pid::from_raw(pid.cast_signed()).ok_or(ErrorKind::NotFound)?, PidfdFlags::empty())?;
+    for number in descriptors.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok()) {
+        let socket = match pidfd_getfd(&process, number, PidfdGetfdFlags::empty()) {
+            Ok(descriptor) => Socket::from(descriptor),
+            // It was closed since it was listed.
+            Err(rustix::io::Errno::BADF) => continue,
+            Err(error) => return Err(error.into()),
+        };
+        if socket.local_addr().is_ok_and(|own| own.as_socket() == Some(address)) && fits(&socket) {
+            socket.set_nonblocking(true)?;
+            return Ok(socket);
+        }
+    }
+    Err(ErrorKind::NotFound.into())
 }
 
 async fn accept(listener: &TcpListener) -> io::Result<(TcpStream, SocketAddr)> {
