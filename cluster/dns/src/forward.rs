@@ -17,12 +17,14 @@ use rt::lock;
 use rt::time::{Instant, timeout};
 use rt::watch;
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// Most clients that wait for other servers, as in CoreDNS' default configuration. Each question has up to three sockets.
 const WAITING: usize = 1000;
+/// Most of them with one address, so that a pod that asks a silent server all the time leaves room for the others.
+const WAITING_PER_CLIENT: usize = 200;
 /// Time after which a client gets an answer that is no longer valid, if there is one (RFC 8767, section 5).
 const SERVE_STALE_AFTER: Duration = Duration::from_millis(1800);
 /// Time for which a server that did not respond is asked after the others.
@@ -39,7 +41,8 @@ struct State {
     zones: BTreeMap<Name, Vec<SocketAddr>>,
     cache: Cache,
     under_way: BTreeMap<Key, watch::Receiver<Option<Response>>>,
-    waiting: usize,
+    /// Number of questions that wait, by client.
+    waiting: BTreeMap<IpAddr, usize>,
     /// Servers that did not respond, with the time from which they are trusted again.
     silent: BTreeMap<SocketAddr, Instant>,
 }
@@ -58,8 +61,13 @@ enum Begun {
 impl Forwarder {
     /// Creates a forwarder with the servers of some zones.
     pub fn new(zones: BTreeMap<Name, Vec<SocketAddr>>, view: Arc<DnsView>) -> Arc<Forwarder> {
-        let state =
-            State { zones, cache: Cache::default(), under_way: BTreeMap::new(), waiting: 0, silent: BTreeMap::new() };
+        let state = State {
+            zones,
+            cache: Cache::default(),
+            under_way: BTreeMap::new(),
+            waiting: BTreeMap::new(),
+            silent: BTreeMap::new(),
+        };
         Arc::new(Forwarder { state: Mutex::new(state), view })
     }
 
@@ -69,12 +77,12 @@ impl Forwarder {
     }
 
     /// Returns the answer of other servers. It is SERVFAIL if none responds in time, or if too many clients wait.
-    pub async fn ask(self: &Arc<Self>, key: Key) -> Response {
-        let (mut answer, stale) = match self.begin(&key) {
+    pub async fn ask(self: &Arc<Self>, client: IpAddr, key: Key) -> Response {
+        let (mut answer, stale) = match self.begin(client, &key) {
             Begun::Answered(response) => return response,
             Begun::UnderWay { answer, stale } => (answer, stale),
         };
-        let _waiting = Waiting(self);
+        let _waiting = Waiting(self, client);
         // If its task has failed, nobody answers.
         let found = async { answer.wait_for(Option::is_some).await.ok().and_then(|found| found.clone()) };
         let found = match &stale {
@@ -92,7 +100,7 @@ impl Forwarder {
     }
 
     /// Answers from the cache, or joins those who wait for the answer of others.
-    fn begin(self: &Arc<Self>, key: &Key) -> Begun {
+    fn begin(self: &Arc<Self>, client: IpAddr, key: &Key) -> Begun {
         let now = Instant::now();
         let mut state = lock(&self.state);
         let stale = match state.cache.get(key, now) {
@@ -109,12 +117,13 @@ impl Forwarder {
         };
         self.view.count(|status| &mut status.cache_misses);
         // Questions outlive clients that have taken an answer which is no longer valid.
-        if state.waiting.max(state.under_way.len()) >= WAITING {
+        let all = state.waiting.values().sum::<usize>().max(state.under_way.len());
+        if all >= WAITING || state.waiting.get(&client).is_some_and(|own| *own >= WAITING_PER_CLIENT) {
             mark::sometimes!("too many clients wait for other name servers");
             self.view.count(|status| &mut status.overload);
             return Begun::Answered(stale.unwrap_or(Response::of(Code::SERVFAIL)));
         }
-        state.waiting += 1;
+        *state.waiting.entry(client).or_default() += 1;
         if let Some(answer) = state.under_way.get(key) {
             return Begun::UnderWay { answer: answer.clone(), stale };
         }
@@ -159,11 +168,14 @@ impl State {
 }
 
 /// Counts a client that waits.
-struct Waiting<'a>(&'a Forwarder);
+struct Waiting<'a>(&'a Forwarder, IpAddr);
 
 impl Drop for Waiting<'_> {
     fn drop(&mut self) {
-        lock(&self.0.state).waiting -= 1;
+        let waiting = &mut lock(&self.0.state).waiting;
+        if let Some(own @ 2..) = waiting.remove(&self.1) {
+            waiting.insert(self.1, own - 1);
+        }
     }
 }
 

@@ -17,6 +17,7 @@
 //! TCP for an answer have to offer it. Link-local IPv6 servers in resolv.conf are not asked.
 
 mod cache;
+mod clients;
 mod exchange;
 mod follow;
 mod forward;
@@ -63,6 +64,8 @@ pub struct DnsConfig {
     pub upstream: Upstream,
     /// Servers for certain zones, by their names: `corp.example`.
     pub stub_zones: BTreeMap<String, Vec<SocketAddr>>,
+    /// Processes that this one replaces. It shares their sockets as soon as it knows the cluster's names.
+    pub predecessors: Vec<u32>,
     /// The view in which the server shows its state.
     pub view: Arc<DnsView>,
 }
@@ -76,6 +79,7 @@ impl DnsConfig {
             domain: domain.to_owned(),
             upstream: Upstream::default(),
             stub_zones: BTreeMap::new(),
+            predecessors: Vec::new(),
             view: Arc::default(),
         }
     }
@@ -128,33 +132,39 @@ pub enum DnsError {
 /// [`DnsError`], at once if the server cannot start.
 pub fn run(config: DnsConfig, client: Client) -> BoxFuture<'static, Result<Infallible, DnsError>> {
     Box::pin(async move {
-        let DnsConfig { listen, reached_at, domain, upstream, stub_zones, view } = config;
+        let DnsConfig { listen, reached_at, domain, upstream, stub_zones, predecessors, view } = config;
         let addresses = listen.iter().map(SocketAddr::ip).collect();
         let zone = Zone::new(&domain, addresses).map_err(|_| DnsError::Domain(domain))?;
         let zones = parse_stub_zones(stub_zones, &zone)?;
         if listen.is_empty() {
             return Err(DnsError::NoAddress);
         }
-        let mut sockets = Vec::new();
-        for address in listen {
-            if address.ip().is_unspecified() {
-                return Err(DnsError::Unspecific(address));
-            }
-            sockets.push(server::listen(address).await.map_err(|source| DnsError::Listen { address, source })?);
+        if let Some(address) = listen.iter().find(|address| address.ip().is_unspecified()) {
+            return Err(DnsError::Unspecific(*address));
         }
-        let listening: Vec<SocketAddr> = sockets.iter().map(|(_, _, address)| *address).collect();
-        let own = [listening.clone(), reached_at].concat();
         let server = Arc::new(Server {
             zone: Mutex::new(zone),
             forwarder: Forwarder::new(zones, view.clone()),
             random: Mutex::new(rt::random::stream("dns")),
             view: view.clone(),
         });
+        let mut cluster = Box::pin(follow::cluster(server.clone(), client));
+        let mut sockets = Vec::new();
+        for address in listen {
+            let opened = tokio::select! {
+                biased;
+                opened = server::listen(address, &predecessors, &view) => opened,
+                never = &mut cluster => match never {},
+            };
+            sockets.push(opened.map_err(|source| DnsError::Listen { address, source })?);
+        }
+        let listening: Vec<SocketAddr> = sockets.iter().map(|(_, _, address)| *address).collect();
+        let own = [listening.clone(), reached_at].concat();
         // Servers are known before the first question.
         let upstream = follow::Upstreams::new(server.clone(), upstream, own).await;
         let mut parts = FuturesUnordered::new();
         parts.push(spawn("dns-upstream", upstream.follow()).abort_on_drop());
-        parts.push(spawn("dns-cluster", follow::cluster(server.clone(), client)).abort_on_drop());
+        parts.push(spawn("dns-cluster", cluster).abort_on_drop());
         for (socket, listener, _) in sockets {
             parts.push(spawn("dns-udp", server.clone().serve_udp(socket)).abort_on_drop());
             parts.push(spawn("dns-tcp", server.clone().serve_tcp(listener)).abort_on_drop());

@@ -9,6 +9,7 @@
 //! are futures beside that loop.
 
 use crate::cache::Key;
+use crate::clients::Clients;
 use crate::exchange::{read_message, write_message};
 use crate::forward::Forwarder;
 use crate::message::{Code, Record, Response};
@@ -16,6 +17,7 @@ use crate::name::Name;
 use crate::query::{Query, Received, Transport};
 use crate::view::DnsView;
 use crate::zone::{Answer, Zone};
+use futures::future::abortable;
 use futures::stream::{FuturesUnordered, StreamExt};
 use rt::lock;
 use rt::net::{TcpListener, TcpStream, UdpSocket};
@@ -23,14 +25,16 @@ use rt::random::Random;
 use rt::time::{sleep, timeout};
 use std::convert::Infallible;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// Longest query over UDP. Real ones have a name and a few options.
 const QUERY_BYTES: usize = 4096;
-/// Most TCP connections to one address at a time. Clients use them for long answers only.
-const CONNECTIONS: usize = 200;
+/// Most TCP connections to one address at a time. The 110 pods of a full node cannot use them up, since each has a limit.
+const CONNECTIONS: usize = 8192;
+/// Time between two looks whether the zone is complete, while another process answers.
+const TAKE_OVER_EVERY: Duration = Duration::from_millis(20);
 /// Time that a TCP client has for its next query, and to take an answer.
 const IDLE: Duration = Duration::from_secs(10);
 /// Pause after a failure of a socket, such as a lack of open files.
@@ -78,14 +82,14 @@ impl Server {
     }
 
     /// Answers a query for which others have to be asked.
-    async fn forward(&self, query: Query, aliases: Vec<Record>, name: Name) -> Vec<u8> {
+    async fn forward(&self, client: IpAddr, query: Query, aliases: Vec<Record>, name: Name) -> Vec<u8> {
         let key = Key {
             name,
             kind: query.question().kind,
             dnssec: query.wants_dnssec(),
             checking_disabled: query.checks_itself(),
         };
-        let mut response = self.forwarder.ask(key).await;
+        let mut response = self.forwarder.ask(client, key).await;
         if !aliases.is_empty() {
             // The aliases are not signed.
             response.authenticated = false;
@@ -117,7 +121,7 @@ impl Server {
                         Begun::Ignored => continue,
                         Begun::Answered(answer) => (answer, from),
                         Begun::Elsewhere { query, aliases, name } => {
-                            waiting.push(async move { (server.forward(query, aliases, name).await, from) });
+                            waiting.push(async move { (server.forward(from.ip(), query, aliases, name).await, from) });
                             continue;
                         }
                     },
@@ -138,13 +142,24 @@ impl Server {
 
     /// Answers TCP connections for ever.
     pub async fn serve_tcp(self: Arc<Self>, listener: TcpListener) -> Infallible {
-        let mut connections = FuturesUnordered::new();
+        let (mut connections, mut clients) = (FuturesUnordered::new(), Clients::new());
         loop {
             tokio::select! {
                 biased;
-                Some(_) = connections.next() => {}
+                Some((client, number)) = connections.next() => clients.remove(client, number),
                 accepted = listener.accept(), if connections.len() < CONNECTIONS => match accepted {
-                    Ok((stream, _)) => connections.push(self.converse(stream)),
+                    Ok((stream, from)) => {
+                        let (conversation, handle) = abortable(self.converse(stream, from.ip()));
+                        let (number, displaced) = clients.add(from.ip(), handle);
+                        if let Some(oldest) = displaced {
+                            oldest.abort();
+                        }
+                        connections.push(async move {
+                            // How it ends is the client's business.
+                            let _ = conversation.await;
+                            (from.ip(), number)
+                        });
+                    }
                     Err(error) => {
                         tracing::warn!(%error, "cannot accept DNS connections");
                         sleep(PAUSE).await;
@@ -155,34 +170,45 @@ impl Server {
     }
 
     /// Answers the queries of a connection one after the other, until the client is idle, gone or talks nonsense.
-    async fn converse(&self, stream: TcpStream) -> io::Result<()> {
+    async fn converse(&self, stream: TcpStream, client: IpAddr) -> io::Result<()> {
         let (mut reader, mut writer) = stream.into_split();
         loop {
             let message = timeout(IDLE, read_message(&mut reader)).await.map_err(|_| io::ErrorKind::TimedOut)??;
             let answer = match self.begin(&message, Transport::Tcp) {
                 Begun::Ignored => return Err(io::ErrorKind::InvalidData.into()),
                 Begun::Answered(answer) => answer,
-                Begun::Elsewhere { query, aliases, name } => self.forward(query, aliases, name).await,
+                Begun::Elsewhere { query, aliases, name } => self.forward(client, query, aliases, name).await,
             };
             timeout(IDLE, write_message(&mut writer, &answer)).await.map_err(|_| io::ErrorKind::TimedOut)??;
         }
     }
 }
 
-/// Listens on an address by UDP and TCP. Port 0 selects a port that is free for both.
-pub(crate) async fn listen(address: SocketAddr) -> io::Result<(UdpSocket, TcpListener, SocketAddr)> {
+/// Listens on an address by UDP and TCP. Port 0 selects a port that is free for both. If one of `predecessors` has the
+/// address, it answers alone until this server knows the cluster's names too.
+pub(crate) async fn listen(
+    address: SocketAddr,
+    predecessors: &[u32],
+    view: &DnsView,
+) -> io::Result<(UdpSocket, TcpListener, SocketAddr)> {
+    while !predecessors.is_empty() && !view.status().synced {
+        match listen_once(address, &[]).await {
+            Err(error) if error.kind() == io::ErrorKind::AddrInUse => sleep(TAKE_OVER_EVERY).await,
+            other => return other,
+        }
+    }
     for _ in 1..PORTS_TRIED {
-        match listen_once(address).await {
+        match listen_once(address, predecessors).await {
             Err(error) if address.port() == 0 && error.kind() == io::ErrorKind::AddrInUse => {}
             other => return other,
         }
     }
-    listen_once(address).await
+    listen_once(address, predecessors).await
 }
 
-async fn listen_once(address: SocketAddr) -> io::Result<(UdpSocket, TcpListener, SocketAddr)> {
-    let socket = UdpSocket::bind(&address.to_string()).await?;
+async fn listen_once(address: SocketAddr, owners: &[u32]) -> io::Result<(UdpSocket, TcpListener, SocketAddr)> {
+    let socket = UdpSocket::bind_or_share(address, owners).await?;
     let address = socket.local_addr()?;
-    let listener = TcpListener::bind(&address.to_string()).await?;
+    let listener = TcpListener::bind_or_share(address, owners).await?;
     Ok((socket, listener, address))
 }

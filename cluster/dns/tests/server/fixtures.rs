@@ -26,7 +26,7 @@ pub struct Server {
 }
 
 impl Server {
-    async fn start(config: DnsConfig, client: Client) -> Server {
+    pub async fn start(config: DnsConfig, client: Client) -> Server {
         let view = config.view.clone();
         let run = async move {
             let error = dns::run(config, client).await.unwrap_err();

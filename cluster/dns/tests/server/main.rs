@@ -152,6 +152,44 @@ fn long_answers_take_tcp() {
 }
 
 #[test]
+fn idle_connections_keep_no_answer_waiting() {
+    block_on(async {
+        let other = Other::start(Manner::Plain).await;
+        let server = Server::alone(config(&[&other])).await;
+        let mut idle = Vec::new();
+        for _ in 0..250 {
+            idle.push(rt::net::TcpStream::connect(&server.address.to_string()).await.unwrap());
+        }
+        // Idle connections end by themselves after 10 s.
+        let soon = Duration::from_secs(5);
+        let answer = rt::time::timeout(soon, server.ask_by_tcp("A www.example")).await;
+        assert_eq!(answer.expect("it need not wait"), "NOERROR 60 A 192.0.2.1");
+        let oldest = rt::time::timeout(soon, tokio::io::AsyncReadExt::read_u8(&mut idle[0])).await;
+        assert!(oldest.expect("it is closed").is_err());
+    });
+}
+
+#[test]
+#[ignore = "needs root"]
+fn a_successor_answers_only_once_it_knows_the_cluster() {
+    needs::root();
+    block_on(async {
+        let api = Api::start().await;
+        create_service(&api, "web", &json!({"clusterIP": "10.96.0.7"}));
+        let old = Server::of(&api, &[]).await;
+        let successor =
+            || DnsConfig { listen: vec![old.address], predecessors: vec![std::process::id()], ..config(&[]) };
+        assert!(rt::time::timeout(Duration::from_millis(300), Server::alone(successor())).await.is_err());
+        let new = Server::start(successor(), api.client()).await;
+        drop(old);
+        let question = "A web.default.svc.cluster.local";
+        // The old server's tasks end a moment later.
+        rt::time::sleep(Duration::from_millis(100)).await;
+        assert_eq!([new.ask(question).await, new.ask_by_tcp(question).await], ["NOERROR 5 A 10.96.0.7"; 2]);
+    });
+}
+
+#[test]
 fn a_stub_zone_has_servers_of_its_own() {
     block_on(async {
         let (all, corp) = (Other::start(Manner::Plain).await, Other::start(Manner::Plain).await);
@@ -224,7 +262,7 @@ mod simulated {
         tell("silent, known", &server.ask("A a.example").await);
         rt::time::sleep(Duration::from_secs(5)).await;
         tell("again", &server.ask("A a.example").await);
-        let many = join_all((0..1001).map(|number| {
+        let many = join_all((0..201).map(|number| {
             let server = &server;
             async move {
                 rt::time::sleep(Duration::from_millis(number)).await;
@@ -271,7 +309,7 @@ mod simulated {
             101 s one too many: 1
             131 s it is back: NOERROR 60 A 192.0.2.1
             142 s itself: SERVFAIL
-            142 s questions: 1 cached, 1010 not"#]]
+            142 s questions: 1 cached, 210 not"#]]
         .assert_eq(told.rsplit_once('\n').unwrap().0);
         assert_eq!(told, run(1, slow_scenes()), "the same seed gives the same run");
     }
