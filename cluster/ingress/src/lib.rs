@@ -20,8 +20,8 @@
 //! | `rewrite-target` | path that pods get, in which `$2` or `$1` stands for what `(/\|$)(.*)` or `/(.*)` at the end of the rule's path matches |
 //! | `whitelist-source-range`, `allowlist-source-range` | addresses and ranges of clients, with commas between them |
 //!
-//! Others that ask for what is so anyway, such as `proxy-buffering`, are accepted. An Ingress with one that keeps clients
-//! out and is not supported, such as `auth-url`, refuses everybody.
+//! Others that ask for what is so anyway, such as `proxy-buffering`, are accepted. An Ingress with an annotation of nginx,
+//! Traefik or HAProxy that may keep clients out and is not supported, such as `auth-url`, refuses everybody.
 //!
 //! **Limits:** no regular expressions in paths; no Services of type `ExternalName`. A request that must not be repeated,
 //! such as a POST, fails with 502 if its pod ends the connection without an answer.
@@ -41,6 +41,13 @@ use rt::watch;
 use server::{Port, Stop};
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+/// Time that requests in progress have when the controller ends, as in ingress-nginx.
+pub const DRAIN_FOR: Duration = Duration::from_secs(240);
+/// Time that they have when it is disabled. It cannot be enabled again meanwhile.
+const DISABLE_WITHIN: Duration = Duration::from_secs(25);
 
 /// Configuration of a node's Ingress controller.
 pub struct IngressConfig {
@@ -53,6 +60,8 @@ pub struct IngressConfig {
     pub trusted: TrustedProxies,
     /// Sets [`api::ingress::PACKET_MARK`] on packets to pods, which needs `CAP_NET_ADMIN`.
     pub marks_packets: bool,
+    /// Processes that this one replaces, and whose sockets it shares.
+    pub predecessors: Vec<u32>,
     /// Completes when the controller is to end. It then finishes the requests in progress.
     pub until: BoxFuture<'static, ()>,
     /// The view in which the controller publishes the addresses that it serves.
@@ -68,6 +77,7 @@ impl IngressConfig {
             node: String::new(),
             trusted: TrustedProxies::default(),
             marks_packets: false,
+            predecessors: Vec::new(),
             until: Box::pin(std::future::pending()),
             view: Arc::default(),
         }
@@ -85,12 +95,20 @@ pub struct TrustedProxies {
 
 /// The addresses at which a controller serves.
 #[derive(Debug, Default)]
-pub struct IngressView(watch::Sender<[Option<SocketAddr>; 2]>);
+pub struct IngressView {
+    open: watch::Sender<[Option<SocketAddr>; 2]>,
+    has_started: AtomicBool,
+}
 
 impl IngressView {
+    /// Returns whether the controller knows all Ingresses, and has the ports that it can get from its predecessors.
+    pub fn has_started(&self) -> bool {
+        self.has_started.load(Ordering::Relaxed)
+    }
+
     /// Waits until both ports are open, and returns their addresses: that of HTTP and that of HTTPS.
     pub async fn opened(&self) -> (SocketAddr, SocketAddr) {
-        let mut receiver = self.0.subscribe();
+        let mut receiver = self.open.subscribe();
         loop {
             if let [Some(http), Some(https)] = *receiver.borrow_and_update() {
                 return (http, https);
@@ -101,14 +119,14 @@ impl IngressView {
     }
 }
 
-/// Serves Ingresses until `config.until` completes, and then finishes the requests in progress, which takes 25 s at most.
+/// Serves Ingresses until `config.until` completes, and then finishes the requests in progress, for [`DRAIN_FOR`] at most.
 /// If the future is dropped, all connections are cut.
 ///
 /// The ports open as soon as the API server has answered for the first time. A port that is in use is reported and tried
 /// again, while the other one is served. Both are closed while the cluster has disabled the controller.
 pub fn run(config: IngressConfig, client: Client) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        let IngressConfig { http, https, node, trusted, marks_packets, mut until, view } = config;
+        let IngressConfig { http, https, node, trusted, marks_packets, predecessors, mut until, view } = config;
         let proxy = Arc::new(Proxy::new(https.port(), trusted, marks_packets));
         let follower = tokio::select! {
             biased;
@@ -116,21 +134,30 @@ pub fn run(config: IngressConfig, client: Client) -> BoxFuture<'static, ()> {
             follower = Follower::start(client, &node, proxy.clone()) => follower,
         };
         let (tls, mut disabled) = (follower.tls(), follower.disabled());
+        let mut listeners = [None, None];
+        if !*disabled.borrow_and_update() {
+            for (listener, address) in listeners.iter_mut().zip([http, https]) {
+                *listener = rt::net::TcpListener::bind_or_share(address, &predecessors).await.ok();
+            }
+        }
+        view.has_started.store(true, Ordering::Relaxed);
         let serve = async {
             while switched(&mut disabled, false, &mut until).await {
-                let (stopping, stopped) = watch::channel(false);
+                let (stopping, stopped) = watch::channel(None);
+                let [http_listener, https_listener] = std::mem::take(&mut listeners);
                 let plain = Port { proxy: proxy.clone(), tls: None };
                 let secured = Port { proxy: proxy.clone(), tls: Some(tls.clone()) };
-                let plain = plain
-                    .run(http, Stop(stopped.clone()), |address| view.0.send_modify(|open| open[0] = Some(address)));
-                let secured = secured.run(https, Stop(stopped), |address| {
+                let plain = plain.run(http, http_listener, Stop(stopped.clone()), |address| {
+                    view.open.send_modify(|open| open[0] = Some(address));
+                });
+                let secured = secured.run(https, https_listener, Stop(stopped), |address| {
                     proxy.set_https_port(address.port());
-                    view.0.send_modify(|open| open[1] = Some(address));
+                    view.open.send_modify(|open| open[1] = Some(address));
                 });
                 let stop = async {
                     let goes_on = switched(&mut disabled, true, &mut until).await;
-                    view.0.send_replace([None; 2]);
-                    stopping.send_replace(true);
+                    view.open.send_replace([None; 2]);
+                    stopping.send_replace(Some(if goes_on { DISABLE_WITHIN } else { DRAIN_FOR }));
                     goes_on
                 };
                 if !tokio::join!(stop, plain, secured).0 {

@@ -38,6 +38,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use upload::{Upload, UploadError, Uploading};
 
+/// Most header fields of an HTTP/1.1 request or response. Go's and nginx's servers take far more than hyper's default of 100.
+pub(crate) const MAX_HEADERS: usize = 1000;
 /// Time within which a pod has to begin its response, unless an annotation says otherwise. Long enough for a report, and
 /// for long polling.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(300);
@@ -284,12 +286,18 @@ fn admit(routes: &Routes, origin: Origin, head: &Parts, https_port: u16) -> Resu
         return Err(Refusal::new(StatusCode::NOT_FOUND, "no Ingress has a rule for this host and path"));
     };
     let settings = &found.route.settings;
+    if settings.is_closed {
+        return Err(Refusal::new(StatusCode::FORBIDDEN, "this Ingress is closed; its events say why"));
+    }
     let is_let_in = |ranges: &Vec<rt::net::Range>| ranges.iter().any(|range| range.contains(origin.client));
     if !settings.clients.as_ref().is_none_or(is_let_in) {
         return Err(Refusal::new(StatusCode::FORBIDDEN, "this address may not ask here"));
     }
     let redirects = settings.redirect.unwrap_or(found.tls) && !path.starts_with(CHALLENGES);
-    if redirects && !origin.secured && !host.name.is_empty() {
+    if redirects && !origin.secured {
+        if host.name.is_empty() {
+            return Err(Refusal::new(StatusCode::FORBIDDEN, "use https"));
+        }
         let port = if https_port == 443 { String::new() } else { format!(":{https_port}") };
         let target = head.uri.path_and_query().map_or("/", |target| target.as_str());
         let location = Some(format!("https://{}{port}{target}", host.name));

@@ -240,7 +240,8 @@ impl Lease {
             let (sender, connection) = handshake.await.map_err(io::Error::other)?;
             (Sender::Http2(sender), connection.boxed())
         } else {
-            let handshake = http1::Builder::new().max_buf_size(BUFFER_BYTES).handshake(stream);
+            let handshake =
+                http1::Builder::new().max_buf_size(BUFFER_BYTES).max_headers(super::MAX_HEADERS).handshake(stream);
             let (sender, connection) = handshake.await.map_err(io::Error::other)?;
             (Sender::Http1(sender), connection.with_upgrades().boxed())
         };

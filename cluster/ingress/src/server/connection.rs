@@ -2,7 +2,9 @@
 
 use super::preface::Preface;
 use super::{Port, Stop};
-use crate::proxy::Origin;
+use crate::proxy::{MAX_HEADERS, Origin};
+use http::header::{CONNECTION, HeaderValue};
+use http::{Request, Version};
 use rt::http::{Answer, Connections};
 use rt::net::TcpStream;
 use rt::time::timeout;
@@ -26,17 +28,18 @@ const CONNECTION_WINDOW_BYTES: u32 = 1 << 20;
 
 /// Serves a connection to its end. The header `Date` is left to the pods.
 pub(super) async fn serve(port: Arc<Port>, stream: TcpStream, client: SocketAddr, stop: Stop) {
+    let mut lingered = stop.lingered();
     let opened = tokio::select! {
         biased;
         opened = timeout(IDLE_TIMEOUT, open(&port, stream, client)) => opened.unwrap_or(Err(io::ErrorKind::TimedOut.into())),
-        () = stop.wait() => return,
+        () = &mut lingered => return,
     };
     let (stream, origin, prior_knowledge) = match opened {
         Ok(opened) => opened,
         Err(error) => return tracing::debug!(%client, %error, "the handshake with a client failed"),
     };
     let mut connections = Connections { prior_knowledge, ..Connections::new(IDLE_TIMEOUT) };
-    connections.http1.max_buf_size(BUFFER_BYTES);
+    connections.http1.max_buf_size(BUFFER_BYTES).max_headers(MAX_HEADERS);
     connections
         .http2
         .max_concurrent_streams(MAX_STREAMS)
@@ -44,14 +47,17 @@ pub(super) async fn serve(port: Arc<Port>, stream: TcpStream, client: SocketAddr
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .max_send_buf_size(BUFFER_BYTES)
         .max_header_list_size(MAX_HEADER_BYTES);
-    let answer = move |request| {
-        let proxy = port.proxy.clone();
+    let answer = move |request: Request<_>| {
+        let (proxy, mut stop, version) = (port.proxy.clone(), stop.clone(), request.version());
         async move {
-            let (response, upgraded) = proxy.answer(origin, request).await;
+            let (mut response, upgraded) = proxy.answer(origin, request).await;
+            if stop.grace().is_some() && upgraded.is_none() && version != Version::HTTP_2 {
+                response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+            }
             Answer { response, ends_by: None, upgraded }
         }
     };
-    if let Err(error) = connections.serve(stream, answer, stop.wait()).await {
+    if let Err(error) = connections.serve(stream, answer, lingered).await {
         tracing::debug!(%client, %error, "a client's connection ended");
     }
 }

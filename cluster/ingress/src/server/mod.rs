@@ -19,12 +19,14 @@ use std::time::Duration;
 /// Connections of one port. More wait to be accepted. With the buffers of a busy connection, about 200 KiB, it is what
 /// a node can bear.
 const MAX_CONNECTIONS: usize = 16_384;
-/// Time between two attempts to open a port that is in use.
-const RETRY_EVERY: Duration = Duration::from_secs(2);
+/// Time between two attempts to open a port that is in use. Clients are refused for that long if a predecessor
+/// could not share it.
+const RETRY_EVERY: Duration = Duration::from_millis(100);
 /// Wait after a connection could not be accepted, which is mostly for a lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
-/// Time that requests in progress have when the server stops. Kubernetes gives a pod 30 s.
-const GRACE: Duration = Duration::from_secs(25);
+/// Time for which connections still take requests when the server stops. Closing one that looks unused loses a request that
+/// is on its way, so a client that is active is told to leave by a response instead.
+const LINGER: Duration = Duration::from_secs(5);
 
 /// A port that is served.
 pub(crate) struct Port {
@@ -33,30 +35,52 @@ pub(crate) struct Port {
     pub(crate) tls: Option<ServerTls>,
 }
 
-/// Tells that the server stops.
+/// Tells that the server stops, and how long requests in progress may still take.
 #[derive(Clone)]
-pub(crate) struct Stop(pub(crate) watch::Receiver<bool>);
+pub(crate) struct Stop(pub(crate) watch::Receiver<Option<Duration>>);
 
 impl Stop {
+    /// Returns the time that requests in progress have, or `None` while the server goes on.
+    fn grace(&mut self) -> Option<Duration> {
+        *self.0.borrow_and_update()
+    }
+
+    /// Completes when connections without a request are to be closed.
+    fn lingered(&self) -> BoxFuture<'static, ()> {
+        let stopped = self.wait();
+        Box::pin(async move {
+            stopped.await;
+            sleep(LINGER).await;
+        })
+    }
+
     /// Completes when the server stops.
-    pub(crate) fn wait(&self) -> BoxFuture<'static, ()> {
+    fn wait(&self) -> BoxFuture<'static, ()> {
         let mut stopped = self.0.clone();
         Box::pin(async move {
             // Without a sender there is no server either.
-            let _ = stopped.wait_for(|stopped| *stopped).await;
+            let _ = stopped.wait_for(Option::is_some).await;
         })
     }
 }
 
 impl Port {
-    /// Serves the port at `address` until the server stops, and then finishes the requests in progress. `opened` is
-    /// told the address.
-    pub(crate) async fn run(self, address: SocketAddr, stop: Stop, opened: impl FnOnce(SocketAddr)) {
-        let open = self.open(address);
-        let listener = tokio::select! {
-            biased;
-            () = stop.wait() => return,
-            listener = open => listener,
+    /// Serves the port at `address` until the server stops, and then finishes the requests in progress. `listener` is
+    /// the port if it is open already. `opened` is told the address.
+    pub(crate) async fn run(
+        self,
+        address: SocketAddr,
+        listener: Option<TcpListener>,
+        mut stop: Stop,
+        opened: impl FnOnce(SocketAddr),
+    ) {
+        let listener = match listener {
+            Some(listener) => listener,
+            None => tokio::select! {
+                biased;
+                () = stop.wait() => return,
+                listener = self.open(address) => listener,
+            },
         };
         let address = listener.local_addr().unwrap_or(address);
         tracing::info!(%address, "Ingresses are served");
@@ -83,7 +107,8 @@ impl Port {
         }
         drop(listener);
         let finished = async { while connections.next().await.is_some() {} };
-        if timeout(GRACE, finished).await.is_err() {
+        let grace = stop.grace().unwrap_or_default();
+        if timeout(grace, finished).await.is_err() {
             tracing::info!("requests are cut off that take too long");
         }
     }

@@ -3,6 +3,7 @@
 use super::certificates::{Certificate, Certificates};
 use super::endpoints::find_port;
 use super::path::PathMatch;
+use super::restrictions::restricts_service;
 use super::settings::Settings;
 use super::{Backend, Problem, Route};
 use api::core::v1::Service;
@@ -36,6 +37,8 @@ pub(super) struct Part {
     /// Whether the host has TLS.
     pub(super) tls: bool,
     pub(super) certificate: Option<Certificate>,
+    /// True if the Ingress has a restriction for the whole host that cannot be enforced.
+    pub(super) closes_host: bool,
 }
 
 /// A path of a host.
@@ -80,6 +83,7 @@ impl Reader<'_> {
         for rule in self.ingress.spec.iter().flat_map(|spec| spec.rules.iter().flatten()) {
             let host = rule.host.as_deref().unwrap_or_default().to_ascii_lowercase();
             let part = hosts.entry(host).or_default();
+            part.closes_host = self.settings.closes_hosts;
             for path in rule.http.iter().flat_map(|http| &http.paths) {
                 part.rules.extend(self.rule(path));
             }
@@ -109,7 +113,14 @@ impl Reader<'_> {
             {
                 let why = "would be a regular expression, which is not supported; use pathType Prefix";
                 self.warn("InvalidPath", format!("the {place} {why}"));
-                return None;
+                // Without a rule, its requests would get through by a shorter path of an Ingress that is open.
+                let is_guarded = self.settings.is_closed || self.settings.clients.is_some();
+                let closed = || Rule {
+                    condition: PathMatch::covering(written),
+                    path: written.to_owned(),
+                    route: Route::closed(),
+                };
+                return is_guarded.then(closed);
             }
         }
         // An exact path has no parts for it.
@@ -159,6 +170,12 @@ impl Reader<'_> {
         if service.spec.as_ref().is_some_and(|spec| spec.type_.as_deref() == Some("ExternalName")) {
             let why = "which stands for a name outside the cluster; name one with pods";
             self.warn("InvalidBackend", format!("the {place} needs the Service {name}, {why}"));
+            return None;
+        }
+        if let Some((annotation, _)) = service.annotations().iter().find(|(name, value)| restricts_service(name, value))
+        {
+            let why = "is not supported and may restrict access, so that all clients are refused; protect the backend in another way, then remove it";
+            self.warn("InvalidAnnotation", format!("the annotation {annotation} of the Service {name} {why}"));
             return None;
         }
         let (number, port) = wanted.port.as_ref().map_or((None, None), |port| (port.number, port.name.as_deref()));

@@ -17,7 +17,9 @@ mod certificates;
 mod compile;
 mod endpoints;
 mod path;
+mod restrictions;
 mod settings;
+mod sharing;
 #[cfg(test)]
 mod tests;
 
@@ -82,6 +84,14 @@ pub(crate) struct Route {
     pub(crate) settings: Arc<Settings>,
 }
 
+impl Route {
+    /// Returns a route that refuses everybody.
+    fn closed() -> Arc<Self> {
+        let settings = Settings { is_closed: true, ..Settings::default() };
+        Arc::new(Self { backend: None, rewrite: None, settings: Arc::new(settings) })
+    }
+}
+
 /// What is known of a host.
 #[derive(Debug, Default)]
 struct Host {
@@ -90,7 +100,7 @@ struct Host {
     default: Option<Arc<Route>>,
     tls: bool,
     certificate: Option<Certificate>,
-    /// Rules that another Ingress' come before.
+    /// Rules that another Ingress' come before, or that another Ingress closes.
     lost: Vec<(Id, Problem)>,
 }
 
@@ -213,7 +223,15 @@ impl Table {
     pub(crate) fn problems(&self) -> BTreeSet<(Id, Problem)> {
         let own =
             self.ingresses.iter().flat_map(|(id, it)| it.problems.iter().map(|problem| (id.clone(), problem.clone())));
-        own.chain(self.routes.hosts.values().flat_map(|host| host.lost.iter().cloned())).collect()
+        let lost = self.routes.hosts.values().flat_map(|host| host.lost.iter().cloned());
+        let shared = self.claims.keys().flat_map(|name| sharing::problems(name, |name| self.parts(name)));
+        own.chain(lost).chain(shared).collect()
+    }
+
+    /// Returns what Ingresses say of a host, the oldest first.
+    fn parts(&self, name: &str) -> Vec<(&Id, &Part)> {
+        let claims = self.claims.get(name).into_iter().flatten();
+        claims.filter_map(|(_, id)| Some((id, self.ingresses.get(id)?.hosts.get(name)?))).collect()
     }
 
     fn update_endpoints(&mut self, caches: &Caches, services: &BTreeSet<Id>) {
@@ -286,9 +304,7 @@ impl Table {
 
     /// Combines what Ingresses say of a host. Returns whether its certificate has changed.
     fn update_host(&mut self, name: String) -> bool {
-        let claims = self.claims.get(&name).into_iter().flatten();
-        let parts = claims.filter_map(|(_, id)| Some((id, self.ingresses.get(id)?.hosts.get(&name)?)));
-        let host = combine(&name, parts);
+        let host = combine(&name, &self.parts(&name));
         let hosts = Arc::make_mut(&mut self.routes.hosts);
         let certificate = host.as_ref().and_then(|host| host.certificate.clone());
         let old = match host {
@@ -303,15 +319,25 @@ impl Table {
 }
 
 /// Combines what Ingresses say of a host, the oldest first. Returns `None` if none says anything.
-fn combine<'a>(name: &str, parts: impl Iterator<Item = (&'a Id, &'a Part)>) -> Option<Host> {
+fn combine(name: &str, parts: &[(&Id, &Part)]) -> Option<Host> {
     let mut combined: Option<Host> = None;
     let mut owners = BTreeMap::<&PathMatch, &Id>::new();
-    for (id, part) in parts {
+    let closers: Vec<&Id> = parts.iter().filter(|(_, part)| part.closes_host).map(|(id, _)| *id).collect();
+    for &(id, part) in parts {
         let host = combined.get_or_insert_default();
+        // Only within a namespace, or anybody could close everybody's hosts.
+        let closer = closers.iter().find(|closer| closer.0 == id.0 && !part.closes_host);
+        if let Some((_, closer)) = closer {
+            let why =
+                "restricts access to the whole host in a way that is not supported, so that all clients are refused";
+            host.lost
+                .push((id.clone(), Problem::new("HostClosed", format!("the Ingress {closer} {why}; see its events"))));
+        }
+        let route = |route: &Arc<Route>| if closer.is_some() { Route::closed() } else { route.clone() };
         for rule in &part.rules {
             let Some(owner) = owners.get(&rule.condition) else {
                 owners.insert(&rule.condition, id);
-                host.rules.push(rule.clone());
+                host.rules.push(Rule { route: route(&rule.route), ..rule.clone() });
                 continue;
             };
             let place = if name.is_empty() { rule.path.clone() } else { format!("{} of the host {name}", rule.path) };
@@ -322,7 +348,7 @@ fn combine<'a>(name: &str, parts: impl Iterator<Item = (&'a Id, &'a Part)>) -> O
             };
             host.lost.push((id.clone(), Problem::new("PathConflict", message)));
         }
-        host.default = host.default.take().or_else(|| part.default.clone());
+        host.default = host.default.take().or_else(|| part.default.as_ref().map(route));
         host.tls |= part.tls;
         host.certificate = host.certificate.take().or_else(|| part.certificate.clone());
     }

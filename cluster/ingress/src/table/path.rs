@@ -11,11 +11,13 @@ pub(crate) struct PathMatch {
     /// The decoded path; without a slash at its end unless it is exact.
     path: Vec<u8>,
     pub(super) exact: bool,
+    /// True if the path may end within an element.
+    partial: bool,
 }
 
 impl PathMatch {
     pub(super) fn exact(path: &str) -> Option<Self> {
-        Some(Self { path: decode(path)?, exact: true })
+        Some(Self { path: decode(path)?, exact: true, partial: false })
     }
 
     /// Matches by path elements: `/a` matches `/a`, `/a/` and `/a/b`, but not `/ab`.
@@ -24,7 +26,24 @@ impl PathMatch {
         if path.last() == Some(&b'/') {
             path.pop();
         }
-        Some(Self { path, exact: false })
+        Some(Self { path, exact: false, partial: false })
+    }
+
+    /// Matches at least all paths that a regular expression matches: those that begin with its literal start.
+    pub(super) fn covering(pattern: &str) -> Self {
+        let pattern = pattern.trim_start_matches('^');
+        let (literal, rest) =
+            pattern.split_at(pattern.find(|it| ".+*?()[]{}|^$\\".contains(it)).unwrap_or(pattern.len()));
+        let mut path = decode(literal).unwrap_or_default();
+        if rest.starts_with(['*', '?', '{']) {
+            path.pop();
+        }
+        let mut depth = 0;
+        let has_alternatives = rest.chars().any(|it| {
+            depth += i32::from(it == '(') - i32::from(it == ')');
+            it == '|' && depth == 0
+        });
+        Self { path: if path.is_empty() || has_alternatives { b"/".into() } else { path }, exact: false, partial: true }
     }
 
     /// Returns whether a [decoded](decode) path matches.
@@ -32,8 +51,13 @@ impl PathMatch {
         match path.strip_prefix(&*self.path) {
             Some([]) => true,
             Some([b'/', ..]) => !self.exact,
-            Some(_) | None => false,
+            Some(_) => self.partial,
+            None => false,
         }
+    }
+
+    pub(super) fn matches_all(&self) -> bool {
+        self.path.is_empty()
     }
 
     /// Returns a key by which rules that come first are smaller: the longest path, and of equal ones the exact one.

@@ -1,11 +1,10 @@
 //! Annotations of Ingresses that change how requests are served: those of ingress-nginx that most charts use.
 
 use super::Problem;
+use super::restrictions::{NGINX, Risk, risk, short_name};
 use rt::net::Range;
 use std::collections::BTreeMap;
 use std::time::Duration;
-
-const PREFIX: &str = "nginx.ingress.kubernetes.io/";
 
 /// Annotations that ask for what is so anyway: nothing is buffered, and connections are upgraded and kept as long as
 /// both ends want.
@@ -24,11 +23,6 @@ const NEEDLESS: [&str; 13] = [
     "service-upstream",
     "websocket-services",
 ];
-
-/// Beginnings of annotations that keep clients out. An Ingress with one is not served, because it would be open to
-/// everybody.
-const RESTRICTIONS: [&str; 5] =
-    ["auth-", "denylist-source-range", "global-rate-limit", "enable-modsecurity", "satisfy"];
 
 /// How the requests of an Ingress are served.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -49,6 +43,10 @@ pub(crate) struct Settings {
     pub(super) rewrite: Option<String>,
     /// Addresses whose requests are served; `None` if all are.
     pub(crate) clients: Option<Vec<Range>>,
+    /// True if nobody is served, because a restriction cannot be enforced.
+    pub(crate) is_closed: bool,
+    /// True if that restriction is for whole hosts.
+    pub(super) closes_hosts: bool,
 }
 
 impl Settings {
@@ -56,8 +54,9 @@ impl Settings {
     pub(super) fn parse(annotations: &BTreeMap<String, String>, problems: &mut Vec<Problem>) -> Self {
         let mut settings = Self::default();
         for (name, value) in annotations {
-            let Some(short) = name.strip_prefix(PREFIX) else { continue };
-            if let Err(message) = settings.apply(short, value.trim()) {
+            let Some(short) = short_name(name) else { continue };
+            let apply = if name.starts_with(NGINX) { Self::apply } else { Self::apply_foreign };
+            if let Err(message) = apply(&mut settings, short, value.trim()) {
                 problems.push(Problem::new("InvalidAnnotation", format!("the annotation {name} {message}")));
             }
         }
@@ -67,11 +66,11 @@ impl Settings {
     fn apply(&mut self, name: &str, value: &str) -> Result<(), String> {
         let wrong = |right: &str| format!("has the value {value:?}, which has no effect; use {right}");
         match name {
-            "ssl-redirect" | "force-ssl-redirect" => match (name, value) {
-                ("force-ssl-redirect", "true") => self.redirect = Some(true),
-                ("ssl-redirect", "false") => self.redirect = self.redirect.or(Some(false)),
-                (_, "true" | "false") => {}
-                _ => return Err(wrong("\"true\" or \"false\"")),
+            "ssl-redirect" | "force-ssl-redirect" => match (name, switch(value)) {
+                ("force-ssl-redirect", Some(true)) => self.redirect = Some(true),
+                ("ssl-redirect", Some(false)) => self.redirect = self.redirect.or(Some(false)),
+                (_, Some(_)) => {}
+                (_, None) => return Err(wrong("\"true\" or \"false\"")),
             },
             "backend-protocol" => match value.to_ascii_uppercase().as_str() {
                 known @ ("HTTP" | "HTTPS" | "GRPC" | "GRPCS") => {
@@ -95,23 +94,49 @@ impl Settings {
                 let one = |text: &str| text.parse().or_else(|error| text.parse().map(Range::of).map_err(|_| error));
                 let ranges: Result<Vec<Range>, _> = value.split(',').map(str::trim).map(one).collect();
                 if let Err(error) = &ranges {
-                    self.clients = Some(Vec::new());
+                    self.is_closed = true;
                     return Err(format!("cannot be read, so that all clients are refused: {error}"));
                 }
-                self.clients = ranges.ok();
+                // The newer name comes first, and counts.
+                self.clients = self.clients.take().or(ranges.ok());
             }
             // Judged where the Ingress is read.
             "canary" | "canary-weight" => {}
             _ if NEEDLESS.contains(&name) => {}
-            _ if RESTRICTIONS.iter().any(|restriction| name.starts_with(restriction)) => {
-                self.clients = Some(Vec::new());
-                return Err(
-                    "is not supported, so that all clients are refused; remove it to open the Ingress".to_owned()
-                );
-            }
-            _ => return Err("is not supported and has no effect; remove it".to_owned()),
+            _ => return Err(self.refuse(name, value)),
         }
         Ok(())
+    }
+
+    /// Applies an annotation of another controller than ingress-nginx.
+    fn apply_foreign(&mut self, name: &str, value: &str) -> Result<(), String> {
+        if matches!(name, "ssl-redirect" | "force-ssl-redirect" | "redirect-to-https") && switch(value) == Some(true) {
+            self.redirect = Some(true);
+            return Ok(());
+        }
+        Err(self.refuse(name, value))
+    }
+
+    /// Takes in an annotation that is not supported, and returns what follows from it.
+    fn refuse(&mut self, name: &str, value: &str) -> String {
+        let risk = risk(name, value);
+        if risk == Risk::Harmless {
+            return "is not supported and has no effect; remove it".to_owned();
+        }
+        self.is_closed = true;
+        self.closes_hosts |= risk == Risk::Hosts;
+        "is not supported and may restrict access, so that all clients are refused; protect the backend in another way, then \
+         remove it"
+            .to_owned()
+    }
+}
+
+/// Parses a truth value as Go does.
+fn switch(text: &str) -> Option<bool> {
+    match &*text.to_ascii_lowercase() {
+        "true" | "t" | "1" => Some(true),
+        "false" | "f" | "0" => Some(false),
+        _ => None,
     }
 }
 
@@ -135,9 +160,9 @@ mod tests {
     /// Checks annotations in the notation `name=value`, one a line. Shows the settings that are not the default.
     fn check(annotations: &str, expected: Expect) {
         let pairs = annotations.lines().map(|line| line.trim().split_once('=').unwrap());
-        let annotations = pairs.map(|(name, value)| (format!("{PREFIX}{name}"), value.to_owned())).collect();
+        let annotations = pairs.map(|(name, value)| (format!("{NGINX}{name}"), value.to_owned())).collect();
         let mut problems = Vec::new();
-        let Settings { redirect, secured, max_body, response_timeout, clients, .. } =
+        let Settings { redirect, secured, max_body, response_timeout, clients, is_closed, .. } =
             Settings::parse(&annotations, &mut problems);
         let clients = clients.map(|ranges| ranges.iter().map(Range::to_string).collect::<Vec<_>>());
         let shown = [
@@ -146,6 +171,7 @@ mod tests {
             max_body.map(|limit| format!("at most {limit} bytes")),
             response_timeout.map(|limit| format!("within {limit:?}")),
             clients.map(|clients| format!("from {clients:?}")),
+            is_closed.then(|| "closed".to_owned()),
         ];
         let problems = problems.iter().map(Problem::to_string);
         let text: String = shown.into_iter().flatten().chain(problems).map(|line| line + "\n").collect();
@@ -208,15 +234,15 @@ mod tests {
         check(
             "whitelist-source-range=10.0.0.0/8, home",
             expect![[r#"
-                from []
+                closed
                 InvalidAnnotation: the annotation nginx.ingress.kubernetes.io/whitelist-source-range cannot be read, so that all clients are refused: "home" is not a range such as 10.42.0.0/16
             "#]],
         );
         check(
             "auth-url=http://auth",
             expect![[r#"
-                from []
-                InvalidAnnotation: the annotation nginx.ingress.kubernetes.io/auth-url is not supported, so that all clients are refused; remove it to open the Ingress
+                closed
+                InvalidAnnotation: the annotation nginx.ingress.kubernetes.io/auth-url is not supported and may restrict access, so that all clients are refused; protect the backend in another way, then remove it
             "#]],
         );
     }

@@ -30,14 +30,16 @@ fn backend_of(text: &str) -> IngressBackend {
     IngressBackend { service: Some(service), resource: None }
 }
 
-/// Parses an Ingress: its name, the second of its creation, and words, each of which is one of
+/// Parses an Ingress: its name or `namespace/name`, the second of its creation, and words, each of which is one of
 /// - `host/path>backend`, a prefix, with `=` before an exact path and `~` before an implementation-specific one,
 /// - `>backend`, the default backend,
 /// - `tls:host,host:secret`,
 /// - `annotation=value` of ingress-nginx.
 fn ingress_of(text: &str) -> Ingress {
     let mut words = text.split_whitespace();
-    let mut metadata = metadata(words.next().unwrap());
+    let name = words.next().unwrap();
+    let (namespace, name) = name.split_once('/').unwrap_or(("default", name));
+    let mut metadata = ObjectMeta { namespace: Some(namespace.to_owned()), ..metadata(name) };
     let created = Timestamp::from_second(words.next().unwrap().parse().unwrap()).unwrap();
     metadata.creation_timestamp = Some(seconds(created));
     let mut spec = IngressSpec { ingress_class_name: Some("seaworthy".to_owned()), ..IngressSpec::default() };
@@ -148,6 +150,7 @@ fn show(routes: &Routes, request: &str) -> String {
     let (host, path) = request.split_at(request.find('/').unwrap());
     let Some(found) = routes.find(host, path) else { return format!("{request} -> 404\n") };
     let backend = found.route.backend.as_ref().map_or("503".to_owned(), |it| format!("{}:{}", it.service.1, it.port));
+    let backend = if found.route.settings.is_closed { "403".to_owned() } else { backend };
     let rewritten = found.rewritten.map_or(String::new(), |path| format!(" as {path}"));
     format!("{request} -> {backend}{rewritten}{}\n", if found.tls { " tls" } else { "" })
 }
@@ -317,6 +320,64 @@ fn paths_are_rewritten() {
             /y(1)/z -> b:http
         "#]],
     );
+}
+
+/// Returns where requests go, without the requests.
+fn answers(ingresses: &str, requests: &str) -> String {
+    let routes = table_of(&caches_of(ingresses)).routes();
+    let answer = |request| show(&routes, request).split_whitespace().nth(2).unwrap().to_owned();
+    requests.split_whitespace().map(answer).collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn a_guarded_regular_expression_is_not_served_by_an_open_ingress() {
+    for guard in ["auth-type=basic", "whitelist-source-range=10.0.0.0/8"] {
+        let with =
+            |path: &str| answers(&format!("open 1 h/>a\nadmin 2 h~{path}>a {guard}"), "h/ h/admin h/admins/1 h/x");
+        assert_eq!(with("/admin.*"), "a:http 403 403 a:http");
+        assert_eq!(with("/admins?/[0-9]+"), "a:http 403 403 a:http");
+        assert_eq!(with("/admin$|/x"), "403 403 403 403");
+    }
+}
+
+#[test]
+fn a_restriction_of_a_host_closes_it_within_the_namespace() {
+    let with = |other: &str| answers(&format!("open 1 h/>a g/>a\n{other}"), "h/ g/");
+    assert_eq!(with("admin 2 h/admin>a auth-tls-secret=ca"), "403 a:http");
+    assert_eq!(with("admin 2 h/admin>a server-snippet=deny"), "403 a:http");
+    assert_eq!(with("admin 2 h/admin>a auth-type=basic"), "a:http a:http");
+    assert_eq!(with("tenant/admin 2 h/admin>a auth-tls-secret=ca"), "a:http a:http");
+}
+
+#[test]
+fn a_restriction_on_a_service_closes_its_paths() {
+    let mut service = service_of("a");
+    service.metadata.annotations = Some([("haproxy.org/allow-list".to_owned(), "10.0.0.0/8".to_owned())].into());
+    let table = table_of(&Caches::new().with(service).with(ingress_of("web 1 h/>a")));
+    assert_eq!(show(&table.routes(), "h/"), "h/ -> 503\n");
+    assert!(table.problems().iter().any(|(_, problem)| problem.message.contains("haproxy.org/allow-list")));
+}
+
+#[test]
+fn an_owner_is_told_of_other_namespaces_at_its_host() {
+    for (own, other, expected) in [
+        ("shop.example/>a", "tenant/t 2 shop.example/login>a", Some("has rules")),
+        ("shop.example/app>a >b", "tenant/t 2 />a", Some("gets the requests")),
+        ("shop.example/app>a", "tenant/t 2 *.example/>a", Some("gets the requests")),
+        (">b", "tenant/t 2 />a", Some("has rules")),
+        ("shop.example/>a", "tenant/t 2 tls:*.example:", Some("turns on TLS")),
+        ("shop.example/>a", "tenant/t 2 />a other.example/>a", None),
+        ("shop.example/>a", "t 2 shop.example/login>a", None),
+    ] {
+        let problems = table_of(&caches_of(&format!("shop 1 {own}\n{other}"))).problems();
+        let told: Vec<_> =
+            problems.iter().filter(|((_, name), _)| &**name == "shop").map(|(_, it)| it.to_string()).collect();
+        let says = |what| {
+            told.iter()
+                .any(|it| it.starts_with(&format!("HostShared: the Ingress tenant/t of another namespace {what}")))
+        };
+        assert!(expected.map_or(told.is_empty(), says), "{own} and {other}: {told:?}");
+    }
 }
 
 #[test]

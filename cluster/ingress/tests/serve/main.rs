@@ -5,6 +5,7 @@ mod certificates;
 mod changes;
 mod front;
 mod process;
+mod restrictions;
 mod streams;
 mod world;
 
@@ -100,4 +101,21 @@ fn requests_that_others_might_read_otherwise_are_refused() {
             assert_eq!(answer, "HTTP/1.1 400 Bad Request\r\n", "{head}");
         });
     }
+}
+
+#[test]
+fn hundreds_of_headers_pass_both_ways() {
+    block_on(async {
+        let pod = Pod::start(|mut wire: Wire| async move {
+            let (head, _) = wire.message().await.unwrap();
+            wire.send(&format!("HTTP/1.1 200 OK\r\ncontent-length: 0\r\n{}", head.split_once("\r\n").unwrap().1)).await;
+        })
+        .await;
+        let world = World::start(&[&pod]).await;
+        let mut client = Wire::connect(world.http).await;
+        let headers: Vec<String> = (0..300).map(|number| format!("x-own-{number}: 1\r\n")).collect();
+        client.send(&format!("GET / HTTP/1.1\r\nhost: a\r\n{}\r\n", headers.concat())).await;
+        let (head, _) = client.message().await.unwrap();
+        assert_eq!((&head[..12], head.matches("x-own-").count()), ("HTTP/1.1 200", 300));
+    });
 }

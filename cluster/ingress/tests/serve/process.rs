@@ -96,3 +96,36 @@ fn a_mistake_is_told_by_an_event() {
         assert_eq!(events(), [format!("\"ServiceNotFound\" \"{message}\"")]);
     });
 }
+
+#[test]
+#[ignore = "needs root"]
+fn a_successor_takes_over_without_losing_a_request() {
+    needs::root();
+    block_on(async {
+        let (api, pod) = (Api::start().await, Pod::answering(|_, _| "here".to_owned()).await);
+        create_service(&api, "web", &[&pod]);
+        create_ingress(&api, "a/>web", json!([]), json!({}));
+        let (stop, stopped) = oneshot::channel::<()>();
+        let until = Box::pin(async move { stopped.await.unwrap() });
+        let config = IngressConfig { until, ..IngressConfig::new(LOOPBACK, LOOPBACK) };
+        let view = config.view.clone();
+        let old = spawn("ingress", run(config, api.client()));
+        let (http, https) = view.opened().await;
+        // The old one accepts in order, so it has both when it answers.
+        let (mut silent, mut kept) = (Wire::connect(http).await, Wire::connect(http).await);
+        assert_eq!(kept.get("a", "/").await.unwrap().0, 200);
+        let config = IngressConfig { predecessors: vec![std::process::id()], ..IngressConfig::new(http, https) };
+        let _new = World::with(api, config).await;
+        stop.send(()).unwrap();
+        for _ in 0..200 {
+            assert_eq!(Wire::connect(http).await.get("a", "/").await.unwrap().0, 200);
+        }
+        for client in [&mut silent, &mut kept] {
+            client.send("POST / HTTP/1.1\r\nhost: a\r\n\r\n").await;
+            let (head, body) = client.message().await.expect("a request that was on its way is answered");
+            assert!(head.contains("connection: close") && body == "here", "{head}{body}");
+        }
+        timeout(TIMEOUT, old).await.expect("nothing is left to do").unwrap();
+        assert_eq!(Wire::connect(http).await.get("a", "/").await.unwrap().0, 200);
+    });
+}

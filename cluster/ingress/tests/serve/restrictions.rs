@@ -1,0 +1,63 @@
+//! Annotations of other controllers that keep clients out.
+
+use crate::world::{LOOPBACK, Pod, Wire, World, create_ingress, create_service};
+use ingress::IngressConfig;
+use mockapi::Api;
+use rt::task::block_on;
+use serde_json::{Map, json};
+
+/// Returns the status of a plain request to an Ingress with annotations in the notation `name=value name=value`.
+fn status(annotations: &str) -> u16 {
+    let pairs = annotations.split_whitespace().map(|pair| pair.split_once('=').unwrap());
+    let annotations: Map<_, _> = pairs.map(|(name, value)| (name.to_owned(), value.into())).collect();
+    block_on(async {
+        let (api, pod) = (Api::start().await, Pod::answering(|_, _| "secret".to_owned()).await);
+        create_service(&api, "web", &[&pod]);
+        create_ingress(&api, "a/>web", json!([]), annotations.into());
+        let world = World::with(api, IngressConfig::new(LOOPBACK, LOOPBACK)).await;
+        Wire::connect(world.http).await.get("a", "/").await.unwrap().0
+    })
+}
+
+#[test]
+fn what_may_restrict_access_closes_an_ingress() {
+    for annotations in [
+        "traefik.ingress.kubernetes.io/router.middlewares=shop-basic-auth@kubernetescrd",
+        "traefik.ingress.kubernetes.io/router.entrypoints=websecure",
+        "traefik.ingress.kubernetes.io/router.tls=true",
+        "traefik.ingress.kubernetes.io/router.tls.options=shop-mtls@kubernetescrd",
+        "traefik.frontend.auth.basic=ann:x",
+        "ingress.kubernetes.io/whitelist-source-range=10.0.0.0/8",
+        "ingress.kubernetes.io/auth-type=basic",
+        "nginx.ingress.kubernetes.io/configuration-snippet=deny",
+        "nginx.ingress.kubernetes.io/limit-rps=5",
+        "nginx.ingress.kubernetes.io/permanent-redirect=https://example.org",
+        "nginx.ingress.kubernetes.io/ssl-passthrough=true",
+        "nginx.ingress.kubernetes.io/auth-type=basic nginx.ingress.kubernetes.io/whitelist-source-range=127.0.0.0/8",
+        "nginx.ingress.kubernetes.io/not-invented-yet=true",
+        "nginx.org/basic-auth-secret=users",
+        "nginx.com/jwt-key=key",
+        "haproxy.org/allow-list=10.0.0.0/8",
+        "haproxy-ingress.github.io/oauth=oauth2_proxy",
+        "haproxy.router.openshift.io/ip_whitelist=10.0.0.0/8",
+    ] {
+        assert_eq!(status(annotations), 403, "{annotations}");
+    }
+}
+
+#[test]
+fn what_restricts_nothing_leaves_it_open() {
+    let annotations =
+        "traefik.ingress.kubernetes.io/router.entrypoints=web,websecure ingress.kubernetes.io/ssl-redirect=false
+        nginx.ingress.kubernetes.io/enable-cors=true nginx.ingress.kubernetes.io/affinity=cookie
+        nginx.ingress.kubernetes.io/enable-modsecurity=false haproxy.org/timeout-server=5s
+        cert-manager.io/cluster-issuer=acme kubernetes.io/tls-acme=true";
+    assert_eq!(status(annotations), 200);
+}
+
+#[test]
+fn a_demand_for_https_is_met() {
+    for annotations in ["haproxy.org/ssl-redirect=true", "nginx.ingress.kubernetes.io/force-ssl-redirect=True"] {
+        assert_eq!(status(annotations), 308, "{annotations}");
+    }
+}
