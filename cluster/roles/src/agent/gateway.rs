@@ -7,6 +7,12 @@
 //! ```
 //!
 //! The agent rewrites the file when its certificate is renewed, and the gateway reads it again from time to time.
+//!
+//! After an upgrade, the agent starts a new gateway beside the old one. The new one lists the cluster's objects, shares the
+//! old one's sockets, and only then tells it to drain. So the ports never close, and an agent that dies meanwhile changes
+//! nothing.
+//!
+//! **Invariant:** an upgrade loses no request (`an_upgraded_agent_drops_no_request`).
 
 use crate::agent::known_servers;
 use crate::agent::network_keys::{Keys, NetworkKeys};
@@ -24,6 +30,8 @@ use rt::time::sleep;
 use rt::tls::{ClientTls, Pair, TlsError};
 use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 /// File with the gateway's settings, in the node's directory. It has the node's private key.
@@ -39,12 +47,16 @@ pub(crate) const HTTPS_PORT: u16 = 443;
 
 /// Interval at which the agent checks that the gateway runs and has its present certificate.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// Interval at which a new gateway checks whether it can do without its predecessors.
+const RELIEVE_EVERY: Duration = Duration::from_millis(50);
 /// Pause before cluster DNS is started again.
 const DNS_RETRY: Duration = Duration::from_millis(200);
 /// Interval at which the gateway reads its settings again: it has to keep up with a rotation of the authority.
 const READ_EVERY: Duration = Duration::from_secs(1);
 /// Time for the gateway to finish its requests before it is killed.
 const STOP_LIMIT: Duration = Duration::from_secs(30);
+/// The same for a gateway that is replaced, and so keeps nobody waiting.
+const DRAIN_LIMIT: Duration = ingress::DRAIN_FOR.saturating_add(STOP_LIMIT);
 
 /// The reason why a gateway's settings cannot be used, as a sentence for the operator.
 #[derive(Debug, thiserror::Error)]
@@ -85,6 +97,9 @@ struct GatewayFile {
     marks_packets: bool,
     /// Ranges of all pods of the cluster, those of earlier configurations too. They are for whoever removes the node.
     pods: Vec<String>,
+    /// Folder with the notes of the gateway's processes.
+    #[serde(default)]
+    run_dir: String,
     /// Inode of the program that runs. Another one means that the program was upgraded.
     program: u64,
 }
@@ -118,11 +133,16 @@ pub fn run_gateway<'a>(path: &'a str, end: BoxFuture<'static, ()>) -> BoxFuture<
         let config = |component: &str| ClientConfig { tls: tls.clone(), ..ClientConfig::new(Vec::new(), component) };
         let client = |component: &str| Client::with_servers(config(component), &servers);
         let _servers = rt::task::spawn("server-list", servers.follow(config(known_servers::COMPONENT))).abort_on_drop();
+        let predecessors = daemon(dir, &settings.run_dir, "", &Linux::real()).predecessors().await;
+        let pids: Vec<u32> = predecessors.iter().filter_map(Daemon::process).map(|process| process.pid).collect();
         let dns = DnsConfig {
+            predecessors: pids.clone(),
             stub_zones: settings.stub_zones.clone(),
             ..DnsConfig::new(vec![SocketAddr::new(settings.dns, DNS_PORT)], &settings.domain)
         };
-        let _dns = rt::task::spawn("cluster-dns", keep_dns(dns, client("cluster-dns"))).abort_on_drop();
+        let (dns_view, dns_failed) = (dns.view.clone(), Arc::new(AtomicBool::new(false)));
+        let dns = keep_dns(dns, client("cluster-dns"), dns_failed.clone());
+        let _dns = rt::task::spawn("cluster-dns", dns).abort_on_drop();
         let everywhere = |port| SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), port);
         let [headers, proxy_protocol] =
             settings.trusted_proxies.each_ref().map(|all| all.iter().filter_map(|it| it.parse().ok()).collect());
@@ -130,9 +150,16 @@ pub fn run_gateway<'a>(path: &'a str, end: BoxFuture<'static, ()>) -> BoxFuture<
             trusted: TrustedProxies { headers, proxy_protocol },
             marks_packets: settings.marks_packets,
             node: settings.node.clone(),
+            predecessors: pids,
             until: Box::pin(end),
             ..IngressConfig::new(everywhere(HTTP_PORT), everywhere(HTTPS_PORT))
         };
+        let view = ingress.view.clone();
+        // Ports that cannot be shared come free only when the predecessors end, so a failed attempt counts too.
+        let has_started = move || {
+            view.has_started() && (dns_failed.load(Ordering::Relaxed) || !dns_view.status().listening.is_empty())
+        };
+        let _relief = rt::task::spawn("gateway-relief", relieve(predecessors, has_started)).abort_on_drop();
         let ingress = ingress::run(ingress, client("ingress-controller"));
         let renew = async {
             loop {
@@ -158,11 +185,30 @@ pub fn run_gateway<'a>(path: &'a str, end: BoxFuture<'static, ()>) -> BoxFuture<
     })
 }
 
-/// Serves cluster DNS for ever. Its address may come up later, or belong to the gateway that this one replaces.
-async fn keep_dns(config: DnsConfig, client: Client) {
+/// Ends the gateways that this one replaces, once it has started.
+async fn relieve(predecessors: Vec<Daemon>, has_started: impl Fn() -> bool) {
+    while !predecessors.is_empty() && !has_started() {
+        sleep(RELIEVE_EVERY).await;
+    }
+    stop_all(predecessors, DRAIN_LIMIT).await;
+}
+
+async fn stop_all(daemons: Vec<Daemon>, limit: Duration) {
+    let stop =
+        |daemon: Daemon| rt::task::spawn("gateway-stop", async move { daemon.stop(limit).await }).abort_on_drop();
+    for stopping in daemons.into_iter().map(stop).collect::<Vec<_>>() {
+        // A task that has panicked is in the log.
+        let _ = stopping.await;
+    }
+}
+
+/// Serves cluster DNS for ever, and sets `failed` after an attempt in vain. Its address may come up later.
+async fn keep_dns(mut config: DnsConfig, client: Client, failed: Arc<AtomicBool>) {
     let mut said = String::new();
     loop {
         let Err(error) = dns::run(config.clone(), client.clone()).await;
+        config.predecessors.clear();
+        failed.store(true, Ordering::Relaxed);
         let error = error.to_string();
         if said != error {
             tracing::warn!(
@@ -231,7 +277,9 @@ pub(crate) struct Left {
 pub(crate) async fn end(dir: &str, run_dir: &str, linux: &Linux) -> Option<Left> {
     let daemon = daemon(dir, run_dir, "", linux);
     daemon.find().await;
-    daemon.stop(STOP_LIMIT).await;
+    let mut all = daemon.predecessors().await;
+    all.push(daemon);
+    stop_all(all, STOP_LIMIT).await;
     let settings = read(&format!("{dir}/{FILE}")).await.ok()?;
     let pods = settings.pods.iter().filter_map(|range| range.parse().ok()).collect();
     Some(Left { dns: settings.dns, pods })
@@ -253,6 +301,7 @@ impl Gateway {
             trusted_proxies: [config.trusted.headers, config.trusted.proxy_protocol]
                 .map(|all| all.iter().map(Range::to_string).collect()),
             marks_packets: config.marks_packets,
+            run_dir: config.run_dir.clone(),
             program: inode,
         };
         let daemon = daemon(&config.dir, &config.run_dir, &config.program, linux);
@@ -268,7 +317,10 @@ impl Gateway {
         self.settings.pods.extend(earlier);
         self.settings.pods.sort();
         self.settings.pods.dedup();
-        if written.as_ref().is_some_and(|written| !is_same_gateway(written, &self.settings)) {
+        if written.as_ref().is_some_and(|written| !is_same_gateway(written, &self.settings))
+            && let Err(error) = self.daemon.retire().await
+        {
+            tracing::warn!(%error, "cannot keep this node's gateway until the new one runs; its ports close for a moment");
             self.daemon.stop(STOP_LIMIT).await;
         }
         loop {
@@ -322,6 +374,7 @@ mod tests {
             dns: [10, 96, 0, 10].into(),
             trusted_proxies: Default::default(),
             marks_packets: true,
+            run_dir: "/run/a".to_owned(),
             program: 7,
         };
         assert!(is_same_gateway(&old, &GatewayFile { keys: keys("2"), authority: "y".to_owned(), ..old.clone() }));

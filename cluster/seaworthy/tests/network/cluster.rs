@@ -24,6 +24,9 @@ use std::time::Instant;
 const SEGMENT: &str = "192.168.77";
 const OUTSIDE: &str = "192.168.77.1";
 
+/// The program under test.
+pub const PROGRAM: &str = env!("CARGO_BIN_EXE_seaworthy");
+
 /// Programs that the tests use, besides those of nodes.
 const PROGRAMS: [&str; 8] = ["busybox", "ip", "nft", "nsenter", "unshare", "curl", "openssl", "python3"];
 
@@ -170,21 +173,31 @@ pub fn address(node: &str) -> String {
 
 /// Starts a node's agent, with a containerd of its own.
 pub fn start_agent(host: &Host) {
+    start_agent_of(host, PROGRAM);
+}
+
+/// Starts a node's agent from this program, with a containerd of its own.
+pub fn start_agent_of(host: &Host, program: &str) {
     let name = &host.name;
-    start_agent_with(
+    spawn_agent(
         host,
+        program,
         &format!("--runtime containerd --data-dir {name}/data --root-dir {name}/pods --image-archive switch/images"),
     );
 }
 
 /// Starts a node's agent with these flags for its runtime and folders.
 pub fn start_agent_with(host: &Host, flags: &str) {
+    spawn_agent(host, PROGRAM, flags);
+}
+
+fn spawn_agent(host: &Host, program: &str, flags: &str) {
     let (name, ip) = (&host.name, address(&host.name));
     let servers = [1, 2, 3].map(|number| format!("--server {SEGMENT}.2{number}:6443")).join(" ");
     let arguments = format!(
         "agent --node {name} --ip {ip} {flags} {servers} --token-file s1/agent-token --pod-cidr 10.244.0.0/16 {FULL_MACHINE}"
     );
-    host.spawn("log", &format!("{} {arguments}", env!("CARGO_BIN_EXE_seaworthy")));
+    host.spawn("log", &format!("{program} {arguments}"));
 }
 
 /// A namespace for one test.

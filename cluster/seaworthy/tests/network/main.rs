@@ -17,6 +17,7 @@
 
 mod cluster;
 mod foreign_cni;
+mod handover;
 mod host;
 #[path = "../containers/machine.rs"]
 mod machine;
