@@ -170,6 +170,7 @@ fn containers_are_from_their_start_to_their_end_under_their_pods_name() {
         })],
     }];
     let container = |at_ns, node, id: &str| Container {
+        address: None,
         at_ns,
         node,
         pod_uid: if id == "a" { "u1".into() } else { "u2".into() },
