@@ -17,7 +17,7 @@ use crate::storage::store::Store;
 use crate::view::ApiServerView;
 use crate::{advertise, aggregation, bootstrap, reconcilers};
 use rt::lock;
-use rt::net::TcpListener;
+use rt::net::{Clients, TcpListener};
 use rt::task::{AbortOnDrop, BoxFuture};
 use rt::time::{Instant, sleep, timeout};
 use rt::watch;
@@ -272,8 +272,7 @@ impl Closing {
 impl Listener {
     /// Accepts clients until the server stops, then waits for the connections in progress.
     async fn run(self, listener: TcpListener) {
-        let mut connections: Vec<AbortOnDrop<()>> = Vec::new();
-        let mut tidy_at = 64;
+        let mut clients = Clients::new(MAX_CONNECTIONS);
         loop {
             let accepted = tokio::select! {
                 biased;
@@ -282,17 +281,9 @@ impl Listener {
             };
             match accepted {
                 Ok((stream, peer)) => {
-                    if connections.len() >= tidy_at {
-                        connections.retain(|connection| !connection.is_finished());
-                        // The next cleanup comes when the number of connections has doubled, which keeps the average
-                        // cost low.
-                        tidy_at = (connections.len() * 2).clamp(64, MAX_CONNECTIONS);
-                    }
-                    if connections.len() < MAX_CONNECTIONS {
-                        let serve = connection::serve(self.clone(), stream, peer);
-                        connections.push(rt::task::spawn("api-connection", serve).abort_on_drop());
-                    } else {
-                        tracing::warn!(%peer, "refused a client: the limit of {MAX_CONNECTIONS} connections is reached");
+                    let serve = || rt::task::spawn("api-connection", connection::serve(self.clone(), stream, peer));
+                    if let Some(client) = clients.admit(peer.ip(), || serve().abort_on_drop()) {
+                        tracing::warn!(%client, "refused a client: the limit of {MAX_CONNECTIONS} connections is reached");
                     }
                 }
                 Err(error) => {
@@ -302,12 +293,7 @@ impl Listener {
             }
         }
         drop(listener);
-        let all = async {
-            for connection in connections {
-                let _ = connection.await;
-            }
-        };
-        if timeout(SHUTDOWN_TIMEOUT, all).await.is_err() {
+        if timeout(SHUTDOWN_TIMEOUT, clients.ended()).await.is_err() {
             mark::sometimes!("API server stopped with requests under way");
         }
     }

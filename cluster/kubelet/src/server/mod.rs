@@ -45,8 +45,8 @@ use linux::Linux;
 use query::Query;
 use reply::{Body, Reply};
 use route::{Metrics, Route};
-use rt::net::{TcpListener, TcpStream};
-use rt::task::{AbortOnDrop, BoxFuture};
+use rt::net::{Clients, TcpListener, TcpStream};
+use rt::task::BoxFuture;
 use rt::time::{sleep, timeout};
 use rt::tls::Subject;
 use sessions::{After, With};
@@ -138,16 +138,13 @@ impl Server {
     pub fn run(self, listener: TcpListener) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             let server = Arc::new(self);
-            let mut connections: Vec<AbortOnDrop<()>> = Vec::new();
+            let mut clients = Clients::new(MAX_CONNECTIONS);
             loop {
                 match listener.accept().await {
                     Ok((stream, peer)) => {
-                        connections.retain(|connection| !connection.is_finished());
-                        if connections.len() < MAX_CONNECTIONS {
-                            let serve = server.clone().serve(stream);
-                            connections.push(rt::task::spawn("kubelet-connection", serve).abort_on_drop());
-                        } else {
-                            tracing::warn!(%peer, "refused a client: the limit of {MAX_CONNECTIONS} connections is reached");
+                        let serve = || rt::task::spawn("kubelet-connection", server.clone().serve(stream));
+                        if let Some(client) = clients.admit(peer.ip(), || serve().abort_on_drop()) {
+                            tracing::warn!(%client, "refused a client: the limit of {MAX_CONNECTIONS} connections is reached");
                         }
                     }
                     Err(error) => {

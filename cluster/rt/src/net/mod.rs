@@ -13,6 +13,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+mod clients;
 mod filter;
 mod prefixed;
 mod range;
@@ -20,6 +21,7 @@ mod redirect;
 mod udp;
 mod unix;
 
+pub use clients::Clients;
 pub use filter::{Allowed, Filter, Peers, PodFilter, Ports, Protocol, set_filter};
 pub use range::Range;
 pub use redirect::{Backends, Names, Redirects, add_address, remove_address, set_names, set_redirects};
@@ -53,7 +55,15 @@ impl TcpStream {
     /// Those of `connect`; `InvalidData` if the server cannot prove its identity or refuses this client; `TimedOut` if
     /// the handshake takes longer than 10 s.
     pub async fn connect_secured(address: &str, tls: &ClientTls) -> io::Result<TcpStream> {
-        tls::connect(tls, address, Self::connect(address).await?).await
+        Self::connect(address).await?.secure_to(address, tls).await
+    }
+
+    /// Secures a connection to a server whose certificate must name the host of `address`.
+    ///
+    /// # Errors
+    /// Those that [`TcpStream::connect_secured`] adds.
+    pub async fn secure_to(self, address: &str, tls: &ClientTls) -> io::Result<TcpStream> {
+        tls::connect(tls, address, self).await
     }
 
     /// Connects as [`TcpStream::connect`] does, with a mark by which the host's packet filter recognises the packets.
