@@ -137,6 +137,8 @@ fn validate_endpoint(endpoint: &Endpoint, of_type: &str, path: &Path<'_>, errors
                 errors.invalid_text(&path, address, "must be a valid IPv6 address")
             }
             "IPv4" | "IPv6" => validate_endpoint_ip(address, &path, errors),
+            // An IPv4 address is also a valid name, and whoever reads the slice connects to it.
+            "FQDN" if parsed.is_some_and(|ip| ip.is_ipv4()) => validate_endpoint_ip(address, &path, errors),
             "FQDN" => {
                 let name = address.strip_suffix('.').unwrap_or(address);
                 let wrong = names::dns1123_subdomain(name);

@@ -17,7 +17,7 @@ use api::Status;
 use api::go::url;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use http::{HeaderMap, HeaderName, HeaderValue};
+use http::{HeaderMap, HeaderName, HeaderValue, header};
 use rt::lock;
 use rt::time::{Instant, timeout};
 use rt::tls::ClientTls;
@@ -57,7 +57,7 @@ impl ApiService {
     /// Lets its server answer a request that this one has authorized.
     ///
     /// # Errors
-    /// 503 if the server cannot be reached.
+    /// 503 if the server cannot be reached, 502 if it redirects.
     pub async fn forward(&self, core: &Core, user: &User, asked: ForwardedRequest<'_>) -> Result<Connected, Status> {
         let unavailable = |why: String| {
             mark::sometimes!("aggregated API server not reached");
@@ -72,7 +72,14 @@ impl ApiService {
         let answer = timeout(RESPONSE_TIMEOUT, backend.send(core, request)).await;
         let answer = answer
             .map_err(|_| Status::timeout(format!("the server of the APIService {} did not answer", self.name)))?;
-        connect::relay(core, answer.map_err(unavailable)?, client)
+        let answer = answer.map_err(unavailable)?;
+        // A client would follow it with its credentials for this server.
+        if answer.status().is_redirection() && answer.headers().contains_key(header::LOCATION) {
+            let why =
+                format!("the server of the APIService {} answered with a redirect, which is not allowed", self.name);
+            return Err(Status::new(502, "InternalError", why));
+        }
+        connect::relay(core, answer, &head.headers, client)
     }
 }
 

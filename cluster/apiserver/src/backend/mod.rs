@@ -127,14 +127,10 @@ impl Backend {
     }
 
     async fn open_directly(&self, core: &Core) -> Result<Conversation, String> {
-        let opened = self.secure(core, dial(&self.address).await?).await;
-        match (opened, &self.security, self.address.parse::<SocketAddr>()) {
-            // The certificate of a node that shares a server's address has an alias instead.
-            (Err(error), Security::Agent, Ok(address)) if error.contains("not valid for name") => {
-                let stream = core.config.agents.secure(&node_alias(address.ip()), dial(&self.address).await?).await;
-                speak(stream.map_err(|_| error)?).await
-            }
-            (opened, ..) => opened,
+        let stream = dial(&self.address).await?;
+        match self.security {
+            Security::Agent => speak(secure_to_agent(&core.config.agents, &self.address, stream).await?).await,
+            Security::Plain | Security::Unverified | Security::Named { .. } => self.secure(core, stream).await,
         }
     }
 
@@ -205,6 +201,24 @@ async fn dial(address: &str) -> Result<TcpStream, String> {
         Err(_) => return Err(format!("dial tcp {address}: i/o timeout")),
     };
     stream.set_nodelay(true).map_err(|error| error.to_string())?;
+    Ok(stream)
+}
+
+/// Secures a connection to an agent. Whoever writes a Node's status chooses `address`, and servers have certificates of the
+/// same authority, so the peer has to prove that it is a node before it gets a request under this server's identity.
+async fn secure_to_agent(tls: &ClientTls, address: &str, stream: TcpStream) -> Result<TcpStream, String> {
+    let mut secured = stream.secure_to(address, tls).await.map_err(|error| format!("tls: {error}"));
+    // The certificate of a node that shares a server's address has an alias instead.
+    if let (Err(error), Ok(socket)) = (&secured, address.parse::<SocketAddr>())
+        && error.contains("not valid for name")
+    {
+        secured = dial(address).await?.secure_to(&node_alias(socket.ip()), tls).await.or(secured);
+    }
+    let stream = secured?;
+    let is_node = stream.peer_subject().is_some_and(|peer| peer.organizations.iter().any(|it| it == "system:nodes"));
+    if !is_node && !tls.is_plain() {
+        return Err(format!("tls: the certificate of {address} is not that of a node; correct the Node's addresses"));
+    }
     Ok(stream)
 }
 

@@ -171,6 +171,7 @@ async fn explained(answer: Response<ForwardedBody>) -> Status {
         StatusCode::BAD_REQUEST => Status::bad_request(text),
         StatusCode::NOT_FOUND => Status::new(404, "NotFound", text),
         StatusCode::INTERNAL_SERVER_ERROR => Status::internal(text),
+        code if code.is_redirection() => Status::internal(format!("the node answered with the redirect {code}")),
         code => Status::new(code.as_u16(), "InternalError", text),
     }
 }
@@ -205,15 +206,25 @@ async fn session(
 async fn pass(core: &Arc<Core>, backend: &Backend, at: &str, asked: ForwardedRequest<'_>) -> Result<Connected, Status> {
     let ForwardedRequest { head, body, client, .. } = asked;
     let request = backend.request(head.method.clone(), at, &head.headers, body).map_err(Status::internal)?;
-    relay(core, backend.send(core, request).await.map_err(unreached)?, client)
+    relay(core, backend.send(core, request).await.map_err(unreached)?, &head.headers, client)
 }
 
 /// Returns a backend's response to the client, and after an upgrade carries all bytes that follow.
 ///
 /// # Errors
-/// 500 if the backend upgrades a connection whose client cannot.
-pub fn relay(core: &Core, mut answer: Response<ForwardedBody>, client: Option<OnUpgrade>) -> Result<Connected, Status> {
-    if answer.status() != StatusCode::SWITCHING_PROTOCOLS {
+/// 500 if the backend upgrades a connection whose client cannot, or neither grants nor refuses the upgrade that `asked` wants.
+pub fn relay(
+    core: &Core,
+    mut answer: Response<ForwardedBody>,
+    asked: &HeaderMap,
+    client: Option<OnUpgrade>,
+) -> Result<Connected, Status> {
+    let code = answer.status().as_u16();
+    if code != 101 {
+        if code < 400 && upgrade_of(asked).is_some() {
+            // A client would follow a redirect with its credentials, to a pod that the backend has chosen.
+            return Err(Status::internal(format!("invalid upgrade response: status code {code}")));
+        }
         return Ok(passed(answer).into());
     }
     let Some(client) = client else { return Err(Status::internal("this connection cannot be upgraded")) };

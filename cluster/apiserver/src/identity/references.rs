@@ -19,9 +19,23 @@ pub fn of_pod(pod: &Pod) -> PodReferences {
 /// Returns the resource of the first object that a pod names, whatever pod it is.
 pub fn first_of(pod: &Pod) -> Option<&'static str> {
     let spec = pod.spec.as_ref()?;
-    let uses_driver = || spec.volumes.iter().flatten().any(|volume| volume.csi.is_some());
     let first = objects_of(pod, spec).first().map(|object| object.resource);
-    first.or_else(|| uses_driver().then_some("csidrivers (via CSI volumes)"))
+    // A claim that comes from a template has no name yet.
+    let claims = spec.resource_claims.iter().flatten().next().map(|_| "resourceclaims");
+    first.or(claims).or_else(|| spec.volumes.iter().flatten().find_map(needed_by))
+}
+
+/// Returns the resource that a volume needs although nodes get no right to an object of it.
+fn needed_by(volume: &Volume) -> Option<&'static str> {
+    let sources = || volume.projected.iter().flat_map(|projected| projected.sources.iter().flatten());
+    let needs = [
+        (volume.csi.is_some(), "csidrivers (via CSI volumes)"),
+        (volume.glusterfs.is_some(), "endpoints (via glusterFS volumes)"),
+        (sources().any(|it| it.service_account_token.is_some()), "serviceaccounts (via projected volumes)"),
+        (sources().any(|it| it.cluster_trust_bundle.is_some()), "clustertrustbundles"),
+        (sources().any(|it| it.pod_certificate.is_some()), "podcertificates"),
+    ];
+    needs.into_iter().find_map(|(is_needed, resource)| is_needed.then_some(resource))
 }
 
 /// Returns whether a pod names a Secret, whatever pod it is.

@@ -1,6 +1,7 @@
 //! Tests of the API server from its clients' point of view.
 
 mod admission;
+mod advisories;
 mod agent;
 mod aggregation;
 mod apply;

@@ -351,3 +351,10 @@ fn exactly_what_has_owners_and_none_alive_goes_whatever_the_graph() {
         }
     }
 }
+
+#[test]
+fn the_name_of_an_owner_never_becomes_part_of_a_request() {
+    let fake = world("p1\nc1 < p1/proxy/marker");
+    let writes: Vec<String> = everything(&fake.caches).writes.iter().map(ToString::to_string).collect();
+    assert!(matches!(&writes[..], [only] if only.contains("c1") && !only.contains("marker")), "{writes:?}");
+}

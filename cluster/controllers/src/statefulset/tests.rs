@@ -176,3 +176,20 @@ fn a_claim_has_the_finalizers_of_its_template_and_keeps_another_controller() {
     let plan = fake.plan::<StatefulSet>(&mut { ROW }, "db");
     assert_eq!((plan.writes.len(), plan.notes[0].reason), (0, "ConflictingController"));
 }
+
+#[test]
+fn a_revision_restores_only_the_template_and_never_another_namespace() {
+    let (mut fake, _) = started("v1", &json!({"replicas": 1, "updateStrategy": {"rollingUpdate": {"partition": 1}}}));
+    let current = fake.names::<ControllerRevision>().remove(0);
+    assert_eq!(after(&mut fake, &with_image("v2")), "");
+    let elsewhere = json!({"namespace": "other", "name": "marker"});
+    let template = json!({"metadata": elsewhere, "spec": {"priorityClassName": "edited"}});
+    fake.patch::<ControllerRevision>(
+        &current,
+        &json!({"data": {"metadata": elsewhere, "spec": {"template": template}}}),
+    );
+    fake.remove::<Pod>("d", "db-0");
+    assert_eq!(rounds(&mut fake), "+0");
+    assert_eq!(fake.read::<Pod>("db-0")["spec"]["priorityClassName"], "edited");
+    assert_eq!(fake.caches.all::<Pod>().map(|pod| pod.namespace()).collect::<Vec<_>>(), ["d"]);
+}

@@ -1,6 +1,7 @@
 //! The whole controller over real sockets: an API server for tests, pods that are spoken for by hand, and clients.
 #![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
 
+mod advisories;
 mod certificates;
 mod changes;
 mod front;

@@ -260,6 +260,12 @@ mod tests {
     }
 
     #[test]
+    fn an_empty_seccomp_profile_does_not_mean_none() {
+        let refusal = expect!["localhostProfile must be set if seccompProfile type is Localhost."];
+        check("{seccompProfile: {type: Localhost, localhostProfile: ''}}", "{}", "", refusal);
+    }
+
+    #[test]
     fn privileges_are_given_and_taken() {
         check(
             "{}",

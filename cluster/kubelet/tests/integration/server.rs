@@ -161,13 +161,24 @@ fn by_websocket(protocol: &str) -> String {
 #[test]
 fn nobody_is_answered_unknown() {
     with_server(1, |address, _| async move {
-        for path in ["/healthz", "/pods", "/containerLogs/a/p/web"] {
+        for path in ["/healthz", "/pods", "/containerLogs/a/p/web", "/debug/pprof/", "/checkpoint/a/p/web"] {
             let mut stream = TcpStream::connect(&address.to_string()).await.unwrap();
             let head = format!("GET {path} HTTP/1.1\r\nHost: n1\r\nAuthorization: Bearer guess\r\n\r\n");
             stream.write_all(head.as_bytes()).await.unwrap();
             let answer = read_until(&mut stream, "Unauthorized").await;
             assert!(answer.starts_with("HTTP/1.1 401 "), "{answer}");
         }
+    });
+}
+
+#[test]
+fn paths_that_clients_choose_add_no_series_to_the_metrics() {
+    with_server(9, |address, _| async move {
+        for request in ["GET /marker", "GET /containerLogs/a/marker/web", "MARKER /pods"] {
+            assert!(ask(address, request).await.starts_with("40"), "{request}");
+        }
+        let metrics = ask(address, "GET /metrics").await.to_lowercase();
+        assert!(metrics.starts_with("200 ") && !metrics.contains("marker"), "{metrics}");
     });
 }
 

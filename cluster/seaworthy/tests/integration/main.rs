@@ -2,6 +2,7 @@
 #![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
 
 mod access;
+mod advisories;
 mod aws;
 mod backup;
 mod certificates;

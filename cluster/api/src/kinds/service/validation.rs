@@ -194,7 +194,8 @@ fn validate_cluster_ips(spec: &ServiceSpec, errors: &mut Errors) {
 
 /// Validates an address that has to be reachable from other machines.
 pub(in super::super) fn validate_reachable_ip(ip: &str, path: &Path<'_>, errors: &mut Errors) {
-    let Ok(address) = ip.parse::<IpAddr>() else {
+    // A socket takes `::ffff:127.0.0.1` for 127.0.0.1.
+    let Ok(address) = ip.parse::<IpAddr>().map(|address| address.to_canonical()) else {
         errors.each(path, ip, names::ip(ip));
         return;
     };
