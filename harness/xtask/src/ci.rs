@@ -3,7 +3,7 @@
 //! ```text
 //! ┌─ format ─ clippy ─ programs ─┐                 ┌─ ignored tests ─────────────────┐
 //! ┤                              ├─ cargo test ─▶ ─┼─ trials of real processes ──────┼─▶ table
-//! └─ python ─────────────────────┘                 └─ simulated trials, determinism ─┘
+//! └─ python ─ licences ──────────┘                 └─ simulated trials, determinism ─┘
 //! ```
 //!
 //! The lanes of a stage run in parallel. In the last one, two mostly wait, and the third takes the processors that they
@@ -203,7 +203,10 @@ fn stages(once: bool) -> Vec<Stage> {
     vec![
         Stage {
             shown: vec![cargo("format", "fmt --all --check"), clippy, cargo(PROGRAMS, "build --bins")],
-            logged: vec![vec![Step::new(Runner::Bash, "python", "harness/xtask/lint-python.sh")]],
+            logged: vec![vec![
+                Step::new(Runner::Bash, "python", "harness/xtask/lint-python.sh"),
+                Step::new(Runner::Bash, "licences", "harness/xtask/deny.sh licenses sources"),
+            ]],
         },
         Stage { shown: vec![cargo(CARGO_TEST, "test --no-fail-fast")], logged: vec![] },
         Stage {

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 pub fn pages() -> Vec<PathBuf> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let mut pages = vec![root.join("README.md"), root.join("CONTRIBUTING.md"), root.join("ARCHITECTURE.md")];
+    pages.push(root.join(".github/SECURITY.md"));
     let docs = fs::read_dir(root.join("docs")).expect("there is documentation");
     pages.extend(docs.flatten().map(|entry| entry.path()).filter(|path| path.extension().is_some_and(|it| it == "md")));
     pages.sort();

@@ -105,6 +105,12 @@ pub const JOBS: &[Job] = &[
         ..PLAIN
     },
     Job {
+        name: "advisories",
+        about: "Checks the dependencies against RustSec's advisories",
+        steps: &["harness/xtask/deny.sh advisories"],
+        ..PLAIN
+    },
+    Job {
         name: "operators",
         about: "Runs trials of an operator in the simulator",
         steps: &["cargo test --profile {{trial|dev}} --no-fail-fast -p operator -p replicated"],

@@ -1,4 +1,4 @@
-//! Checks that the tests exist that invariants name, in modules and in ARCHITECTURE.md.
+//! Checks that the tests exist that invariants name, in modules, in ARCHITECTURE.md and in the table of advisories.
 //!
 //! A name in backticks and snake case must be a test, or occur in the code of the same file. `docs` checks the paths in
 //! ARCHITECTURE.md.
@@ -15,12 +15,14 @@ fn every_test_that_an_invariant_names_exists() {
     for (file, text) in &files {
         missing.extend(missing_tests(text, &tests).iter().map(|name| format!("{file}: {name}")));
     }
-    let architecture = std::fs::read_to_string(root().join("ARCHITECTURE.md")).unwrap();
-    let table = architecture.split("\n## ").find(|section| section.starts_with("Invariants")).unwrap();
-    let last_cells = table.lines().filter_map(|row| row.rsplit('|').nth(1));
-    let named: Vec<&str> = last_cells.flat_map(snake_case_names).collect();
-    assert!(!named.is_empty(), "the table of invariants was not read");
-    missing.extend(named.iter().filter(|name| !tests.contains(*name)).map(|name| format!("ARCHITECTURE.md: {name}")));
+    for (page, heading) in [("ARCHITECTURE.md", "Invariants"), ("docs/advisories.md", "Entries")] {
+        let text = std::fs::read_to_string(root().join(page)).unwrap();
+        let table = text.split("\n## ").find(|section| section.starts_with(heading)).unwrap();
+        let last_cells = table.lines().filter_map(|row| row.rsplit('|').nth(1));
+        let named: Vec<&str> = last_cells.flat_map(snake_case_names).collect();
+        assert!(!named.is_empty(), "the table in {page} was not read");
+        missing.extend(named.iter().filter(|name| !tests.contains(*name)).map(|name| format!("{page}: {name}")));
+    }
     assert!(missing.is_empty(), "these tests do not exist:\n{}", missing.join("\n"));
 }
 
