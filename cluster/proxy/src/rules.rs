@@ -41,6 +41,8 @@ const CLIENTS_MAX: u32 = 65_535;
 
 /// The rules that do not depend on Services. `MARK` is a bit of a packet's mark between the redirection of a connection
 /// and its departure. kube-proxy uses 0x4000 and 0x8000, CNI's plugins 0x2000, Calico and Tailscale the upper half.
+///
+/// The chain `loopback` does what the kernel does by itself until `portmap` sets `route_localnet` for a pod with a host port.
 const BASE: &str = "
 set pods4 { type ipv4_addr; flags interval; }
 set pods6 { type ipv6_addr; flags interval; }
@@ -77,6 +79,10 @@ chain services {
     ip6 daddr @cluster-ips6 goto refuse
     ip daddr != 127.0.0.0/8 fib daddr type local meta l4proto . th dport vmap @ports
     ip6 daddr != ::1 fib daddr type local meta l4proto . th dport vmap @ports
+}
+chain loopback {
+    type filter hook prerouting priority raw; policy accept;
+    ip daddr 127.0.0.0/8 meta iiftype != loopback drop
 }
 chain prerouting {
     type nat hook prerouting priority -101; policy accept;

@@ -90,6 +90,23 @@ fn node_ports_are_open_to_all_but_loopback() {
 
 #[test]
 #[ignore = "needs root, iproute2 and nftables"]
+fn a_pod_with_a_host_port_does_not_reach_the_nodes_loopback() {
+    isolated(|| {
+        let _lan = Lan::new();
+        sh("echo 1 >/proc/sys/net/ipv4/conf/a/route_localnet
+            ip netns exec a sh -c 'echo 1 >/proc/sys/net/ipv4/conf/eth0/route_localnet'
+            ip -n a link set lo down
+            ip -n a address flush lo");
+        // The refusal comes from the node.
+        assert_eq!(ask("a", "tcp 127.0.0.1:9", 1), "refused");
+        block_on(Node::new().serve(&[]));
+        assert_eq!(ask("a", "tcp 127.0.0.1:9", 1), "silence");
+        assert_eq!(ask("node", "tcp 127.0.0.1:9", 1), "refused");
+    });
+}
+
+#[test]
+#[ignore = "needs root, iproute2 and nftables"]
 fn a_client_with_affinity_stays_with_its_endpoint() {
     isolated(|| {
         let _lan = Lan::new();
