@@ -107,7 +107,7 @@ impl VolumeDriver {
     async fn unmount(&self, target: &str) -> io::Result<()> {
         let removed = async {
             if self.0.mounts.is_mounted(target).await? {
-                self.0.mounts.unmount(target, false).await?;
+                self.0.mounts.unmount(target.as_ref(), false).await?;
             }
             rt::fs::remove_dir(target).await
         };

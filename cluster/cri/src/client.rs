@@ -81,6 +81,8 @@ pub(crate) struct Known {
     /// Names of images that must not be collected, although the runtime may not mark them.
     pub(crate) pinned: BTreeSet<String>,
     pub(crate) features: Features,
+    /// containerd's folder for the files of sandboxes and containers.
+    pub(crate) folder: Option<String>,
     /// Details of containers, by container id.
     pub(crate) containers: BTreeMap<String, Details>,
     /// Addresses of sandboxes, by sandbox id. The runtime forgets them when it stops a sandbox.
@@ -117,7 +119,7 @@ impl Cri {
             }
             shared.known().awaits_pod_cidr = shared.network.is_some();
             shared.learn_cgroup_driver().await;
-            shared.pin_sandbox_image().await;
+            shared.learn_configuration().await;
             shared.learn_apparmor().await;
             if health::refresh(&shared).await.is_err() {
                 // Upstream's words. The next health check replaces them soon.
@@ -190,11 +192,12 @@ impl CriState {
         self.known().cgroup_driver = if systemd { CgroupDriver::Systemd } else { CgroupDriver::Cgroupfs };
     }
 
-    /// Pins the sandbox image in containerd's configuration, which containerd 1.6 does not do by itself.
-    async fn pin_sandbox_image(&self) -> Option<()> {
+    /// Reads containerd's configuration. Pins its sandbox image, which containerd 1.6 does not do by itself.
+    async fn learn_configuration(&self) -> Option<()> {
         let request = proto::StatusRequest { verbose: true };
         let answer: proto::StatusResponse = self.call("Status", &request, VERSION_LIMIT, Subject::Other).await.ok()?;
         let config: serde_json::Value = serde_json::from_str(answer.info.get("config")?).ok()?;
+        self.known().folder = config.get("rootDir").and_then(|dir| dir.as_str()).map(str::to_owned);
         let name = kubelet::images::canonical_name(config.get("sandboxImage")?.as_str()?)?;
         self.known().pinned.insert(name);
         Some(())

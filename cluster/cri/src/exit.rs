@@ -1,7 +1,7 @@
 //! Reads the exit of a container, with its termination message.
 
-use crate::files;
 use crate::labels::{FALLBACK_TO_LOGS, TERMINATION_MESSAGE_PATH, TERMINATION_MESSAGE_POLICY};
+use crate::output;
 use crate::proto::ContainerStatus;
 use api::Timestamp;
 use kubelet::runtime::Exit;
@@ -20,7 +20,7 @@ pub(crate) async fn read(status: &ContainerStatus) -> Exit {
     let path = annotation(TERMINATION_MESSAGE_PATH);
     let mount = status.mounts.iter().find(|mount| !path.is_empty() && mount.container_path == path);
     let mut words = match mount {
-        Some(mount) => match files::tail(&mount.host_path, MESSAGE_BYTES).await {
+        Some(mount) => match output::message(&mount.host_path, MESSAGE_BYTES).await {
             Ok(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => String::new(),
             Err(error) => format!("Error on reading termination log {}: {error}", mount.host_path),
@@ -28,7 +28,7 @@ pub(crate) async fn read(status: &ContainerStatus) -> Exit {
         None => String::new(),
     };
     if words.is_empty() && status.exit_code != 0 && annotation(TERMINATION_MESSAGE_POLICY) == FALLBACK_TO_LOGS {
-        words = match files::tail(&status.log_path, LOG_TAIL_BYTES).await {
+        words = match output::log_tail(&status.log_path, LOG_TAIL_BYTES).await {
             Ok(bytes) => end_of_log(&bytes),
             Err(error) => format!("Error on reading termination message from logs: {error}"),
         };

@@ -26,6 +26,7 @@ mod labels;
 mod listing;
 mod metrics;
 mod oom;
+mod output;
 mod proto;
 mod removal;
 mod request;

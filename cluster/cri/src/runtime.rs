@@ -3,7 +3,7 @@
 use crate::client::{CALL, Cri, CriState};
 use crate::errors::{Subject, ignore_not_found};
 use crate::proto::{self, Empty};
-use crate::{cni, files, health, labels, request};
+use crate::{cni, files, health, labels, output, request};
 use kubelet::runtime::{
     BoxFuture, ContainerConfig, ContainerRuntime, ContainerStats, Credentials, ExecOutput, Features, FilesystemUsage,
     Image, Listing, LogPart, Resources, RuntimeError, SandboxConfig, Terminal,
@@ -30,6 +30,10 @@ impl ContainerRuntime for Cri {
 
     fn has_filesystem(&self) -> bool {
         true
+    }
+
+    fn folder(&self) -> Option<String> {
+        self.shared.known().folder.clone()
     }
 
     fn features(&self) -> Features {
@@ -183,7 +187,7 @@ impl ContainerRuntime for Cri {
             if path.is_empty() {
                 return Ok(LogPart::default());
             }
-            match files::log_part(&path, from, limit).await {
+            match output::log_part(&path, from, limit).await {
                 Ok(part) => Ok(part),
                 // The runtime creates the log when the container starts.
                 Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(LogPart::default()),

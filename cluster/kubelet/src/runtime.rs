@@ -35,6 +35,12 @@ pub trait ContainerRuntime: Send + Sync + 'static {
     /// Returns whether containers can see files of the node. If not, the agent sets up no volumes.
     fn has_filesystem(&self) -> bool;
 
+    /// Returns the folder in which the runtime keeps files that containers can write, outside of their layers: in
+    /// `sandboxes/ID` the pod's `resolv.conf` and `hostname`, and in `containers/ID` the volumes that an image declares.
+    fn folder(&self) -> Option<String> {
+        None
+    }
+
     /// Returns the optional features that work on this node.
     fn features(&self) -> Features;
 

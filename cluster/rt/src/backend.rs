@@ -5,6 +5,7 @@
 //!
 //! Only backends use this module. Every thread starts with the real one, and a simulator selects its own with [`enter`].
 
+use crate::folder::{Held, Sharing};
 use crate::fs::{Entry, Metadata, Shown, Space, Usage};
 use crate::net::{Filter, Names, OwnedReadHalf, OwnedWriteHalf, Redirects};
 use crate::process;
@@ -17,9 +18,11 @@ use bytes::Bytes;
 use rustls::crypto::CryptoProvider;
 use std::any::Any;
 use std::cell::Cell;
+use std::ffi::OsString;
 use std::io;
 use std::marker::PhantomData;
 use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -254,14 +257,39 @@ pub trait FileSystem: Send + Sync {
     async fn remove_file(&self, path: &str) -> io::Result<()>;
     async fn remove_dir(&self, path: &str) -> io::Result<()>;
     async fn remove_dir_all(&self, path: &str) -> io::Result<()>;
-    async fn chown(&self, path: &str, uid: u32, gid: u32) -> io::Result<()>;
-    async fn chmod(&self, path: &str, mode: u32) -> io::Result<()>;
     async fn metadata(&self, path: &str) -> io::Result<Metadata>;
     async fn read_dir(&self, path: &str) -> io::Result<Vec<Entry>>;
     async fn space(&self, path: &str) -> io::Result<Space>;
-    async fn usage(&self, path: &str) -> io::Result<Usage>;
+    async fn open_folder(&self, path: &str) -> io::Result<Arc<dyn Folder>>;
     async fn simulate_mount(&self, path: &str, shown: Shown) -> io::Result<()>;
     async fn simulate_unmount(&self, path: &str) -> io::Result<()>;
+}
+
+/// The backend of [`folder::Folder`](crate::folder::Folder). Paths consist of plain names, and may be empty.
+#[async_trait]
+pub trait Folder: Send + Sync {
+    async fn hold(&self, path: PathBuf, create: Option<u32>) -> io::Result<Held>;
+    async fn metadata(&self, path: PathBuf) -> io::Result<Metadata>;
+    async fn entries(&self, path: PathBuf) -> io::Result<Vec<Entry<OsString>>>;
+    async fn read_at(&self, path: PathBuf, offset: u64, limit: usize) -> io::Result<(Vec<u8>, Metadata)>;
+    async fn read_link(&self, path: PathBuf) -> io::Result<PathBuf>;
+    async fn usage(&self, path: PathBuf) -> io::Result<Usage>;
+    async fn share(&self, sharing: Sharing) -> io::Result<()>;
+    async fn change(&self, path: PathBuf, change: Change) -> io::Result<()>;
+}
+
+/// A change to one name in a [`Folder`].
+#[derive(Debug)]
+pub enum Change {
+    CreateDir { mode: u32 },
+    Write { bytes: Bytes, mode: u32 },
+    Append { bytes: Bytes },
+    Symlink { target: String },
+    Rename { to: PathBuf },
+    RemoveFile,
+    RemoveDirAll,
+    Owner { uid: u32, gid: u32 },
+    Mode { mode: u32 },
 }
 
 /// The backend of [`TokenKey`](crate::tls::TokenKey).

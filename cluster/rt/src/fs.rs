@@ -1,13 +1,13 @@
-//! Files with owners, modes and symbolic links: pod volumes, logs and sockets.
+//! Files with modes and symbolic links, by path. Those that a pod can write are reached through a
+//! [`Folder`](crate::folder::Folder) instead.
 //!
 //! Paths are absolute UTF-8 text. Nothing here is synced: a power loss undoes the changes of the last seconds, so
 //! callers must be able to write again. Use [`disk`](crate::disk) for data that must survive.
 //!
 //! - Both backends fail with the error numbers of Linux, so that callers can match error kinds.
 //! - Files and directories get exactly the requested mode, whatever the umask, and never have wider permissions before.
-//! - Changes never follow a symbolic link in the last component of a path, because a container may have planted it:
-//!   `write` and `append` fail with ELOOP, `chmod` fails with EOPNOTSUPP, and the others act on the link itself. Reads
-//!   follow links.
+//! - Changes never follow a symbolic link in the last component of a path: `write` and `append` fail with ELOOP, and the
+//!   others act on the link itself. Reads follow links.
 //!
 //! **Invariant:** both backends return the same for the same calls (`the_simulated_side_answers_as_the_real_one`
 //! in harness/simulator).
@@ -51,9 +51,9 @@ pub struct Metadata {
 
 /// Entry of a directory.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Entry {
+pub struct Entry<Name = String> {
     /// The name, without its directory.
-    pub name: String,
+    pub name: Name,
     pub kind: Kind,
 }
 
@@ -207,22 +207,6 @@ pub async fn remove_dir_all(path: &str) -> io::Result<()> {
     file_system(path)?.remove_dir_all(path).await
 }
 
-/// Sets the owner and group of `path`. If it is a link, changes the link itself.
-///
-/// # Errors
-/// `PermissionDenied` if the caller is not root, and others of the file system.
-pub async fn chown(path: &str, uid: u32, gid: u32) -> io::Result<()> {
-    file_system(path)?.chown(path, uid, gid).await
-}
-
-/// Sets the permission bits of `path`, including setuid, setgid and sticky.
-///
-/// # Errors
-/// `Unsupported` for a link, and others of the file system.
-pub async fn chmod(path: &str, mode: u32) -> io::Result<()> {
-    file_system(path)?.chmod(path, mode).await
-}
-
 /// Returns the metadata of `path`. If it is a link, that of the link itself.
 ///
 /// # Errors
@@ -247,15 +231,6 @@ pub async fn space(path: &str) -> io::Result<Space> {
     file_system(path)?.space(path).await
 }
 
-/// Returns the disk usage of the tree at `path`, without following links or entering mounts below it. Skips files that
-/// vanish in the meantime.
-///
-/// # Errors
-/// Those of the file system.
-pub async fn usage(path: &str) -> io::Result<Usage> {
-    file_system(path)?.usage(path).await
-}
-
 /// Mounts `shown` at `target` on a simulated host, for code that simulates mounts. Does nothing on a real host, whose
 /// kernel knows its mounts.
 ///
@@ -274,7 +249,7 @@ pub async fn simulate_unmount(target: &str) -> io::Result<()> {
 }
 
 /// Returns the file system of this host, after checking `path`.
-fn file_system(path: &str) -> io::Result<Arc<dyn FileSystem>> {
+pub(crate) fn file_system(path: &str) -> io::Result<Arc<dyn FileSystem>> {
     absolute(path)?;
     Ok(backend::current().file_system())
 }

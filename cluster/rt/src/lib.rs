@@ -17,6 +17,7 @@
 pub mod backend;
 pub mod cipher;
 pub mod disk;
+pub mod folder;
 pub mod fs;
 pub mod hash;
 pub mod http;

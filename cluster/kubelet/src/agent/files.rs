@@ -5,12 +5,17 @@ use crate::runtime::{Dns, Mount, Sandbox};
 use crate::translate::{HostNames, hosts, is_stub, node_hosts, resolver};
 use api::ObjectExt;
 use api::core::v1::{Container, Pod};
+use rt::folder::Folder;
 use rt::fs;
 use std::io;
 use std::net::IpAddr;
 
 /// The hosts file, on the node and in containers.
 const HOSTS: &str = "/etc/hosts";
+/// The file in a pod's folder that its containers see as that file.
+pub(super) const POD_HOSTS: &str = "etc-hosts";
+/// The folder in a pod's folder with its containers' termination messages.
+pub(super) const LAST_WORDS: &str = "containers";
 /// The node's DNS settings, and those behind systemd's stub resolver, which answers only the node itself.
 const RESOLVERS: [&str; 2] = ["/etc/resolv.conf", "/run/systemd/resolve/resolv.conf"];
 /// Read limit. Such files have a few hundred bytes; a node with more hosts than fit in here has a name server.
@@ -71,14 +76,15 @@ pub(super) async fn mount_last_words(
     if container.volume_mounts.iter().flatten().any(|mount| mount.mount_path == path) {
         return Ok(None);
     }
-    let folder = format!("{}/containers/{}", tools.config.folders.pod(pod.uid()), container.name);
+    let folder = format!("{}/{LAST_WORDS}/{}", tools.config.folders.pod(pod.uid()), container.name);
     fs::create_dir_all(&folder, POD_MODE).await?;
+    let messages = Folder::open(&folder).await?;
     // The status shows the last two starts.
     if let Some(old) = attempt.checked_sub(2) {
-        drop(fs::remove_file(&format!("{folder}/{old}")).await);
+        drop(messages.remove_file(old.to_string()).await);
     }
     let host_path = format!("{folder}/{attempt}");
-    fs::write(&host_path, "", LAST_WORDS_MODE).await?;
+    messages.write(attempt.to_string(), "", LAST_WORDS_MODE).await?;
     Ok(Some(Mount { container_path: path, host_path, relabel: true, ..Mount::default() }))
 }
 
@@ -108,7 +114,7 @@ pub(super) async fn mount_hosts(
     };
     let folder = tools.config.folders.pod(pod.uid());
     fs::create_dir_all(&folder, POD_MODE).await?;
-    let path = format!("{folder}/etc-hosts");
-    fs::write(&path, text, FILE_MODE).await?;
+    let path = format!("{folder}/{POD_HOSTS}");
+    Folder::open(&folder).await?.write(POD_HOSTS, text, FILE_MODE).await?;
     Ok(Some(Mount { container_path: HOSTS.to_owned(), host_path: path, relabel: true, ..Mount::default() }))
 }

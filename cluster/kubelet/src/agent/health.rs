@@ -125,6 +125,8 @@ pub(super) struct UpkeepPod {
     pub(super) running: Vec<(String, String, u32)>,
     /// All existing containers, in the same form.
     pub(super) containers: Vec<(String, String, u32)>,
+    /// Ids of its sandboxes.
+    pub(super) sandboxes: Vec<String>,
     /// True if the pod runs and nobody has asked it to end.
     pub(super) is_active: bool,
     /// True if nothing of the pod runs or will run again.
@@ -141,6 +143,7 @@ impl Inner {
                 pod: entry.pod.clone(),
                 running: all().filter(|it| crate::pod::is_running(it)).map(name).collect(),
                 containers: all().map(name).collect(),
+                sandboxes: entry.listing.sandboxes.iter().map(|it| it.id.clone()).collect(),
                 is_active: !entry.ended && entry.facts.ending.is_none(),
                 is_over: entry.ended,
             }

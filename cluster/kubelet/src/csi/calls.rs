@@ -8,6 +8,7 @@ use crate::volumes::{ownership, token_request};
 use api::ObjectExt;
 use api::core::v1::{Pod, Secret, SecretReference};
 use mark::sometimes;
+use rt::folder::Folder;
 use rt::fs;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -172,8 +173,9 @@ impl Mounter {
         let Some(group) = request.group_to_apply(driver.info.capabilities).filter(|_| self.has_files) else {
             return Ok(());
         };
-        let given = ownership::give(&request.place.target, group, ownership::policy(pod), false).await;
+        let given =
+            async { ownership::give(&Folder::open(&request.place.target).await?, group, ownership::policy(pod)).await };
         // The volume is mounted but not ready, which is what an uncertain mount stands for.
-        given.map_err(|error| DriverError::Unanswered(format!("applyFSGroup failed: {error}")))
+        given.await.map_err(|error| DriverError::Unanswered(format!("applyFSGroup failed: {error}")))
     }
 }

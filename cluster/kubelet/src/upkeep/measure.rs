@@ -35,6 +35,10 @@ pub struct PodUsage {
     pub containers: BTreeMap<String, ContainerUsage>,
     /// `emptyDir` volumes by name.
     pub volumes: BTreeMap<String, Usage>,
+    /// Its other files on the node's disk: `/etc/hosts`, termination messages, and logs of containers that do not run.
+    pub node_files: Usage,
+    /// Its files that the runtime keeps beside the writable layers, such as `/etc/resolv.conf`.
+    pub runtime_files: Usage,
     /// Number of processes and threads. They are counted only while the node is short of process ids.
     pub processes: u64,
 }
@@ -55,18 +59,18 @@ impl PodUsage {
         to_signed(sum)
     }
 
-    /// Returns the disk usage of writable layers.
+    /// Returns the disk usage of writable layers and the runtime's other files.
     pub fn layers(&self) -> Usage {
         let layer = |it: &ContainerUsage| Usage { bytes: it.stats.layer_bytes, inodes: it.stats.layer_inodes };
-        self.containers.values().map(layer).fold(Usage::default(), sum)
+        self.containers.values().map(layer).fold(self.runtime_files, sum)
     }
 
-    /// Returns the disk usage of logs and of volumes that are on disk.
+    /// Returns the disk usage of logs, of volumes that are on disk, and of the agent's other files.
     pub fn files(&self, pod: &Pod) -> Usage {
         let logs = self.containers.values().map(|it| it.logs);
         let volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
         let volumes = volumes.filter(|volume| is_on_disk(volume)).filter_map(|it| self.volumes.get(&it.name).copied());
-        logs.chain(volumes).fold(Usage::default(), sum)
+        logs.chain(volumes).fold(self.node_files, sum)
     }
 }
 

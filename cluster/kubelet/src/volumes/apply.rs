@@ -2,16 +2,17 @@
 //!
 //! Everything here can be repeated, and leaves existing things alone, because containers may be using them.
 
+use super::files::{self, gone};
 use super::host_path::{Expected, HostPath};
 use super::kind::Layout;
-use super::payload::{Owner, Payload};
+use super::payload::Owner;
 use super::plan::{Medium, Plan};
-use super::update::{DATA, VolumeChange, VolumeContent, update};
 use api::Timestamp;
 use linux::mounts::{Bind, Mounts, Propagation, Tmpfs};
+use rt::folder::Folder;
 use rt::fs::{self, Kind};
-use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
+use std::path::PathBuf;
 
 /// Mode of a volume's folder: any user of any container may write, unless the mount is read-only.
 pub(super) const VOLUME_MODE: u32 = 0o777;
@@ -27,8 +28,6 @@ const HOST_DIR_MODE: u32 = 0o755;
 const HOST_FILE_MODE: u32 = 0o644;
 /// Mode of the files on which single files of volumes are mounted.
 const TARGET_MODE: u32 = 0o640;
-/// Read limit. Files that the agent wrote are no longer than an object of the API.
-const FILE_LIMIT_BYTES: usize = 4 << 20;
 /// Limit of symbolic links that lead to one another, as on Linux.
 const LINKS_MAX: u32 = 40;
 
@@ -48,12 +47,11 @@ pub(crate) async fn set_up(
             provide(mounts, folder, *medium, *group).await.map_err(|error| error.to_string())
         }
         (Plan::Files { medium, payload }, Some(folder)) => {
-            let provided = provide(mounts, folder, *medium, payload.group()).await;
-            let written = match provided {
-                Ok(()) => write(folder, payload, now).await,
-                Err(error) => Err(error),
+            let written = async {
+                provide(mounts, folder, *medium, payload.group()).await?;
+                files::write(&Folder::open(folder).await?, payload, now).await
             };
-            written.map_err(|error| error.to_string())
+            written.await.map_err(|error| error.to_string())
         }
         (Plan::EmptyDir { .. } | Plan::Files { .. }, None) | (Plan::Claim | Plan::Csi | Plan::Nfs(_), _) => {
             Err("the volume has no directory".to_owned())
@@ -80,18 +78,18 @@ async fn create_dir(path: &str, mode: u32, owner: Owner) -> io::Result<()> {
     if exists(path).await? {
         return Ok(());
     }
-    if let Some((parent, _)) = path.rsplit_once('/') {
-        fs::create_dir_all(parent, PARENT_MODE).await?;
-    }
-    let new = format!("{path}~new");
-    gone(fs::remove_dir(&new).await)?;
-    fs::create_dir(&new, mode).await?;
-    if owner != Owner::default() {
-        fs::chown(&new, owner.uid, owner.gid).await?;
-        // A change of the owner may clear mode bits.
-        fs::chmod(&new, mode).await?;
-    }
-    fs::rename(&new, path).await
+    let (parent, name) = split(path);
+    fs::create_dir_all(parent, PARENT_MODE).await?;
+    let (parent, new) = (Folder::open(parent).await?, format!("{name}~new"));
+    gone(parent.remove_dir_all(&new).await)?;
+    files::create_dir(&parent, &new, mode, owner).await?;
+    parent.rename(&new, name).await
+}
+
+/// Returns the directory and the last name of an absolute path.
+fn split(path: &str) -> (&str, &str) {
+    let (parent, name) = path.split_at(path.rfind('/').map_or(0, |slash| slash + 1));
+    (if parent == "/" { parent } else { parent.trim_end_matches('/') }, name)
 }
 
 async fn exists(path: &str) -> io::Result<bool> {
@@ -99,87 +97,6 @@ async fn exists(path: &str) -> io::Result<bool> {
         Ok(_) => Ok(true),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
         Err(error) => Err(error),
-    }
-}
-
-/// Treats a missing file or folder as removed.
-fn gone(result: io::Result<()>) -> io::Result<()> {
-    match result {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        other => other,
-    }
-}
-
-/// Updates a volume's files to those of a payload.
-async fn write(folder: &str, payload: &Payload, now: Timestamp) -> io::Result<()> {
-    for change in update(&held(folder).await?, payload, now) {
-        carry_out(folder, change).await?;
-    }
-    Ok(())
-}
-
-/// Reads the present content of a volume.
-async fn held(folder: &str) -> io::Result<VolumeContent> {
-    let mut held = VolumeContent::default();
-    for entry in fs::read_dir(folder).await? {
-        match entry.kind {
-            Kind::Symlink => held.links.insert(entry.name),
-            Kind::Dir => held.folders.insert(entry.name),
-            Kind::File | Kind::Socket | Kind::Fifo | Kind::Device => false,
-        };
-    }
-    if held.links.contains(DATA) {
-        let current = fs::read_link(&format!("{folder}/{DATA}")).await?;
-        if held.folders.contains(&current) {
-            held.files = files(&format!("{folder}/{current}")).await?;
-            held.current = Some(current);
-        }
-    }
-    Ok(held)
-}
-
-/// Reads the files below a folder.
-async fn files(top: &str) -> io::Result<BTreeMap<String, Option<Vec<u8>>>> {
-    let mut files = BTreeMap::new();
-    let mut folders = vec![String::new()];
-    while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(&format!("{top}/{folder}")).await? {
-            let path = format!("{folder}{}", entry.name);
-            if entry.kind == Kind::Dir {
-                folders.push(format!("{path}/"));
-            } else {
-                let content = fs::read(&format!("{top}/{path}"), FILE_LIMIT_BYTES).await;
-                files.insert(path, content.ok());
-            }
-        }
-    }
-    Ok(files)
-}
-
-async fn carry_out(folder: &str, change: VolumeChange) -> io::Result<()> {
-    let at = |path: &str| format!("{folder}/{path}");
-    let own = async |path: &str, owner: Owner| match owner {
-        Owner { uid: 0, gid: 0 } => Ok(()),
-        Owner { uid, gid } => fs::chown(path, uid, gid).await,
-    };
-    match change {
-        VolumeChange::CreateDir { path, mode, owner } => {
-            fs::create_dir(&at(&path), mode).await?;
-            own(&at(&path), owner).await?;
-            fs::chmod(&at(&path), mode).await
-        }
-        VolumeChange::Write { path, file } => {
-            // Only root can look into a folder that is being filled.
-            fs::write(&at(&path), file.bytes, file.mode).await?;
-            own(&at(&path), file.owner).await
-        }
-        VolumeChange::Link { path, target, owner } => {
-            fs::symlink(&target, &at(&path)).await?;
-            own(&at(&path), owner).await
-        }
-        VolumeChange::Rename { from, to } => fs::rename(&at(&from), &at(&to)).await,
-        VolumeChange::RemoveLink(path) => gone(fs::remove_file(&at(&path)).await),
-        VolumeChange::RemoveDir(path) => gone(fs::remove_dir_all(&at(&path)).await),
     }
 }
 
@@ -220,19 +137,19 @@ async fn kind(path: &str) -> io::Result<Option<Kind>> {
 }
 
 /// Lists the mounts at a path or below, in the order in which they were made.
-async fn mounted(mounts: &dyn Mounts, top: &str) -> io::Result<Vec<String>> {
-    let is_there = |target: &str| target.strip_prefix(top).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
+async fn mounted(mounts: &dyn Mounts, top: &str) -> io::Result<Vec<PathBuf>> {
     let all = mounts.list().await?.into_iter().map(|mount| mount.target);
-    Ok(all.filter(|target| is_there(target)).collect())
+    Ok(all.filter(|target| target.starts_with(top)).collect())
 }
 
-/// Unmounts everything at a path or below.
+/// Unmounts everything at a path or below that can be unmounted. Returns the first error.
 pub(super) async fn unmount(mounts: &dyn Mounts, top: &str) -> io::Result<()> {
+    let mut result = Ok(());
     // Later mounts may lie on top of earlier ones.
     for target in mounted(mounts, top).await?.iter().rev() {
-        mounts.unmount(target, false).await?;
+        result = result.and(mounts.unmount(target, false).await);
     }
-    Ok(())
+    result
 }
 
 /// Mounts a file or folder of a volume at `target`, in place of the mount for an earlier container. Creates a missing
@@ -242,7 +159,7 @@ pub(super) async fn unmount(mounts: &dyn Mounts, top: &str) -> io::Result<()> {
 /// Fails if the path leads out of the volume, or with any error of the file system.
 pub(crate) async fn bind(mounts: &dyn Mounts, volume: &str, path: &str, target: &str) -> io::Result<()> {
     unmount(mounts, target).await?;
-    let create = Some(fs::metadata(volume).await?.mode);
+    let create = Some(Folder::open(volume).await?.metadata("").await?.mode);
     // Runtimes refuse `HostToContainer` for a private mount. A shared one would pass its unmounts on to the node.
     let bind = Bind { subpath: path.to_owned(), create, propagation: Propagation::Slave, ..Bind::default() };
     gone(fs::remove_file(target).await).or_else(|error| match error.kind() {
@@ -266,7 +183,8 @@ pub(crate) async fn bind(mounts: &dyn Mounts, volume: &str, path: &str, target: 
 /// # Errors
 /// Fails if something is mounted in the folder, or with any other error of the file system.
 pub(crate) async fn remove_dir(path: &str) -> io::Result<()> {
-    gone(fs::remove_dir_all(path).await)
+    let (parent, name) = split(path);
+    gone(async { Folder::open(parent).await?.remove_dir_all(name).await }.await)
 }
 
 /// Removes all volumes of a pod. Nothing is deleted through a mount: if one cannot be unmounted, that is an error.

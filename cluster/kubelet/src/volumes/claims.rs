@@ -13,6 +13,7 @@ use api::volume::{self, NFS_PROVISIONER, PROVISIONED_BY, local_path};
 use api::{ObjectExt, ObjectMeta};
 use client::{Client, Following, Write};
 use linux::Linux;
+use rt::folder::Folder;
 use rt::fs;
 use std::io;
 use std::time::Duration;
@@ -53,10 +54,40 @@ impl Volumes {
         // As upstream, the files of a hostPath keep their owners.
         let is_owned = !is_read_only(source) && bound.spec.as_ref().is_some_and(|spec| spec.host_path.is_none());
         if let Some(group) = plan::group(pod).filter(|_| is_owned) {
-            ownership::give(&path, group, ownership::policy(pod), false).await.map_err(failed)?;
+            self.apply_group(pod, bound.name(), &path, group).await.map_err(failed)?;
         }
         create_parent(link).await.map_err(failed)?;
         fs::symlink(&path, link).await.map_err(failed)
+    }
+
+    /// Gives a volume on the node to a pod's fsGroup. As upstream, leaves one alone that another pod uses.
+    async fn apply_group(&self, pod: &Pod, name: &str, path: &str, group: u32) -> io::Result<()> {
+        let (is_used, volume) = (self.is_linked(path).await?, Folder::open(path).await?);
+        if !is_used {
+            return ownership::give(&volume, group, ownership::policy(pod)).await;
+        }
+        let gid = volume.metadata("").await?.gid;
+        if gid != group {
+            let message = format!(
+                "The requested fsGroup is {group}, but the volume {name} has GID {gid}. The volume may not be shareable."
+            );
+            self.warn(pod, "AlreadyMountedVolume", message);
+        }
+        Ok(())
+    }
+
+    /// Returns whether any pod has a link to `path`. Asks the disk, because links outlast the agent.
+    async fn is_linked(&self, path: &str) -> io::Result<bool> {
+        for pod in super::list(&self.folders.pod("")).await? {
+            let links = Layout::new(&self.folders, &pod.name).volume(Kind::Claim, "").unwrap_or_default();
+            // What is wrong with another pod's folder must not keep this pod from starting.
+            for link in fs::read_dir(&links).await.unwrap_or_default() {
+                if fs::read_link(&format!("{links}{}", link.name)).await.is_ok_and(|target| target == path) {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
     }
 
     /// Returns the path of a claim's data, if it is linked or mounted from NFS.

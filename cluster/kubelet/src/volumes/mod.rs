@@ -8,7 +8,8 @@
 //!
 //! - `kind` defines the supported volumes and their folders. Those of CSI drivers are left to [`crate::csi`].
 //! - `plan`, `payload`, `host_path`, `update` and `mounts` decide; they are pure.
-//! - `apply`, `claims`, `nfs`, `sources` and `tokens` do the I/O.
+//! - `apply`, `claims`, `files`, `nfs`, `ownership`, `sources` and `tokens` do the I/O. They use paths only for the
+//!   agent's own folders, and an [`rt::folder::Folder`] for what is inside a volume.
 //!
 //! One task updates the files that come from objects of the API. It sleeps while no pod has such volumes.
 //!
@@ -19,6 +20,7 @@
 
 mod apply;
 pub(crate) mod claims;
+mod files;
 mod host_path;
 mod kind;
 mod mounts;
@@ -102,23 +104,22 @@ struct PodVolumes {
 /// Removes the files of all pods on a node, after their containers have ended: volumes, logs and all else on disk.
 ///
 /// # Errors
-/// Fails if something is still in use, or with any error of the file system. Some files may be gone then.
+/// Fails if something is still in use, or with any error of the file system. The files of other pods are gone then.
 pub fn remove_pods<'a>(folders: &'a Folders, mounts: &'a dyn Mounts) -> BoxFuture<'a, io::Result<()>> {
     Box::pin(async move {
-        let list = async |folder: &str| match fs::read_dir(folder).await {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
-            other => other,
-        };
-        let pods = list(folders.pod("").trim_end_matches('/')).await?;
+        let (pods, mut result) = (list(&folders.pod("")).await?, Ok(()));
         for pod in &pods {
             let layout = Layout::new(folders, &pod.name);
-            apply::remove(mounts, &layout).await?;
-            apply::remove_dir(&layout.pod).await?;
+            let removed = async {
+                apply::remove(mounts, &layout).await?;
+                apply::remove_dir(&layout.pod).await
+            };
+            result = result.and(removed.await);
         }
-        apply::unmount(mounts, &csi::staging_root(folders)).await?;
+        result = result.and(apply::unmount(mounts, &csi::staging_root(folders)).await);
         for logs in list(&folders.pod_logs).await? {
             if logs::uid_of(&logs.name).is_some_and(|uid| pods.iter().any(|pod| pod.name == uid)) {
-                apply::remove_dir(&format!("{}/{}", folders.pod_logs, logs.name)).await?;
+                result = result.and(apply::remove_dir(&format!("{}/{}", folders.pod_logs, logs.name)).await);
             }
         }
         for link in list(&folders.container_logs).await? {
@@ -128,8 +129,16 @@ pub fn remove_pods<'a>(folders: &'a Folders, mounts: &'a dyn Mounts) -> BoxFutur
                 fs::remove_file(&path).await?;
             }
         }
-        Ok(())
+        result
     })
+}
+
+/// Returns the entries of one of the agent's own folders, which may not exist yet.
+async fn list(folder: &str) -> io::Result<Vec<fs::Entry>> {
+    match fs::read_dir(folder).await {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+        other => other,
+    }
 }
 
 impl Volumes {
@@ -222,7 +231,11 @@ impl Volumes {
     }
 
     fn say(&self, pod: &Pod, message: String) {
-        self.recorder.record(&Note { regarding: reference(pod), warning: true, reason: "FailedMount", message });
+        self.warn(pod, "FailedMount", message);
+    }
+
+    fn warn(&self, pod: &Pod, reason: &'static str, message: String) {
+        self.recorder.record(&Note { regarding: reference(pod), warning: true, reason, message });
     }
 
     /// Returns a container's mounts of its pod's volumes, which must be set up. `env` is the container's environment.
@@ -285,32 +298,34 @@ impl Volumes {
         Ok(())
     }
 
-    /// Removes everything on disk of pods that are gone. Tries again until nothing is left.
-    pub(crate) async fn clean(&self, mut uids: Vec<String>) {
-        while !uids.is_empty() {
-            let mut left = Vec::new();
-            for uid in uids {
-                let folder = Layout::new(&self.folders, &uid).pod;
-                let removed = match self.remove(&uid).await {
-                    Ok(()) => apply::remove_dir(&folder).await.map_err(|error| error.to_string()),
-                    Err(error) => Err(error),
-                };
-                if let Err(error) = removed {
-                    sometimes!("folder of a pod that is gone not removed");
-                    tracing::warn!(error, folder, "cannot remove the directory of a deleted pod yet");
-                    left.push(uid);
-                }
-            }
-            uids = left;
-            if !uids.is_empty() {
-                sleep(CLEAN_AGAIN).await;
-            }
+    /// Removes everything on disk of pods that are gone. Each has a task, because a removal may hang.
+    pub(crate) async fn clean(self: &Arc<Self>, uids: Vec<String>) {
+        let start = |uid| rt::task::spawn("kubelet-orphans", self.clone().clean_pod(uid)).abort_on_drop();
+        let tasks: Vec<_> = uids.into_iter().map(start).collect();
+        for task in tasks {
+            // A panic is reported where it happens.
+            task.await.unwrap_or_default();
+        }
+    }
+
+    /// Tries again until nothing of the pod is left.
+    async fn clean_pod(self: Arc<Self>, uid: String) {
+        let folder = Layout::new(&self.folders, &uid).pod;
+        loop {
+            let removed = match self.remove(&uid).await {
+                Ok(()) => apply::remove_dir(&folder).await.map_err(|error| error.to_string()),
+                Err(error) => Err(error),
+            };
+            let Err(error) = removed else { return };
+            sometimes!("folder of a pod that is gone not removed");
+            tracing::warn!(error, folder, "cannot remove the directory of a deleted pod yet");
+            sleep(CLEAN_AGAIN).await;
         }
     }
 
     /// Removes what earlier agents left of pods that are gone. Keeps those in `known`, and those that were set up
     /// since.
-    pub(crate) async fn clean_orphans(&self, known: BTreeSet<String>) {
+    pub(crate) async fn clean_orphans(self: &Arc<Self>, known: BTreeSet<String>) {
         let folder = Folders::pod(&self.folders, "");
         let found = fs::read_dir(folder.trim_end_matches('/')).await.unwrap_or_default();
         let held: BTreeSet<String> = self.lock().keys().cloned().collect();

@@ -67,7 +67,7 @@ impl Export {
         let folder = format!("{scratch}/{volume}");
         let done =
             if exists { fs::create_dir_all(&folder, VOLUME_MODE).await } else { apply::remove_dir(&folder).await };
-        linux.mounts.unmount(scratch, false).await?;
+        linux.mounts.unmount(scratch.as_ref(), false).await?;
         fs::remove_dir(scratch).await.and(done)
     }
 }

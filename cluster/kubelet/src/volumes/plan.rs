@@ -95,7 +95,8 @@ pub(crate) fn references(pod: &Pod) -> BTreeSet<Reference> {
     used(pod).into_iter().flat_map(references_of).collect()
 }
 
-fn references_of(volume: &Volume) -> Vec<Reference> {
+/// Returns the sources of the files in one volume.
+pub(super) fn references_of(volume: &Volume) -> Vec<Reference> {
     let config_map = volume.config_map.iter().map(|it| Reference::ConfigMap(it.name.clone()));
     let secret = volume.secret.iter().map(|it| Reference::Secret(it.secret_name.clone().unwrap_or_default()));
     let sources = volume.projected.iter().flat_map(|projected| projected.sources.iter().flatten());

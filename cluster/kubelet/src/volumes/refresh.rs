@@ -3,11 +3,11 @@
 //! A change of a ConfigMap, Secret or token reaches the files within a minute, one of labels or annotations within a
 //! second or two.
 
-use super::plan::Missing;
+use super::plan::{Found, Missing, Reference, references_of};
 use super::sources::Round;
 use super::{Volumes, kind};
 use api::ObjectExt;
-use api::core::v1::Pod;
+use api::core::v1::{Pod, Volume};
 use rt::time::{Instant, sleep, timeout};
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,6 +20,8 @@ const JITTER: Duration = Duration::from_secs(20);
 const SETTLE: Duration = Duration::from_secs(1);
 /// Time limit for reading an object. The next round tries again.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
+/// Longest wait for a pod whose volumes are being set up or removed. That may hang, and other pods are waiting.
+const TURN_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Volumes {
     /// Takes in a newer version of a pod.
@@ -65,20 +67,24 @@ impl Volumes {
         for pod in pods {
             let Some(known) = self.lock().get(pod.uid()).map(|held| held.immutable.clone()) else { continue };
             let found = round.find(&client, &self.tokens, &pod, known).await;
-            if found.values().any(|data| matches!(data, Err(Missing::Unknown(_)))) {
-                tracing::debug!(pod = pod.name(), "cannot refresh a pod's volumes; keeping their current content");
-                continue;
-            }
             let Some(turn) = self.lock().get(pod.uid()).map(|held| held.turn.clone()) else { continue };
-            let _turn = turn.lock().await;
+            let Ok(_turn) = timeout(TURN_TIMEOUT, turn.lock()).await else { continue };
             // The pod may have been removed meanwhile.
             let newest = self.lock().get_mut(pod.uid()).map(|held| {
                 held.is_stale = false;
                 held.pod.clone()
             });
             if let Some(pod) = newest {
-                self.write(&pod, kind::written(&pod), &found).await;
+                let volumes = kind::written(&pod).into_iter().filter(|volume| is_known(volume, &found)).collect();
+                self.write(&pod, volumes, &found).await;
             }
         }
     }
+}
+
+/// Returns whether the ConfigMaps and Secrets of a volume could be read. If not, it keeps its files without an event, as
+/// with upstream's caches. An expired token is reported.
+fn is_known(volume: &Volume, found: &Found) -> bool {
+    let mut objects = references_of(volume).into_iter().filter(|it| !matches!(it, Reference::Token { .. }));
+    !objects.any(|object| matches!(found.get(&object), Some(Err(Missing::Unknown(_)))))
 }

@@ -43,6 +43,8 @@ struct Objects {
     said: Vec<String>,
     /// Number of tokens that were issued.
     tokens: u32,
+    /// True if requests for tokens find no service account.
+    lacks_account: bool,
     /// Number of deletions that will still be refused, as if they had lost to other writes.
     lost_deletions: u32,
 }
@@ -112,6 +114,11 @@ impl Api {
         self.lock().lost_deletions = count;
     }
 
+    /// Refuses tokens from now on, as for a service account that was deleted.
+    pub fn delete_service_account(&self) {
+        self.lock().lacks_account = true;
+    }
+
     /// Removes a pod at once.
     pub fn remove_pod(&self, name: &str) {
         self.lock().remove(&("pods".to_owned(), "default".to_owned(), name.to_owned()));
@@ -178,6 +185,9 @@ impl Api {
             return (201, event);
         }
         if subresource == "token" {
+            if objects.lacks_account {
+                return failure(404, "NotFound");
+            }
             let mut request = sent();
             objects.tokens += 1;
             let seconds = request["spec"]["expirationSeconds"].as_i64().unwrap();

@@ -4,6 +4,7 @@
 use crate::scene::{Scene, is_ready, s, web, with_node_on};
 use api::core::v1::{Pod, Volume, VolumeMount};
 use linux::machine::{Facts, Load};
+use rt::fs;
 use rt::time::sleep;
 use serde_json::{Value, json};
 use simulator::kernel::{Config, Kernel};
@@ -36,12 +37,12 @@ fn config_map(text: &str) -> Value {
 /// Reads a file of a pod's volume on the node.
 async fn read(scene: &Scene, pod: &Pod, path: &str) -> Option<String> {
     let path = format!("/var/lib/kubelet/pods/{}/volumes/{path}", pod.metadata.uid.as_ref().unwrap());
-    let read = scene.world.spawn_on(scene.node, "look", async move { rt::fs::read(&path, 1000).await.ok() });
+    let read = scene.world.spawn_on(scene.node, "look", async move { fs::read(&path, 1000).await.ok() });
     read.await.unwrap().map(|bytes| String::from_utf8(bytes).unwrap())
 }
 
 async fn folders(scene: &Scene) -> usize {
-    let list = scene.world.spawn_on(scene.node, "look", rt::fs::read_dir("/var/lib/kubelet/pods"));
+    let list = scene.world.spawn_on(scene.node, "look", fs::read_dir("/var/lib/kubelet/pods"));
     list.await.unwrap().map_or(0, |entries| entries.len())
 }
 
@@ -141,5 +142,107 @@ fn a_pod_that_never_got_its_volumes_ends_at_once() {
         sleep(s(100)).await;
         scene.api.delete_pod("a", 30);
         scene.gone("a", s(5)).await;
+    });
+}
+
+#[test]
+fn a_config_map_is_followed_while_a_token_cannot_be_renewed() {
+    check(|scene, _| async move {
+        let token = json!({"serviceAccountToken": {"path": "token", "expirationSeconds": 600}});
+        let mut both = pod("a", json!({"name": "v", "configMap": {"name": "c"}}));
+        let (spec, other) = (both.spec.as_mut().unwrap(), json!({"name": "t", "projected": {"sources": [token]}}));
+        spec.volumes.as_mut().unwrap().push(serde_json::from_value(other).unwrap());
+        let mount = VolumeMount { name: "t".to_owned(), mount_path: "/t".to_owned(), ..VolumeMount::default() };
+        spec.containers[0].volume_mounts.as_mut().unwrap().push(mount);
+        scene.api.put("configmaps", "default", config_map("1"));
+        scene.api.create_pod(&both);
+        let pod = scene.ready("a").await;
+        scene.api.delete_service_account();
+        sleep(s(620)).await;
+        scene.api.put("configmaps", "default", config_map("2"));
+        sleep(s(70)).await;
+        assert_eq!(read(&scene, &pod, "kubernetes.io~configmap/v/key").await.as_deref(), Some("2"));
+        assert_eq!(read(&scene, &pod, "kubernetes.io~projected/t/token").await.as_deref(), Some("token-1"));
+        assert!(scene.heard("MountVolume.SetUp failed for volume \"t\" : token expired and refresh failed"));
+    });
+}
+
+/// Starts a pod with the claim `data`, in which is a private file. Returns the group and mode that the file has then.
+async fn start_in_group(scene: &Scene, name: &str, group: u32) -> (u32, u32) {
+    let mut pod = pod(name, json!({"name": "v", "persistentVolumeClaim": {"claimName": "data"}}));
+    pod.spec.as_mut().unwrap().security_context = serde_json::from_value(json!({"fsGroup": group})).unwrap();
+    scene.world.spawn_on(scene.node, "write", fs::write("/tmp/key", "", 0o600)).await.unwrap().unwrap();
+    scene.api.create_pod(&pod);
+    scene.ready(name).await;
+    let key = scene.world.spawn_on(scene.node, "look", fs::metadata("/tmp/key")).await.unwrap().unwrap();
+    (key.gid, key.mode)
+}
+
+#[test]
+fn a_local_volume_gets_a_group_only_while_no_other_pod_uses_it() {
+    check(|scene, _| async move {
+        let claim = json!({"name": "data", "namespace": "default", "uid": "u"});
+        let volume = json!({"metadata": {"name": "pv"}, "spec": {"local": {"path": "/tmp"}, "claimRef": claim}});
+        scene.api.put("persistentvolumes", "", volume);
+        let mut claim = json!({"metadata": claim, "spec": {"volumeName": "pv"}, "status": {"phase": "Bound"}});
+        claim["metadata"]["annotations"] = json!({"pv.kubernetes.io/bind-completed": "yes"});
+        scene.api.put("persistentvolumeclaims", "default", claim);
+        assert_eq!(start_in_group(&scene, "first", 1000).await, (1000, 0o660));
+        scene.world.kill(scene.node);
+        scene.world.restart(scene.node);
+        assert_eq!(start_in_group(&scene, "second", 2000).await, (1000, 0o600));
+        let warning = "The requested fsGroup is 2000, but the volume pv has GID 1000. The volume may not be shareable.";
+        scene.until("event", s(20), |scene| scene.heard(warning).then_some(())).await;
+        for name in ["first", "second"] {
+            scene.api.delete_pod(name, 1);
+            scene.gone(name, s(30)).await;
+        }
+        assert_eq!(start_in_group(&scene, "third", 3000).await, (3000, 0o660));
+    });
+}
+
+#[test]
+fn every_file_that_a_pod_can_grow_counts_against_its_limit() {
+    check(|scene, _| async move {
+        // The last pod's container has crashed and waits for its next start.
+        let files = [
+            ("hosts", "lib/kubelet/pods/UID/etc-hosts"),
+            ("message", "lib/kubelet/pods/UID/containers/web/0"),
+            ("crashing", "lib/kubelet/pods/UID/volumes/kubernetes.io~empty-dir/v/file"),
+        ];
+        for (name, file) in files {
+            let mut pod = pod(name, json!({"name": "v", "emptyDir": {}}));
+            let container = &mut pod.spec.as_mut().unwrap().containers[0];
+            container.termination_message_path = Some("/dev/termination-log".to_owned());
+            let resources = json!({"limits": {"ephemeral-storage": "5Mi"}});
+            container.resources = serde_json::from_value(resources).unwrap();
+            if name == "crashing" {
+                container.env = serde_json::from_value(json!([{"name": "HOLLOW_RUN_MS", "value": "1"}])).unwrap();
+            }
+            scene.api.create_pod(&pod);
+            sleep(s(100)).await;
+            let path = format!("/var/{}", file.replace("UID", &scene.api.pod(name).unwrap().metadata.uid.unwrap()));
+            let grow = async move { fs::append(&path, vec![b'x'; 6 << 20], 0o644).await.unwrap() };
+            scene.world.spawn_on(scene.node, "grow", grow).await.unwrap();
+            let status = scene.phase(name, "Failed", s(90)).await.status.unwrap();
+            let message = "Pod ephemeral local storage usage exceeds the total limit of containers 5Mi. ";
+            assert_eq!(status.message.as_deref(), Some(message));
+        }
+    });
+}
+
+#[test]
+fn a_mount_that_stays_busy_holds_up_no_other_pod() {
+    check(|scene, kernel| async move {
+        for name in ["a", "b"] {
+            scene.api.create_pod(&pod(name, json!({"name": "v", "emptyDir": {"medium": "Memory"}})));
+            scene.ready(name).await;
+        }
+        let busy = kernel.mounted().remove(0);
+        kernel.set_busy(&busy, true);
+        let mounts = kernel.agent().mounts;
+        let remove = async move { kubelet::remove_pods(&kubelet::Folders::default(), &*mounts).await.is_err() };
+        assert!(scene.world.spawn_on(scene.node, "reset", remove).await.unwrap());
+        assert_eq!(kernel.mounted(), [busy]);
     });
 }

@@ -41,13 +41,14 @@ impl Layout {
     pub fn find(mounts: &[Mount], controllers: impl FnOnce(&str) -> String) -> Layout {
         let mut layout = Layout::default();
         for mount in mounts {
+            let Some(target) = mount.target.to_str() else { continue };
             match mount.kind.as_str() {
                 // In a container, the same path shows only the container's own part of the tree.
-                "cgroup2" if layout.unified.is_none() => layout.unified = Some(mount.target.clone()),
+                "cgroup2" if layout.unified.is_none() => layout.unified = Some(target.to_owned()),
                 "cgroup" => {
                     for option in &mount.super_options {
                         if option == ACCOUNTING || option == BLOCK_IO || CONTROLLERS.contains(&option.as_str()) {
-                            layout.separate.entry(option.clone()).or_insert_with(|| mount.target.clone());
+                            layout.separate.entry(option.clone()).or_insert_with(|| target.to_owned());
                         }
                     }
                 }
@@ -100,7 +101,7 @@ mod tests {
     use crate::mounts::parse;
 
     fn check(mounts: &str, controllers: &str, version: Version, missing: Option<&str>, folders: &[&str]) {
-        let layout = Layout::find(&parse(mounts), |_| controllers.to_owned());
+        let layout = Layout::find(&parse(mounts.as_bytes()).unwrap(), |_| controllers.to_owned());
         assert_eq!((layout.version(), layout.missing(), layout.folders()), (version, missing, folders.to_vec()));
     }
 

@@ -1,14 +1,17 @@
 //! Groups as folders of the kernel's own file systems.
+//!
+//! A container may create groups below its own, and name them and its interfaces with any bytes.
 
 use super::files::{usage, writes};
 use super::layout::CONTROLLERS;
 use super::statistics::{self, Statistics};
 use super::{Cgroups, Layout, Limits, Usage};
-use crate::mounts::parse;
+use crate::mounts::read_table;
 use crate::{BoxFuture, blocking};
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 /// The kernel's groups.
@@ -38,7 +41,7 @@ impl Cgroups for Real {
             if path.is_empty() {
                 return Err(io::Error::new(ErrorKind::InvalidInput, "cannot remove the root cgroup"));
             }
-            layout.folders().into_iter().try_for_each(|folder| remove(&format!("{folder}{path}")))
+            layout.folders().into_iter().try_for_each(|folder| remove(format!("{folder}{path}").as_ref()))
         })
     }
 
@@ -64,7 +67,7 @@ impl Cgroups for Real {
             fs::metadata(at("memory")?)?;
             Ok(usage(&layout, |controller, file| {
                 let folder = at(controller).unwrap_or_default();
-                fs::read_to_string(format!("{folder}/{file}")).unwrap_or_default()
+                read(format!("{folder}/{file}"))
             }))
         })
     }
@@ -73,10 +76,10 @@ impl Cgroups for Real {
         let path = path.to_owned();
         blocking("cgroup statistics", move || {
             let layout = layout()?;
-            let read = |file: String| fs::read_to_string(file).unwrap_or_default();
             let (root, mut groups) = (layout.place("memory").1, BTreeMap::new());
-            for folder in below(&format!("{root}{}", plain(&path)?))? {
-                let group = &folder[root.len()..];
+            for folder in below(format!("{root}{}", plain(&path)?).as_ref())? {
+                // The runtime did not create a group whose name is not text.
+                let Some(group) = folder.to_str().map(|folder| &folder[root.len()..]) else { continue };
                 let own = |controller: &str, file: &str| read(format!("{}{group}/{file}", layout.place(controller).1));
                 groups
                     .insert(group.to_owned(), statistics::parse(&layout, &own, &|file| read(format!("/proc/{file}"))));
@@ -90,15 +93,20 @@ impl Cgroups for Real {
         blocking("cgroup processes", move || {
             let layout = layout()?;
             let mut found = Vec::new();
-            let mut left = vec![format!("{}{}", layout.place("memory").1, plain(&path)?)];
+            let top = PathBuf::from(format!("{}{}", layout.place("memory").1, plain(&path)?));
+            fs::metadata(&top)?;
+            let mut left = vec![top];
             while let Some(folder) = left.pop() {
-                // A threaded group cannot list processes, but the one above it does.
-                match fs::read_to_string(format!("{folder}/cgroup.procs")) {
+                // A threaded group cannot list processes, but the one above it does. A group may also be gone by now.
+                match fs::read_to_string(folder.join("cgroup.procs")) {
                     Ok(text) => found.extend(text.lines().filter_map(|line| line.parse::<u32>().ok())),
-                    Err(error) if error.kind() == ErrorKind::Unsupported => {}
+                    Err(error) if matches!(error.kind(), ErrorKind::Unsupported | ErrorKind::NotFound) => {}
                     Err(error) => return Err(error),
                 }
-                left.extend(below(&folder)?);
+                match below(&folder) {
+                    Err(error) if error.kind() == ErrorKind::NotFound => {}
+                    below => left.extend(below?),
+                }
             }
             found.sort_unstable();
             found.dedup();
@@ -119,9 +127,7 @@ fn layout() -> io::Result<Layout> {
 }
 
 fn find_layout() -> io::Result<Layout> {
-    let mounts = parse(&fs::read_to_string("/proc/self/mountinfo")?);
-    let layout =
-        Layout::find(&mounts, |root| fs::read_to_string(format!("{root}/cgroup.controllers")).unwrap_or_default());
+    let layout = Layout::find(&read_table()?, |root| read(format!("{root}/cgroup.controllers")));
     match layout.missing() {
         None => Ok(layout),
         Some(missing) => {
@@ -158,7 +164,7 @@ fn create(root: &str, path: &str, unified: bool, layout: &Layout) -> io::Result<
 }
 
 /// Removes a group, and the groups below it first. The kernel removes a group's files with it.
-fn remove(folder: &str) -> io::Result<()> {
+fn remove(folder: &Path) -> io::Result<()> {
     let below = match below(folder) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
         below => below?,
@@ -170,19 +176,24 @@ fn remove(folder: &str) -> io::Result<()> {
     }
 }
 
-fn below(folder: &str) -> io::Result<Vec<String>> {
+fn below(folder: &Path) -> io::Result<Vec<PathBuf>> {
     let mut folders = Vec::new();
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
         if entry.file_type()?.is_dir() {
-            folders.push(format!("{folder}/{}", entry.file_name().to_string_lossy()));
+            folders.push(entry.path());
         }
     }
     folders.sort();
     Ok(folders)
 }
 
+/// Returns the text of a file of the kernel; empty if it cannot be read.
+fn read(file: impl AsRef<Path>) -> String {
+    String::from_utf8_lossy(&fs::read(file).unwrap_or_default()).into_owned()
+}
+
 /// Adds the path to an error's message and keeps its kind.
-fn named(error: &io::Error, path: &str) -> io::Error {
-    io::Error::new(error.kind(), format!("{path}: {error}"))
+fn named(error: &io::Error, path: impl AsRef<Path>) -> io::Error {
+    io::Error::new(error.kind(), format!("{}: {error}", path.as_ref().display()))
 }

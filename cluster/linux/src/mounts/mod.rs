@@ -5,9 +5,11 @@ mod real;
 
 pub use list::parse;
 pub use real::Real;
+pub(crate) use real::list as read_table;
 
 use crate::BoxFuture;
 use std::io;
+use std::path::{Path, PathBuf};
 
 /// Mounts in this process's namespace.
 pub trait Mounts: Send + Sync {
@@ -29,7 +31,7 @@ pub trait Mounts: Send + Sync {
     ///
     /// # Errors
     /// `ResourceBusy` while somebody uses it or something is mounted below; `InvalidInput` if nothing is mounted there.
-    fn unmount<'a>(&'a self, target: &'a str, lazily: bool) -> BoxFuture<'a, io::Result<()>>;
+    fn unmount<'a>(&'a self, target: &'a Path, lazily: bool) -> BoxFuture<'a, io::Result<()>>;
 
     /// Returns whether something is mounted at `target`, which must exist. From Linux 5.8 on, the cost does not depend
     /// on the number of mounts.
@@ -89,10 +91,10 @@ pub struct Mount {
     pub id: u32,
     /// `id` of the mount that this one is in.
     pub parent: u32,
-    /// Path within the file system of the part that is shown.
-    pub root: String,
+    /// Path within the file system of the part that is shown. It is cut if it is longer than any path that can be used.
+    pub root: PathBuf,
     /// Path where it is mounted.
-    pub target: String,
+    pub target: PathBuf,
     /// Options of this mount, such as `ro` and `relatime`.
     pub options: Vec<String>,
     /// Type of the file system.

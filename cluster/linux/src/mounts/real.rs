@@ -2,12 +2,14 @@
 
 use super::{Bind, Mount, Mounts, Propagation, Tmpfs, parse};
 use crate::{BoxFuture, blocking};
-use rustix::fs::{AtFlags, CWD, Mode, OFlags, ResolveFlags, StatVfsMountFlags, StatxAttributes, StatxFlags};
+use rt::folder::Folder;
+use rustix::fs::{AtFlags, CWD, StatVfsMountFlags, StatxAttributes, StatxFlags};
 use rustix::io::Errno;
 use rustix::mount::{MountFlags, MountPropagationFlags, UnmountFlags};
 use std::ffi::CString;
-use std::io;
-use std::os::fd::{AsRawFd, OwnedFd};
+use std::fs::File;
+use std::io::{self, BufReader};
+use std::path::Path;
 
 /// The kernel's mounts.
 pub struct Real;
@@ -29,24 +31,18 @@ impl Mounts for Real {
     }
 
     fn bind<'a>(&'a self, source: &'a str, target: &'a str, bind: &'a Bind) -> BoxFuture<'a, io::Result<()>> {
-        let (source, target, bind) = (source.to_owned(), target.to_owned(), bind.clone());
-        blocking("mount", move || {
-            // Through the open descriptor, exactly the file that was checked gets mounted.
-            let held = open_beneath(&source, &bind)?;
-            let shown = format!("/proc/self/fd/{}", held.as_raw_fd());
-            if bind.recursive {
-                rustix::mount::mount_bind_recursive(shown, &target)?;
-            } else {
-                rustix::mount::mount_bind(shown, &target)?;
-            }
-            restrict(&target, &bind).inspect_err(|_| {
-                // A mount without its restrictions would allow more than was asked for.
-                let _ = rustix::mount::unmount(&target, UnmountFlags::DETACH | UnmountFlags::NOFOLLOW);
-            })
+        Box::pin(async move {
+            let held = match bind.subpath.as_str() {
+                "" => None,
+                subpath => Some(Folder::open(source).await?.hold(subpath, bind.create).await?),
+            };
+            let (source, target, bind) = (source.to_owned(), target.to_owned(), bind.clone());
+            // The thread owns the handle, so that its path stays valid even if this future is dropped.
+            blocking("mount", move || mount(held.as_ref().map_or(&source, |held| &held.path), &target, &bind)).await
         })
     }
 
-    fn unmount<'a>(&'a self, target: &'a str, lazily: bool) -> BoxFuture<'a, io::Result<()>> {
+    fn unmount<'a>(&'a self, target: &'a Path, lazily: bool) -> BoxFuture<'a, io::Result<()>> {
         let target = target.to_owned();
         let how = if lazily { UnmountFlags::DETACH } else { UnmountFlags::empty() };
         blocking("unmount", move || Ok(rustix::mount::unmount(target, how | UnmountFlags::NOFOLLOW)?))
@@ -60,7 +56,7 @@ impl Mounts for Real {
                 return Ok(found.stx_attributes.contains(StatxAttributes::MOUNT_ROOT));
             }
             // Linux before 5.8 does not report this attribute.
-            Ok(list()?.iter().any(|mount| mount.target == target))
+            Ok(list()?.iter().any(|mount| mount.target == Path::new(&target)))
         })
     }
 
@@ -69,53 +65,20 @@ impl Mounts for Real {
     }
 }
 
-fn list() -> io::Result<Vec<Mount>> {
-    Ok(parse(&std::fs::read_to_string("/proc/self/mountinfo")?))
+pub(crate) fn list() -> io::Result<Vec<Mount>> {
+    parse(BufReader::new(File::open("/proc/self/mountinfo")?))
 }
 
-/// Opens the part of `source` that `bind` shows.
-fn open_beneath(source: &str, bind: &Bind) -> io::Result<OwnedFd> {
-    let flags = OFlags::PATH | OFlags::CLOEXEC;
-    let top = rustix::fs::open(source, flags, Mode::empty())?;
-    if bind.subpath.is_empty() {
-        return Ok(top);
+fn mount(source: &str, target: &str, bind: &Bind) -> io::Result<()> {
+    if bind.recursive {
+        rustix::mount::mount_bind_recursive(source, target)?;
+    } else {
+        rustix::mount::mount_bind(source, target)?;
     }
-    let resolve = ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS;
-    let open = |path: &str| rustix::fs::openat2(&top, path, flags, Mode::empty(), resolve);
-    match (open(&bind.subpath), bind.create) {
-        (Err(Errno::NOENT), Some(mode)) => {
-            create_beneath(&open, &bind.subpath, mode)?;
-            Ok(open(&bind.subpath)?)
-        }
-        (found, _) => Ok(found?),
-    }
-}
-
-/// Creates the missing folders of `path`, each in a parent that was found without leaving the source.
-fn create_beneath(open: &impl Fn(&str) -> Result<OwnedFd, Errno>, path: &str, mode: u32) -> io::Result<()> {
-    let path = path.trim_end_matches('/');
-    let ends = path.match_indices('/').map(|(at, _)| at).chain([path.len()]);
-    let mut begin = 0;
-    for end in ends {
-        let (above, name) = (&path[..begin], &path[begin..end]);
-        begin = end + 1;
-        if matches!(name, "" | "." | "..") {
-            continue;
-        }
-        let parent = open(if above.is_empty() { "." } else { above })?;
-        match rustix::fs::mkdirat(&parent, name, Mode::from_raw_mode(mode)) {
-            Ok(()) => {
-                // The umask may have taken bits away, and a container may have put a link there meanwhile.
-                let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-                let created = rustix::fs::openat(&parent, name, flags, Mode::empty())?;
-                let path = format!("/proc/self/fd/{}", created.as_raw_fd());
-                rustix::fs::chmod(path, Mode::from_raw_mode(mode))?;
-            }
-            Err(Errno::EXIST) => {}
-            Err(error) => return Err(error.into()),
-        }
-    }
-    Ok(())
+    restrict(target, bind).inspect_err(|_| {
+        // A mount without its restrictions would allow more than was asked for.
+        let _ = rustix::mount::unmount(target, UnmountFlags::DETACH | UnmountFlags::NOFOLLOW);
+    })
 }
 
 fn restrict(target: &str, bind: &Bind) -> io::Result<()> {

@@ -88,7 +88,7 @@ impl Processes for Real {
 }
 
 fn start_of(pid: u32) -> Option<u64> {
-    started(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
+    started(&String::from_utf8_lossy(&fs::read(format!("/proc/{pid}/stat")).ok()?))
 }
 
 fn runs(process: Process) -> bool {

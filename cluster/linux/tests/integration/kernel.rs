@@ -11,6 +11,7 @@ use linux::cgroups::{Bound, Limits, Quota};
 use linux::mounts::{Bind, Propagation, Tmpfs};
 use linux::network::Setting;
 use linux::processes::{Program, Signal};
+use rt::folder::{Folder, Sharing};
 use rt::task::block_on;
 
 const TMPFS: Tmpfs = Tmpfs { size_bytes: Some(1 << 20), mode: 0o2770, gid: 7 };
@@ -39,14 +40,16 @@ fn mounts_do_what_was_asked_and_trees_with_mounts_are_not_removed() {
                     .collect::<Vec<_>>(),
                 ["2770", "7", "1024"]
             );
-            assert!(mounts.list().await.unwrap().iter().any(|it| it.target == "/mnt/a b" && it.kind == "tmpfs"));
+            assert!(
+                mounts.list().await.unwrap().iter().any(|it| it.target.as_os_str() == "/mnt/a b" && it.kind == "tmpfs")
+            );
             assert!(mounts.is_mounted("/mnt/a b").await.unwrap() && !mounts.is_mounted("/mnt/data").await.unwrap());
             assert_eq!(kind(mounts.is_mounted("/mnt/no").await), Some(ErrorKind::NotFound));
             let held = std::fs::File::create("/mnt/a b/open").unwrap();
-            assert_eq!(kind(mounts.unmount("/mnt/a b", false).await), Some(ErrorKind::ResourceBusy));
-            mounts.unmount("/mnt/a b", true).await.unwrap();
+            assert_eq!(kind(mounts.unmount("/mnt/a b".as_ref(), false).await), Some(ErrorKind::ResourceBusy));
+            mounts.unmount("/mnt/a b".as_ref(), true).await.unwrap();
             drop(held);
-            assert_eq!(kind(mounts.unmount("/mnt/a b", false).await), Some(ErrorKind::InvalidInput));
+            assert_eq!(kind(mounts.unmount("/mnt/a b".as_ref(), false).await), Some(ErrorKind::InvalidInput));
 
             let read_only = Bind { read_only: true, propagation: Propagation::Slave, ..Bind::default() };
             mounts.bind("/mnt/data", "/mnt/pod/volume", &read_only).await.unwrap();
@@ -56,7 +59,11 @@ fn mounts_do_what_was_asked_and_trees_with_mounts_are_not_removed() {
             assert_eq!(kind(rt::fs::remove_dir_all("/mnt/pod").await), Some(ErrorKind::ResourceBusy));
             assert_eq!(kind(rt::fs::remove_dir_all("/mnt/pod/volume").await), Some(ErrorKind::ResourceBusy));
             assert_eq!(std::fs::read("/mnt/data/f").unwrap(), b"2");
-            mounts.unmount("/mnt/pod/volume", false).await.unwrap();
+            let pod = Folder::open("/mnt/pod").await.unwrap();
+            pod.share(Sharing { gid: 7, dir_bits: 0o2770, file_bits: 0o660 }).await.unwrap();
+            assert_eq!(sh("stat -c %g /mnt/pod /mnt/data /mnt/data/f"), "7\n0\n0\n");
+            assert_eq!(pod.usage("").await.unwrap().inodes, 2);
+            mounts.unmount("/mnt/pod/volume".as_ref(), false).await.unwrap();
             rt::fs::remove_dir_all("/mnt/pod").await.unwrap();
         });
     });
@@ -80,6 +87,45 @@ fn a_subpath_never_leaves_its_volume() {
             mounts.bind("/mnt/volume", "/mnt/target", &bind("link/x/y")).await.unwrap();
             std::fs::write("/mnt/target/f", "").unwrap();
             assert_eq!(sh("ls /mnt/volume/in/x/y; stat -c %a /mnt/volume/in/x /mnt/target"), "f\n2750\n2750\n");
+        });
+    });
+}
+
+#[test]
+#[ignore = "needs root"]
+fn mounts_with_names_that_are_not_text_are_listed_and_removed() {
+    isolated(|| {
+        let Linux { mounts, cgroups, .. } = Linux::real();
+        sh("mount -t tmpfs test /mnt; mkdir -p /mnt/volume/up /mnt/target");
+        block_on(async {
+            mounts.bind("/mnt/volume", "/mnt/target", &Bind { subpath: "up".into(), ..Bind::default() }).await.unwrap();
+            sh(r"cd /mnt/volume; mv up $(printf 'caf\351'); mount -t tmpfs test caf*");
+            cgroups.layout().await.unwrap();
+            let listed = mounts.list().await.unwrap();
+            let ours =
+                listed.iter().filter(|it| it.target.starts_with("/mnt/volume") || it.target.starts_with("/mnt/target"));
+            for mount in ours.rev() {
+                mounts.unmount(&mount.target, false).await.unwrap();
+            }
+            assert_eq!(sh("grep -ac -e ' /mnt/volume' -e ' /mnt/target' /proc/self/mountinfo || true"), "0\n");
+        });
+    });
+}
+
+#[test]
+#[ignore = "needs root"]
+fn a_group_is_removed_with_those_below_it_whatever_their_names() {
+    isolated(|| {
+        let cgroups = Linux::real().cgroups;
+        let group = Group(format!("/seaworthy-names-{:016x}", rt::random::stream("test").next_u64()));
+        block_on(async {
+            cgroups.create(&group.0).await.unwrap();
+            let layout = cgroups.layout().await.unwrap();
+            let root = layout.separate.get("memory").or(layout.unified.as_ref()).unwrap();
+            sh(&format!(r"mkdir {root}{}/$(printf 'caf\351')", group.0));
+            assert_eq!(cgroups.processes(&group.0).await.unwrap(), [0_u32; 0]);
+            cgroups.remove(&group.0).await.unwrap();
+            assert_eq!(kind(cgroups.usage(&group.0).await), Some(ErrorKind::NotFound));
         });
     });
 }

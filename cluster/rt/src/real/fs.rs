@@ -1,26 +1,24 @@
 //! The real file system.
 
-use super::remove::{is_mounted, open_dir, remove_dir_all};
+use super::folder::{Folder, chmod, pin_dir};
+use super::remove::remove_dir_all;
+use super::walk::Wanted;
 use super::{Real, blocking};
-use crate::backend::FileSystem;
-use crate::fs::{Entry, Kind, Metadata, Room, Shown, Space, Usage};
+use crate::backend::{self, FileSystem};
+use crate::fs::{Entry, Kind, Metadata, Room, Shown, Space};
 use crate::time::Timestamp;
 use async_trait::async_trait;
 use bytes::Bytes;
-use rustix::fs::{AtFlags, CWD, Dir, FileType, Mode, OFlags};
+use rustix::fs::{CWD, Mode, OFlags};
 use rustix::io::Errno;
 use std::fs::{self, DirBuilder, File, OpenOptions, Permissions};
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};
-use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::fs::{DirBuilderExt, FileTypeExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::Path;
+use std::sync::Arc;
 
 /// Permission bits, setuid, setgid and sticky.
-const MODE_BITS: u32 = 0o7777;
-/// Limit of nested directories that are added up: a path cannot be deeper.
-const DEPTH_MAX: usize = 2048;
-/// Size of the blocks in which a file system reports usage, whatever its own block size.
-const BLOCK_BYTES: u64 = 512;
+pub(super) const MODE_BITS: u32 = 0o7777;
 
 #[async_trait]
 impl FileSystem for Real {
@@ -65,19 +63,16 @@ impl FileSystem for Real {
     }
 
     async fn remove_dir_all(&self, path: &str) -> io::Result<()> {
-        at(path, remove_dir_all).await
-    }
-
-    async fn chown(&self, path: &str, uid: u32, gid: u32) -> io::Result<()> {
-        at(path, move |path| std::os::unix::fs::lchown(path, Some(uid), Some(gid))).await
-    }
-
-    async fn chmod(&self, path: &str, mode: u32) -> io::Result<()> {
-        at(path, move |path| chmod(path, mode)).await
+        let (_waiting, wanted) = Wanted::new();
+        at(path, move |path| {
+            let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else { return Err(Errno::BUSY.into()) };
+            remove_dir_all(rustix::fs::open(parent, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?, name, &wanted)
+        })
+        .await
     }
 
     async fn metadata(&self, path: &str) -> io::Result<Metadata> {
-        at(path, metadata).await
+        at(path, |path| Ok(described(&fs::symlink_metadata(path)?))).await
     }
 
     async fn read_dir(&self, path: &str) -> io::Result<Vec<Entry>> {
@@ -88,8 +83,8 @@ impl FileSystem for Real {
         at(path, space).await
     }
 
-    async fn usage(&self, path: &str) -> io::Result<Usage> {
-        at(path, usage).await
+    async fn open_folder(&self, path: &str) -> io::Result<Arc<dyn backend::Folder>> {
+        Ok(Arc::new(at(path, Folder::open).await?))
     }
 
     async fn simulate_mount(&self, _: &str, _: Shown) -> io::Result<()> {
@@ -113,7 +108,7 @@ fn at<T: Send + 'static>(
 fn create_dir(path: &Path, mode: u32) -> io::Result<()> {
     DirBuilder::new().mode(mode).create(path)?;
     // The umask may have cleared bits, and mkdir ignores some.
-    chmod(path, mode)
+    Ok(chmod(&pin_dir(CWD, path)?, mode)?)
 }
 
 fn create_dir_all(path: &Path, mode: u32) -> io::Result<()> {
@@ -182,19 +177,8 @@ fn read_link(path: &Path) -> io::Result<String> {
     target.into_string().map_err(|_| io::Error::new(ErrorKind::InvalidData, "the link's target is not UTF-8"))
 }
 
-fn chmod(path: &Path, mode: u32) -> io::Result<()> {
-    // Older kernels can only change modes through links. The file is therefore opened first and then named by its
-    // descriptor.
-    let held = rustix::fs::open(path, OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty())?;
-    if FileType::from_raw_mode(rustix::fs::fstat(&held)?.st_mode) == FileType::Symlink {
-        return Err(Errno::OPNOTSUPP.into());
-    }
-    fs::set_permissions(format!("/proc/self/fd/{}", held.as_raw_fd()), Permissions::from_mode(mode))
-}
-
-fn metadata(path: &Path) -> io::Result<Metadata> {
-    let found = fs::symlink_metadata(path)?;
-    Ok(Metadata {
+pub(super) fn described(found: &fs::Metadata) -> Metadata {
+    Metadata {
         kind: kind(found.file_type()),
         length: found.len(),
         mode: found.mode() & MODE_BITS,
@@ -203,7 +187,7 @@ fn metadata(path: &Path) -> io::Result<Metadata> {
         inode: found.ino(),
         device: found.dev(),
         mtime: Timestamp { unix_ns: found.mtime().saturating_mul(1_000_000_000).saturating_add(found.mtime_nsec()) },
-    })
+    }
 }
 
 fn kind(found: fs::FileType) -> Kind {
@@ -241,44 +225,4 @@ fn space(path: &Path) -> io::Result<Space> {
         bytes: Room { total: bytes(found.f_blocks), free: bytes(found.f_bfree), available: bytes(found.f_bavail) },
         inodes: Room { total: found.f_files, free: found.f_ffree, available: found.f_favail },
     })
-}
-
-fn usage(path: &Path) -> io::Result<Usage> {
-    let top = rustix::fs::statat(CWD, path, AtFlags::SYMLINK_NOFOLLOW)?;
-    let mut usage = Usage { bytes: top.st_blocks.cast_unsigned() * BLOCK_BYTES, inodes: 1 };
-    if FileType::from_raw_mode(top.st_mode) != FileType::Directory {
-        return Ok(usage);
-    }
-    // Each level is kept open, so that no directory on the way can be replaced by a link.
-    let mut open = vec![Dir::new(open_dir(CWD, path)?)?];
-    while let Some(dir) = open.last_mut() {
-        let Some(entry) = dir.read() else {
-            open.pop();
-            continue;
-        };
-        let entry = entry?;
-        let name = entry.file_name();
-        if matches!(name.to_bytes(), b"." | b"..") {
-            continue;
-        }
-        let found = match rustix::fs::statat(dir.fd()?, name, AtFlags::SYMLINK_NOFOLLOW) {
-            Err(Errno::NOENT) => continue,
-            found => found?,
-        };
-        usage.bytes += found.st_blocks.cast_unsigned() * BLOCK_BYTES;
-        usage.inodes += 1;
-        if FileType::from_raw_mode(found.st_mode) == FileType::Directory {
-            let below: OwnedFd = match open_dir(dir.fd()?, name) {
-                Err(Errno::NOENT | Errno::NOTDIR) => continue,
-                below => below?,
-            };
-            if !is_mounted(&below, dir.fd()?)? {
-                if open.len() == DEPTH_MAX {
-                    return Err(Errno::NAMETOOLONG.into());
-                }
-                open.push(Dir::new(below)?);
-            }
-        }
-    }
-    Ok(usage)
 }

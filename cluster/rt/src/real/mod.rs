@@ -1,11 +1,13 @@
 //! The real backend: tokio and the operating system.
 
 mod disk;
+mod folder;
 mod fs;
 mod net;
 mod process;
 mod remove;
 mod stand_in;
+mod walk;
 
 use crate::backend::{self, Backend, Cryptography, FileSystem, Output, Signer, Supervision, Task, Timer, Work};
 use crate::random::Random;

@@ -2,6 +2,7 @@
 #![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
 
 mod disk;
+mod folder;
 mod runtime;
 mod tls;
 mod unix;

@@ -75,7 +75,7 @@ async fn mount_disk(volume: &str, target: &str) -> io::Result<()> {
     }
     disk.mount(target, &[]).await?;
     // systemd may give the server's user ID to another unit, which must not reach the data by this path.
-    rt::fs::chmod(target, 0o700).await?;
+    rt::folder::Folder::open(target).await?.chmod("", 0o700).await?;
     if let Err(error) = disk.grow().await {
         tracing::warn!(%error, "cannot grow the file system of {volume}");
     }

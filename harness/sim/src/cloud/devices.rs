@@ -15,6 +15,7 @@ use simulator::kernel::Kernel;
 use std::collections::BTreeMap;
 use std::future::ready;
 use std::io;
+use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -191,12 +192,13 @@ impl Mounts for Machine {
         Box::pin(ready(Ok(())))
     }
 
-    fn unmount<'a>(&'a self, target: &'a str, _: bool) -> BoxFuture<'a, io::Result<()>> {
+    fn unmount<'a>(&'a self, target: &'a Path, _: bool) -> BoxFuture<'a, io::Result<()>> {
         let mut state = lock(&self.devices.state);
-        let unmounted = state.mounts.remove(&(self.node, target.to_owned())).map(|(volume, pod)| {
-            let change = pod.map_or(VolumeChange::Unstaged, |pod_uid| VolumeChange::Unmounted { pod_uid });
-            state.events.push(self.devices.event(self.node, &volume, change));
-        });
+        let unmounted =
+            state.mounts.remove(&(self.node, target.to_string_lossy().into_owned())).map(|(volume, pod)| {
+                let change = pod.map_or(VolumeChange::Unstaged, |pod_uid| VolumeChange::Unmounted { pod_uid });
+                state.events.push(self.devices.event(self.node, &volume, change));
+            });
         Box::pin(ready(unmounted.ok_or_else(|| io::ErrorKind::InvalidInput.into())))
     }
 

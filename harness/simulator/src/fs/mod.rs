@@ -11,6 +11,7 @@
 //! Limits: read-only mounts can be written to, and there are no pipes or devices. The files of [`disk`](rt::disk) are in
 //! another tree, in which only `read_at`, `read_dir`, `metadata` and `remove_dir_all` look for a path that this one lacks.
 
+mod folder;
 mod tree;
 
 use crate::Ns;
@@ -19,14 +20,14 @@ use crate::net::unix::Backlog;
 use async_trait::async_trait;
 use bytes::Bytes;
 use imbl::OrdMap;
-use rt::backend::FileSystem;
-use rt::fs::{Entry, Kind, Metadata, Room, Shown, Space, Usage};
+use rt::backend::{self, FileSystem};
+use rt::fs::{Entry, Kind, Metadata, Room, Shown, Space};
 use rt::time::Timestamp;
 use std::io;
 use std::sync::Arc;
 use tree::{
-    EADDRINUSE, EBUSY, ECONNREFUSED, EEXIST, EINVAL, EISDIR, ELOOP, ENOENT, ENOTDIR, ENOTEMPTY, ENXIO, EOPNOTSUPP,
-    Inode, Node, Place, ROOT, Tree, errno,
+    EADDRINUSE, EBUSY, ECONNREFUSED, EEXIST, EINVAL, EISDIR, ELOOP, ENOENT, ENOTDIR, ENOTEMPTY, ENXIO, Inode, Node,
+    Place, ROOT, Tree, errno,
 };
 
 /// Interval at which ext4 commits its journal.
@@ -62,12 +63,25 @@ impl Files {
         }
     }
 
-    /// Returns the entries of the directory at `path`, in order.
+    fn part(&self, path: &str, offset: u64, limit: usize) -> io::Result<Vec<u8>> {
+        let bytes = self.content(path)?;
+        let start = usize::try_from(offset).unwrap_or(usize::MAX).min(bytes.len());
+        Ok(bytes[start..start.saturating_add(limit).min(bytes.len())].to_vec())
+    }
+
+    fn metadata(&self, path: &str) -> io::Result<Metadata> {
+        let found = self.tree.existing(path, false)?;
+        let inode = self.tree.inode(found);
+        let (mode, uid, gid, mtime) = (inode.mode, inode.uid, inode.gid, inode.mtime);
+        Ok(Metadata { kind: inode.kind(), length: inode.length(), mode, uid, gid, inode: found, device: 1, mtime })
+    }
+
+    /// Returns the entries of the directory at `path` whose names are UTF-8, in order.
     pub(crate) fn entries(&self, path: &str) -> io::Result<Vec<Entry>> {
         let names = self.tree.names(self.tree.existing(path, true)?)?;
         let entry =
             |(name, &number): (&String, &u64)| Entry { name: name.clone(), kind: self.tree.inode(number).kind() };
-        Ok(names.iter().map(entry).collect())
+        Ok(names.iter().filter(|(name, _)| !name.contains(folder::ESCAPE)).map(entry).collect())
     }
 
     /// Prepares a change at time `now`: commits the tree if the last commit is old enough.
@@ -153,13 +167,9 @@ impl FileSystem for SimDisk {
     }
 
     async fn read_at(&self, path: &str, offset: u64, limit: usize) -> io::Result<Vec<u8>> {
-        self.read_files(|files| {
-            let bytes = files.content(path)?;
-            let start = usize::try_from(offset).unwrap_or(usize::MAX).min(bytes.len());
-            Ok(bytes[start..start.saturating_add(limit).min(bytes.len())].to_vec())
-        })
-        .await
-        .or_else(if_missing(|| self.read_path(path, offset, limit)))
+        self.read_files(|files| files.part(path, offset, limit))
+            .await
+            .or_else(if_missing(|| self.read_path(path, offset, limit)))
     }
 
     async fn write(&self, path: &str, bytes: Bytes, mode: u32) -> io::Result<()> {
@@ -220,7 +230,7 @@ impl FileSystem for SimDisk {
             tree.refuse_mounts(&source, false)?;
             tree.refuse_mounts(&target, false)?;
             let is_dir = tree.inode(moved).kind() == Kind::Dir;
-            if is_dir && tree.holds(moved, target.folder) {
+            if is_dir && tree.below(moved).contains(&target.folder) {
                 return errno(EINVAL);
             }
             if let Some(replaced) = target.found {
@@ -291,38 +301,8 @@ impl FileSystem for SimDisk {
         .or_else(if_missing(|| self.remove_path(path)))
     }
 
-    async fn chown(&self, path: &str, uid: u32, gid: u32) -> io::Result<()> {
-        self.change_files(0, |files| {
-            let found = files.tree.existing(path, false)?;
-            let inode = files.tree.inode_mut(found);
-            (inode.uid, inode.gid) = (uid, gid);
-            Ok(())
-        })
-        .await
-    }
-
-    async fn chmod(&self, path: &str, mode: u32) -> io::Result<()> {
-        self.change_files(0, |files| {
-            let found = files.tree.existing(path, false)?;
-            let inode = files.tree.inode_mut(found);
-            if inode.kind() == Kind::Symlink {
-                return errno(EOPNOTSUPP);
-            }
-            inode.mode = mode;
-            Ok(())
-        })
-        .await
-    }
-
     async fn metadata(&self, path: &str) -> io::Result<Metadata> {
-        self.read_files(|files| {
-            let found = files.tree.existing(path, false)?;
-            let inode = files.tree.inode(found);
-            let (mode, uid, gid, mtime) = (inode.mode, inode.uid, inode.gid, inode.mtime);
-            Ok(Metadata { kind: inode.kind(), length: inode.length(), mode, uid, gid, inode: found, device: 1, mtime })
-        })
-        .await
-        .or_else(if_missing(|| self.path_metadata(path)))
+        self.read_files(|files| files.metadata(path)).await.or_else(if_missing(|| self.path_metadata(path)))
     }
 
     async fn read_dir(&self, path: &str) -> io::Result<Vec<Entry>> {
@@ -345,21 +325,9 @@ impl FileSystem for SimDisk {
         })
     }
 
-    async fn usage(&self, path: &str) -> io::Result<Usage> {
-        self.read_files(|files| {
-            let mut usage = Usage::default();
-            let mut left = vec![files.tree.existing(path, false)?];
-            while let Some(number) = left.pop() {
-                let inode = files.tree.inode(number);
-                usage.inodes += 1;
-                usage.bytes += inode.length().next_multiple_of(BLOCK_BYTES);
-                if let Node::Dir(names) = &inode.node {
-                    left.extend(names.values());
-                }
-            }
-            Ok(usage)
-        })
-        .await
+    async fn open_folder(&self, path: &str) -> io::Result<Arc<dyn backend::Folder>> {
+        let find = |files: &Files| files.tree.existing(path, true).and_then(|it| files.tree.names(it).map(|_| it));
+        Ok(Arc::new(folder::Folder { disk: self.clone(), inode: self.read_files(find).await? }))
     }
 
     async fn simulate_mount(&self, target: &str, shown: Shown) -> io::Result<()> {

@@ -14,12 +14,15 @@ const LINKS_MAX: usize = 40;
 const NAME_BYTES_MAX: usize = 255;
 pub(super) const ROOT: u64 = 1;
 const DIR_MODE: u32 = 0o755;
+/// Beginning of the paths of handles. The number of an inode follows.
+pub(super) const HANDLES: &str = "/proc/self/fd/";
 
 // Linux' error numbers, so that errors have the same kinds as real ones.
 pub(super) const ENOENT: i32 = 2;
 pub(super) const ENXIO: i32 = 6;
 pub(super) const EBUSY: i32 = 16;
 pub(super) const EEXIST: i32 = 17;
+const EXDEV: i32 = 18;
 pub(super) const ENOTDIR: i32 = 20;
 pub(super) const EISDIR: i32 = 21;
 pub(super) const EINVAL: i32 = 22;
@@ -75,6 +78,21 @@ pub(super) struct Place {
     pub(super) hidden: Option<u64>,
 }
 
+impl Place {
+    pub(super) fn existing(&self) -> io::Result<u64> {
+        self.found.map_or_else(|| errno(ENOENT), Ok)
+    }
+}
+
+/// The symbolic links that resolving a path may follow.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Links {
+    All,
+    /// Those that stay below the start.
+    Beneath,
+    None,
+}
+
 pub(super) fn errno<T>(number: i32) -> io::Result<T> {
     Err(io::Error::from_raw_os_error(number))
 }
@@ -115,10 +133,26 @@ impl Inode {
 }
 
 impl Tree {
-    /// Resolves `path`. Follows a link in the last component only if `follow` is set.
+    /// Resolves `path`. Follows a link in the last component only if `follow` is set, and none below a handle.
     pub(super) fn find(&self, path: &str, follow: bool) -> io::Result<Place> {
+        let handle = path.strip_prefix(HANDLES).map(|rest| rest.split_once('/').unwrap_or((rest, "")));
+        match handle.and_then(|(number, rest)| Some((number.parse().ok()?, rest))) {
+            Some((start, rest)) => self.resolve(start, rest, false, Links::None),
+            None => self.resolve(ROOT, path, follow, Links::All),
+        }
+    }
+
+    /// Resolves the relative `path` without leaving the directory `start`.
+    pub(super) fn find_beneath(&self, start: u64, path: &str, follow: bool) -> io::Result<Place> {
+        self.resolve(start, path, follow, Links::Beneath)
+    }
+
+    fn resolve(&self, start: u64, path: &str, follow: bool, allowed: Links) -> io::Result<Place> {
+        if !self.inodes.contains_key(&start) {
+            return errno(ENOENT);
+        }
         let mut left: VecDeque<String> = parts(path).map(str::to_owned).collect();
-        let mut trail = vec![ROOT];
+        let mut trail = vec![start];
         let mut links = 0;
         while let Some(name) = left.pop_front() {
             let folder = trail.last().copied().unwrap_or(ROOT);
@@ -126,6 +160,9 @@ impl Tree {
                 return errno(ENAMETOOLONG);
             }
             if name == ".." {
+                if trail.len() == 1 && allowed != Links::All {
+                    return errno(EXDEV);
+                }
                 trail.truncate(trail.len().saturating_sub(1).max(1));
                 continue;
             }
@@ -135,12 +172,15 @@ impl Tree {
             };
             let found = self.mounts.get(&hidden).and_then(|mounts| mounts.last()).map_or(hidden, |mount| mount.shown);
             match &self.inode(found).node {
-                Node::Symlink(target) if !last || follow => {
+                Node::Symlink(target) if allowed != Links::None && (!last || follow) => {
                     links += 1;
                     if links > LINKS_MAX {
                         return errno(ELOOP);
                     }
                     if target.starts_with('/') {
+                        if allowed != Links::All {
+                            return errno(EXDEV);
+                        }
                         trail.truncate(1);
                     }
                     for part in parts(target).collect::<Vec<_>>().into_iter().rev() {
@@ -157,7 +197,7 @@ impl Tree {
     }
 
     pub(super) fn existing(&self, path: &str, follow: bool) -> io::Result<u64> {
-        self.find(path, follow)?.found.map_or_else(|| errno(ENOENT), Ok)
+        self.find(path, follow)?.existing()
     }
 
     pub(super) fn inode(&self, number: u64) -> &Inode {
@@ -179,18 +219,16 @@ impl Tree {
         self.names(folder).ok()?.get(name).copied()
     }
 
-    /// Returns whether `below` is `folder` or somewhere in it.
-    pub(super) fn holds(&self, folder: u64, below: u64) -> bool {
-        let mut left = vec![folder];
+    /// Returns `top` and everything in it, without what is mounted there.
+    pub(super) fn below(&self, top: u64) -> Vec<u64> {
+        let (mut all, mut left) = (Vec::new(), vec![top]);
         while let Some(number) = left.pop() {
-            if number == below {
-                return true;
-            }
+            all.push(number);
             if let Node::Dir(names) = &self.inode(number).node {
                 left.extend(names.values());
             }
         }
-        false
+        all
     }
 
     /// Adds `inode` at `place`, where nothing exists.

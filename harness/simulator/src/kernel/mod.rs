@@ -31,7 +31,6 @@ const EEXIST: i32 = 17;
 const ENODEV: i32 = 19;
 const ENOTDIR: i32 = 20;
 const EINVAL: i32 = 22;
-const EXDEV: i32 = 18;
 
 /// Configuration of a simulated machine.
 #[derive(Clone, Debug, Default)]
@@ -112,7 +111,7 @@ impl Kernel {
 
     /// Returns the targets of all mounts, in the order in which they were made.
     pub fn mounted(&self) -> Vec<String> {
-        self.lock_state().mounts.iter().map(|mount| mount.target.clone()).collect()
+        self.lock_state().mounts.iter().map(|mount| mount.target.to_string_lossy().into_owned()).collect()
     }
 
     /// Sets whether somebody uses what is mounted at `target`.

@@ -1,10 +1,12 @@
 //! Simulated mounts, kept as a list.
 
-use super::{Agent, EBUSY, EINVAL, ENOTDIR, EXDEV, errno};
+use super::{Agent, EBUSY, EINVAL, ENOTDIR, errno};
 use linux::mounts::{Bind, Mount, Mounts, Tmpfs};
+use rt::folder::Folder;
 use rt::fs::{self, Kind, Shown};
 use rt::task::BoxFuture;
 use std::io;
+use std::path::Path;
 
 impl Mounts for Agent {
     fn mount_tmpfs<'a>(&'a self, target: &'a str, tmpfs: Tmpfs) -> BoxFuture<'a, io::Result<()>> {
@@ -22,31 +24,28 @@ impl Mounts for Agent {
 
     fn bind<'a>(&'a self, source: &'a str, target: &'a str, bind: &'a Bind) -> BoxFuture<'a, io::Result<()>> {
         Box::pin(async move {
-            if bind.subpath.starts_with('/') || bind.subpath.split('/').any(|part| part == "..") {
-                return errno(EXDEV);
-            }
-            let shown = if bind.subpath.is_empty() { source.to_owned() } else { format!("{source}/{}", bind.subpath) };
-            if let Some(mode) = bind.create.filter(|_| !bind.subpath.is_empty())
-                && fs::metadata(&shown).await.is_err()
-            {
-                fs::create_dir_all(&shown, mode).await?;
-            }
             let is_dir = async |path: &str| Ok::<_, io::Error>(fs::metadata(path).await?.kind == Kind::Dir);
-            if is_dir(&shown).await? != is_dir(target).await? {
+            let (shown, path, shows_dir) = if bind.subpath.is_empty() {
+                (source.to_owned(), source.to_owned(), is_dir(source).await?)
+            } else {
+                let held = Folder::open(source).await?.hold(&bind.subpath, bind.create).await?;
+                (format!("{source}/{}", bind.subpath), held.path, held.kind == Kind::Dir)
+            };
+            if shows_dir != is_dir(target).await? {
                 return errno(ENOTDIR);
             }
-            fs::simulate_mount(Shown::Path(shown.clone()), target).await?;
+            fs::simulate_mount(Shown::Path(path), target).await?;
             let options = if bind.read_only { vec!["ro".to_owned()] } else { Vec::new() };
             self.add(target, &shown, "disk", source, options, Vec::new());
             Ok(())
         })
     }
 
-    fn unmount<'a>(&'a self, target: &'a str, lazily: bool) -> BoxFuture<'a, io::Result<()>> {
+    fn unmount<'a>(&'a self, target: &'a Path, lazily: bool) -> BoxFuture<'a, io::Result<()>> {
         Box::pin(async move {
-            for mount in self.to_unmount(target, lazily)? {
+            for mount in self.to_unmount(&target.to_string_lossy(), lazily)? {
                 // The list follows the files in the same step, so that neither an error nor a kill makes them disagree.
-                fs::simulate_unmount(&mount.target).await?;
+                fs::simulate_unmount(&mount.target.to_string_lossy()).await?;
                 self.state().mounts.retain(|other| other.id != mount.id);
             }
             Ok(())
@@ -56,7 +55,7 @@ impl Mounts for Agent {
     fn is_mounted<'a>(&'a self, target: &'a str) -> BoxFuture<'a, io::Result<bool>> {
         Box::pin(async move {
             fs::metadata(target).await?;
-            Ok(self.state().mounts.iter().any(|mount| mount.target == target))
+            Ok(self.state().mounts.iter().any(|mount| mount.target == Path::new(target)))
         })
     }
 
@@ -69,10 +68,10 @@ impl Agent {
     /// Returns the last mount at `target` and those below it, the innermost first.
     fn to_unmount(&self, target: &str, lazily: bool) -> io::Result<Vec<Mount>> {
         let state = self.state();
-        let Some(last) = state.mounts.iter().rposition(|mount| mount.target == target) else {
+        let Some(last) = state.mounts.iter().rposition(|mount| mount.target == Path::new(target)) else {
             return errno(EINVAL);
         };
-        let is_below = |mount: &Mount| mount.target.strip_prefix(target).is_some_and(|rest| rest.starts_with('/'));
+        let is_below = |mount: &Mount| mount.target.parent().is_some_and(|parent| parent.starts_with(target));
         if !lazily && (state.busy.contains(target) || state.mounts.iter().any(is_below)) {
             return errno(EBUSY);
         }
@@ -92,7 +91,7 @@ impl Agent {
         let mut state = self.state();
         state.last += 1;
         let (id, kind, source) = (state.last, kind.to_owned(), source.to_owned());
-        let (root, target) = (root.to_owned(), target.to_owned());
+        let (root, target) = (root.into(), target.into());
         state.mounts.push(Mount { id, parent: 0, root, target, options, kind, source, super_options });
     }
 }

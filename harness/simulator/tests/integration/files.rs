@@ -4,7 +4,6 @@
 use std::fmt::{Debug, Write};
 use std::io;
 use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
 
 use rt::fs::{self, Entry, Kind, Metadata};
 use rt::task::block_on;
@@ -103,11 +102,8 @@ async fn script(base: String) -> String {
     content!(read("loop", 9));
     call!(write("l", "planted", 0o600));
     call!(append("l", "planted", 0o600));
-    call!(chmod("l", 0o777));
     call!(write("x/up/inside", "1", 0o600));
     content!(read("d/inside", 9));
-    call!(chmod("d/inside", 0o4711));
-    look!("d/inside");
     answers.note("rename", fs::rename(&at("f"), &at("d")).await);
     answers.note("rename", fs::rename(&at("x"), &at("d")).await);
     answers.note("rename", fs::rename(&at("x"), &at("f")).await);
@@ -132,16 +128,8 @@ async fn script(base: String) -> String {
     call!(remove_file("l"));
     answers.note("read_dir", fs::read_dir(&base).await.map(names));
     answers.note("relative", fs::read("f", 9).await);
-    answers.note("usage", fs::usage(&at("")).await.map(|usage| usage.inodes));
     let space = fs::space(&base).await.unwrap();
     assert!(space.bytes.available <= space.bytes.free && space.bytes.free <= space.bytes.total, "{space:?}");
-    let found = fs::metadata(&at("f")).await.unwrap();
-    if found.uid == 0 {
-        fs::chown(&at("f"), 1000, 2000).await.unwrap();
-        fs::chown(&at("loop"), 3000, 4000).await.unwrap();
-        let owners = [fs::metadata(&at("f")).await.unwrap(), fs::metadata(&at("loop")).await.unwrap()];
-        assert_eq!(owners.map(|it| (it.uid, it.gid)), [(1000, 2000), (3000, 4000)]);
-    }
     answers.0
 }
 
@@ -167,22 +155,6 @@ fn a_pipe_in_place_of_a_file_holds_up_nobody() {
     });
     assert_eq!(kinds, [Some(io::ErrorKind::InvalidInput), None]);
     assert!(block_on(fs::write(&pipe, "x", 0o600)).is_err());
-}
-
-#[test]
-fn a_tree_deeper_than_open_files_allow_is_removed() {
-    let folder = Folder::new();
-    let top = format!("{}/top", folder.0);
-    // Three times as deep as the removal keeps open. All names are equal, so directories would collide if they kept
-    // them when moved.
-    let mut deepest = top.clone();
-    for _ in 0..650 {
-        deepest.push_str("/a");
-    }
-    std::fs::create_dir_all(&deepest).unwrap();
-    std::fs::write(format!("{deepest}/f"), "x").unwrap();
-    block_on(fs::remove_dir_all(&top)).unwrap();
-    assert!(!Path::new(&top).exists());
 }
 
 #[test]

@@ -7,6 +7,7 @@ mod common;
 mod determinism;
 mod disk;
 mod files;
+mod folders;
 mod kernel;
 mod network;
 mod processes;

@@ -1,18 +1,12 @@
 //! Measures the resource usage of the node and its pods.
 
 use super::super::health::UpkeepPod;
-use super::{Memory, UpkeepLoop, is_due};
+use super::{Memory, UpkeepLoop};
 use crate::server::{self, NodeUsage};
-use crate::upkeep::logs;
 use crate::upkeep::measure::{ContainerUsage, Measured, PodUsage, to_signed};
 use crate::upkeep::threshold::Observed;
-use api::ObjectExt;
 use rt::fs::Usage;
 use std::collections::BTreeMap;
-use std::time::Duration;
-
-/// Interval between measurements of volumes, as in Kubernetes.
-const VOLUMES_PERIOD: Duration = Duration::from_secs(60);
 
 impl UpkeepLoop {
     /// Measures everything but the processes of pods. Returns `None` if the runtime does not answer, because nothing is
@@ -25,23 +19,12 @@ impl UpkeepLoop {
                 return None;
             }
         };
-        let volumes_due = is_due(&mut memory.volumes_measured, VOLUMES_PERIOD, self.clock.now().monotonic);
         let mut usages: BTreeMap<String, PodUsage> = BTreeMap::new();
         for stats in stats {
             let pod = usages.entry(stats.pod.uid.clone()).or_default();
             pod.containers.insert(stats.name.clone(), ContainerUsage { stats, logs: Usage::default() });
         }
-        let mut volumes = BTreeMap::new();
-        for kept in pods {
-            let Some(usage) = usages.get_mut(kept.pod.uid()) else { continue };
-            let folder = format!("{}/{}", self.config.folders.pod_logs, logs::folder(&kept.pod));
-            for (name, container) in &mut usage.containers {
-                container.logs = used(&format!("{folder}/{name}")).await;
-            }
-            usage.volumes = self.volumes(kept, memory, volumes_due).await;
-            volumes.extend(usage.volumes.iter().map(|(name, it)| ((kept.pod.uid().to_owned(), name.clone()), *it)));
-        }
-        memory.volumes = volumes;
+        self.measure_files(&mut memory.files, pods, &mut usages).await;
         let load = self.linux.machine.load().await.ok();
         let facts = self.config.machine.as_ref().map(|machine| &machine.facts);
         let (memory_bytes, pids) = facts.map_or((0, 0), |facts| (facts.memory_bytes, facts.pids_max));
@@ -81,28 +64,6 @@ impl UpkeepLoop {
         let available_bytes = memory.and_then(|memory| u64::try_from(memory.available).ok());
         NodeUsage { usage, available_bytes, ..NodeUsage::default() }
     }
-
-    /// Returns the disk usage of a pod's `emptyDir` volumes. Returns earlier results if there are any, unless a
-    /// measurement is `due`.
-    async fn volumes(&self, kept: &UpkeepPod, memory: &Memory, due: bool) -> BTreeMap<String, Usage> {
-        let folder = format!("{}/volumes/kubernetes.io~empty-dir", self.config.folders.pod(kept.pod.uid()));
-        let mut volumes = BTreeMap::new();
-        let all = kept.pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
-        for volume in all.filter(|volume| volume.empty_dir.is_some()) {
-            let before = memory.volumes.get(&(kept.pod.uid().to_owned(), volume.name.clone()));
-            let usage = match before.filter(|_| !due) {
-                Some(before) => *before,
-                None => used(&format!("{folder}/{}", volume.name)).await,
-            };
-            volumes.insert(volume.name.clone(), usage);
-        }
-        volumes
-    }
-}
-
-/// Returns the disk usage of a directory tree; zero if it does not exist yet.
-async fn used(path: &str) -> Usage {
-    rt::fs::usage(path).await.unwrap_or_default()
 }
 
 async fn device(path: &str) -> Option<u64> {

@@ -13,6 +13,7 @@
 //!
 //! Whatever concerns a pod goes through the agent's loop and the pod's record, so that an eviction survives a restart.
 
+mod files;
 mod groups;
 mod images;
 mod logs;
@@ -33,7 +34,6 @@ use crate::upkeep::threshold::Watch;
 use api::core::v1::ObjectReference;
 use client::{Clock, Note, Recorder};
 use linux::Linux;
-use rt::fs::Usage;
 use rt::task::AbortOnDrop;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -68,9 +68,8 @@ struct Memory {
     images_listed: Option<Duration>,
     images_cleaned: Option<Duration>,
     garbage_removed: Option<Duration>,
-    /// Disk usage by pod and volume. Kept because measuring it reads whole directory trees.
-    volumes: BTreeMap<(String, String), Usage>,
-    volumes_measured: Option<Duration>,
+    /// Disk usage by pod. Kept because measuring it reads whole directory trees.
+    files: BTreeMap<String, files::Measuring>,
     /// Ids of containers whose logs are linked.
     linked: BTreeSet<String>,
     /// Numbers of processes that the kernel killed for lack of memory: in total, and in pods.

@@ -136,9 +136,10 @@ impl UpkeepLoop {
 /// Returns the pods whose end would free something. That includes those that are terminating: a shorter grace period for them
 /// spares others. The listing counts only if the runtime has measured nothing, because it is older than the measurement.
 fn candidates<'a>(pods: &'a [UpkeepPod], measured: &'a Measured) -> Vec<Candidate<'a>> {
+    let has_none = measured.pods.values().all(|usage| usage.containers.is_empty());
     let candidates = pods.iter().filter_map(|kept| {
-        let usage = measured.pods.get(kept.pod.uid());
-        let runs = if measured.pods.is_empty() { !kept.running.is_empty() } else { usage.is_some() };
+        let usage = measured.pods.get(kept.pod.uid()).filter(|usage| !usage.containers.is_empty());
+        let runs = if has_none { !kept.running.is_empty() } else { usage.is_some() };
         (runs && !kept.is_over).then_some(Candidate { pod: &kept.pod, usage })
     });
     candidates.collect()

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::volumes::host_path;
+use crate::volumes::payload::Payload;
 use api::core::v1::HostPathVolumeSource;
 use bytes::Bytes;
 use linux::Linux;
@@ -50,7 +51,7 @@ async fn script(mounts: &dyn Mounts, top: &str) {
     // A volume in memory is mounted only once.
     for seconds in 3..5 {
         set(&files(MEMORY, &[("key", "secret")]), &secret, seconds).await;
-        assert_eq!(mounted(mounts, top).await.unwrap(), std::slice::from_ref(&secret));
+        assert_eq!(mounted(mounts, top).await.unwrap(), [PathBuf::from(&secret)]);
     }
 
     // Files and modes that containers changed stay.
@@ -58,7 +59,7 @@ async fn script(mounts: &dyn Mounts, top: &str) {
     set(&empty, &scratch, 5).await;
     assert_eq!(fs::metadata(&scratch).await.unwrap().mode, 0o777);
     fs::write(&format!("{scratch}/data"), "kept", 0o600).await.unwrap();
-    fs::chmod(&scratch, 0o700).await.unwrap();
+    Folder::open(&scratch).await.unwrap().chmod("", 0o700).await.unwrap();
     set(&empty, &scratch, 6).await;
     assert_eq!(fs::metadata(&scratch).await.unwrap().mode, 0o700);
 
@@ -85,7 +86,7 @@ async fn script(mounts: &dyn Mounts, top: &str) {
     let error = set_up(mounts, &host_path(&host, "File"), None, at(7)).await.unwrap_err();
     assert_eq!(error, format!("hostPath type check failed: {host} is not a file"));
     remove(mounts, &layout).await.unwrap();
-    assert_eq!(mounted(mounts, top).await.unwrap(), [""; 0]);
+    assert_eq!(mounted(mounts, top).await.unwrap(), [PathBuf::new(); 0]);
     assert_eq!(fs::read_dir(&layout.pod).await.unwrap(), []);
     assert_eq!((text(&format!("{outside}/data")).await.as_str(), exists(&host).await.unwrap()), ("mine", true));
     remove(mounts, &layout).await.unwrap();
@@ -107,6 +108,23 @@ fn volumes_are_set_up_changed_and_removed() {
 }
 
 #[test]
+fn links_in_place_of_projected_files_lead_nowhere() {
+    let mounts = Kernel::new(Config::default()).agent().mounts;
+    block_on(in_folder(async |top| {
+        let (volume, outside) = (format!("{top}/volume"), format!("{top}/outside"));
+        let plan = Plan::Files { medium: Medium::Disk, payload: payload(&[("a", "same")]) };
+        set_up(&*mounts, &plan, Some(&volume), at(0)).await.unwrap();
+        // If the link were followed, the volume would tell whether a guess of the file's content is right.
+        fs::write(&outside, "same", 0o600).await.unwrap();
+        fs::remove_file(&format!("{volume}/..data/a")).await.unwrap();
+        fs::symlink(&outside, &format!("{volume}/..data/a")).await.unwrap();
+        set_up(&*mounts, &plan, Some(&volume), at(1)).await.unwrap();
+        assert_eq!(fs::metadata(&format!("{volume}/..data/a")).await.unwrap().kind, Kind::File);
+        assert_eq!(text(&outside).await, "same");
+    }));
+}
+
+#[test]
 #[ignore = "needs root"]
 fn secrets_reach_no_disk() {
     needs::root();
@@ -124,11 +142,11 @@ fn secrets_reach_no_disk() {
         assert_eq!((root.mode, root.gid), (0o3777, 2000));
         assert_eq!((file.mode, file.uid, file.gid), (0o440, 1000, 2000));
         // Without the mount, the folder is empty, as after a reboot. Then its content is restored.
-        mounts.unmount(&folder, false).await.unwrap();
+        mounts.unmount(folder.as_ref(), false).await.unwrap();
         assert_eq!(fs::read_dir(&folder).await.unwrap(), []);
         set_up(&*mounts, &plan, Some(&folder), at(1)).await.unwrap();
         assert_eq!(text(&format!("{folder}/key")).await, "secret");
         assert!(fs::remove_dir_all(top).await.is_err(), "something is mounted there");
-        mounts.unmount(&folder, false).await.unwrap();
+        mounts.unmount(folder.as_ref(), false).await.unwrap();
     }));
 }

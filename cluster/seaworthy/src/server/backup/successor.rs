@@ -107,7 +107,8 @@ pub(super) async fn give_to_owner(dir: &Dir) -> Result<(), BackupError> {
         for name in names_in(&dir).await? {
             let path = format!("{dir}/{name}");
             if owner.uid != 0 && rt::fs::metadata(&path).await.map_err(at(&path))?.uid == 0 {
-                match rt::fs::chown(&path, owner.uid, owner.gid).await {
+                let folder = rt::folder::Folder::open(&dir).await.map_err(at(&dir))?;
+                match folder.chown(&name, owner.uid, owner.gid).await {
                     // This process is not root, so it has not created the file.
                     Err(error) if error.kind() == ErrorKind::PermissionDenied => {}
                     changed => changed.map_err(at(&path))?,

@@ -31,6 +31,18 @@ fn only_rt_touches_the_machine() {
     assert!(violations.is_empty(), "\n{}", violations.join("\n"));
 }
 
+/// The test above applies the rule.
+#[test]
+fn what_pods_write_is_not_reached_by_path() {
+    for file in sources::POD_FILES {
+        assert!(root().join(file).exists(), "{file} has moved");
+        assert_eq!(
+            sources::violations(file, "use rt::fs::{self, Kind}; fs::read(path); rt::fs::rename(a, b);").len(),
+            2
+        );
+    }
+}
+
 /// The other half is `the_production_program_contains_no_simulator`.
 #[test]
 fn seeded_keys_exist_only_in_the_harness() {

@@ -59,6 +59,19 @@ const RANDOM_CRATES: &[&str] = &["rand", "rand_core", "rand_chacha", "rand_xoshi
 /// simulated implementation is used on machines without such a kernel.
 const LINUX_TOO: &[&[&str]] = &[&["std", "fs"], &["std", "process", "Command"], &["std", "env", "var"]];
 
+/// The modules that work on what pods can write. They reach it through `rt::folder`.
+pub const POD_FILES: &[&str] = &[
+    "cluster/cri/src/exit.rs",
+    "cluster/cri/src/output.rs",
+    "cluster/kubelet/src/agent/upkeep/files.rs",
+    "cluster/kubelet/src/agent/upkeep/logs.rs",
+    "cluster/kubelet/src/volumes/files.rs",
+    "cluster/kubelet/src/volumes/ownership.rs",
+];
+
+/// What those modules may use of `rt::fs` besides its types, for the agent's own folders.
+const BY_PATH: &[&str] = &["self", "create_dir_all", "space"];
+
 /// Returns the violations in `file`, a path relative to the root.
 pub fn violations(file: &str, text: &str) -> Vec<String> {
     if file.starts_with("cluster/rt/") {
@@ -80,6 +93,14 @@ pub fn violations(file: &str, text: &str) -> Vec<String> {
     let tokens = tokens(text);
     let mut wrong: Vec<(usize, String)> = Vec::new();
     for path in paths(&tokens) {
+        if POD_FILES.contains(&file)
+            && let [.., module, name] = path.words.as_slice()
+            && *module == "fs"
+            && name.starts_with(char::is_lowercase)
+            && !BY_PATH.iter().any(|it| name == it)
+        {
+            wrong.push((path.line, format!("fs::{name}: what a pod can write is reached through rt::folder")));
+        }
         if let Some(why) = of_path(&path)
             && !allowed.iter().any(|it| path.words.len() >= it.len() && path.words.iter().zip(*it).all(|(a, b)| a == b))
         {

@@ -1,0 +1,66 @@
+//! Reads the logs and termination messages of containers, which a pod may have replaced by links or devices.
+
+use kubelet::runtime::LogPart;
+use rt::folder::Folder;
+use std::io;
+
+/// Number of names in a log's path below the folder of all logs: the pod, the container and the file.
+const LOG_NAMES: usize = 3;
+
+/// Reads the end of a termination message. `path` is the source of a mount, so no container can change its folder.
+pub(crate) async fn message(path: &str, limit: usize) -> io::Result<Vec<u8>> {
+    tail(open(path, 1).await?, limit).await
+}
+
+/// Reads the end of a log.
+pub(crate) async fn log_tail(path: &str, limit: usize) -> io::Result<Vec<u8>> {
+    tail(open(path, LOG_NAMES).await?, limit).await
+}
+
+/// Reads a part of a log. The inode number serves as the generation, because rotation creates a new file.
+pub(crate) async fn log_part(path: &str, from: u64, limit: usize) -> io::Result<LogPart> {
+    let (logs, log) = open(path, LOG_NAMES).await?;
+    let (bytes, file) = logs.read_at(log, from, limit).await?;
+    let size = file.length.max(from + bytes.len() as u64);
+    Ok(LogPart { bytes: bytes.into(), size, generation: file.inode })
+}
+
+/// Opens the folder that is `names` above `path`. Also returns the rest of the path.
+async fn open(path: &str, names: usize) -> io::Result<(Folder, &str)> {
+    let slash = path.rmatch_indices('/').take(names).last();
+    let (folder, rest) = path.split_at(slash.map_or(0, |(at, _)| at + 1));
+    Ok((Folder::open(folder).await?, rest))
+}
+
+async fn tail((folder, path): (Folder, &str), limit: usize) -> io::Result<Vec<u8>> {
+    let length = folder.metadata(path).await?.length;
+    Ok(folder.read_at(path, length.saturating_sub(limit as u64), limit).await?.0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_link_turns_a_file_of_the_node_into_a_log_or_a_message() {
+        let (temp, name) = (std::env::temp_dir(), format!("output-{:016x}", rt::random::stream("test").next_u64()));
+        let at = |path: &str| format!("{}/{name}/{path}", temp.display());
+        rt::task::block_on(async {
+            rt::fs::create_dir_all(&at("pods/pod/web"), 0o700).await.unwrap();
+            let top = Folder::open(&at("")).await.unwrap();
+            top.write("pods/pod/web/0.log", "own words", 0o600).await.unwrap();
+            top.write("0.log", "marker", 0o600).await.unwrap();
+            for (target, link) in [("0.log", "pods/pod/web/1.log"), ("", "pods/pod/linked"), ("pods", "logs")] {
+                top.symlink(&at(target), link).await.unwrap();
+            }
+            // The folder of all logs may be a link, because only an administrator can make that one.
+            assert_eq!(log_tail(&at("logs/pod/web/0.log"), 5).await.unwrap(), b"words");
+            assert_eq!(message(&at("pods/pod/web/0.log"), 99).await.unwrap(), b"own words");
+            for path in [at("pods/pod/web/1.log"), at("pods/pod/linked/0.log")] {
+                assert!(log_part(&path, 0, 99).await.is_err() && log_tail(&path, 99).await.is_err(), "{path}");
+            }
+            assert!(message(&at("pods/pod/web/1.log"), 99).await.is_err());
+            Folder::open(temp.to_str().unwrap()).await.unwrap().remove_dir_all(&name).await.unwrap();
+        });
+    }
+}
