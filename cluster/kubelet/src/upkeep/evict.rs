@@ -121,6 +121,25 @@ pub fn over_limit(pod: &Pod, usage: &PodUsage, one_disk: bool) -> Option<String>
     })
 }
 
+/// Returns why a pod without a limit of ephemeral storage has to be evicted, if so. It may use `allowed` bytes beyond its
+/// requests, or beyond the sizes of its volumes.
+pub fn over_default_limit(pod: &Pod, usage: &PodUsage, allowed: i64) -> Option<String> {
+    if limits(pod).contains_key("ephemeral-storage") {
+        return None;
+    }
+    let volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
+    let sizes = volumes.filter_map(|volume| volume.empty_dir.as_ref()?.size_limit.as_ref());
+    let sized = sizes.map(|size| amount("ephemeral-storage", &size.0)).fold(0, i64::saturating_add);
+    let asked = requests(pod).get("ephemeral-storage").copied().unwrap_or(0).max(sized);
+    let limit = allowed.saturating_add(asked);
+    (to_signed(super::measure::sum(usage.layers(), usage.files(pod)).bytes) > limit).then(|| {
+        format!(
+            "Pod ephemeral local storage usage exceeds the node's default limit {}; give the pod a request or a limit. ",
+            Quantity::of_bytes(limit)
+        )
+    })
+}
+
 /// Checks that the node's conditions allow a new pod.
 ///
 /// # Errors
@@ -266,6 +285,18 @@ mod tests {
             true,
             expect!["Pod ephemeral local storage usage exceeds the total limit of containers 2Mi. "],
         );
+    }
+
+    #[test]
+    fn the_default_limit_on_disk_is_for_what_a_pod_has_not_declared() {
+        let is_over = |text: &str| {
+            let (pod, usage) = pod(text, "ephemeral-storage");
+            over_default_limit(&pod, &usage.unwrap(), 2 << 20).is_some()
+        };
+        assert!(is_over("a layer=1Mi log=1Mi volume=1/") && is_over("a layer=4Mi asked=1Mi"));
+        for within in ["a layer=2Mi", "a layer=9Mi limit=10Mi", "a layer=3Mi asked=1Mi", "a layer=1Mi volume=9Mi/9Mi"] {
+            assert!(!is_over(within), "{within}");
+        }
     }
 
     #[test]

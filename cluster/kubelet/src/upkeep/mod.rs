@@ -30,7 +30,7 @@ use linux::cgroups::Bound;
 use logs::LogPolicy;
 use shutdown::ShutdownPeriod;
 use std::time::Duration;
-use threshold::{Signal, Threshold};
+use threshold::{Amount, Signal, Threshold};
 
 /// The settings that keep a node healthy and limit its pods.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,6 +49,8 @@ pub struct Upkeep {
     pub max_pods: i64,
     /// Number of processes and threads that each pod may have; `None` for the default of [`cgroups::pod_pids`].
     pub pod_pids: Option<Bound>,
+    /// Ephemeral storage that a pod without a limit of its own may use beyond what it has asked for.
+    pub pod_storage: Option<Amount>,
     /// Sysctls that pods may set in addition to the safe ones.
     pub unsafe_sysctls: Vec<String>,
     /// True if an image that was pulled with a pod's credentials is kept from pods without valid ones.
@@ -74,6 +76,9 @@ pub fn default_reserved_memory(machine_bytes: i64) -> i64 {
     (mib / 10).clamp(256, 2048).min(mib / 4) << 20
 }
 
+/// The default of [`Upkeep::pod_storage`] on a new node: half of its disk, so that no single pod causes disk pressure.
+pub const DEFAULT_POD_STORAGE: Amount = Amount::MilliPercent(50_000);
+
 impl Default for Upkeep {
     fn default() -> Self {
         Upkeep {
@@ -85,6 +90,7 @@ impl Default for Upkeep {
             logs: LogPolicy::default(),
             max_pods: crate::Capacity::default().pods,
             pod_pids: None,
+            pod_storage: None,
             unsafe_sysctls: Vec::new(),
             verifies_pulls: true,
             shutdown: Vec::new(),

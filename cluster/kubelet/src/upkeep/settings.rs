@@ -110,6 +110,9 @@ impl Upkeep {
                     Ok(_) | Err(_) => return Err(format!("expected a number up to {MAX_PIDS}, or -1 for no limit")),
                 });
             }
+            "podEphemeralStorageLimit" => {
+                self.pod_storage = Some(value.parse().map_err(|_| "expected a size, or a percentage up to 100%")?);
+            }
             "allowedUnsafeSysctls" => self.unsafe_sysctls.extend(sysctl_allowlist(value)?),
             _ => return Err("unknown setting".to_owned()),
         }
@@ -168,6 +171,7 @@ mod tests {
             ("allowedUnsafeSysctls=net.*.a", "not a namespaced sysctl"),
             ("podPidsLimit=-2", "or -1 for no limit"),
             ("podPidsLimit=4194305", "up to 4194304"),
+            ("podEphemeralStorageLimit=-1", "a percentage up to 100%"),
             ("maxPod=5", "unknown setting"),
             ("evictionHard.swap=1", "unsupported eviction signal"),
             ("evictionSoft.pid.available=5%", "needs evictionSoftGracePeriod.pid.available"),

@@ -227,6 +227,7 @@ impl Base {
                 if reserves {
                     let default = kubelet::upkeep::default_reserved_memory(capacity.memory_bytes);
                     kubelet.upkeep.reserved.entry("memory".to_owned()).or_insert(default);
+                    kubelet.upkeep.pod_storage.get_or_insert(kubelet::upkeep::DEFAULT_POD_STORAGE);
                 }
                 kubelet.credential_providers.insert(0, Arc::new(DockerConfig(folders.root.clone())));
                 kubelet.folders = folders;

@@ -1,4 +1,4 @@
-//! Whether a node reserves memory for the system by default.
+//! Whether a node reserves memory for the system by default, and limits the disk space of each pod.
 //!
 //! Nodes that earlier releases started reserved none, and their pods may need all of it. So only a node that was new under
 //! this release or a later one does, and a file in its directory says so.

@@ -45,9 +45,11 @@ impl UpkeepLoop {
         self.learn(pressure.conditions, measured.clone());
         let active = pods.iter().filter(|kept| kept.is_active && !evict::is_critical(&kept.pod));
         let mut evicted = Vec::new();
+        let default_limit = upkeep.pod_storage.map(|amount| amount.of(self.config.capacity.storage_bytes));
         for UpkeepPod { pod, .. } in active {
-            let usage = measured.pods.get(pod.uid());
-            if let Some(message) = usage.and_then(|usage| evict::over_limit(pod, usage, measured.one_disk)) {
+            let Some(usage) = measured.pods.get(pod.uid()) else { continue };
+            let over_default = || evict::over_default_limit(pod, usage, default_limit?);
+            if let Some(message) = evict::over_limit(pod, usage, measured.one_disk).or_else(over_default) {
                 self.evict(pod, message, Eviction { grace_s: HARD_GRACE_S, disruption: false }).await;
                 evicted.push(pod.uid().to_owned());
             }
