@@ -72,7 +72,8 @@ impl<A: Attempt> Reduction<'_, A> {
 
     /// Removes an administrator's steps from the last to the second, and then their faults and mistakes.
     fn steps(&mut self) -> Result<(), StopReason> {
-        let edits: [(&str, fn(&mut Vec<Step>, usize)); 3] = [
+        type Edit = fn(&mut Vec<Step>, usize);
+        let edits: [(&str, Edit); 3] = [
             ("one step less", |steps, at| _ = (at > 0).then(|| steps.remove(at))),
             ("one fault less", |steps, at| steps[at].fault = None),
             ("one mistake less", |steps, at| steps[at].mistake = None),

@@ -86,7 +86,7 @@ async fn script(mounts: &dyn Mounts, top: &str) {
     let error = set_up(mounts, &host_path(&host, "File"), None, at(7)).await.unwrap_err();
     assert_eq!(error, format!("hostPath type check failed: {host} is not a file"));
     remove(mounts, &layout).await.unwrap();
-    assert_eq!(mounted(mounts, top).await.unwrap(), [PathBuf::new(); 0]);
+    assert_eq!(mounted(mounts, top).await.unwrap(), Vec::<PathBuf>::new());
     assert_eq!(fs::read_dir(&layout.pod).await.unwrap(), []);
     assert_eq!((text(&format!("{outside}/data")).await.as_str(), exists(&host).await.unwrap()), ("mine", true));
     remove(mounts, &layout).await.unwrap();
