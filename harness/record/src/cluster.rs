@@ -245,7 +245,7 @@ pub struct Container {
     /// Id that the runtime gave to this instance of the container.
     pub id: String,
     /// The address with which it runs. Only starts in a simulator have one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     pub address: Option<IpAddr>,
 }
 

@@ -29,7 +29,9 @@ pub(crate) struct Archives {
 
 impl Archives {
     /// Moves them into the record, in order of time.
-    pub(crate) fn back_to(self, record: &mut Record) {
+    pub(crate) fn back_to(mut self, record: &mut Record) {
+        // Few trials fill a pack with these. This way, all trials would fail for an event that cannot be decoded.
+        self.sights.pack();
         record.cluster.sights = self.sights.all();
         record.observations = self.observations.all();
         // The ends of processes are observed a moment later, but with their exact times.
@@ -37,7 +39,7 @@ impl Archives {
     }
 }
 
-/// An item that can be archived.
+/// An item that can be archived. Its encoding has no field names, so it cannot use `skip_serializing_if`.
 pub(crate) trait Archived: Serialize + DeserializeOwned {
     /// Returns the size of the longest texts in the item.
     fn text_bytes(&self) -> usize {
@@ -77,11 +79,15 @@ impl<T: Archived> Archive<T> {
         self.open_bytes += size_of::<T>() + item.text_bytes();
         self.open.push(item);
         if self.open_bytes >= PACK_BYTES {
-            let data = postcard::to_stdvec(&self.open).expect("plain data always has an encoding");
-            self.packs.push(lz4_flex::block::compress_prepend_size(&data).into());
-            self.open.clear();
-            self.open_bytes = 0;
+            self.pack();
         }
+    }
+
+    fn pack(&mut self) {
+        let data = postcard::to_stdvec(&self.open).expect("plain data always has an encoding");
+        self.packs.push(lz4_flex::block::compress_prepend_size(&data).into());
+        self.open.clear();
+        self.open_bytes = 0;
     }
 
     /// Returns all items.

@@ -86,7 +86,11 @@ impl State {
     fn write_path(&mut self, path: &str, content: Vec<u8>) -> io::Result<()> {
         self.remove_path(path);
         let (parent, name) = split(path);
-        let parent = self.make_dirs(parent)?;
+        let faults = std::mem::take(&mut self.faults);
+        let capacity_bytes = std::mem::replace(&mut self.config.capacity_bytes, u64::MAX);
+        let parent = self.make_dirs(parent);
+        (self.faults, self.config.capacity_bytes) = (faults, capacity_bytes);
+        let parent = parent?;
         let mut image = FileImage::linked();
         image.write(0, content.into());
         image.synced(image.sync_point(), &Lies::NONE);

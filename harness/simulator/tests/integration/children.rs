@@ -20,6 +20,17 @@ fn execute(world: &World, host: HostId, program: impl Future<Output = u8> + Send
 }
 
 #[test]
+fn the_harness_writes_to_a_full_disk() {
+    simulator::run(config(), async |world| {
+        let host = host(&world, 1);
+        world.set_disk(host, simulator::DiskFaults { full: true, ..<_>::default() });
+        world.write_file(host, "/new/file", b"text".to_vec());
+        assert_eq!(world.read_file(host, "/new/file").unwrap(), b"text");
+    })
+    .unwrap();
+}
+
+#[test]
 fn a_process_has_variables_streams_a_directory_and_an_exit_code() {
     simulator::run(config(), async |world| {
         let host = host(&world, 1);
