@@ -13,13 +13,13 @@ pub(crate) struct Clients<T> {
 }
 
 impl<T> Clients<T> {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self { open: BTreeMap::new(), next: 0 }
     }
 
     /// Adds a connection. Returns its number, and the client's oldest one if that has to be closed for it: a client that
     /// leaks connections still gets answers.
-    pub fn add(&mut self, client: IpAddr, connection: T) -> (u64, Option<T>) {
+    pub(crate) fn add(&mut self, client: IpAddr, connection: T) -> (u64, Option<T>) {
         self.next += 1;
         let own = self.open.entry(client).or_default();
         own.push_back((self.next, connection));
@@ -27,7 +27,7 @@ impl<T> Clients<T> {
         (self.next, oldest.map(|(_, connection)| connection))
     }
 
-    pub fn remove(&mut self, client: IpAddr, number: u64) {
+    pub(crate) fn remove(&mut self, client: IpAddr, number: u64) {
         let Some(own) = self.open.get_mut(&client) else { return };
         own.retain(|(other, _)| *other != number);
         if own.is_empty() {

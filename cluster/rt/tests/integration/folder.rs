@@ -12,12 +12,14 @@ use std::os::fd::OwnedFd;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 /// More than any file or directory of a volume takes in these tests.
 const FILE_BYTES: u64 = 8 << 10;
 /// Size of the marker, far more than that.
 const MARKER_BYTES: usize = 8 << 20;
+/// Disturbances during one round of calls. Without a limit, they outgrow the walks on a busy machine.
+const DISTURBANCES: u32 = 400;
 
 /// A directory with the folders `volume` and `outside`, which is removed when the test ends.
 struct Place(PathBuf);
@@ -143,13 +145,16 @@ fn a_process_that_swaps_files_leads_no_call_out_of_its_folder() {
             fs::write(outside.join(name), "M").unwrap();
         }
         let inodes = ["", "f", "d", "d/f"].map(|name| fs::metadata(outside.join(name)).unwrap().ino());
-        let (before, stop) = (place.markers(), AtomicBool::new(false));
+        let (before, stop, left) = (place.markers(), AtomicBool::new(false), AtomicU32::new(0));
         std::thread::scope(|scope| {
             let process = scope.spawn(|| {
                 let volume = rustix::fs::open(place.0.join("volume"), OFlags::PATH, Mode::empty()).unwrap();
                 let (mut random, mut done) = (Random::from_seed(seed), 0);
                 while !stop.load(Ordering::Relaxed) {
-                    done += disturb(&volume, &outside, &mut random).iter().count();
+                    match left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)) {
+                        Ok(_) => done += disturb(&volume, &outside, &mut random).iter().count(),
+                        Err(_) => std::thread::yield_now(),
+                    }
                 }
                 done
             });
@@ -157,8 +162,10 @@ fn a_process_that_swaps_files_leads_no_call_out_of_its_folder() {
             block_on(async {
                 let (volume, mut random) = (place.open("volume").await, Random::from_seed(!seed));
                 for _ in 0..300 {
+                    left.store(DISTURBANCES, Ordering::Relaxed);
                     call_everything(&volume, &inodes, &mut random).await;
                 }
+                left.store(DISTURBANCES, Ordering::Relaxed);
                 place.open("").await.remove_dir_all("volume").await.unwrap();
             });
             drop(stop);

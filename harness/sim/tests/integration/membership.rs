@@ -40,7 +40,7 @@ fn a_wiped_member_does_not_elect_one_that_missed_writes() {
 #[test]
 fn a_member_returns_with_a_new_id_after_each_loss_of_its_data() {
     use MembershipFault::{LogRot, Move, OldCopy, Remove, SnapshotRot, Unmounted};
-    let faults = [OldCopy, LogRot(200), SnapshotRot(999), Move, Remove, Unmounted];
+    let faults = [OldCopy, LogRot(192), SnapshotRot(999), Move, Remove, Unmounted];
     let record = survives((1..).zip(faults).map(|(turn, fault)| (14 * turn, 6, strike(1, fault))).collect());
     assert_eq!(ids_of(&record, 1), [2, 4, 5, 6, 7, 8]);
 }
