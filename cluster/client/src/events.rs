@@ -64,6 +64,11 @@ impl Recorder {
         Self { sender, component: component.into(), records_normal, _task: Arc::new(task) }
     }
 
+    /// Creates a recorder for a component that finds the same things on many hosts. They all record one event for each.
+    pub fn shared(client: Client, component: &str) -> Self {
+        Self::new(client, component, "")
+    }
+
     /// Returns a recorder for another component that shares the queue.
     pub fn named(&self, component: &str) -> Self {
         Self { component: component.into(), ..self.clone() }
@@ -116,7 +121,7 @@ impl Sending {
             }
         }
         match self.client.create(event).await {
-            // An earlier attempt created it, but its answer was lost.
+            // An earlier attempt created it, but its answer was lost; or another host did.
             Err(error) if error.is_already_exists() => Ok(()),
             other => other.map(|_| ()),
         }
@@ -172,7 +177,12 @@ impl Aggregator {
         if self.counts.len() >= REMEMBERED && !self.counts.contains_key(&hash) {
             forget(&mut self.counts, |count| count.used);
         }
-        let new = || Count { name: event_name(note, wall, hash), count: 0, first: wall, used };
+        let new = || Count {
+            name: event_name(note, (!self.host.is_empty()).then_some(wall), hash),
+            count: 0,
+            first: wall,
+            used,
+        };
         let count = self.counts.entry(hash).or_insert_with(new);
         count.count = count.count.saturating_add(1);
         count.used = used;
@@ -239,9 +249,10 @@ fn hash_of(note: &Note, component: &str, host: &str) -> u64 {
 }
 
 /// Returns the name of an event: `object.time`, as in Kubernetes, because kubectl sorts events of the same second by
-/// name. The hash distinguishes events of the same instant.
-fn event_name(note: &Note, first: Timestamp, hash: u64) -> String {
+/// name. The hash distinguishes events of the same instant. A [shared](Recorder::shared) event has only the hash.
+fn event_name(note: &Note, first: Option<Timestamp>, hash: u64) -> String {
     let name = cut(note.regarding.name.as_deref().unwrap_or_default(), NAME_LIMIT).trim_end_matches(['.', '-']);
+    let Some(first) = first else { return format!("{name}.{hash:016x}") };
     let unix_ns = u64::try_from(first.as_nanosecond()).unwrap_or_default();
     format!("{name}.{unix_ns:016x}{:04x}", hash & 0xffff)
 }

@@ -1,13 +1,14 @@
 //! Keeps the table up to date with the API server.
 
-use crate::notices::{COMPONENT, Notices, tell};
+use crate::notices::{COMPONENT, Notices};
 use crate::proxy::Proxy;
-use crate::table::{Table, Touched};
+use crate::table::{Problem, Table, Touched};
 use api::core::v1::{Secret, Service};
 use api::discovery::v1::EndpointSlice;
 use api::networking::v1::{Ingress, IngressClass};
-use client::{Client, Following, Informers, Recorder, Subscription};
-use rt::task::AbortOnDrop;
+use client::cache::Id;
+use client::plan::reference;
+use client::{Client, Following, Informers, Note, Recorder, Subscription};
 use rt::time::{Instant, Timestamp, sleep, timeout};
 use rt::tls::{ServerCertificate, ServerTls, TlsError, Validity, authority};
 use rt::watch;
@@ -26,7 +27,6 @@ const SELF_SIGNED_FOR: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 
 /// The table, and what changes it.
 pub(crate) struct Follower {
-    client: Client,
     recorder: Recorder,
     following: Following,
     subscription: Subscription,
@@ -39,7 +39,7 @@ pub(crate) struct Follower {
 
 impl Follower {
     /// Waits until everything was listed once, and computes the first table.
-    pub(crate) async fn start(client: Client, node: &str, proxy: Arc<Proxy>) -> Self {
+    pub(crate) async fn start(client: Client, proxy: Arc<Proxy>) -> Self {
         let mut informers = Informers::new(client.clone());
         informers.follow::<Ingress>();
         informers.follow::<IngressClass>();
@@ -60,10 +60,9 @@ impl Follower {
                 None
             }
         };
-        let recorder = Recorder::new(client.clone(), COMPONENT, node);
+        let recorder = Recorder::shared(client, COMPONENT);
         let (table, tls) = (Table::default(), ServerTls::default());
         let mut follower = Self {
-            client,
             recorder,
             following,
             subscription,
@@ -93,7 +92,6 @@ impl Follower {
     pub(crate) async fn run(mut self) {
         let mut random = rt::random::stream("ingress-notices");
         let mut notices = Notices::default();
-        let mut telling: Option<AbortOnDrop<()>> = None;
         loop {
             let check_at = Instant::now() + CHECK_EVERY + random.jitter(CHECK_EVERY);
             while Instant::now() < check_at {
@@ -102,10 +100,7 @@ impl Follower {
                 }
             }
             self.proxy.set_routes(self.table.routes());
-            if telling.as_ref().is_none_or(AbortOnDrop::is_finished) {
-                let due = notices.check(self.table.problems(), Instant::now());
-                telling = (!due.is_empty()).then(|| self.tell(due));
-            }
+            self.tell(notices.check(self.table.problems(), Instant::now()));
         }
     }
 
@@ -128,16 +123,13 @@ impl Follower {
         settings.and_then(Result::ok).unwrap_or_default()
     }
 
-    fn tell(&self, due: Vec<(client::cache::Id, crate::table::Problem)>) -> AbortOnDrop<()> {
-        let (client, recorder, caches) = (self.client.clone(), self.recorder.clone(), self.following.caches());
-        let tell = async move {
-            for ((namespace, name), problem) in due {
-                if let Some(ingress) = caches.get::<Ingress>(&namespace, &name) {
-                    tell(&client, &recorder, ingress, problem).await;
-                }
+    fn tell(&self, due: Vec<(Id, Problem)>) {
+        let caches = self.following.caches();
+        for ((namespace, name), Problem { reason, message }) in due {
+            if let Some(ingress) = caches.get::<Ingress>(&namespace, &name) {
+                self.recorder.record(&Note { regarding: reference(&**ingress), warning: true, reason, message });
             }
-        };
-        rt::task::spawn("ingress-notices", tell).abort_on_drop()
+        }
     }
 }
 

@@ -55,8 +55,6 @@ pub struct IngressConfig {
     pub http: SocketAddr,
     /// Address for HTTPS.
     pub https: SocketAddr,
-    /// Name of the node, for Events.
-    pub node: String,
     pub trusted: TrustedProxies,
     /// Sets [`api::ingress::PACKET_MARK`] on packets to pods, which needs `CAP_NET_ADMIN`.
     pub marks_packets: bool,
@@ -74,7 +72,6 @@ impl IngressConfig {
         Self {
             http,
             https,
-            node: String::new(),
             trusted: TrustedProxies::default(),
             marks_packets: false,
             predecessors: Vec::new(),
@@ -126,12 +123,12 @@ impl IngressView {
 /// again, while the other one is served. Both are closed while the cluster has disabled the controller.
 pub fn run(config: IngressConfig, client: Client) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        let IngressConfig { http, https, node, trusted, marks_packets, predecessors, mut until, view } = config;
+        let IngressConfig { http, https, trusted, marks_packets, predecessors, mut until, view } = config;
         let proxy = Arc::new(Proxy::new(https.port(), trusted, marks_packets));
         let follower = tokio::select! {
             biased;
             () = &mut until => return,
-            follower = Follower::start(client, &node, proxy.clone()) => follower,
+            follower = Follower::start(client, proxy.clone()) => follower,
         };
         let (tls, mut disabled) = (follower.tls(), follower.disabled());
         let mut listeners = [None, None];

@@ -1,19 +1,12 @@
 //! Tells users by Events what is wrong with their Ingresses.
 //!
-//! Every node serves all Ingresses and finds the same mistakes. A node therefore waits for a moment of its own, and is
-//! silent if another has told meanwhile. The wait also spares users the news that a Service is missing which the next
-//! line of their manifest creates.
+//! Every node serves all Ingresses and finds the same mistakes, so they share one Event for each. A node waits for a moment,
+//! which spares users the news that a Service is missing which the next line of their manifest creates.
 
 use crate::table::Problem;
-use api::ObjectExt;
-use api::core::v1::Event;
-use api::networking::v1::Ingress;
 use client::cache::Id;
-use client::plan::reference;
-use client::{Client, ListOptions, Note, Recorder};
 use rt::time::Instant;
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 
 /// Name of this controller in Events.
@@ -42,20 +35,6 @@ impl Notices {
         self.told.extend(due.iter().cloned());
         self.known = problems;
         due
-    }
-}
-
-/// Records an Event on an Ingress, unless another node has.
-pub(crate) async fn tell(client: &Client, recorder: &Recorder, ingress: &Arc<Ingress>, problem: Problem) {
-    let field_selector = format!("involvedObject.uid={},reason={}", ingress.uid(), problem.reason);
-    let options = ListOptions { field_selector, ..ListOptions::default() };
-    let is_told = client
-        .list::<Event>(ingress.namespace(), &options)
-        .await
-        .is_ok_and(|events| events.items.iter().any(|event| event.message.as_deref() == Some(&problem.message)));
-    if !is_told {
-        let Problem { reason, message } = problem;
-        recorder.record(&Note { regarding: reference(&**ingress), warning: true, reason, message });
     }
 }
 

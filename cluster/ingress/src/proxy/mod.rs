@@ -283,7 +283,11 @@ fn admit(routes: &Routes, origin: Origin, head: &Parts, https_port: u16) -> Resu
     let host = head::host(head).map_err(|text| Refusal::new(StatusCode::BAD_REQUEST, text))?;
     let path = head.uri.path();
     let Some(found) = routes.find(&host.name, path) else {
-        return Err(Refusal::new(StatusCode::NOT_FOUND, "no Ingress has a rule for this host and path"));
+        let text = match crate::table::decode(path) {
+            Some(_) => "no Ingress has a rule for this host and path",
+            None => "a path must begin with /, and cannot have the segments . and ..",
+        };
+        return Err(Refusal::new(StatusCode::NOT_FOUND, text));
     };
     let settings = &found.route.settings;
     if settings.is_closed {

@@ -40,7 +40,7 @@ const HARMLESS: [&str; 8] = [
      max-fails fail-timeout limit-rate limit-rate-after",
     // The way to pods.
     "backend-protocol protocol server-proto server-ssl secure-backends ssl-services grpc-services websocket-services proxy-ssl-* \
-     proxy-http-version service-upstream service.serversscheme service.serverstransport service.passhostheader preserve-host \
+     proxy-http-version service-upstream service.serversscheme service.serverstransport service.passhostheader frontend.passhostheader preserve-host \
      upstream-vhost connection-proxy-header x-forwarded-prefix forwarded-for fastcgi-* mirror-*",
     // Health checks.
     "check check-http check-interval health-check* backend-check-interval slow-start",
@@ -49,7 +49,7 @@ const HARMLESS: [&str; 8] = [
      default-backend proxy-cookie-* proxy-redirect-* http2-push-preload server-tokens",
     // More names and paths.
     "app-root server-alias from-to-www-redirect preserve-trailing-slash relative-redirects use-port-in-redirects \
-     ssl-redirect-code ssl-redirect-port",
+     ssl-redirect-code ssl-redirect-port add-base-url base-url-scheme",
     // Logs and traces.
     "enable-access-log enable-rewrite-log enable-opentelemetry opentelemetry-* enable-opentracing opentracing-* \
      router.observability.*",
@@ -61,6 +61,9 @@ const HARMLESS: [&str; 8] = [
 /// Switches that restrict only if they are on.
 const SWITCHES: &str = "enable-modsecurity enable-owasp-core-rules enable-global-auth ssl-passthrough router.tls ssl-redirect \
                         force-ssl-redirect redirect-to-https auth-tls-verify-client app-protect-enable";
+
+/// Lists and texts that charts leave empty, and that restrict nothing then.
+const LISTS: &str = "router.middlewares configuration-snippet server-snippet* location-snippets";
 
 /// Restrictions that hold for all paths of a host, in whichever Ingress they are.
 const OF_HOST: &str = "server-snippet* auth-tls-* client-ca ssl-passthrough router.tls.options";
@@ -86,7 +89,7 @@ pub(super) fn risk(name: &str, value: &str) -> Risk {
     let is_in = |list: &str| {
         list.split_whitespace().any(|it| it.strip_suffix('*').map_or(name == it, |start| name.starts_with(start)))
     };
-    let is_off = is_in(SWITCHES) && matches!(&*value, "false" | "off");
+    let is_off = is_in(SWITCHES) && matches!(&*value, "false" | "off") || is_in(LISTS) && value.is_empty();
     // These are the names of ports 80 and 443 in k3s and in Traefik's chart.
     let has_both_ports = name == "router.entrypoints"
         && ["web", "websecure"].iter().all(|port| value.split(',').any(|it| it.trim() == *port));

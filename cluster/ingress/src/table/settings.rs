@@ -6,6 +6,9 @@ use rt::net::Range;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+/// Annotation of Google's controller, with which many charts turn off plain HTTP.
+const ALLOW_HTTP: &str = "kubernetes.io/ingress.allow-http";
+
 /// Annotations that ask for what is so anyway: nothing is buffered, and connections are upgraded and kept as long as
 /// both ends want.
 const NEEDLESS: [&str; 13] = [
@@ -54,6 +57,9 @@ impl Settings {
     pub(super) fn parse(annotations: &BTreeMap<String, String>, problems: &mut Vec<Problem>) -> Self {
         let mut settings = Self::default();
         for (name, value) in annotations {
+            if name == ALLOW_HTTP && switch(value.trim()) == Some(false) {
+                settings.redirect = Some(true);
+            }
             let Some(short) = short_name(name) else { continue };
             let apply = if name.starts_with(NGINX) { Self::apply } else { Self::apply_foreign };
             if let Err(message) = apply(&mut settings, short, value.trim()) {
@@ -125,9 +131,13 @@ impl Settings {
         }
         self.is_closed = true;
         self.closes_hosts |= risk == Risk::Hosts;
-        "is not supported and may restrict access, so that all clients are refused; protect the backend in another way, then \
-         remove it"
-            .to_owned()
+        let remedy = match name {
+            "router.entrypoints" | "router.tls" | "router.tls.certresolver" => {
+                "to serve only HTTPS, replace it with nginx.ingress.kubernetes.io/force-ssl-redirect: \"true\""
+            }
+            _ => "protect the backend in another way, then remove it",
+        };
+        format!("is not supported and may restrict access, so that all clients are refused; {remedy}")
     }
 }
 

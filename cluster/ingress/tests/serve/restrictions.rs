@@ -51,13 +51,18 @@ fn what_restricts_nothing_leaves_it_open() {
         "traefik.ingress.kubernetes.io/router.entrypoints=web,websecure ingress.kubernetes.io/ssl-redirect=false
         nginx.ingress.kubernetes.io/enable-cors=true nginx.ingress.kubernetes.io/affinity=cookie
         nginx.ingress.kubernetes.io/enable-modsecurity=false haproxy.org/timeout-server=5s
+        traefik.ingress.kubernetes.io/router.middlewares= nginx.ingress.kubernetes.io/add-base-url=true
         cert-manager.io/cluster-issuer=acme kubernetes.io/tls-acme=true";
     assert_eq!(status(annotations), 200);
 }
 
 #[test]
 fn a_demand_for_https_is_met() {
-    for annotations in ["haproxy.org/ssl-redirect=true", "nginx.ingress.kubernetes.io/force-ssl-redirect=True"] {
+    for annotations in [
+        "haproxy.org/ssl-redirect=true",
+        "nginx.ingress.kubernetes.io/force-ssl-redirect=True",
+        "kubernetes.io/ingress.allow-http=false",
+    ] {
         assert_eq!(status(annotations), 308, "{annotations}");
     }
 }

@@ -149,7 +149,6 @@ pub fn run_gateway<'a>(path: &'a str, end: BoxFuture<'static, ()>) -> BoxFuture<
         let ingress = IngressConfig {
             trusted: TrustedProxies { headers, proxy_protocol },
             marks_packets: settings.marks_packets,
-            node: settings.node.clone(),
             predecessors: pids,
             until: Box::pin(end),
             ..IngressConfig::new(everywhere(HTTP_PORT), everywhere(HTTPS_PORT))
