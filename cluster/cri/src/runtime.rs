@@ -371,12 +371,13 @@ fn image_of(image: proto::Image, cri: &CriState) -> Image {
 fn stats_of(stats: proto::ContainerStats) -> Option<ContainerStats> {
     let attributes = stats.attributes?;
     let (cpu, memory) = (stats.cpu.unwrap_or_default(), stats.memory.unwrap_or_default());
-    let layer = stats.writable_layer.unwrap_or_default();
+    let (layer, cpu_ns) = (stats.writable_layer.unwrap_or_default(), cpu.usage_core_nano_seconds.unwrap_or_default());
     Some(ContainerStats {
         pod: labels::pod_of(&attributes.labels)?,
         name: attributes.labels.get(labels::CONTAINER_NAME)?.clone(),
         id: attributes.id,
-        cpu_ns: cpu.usage_core_nano_seconds.filter(|used| *used > 0)?,
+        is_stopped: cpu_ns == 0,
+        cpu_ns,
         working_set_bytes: memory.working_set_bytes.unwrap_or_default(),
         usage_bytes: memory.usage_bytes.unwrap_or_default(),
         rss_bytes: memory.rss_bytes.unwrap_or_default(),

@@ -270,6 +270,26 @@ fn commands_and_ports_are_reached() {
 
 #[test]
 #[ignore = "needs root and containerd"]
+fn the_layer_of_a_stopped_container_is_measured() {
+    on_node("layer", async |node| {
+        let sandbox = node.sandbox("a");
+        let sandbox_id = node.cri.run_sandbox(&sandbox).await.unwrap();
+        let config = node.shell(&sandbox, &sandbox_id, "writes", "head -c 3000000 /dev/zero >/file").await;
+        let id = node.cri.create_container(&config, &sandbox).await.unwrap();
+        node.cri.start_container(&id).await.unwrap();
+        // Sizes of layers are measured every ten seconds.
+        for _ in 0..150 {
+            if node.cri.stats().await.unwrap().iter().any(|it| it.is_stopped && it.layer_bytes >= 3_000_000) {
+                return;
+            }
+            rt::time::sleep(Duration::from_millis(200)).await;
+        }
+        panic!("{:?}", node.cri.stats().await);
+    });
+}
+
+#[test]
+#[ignore = "needs root and containerd"]
 fn a_log_that_is_moved_away_goes_on_in_a_new_file() {
     on_node("log", async |node| {
         let sandbox = node.sandbox("a");

@@ -124,7 +124,7 @@ pub trait ContainerRuntime: Send + Sync + 'static {
     /// Makes the runtime open a container's log file again, after the old one was moved away.
     fn reopen_log<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<(), RuntimeError>>;
 
-    /// Returns the resource usage of the running containers, in order of id.
+    /// Returns the resource usage of containers, in order of id. Those that do not run may be left out.
     fn stats(&self) -> BoxFuture<'_, Result<Vec<ContainerStats>, RuntimeError>>;
 
     /// Returns the metrics of the calls to the runtime, if it is another process.
@@ -548,6 +548,8 @@ pub struct ContainerStats {
     pub id: String,
     pub pod: PodId,
     pub name: String,
+    /// True if it does not run, so that it has only a writable layer.
+    pub is_stopped: bool,
     /// CPU time used since its start.
     pub cpu_ns: u64,
     /// Memory that the kernel cannot take back without a loss.

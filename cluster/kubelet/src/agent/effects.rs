@@ -238,7 +238,12 @@ async fn remove_volumes(tools: &Tools, work: &Work) -> StepResult {
         devices.release(|uid| uid == work.record.uid);
     }
     let result = match (&tools.volumes, &tools.mounter) {
-        (Some(volumes), _) => volumes.remove(&work.record.uid).await,
+        (Some(volumes), _) => {
+            if work.listing.containers.is_empty() {
+                files::remove(tools, &work.record.uid).await;
+            }
+            volumes.remove(&work.record.uid).await
+        }
         (None, Some(mounter)) => mounter.release(&work.record.uid).await,
         (None, None) => Ok(()),
     };

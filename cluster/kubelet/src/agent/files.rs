@@ -88,6 +88,14 @@ pub(super) async fn mount_last_words(
     Ok(Some(Mount { container_path: path, host_path, relabel: true, ..Mount::default() }))
 }
 
+/// Removes the termination messages and `/etc/hosts` of a pod without containers. After an error, they stay until the
+/// pod is deleted.
+pub(super) async fn remove(tools: &Tools, uid: &str) {
+    let Ok(folder) = Folder::open(&tools.config.folders.pod(uid)).await else { return };
+    drop(folder.remove_dir_all(LAST_WORDS).await);
+    drop(folder.remove_file(POD_HOSTS).await);
+}
+
 /// Writes the `/etc/hosts` of a pod's containers. Returns `None` if the container mounts its own.
 ///
 /// # Errors

@@ -31,8 +31,8 @@ pub(crate) use conditions::merged;
 pub use conditions::same;
 pub(crate) use record::is_running;
 pub use record::{
-    ContainerRecord, Eviction, Facts, Failure, FailureKind, Hook, ProbeResults, Record, Resize, SANDBOX, VOLUMES,
-    Verdict, Volumes,
+    ContainerRecord, EVICTED, Eviction, Facts, Failure, FailureKind, Hook, ProbeResults, Record, Resize, SANDBOX,
+    VOLUMES, Verdict, Volumes,
 };
 pub use spec::{Kind, Named, containers, ephemeral, find, grace, policy_is_never, sizes};
 pub(crate) use status::shown;

@@ -52,6 +52,9 @@ pub struct Record {
     pub eviction: Option<Eviction>,
 }
 
+/// `status.reason` of a pod that was evicted.
+pub const EVICTED: &str = "Evicted";
+
 /// Details of the eviction of a pod by its node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Eviction {

@@ -2,7 +2,9 @@
 
 use super::actions::{Step, Stop, Wanted};
 use super::life::{DecisionBuilder, State};
-use super::record::{ContainerRecord, FailureKind, Hook, Resize, SANDBOX, VOLUMES, Volumes, is_running};
+use super::record::{
+    ContainerRecord, EVICTED, FailureKind, Hook, Resize, SANDBOX, VOLUMES, Verdict, Volumes, is_running,
+};
 use super::spec::{self, Kind, Named};
 use crate::runtime::{Container, ContainerState, Exit, Sandbox};
 use mark::sometimes;
@@ -391,8 +393,10 @@ impl<'a> DecisionBuilder<'a> {
         if self.is_busy() || unanswered.is_some() {
             return false;
         }
-        // Keep the containers of a pod that is over until it is deleted, because people read their logs.
-        self.step = if self.view.wanted == Wanted::End || self.view.facts.reclaim {
+        // Keep the containers of a pod that is over until it is deleted, because people read their logs. As in
+        // Kubernetes, an evicted pod frees its files at once.
+        let is_evicted = matches!(&self.record.verdict, Some(Verdict::Over { reason, .. }) if reason == EVICTED);
+        self.step = if self.view.wanted == Wanted::End || self.view.facts.reclaim || is_evicted {
             let sandbox = self.view.listing.sandboxes.first().map(|it| Step::RemoveSandbox { id: it.id.clone() });
             let container = self.view.listing.containers.first().map(|it| Step::RemoveContainer { id: it.id.clone() });
             sandbox.or(container)

@@ -172,7 +172,7 @@ pub(super) fn by_pod(pods: Vec<KnownPod>, stats: Vec<ContainerStats>) -> Vec<Pod
 
 /// Returns `None` unless the container is listed as running. Readers detect a restart by the start time.
 fn container(known: &KnownPod, stats: ContainerStats) -> Option<ContainerUsage> {
-    let listed = known.listing.containers.iter().find(|it| it.id == stats.id)?;
+    let listed = known.listing.containers.iter().find(|it| it.id == stats.id && !stats.is_stopped)?;
     let ContainerState::Running { started_at } = listed.state else { return None };
     let named = crate::pod::containers(&known.pod).into_iter().find(|it| it.name() == stats.name);
     Some(ContainerUsage {

@@ -3,7 +3,7 @@
 //! As in Kubernetes, pods that use more than they requested go first, then those of lower priority, then those that
 //! exceed their requests the most.
 
-use super::measure::{ContainerUsage, PodUsage, to_signed};
+use super::measure::{ContainerUsage, PodUsage, is_on_disk, to_signed};
 use super::threshold::{Condition, Observed, Signal, Threshold};
 use crate::admission::Refusal;
 use crate::resources::{amount, limits, requests};
@@ -110,7 +110,8 @@ pub fn over_limit(pod: &Pod, usage: &PodUsage, one_disk: bool) -> Option<String>
         let limit = Quantity::of_bytes(*limit);
         return Some(format!("Pod ephemeral local storage usage exceeds the total limit of containers {limit}. "));
     }
-    spec.containers.iter().find_map(|container| {
+    crate::pod::containers(pod).into_iter().find_map(|named| {
+        let container = named.container;
         let limit = container.resources.as_ref()?.limits.as_ref()?.get("ephemeral-storage")?;
         let limit = Quantity::parse(&limit.0).ok().filter(|limit| !limit.is_zero())?;
         let ContainerUsage { stats, logs } = usage.containers.get(&container.name)?;
@@ -121,20 +122,19 @@ pub fn over_limit(pod: &Pod, usage: &PodUsage, one_disk: bool) -> Option<String>
     })
 }
 
-/// Returns why a pod without a limit of ephemeral storage has to be evicted, if so. It may use `allowed` bytes beyond its
-/// requests, or beyond the sizes of its volumes.
+/// Returns why a pod has to be evicted for the node's default limit, if so. It may use `allowed` bytes beyond its request,
+/// its limit or the sizes of its volumes. Stopped containers count only here, so that a restart cannot take a pod over a
+/// limit that it keeps in Kubernetes.
 pub fn over_default_limit(pod: &Pod, usage: &PodUsage, allowed: i64) -> Option<String> {
-    if limits(pod).contains_key("ephemeral-storage") {
-        return None;
-    }
-    let volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
+    let volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten()).filter(|volume| is_on_disk(volume));
     let sizes = volumes.filter_map(|volume| volume.empty_dir.as_ref()?.size_limit.as_ref());
     let sized = sizes.map(|size| amount("ephemeral-storage", &size.0)).fold(0, i64::saturating_add);
-    let asked = requests(pod).get("ephemeral-storage").copied().unwrap_or(0).max(sized);
-    let limit = allowed.saturating_add(asked);
-    (to_signed(super::measure::sum(usage.layers(), usage.files(pod)).bytes) > limit).then(|| {
+    let declared = [requests(pod), limits(pod)].map(|amounts| amounts.get("ephemeral-storage").copied().unwrap_or(0));
+    let limit = allowed.saturating_add(declared.into_iter().fold(sized, i64::max));
+    let used = super::measure::sum(usage.layers(), usage.files(pod)).bytes.saturating_add(usage.stopped_layer_bytes);
+    (to_signed(used) > limit).then(|| {
         format!(
-            "Pod ephemeral local storage usage exceeds the node's default limit {}; give the pod a request or a limit. ",
+            "Pod ephemeral local storage usage exceeds the node's default limit {}; request more for the pod. ",
             Quantity::of_bytes(limit)
         )
     })
@@ -174,7 +174,7 @@ mod tests {
         Some([(resource.to_owned(), QuantityText(text.to_owned()))].into())
     }
 
-    /// Builds a pod from words: its name, then `used=`, `asked=`, `limit=` of a resource, `layer=`, `log=`,
+    /// Builds a pod from words: its name, then `used=`, `asked=`, `limit=` of a resource, `layer=`, `stopped=`, `log=`,
     /// `volume=USED/LIMIT`, `pids=`, `priority=`. The usage of a pod without any is unknown.
     fn pod(text: &str, resource: &str) -> (Pod, Option<PodUsage>) {
         let mut words = text.split_whitespace();
@@ -192,6 +192,7 @@ mod tests {
                 "used" => container.stats.working_set_bytes = bytes(),
                 "layer" => container.stats.layer_bytes = bytes(),
                 "log" => container.logs.bytes = bytes(),
+                "stopped" => usage.stopped_layer_bytes = bytes(),
                 "pids" => usage.processes = bytes(),
                 "asked" => resources.requests = amounts(resource, value),
                 "limit" => resources.limits = amounts(resource, value),
@@ -288,12 +289,29 @@ mod tests {
     }
 
     #[test]
+    fn a_sidecar_has_its_own_limit_on_disk() {
+        let (mut pod, usage) = pod("a layer=2Mi limit=1Mi", "ephemeral-storage");
+        let spec = pod.spec.as_mut().unwrap();
+        let sidecar = Container { restart_policy: Some("Always".to_owned()), ..spec.containers[0].clone() };
+        spec.init_containers = Some(vec![sidecar]);
+        spec.containers[0].name = "main".to_owned();
+        spec.containers[0].resources.as_mut().unwrap().limits = amounts("ephemeral-storage", "1Gi");
+        expect![[r#"Container c exceeded its local ephemeral storage limit "1Mi". "#]]
+            .assert_eq(&over_limit(&pod, &usage.unwrap(), true).unwrap_or_default());
+    }
+
+    #[test]
     fn the_default_limit_on_disk_is_for_what_a_pod_has_not_declared() {
         let is_over = |text: &str| {
             let (pod, usage) = pod(text, "ephemeral-storage");
             over_default_limit(&pod, &usage.unwrap(), 2 << 20).is_some()
         };
         assert!(is_over("a layer=1Mi log=1Mi volume=1/") && is_over("a layer=4Mi asked=1Mi"));
+        assert!(is_over("a stopped=3Mi") && is_over("a stopped=4Mi limit=1Mi"));
+        let (mut in_memory, usage) = pod("a layer=3Mi volume=0/1Ei", "ephemeral-storage");
+        let volumes = in_memory.spec.as_mut().unwrap().volumes.as_mut().unwrap();
+        volumes[0].empty_dir.as_mut().unwrap().medium = Some("Memory".to_owned());
+        assert!(over_default_limit(&in_memory, &usage.unwrap(), 2 << 20).is_some());
         for within in ["a layer=2Mi", "a layer=9Mi limit=10Mi", "a layer=3Mi asked=1Mi", "a layer=1Mi volume=9Mi/9Mi"] {
             assert!(!is_over(within), "{within}");
         }

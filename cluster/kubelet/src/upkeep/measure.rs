@@ -39,6 +39,8 @@ pub struct PodUsage {
     pub node_files: Usage,
     /// Its files that the runtime keeps beside the writable layers, such as `/etc/resolv.conf`.
     pub runtime_files: Usage,
+    /// Size of the writable layers of its containers that do not run.
+    pub stopped_layer_bytes: u64,
     /// Number of processes and threads. They are counted only while the node is short of process ids.
     pub processes: u64,
 }
@@ -102,7 +104,7 @@ fn room(available: u64, total: u64) -> Option<Observed> {
 }
 
 /// Returns whether a volume is an `emptyDir` on disk, not in memory.
-fn is_on_disk(volume: &Volume) -> bool {
+pub(super) fn is_on_disk(volume: &Volume) -> bool {
     let medium = volume.empty_dir.as_ref().map(|source| source.medium.as_deref().unwrap_or_default());
     medium.is_some_and(str::is_empty)
 }

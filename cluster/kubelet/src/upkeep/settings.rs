@@ -28,7 +28,9 @@ impl Upkeep {
             let (field, key) = name.split_once('.').unwrap_or((name, ""));
             match field {
                 "systemReserved" | "kubeReserved" => {
-                    Quantity::parse(value).map_err(|error| wrong(error.to_string()))?;
+                    if !Quantity::parse(value).is_ok_and(|quantity| quantity.value() >= 0) {
+                        return Err(wrong("expected a quantity of 0 or more, such as 500m of cpu or 1Gi".to_owned()));
+                    }
                     let reserved = upkeep.reserved.entry(key.to_owned()).or_default();
                     *reserved = reserved.saturating_add(amount(key, value));
                 }
@@ -111,7 +113,9 @@ impl Upkeep {
                 });
             }
             "podEphemeralStorageLimit" => {
-                self.pod_storage = Some(value.parse().map_err(|_| "expected a size, or a percentage up to 100%")?);
+                // `20m` is a fraction of a byte, which would evict every pod.
+                let limit = value.parse().ok().filter(|limit| !matches!(limit, Amount::Units(..0x10_0000)));
+                self.pod_storage = Some(limit.ok_or("expected a size of 1Mi or more, or a percentage up to 100%")?);
             }
             "allowedUnsafeSysctls" => self.unsafe_sysctls.extend(sysctl_allowlist(value)?),
             _ => return Err("unknown setting".to_owned()),
@@ -180,7 +184,9 @@ mod tests {
             ("imageMinimumGCAge=-5s", "a duration"),
             ("shutdownGracePeriodCriticalPods=5s", "must not be longer"),
             ("containerLogMaxFiles=1", "at least 2"),
-            ("systemReserved.cpu=much", "quantities must match"),
+            ("systemReserved.cpu=much", "expected a quantity"),
+            ("systemReserved.memory=-1Gi", "of 0 or more"),
+            ("podEphemeralStorageLimit=20m", "1Mi or more"),
         ] {
             assert!(parse(text).unwrap_err().contains(why), "{text}");
         }

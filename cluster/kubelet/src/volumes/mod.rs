@@ -265,7 +265,10 @@ impl Volumes {
             if let Some((path, target)) = planned.sub_path {
                 if let Err(error) = apply::bind(&*self.linux.mounts, &mount.host_path, &path, &target).await {
                     sometimes!("subPath of a container refused");
-                    tracing::warn!(%error, path, volume = planned.volume, pod = pod.name(), "cannot mount a subPath");
+                    let is_outside = error.kind() == std::io::ErrorKind::CrossesDevices;
+                    let error =
+                        if is_outside { "a link leads out of the volume".to_owned() } else { error.to_string() };
+                    tracing::warn!(error, path, volume = planned.volume, pod = pod.name(), "cannot mount a subPath");
                     // The reason could reveal something about the node's files.
                     let (volume, container) = (&planned.volume, &container.name);
                     let message =

@@ -229,6 +229,7 @@ impl Base {
                     kubelet.upkeep.reserved.entry("memory".to_owned()).or_insert(default);
                     kubelet.upkeep.pod_storage.get_or_insert(kubelet::upkeep::DEFAULT_POD_STORAGE);
                 }
+                reserve::warn_of_mistake(kubelet.upkeep.reserved.get("memory").copied(), capacity.memory_bytes);
                 kubelet.credential_providers.insert(0, Arc::new(DockerConfig(folders.root.clone())));
                 kubelet.folders = folders;
                 kubelet.containers.cgroup_driver = Some(cgroup_driver);

@@ -23,6 +23,16 @@ pub(crate) async fn by_default(dir: &str) -> io::Result<bool> {
     Ok(files::read(&own, FILE).await?.is_some())
 }
 
+/// Warns if the reserved memory looks like a mistyped unit. The agent still starts, as it did in earlier releases.
+pub(crate) fn warn_of_mistake(reserved_bytes: Option<i64>, machine_bytes: i64) {
+    if let Some(reserved_bytes) =
+        reserved_bytes.filter(|bytes| *bytes != 0 && !(1 << 20..machine_bytes).contains(bytes))
+    {
+        let advice = "the reserved memory is under 1Mi or leaves none for pods; check its unit, such as 500Mi";
+        tracing::warn!(reserved_bytes, machine_bytes, "{advice}");
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

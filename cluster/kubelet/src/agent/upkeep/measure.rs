@@ -20,11 +20,17 @@ impl UpkeepLoop {
             }
         };
         let mut usages: BTreeMap<String, PodUsage> = BTreeMap::new();
-        for stats in stats {
+        let (stopped, running): (Vec<_>, Vec<_>) = stats.into_iter().partition(|it| it.is_stopped);
+        for stats in running {
             let pod = usages.entry(stats.pod.uid.clone()).or_default();
             pod.containers.insert(stats.name.clone(), ContainerUsage { stats, logs: Usage::default() });
         }
         self.measure_files(&mut memory.files, pods, &mut usages).await;
+        for stats in stopped {
+            if let Some(pod) = usages.get_mut(&stats.pod.uid) {
+                pod.stopped_layer_bytes = pod.stopped_layer_bytes.saturating_add(stats.layer_bytes);
+            }
+        }
         let load = self.linux.machine.load().await.ok();
         let facts = self.config.machine.as_ref().map(|machine| &machine.facts);
         let (memory_bytes, pids) = facts.map_or((0, 0), |facts| (facts.memory_bytes, facts.pids_max));

@@ -4,7 +4,7 @@
 use super::super::health::{UpkeepPod, UpkeepRequest};
 use super::{Memory, PERIOD, UpkeepLoop};
 use crate::metrics::EVICTIONS;
-use crate::pod::Eviction;
+use crate::pod::{EVICTED, Eviction};
 use crate::upkeep::evict::{self, Candidate};
 use crate::upkeep::measure::Measured;
 use crate::upkeep::threshold::{Condition, Signal, Threshold, is_relieved};
@@ -16,8 +16,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// `status.reason` of a pod that was evicted.
-const EVICTED: &str = "Evicted";
 /// Grace period of pods that have to end at once, as in Kubernetes.
 const HARD_GRACE_S: u64 = 1;
 /// Longest wait for the end of evicted pods before others are considered, as in Kubernetes.
