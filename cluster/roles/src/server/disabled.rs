@@ -40,7 +40,7 @@ impl Disabled {
         let wanted = normalized(name);
         let wanted = ALIASES.iter().find(|(alias, _)| *alias == wanted).map_or(wanted, |(_, own)| normalized(own));
         let names = names();
-        let found = names.iter().find(|known| normalized(known) == wanted);
+        let found = names.iter().find(|known| normalized(known) == wanted && !name.starts_with('-'));
         self.0.insert(*found.ok_or_else(|| format!("cannot disable {name:?}; --disable takes: {}", names.join(", ")))?);
         Ok(())
     }
@@ -93,5 +93,10 @@ mod tests {
     #[test]
     fn every_alias_names_a_component() {
         ALIASES.iter().for_each(|(alias, _)| Disabled::default().insert(alias).unwrap());
+    }
+
+    #[test]
+    fn there_are_no_exceptions() {
+        assert!(Disabled::default().insert("-ingress").is_err());
     }
 }

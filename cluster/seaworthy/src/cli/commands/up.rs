@@ -160,12 +160,13 @@ async fn attend(up: &Up, began: Instant, real: bool, data_dir: &str) {
             let seconds = began.elapsed().as_secs_f64();
             let nodes = match up.nodes() {
                 [node] if real => format!("node {node} is"),
+                [] => "the API server is".to_owned(),
                 [_] => "1 hollow node is".to_owned(),
                 nodes => format!("{} hollow nodes are", nodes.len()),
             };
             // Ignores errors: standard output may be closed.
             let _ = say(&format!("{nodes} ready after {seconds:.1} s, at https://{}", up.address()));
-            let _ = say(&next(up.kubeconfig(), data_dir, real));
+            let _ = say(&next(up, data_dir, real));
         }
         Err(_) => {
             tracing::warn!("some nodes are not ready after {} s; see `kubectl describe nodes`", READY_WITHIN.as_secs())
@@ -175,7 +176,8 @@ async fn attend(up: &Up, began: Instant, real: bool, data_dir: &str) {
 }
 
 /// Returns the commands to type next.
-fn next(kubeconfig: &str, data_dir: &str, real: bool) -> String {
+fn next(up: &Up, data_dir: &str, real: bool) -> String {
+    let kubeconfig = up.kubeconfig();
     let containers = if real {
         &format!(
             "Containers keep running after this process exits; to stop them, run `seaworthy reset --data-dir {data_dir}`."
@@ -183,16 +185,20 @@ fn next(kubeconfig: &str, data_dir: &str, real: bool) -> String {
     } else {
         "Containers are simulated. To run real images: sudo seaworthy up --runtime containerd"
     };
-    format!(
-        "
-In another terminal:
-  export KUBECONFIG={kubeconfig}
-  kubectl get nodes
+    let with_nodes = format!(
+        "  kubectl get nodes
   kubectl create deployment hello --image=nginx --replicas=3
   kubectl rollout status deployment/hello
   kubectl get pods -o wide
 
-{containers}
+{containers}"
+    );
+    let steps = if up.nodes().is_empty() { "" } else { &with_nodes };
+    format!(
+        "
+In another terminal:
+  export KUBECONFIG={kubeconfig}
+{steps}
 All data is kept in {data_dir}.
 Press Ctrl-C to stop the cluster; run the same command again to resume it."
     )
