@@ -336,10 +336,11 @@ macro_rules! guarantee_table { ($with:ident) => { $with! {
     C101 "split clusters" Operations Safety "Twin clusters and unequal servers are refused or reported."
         => Operations(operations::splits_are_reported);
     /// `status` succeeds only if all members take writes, the server's kubeconfig works, and no node runs twice. It names
-    /// a clock that is an hour off, and does not advise `recover` for it.
+    /// the clock of a listening server that is an hour off, and does not advise `recover` for it.
     C102 "honest status" Operations Safety "`status` succeeds only for a healthy cluster."
         => Operations(operations::status_is_honest);
-    /// Following the printed remedies leads back to one healthy cluster, with all its nodes, and loses no further write.
+    /// Following the printed remedies leads back to one healthy cluster, with all its nodes, and loses no further write. Of two
+    /// clusters that the remedies did not create, either may be kept.
     C103 "remedies" Operations Safety "The printed remedies lead back to a healthy cluster."
         => Operations(operations::remedies_heal);
     /// A token or certificate works until it is retired or expires, and not afterwards.
