@@ -136,7 +136,7 @@ impl Disks {
                 }
             }
             attending.retain(|_, task| !task.is_finished());
-            for attachment in caches.all::<VolumeAttachment>().filter(|it| needs_attention(it)) {
+            for attachment in caches.all::<VolumeAttachment>().filter(|it| self.needs_attention(it)) {
                 attending.entry(attachment.name().to_owned()).or_insert_with(|| {
                     let takes = random.jitter(if attachment.is_terminating() { SLOWEST_DETACH } else { SLOWEST });
                     let attend = self.clone().attend(client.clone(), (**attachment).clone(), takes);
@@ -173,6 +173,15 @@ impl Disks {
         }
     }
 
+    /// Like CSI's attacher, it does not trust the status alone: a restore may bring back that of a disk that has been detached.
+    fn needs_attention(&self, attachment: &VolumeAttachment) -> bool {
+        let (state, node) = (lock(&self.state), crate::nodes::node_number(&attachment.spec.node_name));
+        let disk = attachment.spec.source.persistent_volume_name.as_ref().and_then(|name| state.disks.get(name));
+        let is_attached = attachment.status.as_ref().is_some_and(|status| status.attached)
+            && node.is_none_or(|node| disk.is_some_and(|disk| disk.nodes.contains(&node)));
+        if attachment.is_terminating() { is_held(attachment) } else { !is_held(attachment) || !is_attached }
+    }
+
     fn connect(&self, attachment: &VolumeAttachment, attaches: bool) {
         let volume = attachment.spec.source.persistent_volume_name.clone().unwrap_or_default();
         let Some(node) = crate::nodes::node_number(&attachment.spec.node_name) else { return };
@@ -187,11 +196,6 @@ impl Disks {
 
 fn is_held(attachment: &VolumeAttachment) -> bool {
     attachment.metadata.finalizers.as_ref().is_some_and(|finalizers| !finalizers.is_empty())
-}
-
-fn needs_attention(attachment: &VolumeAttachment) -> bool {
-    let is_attached = attachment.status.as_ref().is_some_and(|status| status.attached);
-    if attachment.is_terminating() { is_held(attachment) } else { !is_held(attachment) || !is_attached }
 }
 
 /// Returns the volume for a claim that waits for this driver.
