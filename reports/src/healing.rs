@@ -96,6 +96,8 @@ pub(crate) fn recovered(recovery: Recovery, ns: Ns) -> String {
         Recovery::Failover => "pods ran elsewhere",
         Recovery::Election => "new store leader",
         Recovery::PodsReady => "pods ready",
+        Recovery::Controllers => "new controller leader",
+        Recovery::Traffic => "traffic moved",
     };
     format!("{event} after {}", seconds(ns))
 }

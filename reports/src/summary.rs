@@ -254,8 +254,13 @@ impl Summary {
         self.not_judged.extend(guarantees.iter().map(|guarantee| (*guarantee, why.to_owned())));
     }
 
-    /// Excludes C38 if it is untested and the trials are shorter than its bound, so that more of them would not help.
-    pub fn leave_out_failover_if_short(&mut self) {
+    /// Excludes the untested guarantees of failover for which more trials would not help: C38 if the trials are shorter than its
+    /// bound, and those that need a calm cluster, which a storm seldom is.
+    pub fn leave_out_untestable_failover(&mut self) {
+        use Guarantee::{C107, C108, C109, C110, C111};
+        let mut untested = self.vacuous();
+        untested.retain(|id| [C107, C108, C109, C110, C111].contains(id));
+        self.leave_out(&untested, "these need one fault at a time, and C110 the fast preset");
         if self.vacuous().contains(&Guarantee::C38) && self.simulated_ns < self.trials * record::FAILOVER_NS {
             self.leave_out(&[Guarantee::C38], "these trials are shorter than the failover of a node");
         }
@@ -678,7 +683,7 @@ pub(crate) mod tests {
     fn only_long_trials_must_test_a_failover() {
         for (simulated_ns, is_vacuous) in [(record::FAILOVER_NS, false), (2 * record::FAILOVER_NS, true)] {
             let mut summary = Summary { trials: 2, simulated_ns, clusters: Some(<_>::default()), ..Summary::default() };
-            summary.leave_out_failover_if_short();
+            summary.leave_out_untestable_failover();
             assert_eq!(summary.vacuous().contains(&Guarantee::C38), is_vacuous);
         }
     }

@@ -195,7 +195,18 @@ impl Summary {
     fn healing_lines(&self) -> Vec<String> {
         let head = (!self.healing.is_empty()).then(|| row(BOLD, "Time to heal", "faults", "median (longest)"));
         let families = self.families().into_iter();
-        let rows = families.map(|(name, it)| row("", &format!("  {name}"), &it.faults.to_string(), &it.describe()));
+        let rows = families.flat_map(|(name, it)| {
+            let mut lines: Vec<String> = Vec::new();
+            for recovery in it.describe().split("; ") {
+                match lines.last_mut() {
+                    Some(line) if line.len() + recovery.len() + 2 <= TEXT_COLUMNS => *line += &format!("; {recovery}"),
+                    Some(_) | None => lines.push(recovery.to_owned()),
+                }
+            }
+            let heads =
+                [(format!("  {name}"), it.faults.to_string())].into_iter().chain(std::iter::repeat(<_>::default()));
+            heads.zip(lines).map(|((name, faults), text)| row("", &name, &faults, &text))
+        });
         head.into_iter().chain(rows).chain(self.unfinished().map(|text| line("", &format!("  {text}")))).collect()
     }
 

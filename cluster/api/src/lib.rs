@@ -19,6 +19,7 @@ pub mod ingress;
 pub mod kinds;
 pub mod matching;
 pub mod names;
+pub mod node_lease;
 pub mod object;
 mod partial;
 pub mod patch;

@@ -85,6 +85,15 @@ pub fn cluster_ips(service: &Service) -> Vec<IpAddr> {
     all.into_iter().filter_map(|ip| ip.parse().ok()).collect()
 }
 
+/// Leaves out the items whose endpoints are on `avoided` nodes, unless they are the last ones.
+pub fn without_avoided<T>(mut items: Vec<T>, endpoint: impl Fn(&T) -> &Endpoint, avoided: &BTreeSet<String>) -> Vec<T> {
+    let is_kept = |item: &T| endpoint(item).node_name.as_ref().is_none_or(|node| !avoided.contains(node));
+    if items.iter().any(is_kept) {
+        items.retain(is_kept);
+    }
+    items
+}
+
 /// Returns whether an endpoint takes new connections. One without the condition does.
 pub fn is_ready(endpoint: &Endpoint) -> bool {
     endpoint.conditions.as_ref().and_then(|conditions| conditions.ready).unwrap_or(true)

@@ -67,6 +67,7 @@ pub struct Config {
     pub max_requests_in_flight: usize,
     /// Admission plugins that are off by default.
     pub admission_plugins: AdmissionPlugins,
+    pub default_tolerations: rt::Live<DefaultTolerations>,
     /// The AWS region, if pods get the IAM roles that their service accounts name.
     pub pod_roles_region: Option<String>,
     /// Build information for `/version`.
@@ -80,6 +81,19 @@ pub struct ServerList {
     pub generation: u64,
     /// `host:port` of each server.
     pub addresses: Vec<String>,
+}
+
+/// The times for which a pod tolerates the loss of its node, unless it says otherwise.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DefaultTolerations {
+    pub not_ready_seconds: u32,
+    pub unreachable_seconds: u32,
+}
+
+impl Default for DefaultTolerations {
+    fn default() -> Self {
+        Self { not_ready_seconds: 300, unreachable_seconds: 300 }
+    }
 }
 
 /// The admission plugins that are enabled besides those that always are.
@@ -169,6 +183,7 @@ impl Config {
             listen: listen.to_owned(),
             names: Vec::new(),
             servers: rt::Live::default(),
+            default_tolerations: rt::Live::default(),
             listen_too: None,
             tls: ServerTls::default(),
             agents: ClientTls::default(),

@@ -70,7 +70,10 @@ pub use answer::openid::public_keys;
 pub use audit::event::Level as AuditLevel;
 pub use audit::{AuditConfig, AuditCounts, AuditFile, AuditFormat, AuditMode, AuditPolicy};
 pub use bootstrap::policy::reconcile as reconcile_policy;
-pub use config::{AdmissionPluginError, AdmissionPlugins, Build, Config, ServerList, ServiceCidr, ServiceCidrError};
+pub use config::{
+    AdmissionPluginError, AdmissionPlugins, Build, Config, DefaultTolerations, ServerList, ServiceCidr,
+    ServiceCidrError,
+};
 pub use identity::auth::{
     AllowAll, Attributes, Authenticator, Authorizer, ConnectionInfo, Grant, Peer, PeerAuthenticator, User, UserRules,
 };

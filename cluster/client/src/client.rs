@@ -34,7 +34,7 @@ use mark::sometimes;
 use rt::lock;
 use rt::random::Random;
 use rt::task::BoxFuture;
-use rt::time::{Instant, timeout};
+use rt::time::Instant;
 use rt::tls::ClientTls;
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -154,11 +154,16 @@ impl Client {
     /// Creates a client, which connects at its first request.
     pub fn new(config: ClientConfig) -> Self {
         let servers = Servers::new(config.endpoints.clone());
-        Self::with_servers(config, &servers)
+        Self::build(config, &servers, false)
     }
 
-    /// Creates a client that uses `servers` instead of the endpoints in its configuration.
+    /// Creates a client that uses `servers` instead of the endpoints in its configuration. If there are several, it leaves
+    /// one whose heartbeats stop within 3 s.
     pub fn with_servers(config: ClientConfig, servers: &Servers) -> Self {
+        Self::build(config, servers, true)
+    }
+
+    pub(crate) fn build(config: ClientConfig, servers: &Servers, monitors: bool) -> Self {
         let ClientConfig { endpoints: _, user_agent, tls, token, impersonate, request_timeout, max_attempts } = config;
         // A token that is not valid in a header is left out, and the server then refuses the request.
         let authorization = token.and_then(|Token(token)| HeaderValue::from_str(&format!("Bearer {token}")).ok());
@@ -166,7 +171,7 @@ impl Client {
             authorization,
             impersonate: impersonate.and_then(|user| HeaderValue::from_str(&user).ok()),
             user_agent: HeaderValue::from_str(&user_agent).unwrap_or(HeaderValue::from_static("seaworthy")),
-            endpoints: Mutex::new(Endpoints::new(tls)),
+            endpoints: Mutex::new(Endpoints::new(tls, monitors)),
             servers: servers.clone(),
             random: Mutex::new(rt::random::stream("client")),
             refusals: Refusals::default(),
@@ -535,10 +540,10 @@ impl Client {
                 }
                 whole(response).await.map(Err)
             };
-            let asked = Instant::now();
-            let why = match timeout(self.request_timeout, attempt).await {
+            let silence = pool.silence();
+            let why = match pool.within(self.request_timeout, attempt).await {
                 Ok(Ok(Ok((connection, response)))) => {
-                    return Ok(Lines::new(connection, response, idle_timeout, endpoint, pool.silence()));
+                    return Ok(Lines::new(connection, response, idle_timeout, endpoint, silence));
                 }
                 Ok(Ok(Err(answer))) => {
                     let status = Error::Status(Box::new(status_of(answer.code, &answer.body)));
@@ -555,11 +560,7 @@ impl Client {
                     }
                     continue;
                 }
-                Ok(Err(Failed::NoEffect(why) | Failed::MaybeEffect(why))) => why,
-                Err(_) => {
-                    pool.record_silence(asked);
-                    format!("{}: timed out while opening a watch", pool.address())
-                }
+                Ok(Err(Failed::NoEffect(why) | Failed::MaybeEffect(why))) | Err(why) => why,
             };
             self.distrust(endpoint);
             if !retry.wait(None).await {

@@ -8,6 +8,7 @@ use crate::leader::LeaseConfig;
 use api::coordination::v1::{Lease, LeaseSpec};
 use api::meta::v1::MicroTime;
 use api::{ObjectExt, ObjectMeta, Timestamp};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// The last observed state of a Lease.
@@ -17,6 +18,8 @@ pub(crate) struct Observed {
     pub(crate) lease: Option<Lease>,
     /// Time of the monotonic clock at which this version was first seen.
     pub(crate) since: Duration,
+    /// The hosts whose processes are not waited for.
+    pub(crate) gone_hosts: BTreeSet<String>,
 }
 
 impl Observed {
@@ -57,11 +60,14 @@ pub(crate) fn decide(observed: &Observed, now: Duration, wall: Timestamp, config
     let spec = lease.spec.clone().unwrap_or_default();
     let holder = spec.holder_identity.as_deref().unwrap_or_default();
     let seconds = spec.lease_duration_seconds.and_then(|seconds| u64::try_from(seconds).ok());
-    let duration = seconds.map_or(config.duration, Duration::from_secs);
+    let duration = seconds.map_or(config.timing.duration, Duration::from_secs);
     let until = observed.since + duration;
     // This process no longer believes in a lease that it held before, and nobody else can hold it.
     if !config.sole && !holder.is_empty() && holder != config.identity && until > now {
-        return Action::Wait(until - now);
+        if !holder.rsplit_once('_').is_some_and(|(host, _)| observed.gone_hosts.contains(host)) {
+            return Action::Wait(until - now);
+        }
+        mark::sometimes!("lease taken from a holder that is gone");
     }
     // Each term has its own epoch, even a second one of the same process, because writes of the first may still be in
     // flight.
@@ -106,7 +112,7 @@ fn held(config: &LeaseConfig, acquired: Timestamp, renewed: Timestamp, transitio
     LeaseSpec {
         acquire_time: Some(micros(acquired)),
         holder_identity: Some(config.identity.clone()),
-        lease_duration_seconds: Some(i32::try_from(config.duration.as_secs()).unwrap_or(i32::MAX)),
+        lease_duration_seconds: Some(i32::try_from(config.timing.duration.as_secs()).unwrap_or(i32::MAX)),
         lease_transitions: Some(transitions),
         renew_time: Some(micros(renewed)),
         ..LeaseSpec::default()
@@ -174,7 +180,7 @@ mod tests {
 
     #[test]
     fn the_only_candidate_there_can_be_waits_for_nobody() {
-        let observed = Observed { lease: Some(lease("you", "7", 4)), since: s(0) };
+        let observed = Observed { lease: Some(lease("you", "7", 4)), since: s(0), ..Observed::default() };
         let config = LeaseConfig { sole: true, ..config("me") };
         match decide(&observed, s(0), Timestamp::UNIX_EPOCH, &config, 0) {
             Action::Take(lease) => assert_eq!(transitions(&lease), 5),
@@ -183,8 +189,18 @@ mod tests {
     }
 
     #[test]
+    fn a_holder_whose_host_is_gone_is_not_waited_for() {
+        let takes = |holder: &str| {
+            let gone_hosts = ["s_1".to_owned()].into();
+            let observed = Observed { lease: Some(lease(holder, "7", 4)), since: s(0), gone_hosts };
+            matches!(decide(&observed, s(0), Timestamp::UNIX_EPOCH, &config("me"), 0), Action::Take(_))
+        };
+        assert_eq!(["s_1_0a", "s_10_0a", "s_0a"].map(takes), [true, false, false]);
+    }
+
+    #[test]
     fn an_epoch_that_is_used_up_is_passed_over() {
-        let observed = Observed { lease: Some(lease("", "7", 4)), since: s(0) };
+        let observed = Observed { lease: Some(lease("", "7", 4)), since: s(0), ..Observed::default() };
         match decide(&observed, s(0), Timestamp::UNIX_EPOCH, &config("me"), 64) {
             Action::Take(lease) => assert_eq!(transitions(&lease), 64),
             other => panic!("{other:?}"),
@@ -221,8 +237,8 @@ mod tests {
             for _ in 0..random.range(1..6) {
                 stored.push(sent + random.below(3000));
                 if random.chance(700) {
-                    believed_until =
-                        sent + u64::try_from(config.renew_deadline.as_millis()).unwrap() * 1000 / leader_permille;
+                    believed_until = sent
+                        + u64::try_from(config.timing.renew_deadline.as_millis()).unwrap() * 1000 / leader_permille;
                 }
                 sent += 3000 + random.below(1000);
             }

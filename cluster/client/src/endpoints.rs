@@ -1,4 +1,5 @@
-//! Selection of one of several API servers: the last one that worked, until it fails or leaves the cluster.
+//! Selection of one of several API servers: the last one that worked, until it fails, falls silent or leaves the
+//! cluster.
 
 use crate::servers::Servers;
 use crate::transport::Pool;
@@ -9,6 +10,8 @@ use std::sync::Arc;
 /// The endpoints of a client.
 pub(crate) struct Endpoints {
     tls: ClientTls,
+    /// True if the heartbeats of the endpoints are monitored, while there are several.
+    monitors: bool,
     /// The first is in use. Each has a number that is never reused.
     pools: VecDeque<(usize, Arc<Pool>)>,
     next_number: usize,
@@ -17,8 +20,8 @@ pub(crate) struct Endpoints {
 }
 
 impl Endpoints {
-    pub(crate) fn new(tls: ClientTls) -> Self {
-        Self { tls, pools: VecDeque::new(), next_number: 0, address_changes: None }
+    pub(crate) fn new(tls: ClientTls, monitors: bool) -> Self {
+        Self { tls, monitors, pools: VecDeque::new(), next_number: 0, address_changes: None }
     }
 
     /// Returns the endpoint in use.
@@ -26,6 +29,11 @@ impl Endpoints {
         let changes = servers.address_changes();
         if self.address_changes.replace(changes) != Some(changes) {
             self.update(servers);
+        }
+        let is_heard = |(_, pool): &(usize, Arc<Pool>)| !pool.monitor.get().is_some_and(|it| it.is_silent());
+        for _ in 0..self.pools.iter().position(is_heard).unwrap_or(0) {
+            self.pools[0].1.close_idle();
+            self.pools.rotate_left(1);
         }
         self.pools.front().cloned()
     }
@@ -39,6 +47,9 @@ impl Endpoints {
                 self.pools.push_back((self.next_number, Arc::new(Pool::new(address, self.tls.clone(), silent))));
                 self.next_number += 1;
             }
+        }
+        for (_, pool) in self.pools.iter().filter(|_| self.monitors && self.pools.len() > 1) {
+            pool.monitor.get_or_init(|| servers.monitor(pool.address(), &self.tls));
         }
     }
 
@@ -58,7 +69,7 @@ mod tests {
     /// Each letter is an address. A step is the number of an endpoint that fails, or the addresses that are learned.
     fn check(given: &str, steps: &str, expected: &str) {
         let addresses = |letters: &str| letters.chars().map(String::from).collect();
-        let (servers, mut endpoints) = (Servers::new(addresses(given)), Endpoints::new(ClientTls::default()));
+        let (servers, mut endpoints) = (Servers::new(addresses(given)), Endpoints::new(ClientTls::default(), false));
         for step in steps.split_whitespace() {
             endpoints.current(&servers);
             match step.parse() {

@@ -6,9 +6,12 @@
 //!     └──────── lead() is dropped at once ◀── renewed by nobody for 10 s, or taken ◀─────┘
 //! ```
 //!
-//! **Invariant:** of two processes whose clocks run equally fast within 10 %, at most one believes that it leads. A
-//! belief lasts 10 s from *before* the request that renewed it; a candidate takes the lease only 15 s *after* it saw
-//! that renewal. (`a_belief_ends_before_another_begins`)
+//! With a [`Takeover`], a candidate does not wait for a holder that is gone. If the holder is only cut off, both believe for
+//! a while that they lead, and the second invariant keeps that safe.
+//!
+//! **Invariant:** otherwise, of two processes whose clocks run equally fast within 10 %, at most one believes that it
+//! leads. A belief lasts 10 s from *before* the request that renewed it; a candidate takes the lease only 15 s *after* it
+//! saw that renewal. (`a_belief_ends_before_another_begins`)
 //!
 //! **Invariant:** a process writes nothing after its belief ends, and its writes still in flight are refused once the
 //! next leader is elected: the write that takes the Lease also raises the epoch.
@@ -27,9 +30,11 @@ use crate::wire::revision_of;
 use api::ObjectExt;
 use api::coordination::v1::Lease;
 use mark::sometimes;
+use rt::Live;
 use rt::random::Random;
 use rt::task::BoxFuture;
 use rt::time::{Instant, sleep, timeout};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -39,11 +44,13 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 const ATTEMPTS: u32 = 1;
 /// Time limit for releasing the Lease. The next leader can do without the release.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Pause after a failed attempt, in a [`Takeover`]. The store is probably electing its own leader.
+const TAKEOVER_RETRY: Duration = Duration::from_millis(200);
 /// `JitterFactor` of client-go, in tenths: candidates retry after 1 to 2.2 periods.
 const JITTER_TENTHS: u32 = 12;
 
 /// Configuration of an election: the Lease, the identity of this process, and the timing.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct LeaseConfig {
     /// Namespace of the Lease.
     pub namespace: String,
@@ -51,15 +58,39 @@ pub struct LeaseConfig {
     pub name: String,
     /// Identity of this process. [`Elector::new`] adds a random part, so that each start of a process differs.
     pub identity: String,
+    pub timing: LeaseTiming,
+    /// Lets this process take the Lease early. Set it only if the API server can refuse every effect of a deposed leader.
+    pub takeover: Option<Live<Takeover>>,
+    /// True if the previous holder of the lease is certainly gone and there is no other candidate, for example because
+    /// this process holds a lock. It then takes the lease without waiting, but only once: other candidates may come later.
+    pub sole: bool,
+}
+
+/// The durations of an election. The defaults are those of Kubernetes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LeaseTiming {
     /// Time for which a lease counts as held if it is not seen to change.
     pub duration: Duration,
     /// Time for which a leader believes in a renewal.
     pub renew_deadline: Duration,
     /// Interval at which a leader renews the Lease, and shortest one at which a candidate polls it.
     pub retry_period: Duration,
-    /// True if the previous holder of the lease is certainly gone and there is no other candidate, for example because
-    /// this process holds a lock. It then takes the lease without waiting, but only once: other candidates may come later.
-    pub sole: bool,
+}
+
+impl Default for LeaseTiming {
+    fn default() -> Self {
+        let [duration, renew_deadline, retry_period] = [15, 10, 2].map(Duration::from_secs);
+        Self { duration, renew_deadline, retry_period }
+    }
+}
+
+/// What a server knows that lets its candidates take a Lease before it expires.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Takeover {
+    /// Replaces [`LeaseConfig::timing`].
+    pub timing: LeaseTiming,
+    /// The [identities](LeaseConfig::identity) of the hosts that have stopped answering.
+    pub silent_hosts: BTreeSet<String>,
 }
 
 impl LeaseConfig {
@@ -69,9 +100,8 @@ impl LeaseConfig {
             namespace: namespace.to_owned(),
             name: name.to_owned(),
             identity: identity.to_owned(),
-            duration: Duration::from_secs(15),
-            renew_deadline: Duration::from_secs(10),
-            retry_period: Duration::from_secs(2),
+            timing: LeaseTiming::default(),
+            takeover: None,
             sole: false,
         }
     }
@@ -110,6 +140,9 @@ pub struct Elector {
     observed: Observed,
     /// Lowest epoch that the next term may have.
     floor: i32,
+    /// This process's host, whose earlier process it does not wait for. Cleared once it has led, so that two hosts with one name
+    /// do not take the Lease from each other for ever.
+    host: Option<String>,
 }
 
 /// A lease that this process holds.
@@ -127,10 +160,20 @@ impl Elector {
     /// Creates a candidate.
     pub fn new(client: Client, mut config: LeaseConfig) -> Self {
         let mut random = rt::random::stream("elector");
+        let host = Some(config.identity.clone());
         config.identity = format!("{}_{:016x}", config.identity, random.next_u64());
         let unlimited = client;
-        let client = unlimited.with_limits(REQUEST_TIMEOUT.min(config.renew_deadline), ATTEMPTS);
-        Self { client, unlimited, config, random, origin: Instant::now(), observed: Observed::default(), floor: 0 }
+        let client = unlimited.with_limits(REQUEST_TIMEOUT.min(config.timing.renew_deadline), ATTEMPTS);
+        Self {
+            client,
+            unlimited,
+            config,
+            random,
+            origin: Instant::now(),
+            observed: Observed::default(),
+            floor: 0,
+            host,
+        }
     }
 
     /// Returns the identity that the Lease has while this process leads.
@@ -171,10 +214,16 @@ impl Elector {
     }
 
     async fn acquiring(&mut self) -> HeldLease {
+        let takeover = self.config.takeover.clone();
+        let unchanging = Live::default();
         loop {
-            match self.try_acquire().await {
+            let changed = takeover.as_ref().unwrap_or(&unchanging).changed();
+            self.refresh();
+            let attempt = self.try_acquire().await;
+            let has_failed = attempt.is_err();
+            match attempt {
                 Ok(Some(held)) => {
-                    self.config.sole = false;
+                    (self.config.sole, self.host) = (false, None);
                     return held;
                 }
                 Ok(None) => {}
@@ -186,11 +235,27 @@ impl Elector {
                 }
                 Err(error) => tracing::debug!(lease = self.config.name, %error, "cannot acquire the leader lease"),
             }
-            match decide(&self.observed, self.origin.elapsed(), wall(), &self.config, self.floor) {
+            let left = match decide(&self.observed, self.origin.elapsed(), wall(), &self.config, self.floor) {
+                _ if has_failed && !self.observed.gone_hosts.is_empty() => {
+                    TAKEOVER_RETRY + self.random.jitter(TAKEOVER_RETRY)
+                }
                 // client-go sleeps past the expiry, which leaves the cluster without a leader for up to 4.4 s more.
-                Action::Wait(left) => timeout(left, self.pause()).await.unwrap_or_default(),
-                Action::Create(_) | Action::Take(_) => self.pause().await,
+                Action::Wait(left) => left,
+                Action::Create(_) | Action::Take(_) => self.config.timing.retry_period * 3,
+            };
+            tokio::select! {
+                biased;
+                () = changed => {}
+                _ = timeout(left, self.pause()) => {}
             }
+        }
+    }
+
+    /// Takes in the present state of the [`Takeover`].
+    fn refresh(&mut self) {
+        if let Some(Takeover { timing, mut silent_hosts }) = self.config.takeover.as_ref().map(Live::get) {
+            silent_hosts.extend(self.host.clone());
+            (self.config.timing, self.observed.gone_hosts) = (timing, silent_hosts);
         }
     }
 
@@ -211,7 +276,7 @@ impl Elector {
         };
         let fence = Fence { namespace: namespace.clone(), name: name.clone(), transitions: transitions(&lease) };
         // The belief counts from before the request, because the API server may apply it at any time after that.
-        let belief = Arc::new(Belief::new(Instant::now() + self.config.renew_deadline));
+        let belief = Arc::new(Belief::new(Instant::now() + self.config.timing.renew_deadline));
         let client = self.client.with_belief(&fence, belief.clone());
         let lease = if create { client.create(&lease).await? } else { client.update(&lease).await? };
         if !belief.holds() {
@@ -230,12 +295,13 @@ impl Elector {
 
     async fn keeping(&mut self, held: &mut HeldLease) {
         loop {
+            self.refresh();
             let until = held.belief.until();
             // If a renewal took long, the next one has to come earlier.
-            let wait = self.config.retry_period.min((until - Instant::now()) / 2);
+            let wait = self.config.timing.retry_period.min((until - Instant::now()) / 2);
             sleep(wait).await;
             match timeout(until - Instant::now(), self.renew(held)).await {
-                Ok(Ok(began)) => held.belief.set(began + self.config.renew_deadline),
+                Ok(Ok(began)) => held.belief.set(began + self.config.timing.renew_deadline),
                 Ok(Err(Lost)) => {
                     sometimes!("leader finds its lease taken");
                     return;
@@ -281,7 +347,7 @@ impl Elector {
                 }
                 Err(error) => tracing::debug!(lease = self.config.name, %error, "cannot read the leader lease"),
             }
-            sleep(self.config.retry_period).await;
+            sleep(self.config.timing.retry_period).await;
         }
     }
 
@@ -305,7 +371,7 @@ impl Elector {
 
     /// Waits between two attempts to lead.
     pub(crate) async fn pause(&mut self) {
-        let period = self.config.retry_period;
+        let period = self.config.timing.retry_period;
         sleep(period + self.random.jitter(period * JITTER_TENTHS / 10)).await;
     }
 }

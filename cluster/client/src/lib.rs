@@ -24,6 +24,7 @@ pub mod error;
 mod event_cache;
 pub mod events;
 mod fence;
+mod heartbeat;
 mod held;
 pub mod informer;
 mod known;

@@ -7,14 +7,16 @@
 //! **Invariant:** a client never returns to an earlier generation (`an_earlier_generation_never_counts_again`).
 
 use crate::client::{Client, ClientConfig};
+use crate::heartbeat::Monitor;
 use crate::transport::SilenceSender;
 use mark::sometimes;
 use rt::lock;
 use rt::task::BoxFuture;
 use rt::time::sleep;
+use rt::tls::ClientTls;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 use tokio::sync::Notify;
 
@@ -63,6 +65,7 @@ struct State {
     rewinds: u64,
     refused: Option<u64>,
     silences: BTreeMap<String, Arc<SilenceSender>>,
+    monitors: BTreeMap<String, Weak<Monitor>>,
 }
 
 impl Servers {
@@ -126,7 +129,7 @@ impl Servers {
     /// Keeps the learned addresses current, forever. Asks each server in turn, so that a later generation is found even while
     /// servers of an earlier one work.
     pub fn follow(&self, config: ClientConfig) -> BoxFuture<'static, ()> {
-        let (servers, client) = (self.clone(), Client::with_servers(config, self).with_limits(POLL_TIMEOUT, 1));
+        let (servers, client) = (self.clone(), Client::build(config, self, false).with_limits(POLL_TIMEOUT, 1));
         Box::pin(async move {
             loop {
                 let known = rt::hash::fnv64(servers.learned().addresses.join(","));
@@ -169,6 +172,17 @@ impl Servers {
         let silences = &mut lock(&self.0.state).silences;
         silences.retain(|_, sender| Arc::strong_count(sender) > 1);
         Arc::clone(silences.entry(address.to_owned()).or_default())
+    }
+
+    /// Returns the monitor of the heartbeats at `address`, and starts it if no other client has.
+    pub(crate) fn monitor(&self, address: &str, tls: &ClientTls) -> Arc<Monitor> {
+        let monitors = &mut lock(&self.0.state).monitors;
+        monitors.retain(|_, monitor| monitor.strong_count() > 0);
+        monitors.get(address).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let monitor = Arc::new(Monitor::start(address.to_owned(), tls.clone()));
+            monitors.insert(address.to_owned(), Arc::downgrade(&monitor));
+            monitor
+        })
     }
 
     pub(crate) fn generation(&self) -> Option<u64> {

@@ -5,6 +5,7 @@
 //! (`a_write_is_repeated_only_if_it_had_no_effect` in tests/integration/client.rs).
 
 use crate::error::{Error, status_of};
+use crate::heartbeat::{self, Monitor};
 use bytes::Bytes;
 use http::header::RETRY_AFTER;
 use http::{HeaderMap, Request, Response};
@@ -17,7 +18,7 @@ use rt::time::{Instant, sleep, timeout};
 use rt::tls::ClientTls;
 use rt::watch;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 use tokio::sync::Semaphore;
 
@@ -82,7 +83,7 @@ impl Connection {
     }
 
     /// Connects to `address`, secured as `tls` configures.
-    async fn open(address: &str, tls: &ClientTls) -> Result<Self, String> {
+    pub(crate) async fn open(address: &str, tls: &ClientTls) -> Result<Self, String> {
         let connecting = timeout(CONNECT_TIMEOUT, TcpStream::connect_secured(address, tls)).await;
         let stream = match connecting {
             Ok(Ok(stream)) => stream,
@@ -139,44 +140,82 @@ pub(crate) struct Pool {
     trimming: Mutex<Option<AbortOnDrop<()>>>,
     permits: Semaphore,
     silent: Arc<SilenceSender>,
+    /// Set once the client has several endpoints, if it monitors their heartbeats.
+    pub(crate) monitor: OnceLock<Arc<Monitor>>,
 }
 
 /// Sender of the time since which an endpoint has not answered.
 pub(crate) type SilenceSender = watch::Sender<Option<Instant>>;
 
-/// Receiver of the time since which an endpoint has not answered, for its watches.
-#[derive(Clone)]
-pub(crate) struct Silence(watch::Receiver<Option<Instant>>);
+/// The signs that an endpoint has stopped answering, for a request or a watch.
+pub(crate) struct Silence {
+    timeouts: watch::Receiver<Option<Instant>>,
+    heartbeats: Option<watch::Receiver<bool>>,
+}
 
 impl Silence {
-    /// Completes when a request sent after `heard`, the time of the last data from the endpoint, has had no answer.
+    /// Completes when the heartbeats stop, or when a request sent after `heard`, the time of the last data from the endpoint,
+    /// has had no answer.
     pub(crate) async fn since(&mut self, heard: Instant) {
-        while self.0.changed().await.is_ok() {
-            if self.0.borrow_and_update().is_some_and(|since| since >= heard) {
-                return;
+        let timed_out = async {
+            while self.timeouts.changed().await.is_ok() {
+                if self.timeouts.borrow_and_update().is_some_and(|since| since >= heard) {
+                    return;
+                }
             }
+            // The client was dropped, so nobody sends requests any more.
+            std::future::pending().await
+        };
+        tokio::select! {
+            biased;
+            () = timed_out => {}
+            () = heartbeat::stopped(self.heartbeats.as_mut()) => {}
         }
-        // The client was dropped, so nobody sends requests any more.
-        std::future::pending().await
     }
 }
 
 impl Pool {
     pub(crate) fn new(address: String, tls: ClientTls, silent: Arc<SilenceSender>) -> Self {
         let (idle, permits) = (Arc::default(), Semaphore::new(CONNECTIONS));
-        Self { address, tls, idle, trimming: Mutex::default(), permits, silent }
+        Self { address, tls, idle, trimming: Mutex::default(), permits, silent, monitor: OnceLock::new() }
     }
 
     /// Returns a receiver that reports when the endpoint stops answering.
     pub(crate) fn silence(&self) -> Silence {
-        Silence(self.silent.subscribe())
+        Silence { timeouts: self.silent.subscribe(), heartbeats: self.heartbeats() }
+    }
+
+    fn heartbeats(&self) -> Option<watch::Receiver<bool>> {
+        self.monitor.get().map(|monitor| monitor.subscribe())
+    }
+
+    /// Runs `attempt` for at most `limit`, and only as long as the endpoint's heartbeats go on.
+    ///
+    /// # Errors
+    /// Returns why it was cut short.
+    pub(crate) async fn within<T>(&self, limit: Duration, attempt: impl Future<Output = T>) -> Result<T, String> {
+        let (asked, mut heartbeats) = (Instant::now(), self.heartbeats());
+        tokio::select! {
+            biased;
+            result = timeout(limit, attempt) => result.map_err(|_| {
+                self.record_silence(asked);
+                format!("{}: timed out after {} ms", self.address, limit.as_millis())
+            }),
+            () = heartbeat::stopped(heartbeats.as_mut()) => {
+                Err(format!("{}: the server has fallen silent", self.address))
+            }
+        }
     }
 
     /// Records that a request sent at `asked` had no answer. Drops the idle connections, because they lead to the same
     /// server.
-    pub(crate) fn record_silence(&self, asked: Instant) {
-        self.lock().clear();
+    fn record_silence(&self, asked: Instant) {
+        self.close_idle();
         self.silent.send_replace(Some(asked));
+    }
+
+    pub(crate) fn close_idle(&self) {
+        self.lock().clear();
     }
 
     pub(crate) fn address(&self) -> &str {
@@ -190,15 +229,9 @@ impl Pool {
 
     /// Sends a request and returns the whole answer, within `limit`.
     pub(crate) async fn exchange(&self, request: Request<Full<Bytes>>, limit: Duration) -> Result<Answer, Failed> {
-        let (mut sent, asked) = (false, Instant::now());
-        match timeout(limit, self.exchange_whole(request, &mut sent)).await {
-            Ok(result) => result,
-            Err(_) => {
-                self.record_silence(asked);
-                let what = format!("{}: timed out after {} ms", self.address, limit.as_millis());
-                Err(if sent { Failed::MaybeEffect(what) } else { Failed::NoEffect(what) })
-            }
-        }
+        let mut sent = false;
+        let result = self.within(limit, self.exchange_whole(request, &mut sent)).await;
+        result.unwrap_or_else(|why| Err(if sent { Failed::MaybeEffect(why) } else { Failed::NoEffect(why) }))
     }
 
     async fn exchange_whole(&self, request: Request<Full<Bytes>>, sent: &mut bool) -> Result<Answer, Failed> {

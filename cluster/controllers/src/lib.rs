@@ -59,7 +59,6 @@ use client::Controller;
 use issuer::Issuer;
 use refusal::reported;
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 /// Options of the controllers. The defaults are upstream's.
 #[derive(Clone, Debug)]
@@ -72,20 +71,7 @@ pub struct Config {
     pub load_balancers: bool,
     /// TCP ports of the API servers and the store, which no load balancer gets.
     pub server_ports: rt::Live<BTreeSet<u16>>,
-    /// Time that a node may be silent before it counts as lost; upstream's `--node-monitor-grace-period`.
-    pub node_monitor_grace_period: Duration,
-    /// The same for a node that never reported; upstream's `--node-startup-grace-period`.
-    pub node_startup_grace_period: Duration,
-    /// Interval between checks of a node; upstream's `--node-monitor-period`.
-    pub node_monitor_period: Duration,
-    /// Time between two nodes that are tainted for eviction in a healthy zone; the inverse of `--node-eviction-rate`.
-    pub node_eviction_interval: Duration,
-    /// The same in a large zone that is partly down; the inverse of `--secondary-node-eviction-rate`.
-    pub secondary_node_eviction_interval: Duration,
-    /// Number of nodes up to which a zone gets no evictions while it is partly down; `--large-cluster-size-threshold`.
-    pub large_cluster_size_threshold: usize,
-    /// Percentage of unready nodes from which a zone counts as partly down; `--unhealthy-zone-threshold`.
-    pub unhealthy_zone_threshold_percent: usize,
+    pub nodes: rt::Live<nodelifecycle::Config>,
     /// Certificate of the authority that signs the API servers' certificates, in PEM; `--root-ca-file`. Empty if
     /// connections are not encrypted.
     pub root_ca: rt::Live<String>,
@@ -102,13 +88,7 @@ impl Default for Config {
             node_cidr_mask_size: 24,
             load_balancers: true,
             server_ports: rt::Live::default(),
-            node_monitor_grace_period: Duration::from_secs(50),
-            node_startup_grace_period: Duration::from_secs(60),
-            node_monitor_period: Duration::from_secs(5),
-            node_eviction_interval: Duration::from_secs(10),
-            secondary_node_eviction_interval: Duration::from_secs(100),
-            large_cluster_size_threshold: 50,
-            unhealthy_zone_threshold_percent: 55,
+            nodes: rt::Live::default(),
             root_ca: rt::Live::default(),
             terminated_pod_threshold: 12_500,
             issuer: Issuer::default(),
@@ -136,7 +116,7 @@ pub fn all(config: &Config) -> Vec<Box<dyn Controller>> {
         Box::new(nodeaddresses::Ingresses(config.clone())),
         Box::new(nodeaddresses::Services(config.clone())),
         Box::new(nodecidr::NodeCidr::new(config)),
-        Box::new(nodelifecycle::NodeLifecycle::new(config.clone())),
+        Box::new(nodelifecycle::NodeLifecycle::new(config.nodes.clone())),
         Box::new(podgc::PodGc::new(config)),
         Box::new(replicaset::replication_controllers()),
         Box::new(replicaset::replicasets()),

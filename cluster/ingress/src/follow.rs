@@ -11,7 +11,8 @@ use client::plan::reference;
 use client::{Client, Following, Informers, Note, Recorder, Subscription};
 use rt::time::{Instant, Timestamp, sleep, timeout};
 use rt::tls::{ServerCertificate, ServerTls, TlsError, Validity, authority};
-use rt::watch;
+use rt::{Live, watch};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -32,6 +33,7 @@ pub(crate) struct Follower {
     subscription: Subscription,
     table: Table,
     proxy: Arc<Proxy>,
+    avoided: Live<BTreeSet<String>>,
     tls: ServerTls,
     self_signed: Option<ServerCertificate>,
     disabled: watch::Sender<bool>,
@@ -39,7 +41,7 @@ pub(crate) struct Follower {
 
 impl Follower {
     /// Waits until everything was listed once, and computes the first table.
-    pub(crate) async fn start(client: Client, proxy: Arc<Proxy>) -> Self {
+    pub(crate) async fn start(client: Client, proxy: Arc<Proxy>, avoided: Live<BTreeSet<String>>) -> Self {
         let mut informers = Informers::new(client.clone());
         informers.follow::<Ingress>();
         informers.follow::<IngressClass>();
@@ -68,6 +70,7 @@ impl Follower {
             subscription,
             table,
             proxy,
+            avoided,
             tls,
             self_signed,
             disabled: watch::Sender::new(false),
@@ -106,7 +109,15 @@ impl Follower {
 
     /// Waits for changes and applies them. Cancel safe.
     async fn update(&mut self) {
-        let changes = self.subscription.next().await;
+        let avoided_changed = self.avoided.changed();
+        if self.table.avoid(&self.following.caches(), self.avoided.get()) {
+            self.proxy.set_routes(self.table.routes());
+        }
+        let changes = tokio::select! {
+            biased;
+            changes = self.subscription.next() => changes,
+            () = avoided_changed => return,
+        };
         let mut touched = Touched::default();
         changes.iter().for_each(|change| touched.add(change));
         let caches = self.following.caches();

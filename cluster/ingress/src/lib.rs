@@ -60,6 +60,8 @@ pub struct IngressConfig {
     pub marks_packets: bool,
     /// Processes that this one replaces, and whose sockets it shares.
     pub predecessors: Vec<u32>,
+    /// Nodes that this one cannot reach. Their pods get requests only if there are no others.
+    pub avoided: rt::Live<std::collections::BTreeSet<String>>,
     /// Completes when the controller is to end. It then finishes the requests in progress.
     pub until: BoxFuture<'static, ()>,
     /// The view in which the controller publishes the addresses that it serves.
@@ -75,6 +77,7 @@ impl IngressConfig {
             trusted: TrustedProxies::default(),
             marks_packets: false,
             predecessors: Vec::new(),
+            avoided: rt::Live::default(),
             until: Box::pin(std::future::pending()),
             view: Arc::default(),
         }
@@ -123,12 +126,12 @@ impl IngressView {
 /// again, while the other one is served. Both are closed while the cluster has disabled the controller.
 pub fn run(config: IngressConfig, client: Client) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        let IngressConfig { http, https, trusted, marks_packets, predecessors, mut until, view } = config;
+        let IngressConfig { http, https, trusted, marks_packets, predecessors, avoided, mut until, view } = config;
         let proxy = Arc::new(Proxy::new(https.port(), trusted, marks_packets));
         let follower = tokio::select! {
             biased;
             () = &mut until => return,
-            follower = Follower::start(client, proxy.clone()) => follower,
+            follower = Follower::start(client, proxy.clone(), avoided) => follower,
         };
         let (tls, mut disabled) = (follower.tls(), follower.disabled());
         let mut listeners = [None, None];

@@ -8,7 +8,8 @@
 //! ```
 //!
 //! A Service's entries are computed only when the Service or one of its slices changes, and the kernel is told only what
-//! changed. The host's network is updated at most every [`SYNC_EVERY`].
+//! changed. The host's network is updated at most every [`SYNC_EVERY`]. Endpoints on nodes that this one cannot reach are left
+//! out while there are others; see `reachability`.
 //!
 //! [`Nftables`] serves what kube-proxy serves: cluster IPs, node ports, external IPs and load balancers for TCP, UDP and
 //! SCTP, with affinity and all traffic policies. Differences: a Service with `internalTrafficPolicy: Local` and no endpoint
@@ -24,6 +25,7 @@ mod health;
 mod host;
 mod machine;
 mod nftables;
+mod reachability;
 mod reserved;
 mod rules;
 mod service;
@@ -46,7 +48,9 @@ use api::networking::v1::{Ingress, IngressClass};
 use client::{Client, Informers, Note, Recorder};
 use dns::Slices;
 use machine::Observed;
+use reachability::Prober;
 use reserved::Reserved;
+use rt::Live;
 use rt::net::{Names, Range, Redirects};
 use rt::task::BoxFuture;
 use rt::time::Instant;
@@ -85,6 +89,8 @@ pub struct ProxyConfig {
     pub served_here: Vec<IpAddr>,
     /// True if another CNI plugin assigns the addresses of pods, which then need not be in the Node's `podCIDRs`.
     pub foreign_ipam: bool,
+    /// True if pods on nodes that this one cannot reach get no new connections.
+    pub avoids_unreachable: bool,
 }
 
 impl ProxyConfig {
@@ -98,6 +104,7 @@ impl ProxyConfig {
             network: Arc::new(Simulated),
             served_here: Vec::new(),
             foreign_ipam: false,
+            avoids_unreachable: true,
         }
     }
 }
@@ -107,9 +114,15 @@ impl ProxyConfig {
 pub struct ProxyView {
     applied: Mutex<Option<Tables>>,
     trouble: Mutex<Option<String>>,
+    avoided: Live<BTreeSet<String>>,
 }
 
 impl ProxyView {
+    /// Returns the names of the nodes that the proxy avoids, now and later.
+    pub fn avoided(&self) -> &Live<BTreeSet<String>> {
+        &self.avoided
+    }
+
     /// Returns both tables as they were last handed to the host's network.
     pub fn tables(&self) -> (Redirects, Names) {
         let tables = rt::lock(&self.applied);
@@ -152,7 +165,8 @@ pub fn run(config: ProxyConfig, client: Client) -> BoxFuture<'static, ()> {
 }
 
 async fn follow(config: &ProxyConfig, client: Client) {
-    let recorder = config.machine.as_ref().map(|_| Recorder::new(client.clone(), "kube-proxy", &config.node));
+    let recorder = (!config.node.is_empty()).then(|| Recorder::new(client.clone(), "kube-proxy", &config.node));
+    let (metrics, avoided) = (client.metrics().clone(), config.view.avoided());
     let (observations, mut observed) = watch::channel(Observed::default());
     let _observer = match config.machine.clone() {
         Some(machine) => Some(machine.watch(observations).await),
@@ -163,6 +177,12 @@ async fn follow(config: &ProxyConfig, client: Client) {
     // Until everything was listed once, a missing object may still exist, so connections go on by the tables that are
     // there.
     following.synced().await;
+    let _prober = config.avoids_unreachable.then(|| {
+        let (node, following, recorder) = (config.node.clone(), following.clone(), recorder.clone());
+        let prober = Prober { node, following, recorder, metrics, avoided: avoided.clone() };
+        rt::task::spawn("reachability", prober.run()).abort_on_drop()
+    });
+    let mut avoided_changed = Box::pin(avoided.changed());
     let mut tables = Tables::new(&config.node, &config.domain);
     tables.serve_here(config.served_here.iter().copied());
     let mut slices = Slices::default();
@@ -173,11 +193,14 @@ async fn follow(config: &ProxyConfig, client: Client) {
             biased;
             changes = subscription.next() => changes,
             Ok(()) = observed.changed() => Vec::new(),
+            () = &mut avoided_changed => Vec::new(),
         };
+        avoided_changed.set(avoided.changed());
         let mut touched = slices.follow(&changes);
         let caches = following.caches();
         let node = caches.get::<Node>("", &config.node);
-        if tables.set_zone(node.and_then(|node| node.labels().get(ZONE)).map_or("", String::as_str)) {
+        let zone = node.and_then(|node| node.labels().get(ZONE)).map_or("", String::as_str);
+        if tables.set_zone(zone) | tables.set_avoided(avoided.get()) {
             touched.extend(caches.all::<Service>().map(|it| (it.namespace().to_owned(), it.name().to_owned())));
         }
         let pods = if config.foreign_ipam {
@@ -226,9 +249,11 @@ fn informers(config: &ProxyConfig, client: Client) -> Informers {
     informers.follow::<Service>();
     informers.follow::<EndpointSlice>();
     if config.machine.is_some() {
-        informers.follow::<Node>();
         informers.follow::<Ingress>();
         informers.follow::<IngressClass>();
+    }
+    if config.machine.is_some() || config.avoids_unreachable {
+        informers.follow::<Node>();
     } else if !config.node.is_empty() {
         // It tells its zone and the addresses of its pods.
         informers.follow_fields::<Node>(&format!("metadata.name={}", config.node));

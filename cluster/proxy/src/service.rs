@@ -3,7 +3,7 @@
 use api::ObjectExt;
 use api::core::v1::{Service, ServicePort, ServiceSpec};
 use api::discovery::v1::{Endpoint, EndpointSlice};
-use api::service::{balancer_addresses, cluster_ips, is_headless, is_ready, serves_while_terminating};
+use api::service::{balancer_addresses, cluster_ips, is_headless, is_ready, serves_while_terminating, without_avoided};
 use rt::net::{Backends, Protocol, Range};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -29,6 +29,8 @@ pub struct Location {
     pub node: String,
     /// Zone of its node; empty if the node has none.
     pub zone: String,
+    /// Nodes that it cannot reach.
+    pub avoided: BTreeSet<String>,
 }
 
 /// The addresses and endpoints of one Service.
@@ -151,7 +153,7 @@ pub fn expose<'a>(
                 port.local.extend(found.backends(place, true));
             }
             if port.protocol == Protocol::Udp {
-                port.serving.extend(found.all());
+                port.serving.extend(found.all(place));
             }
             exposure.here.extend(found.here(place));
         }
@@ -225,10 +227,13 @@ impl<'a> Found<'a> {
 
     /// Returns the endpoints for new connections, in order of address; only those on this node if `local`.
     fn backends(&self, place: &Location, local: bool) -> BTreeSet<SocketAddr> {
-        let counts = |(endpoint, _): &&(&Endpoint, u16)| !local || is_on(endpoint, place);
-        let ready: Vec<_> = self.ready.iter().filter(counts).copied().collect();
+        let usable = |all: &[(&'a Endpoint, u16)]| {
+            let counted = all.iter().filter(|(endpoint, _)| !local || is_on(endpoint, place));
+            without_avoided(counted.copied().collect(), |(endpoint, _)| endpoint, &place.avoided)
+        };
+        let ready = usable(&self.ready);
         if ready.is_empty() {
-            let terminating: BTreeSet<_> = self.terminating.iter().filter(counts).flat_map(addresses).collect();
+            let terminating: BTreeSet<_> = usable(&self.terminating).iter().flat_map(addresses).collect();
             if !terminating.is_empty() {
                 mark::sometimes!("only terminating endpoints are left to a service");
             }
@@ -239,8 +244,10 @@ impl<'a> Found<'a> {
         chosen.flat_map(addresses).collect()
     }
 
-    fn all(&self) -> BTreeSet<SocketAddr> {
-        self.ready.iter().chain(&self.terminating).flat_map(addresses).collect()
+    fn all(&self, place: &Location) -> BTreeSet<SocketAddr> {
+        let [ready, terminating] = [&self.ready, &self.terminating]
+            .map(|all| without_avoided(all.clone(), |(endpoint, _)| endpoint, &place.avoided));
+        ready.iter().chain(&terminating).flat_map(addresses).collect()
     }
 
     /// Returns the addresses on this node. An endpoint that somebody wrote by hand may not tell its node.

@@ -77,7 +77,7 @@ impl Tables {
     /// Creates the tables of `node` in a cluster without Services.
     pub fn new(node: &str, domain: &str) -> Self {
         Self {
-            place: Location { node: node.to_owned(), zone: String::new() },
+            place: Location { node: node.to_owned(), ..Location::default() },
             reserved: Arc::default(),
             domain: domain.to_owned(),
             served_here: BTreeSet::new(),
@@ -106,6 +106,11 @@ impl Tables {
         let changed = self.place.zone != zone;
         zone.clone_into(&mut self.place.zone);
         changed
+    }
+
+    /// Sets the nodes to avoid. Returns whether they changed: if so, every Service has to be updated.
+    pub fn set_avoided(&mut self, nodes: BTreeSet<String>) -> bool {
+        std::mem::replace(&mut self.place.avoided, nodes) != self.place.avoided
     }
 
     /// Updates a Service, which is `None` if it is gone, from all of its slices. Returns the tables that changed.
@@ -321,6 +326,21 @@ mod tests {
             text += &format!("{name} = {addresses:?}\n");
         }
         expected.assert_eq(&text);
+    }
+
+    #[test]
+    fn an_avoided_node_keeps_only_the_last_endpoints() {
+        let backends = |endpoints: &str| {
+            let (key, service) = service_of("web 10.96.0.1");
+            let mut tables = Tables::new("n1", "cluster.local");
+            tables.set_avoided(["n2".to_owned()].into());
+            tables.update(&key, Some(&service), [&slice_of("web", endpoints)].into_iter());
+            format!("{:?}", tables.redirects().0.values().next().unwrap().to)
+        };
+        assert_eq!(backends("10.1.0.2@n2:rs 10.1.0.3@n3:rs"), "[10.1.0.3:8080]");
+        assert_eq!(backends("10.1.0.2@n2:rs>>n1 10.1.0.3@n3:rs>>n3"), "[10.1.0.3:8080]", "before any hint");
+        assert_eq!(backends("10.1.0.2@n2:st 10.1.0.3@n3:st"), "[10.1.0.3:8080]");
+        assert_eq!(backends("10.1.0.2@n2:rs 10.1.0.3@n3:s"), "[10.1.0.2:8080]");
     }
 
     #[test]

@@ -32,6 +32,7 @@ pub use server::control::{
     Access, CONTROLLERS, ComponentView, Components, Control, ControlConfig, Endpoints, SCHEDULER,
 };
 pub use server::disabled::Disabled;
+pub use server::failover::Failover;
 pub use server::server_list::{port, up_address};
 pub use server::store_handle::StoreHandle;
 pub use server::{Server, ServerConfig, ServerError, reencryption};

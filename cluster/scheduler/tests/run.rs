@@ -15,9 +15,9 @@ const PODS: &str = "/api/v1/namespaces/default/pods";
 
 fn start(api: &Api) -> (Arc<SchedulerHandle>, AbortOnDrop<()>) {
     let mut config = SchedulerConfig::new("host-1", "host-1");
-    config.lease.duration = Duration::from_secs(2);
-    config.lease.renew_deadline = Duration::from_millis(1300);
-    config.lease.retry_period = Duration::from_millis(100);
+    config.lease.timing.duration = Duration::from_secs(2);
+    config.lease.timing.renew_deadline = Duration::from_millis(1300);
+    config.lease.timing.retry_period = Duration::from_millis(100);
     let handle = config.handle.clone();
     (handle, rt::task::spawn("test-scheduler", scheduler::run(config, api.client())).abort_on_drop())
 }

@@ -1,7 +1,9 @@
 //! The checker of each guarantee, from the rows of [`record::guarantee_table`].
 
 use crate::cluster::cloud::{self, machines, resources};
-use crate::cluster::{World, apiserver, c50_conformance, controllers, network, nodes, scheduling, volumes, workloads};
+use crate::cluster::{
+    World, apiserver, c50_conformance, controllers, failover, network, nodes, scheduling, volumes, workloads,
+};
 use crate::{History, operations, store};
 use record::{Guarantee, Verdict};
 

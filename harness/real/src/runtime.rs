@@ -17,13 +17,29 @@ pub enum Runtime {
 }
 
 /// Size and workload of a hollow cluster: as much as two cores can run in unoptimised builds.
-const HOLLOW: Cluster =
-    Cluster { nodes: 5, zones: 1, apps: 6, pods: 24, writes_per_ks: 1_000, calls_per_s: 0, extensions_permille: 0 };
+const HOLLOW: Cluster = Cluster {
+    nodes: 5,
+    zones: 1,
+    apps: 6,
+    pods: 24,
+    writes_per_ks: 1_000,
+    calls_per_s: 0,
+    extensions_permille: 0,
+    fast_failover: false,
+};
 
 /// Size and workload of a cluster with real containers. A pod is five processes, and starting it takes half a second of
 /// a core; so there are half as many pods, and users change a third as much.
-const REAL: Cluster =
-    Cluster { nodes: 3, zones: 1, apps: 4, pods: 12, writes_per_ks: 300, calls_per_s: 0, extensions_permille: 0 };
+const REAL: Cluster = Cluster {
+    nodes: 3,
+    zones: 1,
+    apps: 4,
+    pods: 12,
+    writes_per_ks: 300,
+    calls_per_s: 0,
+    extensions_permille: 0,
+    fast_failover: false,
+};
 
 /// Debian's static busybox, from which the container images are made.
 pub(crate) const BUSYBOX: &str = "/bin/busybox";

@@ -147,6 +147,7 @@ mod tests {
                     writes_per_ks: 3,
                     calls_per_s: 4,
                     extensions_permille: 0,
+                    fast_failover: false,
                 }),
                 backend: <_>::default(),
                 rules: None,

@@ -28,6 +28,9 @@ pub struct Cluster {
     /// Probability of each habit that extends the API, in thousandths.
     #[serde(default)]
     pub extensions_permille: u32,
+    /// True if the servers run with `--failover fast`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub fast_failover: bool,
 }
 
 /// Observations of an orchestrator. Empty in the record of a trial without one.
@@ -57,6 +60,9 @@ pub struct ClusterHistory {
     /// Rules for Services that nodes lost other than by a reboot, in order of time.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub removed_rules: Vec<RemovedRule>,
+    /// Changes of the nodes to which each node leads the connections of Services, in order of time.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub routes: Vec<Routes>,
     /// Samples of the ConfigMaps and Secrets that containers saw, in order of time.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub readings: Vec<Reading>,
@@ -68,6 +74,17 @@ pub struct ClusterHistory {
     pub secrets: Vec<StoredSecret>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cloud: Option<CloudHistory>,
+}
+
+/// The other nodes, as one node treats them from a time on.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Routes {
+    pub at_ns: Ns,
+    pub node: u32,
+    /// The nodes to which its kernel leads some connections of a Service, but not all.
+    pub shared: Vec<u32>,
+    /// The nodes that its proxy has decided to avoid.
+    pub avoided: Vec<u32>,
 }
 
 /// The form in which a Secret was stored.

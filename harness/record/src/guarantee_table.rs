@@ -46,8 +46,9 @@ macro_rules! guarantee_table { ($with:ident) => { $with! {
     /// election.
     C11 "fencing" Controllers Safety "What a deposed leader writes is refused."
         => Cluster(controllers::c11_deposed_leaders_are_refused::check);
-    /// No two controllers believe at the same time that they lead.
-    C11B "leader election" Controllers Safety "No two processes believe that they lead at once."
+    /// No two processes believe at the same time that they lead, unless a fault has kept the first one's server from the
+    /// store's leader. C11 makes that safe.
+    C11B "leader election" Controllers Safety "No two connected processes believe that they lead at once."
         => Cluster(controllers::c11b_one_believed_leader::check);
     /// A transaction whose precondition fails never applies.
     C12 "transactions" Store Safety "A transaction whose precondition fails never applies."
@@ -354,4 +355,23 @@ macro_rules! guarantee_table { ($with:ident) => { $with! {
     /// the loss of a disk. After the faults, the API shows each running pod with the address that it really has.
     C106 "address ownership" Network Safety "An address belongs to the pod that runs with it."
         => Cluster(network::c106_address_ownership::check);
+    /// If one server stops or is cut off, another leads its controllers and scheduler in time, counted from the store's own
+    /// election if there is one. Not with an external etcd.
+    C107 "takeover" Controllers Liveness(TAKEOVER_NS) "Another server takes over from a lost leader in seconds."
+        => Cluster(failover::c107_leaders_move::check);
+    /// If one node of up to 21 loses its power or its network, the others lead no new connection of a Service there, unless
+    /// the Service has no other endpoint.
+    C108 "traffic failover" Network Liveness(TRAFFIC_NS) "Traffic leaves a lost node in seconds."
+        => Cluster(failover::c108_traffic_moves::check);
+    /// If one server falls silent, each node renews its Lease through another in time.
+    C109 "server failover" Nodes Liveness(LEAVE_NS) "Nodes leave a silent API server in seconds."
+        => Cluster(failover::c109_nodes_leave_servers::check);
+    /// With `--failover fast`, the pods of one lost node are evicted in time, unless they have longer tolerations.
+    C110 "fast eviction" Nodes Liveness(FAST_EVICTION_NS) "The fast preset evicts the pods of a lost node in seconds."
+        => Cluster(failover::c110_fast_evictions::check);
+    /// No Lease is taken from its holder, no node is avoided and none counts as silent, also with `--failover fast`, under one
+    /// fault at a time of: 5 % packet loss, 200 ms of delay, a pause or a stalled disk of 0.5 s, a disk that is 50 times as
+    /// slow, or a flood of API requests. A stopped agent costs its node no traffic.
+    C111 "mild faults" Nodes Safety "Mild faults move no leader, traffic or pod."
+        => Cluster(failover::c111_no_needless_failover::check);
 } } }

@@ -49,6 +49,19 @@ pub const REFRESH_NS: Ns = 90_000_000_000;
 /// tolerations end, and [`CONVERGE_NS`] to replace them.
 pub const FAILOVER_NS: Ns = 50_000_000_000 + 300_000_000_000 + CONVERGE_NS;
 
+/// Time until another server leads the controllers or the scheduler, after their leader's was lost.
+pub const TAKEOVER_NS: Ns = 4_000_000_000;
+
+/// Time until new connections avoid a lost node.
+pub const TRAFFIC_NS: Ns = 4_000_000_000;
+
+/// Time until a node has left a silent API server.
+pub const LEAVE_NS: Ns = 3_000_000_000;
+
+/// Time until the pods of a lost node are evicted with `--failover fast`: 10 s to detect the loss, 4 s of toleration, and 4 s
+/// for the steps in which the controller's clock advances and for the writes.
+pub const FAST_EVICTION_NS: Ns = 18_000_000_000;
+
 /// Time that a cluster in a cloud may take to recover, with the trials' shortened waits: one [`CONVERGE_NS`] each for the
 /// control plane and the backoff, for a new machine, and for a volume to follow its pod.
 pub const CLOUD_NS: Ns = 3 * CONVERGE_NS;

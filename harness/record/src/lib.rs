@@ -41,8 +41,8 @@ pub use extensions::*;
 pub use faults::{Kind, Ns, Strike};
 pub use file::{ReadError, read, write, write_whole};
 pub use guarantees::{
-    CLOUD_NS, CONVERGE_NS, ELECTION_NS, FAILOVER_NS, GUARANTEES, Guarantee, GuaranteeRow, PROGRESS_NS, QUEUE_NS,
-    REFRESH_NS, Scope, Side, Subject,
+    CLOUD_NS, CONVERGE_NS, ELECTION_NS, FAILOVER_NS, FAST_EVICTION_NS, GUARANTEES, Guarantee, GuaranteeRow, LEAVE_NS,
+    PROGRESS_NS, QUEUE_NS, REFRESH_NS, Scope, Side, Subject, TAKEOVER_NS, TRAFFIC_NS,
 };
 pub use habit::{ASSORTED, AdmissionRule, ENFORCE_LABEL, EXCLUSIVE_CLAIM, GUARDED, HABITS, Habit, HabitRow, Odds};
 pub use history::*;

@@ -3,7 +3,8 @@
 use faults::Ns;
 use serde::{Deserialize, Serialize};
 
-/// A time in which the store had no working leader, or a ReplicaSet lacked pods, because of a fault.
+/// A time in which the store or the controllers had no working leader, a ReplicaSet lacked pods, or a Service led to a lost
+/// node, because of a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Outage {
     /// Index of its cause in [`Record::strikes`](crate::Record::strikes).
@@ -24,4 +25,8 @@ pub enum Recovery {
     Election,
     /// A ReplicaSet has its ready pods back in any other way.
     PodsReady,
+    /// The controllers have a new leader.
+    Controllers,
+    /// No other node leads connections to the lost ones, if a Service has endpoints elsewhere.
+    Traffic,
 }

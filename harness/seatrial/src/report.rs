@@ -54,7 +54,7 @@ impl Trials {
         let expected =
             MARKS.iter().filter(|(_, place)| orchestrates || STORE_FOLDERS.iter().any(|it| place.starts_with(it)));
         summary.expect_marks(expected.map(|(text, _)| *text));
-        summary.leave_out_failover_if_short();
+        summary.leave_out_untestable_failover();
         let headline = Report { run: &run, summary: &summary, previous: None }.headline();
         output.summary(&summary, &headline, &|seed| run.replay(seed));
         if let Some(out) = out {

@@ -39,6 +39,7 @@ mod nodes;
 mod observer;
 mod operations;
 mod processes;
+mod routes;
 mod sampler;
 mod settings;
 pub mod small;
@@ -293,8 +294,16 @@ pub fn scenario(name: &str) -> Option<Config> {
 
 /// Returns a trial of an orchestrator that takes seconds of CPU time, for every change of the source.
 fn squall(store: Config) -> Config {
-    let cluster =
-        Cluster { nodes: 4, zones: 2, apps: 4, pods: 16, writes_per_ks: 500, calls_per_s: 6, extensions_permille: 150 };
+    let cluster = Cluster {
+        nodes: 4,
+        zones: 2,
+        apps: 4,
+        pods: 16,
+        writes_per_ks: 500,
+        calls_per_s: 6,
+        extensions_permille: 150,
+        fast_failover: false,
+    };
     Config {
         one_more_permille: 0,
         freeze_minority_permille: FREEZE_PERMILLE,
@@ -319,8 +328,16 @@ fn self_healing(name: &str, store: Config) -> Config {
 
 /// Returns a trial that runs conformance tests: this many, or all if it is 0.
 fn suite(store: Config, tests: u32) -> Config {
-    let cluster =
-        Cluster { nodes: 3, zones: 1, apps: 0, pods: 0, writes_per_ks: 0, calls_per_s: 0, extensions_permille: 0 };
+    let cluster = Cluster {
+        nodes: 3,
+        zones: 1,
+        apps: 0,
+        pods: 0,
+        writes_per_ks: 0,
+        calls_per_s: 0,
+        extensions_permille: 0,
+        fast_failover: false,
+    };
     Config {
         one_more_permille: 0,
         client_hosts: 1,
@@ -351,6 +368,7 @@ fn deployments(store: Config) -> Config {
         writes_per_ks: 1_000,
         calls_per_s: 10,
         extensions_permille: 300,
+        fast_failover: false,
     };
     Config {
         one_more_permille: 0,

@@ -12,6 +12,7 @@ use crate::disks::Disks;
 use crate::effects::{ContainerTrouble, Host};
 use crate::files::Files;
 use crate::kernels;
+use crate::routes::{self, RouteSamples};
 use crate::stage::{Process, Stage, ip};
 use crate::suite;
 use faults::Ns;
@@ -69,6 +70,7 @@ pub(crate) struct Nodes {
     /// Number of requests that each member's API server had answered at the last count.
     counted: Mutex<Vec<u64>>,
     pub(crate) rules: Mutex<kernels::Rules>,
+    pub(crate) routes: Mutex<RouteSamples>,
     pub(crate) audits: Mutex<Vec<record::Audit>>,
     pub(crate) credentials: Credentials,
 }
@@ -100,6 +102,7 @@ impl Nodes {
             requests: Mutex::default(),
             queues: Mutex::default(),
             rules: Mutex::default(),
+            routes: Mutex::default(),
             audits: Mutex::default(),
             counted: Mutex::new(vec![0; config.members as usize]),
             credentials: Credentials::of(users),
@@ -123,6 +126,12 @@ impl Nodes {
         events.extend(self.cloud.iter().flat_map(|cloud| cloud.devices.events()));
         events.sort_by_key(|event| event.at_ns);
         events
+    }
+
+    /// Samples the rules that the nodes' kernels have for Services.
+    pub(crate) fn sample_rules(&self, world: &World) {
+        lock(&self.rules).sample(world, &self.ids);
+        lock(&self.routes).sample(world, &self.ids, &self.proxies);
     }
 
     pub(crate) fn count(&self) -> u32 {
@@ -164,12 +173,13 @@ impl Stage {
 
     /// Returns the configuration of a member's control plane, or `None` in trials of a store alone.
     pub(crate) fn control_config(&self, member: u32) -> Option<ControlConfig> {
-        self.config.cluster.as_ref()?;
+        let is_fast = self.config.cluster.as_ref()?.fast_failover;
         let mut api_servers = self.api_servers();
         api_servers.rotate_left(member as usize);
         let mut config = ControlConfig::new(&format!("s{}", member + 1), &format!("0.0.0.0:{API_PORT}"), api_servers);
         POD_CIDR.clone_into(&mut config.controllers.cluster_cidr);
         config.cloud = self.nodes.cloud.as_ref().map(|cloud| cloud.for_server(&config.name));
+        config.failover = is_fast.then(|| "--failover=fast".parse().expect("the preset exists"));
         config.api.encryption = crate::encryption::keys();
         config.access = Access::Vouched(Arc::new(self.nodes.credentials.clone()));
         if self.config.tests.is_some() {
@@ -243,6 +253,7 @@ impl Stage {
         }
         config.faults = self.nodes.faults[node as usize].clone();
         config.proxy = self.nodes.proxies[node as usize].clone();
+        config.runtime.keeps_unreachable_nodes = self.nodes.ids.len() > routes::MOST_NODES;
         match Agent::start(config).await {
             Ok(agent) => {
                 *lock(&self.nodes.agents[node as usize]) = Some(Arc::new(agent));
@@ -397,8 +408,10 @@ pub(crate) async fn run_client_host(
     host: u32,
     api_servers: Vec<String>,
 ) {
-    let config = ProxyConfig::new("", DOMAIN);
-    let api = client::Client::new(client::ClientConfig::new(api_servers, "kube-proxy"));
+    let avoids_unreachable = users.nodes.len() <= routes::MOST_NODES;
+    let config = ProxyConfig { avoids_unreachable, ..ProxyConfig::new("", DOMAIN) };
+    let servers = client::Servers::new(api_servers);
+    let api = client::Client::with_servers(client::ClientConfig::new(Vec::new(), "kube-proxy"), &servers);
     let _proxy = rt::task::spawn("proxy", proxy::run(config, api)).abort_on_drop();
     let store = rt::task::spawn("store-clients", store).abort_on_drop();
     cluster::run_host(users, host).await;

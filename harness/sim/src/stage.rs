@@ -390,7 +390,7 @@ impl Stage {
                 }
             }
             self.look();
-            lock(&self.nodes.rules).sample(&self.world, &self.nodes.ids);
+            self.nodes.sample_rules(&self.world);
             if let Some(swerve) = swerve.take_if(|swerve| at_ns >= swerve.at_ns) {
                 self::swerve(swerve.way).await;
             }
@@ -454,6 +454,7 @@ impl Stage {
                 tests,
                 exchanges,
                 removed_rules: std::mem::take(&mut lock(&self.nodes.rules).removed),
+                routes: std::mem::take(&mut lock(&self.nodes.routes).changes),
                 audits: std::mem::take(&mut lock(&self.nodes.audits)),
                 readings: self.nodes.files.as_ref().map(|files| files.readings()).unwrap_or_default(),
                 volumes: self.nodes.volume_events(),

@@ -223,7 +223,9 @@ fn stages(once: bool) -> Vec<Stage> {
                 ],
                 vec![
                     trial("trials of the store", "run --scenario store --seeds 30"),
-                    trial("trials, orchestrator", "run --scenario squall --seeds 13"),
+                    trial("trials, orchestrator", "run --scenario squall --seeds 11"),
+                    trial("trials, failover", "run --scenario workloads/scenarios/single-faults.toml --seeds 1"),
+                    trial("trials, mild faults", "run --scenario workloads/scenarios/mild-faults.toml --seeds 1"),
                     trial("trials, cloud", "run --scenario cloud --seeds 4"),
                     trial("trials, operations", "run --scenario operations --seeds 6"),
                     trial("conformance, simulated", "run --scenario conformance --seeds 1"),

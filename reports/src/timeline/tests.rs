@@ -154,6 +154,7 @@ fn containers_are_from_their_start_to_their_end_under_their_pods_name() {
         writes_per_ks: 1,
         calls_per_s: 1,
         extensions_permille: 0,
+        fast_failover: false,
     });
     let pod = r#"{"metadata": {"name": "web-1", "namespace": "default", "uid": "u1"}, "spec": {}}"#;
     trial.observations = vec![Observation::Applied {

@@ -34,6 +34,7 @@ mod service_account;
 pub use node_restriction::check_token;
 pub use service_account::with_namespace;
 
+use crate::config::DefaultTolerations;
 use crate::core::Core;
 use crate::identity::auth::User;
 use crate::request::route::Target;
@@ -51,8 +52,8 @@ use store::mvcc::Tree;
 /// Namespaces that every cluster has, and that cannot be deleted.
 pub const NAMESPACES: [&str; 4] = ["default", "kube-node-lease", "kube-public", "kube-system"];
 
-/// Seconds that pods stay on a node that is not ready or unreachable, unless they set their own; upstream's default.
-const TOLERATION_SECONDS: i64 = 300;
+const NOT_READY: &str = "node.kubernetes.io/not-ready";
+const UNREACHABLE: &str = "node.kubernetes.io/unreachable";
 
 /// A write as admission sees it.
 #[derive(Clone, Copy)]
@@ -209,7 +210,7 @@ pub fn on_create(core: &Core, tree: &Tree, resource: &Arc<Resource>, object: &mu
                 service_account::admit(tree, resource, object)?;
             }
             priority::admit(tree, resource, object)?;
-            default_tolerations(object);
+            default_tolerations(object, core.config.default_tolerations.get());
             if let Some(region) = &core.config.pod_roles_region {
                 pod_roles::admit(tree, region, object);
             }
@@ -292,10 +293,18 @@ pub fn concerns_updates(target: &Target) -> bool {
 /// clients can replace an object by what they once created.
 pub fn on_update(old: &Value, new: &mut Value) {
     priority::keep(old, new);
-    default_tolerations(new);
+    // The cluster's defaults may have changed since the pod got its tolerations.
+    let had = |taint: &str| {
+        let found = old["spec"]["tolerations"].as_array()?.iter().find(|toleration| toleration["key"] == taint)?;
+        u32::try_from(found["tolerationSeconds"].as_u64()?).ok()
+    };
+    let usual = DefaultTolerations::default();
+    let not_ready_seconds = had(NOT_READY).unwrap_or(usual.not_ready_seconds);
+    let unreachable_seconds = had(UNREACHABLE).unwrap_or(usual.unreachable_seconds);
+    default_tolerations(new, DefaultTolerations { not_ready_seconds, unreachable_seconds });
 }
 
-fn default_tolerations(pod: &mut Value) {
+fn default_tolerations(pod: &mut Value, defaults: DefaultTolerations) {
     let Some(spec) = map_at(pod, "spec") else { return };
     let tolerations = spec.entry("tolerations").or_insert(Value::Null);
     if tolerations.is_null() {
@@ -303,16 +312,15 @@ fn default_tolerations(pod: &mut Value) {
     }
     // Validation refuses a value that is not a list later, with its path.
     let Some(tolerations) = tolerations.as_array_mut() else { return };
-    let missing: Vec<&str> = ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"]
-        .into_iter()
-        .filter(|taint| !tolerations.iter().any(|toleration| tolerates(toleration, taint)))
-        .collect();
-    for taint in missing {
+    for (taint, seconds) in [(NOT_READY, defaults.not_ready_seconds), (UNREACHABLE, defaults.unreachable_seconds)] {
+        if tolerations.iter().any(|toleration| tolerates(toleration, taint)) {
+            continue;
+        }
         tolerations.push(json!({
             "key": taint,
             "operator": "Exists",
             "effect": "NoExecute",
-            "tolerationSeconds": TOLERATION_SECONDS,
+            "tolerationSeconds": seconds,
         }));
     }
 }
@@ -334,7 +342,7 @@ mod tests {
 
     fn check(tolerations: Value, expected: Expect) {
         let mut pod = json!({"spec": {"tolerations": tolerations}});
-        default_tolerations(&mut pod);
+        default_tolerations(&mut pod, DefaultTolerations::default());
         let shown: Vec<String> = pod["spec"]["tolerations"]
             .as_array()
             .unwrap()

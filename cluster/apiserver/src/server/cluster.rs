@@ -5,6 +5,7 @@
 //! | header `Seaworthy-Generation` | rises with each restore. A request for another generation gets 503 and has no effect |
 //! | header `Seaworthy-Uptime` of a watch | milliseconds since this server started |
 //! | `GET /seaworthy/servers?known=HASH` | the addresses of all API servers once their hash differs, or 204 after a while |
+//! | `GET /seaworthy/heartbeats` | an empty line for each second in which this server's store is connected |
 
 use crate::admission::dynamic::Reviews;
 use crate::connect::Upgraded;
@@ -25,6 +26,11 @@ use std::time::Duration;
 const GENERATION: HeaderName = HeaderName::from_static("seaworthy-generation");
 const UPTIME: HeaderName = HeaderName::from_static("seaworthy-uptime");
 const SERVERS: &str = "/seaworthy/servers";
+const HEARTBEATS: &str = "/seaworthy/heartbeats";
+
+const HEARTBEAT_EVERY: Duration = Duration::from_secs(1);
+/// Duration of a stream of heartbeats, after which its client opens another.
+const HEARTBEATS_FOR: Duration = Duration::from_secs(1800);
 
 /// Time for which a request waits for other addresses. Its client then asks the next server, which may know better.
 const HOLD: Duration = Duration::from_secs(5);
@@ -44,6 +50,8 @@ pub(super) async fn serve(
     } else if request.method() == Method::GET && request.uri().path() == SERVERS {
         let (head, _) = request.into_parts();
         (Box::pin(audited_addresses(core, peer, &head)).await.into_response(), None)
+    } else if request.method() == Method::GET && request.uri().path() == HEARTBEATS {
+        (heartbeats(Arc::clone(core)).into_response(), None)
     } else {
         handler::serve(core, peer, request).await
     };
@@ -54,6 +62,25 @@ pub(super) async fn serve(
         response.headers_mut().insert(UPTIME, uptime_ms.into());
     }
     (response, upgraded)
+}
+
+/// Needs no credentials, because it tells no more than `/readyz`, and has to work when they cannot be checked.
+fn heartbeats(core: Arc<Core>) -> Reply {
+    let ends = Instant::now() + HEARTBEATS_FOR;
+    let reply = Reply::stream(move |sender| async move {
+        let mut closing = core.closing.subscribe();
+        let beat = async {
+            while Instant::now() < ends && (!core.store.is_connected() || sender.send("\n".into()).await.is_ok()) {
+                sleep(HEARTBEAT_EVERY).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            _ = closing.wait_for(|closing| *closing) => {}
+            () = beat => {}
+        }
+    });
+    reply.of_type("text/plain").ending(ends + HOLD)
 }
 
 async fn audited_addresses(core: &Core, peer: &Peer, head: &Parts) -> Reply {

@@ -5,6 +5,7 @@ use api::coordination::v1::Lease;
 use api::core::v1::{Event, Pod};
 use api::{ObjectExt, ObjectMeta, Status};
 use client::leader::LeaderHandle;
+use client::leader::LeaseTiming;
 use client::{
     Caches, Controller, DriverConfig, DriverHandle, Key, LeaseConfig, ListOptions, Now, Plan, Row, Term, Watch, Write,
     run_controllers,
@@ -67,12 +68,9 @@ fn scale(api: &Api, replicas: i32) {
 }
 
 fn lease(host: &str) -> LeaseConfig {
-    LeaseConfig {
-        duration: Duration::from_secs(2),
-        renew_deadline: Duration::from_millis(1300),
-        retry_period: Duration::from_millis(100),
-        ..LeaseConfig::new("kube-system", "controllers", host)
-    }
+    let [duration, renew_deadline, retry_period] = [2000, 1300, 100].map(Duration::from_millis);
+    let timing = LeaseTiming { duration, renew_deadline, retry_period };
+    LeaseConfig { timing, ..LeaseConfig::new("kube-system", "controllers", host) }
 }
 
 fn start(api: &Api, host: &str, controllers: Vec<Box<dyn Controller>>) -> (Arc<DriverHandle>, AbortOnDrop<()>) {
@@ -369,7 +367,8 @@ fn a_candidate_takes_an_expired_lease_without_waiting_for_its_next_poll() {
         let spec = json!({"holderIdentity": "somebody", "leaseDurationSeconds": 1});
         let held = json!({"metadata": {"namespace": "kube-system", "name": "controllers"}, "spec": spec});
         api.write("POST", LEASE.trim_end_matches("/controllers"), &held);
-        let config = DriverConfig::new(LeaseConfig { retry_period: Duration::from_secs(3600), ..lease("a") }, "a");
+        let mut config = DriverConfig::new(lease("a"), "a");
+        config.lease.timing.retry_period = Duration::from_secs(3600);
         let (handle, begun) = (config.view.clone(), Instant::now());
         let run = run_controllers(config, api.client(), vec![row()]);
         let _driver = rt::task::spawn("test-driver", run).abort_on_drop();
@@ -426,7 +425,8 @@ fn holder_after_stop(spec: serde_json::Value) -> String {
         let api = Api::start().await;
         // With these periods no renewal notices the patch first.
         let (duration, renew_deadline, retry_period) = [600, 400, 200].map(Duration::from_secs).into();
-        let config = DriverConfig::new(LeaseConfig { duration, renew_deadline, retry_period, ..lease("host-1") }, "h");
+        let timing = LeaseTiming { duration, renew_deadline, retry_period };
+        let config = DriverConfig::new(LeaseConfig { timing, ..lease("host-1") }, "h");
         let handle = config.view.clone();
         let driver = rt::task::spawn("test-driver", run_controllers(config, api.client(), vec![row()]));
         until("it leads", || handle.view().leading.is_some()).await;

@@ -5,12 +5,14 @@
 //! all, the watch is stalled. Then no node looks dead, neither during the stall nor when the delayed events arrive bit
 //! by bit.
 
+use super::Config;
 use super::taint::condition;
-use crate::Config;
 use api::coordination::v1::Lease;
 use api::core::v1::{Node, NodeCondition};
 use api::meta::v1::MicroTime;
+use api::node_lease;
 use api::{ObjectExt, Time, Timestamp};
+use client::Write;
 use std::time::Duration;
 
 /// Longest time between two changes of Leases that counts as normal: five times the interval at which a leader renews
@@ -27,14 +29,15 @@ pub(super) struct SeenClock {
 
 impl SeenClock {
     /// Advances the clock if the cache of Leases has reached a new revision.
-    pub(super) fn sample(&mut self, revision: i64, now: Duration) {
+    pub(super) fn sample(&mut self, revision: i64, now: Duration, config: &Config) {
         let moved_at = *self.moved_at.get_or_insert(now);
         if revision > self.revision {
             let passed = now.saturating_sub(moved_at);
             if passed > BLIND_AFTER {
                 mark::sometimes!("the view of node leases stalled");
             }
-            self.seen += passed.min(BLIND_AFTER);
+            // A stall must not use up a short grace period.
+            self.seen += passed.min(BLIND_AFTER).min(config.node_monitor_grace_period / 4);
             self.moved_at = Some(now);
             self.revision = revision;
         }
@@ -61,6 +64,8 @@ pub(super) struct Health {
     pub granted: bool,
     heartbeat: Option<Time>,
     renewed: Option<MicroTime>,
+    /// Interval at which the node says that it renews its Lease.
+    interval: Duration,
 }
 
 impl Health {
@@ -77,6 +82,7 @@ impl Health {
             granted: false,
             heartbeat: ready.and_then(|ready| ready.last_heartbeat_time.clone()),
             renewed: renewed(lease),
+            interval: node_lease::declared_interval(lease),
         }
     }
 
@@ -93,7 +99,7 @@ impl Health {
             self.heard_at = seen;
             self.renewed = renewed;
         }
-        self.heartbeat = heartbeat;
+        (self.heartbeat, self.interval) = (heartbeat, node_lease::declared_interval(lease));
         let status = ready.map(|ready| ready.status.clone());
         let ceased = self.ready.as_deref() == Some("True") && status.as_deref() != Some("True");
         if ceased {
@@ -107,9 +113,12 @@ impl Health {
         ceased
     }
 
-    /// Returns the time that the node may be silent.
+    /// Returns the time that the node may be silent. One that does not renew as often as it is asked to, such as one of an
+    /// older release, may still miss a renewal.
     pub(super) fn grace(&self, config: &Config) -> Duration {
-        if self.ready.is_some() { config.node_monitor_grace_period } else { config.node_startup_grace_period }
+        let grace =
+            if self.ready.is_some() { config.node_monitor_grace_period } else { config.node_startup_grace_period };
+        grace.max(self.interval * 2)
     }
 
     /// Returns whether the node has been silent for too long.
@@ -121,6 +130,16 @@ impl Health {
     pub(super) fn due_in(&self, seen: Duration, config: &Config) -> Duration {
         (self.heard_at + self.grace(config)).saturating_sub(seen)
     }
+}
+
+/// Returns the write that asks a node to renew its Lease five times in a grace period, unless it has been asked.
+pub(super) fn ask_for_renewals(lease: &Lease, config: &Config) -> Option<Write> {
+    let wanted = (config.node_monitor_grace_period / 5).as_secs().clamp(1, node_lease::USUAL_INTERVAL.as_secs());
+    let value = (wanted < node_lease::USUAL_INTERVAL.as_secs()).then(|| wanted.to_string());
+    (lease.annotations().get(node_lease::ASKED_INTERVAL) != value.as_ref()).then(|| {
+        let patch = serde_json::json!({"metadata": {"annotations": {node_lease::ASKED_INTERVAL: value}}});
+        Write::patch(lease, &patch).independent()
+    })
 }
 
 fn renewed(lease: Option<&Lease>) -> Option<MicroTime> {

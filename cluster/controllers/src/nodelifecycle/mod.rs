@@ -17,7 +17,6 @@ mod health;
 mod taint;
 mod zone;
 
-use crate::Config;
 use crate::pod;
 use crate::taints::{self, NO_EXECUTE, NOT_READY, UNREACHABLE};
 use api::ObjectExt;
@@ -25,6 +24,7 @@ use api::coordination::v1::Lease;
 use api::core::v1::{Node, Pod};
 use client::{Caches, Controller, Key, Now, Plan, Watch, Write};
 use health::{Health, SeenClock};
+use rt::Live;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use taint::NoExecute;
@@ -37,8 +37,44 @@ const EXCLUDED: &str = "node.kubernetes.io/exclude-disruption";
 /// Minimum time between counts of the nodes per zone. A count visits all nodes, and evictions can wait a second.
 const COUNT_EVERY: Duration = Duration::from_secs(1);
 
+/// The timeouts and rates of the controller. The defaults are those of Kubernetes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Config {
+    /// Time that a node may be silent before it counts as lost; upstream's `--node-monitor-grace-period`.
+    pub node_monitor_grace_period: Duration,
+    /// The same for a node that never reported; upstream's `--node-startup-grace-period`.
+    pub node_startup_grace_period: Duration,
+    /// Interval between checks of a node; upstream's `--node-monitor-period`.
+    pub node_monitor_period: Duration,
+    /// Time between two nodes that are tainted for eviction in a healthy zone; the inverse of `--node-eviction-rate`.
+    /// `None` if none is.
+    pub node_eviction_interval: Option<Duration>,
+    /// The same in a large zone that is partly down; the inverse of `--secondary-node-eviction-rate`.
+    pub secondary_node_eviction_interval: Option<Duration>,
+    /// Number of nodes up to which a zone gets no evictions while it is partly down; `--large-cluster-size-threshold`.
+    pub large_cluster_size_threshold: usize,
+    /// Percentage of unready nodes from which a zone counts as partly down; `--unhealthy-zone-threshold`.
+    pub unhealthy_zone_threshold_percent: usize,
+}
+
+impl Default for Config {
+    fn default() -> Self {
+        Self {
+            node_monitor_grace_period: Duration::from_secs(50),
+            node_startup_grace_period: Duration::from_secs(60),
+            node_monitor_period: Duration::from_secs(5),
+            node_eviction_interval: Some(Duration::from_secs(10)),
+            secondary_node_eviction_interval: Some(Duration::from_secs(100)),
+            large_cluster_size_threshold: 50,
+            unhealthy_zone_threshold_percent: 55,
+        }
+    }
+}
+
 /// The controller. Its keys are nodes.
 pub struct NodeLifecycle {
+    settings: Live<Config>,
+    /// The value of `settings` in this term. After a change, the driver has to be reloaded.
     config: Config,
     nodes: BTreeMap<String, Health>,
     zones: Zones,
@@ -48,8 +84,16 @@ pub struct NodeLifecycle {
 
 impl NodeLifecycle {
     /// Creates the controller, which has heard of no node yet.
-    pub fn new(config: Config) -> Self {
-        Self { config, nodes: BTreeMap::new(), zones: Zones::default(), counted_at: None, clock: SeenClock::default() }
+    pub fn new(settings: Live<Config>) -> Self {
+        let config = settings.get();
+        Self {
+            settings,
+            config,
+            nodes: BTreeMap::new(),
+            zones: Zones::default(),
+            counted_at: None,
+            clock: SeenClock::default(),
+        }
     }
 }
 
@@ -70,11 +114,11 @@ impl Controller for NodeLifecycle {
     }
 
     fn restart(&mut self) {
-        *self = Self::new(self.config.clone());
+        *self = Self::new(self.settings.clone());
     }
 
     fn reconcile(&mut self, caches: &Caches, key: &Key, now: Now) -> Plan {
-        self.clock.sample(caches.revision(Lease::resource()), now.monotonic);
+        self.clock.sample(caches.revision(Lease::resource()), now.monotonic, &self.config);
         let Some(node) = caches.get::<Node>("", &key.name) else {
             if let Some(health) = self.nodes.remove(&key.name) {
                 self.zones.leave(&health.zone, &key.name);
@@ -92,6 +136,7 @@ impl NodeLifecycle {
     /// Updates the remembered state of a node.
     fn observe(&mut self, caches: &Caches, node: &Node, now: Now, plan: &mut Plan) {
         let lease = caches.get::<Lease>(LEASES, node.name()).map(|lease| &**lease);
+        plan.writes.extend(lease.and_then(|lease| health::ask_for_renewals(lease, &self.config)));
         let zone = zone_of(node);
         let known = self.nodes.get_mut(node.name()).filter(|health| health.uid == node.uid());
         let Some(health) = known else {

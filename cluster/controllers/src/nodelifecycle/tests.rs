@@ -55,7 +55,7 @@ impl World {
                 alive.push(name);
             }
         }
-        let controller = NodeLifecycle::new(Config::default());
+        let controller = NodeLifecycle::new(Live::default());
         Self { fake, controller, second: 0, alive, sees: true, log: String::new() }
     }
 
@@ -129,6 +129,19 @@ fn a_node_that_renews_is_left_alone() {
     let mut world = World::new(&[("z", "abc")]);
     world.run(300);
     world.check(expect![""]);
+}
+
+#[test]
+fn a_short_grace_period_spares_a_node_that_renews_as_seldom_as_ever() {
+    let mut world = World::new(&[("z", "abc")]);
+    let config = Config { node_monitor_grace_period: Duration::from_secs(6), ..Config::default() };
+    world.controller = NodeLifecycle::new(Live::new(config));
+    world.run(60);
+    assert!(world.log.lines().all(|line| line.contains("patch leases")), "{}", world.log);
+    assert!(!world.log.is_empty());
+    world.dies("a");
+    world.run(30);
+    assert!(world.taints("a").contains("unreachable:NoExecute"));
 }
 
 #[test]
@@ -256,7 +269,7 @@ fn a_new_leader_forgets_what_it_did_not_see_and_taints_no_faster() {
     ["c", "d", "e"].iter().for_each(|name| world.dies(name));
     world.run(52);
     let (second, fake) = (world.second, std::mem::replace(&mut world.fake, Fake::new()));
-    let mut next = World { controller: NodeLifecycle::new(Config::default()), fake, log: String::new(), ..world };
+    let mut next = World { controller: NodeLifecycle::new(Live::default()), fake, log: String::new(), ..world };
     next.run(30);
     assert_eq!(second, 72);
     next.check(expect![[r#"

@@ -9,7 +9,7 @@
 //! Nodes wait in a queue per zone. A restart forgets the queues. If a zone has tainted nodes already, its first turn
 //! then comes only after an interval, so that changes of leader do not speed up evictions.
 
-use crate::Config;
+use super::Config;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
@@ -141,9 +141,9 @@ impl Zones {
             return None;
         }
         match disruption {
-            Disruption::Normal | Disruption::Full => Some(config.node_eviction_interval),
+            Disruption::Normal | Disruption::Full => config.node_eviction_interval,
             Disruption::Partial => (count.ready + count.unready > config.large_cluster_size_threshold)
-                .then_some(config.secondary_node_eviction_interval),
+                .then_some(config.secondary_node_eviction_interval)?,
         }
     }
 

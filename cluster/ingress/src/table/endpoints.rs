@@ -2,8 +2,8 @@
 
 use api::ObjectExt;
 use api::core::v1::{Service, ServicePort};
-use api::discovery::v1::EndpointSlice;
-use api::service::{is_ready, serves_while_terminating};
+use api::discovery::v1::{Endpoint, EndpointSlice};
+use api::service::{is_ready, serves_while_terminating, without_avoided};
 use client::cache::Id;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -22,9 +22,9 @@ pub(crate) fn service_of(slice: &EndpointSlice) -> Option<Id> {
 }
 
 /// Returns the endpoints that get requests: those that are ready or, if there are none, those that terminate and still
-/// serve (KEP-1669).
-pub(super) fn ports<'a>(slices: impl Iterator<Item = &'a EndpointSlice>) -> Ports {
-    let (mut ready, mut terminating) = (BTreeMap::<&str, BTreeSet<_>>::new(), BTreeMap::<&str, BTreeSet<_>>::new());
+/// serve (KEP-1669). Those on `avoided` nodes get them only if they are the last.
+pub(super) fn ports<'a>(slices: impl Iterator<Item = &'a EndpointSlice>, avoided: &BTreeSet<String>) -> Ports {
+    let (mut ready, mut terminating) = (BTreeMap::<&str, Vec<_>>::new(), BTreeMap::<&str, Vec<_>>::new());
     for slice in slices {
         for port in slice.ports.iter().flatten().filter(|port| port.protocol.as_deref().is_none_or(|it| it == "TCP")) {
             let Some(number) = port.port.and_then(|number| u16::try_from(number).ok()) else { continue };
@@ -38,14 +38,18 @@ pub(super) fn ports<'a>(slices: impl Iterator<Item = &'a EndpointSlice>) -> Port
                     continue;
                 };
                 let ips = endpoint.addresses.iter().filter_map(|address| address.parse::<IpAddr>().ok());
-                known.entry(name).or_default().extend(ips.map(|ip| SocketAddr::new(ip, number)));
+                known.entry(name).or_default().extend(ips.map(|ip| (endpoint, SocketAddr::new(ip, number))));
             }
         }
     }
     for (name, left) in terminating {
         ready.entry(name).or_insert(left);
     }
-    ready.into_iter().map(|(name, addresses)| (name.into(), addresses.into_iter().collect())).collect()
+    let addresses = |all: Vec<(&Endpoint, SocketAddr)>| {
+        let kept = without_avoided(all, |(endpoint, _)| endpoint, avoided).into_iter().map(|(_, address)| address);
+        kept.collect::<BTreeSet<_>>().into_iter().collect()
+    };
+    ready.into_iter().map(|(name, all)| (name.into(), addresses(all))).collect()
 }
 
 /// Returns a Service's port by the number or name in an Ingress.

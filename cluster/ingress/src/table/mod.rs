@@ -200,9 +200,20 @@ pub(crate) struct Table {
     claims: BTreeMap<String, BTreeSet<(Timestamp, Id)>>,
     certificates: Certificates,
     routes: Routes,
+    /// Nodes whose pods get requests only if there are no others.
+    avoided: BTreeSet<String>,
 }
 
 impl Table {
+    /// Sets the nodes to avoid. Returns whether they changed.
+    pub(crate) fn avoid(&mut self, caches: &Caches, nodes: BTreeSet<String>) -> bool {
+        let has_changed = std::mem::replace(&mut self.avoided, nodes) != self.avoided;
+        if has_changed {
+            self.update_endpoints(caches, &self.routes.endpoints.keys().cloned().collect());
+        }
+        has_changed
+    }
+
     /// Updates the table. Returns whether a certificate has changed.
     pub(crate) fn update(&mut self, caches: &Caches, touched: &Touched) -> bool {
         self.update_endpoints(caches, &touched.services);
@@ -244,7 +255,7 @@ impl Table {
             }
         }
         for service in services {
-            let ports = slices.remove(service).map(|slices| endpoints::ports(slices.into_iter()));
+            let ports = slices.remove(service).map(|slices| endpoints::ports(slices.into_iter(), &self.avoided));
             if self.routes.endpoints.get(service).map(|ports| &**ports) == ports.as_ref() {
                 continue;
             }

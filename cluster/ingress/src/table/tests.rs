@@ -475,6 +475,25 @@ fn requests_go_to_ready_endpoints_or_else_to_those_that_still_serve() {
 }
 
 #[test]
+fn an_avoided_node_gets_requests_only_if_it_has_the_last_endpoints() {
+    let mut slice = slice_of("a", "10.0.0.1:rs 10.0.0.2:rs");
+    slice
+        .endpoints
+        .iter_mut()
+        .zip(["n1", "n2"])
+        .for_each(|(endpoint, node)| endpoint.node_name = Some(node.to_owned()));
+    let caches = caches_of("web 1 /x>a").with(slice);
+    let mut table = table_of(&caches);
+    for (avoided, left) in [("n1", vec![2]), ("n1 n2", vec![1, 2]), ("n2", vec![1]), ("", vec![1, 2])] {
+        table.avoid(&caches, avoided.split_whitespace().map(str::to_owned).collect());
+        let routes = table.routes();
+        let endpoints = routes.endpoints(routes.find("", "/x").unwrap().route.backend.as_ref().unwrap());
+        let left: Vec<_> = left.into_iter().map(|last| SocketAddr::from(([10, 0, 0, last], 8000))).collect();
+        assert_eq!(*endpoints, left, "{avoided}");
+    }
+}
+
+#[test]
 fn updates_give_the_same_table_as_a_fresh_start() {
     let states = [
         "one 1 foo.com/>a",

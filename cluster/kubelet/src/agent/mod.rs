@@ -85,10 +85,8 @@ pub struct AgentConfig {
     pub credential_plugins: Vec<Arc<Plugin>>,
     /// The range of pod addresses; by default the Node's `spec.podCIDR`.
     pub pod_cidr: Option<String>,
-    /// Interval between renewals of the node's Lease. Kubernetes uses a quarter of the Lease's duration.
+    /// Interval between renewals of the node's Lease, unless the cluster asks for a shorter one.
     pub lease_interval: Duration,
-    /// Duration of the Lease, counted from each renewal.
-    pub lease_duration: Duration,
     /// Shortest time between two updates of a changed Node status.
     pub status_interval: Duration,
     /// Interval between updates of an unchanged Node status.
@@ -172,8 +170,7 @@ impl AgentConfig {
             credential_providers: Vec::new(),
             credential_plugins: Vec::new(),
             pod_cidr: None,
-            lease_interval: Duration::from_secs(10),
-            lease_duration: Duration::from_secs(40),
+            lease_interval: api::node_lease::USUAL_INTERVAL,
             status_interval: Duration::from_secs(10),
             status_report: Duration::from_secs(300),
             folders: Folders::default(),

@@ -17,6 +17,7 @@ use api::core::v1::{
     DaemonEndpoint, Node, NodeCondition, NodeDaemonEndpoints, NodeStatus, NodeSwapStatus, NodeSystemInfo,
 };
 use api::meta::v1::{MicroTime, OwnerReference};
+use api::node_lease;
 use api::object::seconds;
 use api::quantity::Quantity;
 use api::{Object, ObjectExt, ObjectMeta, QuantityText, Timestamp};
@@ -323,10 +324,11 @@ impl Leases {
         loop {
             let wait = match self.renew(&client, &mut owner, lease.take()).await {
                 Ok(renewed) => {
+                    let interval = self.interval(&renewed);
                     lease = Some(renewed);
                     backoff.reset();
                     // Kubernetes' jitter of 4 percent.
-                    self.config.lease_interval + random.jitter(self.config.lease_interval / 25)
+                    interval + random.jitter(interval / 25)
                 }
                 Err(error) => {
                     tracing::debug!(%error, "cannot renew the node's lease");
@@ -369,13 +371,18 @@ impl Leases {
         }
     }
 
+    fn interval(&self, lease: &Lease) -> Duration {
+        node_lease::asked_interval(lease).unwrap_or(self.config.lease_interval)
+    }
+
     fn lease(&self, mut lease: Lease, owner: Option<OwnerReference>) -> Lease {
         if lease.owners().is_empty() {
             lease.metadata.owner_references = owner.map(|owner| vec![owner]);
         }
+        let duration = self.interval(&lease) * node_lease::RENEWALS;
         let spec = lease.spec.get_or_insert_with(LeaseSpec::default);
         spec.holder_identity = Some(self.config.node.clone());
-        spec.lease_duration_seconds = i32::try_from(self.config.lease_duration.as_secs()).ok();
+        spec.lease_duration_seconds = i32::try_from(duration.as_secs()).ok();
         spec.renew_time = Some(MicroTime(client::clock::wall()));
         lease
     }

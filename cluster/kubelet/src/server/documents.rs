@@ -50,7 +50,7 @@ pub(super) fn config(config: &AgentConfig) -> Value {
         "streamingConnectionIdleTimeout": "4h0m0s",
         "nodeStatusUpdateFrequency": seconds(config.status_interval),
         "nodeStatusReportFrequency": seconds(config.status_report),
-        "nodeLeaseDurationSeconds": config.lease_duration.as_secs(),
+        "nodeLeaseDurationSeconds": (config.lease_interval * api::node_lease::RENEWALS).as_secs(),
         "maxPods": config.capacity.pods,
         "podCIDR": config.pod_cidr.clone().unwrap_or_default(),
     }})

@@ -154,6 +154,8 @@ pub fn run_gateway<'a>(path: &'a str, end: BoxFuture<'static, ()>) -> BoxFuture<
             ..IngressConfig::new(everywhere(HTTP_PORT), everywhere(HTTPS_PORT))
         };
         let view = ingress.view.clone();
+        let avoided = super::avoided::follow(settings.run_dir.clone(), ingress.avoided.clone());
+        let _avoided = rt::task::spawn("avoided-nodes", avoided).abort_on_drop();
         // Ports that cannot be shared come free only when the predecessors end, so a failed attempt counts too.
         let has_started = move || {
             view.has_started() && (dns_failed.load(Ordering::Relaxed) || !dns_view.status().listening.is_empty())

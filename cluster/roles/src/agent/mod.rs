@@ -3,6 +3,7 @@
 //! These components assume that the versions of objects only rise. When the cluster goes back in time, as by a restore, the agent
 //! replaces them. The new ones adopt the running containers and register the Node, as after any restart.
 
+mod avoided;
 pub(crate) mod claim;
 pub(crate) mod gateway;
 pub mod known_servers;
@@ -266,7 +267,11 @@ impl Base {
             kubelet.guard = Some(started.guard.clone());
         } else if config.serves_services {
             kubelet.guard = Some(network::guard_simulated(&config.node, runtime.clone(), client("network-policies")));
-            let settings = ProxyConfig { view: config.proxy.clone(), ..ProxyConfig::new(&config.node, &config.domain) };
+            let settings = ProxyConfig {
+                view: config.proxy.clone(),
+                avoids_unreachable: !config.runtime.keeps_unreachable_nodes,
+                ..ProxyConfig::new(&config.node, &config.domain)
+            };
             let client = client("kube-proxy");
             proxy = Some(rt::task::supervise("proxy", move || proxy::run(settings.clone(), client.clone())));
         }

@@ -97,6 +97,9 @@ impl NodeNetwork {
         let dns = IpAddr::V4(runtime.services.dns());
         let mut tasks = Vec::new();
 
+        if !runtime.keeps_unreachable_nodes {
+            config.proxy.avoided().set(super::avoided::read(&names.run_dir).await);
+        }
         let rules = proxy::Nftables::new(linux.network.clone(), &names.services);
         let proxy = ProxyConfig {
             machine: Some(proxy::Machine {
@@ -107,11 +110,12 @@ impl NodeNetwork {
             view: config.proxy.clone(),
             network: Arc::new(rules),
             served_here: vec![dns],
+            avoids_unreachable: !runtime.keeps_unreachable_nodes,
             foreign_ipam: runtime.pod_network == PodNetwork::None,
             ..ProxyConfig::new(&config.node, &config.domain)
         };
         tasks.push({
-            let client = client("kube-proxy");
+            let client = client("kube-proxy").with_metrics(&config.metrics);
             rt::task::supervise("proxy", move || proxy::run(proxy.clone(), client.clone()))
         });
 
@@ -138,6 +142,8 @@ impl NodeNetwork {
             if let Err(error) = linux.network.answer_for(dns, true).await {
                 tracing::warn!(%error, %dns, "this machine cannot have the address of cluster DNS");
             }
+            let avoided = super::avoided::write(names.run_dir.clone(), config.proxy.avoided().clone());
+            tasks.push(rt::task::spawn("avoided-nodes", avoided).abort_on_drop());
             let gateway = GatewayConfig {
                 dir: config.data_dir.clone(),
                 run_dir: names.run_dir,

@@ -88,6 +88,8 @@ pub struct RuntimeConfig {
     pub services: ServiceCidr,
     /// The way to the pods of other nodes.
     pub pod_network: PodNetwork,
+    /// True if Services and Ingresses use the pods of nodes that this one cannot reach, as in Kubernetes.
+    pub keeps_unreachable_nodes: bool,
     /// The proxies in front of Ingresses.
     pub trusted_proxies: ingress::TrustedProxies,
     /// Name servers that cluster DNS asks for the names of certain zones.

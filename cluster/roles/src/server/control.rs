@@ -1,6 +1,7 @@
 //! The control plane of a server: API server, controllers, scheduler.
 
 use crate::server::disabled::{self, Disabled};
+use crate::server::failover::{self, Failover};
 use crate::server::server_list;
 use crate::server::store_handle::StoreHandle;
 use api::ObjectExt;
@@ -44,6 +45,8 @@ pub struct ControlConfig {
     pub reload: rt::Live<()>,
     pub scheduler: Profiles,
     pub disabled: Disabled,
+    /// Timeouts that replace those of the cluster when this server starts.
+    pub failover: Option<Failover>,
     /// The cloud whose machines, volumes and load balancers the cluster manages.
     pub cloud: Option<cloudcontrol::Config>,
     /// The way in which clients authenticate.
@@ -130,6 +133,7 @@ impl ControlConfig {
             reload: rt::Live::default(),
             scheduler: Profiles::default(),
             disabled: Disabled::default(),
+            failover: None,
             cloud: None,
             access: Access::Vouched(Arc::new(AllowAll)),
             endpoints: None,
@@ -179,12 +183,24 @@ impl Control {
         }
         let servers = Servers::pinned(config.api_servers.clone());
         let publishing = server_list::publish(store.clone(), &config, servers.clone());
+        let takeover = rt::Live::default();
+        let follower = failover::Follower {
+            store: store.clone(),
+            nodes: config.controllers.nodes.clone(),
+            tolerations: config.api.default_tolerations.clone(),
+            takeover: takeover.clone(),
+            reload: config.reload.clone(),
+        };
+        let following = rt::task::spawn("failover", follower.follow(config.failover.as_ref())).abort_on_drop();
+        let storing = config.failover.clone().map(|wanted| failover::store(store.clone(), wanted));
+        let storing = storing.map(|storing| rt::task::spawn("failover-store", storing).abort_on_drop());
+        let fenced_lease = |component| LeaseConfig { takeover: Some(takeover.clone()), ..config.lease(component) };
         let authorizer = Arc::new(ClusterAuthorizer::new(store.shared()));
         let asked = Arc::clone(&authorizer);
         let view = (config.view)(store.clone());
         let api = ApiServer::start(config.api.clone(), view, authenticator, authorizer).await?;
 
-        let mut driver = DriverConfig::new(config.lease(CONTROLLERS), &config.name);
+        let mut driver = DriverConfig::new(fenced_lease(CONTROLLERS), &config.name);
         let mut scheduler_config = SchedulerConfig::new(&config.name, &config.name);
         let metrics = match config.access {
             Access::Shown { .. } => Registry::enabled(),
@@ -212,7 +228,7 @@ impl Control {
         });
 
         scheduler_config.profiles = config.scheduler.clone();
-        scheduler_config.lease.sole = config.sole;
+        scheduler_config.lease = fenced_lease(SCHEDULER);
         let client = config.client(SCHEDULER, &servers).with_metrics(&components.metrics);
         let scheduling = (!config.disabled.contains(disabled::SCHEDULER)).then(|| {
             rt::task::supervise("scheduler", move || scheduler::run(scheduler_config.clone(), client.clone()))
@@ -224,7 +240,8 @@ impl Control {
 
         let cloud = Arc::default();
         let managing = crate::server::cloud_controllers::start(&config, store.clone(), &servers, Arc::clone(&cloud));
-        let _tasks = [purging, controllers].into_iter().chain(scheduling).chain([publishing]).chain(managing).collect();
+        let tasks = [purging, controllers].into_iter().chain(scheduling).chain([publishing, following]);
+        let _tasks = tasks.chain(storing).chain(managing).collect();
         Ok(Self { api, components, cloud, _tasks })
     }
 

@@ -2,6 +2,7 @@
 
 use apiserver::Store;
 use etcd::EtcdStore;
+use std::collections::BTreeSet;
 use std::ops::Deref;
 use std::sync::Arc;
 use store::ClientError;
@@ -63,6 +64,13 @@ impl StoreHandle {
             Self::Embedded(local) => local.health().members.into_keys().collect(),
             Self::Etcd(etcd) => etcd.running(),
         }
+    }
+
+    /// Returns the names of the servers that have stopped answering this one, if it leads the store. etcd tells of none.
+    pub(crate) fn silent_servers(&self) -> BTreeSet<String> {
+        let Self::Embedded(local) = self else { return BTreeSet::new() };
+        let name = |id| Some(local.roster().members.get(&id)?.address.name.clone());
+        local.silent_members().into_iter().filter_map(name).collect()
     }
 
     /// Returns whether this server is in touch with the store's leader.

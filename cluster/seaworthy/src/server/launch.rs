@@ -213,6 +213,7 @@ impl Launch<'_> {
         control.api.oidc = self.options.oidc.clone();
         control.api.tokens.set_issuer(self.options.issuer.clone());
         control.disabled = self.options.disabled.clone();
+        control.failover = self.options.failover.clone();
         // The roster lacks these if they differ from the addresses that others dial.
         let ports = self.store.listen_peer.as_deref().and_then(roles::port).into_iter().chain([self.listen.port()]);
         control.controllers.server_ports.set(ports.collect());

@@ -2,7 +2,7 @@
 
 use crate::server::backup::Schedule;
 use apiserver::{AdmissionPlugins, AuditConfig, Build, IssuerConfig, OidcConfig};
-use roles::Disabled;
+use roles::{Disabled, Failover};
 
 /// Settings of a store's member and its control plane, none of which is required.
 #[derive(Clone, Debug, Default)]
@@ -19,6 +19,8 @@ pub struct ServerOptions {
     pub encryption_key_file: Option<String>,
     /// Components that do not run, the same for all servers.
     pub disabled: Disabled,
+    /// Timeouts that replace those of the cluster.
+    pub failover: Option<Failover>,
     /// The issuer of service account tokens, the same for all servers.
     pub issuer: IssuerConfig,
     /// The settings of `--cloud aws`, which `up` does not have.

@@ -22,6 +22,22 @@ fn post(cluster: &Cluster, path: &str, body: &Value) -> Value {
 }
 
 #[test]
+fn failover_settings_stay_until_a_server_starts_with_others() {
+    let mut cluster = Cluster::new("failover");
+    // The node's Lease lasts for four renewals, and those for a fifth of the grace period each.
+    for (flags, toleration, lease) in [("--failover fast", 4, 8), ("", 4, 8), ("--failover default", 300, 40)] {
+        restart(&mut cluster, flags);
+        let pod = json!({"metadata": {"name": "p"}, "spec": {"containers": [{"name": "c", "image": "i"}]}});
+        until(flags, || {
+            let leases = get(&cluster, "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases");
+            let pod = post(&cluster, &format!("{CORE}/pods?dryRun=All"), &pod);
+            pod["spec"]["tolerations"][1]["tolerationSeconds"] == toleration
+                && leases["items"][0]["spec"]["leaseDurationSeconds"] == lease
+        });
+    }
+}
+
+#[test]
 fn disabled_components_step_aside_and_come_back() {
     let mut cluster = Cluster::new("disable");
     restart(&mut cluster, "");

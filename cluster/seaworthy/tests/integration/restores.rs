@@ -226,6 +226,23 @@ fn a_server_takes_the_ranges_of_its_cluster_or_is_refused() {
 }
 
 #[test]
+fn status_names_the_server_whose_restart_would_change_the_failover() {
+    let mut c = Cluster::new("failover-flags");
+    c.found(&THREE, "");
+    for (server, flags) in [("s1", "--failover fast"), ("s3", "--node-eviction-rate 0.5")] {
+        c.server(server, &THREE, flags);
+        c.ready(server);
+    }
+    let names_s1 = |c: &Cluster| problems(c, "s2").iter().any(|it| it.starts_with("s1: the failover setting is"));
+    until("a problem", || names_s1(&c));
+    c.server("s3", &THREE, "");
+    c.ready("s3");
+    assert!(names_s1(&c));
+    c.server("s1", &THREE, "");
+    is_healthy(&c, "s2");
+}
+
+#[test]
 fn status_names_the_server_whose_settings_differ() {
     let mut c = Cluster::new("settings");
     c.found(&THREE, "");

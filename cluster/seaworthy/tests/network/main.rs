@@ -130,6 +130,47 @@ fn a_partition_between_nodes_heals() {
     assert!(healed.elapsed() < Duration::from_secs(10), "it took {:?}", healed.elapsed());
 }
 
+/// The node that asks is new, so that it has not lost the nodes that earlier tests switched off, and does not suspect itself.
+#[test]
+#[ignore = "needs root, containerd and kubectl"]
+fn services_and_ingresses_avoid_a_node_while_it_is_cut_off() {
+    let cluster = Cluster::start("services_and_ingresses_avoid_a_node_while_it_is_cut_off");
+    cluster.check("kubectl apply -f $MANIFESTS/web.yaml; kubectl create ingress web --rule='avoid.example/*=web:80'");
+    let (near, far) = (cluster.add_node("n18"), cluster.add_node("n19"));
+    // A firewall that admits only servers to the agent.
+    let rule = format!("ip saddr {} tcp dport 10250 drop", address("n18"));
+    far.check(&format!("nft 'table ip wall {{ chain input {{ type filter hook input priority -5; {rule}; }}; }}'"));
+    run_far_pod(&cluster, "n19");
+    let ip = cluster.check("kubectl get service web -o jsonpath={.spec.clusterIP}");
+    // With one endpoint of four, a round misses the far pod by chance once in a hundred thousand.
+    let until_rounds = |what: &str, has_far: bool| {
+        for target in [ip.clone(), address("n18")] {
+            let round = format!(
+                "curl -sS -f --fail-early -m 1 -H 'Host: avoid.example' -H 'Connection: close' 'http://{target}/?[1-40]'"
+            );
+            until(what, || {
+                let said = cluster.run(&format!("{} {round}", near.enter()))?;
+                if said.contains("far") == has_far { Ok(()) } else { Err(said) }
+            });
+        }
+    };
+    until_rounds("an answer of the far pod", true);
+    // The time for a first probe, which nothing shows.
+    std::thread::sleep(Duration::from_secs(2));
+    cluster.shared.cut("n18", "n19");
+    until_rounds("answers of the others alone", false);
+    cluster.check("kubectl get events -n default --field-selector reason=NodeAvoided | grep 'n18 cannot reach n19'");
+    near.stop("log", "TERM");
+    start_agent(&near);
+    until("the metric of a restarted agent", || {
+        cluster.run("kubectl get --raw /api/v1/nodes/n18/proxy/metrics | grep '^seaworthy_proxy_avoided_nodes [1-9]'")
+    });
+    until_rounds("the same after a restart", false);
+    cluster.check("kubectl wait --for=condition=Ready node/n19 pod/far --timeout=5s");
+    cluster.shared.heal("n18", "n19");
+    until_rounds("the far pod again", true);
+}
+
 /// Kubernetes' default for the time after which a silent node is no longer ready, and some time to tell it to all nodes.
 const NODE_IS_GONE_WITHIN: Duration = Duration::from_secs(50 + 10);
 

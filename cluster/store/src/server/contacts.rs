@@ -26,6 +26,12 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval between surveys, each of which opens a connection to every member.
 const SURVEY_INTERVAL: Duration = Duration::from_secs(2);
 
+/// Time without a message after which the leader calls a member silent: ten heartbeats.
+const SILENT_AFTER: Duration = Duration::from_secs(2);
+
+/// Time for which a new leader waits for the answers to its first heartbeats before it calls a member silent.
+const FIRST_ANSWERS: Duration = Duration::from_millis(500);
+
 /// The loop's knowledge of the other members.
 #[derive(Default)]
 pub struct Contacts {
@@ -34,6 +40,8 @@ pub struct Contacts {
     /// Time until the next round of reports. Zero when the links need an update.
     pub report_in: Duration,
     survey_in: Duration,
+    /// Time for which this member has led; zero if it does not.
+    led: Duration,
     survey: Option<AbortOnDrop<()>>,
     succession: survey::Succession,
 }
@@ -75,6 +83,10 @@ impl MemberLoop {
         contacts.members.values_mut().for_each(|contact| contact.silence += TICK);
         contacts.report_in = contacts.report_in.saturating_sub(TICK);
         contacts.survey_in = contacts.survey_in.saturating_sub(TICK);
+        contacts.led = if self.raft.leader() == self.id { contacts.led + TICK } else { Duration::ZERO };
+        let silent =
+            contacts.members.iter().filter(|(_, it)| contacts.led >= FIRST_ANSWERS && it.silence >= SILENT_AFTER);
+        self.shared.health().silent = silent.map(|(id, _)| *id).collect();
         if self.raft.leader() != NONE {
             contacts.succession.led();
         }

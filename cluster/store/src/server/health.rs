@@ -15,6 +15,8 @@ pub struct Health {
     pub addresses: BTreeMap<NodeId, MemberAddress>,
     /// The members whose state had another hash than this member's at the same index.
     pub diverged: Vec<NodeId>,
+    /// The members that have not answered this one for seconds. Empty unless it is the leader.
+    pub silent: Vec<NodeId>,
     /// Number of times that this process has found a leader.
     pub leader_changes: u64,
     pub syncs: SyncTimes,

@@ -140,6 +140,11 @@ impl Local {
         health
     }
 
+    /// Returns [`Health::silent`], at a fraction of the cost.
+    pub fn silent_members(&self) -> Vec<u64> {
+        self.shared.health().silent.clone()
+    }
+
     /// Returns this member's current tree, which may lag behind the leader but never goes back in time.
     pub fn latest(&self) -> Tree {
         self.shared.state().tree().clone()

@@ -14,7 +14,7 @@ use std::ops::Bound;
 /// Nanoseconds per second.
 pub(crate) const SECOND_NS: Ns = 1_000_000_000;
 
-/// Time after a node's last heartbeat until it counts as lost.
+/// Time after a node's last heartbeat until it counts as lost, at the most.
 pub(crate) const DETECTION_NS: Ns = 50 * SECOND_NS;
 
 /// Effect of a taint that keeps new pods away.
@@ -33,6 +33,16 @@ pub(crate) const SCHEDULER: &str = "kube-system/kube-scheduler";
 pub(crate) const CONTROLLERS: &str = "kube-system/kube-controller-manager";
 
 impl World<'_> {
+    /// Returns the time after a node's last heartbeat until it counts as lost in this trial.
+    pub(crate) fn detection_ns(&self) -> Ns {
+        if self.cluster.fast_failover { 10 * SECOND_NS } else { DETECTION_NS }
+    }
+
+    /// Returns the interval between a node's heartbeats.
+    pub(crate) fn renewal_interval_ns(&self) -> Ns {
+        self.detection_ns() / 5
+    }
+
     /// Returns how many times a process was elected for the Lease `by` in this interval.
     pub(crate) fn elections_between(&self, by: &str, from_ns: Ns, until_ns: Ns) -> usize {
         let elections = self.record.cluster.sights.iter().filter(|sight| {
@@ -293,6 +303,11 @@ pub(crate) fn contains(cidr: &str, ip: &str) -> bool {
 // Strikes and clocks.
 
 impl World<'_> {
+    /// Returns what a strike did, if the schedule has its fault.
+    pub(crate) fn action(&self, strike: &Strike) -> Option<&FaultAction> {
+        self.record.schedule.faults.iter().find(|fault| fault.id == strike.fault).map(|fault| &fault.what)
+    }
+
     /// Returns the strikes on a node that overlap this interval.
     pub(crate) fn strikes_on_node(&self, node: u32, from_ns: Ns, until_ns: Ns) -> impl Iterator<Item = &Strike> {
         self.strikes_between(from_ns, until_ns).filter(move |strike| strike.nodes.contains(&node))

@@ -32,6 +32,7 @@ impl ClusterHistoryBuilder {
             writes_per_ks: 0,
             calls_per_s: 0,
             extensions_permille: 0,
+            fast_failover: false,
         });
         record.healed_ns = seconds(100);
         record.ended_ns = seconds(600);

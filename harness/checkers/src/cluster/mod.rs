@@ -18,6 +18,7 @@ pub(crate) mod controllers;
 mod documents;
 mod excerpts;
 mod facts;
+pub(crate) mod failover;
 #[cfg(test)]
 mod history_builder;
 mod knowledge;
@@ -109,10 +110,16 @@ const EXCUSED_BY_USERS: [Guarantee; 13] = {
     [C13, C25, C29, C31, C42, C53, C55, C66, C68, C69, C70, C71, C72]
 };
 
-/// Judges a trial by all guarantees of an orchestrator, and measures the outages of its pods. Returns nothing for a trial
+/// Judges a trial by all guarantees of an orchestrator, and measures its outages. Returns nothing for a trial
 /// without one.
 pub(crate) fn judge(record: &Record, log: &Log<'_>) -> (Vec<Verdict>, Vec<Outage>) {
-    World::with(record, log, |world| (verdicts(world), pod_outages::outages(world))).unwrap_or_default()
+    World::with(record, log, |world| (verdicts(world), outages(world))).unwrap_or_default()
+}
+
+fn outages(world: &World<'_>) -> Vec<Outage> {
+    let (leaders, traffic) =
+        (failover::c107_leaders_move::outages(world), failover::c108_traffic_moves::outages(world));
+    pod_outages::outages(world).into_iter().chain(leaders).chain(traffic).collect()
 }
 
 /// Guarantees that compare only the store's history and the final state, or that allow for restores. The others rely on what

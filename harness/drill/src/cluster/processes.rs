@@ -96,7 +96,8 @@ pub(super) async fn scheduler() {
 /// Returns the Lease of a component without rivals. Renewals at the usual rate would be most writes of a run.
 fn lease(name: &str) -> LeaseConfig {
     let [retry_period, renew_deadline, duration] = [60, 300, 450].map(Duration::from_secs);
-    LeaseConfig { sole: true, retry_period, renew_deadline, duration, ..LeaseConfig::new("kube-system", name, name) }
+    let timing = client::leader::LeaseTiming { duration, renew_deadline, retry_period };
+    LeaseConfig { sole: true, timing, ..LeaseConfig::new("kube-system", name, name) }
 }
 
 pub(super) async fn agent(node: Machine, ip: IpAddr, observer: Arc<Mutex<Observer>>) {

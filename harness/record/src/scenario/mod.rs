@@ -131,6 +131,15 @@ struct Topology {
     client_hosts: Number,
     nodes: Number,
     zones: Number,
+    failover: Option<Spanned<Failover>>,
+}
+
+/// The value of the servers' flag `--failover`.
+#[derive(Debug, Deserialize, PartialEq)]
+#[serde(rename_all = "kebab-case")]
+enum Failover {
+    Default,
+    Fast,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -218,7 +227,7 @@ impl File {
 
     /// Applies the settings of the orchestrator. Refuses them if the base scenario has none.
     fn cluster(&self, config: &mut Config, base: &str) -> Result<(), InvalidSetting> {
-        let Topology { nodes, zones, .. } = &self.topology;
+        let Topology { nodes, zones, failover, .. } = &self.topology;
         let Workload { apps, pods, writes_per_ks, calls_per_s, extensions_permille, .. } = &self.workload;
         let Some(cluster) = &mut config.cluster else {
             let said = [
@@ -230,16 +239,18 @@ impl File {
                 ("calls_per_s", calls_per_s),
                 ("extensions_permille", extensions_permille),
             ];
-            let first = said.iter().find_map(|(field, number)| Some((field, number.as_ref()?)));
-            return first.map_or(Ok(()), |(field, number)| {
+            let said = said.iter().map(|(field, number)| (*field, number.as_ref().map(Spanned::span)));
+            let mut said = said.chain([("failover", failover.as_ref().map(Spanned::span))]);
+            return said.find_map(|(field, span)| Some((field, span?.start))).map_or(Ok(()), |(field, at)| {
                 let text = format!(
                     "`{field}` is about an orchestrator, and `base` {base:?} has none; allowed is a base that has one"
                 );
-                Err(wrong(number, text))
+                Err(InvalidSetting { at, text })
             });
         };
         // A theme would override these.
         config.themed &= [apps, pods, writes_per_ks, extensions_permille].iter().all(|number| number.is_none());
+        cluster.fast_failover = failover.as_ref().is_some_and(|it| *it.get_ref() == Failover::Fast);
         set("nodes", nodes, NODES, |n| cluster.nodes = n)?;
         cluster.zones = cluster.zones.min(cluster.nodes);
         set("zones", zones, 1..=cluster.nodes, |n| cluster.zones = n)?;

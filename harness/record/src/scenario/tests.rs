@@ -23,8 +23,16 @@ fn bases() -> Vec<Base> {
         themed: false,
         steps: None,
     };
-    let cluster =
-        Cluster { nodes: 4, zones: 2, apps: 4, pods: 16, writes_per_ks: 1_000, calls_per_s: 6, extensions_permille: 0 };
+    let cluster = Cluster {
+        nodes: 4,
+        zones: 2,
+        apps: 4,
+        pods: 16,
+        writes_per_ks: 1_000,
+        calls_per_s: 6,
+        extensions_permille: 0,
+        fast_failover: false,
+    };
     let squall = Config { scenario: "squall".into(), cluster: Some(cluster), themed: true, ..store.clone() };
     let calm = Config { scenario: "calm".into(), faults: false, ..store.clone() };
     let all = Swarm { kinds: Kind::all().collect(), ..Swarm::default() };
@@ -98,8 +106,16 @@ fn everything_that_is_said_is_in_the_configuration() {
             "#,
     );
     assert_eq!((config.members, config.one_more_permille, config.client_hosts), (5, 0, 3));
-    let cluster =
-        Cluster { nodes: 9, zones: 3, apps: 8, pods: 24, writes_per_ks: 500, calls_per_s: 2, extensions_permille: 700 };
+    let cluster = Cluster {
+        nodes: 9,
+        zones: 3,
+        apps: 8,
+        pods: 24,
+        writes_per_ks: 500,
+        calls_per_s: 2,
+        extensions_permille: 700,
+        fast_failover: false,
+    };
     assert_eq!(config.cluster, Some(cluster));
     assert_eq!((config.rate, config.keys), (7, 11));
     assert_eq!(config.freeze_minority_permille, 250);

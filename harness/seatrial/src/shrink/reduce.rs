@@ -271,6 +271,7 @@ mod tests {
                     writes_per_ks: 9,
                     calls_per_s: 9,
                     extensions_permille: 0,
+                    fast_failover: false,
                 }),
                 ..sim::scenario("store").expect("there is one")
             },

@@ -51,8 +51,16 @@ const TIMING: Timing = Timing {
 
 /// Returns the built-in scenario. Its hosts are enough for all instances that a trial launches.
 pub(crate) fn scenario(store: Config) -> Config {
-    let cluster =
-        Cluster { nodes: 20, zones: 2, apps: 1, pods: 8, writes_per_ks: 0, calls_per_s: 0, extensions_permille: 0 };
+    let cluster = Cluster {
+        nodes: 20,
+        zones: 2,
+        apps: 1,
+        pods: 8,
+        writes_per_ks: 0,
+        calls_per_s: 0,
+        extensions_permille: 0,
+        fast_failover: false,
+    };
     Config {
         one_more_permille: 0,
         client_hosts: 1,

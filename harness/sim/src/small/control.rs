@@ -143,11 +143,7 @@ pub(super) fn client_of(component: &str) -> Client {
 
 /// Returns a Lease that a new process takes at once.
 fn lease(component: &str) -> LeaseConfig {
-    LeaseConfig {
-        sole: true,
-        retry_period: RENEW_EVERY,
-        renew_deadline: 18 * RENEW_EVERY,
-        duration: 24 * RENEW_EVERY,
-        ..LeaseConfig::new("kube-system", component, component)
-    }
+    let [retry_period, renew_deadline, duration] = [1, 18, 24].map(|renewals| renewals * RENEW_EVERY);
+    let timing = client::leader::LeaseTiming { duration, renew_deadline, retry_period };
+    LeaseConfig { sole: true, timing, ..LeaseConfig::new("kube-system", component, component) }
 }

@@ -21,6 +21,7 @@ pub struct Containers<'a> {
     pub provider_bin_dir: Option<Setting<'a>>,
     pub root_dir: Option<Setting<'a>>,
     pub pod_network: Option<Setting<'a>>,
+    pub unreachable_nodes: Option<Setting<'a>>,
     pub ingress_trusted_proxy: Vec<Setting<'a>>,
     pub ingress_proxy_protocol: Vec<Setting<'a>>,
     pub stub_zones: Vec<Setting<'a>>,
@@ -41,6 +42,7 @@ impl Containers<'static> {
             provider_bin_dir: args.provider_bin_dir.map(Setting::flag),
             root_dir: args.root_dir.map(Setting::flag),
             pod_network: args.pod_network.map(Setting::flag),
+            unreachable_nodes: args.unreachable_nodes.map(Setting::flag),
             ingress_trusted_proxy: all(args.ingress_trusted_proxy),
             ingress_proxy_protocol: all(args.ingress_proxy_protocol),
             stub_zones: all(args.stub_zones),
@@ -78,6 +80,7 @@ impl Containers<'_> {
             self.stub_zones.first(),
             self.root_dir.as_ref(),
             self.pod_network.as_ref(),
+            self.unreachable_nodes.as_ref(),
             self.ingress_trusted_proxy.first(),
             self.ingress_proxy_protocol.first(),
         ];
@@ -105,6 +108,7 @@ impl Containers<'_> {
             upkeep,
             root_dir,
             pod_network,
+            keeps_unreachable_nodes: self.unreachable_nodes.as_ref().map_or(Ok(false), |it| it.read(keeps_nodes))?,
             trusted_proxies: TrustedProxies {
                 headers: ranges(&self.ingress_trusted_proxy)?,
                 proxy_protocol: ranges(&self.ingress_proxy_protocol)?,
@@ -120,6 +124,14 @@ impl Containers<'_> {
             (None, None) => Ok(None),
             _ => Err("set both --image-credential-provider-config and --image-credential-provider-bin-dir".to_owned()),
         }
+    }
+}
+
+fn keeps_nodes(policy: &str) -> Result<bool, String> {
+    match policy {
+        "avoid" => Ok(false),
+        "keep" => Ok(true),
+        _ => Err(format!("--unreachable-nodes cannot be {policy:?}; use avoid or keep")),
     }
 }
 

@@ -5,6 +5,7 @@ mod aws;
 pub mod config_file;
 pub mod containers;
 pub mod etcd;
+mod failover;
 mod issuer;
 pub mod members;
 pub mod node;
@@ -205,6 +206,10 @@ pub struct RuntimeArgs {
     /// unix:///PATH]
     #[arg(long, value_name = "NETWORK")]
     pub pod_network: Option<String>,
+    /// What Services and Ingresses do with the pods of a node that this one cannot reach: `avoid` them within seconds, or
+    /// `keep` them until the node is not ready, as Kubernetes does. [default: avoid]
+    #[arg(long, value_name = "POLICY")]
+    pub unreachable_nodes: Option<String>,
     /// CIDR range of proxies in front of Ingresses whose X-Forwarded-* headers are trusted. Can be repeated.
     #[arg(long, value_name = "RANGE")]
     pub ingress_trusted_proxy: Vec<String>,

@@ -3,6 +3,7 @@
 use crate::cli::args::audit::AuditArgs;
 use crate::cli::args::config_file::{ServerFile, Setting, Source};
 use crate::cli::args::etcd::EtcdArgs;
+use crate::cli::args::failover::FailoverArgs;
 use crate::cli::args::issuer::IssuerArgs;
 use crate::cli::args::oidc::OidcArgs;
 use crate::cli::args::schedule::ScheduleArgs;
@@ -38,6 +39,8 @@ pub struct OptionArgs {
     /// [default: one profile, default-scheduler, with the defaults of Kubernetes]
     #[arg(long, value_name = "FILE")]
     pub scheduler_config: Option<String>,
+    #[command(flatten)]
+    pub failover: FailoverArgs,
     #[command(flatten)]
     pub snapshots: ScheduleArgs,
     #[command(flatten)]
@@ -86,6 +89,7 @@ impl OptionArgs {
             aws: None,
             scheduler,
             scheduler_fingerprint,
+            failover: self.failover.settings(file, source)?,
             snapshots: self.snapshots.schedule(file, source)?,
             audit: self.audit.config(file, source, &read)?,
             disabled,

@@ -151,6 +151,7 @@ pub fn agent_config(
         provider_bin_dir: one(args.containers.provider_bin_dir, file.image_credential_provider_bin_dir),
         root_dir: one(args.containers.root_dir, file.root_dir),
         pod_network: one(args.containers.pod_network, file.pod_network),
+        unreachable_nodes: one(args.containers.unreachable_nodes, file.unreachable_nodes),
         ingress_trusted_proxy: all(args.containers.ingress_trusted_proxy, file.ingress_trusted_proxy),
         ingress_proxy_protocol: all(args.containers.ingress_proxy_protocol, file.ingress_proxy_protocol),
         stub_zones: all(args.containers.stub_zones, file.stub_zone),

@@ -116,7 +116,7 @@ impl Area for Tracker {
 
     fn report(&self, report: &mut Report) {
         report.problems.extend(self.problems());
-        report.settings.clone_from(&self.settings);
+        report.settings = super::settings::reported(&self.settings, &self.store);
     }
 }
 

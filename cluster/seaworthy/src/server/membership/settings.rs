@@ -1,12 +1,16 @@
-//! The settings that must be the same on all servers. Each server reports its own, and `status` compares them. Pure.
+//! The settings that must be the same on all servers. Each server reports its own, and `status` compares them.
 
 use super::Ranges;
 use crate::server::options::ServerOptions;
 use remedy::Remedy;
+use roles::{Failover, StoreHandle};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Values by flag; an empty one if the flag is not set. Releases compare them, so their form must stay.
 pub(crate) type Settings = BTreeMap<String, String>;
+
+/// Stands for all flags of failover.
+const FAILOVER: &str = "the failover setting";
 
 /// Returns the settings of a server. None is secret.
 pub(crate) fn of(ranges: Ranges, options: &ServerOptions) -> Settings {
@@ -24,6 +28,7 @@ pub(crate) fn of(ranges: Ranges, options: &ServerOptions) -> Settings {
         ("--oidc-issuer-url", oidc.map(|oidc| oidc.issuer_url.clone()).unwrap_or_default()),
         ("--aws-api-address", bucket.map(|bucket| bucket.api_address.clone()).unwrap_or_default()),
     ];
+    settings.extend(options.failover.as_ref().map(|failover| (FAILOVER, failover.to_string())));
     // A server without a provider differs in one flag, not in all of them.
     if let Some(oidc) = oidc {
         settings.extend([
@@ -40,6 +45,12 @@ pub(crate) fn of(ranges: Ranges, options: &ServerOptions) -> Settings {
         ]);
     }
     settings.into_iter().map(|(flag, value)| (flag.to_owned(), value)).collect()
+}
+
+/// Returns the settings that a server reports. For failover, that is the cluster's setting unless its own flags differ from it.
+pub(super) fn reported(own: &Settings, store: &StoreHandle) -> Settings {
+    let failover = Failover::after_restart(own.get(FAILOVER).and_then(|flags| flags.parse().ok()), store);
+    own.clone().into_iter().chain([(FAILOVER.to_owned(), failover.to_string())]).collect()
 }
 
 /// Joins values whose order does not matter.

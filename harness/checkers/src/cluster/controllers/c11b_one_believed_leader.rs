@@ -1,10 +1,10 @@
-//! C11b: the intervals in which processes believe that they lead never overlap if clock rates are within 10 %, and a
-//! process that lost its leadership starts no writes.
+//! C11b: the intervals in which processes believe that they lead never overlap if clock rates are within 10 % and the
+//! first leader's server is in touch with the store's, and a process that lost its leadership starts no writes.
 
 use crate::cluster::World;
 use crate::cluster::facts::{CONTROLLERS, SCHEDULER, SECOND_NS};
 use crate::findings::Findings;
-use faults::{Component, FaultAction, Kind, Ns};
+use faults::{Component, FaultAction, Kind, Ns, Scope};
 use record::{ClusterEvent, Guarantee, Strike, Verdict};
 use std::collections::BTreeMap;
 
@@ -18,6 +18,9 @@ const RATES_PERMILLE: u32 = 100;
 /// process that believes to lead sends anything. On a busy machine, the record's slack is added.
 const LAST_STEP_NS: Ns = 10_000_000;
 
+/// Longest belief after the last renewal: 10 s, on a clock that is 10 % slow.
+const BELIEF_NS: Ns = 11_200_000_000;
+
 /// Time after which a past fault no longer affects a belief. An election takes a quarter of it.
 const AFTERMATH_NS: Ns = 60 * SECOND_NS;
 
@@ -28,6 +31,9 @@ const AFTERMATH_NS: Ns = 60 * SECOND_NS;
 /// too fast or too slow, stood still or jumped, its process was paused, or its election hung. A paused process does not
 /// act on its belief, and the writes that it sent before are refused by then, which C11 checks. If an election hangs,
 /// the belief still expires and nothing more is sent, but the process cannot report it.
+///
+/// The Leases of the controllers and the scheduler are fenced, and so may also be taken from a server that has fallen silent.
+/// Its belief still has to end by itself.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C11B);
     for (lease, beliefs) in beliefs(world) {
@@ -36,9 +42,13 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         for belief in &beliefs {
             if let Some(before) = longest {
                 let overlap_ns = before.until_ns.saturating_sub(belief.from_ns);
-                let excused = [before.member, belief.member]
-                    .iter()
-                    .any(|member| misled(world, *member, belief.from_ns.saturating_sub(AFTERMATH_NS), belief.from_ns));
+                let is_taken_over = [CONTROLLERS, SCHEDULER].contains(&lease)
+                    && overlap_ns <= BELIEF_NS
+                    && may_be_silent(world, belief.from_ns);
+                let excused = is_taken_over
+                    || [before.member, belief.member].iter().any(|member| {
+                        misled(world, *member, belief.from_ns.saturating_sub(AFTERMATH_NS), belief.from_ns)
+                    });
                 findings.tested(u64::from(!excused || overlap_ns == 0));
                 if overlap_ns > 0 && !excused {
                     let text = format!(
@@ -127,13 +137,27 @@ fn beliefs<'a>(world: &World<'a>) -> BTreeMap<&'a str, Vec<Belief>> {
     beliefs
 }
 
+/// Returns whether a fault may have kept the store's leader from hearing a member. C111 says which faults must not.
+fn may_be_silent(world: &World<'_>, at_ns: Ns) -> bool {
+    world.strikes_between(at_ns.saturating_sub(AFTERMATH_NS), at_ns).any(|strike| {
+        let is_on_the_way = matches!(strike.kind.row().scope, Scope::Link | Scope::Disk | Scope::Host);
+        let of_store = matches!(
+            world.action(strike),
+            Some(
+                FaultAction::Hang { component: Component::Store, .. }
+                    | FaultAction::Slow { component: Component::Store, .. }
+            )
+        );
+        !strike.members.is_empty() && (is_on_the_way || of_store || strike.kind == Kind::Frozen)
+    })
+}
+
 /// Returns whether a fault kept a member from knowing better in this interval.
 fn misled(world: &World<'_>, member: u32, from_ns: Ns, until_ns: Ns) -> bool {
     let misleads = |strike: &Strike| match strike.kind {
         Kind::Pause | Kind::ClockFreeze | Kind::ClockJump => true,
         Kind::ClockDrift | Kind::ComponentHang | Kind::Election | Kind::Scheduler | Kind::Frozen => {
-            let fault = world.record.schedule.faults.iter().find(|fault| fault.id == strike.fault);
-            match fault.map(|fault| &fault.what) {
+            match world.action(strike) {
                 Some(FaultAction::ClockDrift { permille, .. }) => permille.abs_diff(1000) > RATES_PERMILLE,
                 Some(FaultAction::Hang { component, .. }) => {
                     matches!(component, Component::Election | Component::Scheduler)
@@ -270,6 +294,21 @@ mod tests {
             let what = FaultAction::Hang { target: Target::Member(0), component };
             judge(Kind::ComponentHang, 0, 52, what, excused);
         }
+    }
+
+    #[test]
+    fn a_server_that_is_cut_off_may_lose_its_lease_early() {
+        let mut endless = history();
+        endless.at(50).elected(2, LEASE, 3, true).at(62).elected(0, LEASE, 2, false);
+        endless.strike(Kind::PartitionOne, 45, 70).members = vec![0];
+        endless.flags(check, "for another 12000 ms");
+        judge(
+            Kind::PartitionOne,
+            0,
+            52,
+            FaultAction::Partition { side: Target::Member(0), cut: faults::Cut::Peers },
+            true,
+        );
     }
 
     #[test]

@@ -11,9 +11,6 @@ use faults::{Kind, Ns};
 use record::{CONVERGE_NS, ClusterEvent, Container, Guarantee, Verdict};
 use std::collections::BTreeMap;
 
-/// Largest age of a node's last heartbeat when its agent goes down, and largest delay of the first one when it is back.
-const WORD_NS: Ns = 20 * SECOND_NS;
-
 /// Images of hollow nodes whose programs fail without a fault.
 const FAULTY_IMAGES: [&str; 3] = ["hollow/crash", "hollow/fail", "hollow/hang"];
 
@@ -46,7 +43,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         findings.tested(running.len() as u64);
         containers(world, &outage, running, &by_uid, &mut findings);
         let is_agent_alone = outage.of == Part::Agent && here.iter().all(is_killed);
-        if !is_agent_alone || outage.up_ns - outage.down_ns + WORD_NS > DETECTION_NS {
+        if !is_agent_alone || outage.up_ns - outage.down_ns + 2 * world.renewal_interval_ns() > world.detection_ns() {
             continue;
         }
         if is_registered_anew(timeline, outage.node, from_ns, until_ns) {

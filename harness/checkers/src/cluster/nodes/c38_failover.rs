@@ -246,7 +246,7 @@ pub(crate) fn wants(object: Option<&Object>, uid: &str) -> Option<usize> {
 }
 
 /// Returns the time for which the pod stays on an unreachable node, or `None` for forever.
-fn stays_ns(pod: &Pod) -> Option<Ns> {
+pub(crate) fn stays_ns(pod: &Pod) -> Option<Ns> {
     let key = "node.kubernetes.io/unreachable".to_owned();
     let taint = Taint { key, effect: NO_EXECUTE.to_owned(), value: None, time_added: None };
     match tolerations(pod).iter().find(|toleration| tolerates(toleration, &taint)) {

@@ -209,6 +209,7 @@ fn of_runtime(containers: RuntimeArgs) -> Result<String, String> {
         provider_bin_dir,
         root_dir,
         pod_network,
+        unreachable_nodes,
         ingress_trusted_proxy,
         ingress_proxy_protocol,
         stub_zones,
@@ -225,6 +226,7 @@ fn of_runtime(containers: RuntimeArgs) -> Result<String, String> {
         ("runtime", runtime),
         ("root-dir", root_dir),
         ("pod-network", pod_network),
+        ("unreachable-nodes", unreachable_nodes),
         ("image-credential-provider-config", provider_config),
         ("image-credential-provider-bin-dir", provider_bin_dir),
     ];

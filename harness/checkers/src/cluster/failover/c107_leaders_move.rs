@@ -1,0 +1,72 @@
+//! C107: if the server of a leader stops or is cut off, another one leads within [`TAKEOVER_NS`].
+
+use crate::cluster::World;
+use crate::cluster::facts::{CONTROLLERS, SCHEDULER, SECOND_NS};
+use crate::findings::Findings;
+use faults::{Cut, FaultAction, Ns};
+use record::{ClusterEvent, Guarantee, Habit, Outage, PROGRESS_NS, Recovery, Strike, TAKEOVER_NS, Verdict};
+
+/// Judges each fault that kills, pauses or cuts off the server of a leader, while the other servers have none. The time counts
+/// from the fault, or from the store's election that follows it: C6 bounds that. With an external etcd, a Lease has to expire.
+pub(crate) fn check(world: &World<'_>) -> Verdict {
+    let mut findings = Findings::of(Guarantee::C107);
+    let has_etcd = world.record.config.habits.as_ref().is_some_and(|habits| habits.contains(&Habit::Etcd));
+    for strike in world.record.strikes.iter().filter(|_| world.survives_a_member() && !has_etcd) {
+        use FaultAction::{Kill, Partition, Pause, PowerLoss};
+        let stops = matches!(
+            world.action(strike),
+            Some(Kill { .. } | PowerLoss { .. } | Pause { .. } | Partition { cut: Cut::Symmetric | Cut::Peers, .. })
+        );
+        for lease in [CONTROLLERS, SCHEDULER].into_iter().filter(|_| stops && strike.members.len() == 1) {
+            let Some((member, elected_ns)) = succession(world, strike, lease) else { continue };
+            let from_ns = world.store_led_ns(strike.from_ns, (elected_ns - strike.from_ns).min(PROGRESS_NS));
+            let judged_ns = elected_ns.min(from_ns + TAKEOVER_NS + 1);
+            if judged_ns > world.record.ended_ns || !world.is_alone(strike, judged_ns, |it| !it.members.is_empty()) {
+                continue;
+            }
+            findings.tested(1);
+            findings.took(elected_ns.min(world.record.ended_ns) - from_ns);
+            if elected_ns - from_ns > TAKEOVER_NS {
+                let (server, at_s, bound_s) = (member + 1, strike.from_ns / SECOND_NS, TAKEOVER_NS / SECOND_NS);
+                let text =
+                    format!("s{server} was lost at {at_s} s, and {lease} had no other leader within {bound_s} s");
+                findings.violated(judged_ns, text);
+            }
+        }
+    }
+    findings.verdict()
+}
+
+/// Returns an outage for each fault of a leader's server during which the controllers got a new leader.
+pub(crate) fn outages(world: &World<'_>) -> impl Iterator<Item = Outage> {
+    let all = world.record.strikes.iter().enumerate().filter_map(|(index, strike)| {
+        let (_, elected_ns) = succession(world, strike, CONTROLLERS)?;
+        let outage = Outage {
+            strike: index,
+            recovery: Recovery::Controllers,
+            from_ns: strike.from_ns,
+            until_ns: Some(elected_ns),
+        };
+        (elected_ns <= strike.until_ns + TAKEOVER_NS).then_some(outage)
+    });
+    // Of several faults before one election, the last is the likeliest cause.
+    let mut all: Vec<Outage> = all.collect();
+    all.sort_by_key(|outage| (outage.until_ns, std::cmp::Reverse(outage.from_ns)));
+    all.dedup_by_key(|outage| outage.until_ns);
+    all.into_iter()
+}
+
+/// Returns the member that led when a fault struck it, and the time of the next election; `Ns::MAX` if there is none.
+fn succession(world: &World<'_>, strike: &Strike, of: &str) -> Option<(u32, Ns)> {
+    let mut leader = None;
+    for sight in &world.record.cluster.sights {
+        let ClusterEvent::Elected { at_ns, member, lease, leads, .. } = sight else { continue };
+        match (lease == of, *at_ns < strike.from_ns, *leads) {
+            (true, true, true) => leader = Some(*member),
+            (true, true, false) => leader = leader.filter(|leader| leader != member),
+            (true, false, true) => return leader.filter(|it| strike.members.contains(it)).map(|it| (it, *at_ns)),
+            (false, ..) | (true, false, false) => {}
+        }
+    }
+    leader.filter(|it| strike.members.contains(it)).map(|it| (it, Ns::MAX))
+}

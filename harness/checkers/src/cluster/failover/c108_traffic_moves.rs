@@ -1,0 +1,70 @@
+//! C108: the kernels of other nodes stop leading to a lost node within [`TRAFFIC_NS`].
+
+use super::CALM_BEFORE_NS;
+use crate::cluster::World;
+use crate::cluster::facts::{NODES, SECOND_NS, node_name};
+use crate::findings::Findings;
+use faults::Ns;
+use record::{Guarantee, Outage, Recovery, Strike, TRAFFIC_NS, Verdict};
+
+/// Time for which a proxy must have known of a node's pods, so that the node has answered a probe.
+const KNOWN_NS: Ns = 3 * SECOND_NS;
+
+/// Largest cluster in which a proxy checks each other node every second.
+const MOST_NODES: u32 = 21;
+
+/// Judges each node that loses its power or its network while no other host has a fault, once for each other node whose
+/// kernel divided a Service's connections between it and others.
+pub(crate) fn check(world: &World<'_>) -> Verdict {
+    let mut findings = Findings::of(Guarantee::C108);
+    for strike in world.losses().filter(|strike| strike.members.is_empty() && world.cluster.nodes <= MOST_NODES) {
+        let ([lost], deadline_ns) = (&strike.nodes[..], strike.from_ns + TRAFFIC_NS) else { continue };
+        let since_ns = strike.from_ns.saturating_sub(CALM_BEFORE_NS);
+        let node = world.timeline.history(&format!("{NODES}{}", node_name(*lost)));
+        let was_removed = node.iter().any(|it| it.removes() && it.at_ns <= deadline_ns);
+        let matters = |other: &Strike| !other.members.is_empty() || !other.nodes.is_empty();
+        if was_removed || !world.is_alone(strike, deadline_ns, matters) {
+            continue;
+        }
+        for (from, left_ns) in departures(world, strike, *lost) {
+            if world.troubles.longest_calm_ns(Some(from), since_ns, deadline_ns) < deadline_ns - since_ns {
+                continue;
+            }
+            let left_ns = left_ns.unwrap_or(world.record.ended_ns);
+            findings.tested(1);
+            findings.took(left_ns - strike.from_ns);
+            if left_ns > deadline_ns {
+                let (lost, from, at_s) = (node_name(*lost), node_name(from), strike.from_ns / SECOND_NS);
+                let text = format!(
+                    "{lost} was lost at {at_s} s, and {from} led connections there until {} s",
+                    left_ns / SECOND_NS
+                );
+                findings.violated(deadline_ns, text);
+            }
+        }
+    }
+    findings.verdict()
+}
+
+/// Returns an outage for each fault during which all other nodes stopped leading to the nodes that it took away.
+pub(crate) fn outages(world: &World<'_>) -> impl Iterator<Item = Outage> {
+    world.losses().filter_map(|strike| {
+        let left = strike.nodes.iter().flat_map(|lost| departures(world, strike, *lost));
+        let last_ns = left.map(|(_, left_ns)| left_ns.unwrap_or(Ns::MAX)).max().filter(|ns| *ns <= strike.until_ns)?;
+        let index = world.record.strikes.iter().position(|it| std::ptr::eq(it, strike))?;
+        Some(Outage { strike: index, recovery: Recovery::Traffic, from_ns: strike.from_ns, until_ns: Some(last_ns) })
+    })
+}
+
+/// Returns the spared nodes that had been leading to `lost` when a fault struck, each with the time at which it stopped.
+fn departures(world: &World<'_>, strike: &Strike, lost: u32) -> Vec<(u32, Option<Ns>)> {
+    let of = |from: u32| {
+        let routes = world.record.cluster.routes.iter().filter(|it| it.node == from);
+        let leads =
+            |at_ns: Ns| routes.clone().rfind(|it| it.at_ns <= at_ns).is_some_and(|it| it.shared.contains(&lost));
+        let known_ns = strike.from_ns.checked_sub(KNOWN_NS).filter(|known_ns| leads(*known_ns))?;
+        let left_ns = routes.clone().find(|it| it.at_ns > known_ns && !it.shared.contains(&lost)).map(|it| it.at_ns);
+        left_ns.is_none_or(|left_ns| left_ns > strike.from_ns).then_some((from, left_ns))
+    };
+    (0..world.cluster.nodes).filter(|node| !strike.nodes.contains(node)).filter_map(of).collect()
+}

@@ -1,0 +1,60 @@
+//! C110: with `--failover fast`, the pods of a lost node are evicted within [`FAST_EVICTION_NS`].
+
+use super::CALM_BEFORE_NS;
+use crate::cluster::World;
+use crate::cluster::facts::{NODES, SECOND_NS, is_active, node_is_ready, node_name, pod_node};
+use crate::cluster::nodes::c38_failover::{at, stays_ns};
+use crate::findings::Findings;
+use faults::Ns;
+use record::{FAST_EVICTION_NS, Guarantee, Strike, Verdict};
+
+/// The preset's toleration.
+const TOLERATED_NS: Ns = 4 * SECOND_NS;
+
+/// Judges each node that loses its power or its network while no other host has a fault and all nodes are ready, once for each
+/// of its pods that tolerates this no longer than the preset. C38 judges their replacement.
+pub(crate) fn check(world: &World<'_>) -> Verdict {
+    let mut findings = Findings::of(Guarantee::C110);
+    for strike in world.losses().filter(|strike| strike.members.is_empty() && world.cluster.fast_failover) {
+        let ([lost], deadline_ns) = (&strike.nodes[..], strike.from_ns + FAST_EVICTION_NS) else { continue };
+        let matters = |other: &Strike| !other.members.is_empty() || !other.nodes.is_empty();
+        if !world.is_alone(strike, deadline_ns, matters) || !are_others_ready(world, strike, deadline_ns) {
+            continue;
+        }
+        let lost = node_name(*lost);
+        for life in &world.lives {
+            let is_judged =
+                |pod| is_active(pod) && pod_node(pod) == lost && stays_ns(pod).is_some_and(|ns| ns <= TOLERATED_NS);
+            if !at(life, strike.from_ns).is_some_and(is_judged)
+                || at(life, deadline_ns).is_some_and(|it| is_active(it) && !is_judged(it))
+            {
+                continue;
+            }
+            let going_ns = life.first(|pod| !is_active(pod)).map(|it| it.at_ns).or(life.gone.map(|gone| gone.0));
+            let going_ns = going_ns.unwrap_or(world.record.ended_ns);
+            findings.tested(1);
+            findings.took(going_ns.saturating_sub(strike.from_ns));
+            if going_ns > deadline_ns {
+                let (at_s, going_s) = (strike.from_ns / SECOND_NS, going_ns / SECOND_NS);
+                findings.violated(
+                    deadline_ns,
+                    format!("{lost} was lost at {at_s} s, and {} stayed until {going_s} s", life.key),
+                );
+            }
+        }
+    }
+    findings.verdict()
+}
+
+/// Returns whether all nodes were ready in the calm before a fault, and the spared ones until `until_ns`. Otherwise C33 may delay
+/// evictions. There must be a spared one.
+fn are_others_ready(world: &World<'_>, strike: &Strike, until_ns: Ns) -> bool {
+    let since_ns = strike.from_ns.saturating_sub(CALM_BEFORE_NS);
+    let is_ready = |node: u32| {
+        let until_ns = if strike.nodes.contains(&node) { strike.from_ns } else { until_ns };
+        let history = world.timeline.history(&format!("{NODES}{}", node_name(node)));
+        let Some(first) = history.partition_point(|it| it.at_ns <= since_ns).checked_sub(1) else { return false };
+        history[first..].iter().take_while(|it| it.at_ns <= until_ns).all(|it| it.nodes().1.is_some_and(node_is_ready))
+    };
+    world.cluster.nodes > 1 && (0..world.cluster.nodes).all(is_ready)
+}

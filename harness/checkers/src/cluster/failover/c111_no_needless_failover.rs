@@ -1,0 +1,88 @@
+//! C111: mild faults move no leader, no traffic and no pod.
+
+use crate::cluster::facts::{CONTROLLERS, NODES, SCHEDULER, SECOND_NS, node_condition, node_is_ready, node_name};
+use crate::cluster::{Object, World};
+use crate::findings::Findings;
+use faults::{DiskFault, FaultAction, Ns, Scope};
+use record::{CONVERGE_NS, Guarantee, Strike, Verdict};
+
+/// The limits of mild faults.
+const LOSS_PERMILLE: u32 = 50;
+const DELAY_NS: Ns = 200_000_000;
+const STALL_NS: Ns = 500_000_000;
+const DISK_SLOWDOWN: u32 = 50;
+
+/// Flags a Lease that is taken from its holder, a node that another avoids, and a ready node that is called silent, unless a
+/// fault that could cause it was active in the [`CONVERGE_NS`] before. Mild faults excuse nothing, unless they overlap. Each mild
+/// fault without such an excuse is a test.
+pub(crate) fn check(world: &World<'_>) -> Verdict {
+    let mut findings = Findings::of(Guarantee::C111);
+    let of_servers = |strike: &Strike| !strike.members.is_empty();
+    let of_hosts = |strike: &Strike| matches!(strike.kind.row().scope, Scope::Link | Scope::Host);
+    for strike in world.record.strikes.iter().filter(|strike| is_mild(world, strike)) {
+        let is_judged =
+            |counts: &dyn Fn(&Strike) -> bool| counts(strike) && !is_excused(world, strike.until_ns, counts);
+        findings.tested(u64::from(is_judged(&of_servers) || is_judged(&of_hosts)));
+    }
+    for lease in [CONTROLLERS, SCHEDULER] {
+        for commit in world.timeline.history(&format!("/registry/coordination.k8s.io/leases/{lease}")) {
+            let [old, new] = [&commit.old, &commit.new].map(|it| holder(it.as_deref()));
+            if !old.is_empty() && !new.is_empty() && old != new && !is_excused(world, commit.at_ns, &of_servers) {
+                findings.violated(commit.at_ns, format!("{new} took {lease} from {old} without a grave fault"));
+            }
+        }
+    }
+    for node in 0..world.cluster.nodes {
+        let name = node_name(node);
+        let mut before: &[u32] = &[];
+        for routes in world.record.cluster.routes.iter().filter(|it| it.node == node) {
+            for peer in routes.avoided.iter().filter(|peer| !before.contains(peer)) {
+                let counts = |it: &Strike| of_hosts(it) && (it.nodes.contains(&node) || it.nodes.contains(peer));
+                if !is_excused(world, routes.at_ns, &counts) {
+                    findings
+                        .violated(routes.at_ns, format!("{name} avoided {} without a grave fault", node_name(*peer)));
+                }
+            }
+            before = &routes.avoided;
+        }
+        for commit in world.timeline.history(&format!("{NODES}{name}")) {
+            let (Some(old), Some(new)) = commit.nodes() else { continue };
+            let is_silent = node_is_ready(old) && node_condition(new, "Ready").is_some_and(|it| it.status == "Unknown");
+            let counts = |it: &Strike| of_servers(it) || it.nodes.contains(&node);
+            // Cloud instances come and go without faults.
+            if is_silent && !world.record.config.has_cloud() && !is_excused(world, commit.at_ns, &counts) {
+                let at_s = commit.at_ns / SECOND_NS;
+                findings.violated(commit.at_ns, format!("{name} counted as silent at {at_s} s without a grave fault"));
+            }
+        }
+    }
+    findings.verdict()
+}
+
+fn holder(object: Option<&Object>) -> &str {
+    let Some(Object::Lease(lease)) = object else { return "" };
+    lease.spec.as_ref().and_then(|spec| spec.holder_identity.as_deref()).unwrap_or_default()
+}
+
+/// Returns whether, of the strikes that `counts`, a grave one was active shortly before `at_ns`, or two mild ones at once.
+fn is_excused(world: &World<'_>, at_ns: Ns, counts: &dyn Fn(&Strike) -> bool) -> bool {
+    let near: Vec<_> =
+        world.strikes_between(at_ns.saturating_sub(CONVERGE_NS), at_ns).filter(|it| counts(it)).collect();
+    let overlaps = |index: usize, one: &Strike| {
+        near[..index].iter().any(|it| it.from_ns <= one.until_ns && one.from_ns <= it.until_ns)
+    };
+    near.iter().enumerate().any(|(index, strike)| !is_mild(world, strike) || overlaps(index, strike))
+}
+
+fn is_mild(world: &World<'_>, strike: &Strike) -> bool {
+    match world.action(strike) {
+        Some(FaultAction::Loss { permille, .. }) => *permille <= LOSS_PERMILLE,
+        Some(FaultAction::Delay { delay_ns, jitter_ns, .. }) => delay_ns + jitter_ns <= DELAY_NS,
+        Some(FaultAction::Pause { .. } | FaultAction::Disk { fault: DiskFault::Stall, .. }) => {
+            strike.until_ns - strike.from_ns <= STALL_NS
+        }
+        Some(FaultAction::Disk { fault: DiskFault::Slow(times), .. }) => *times <= DISK_SLOWDOWN,
+        Some(FaultAction::Flood { .. }) => true,
+        Some(_) | None => false,
+    }
+}

@@ -1,0 +1,51 @@
+//! The bounds of failover, and its price: that mild faults cause none.
+//!
+//! A bound is judged for a fault that strikes one host of a cluster that has been calm. During several faults at once, only the
+//! longer bounds of the quiet phase apply.
+
+pub(crate) mod c107_leaders_move;
+pub(crate) mod c108_traffic_moves;
+pub(crate) mod c109_nodes_leave_servers;
+pub(crate) mod c110_fast_evictions;
+pub(crate) mod c111_no_needless_failover;
+
+use super::World;
+use super::facts::SECOND_NS;
+use faults::{Cut, FaultAction, Ns};
+use record::{Observation, Strike};
+
+/// Time without other faults before one whose bounds are judged. It outlasts the backoff of a watch.
+const CALM_BEFORE_NS: Ns = 15 * SECOND_NS;
+
+impl World<'_> {
+    /// Returns whether no strike but this one `matters`, from [`CALM_BEFORE_NS`] before it until `until_ns`, and it lasts until
+    /// then.
+    fn is_alone(&self, strike: &Strike, until_ns: Ns, matters: impl Fn(&Strike) -> bool) -> bool {
+        let mut near = self.strikes_between(strike.from_ns.saturating_sub(CALM_BEFORE_NS), until_ns);
+        strike.until_ns >= until_ns && near.all(|other| std::ptr::eq(other, strike) || !matters(other))
+    }
+
+    /// Returns the strikes that take the whole host away, so that it answers nothing.
+    fn losses(&self) -> impl Iterator<Item = &Strike> {
+        self.record.strikes.iter().filter(|strike| {
+            use FaultAction::{Lost, Partition, PowerLoss};
+            matches!(self.action(strike), Some(PowerLoss { .. } | Lost { .. } | Partition { cut: Cut::Symmetric, .. }))
+        })
+    }
+
+    /// Returns the time from which the store had its leader after a fault at `from_ns`, if it chose one within `within_ns`.
+    fn store_led_ns(&self, from_ns: Ns, within_ns: Ns) -> Ns {
+        let observations = &self.record.observations;
+        let later = observations[observations.partition_point(|it| it.at_ns() < from_ns)..].iter();
+        let near = later.take_while(|it| it.at_ns() <= from_ns + within_ns);
+        near.filter(|it| matches!(it, Observation::Leads { .. })).last().map_or(from_ns, Observation::at_ns)
+    }
+
+    /// Returns whether the others are a majority when one member is lost.
+    fn survives_a_member(&self) -> bool {
+        self.record.config.members >= 3
+    }
+}
+
+#[cfg(test)]
+mod tests;
