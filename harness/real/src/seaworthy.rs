@@ -177,6 +177,7 @@ impl<'a> Setup<'a> {
         let mut command = self.command(host, "server", &server_dir(host));
         command = command.args(["--name", &own, "--pod-cidr", &self.pod_cidr]);
         command = command.arg("--config").arg(host.dir().join(SERVER_CONFIG));
+        command = command.args(self.order.cluster().fast_failover.then_some("--failover=fast"));
         command = command.args(self.etcd_flags.get(member as usize).into_iter().flatten());
         for (index, (peer, api)) in (0..).zip(self.peers.iter().zip(&self.apis)) {
             command = command.arg("--server").arg(format!("{}={peer},{api}", name("s", index)));

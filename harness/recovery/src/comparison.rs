@@ -121,12 +121,12 @@ mod tests {
         runs[2].system = "b".to_owned();
         runs[2].strikes.pop();
         expect![[r#"
-            | fault | system | n | writes lost | writes failed | without API (s) | new leader (s) | pod replaced (s) | requests lost |
-            |---|---|---|---|---|---|---|---|---|
-            | store leader killed | a | 2 | 0 | 1.5 (1–2) | 3.0 (2.0–4.0) | 5.0, n=1 | - | 3 (2–4) |
-            |  | b | 1 | 1 | 2 | 3.0 | - | - | 4 |
-            | store leader paused | a | 2 | 0 | 2.5 (1–4) | >5.0 (2.0–>8.0) | - | - | 5 (2–8) |
-            |  | b | 0 | - | - | - | - | - | - |
+            | fault | system | n | writes lost | writes failed | without API (s) | new leader (s) | pod replaced (s) | requests lost | leader changes |
+            |---|---|---|---|---|---|---|---|---|---|
+            | store leader killed | a | 2 | 0 | 1.5 (1–2) | 3.0 (2.0–4.0) | 5.0, n=1 | - | 3 (2–4) | 1, n=1 |
+            |  | b | 1 | 1 | 2 | 3.0 | - | - | 4 | - |
+            | store leader paused | a | 2 | 0 | 2.5 (1–4) | >5.0 (2.0–>8.0) | - | - | 5 (2–8) | 0, n=1 |
+            |  | b | 0 | - | - | - | - | - | - | - |
         "#]]
         .assert_eq(&Comparison::of(&runs).table());
         assert!(Comparison::of(&runs).has_lost_writes() && !Comparison::of(&runs[..2]).has_lost_writes());

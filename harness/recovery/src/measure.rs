@@ -20,13 +20,14 @@ pub(crate) enum Unit {
     Seconds,
 }
 
-pub(crate) const MEASURES: [Measure; 6] = [
+pub(crate) const MEASURES: [Measure; 7] = [
     Measure { name: "writes lost", unit: Unit::Count, take: writes_lost },
     Measure { name: "writes failed", unit: Unit::Count, take: writes_failed },
     Measure { name: "without API", unit: Unit::Seconds, take: without_api },
     Measure { name: "new leader", unit: Unit::Seconds, take: new_leader },
     Measure { name: "pod replaced", unit: Unit::Seconds, take: pod_replaced },
     Measure { name: "requests lost", unit: Unit::Count, take: requests_lost },
+    Measure { name: "leader changes", unit: Unit::Count, take: leader_changes },
 ];
 
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
@@ -111,6 +112,13 @@ fn new_leader(window: &Window<'_>) -> Option<Sample> {
     let old = window.before(leaders)?;
     let sample = window.until(leaders, |leader| leader != old);
     (!sample.censored || pod_replaced(window)?.censored).then_some(sample)
+}
+
+/// Counts the new terms of the Lease. Under packet loss, each is needless.
+fn leader_changes(window: &Window<'_>) -> Option<Sample> {
+    let leaders = &window.run.probes.leaders;
+    window.before(leaders)?;
+    Some(Sample::count(leaders.iter().filter(|(at_ns, _)| window.time.contains(at_ns)).count()))
 }
 
 /// Returns the time until another pod of the app is ready. Does not apply if it had no ready pod before the fault.
@@ -199,6 +207,7 @@ pub(crate) mod tests {
         run.probes.leaders = vec![(0, "a".to_owned()), (7 * SECOND, "b".to_owned())];
         run.probes.pods = vec![pod(0, App::Deleted, "a")];
         check(&run, new_leader, ["5", ">8"]);
+        check(&run, leader_changes, ["1", "0"]);
         run.probes.pods.push(pod(14, App::Deleted, "b"));
         check(&run, new_leader, ["5", "-"]);
     }

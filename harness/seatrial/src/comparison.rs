@@ -25,9 +25,12 @@ pub struct Options {
     /// Number of rounds; each takes ten minutes and has one fault of each family
     #[arg(long, value_name = "N", default_value_t = 2, value_parser = value_parser!(u32).range(1..=100))]
     rounds: u32,
-    /// Number of rounds to run at once; each has two clusters
+    /// Number of rounds to run at once; each has two clusters, or four with --fast
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = value_parser!(u8).range(1..=16))]
     jobs: u8,
+    /// Also run Seaworthy with `--failover fast`, and Kubernetes with its timeouts shortened alike
+    #[arg(long)]
+    fast: bool,
     /// Path of a `seaworthy` binary [default: a development build by cargo]
     #[arg(long, value_name = "FILE")]
     program: Option<PathBuf>,
@@ -35,7 +38,7 @@ pub struct Options {
     #[arg(long, value_name = "DIR")]
     programs: Option<PathBuf>,
     /// Report on these saved runs instead of starting clusters
-    #[arg(long, value_name = "FILE", num_args = 1.., conflicts_with_all = ["rounds", "jobs", "program", "programs"])]
+    #[arg(long, value_name = "FILE", num_args = 1.., conflicts_with_all = ["rounds", "jobs", "fast", "program", "programs"])]
     from: Vec<PathBuf>,
     /// Directory in which to create a directory for the runs, logs and reports
     #[arg(long, value_name = "DIR", default_value = "target/trials")]
@@ -63,17 +66,19 @@ pub fn compare(options: &Options) -> anyhow::Result<Exit> {
 fn run_rounds(options: &Options, folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let kubernetes = System::Kubernetes { programs: kubernetes_programs(options.programs.as_deref())? };
     // Before the build, which takes minutes.
-    Plan::new(&order(&kubernetes, 1, folder))?;
+    Plan::new(&order(&kubernetes, false, 1, folder))?;
     let program = match &options.program {
         Some(path) => fs::canonicalize(path)
             .with_context(|| format!("no program at {}; omit --program to build one", path.display()))?,
         None => cargo::build_seaworthy(&cargo::root()?)?,
     };
     let systems = [System::Seaworthy { program, etcd: None }, kubernetes];
-    let rounds = (1..=options.rounds).map(|round| systems.each_ref().map(|system| order(system, round, folder)));
+    let presets: &[bool] = if options.fast { &[false, true] } else { &[false] };
+    let variants = || systems.iter().flat_map(|system| presets.iter().map(move |is_fast| (system, *is_fast)));
+    let rounds =
+        (1..=options.rounds).flat_map(|round| variants().map(move |(it, is_fast)| order(it, is_fast, round, folder)));
     let mut paths = Vec::new();
-    for batch in rounds.collect::<Vec<_>>().chunks(options.jobs.into()) {
-        let orders = batch.as_flattened();
+    for orders in rounds.collect::<Vec<_>>().chunks(usize::from(options.jobs) * variants().count()) {
         let plans = orders.iter().map(Plan::new).collect::<Result<Vec<_>, _>>()?;
         let results: Vec<_> = thread::scope(|scope| {
             let threads: Vec<_> =
@@ -86,20 +91,23 @@ fn run_rounds(options: &Options, folder: &Path) -> anyhow::Result<Vec<PathBuf>> 
     Ok(paths)
 }
 
-fn order(system: &System, round: u32, folder: &Path) -> Order {
-    let (runtime, folder) = (Runtime::Containerd, folder.join(format!("{}-{round}", name(system).to_lowercase())));
+fn order(system: &System, is_fast: bool, round: u32, folder: &Path) -> Order {
+    let stem = name(system, is_fast).to_lowercase().replace(", ", "-");
+    let (runtime, folder) = (Runtime::Containerd, folder.join(format!("{stem}-{round}")));
     let mut order = Order::new(system.clone(), runtime, real::local_hosts(runtime), 1, round.into(), folder);
+    order.config.cluster.iter_mut().for_each(|cluster| cluster.fast_failover = is_fast);
     order.schedule = recovery::schedule(round);
     order.kinds = order.schedule.faults.iter().map(|fault| fault.kind).collect();
     (order.config.faults_ns, order.config.calm_ns) = (recovery::DURATION_NS, 0);
     order
 }
 
-fn name(system: &System) -> &'static str {
-    match system {
+fn name(system: &System, is_fast: bool) -> String {
+    let name = match system {
         System::Seaworthy { .. } => "Seaworthy",
         System::Kubernetes { .. } => "Kubernetes",
-    }
+    };
+    if is_fast { format!("{name}, fast") } else { name.to_owned() }
 }
 
 /// Runs a round on one system, and returns the path under which it is saved.
@@ -111,7 +119,8 @@ fn run(order: &Order, plan: Plan) -> anyhow::Result<PathBuf> {
     let (strikes, probes) = rt::task::block_on(real::probe(order, plan))
         .inspect_err(|error| eprintln!("{}: {error}", order.folder.display()))?;
     let path = order.folder.with_extension("json");
-    write(&path, &serde_json::to_string(&Run { system: name(&order.system).to_owned(), strikes, probes })?)?;
+    let system = name(&order.system, order.config.cluster.as_ref().is_some_and(|cluster| cluster.fast_failover));
+    write(&path, &serde_json::to_string(&Run { system, strikes, probes })?)?;
     Ok(path)
 }
 

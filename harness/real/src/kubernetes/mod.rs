@@ -1,4 +1,5 @@
-//! Upstream Kubernetes on local hosts, with kubeadm's stacked topology and the default timings.
+//! Upstream Kubernetes on local hosts, with kubeadm's stacked topology and the default timings, unless the
+//! order asks for a fast failover.
 //!
 //! ```text
 //! server:  kube-controller-manager, kube-scheduler ──▶ kube-apiserver ──▶ etcd
@@ -71,7 +72,8 @@ fn haproxy(programs: &Path) -> PathBuf {
 pub(crate) async fn start(programs: &Path, order: &Order, supervisor: &mut Supervisor) -> Result<Installation, Error> {
     let etcd = Etcd::start(&programs.join("etcd"), supervisor).await?;
     let (servers, nodes) = (supervisor.servers(), supervisor.nodes());
-    let setup = Setup { programs, authority: Authority::new("kubernetes")?, servers, nodes };
+    let fast_failover = order.cluster().fast_failover;
+    let setup = Setup { programs, authority: Authority::new("kubernetes")?, servers, nodes, fast_failover };
     let identity = Identity { user: "admin", group: Some("system:masters"), addresses: &[] };
     let admin = setup.authority.client(&setup.servers, API_PORT, identity)?;
     server::start_all(&setup, &etcd, &admin, supervisor).await?;
@@ -98,6 +100,8 @@ struct Setup<'a> {
     authority: Authority,
     servers: Vec<Host>,
     nodes: Vec<Host>,
+    /// True for timeouts like those of Seaworthy with `--failover fast`.
+    fast_failover: bool,
 }
 
 impl Setup<'_> {

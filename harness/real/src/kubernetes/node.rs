@@ -107,6 +107,8 @@ fn kubelet(setup: &Setup<'_>, host: &Host, name: &str) -> Result<Command, Error>
         "clusterDNS": ["10.96.0.10"],
         "clusterDomain": "cluster.local",
         "resolvConf": "",
+        // The Lease is renewed four times in its duration.
+        "nodeLeaseDurationSeconds": if setup.fast_failover { 8 } else { 40 },
         // The rest keeps the kubelet from changing the machine, and from reacting to its other users.
         "protectKernelDefaults": true,
         "oomScoreAdj": 0,

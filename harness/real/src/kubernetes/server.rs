@@ -10,6 +10,11 @@ use client::ClientConfig;
 use faults::aim;
 use hosts::{Command, Host};
 
+/// Flags with which a Lease moves about as soon as Seaworthy takes one over.
+const FAST_ELECTION: [&str; 3] =
+    ["--leader-elect-lease-duration=3s", "--leader-elect-renew-deadline=2s", "--leader-elect-retry-period=500ms"];
+const FAST_NODES: [&str; 2] = ["--node-monitor-grace-period=10s", "--node-monitor-period=1s"];
+
 /// Starts the API servers, and the other components once these are ready.
 pub(super) async fn start_all(
     setup: &Setup<'_>,
@@ -23,11 +28,13 @@ pub(super) async fn start_all(
     for (host, owner) in setup.servers.iter().zip((0..).map(aim::Host::Member)) {
         let signer = setup.authority.install_pair(host, "tokens", &signer)?;
         supervisor.start(daemon(owner, "kube-apiserver", Role::Main, api_server(setup, host, etcd, &signer)?));
+        let fast = |flags: &'static [&'static str]| if setup.fast_failover { flags } else { &[] };
         let controllers = setup
             .component(host, "kube-controller-manager")?
             .args(["--secure-port=0", "--use-service-account-credentials"])
+            .args(fast(&FAST_ELECTION).iter().chain(fast(&FAST_NODES)))
             .args(["--root-ca-file", &signer.authority, "--service-account-private-key-file", &signer.key]);
-        let scheduler = setup.component(host, "kube-scheduler")?.arg("--secure-port=0");
+        let scheduler = setup.component(host, "kube-scheduler")?.arg("--secure-port=0").args(fast(&FAST_ELECTION));
         clients.push(daemon(owner, "kube-controller-manager", Role::Companion, controllers));
         clients.push(daemon(owner, "kube-scheduler", Role::Companion, scheduler));
     }
