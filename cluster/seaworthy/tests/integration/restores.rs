@@ -229,15 +229,15 @@ fn a_server_takes_the_ranges_of_its_cluster_or_is_refused() {
 fn status_names_the_server_whose_restart_would_change_the_failover() {
     let mut c = Cluster::new("failover-flags");
     c.found(&THREE, "");
-    for (server, flags) in [("s1", "--failover fast"), ("s3", "--node-eviction-rate 0.5")] {
-        c.server(server, &THREE, flags);
-        c.ready(server);
+    c.server("s1", &THREE, "--failover fast");
+    c.ready("s1");
+    is_healthy(&c, "s2");
+    let problem = "s1: the failover setting is --failover=fast, but --node-eviction-rate=0.5 on s2, s3;";
+    for flags in ["--node-eviction-rate 0.5", ""] {
+        c.server("s3", &THREE, flags);
+        c.ready("s3");
+        until(problem, || problems(&c, "s2").iter().any(|it| it.starts_with(problem)));
     }
-    let names_s1 = |c: &Cluster| problems(c, "s2").iter().any(|it| it.starts_with("s1: the failover setting is"));
-    until("a problem", || names_s1(&c));
-    c.server("s3", &THREE, "");
-    c.ready("s3");
-    assert!(names_s1(&c));
     c.server("s1", &THREE, "");
     is_healthy(&c, "s2");
 }
