@@ -17,6 +17,7 @@
 use api::ObjectExt;
 use api::core::v1::Node;
 use api::discovery::v1::EndpointSlice;
+use api::object::is_node_ready;
 use api::service::is_ready;
 use client::plan::reference;
 use client::{Caches, Following, Note, Recorder};
@@ -194,9 +195,10 @@ fn choose_peers(caches: &Caches, own: &str) -> BTreeMap<String, Peer> {
     }
     let witnesses = caches.all::<Node>().filter(|node| node.name() != own && is_node_ready(node));
     for node in witnesses {
-        if (1..LEAST_PEERS).contains(&pods.len()) {
-            pods.entry(node.name()).or_default();
+        if !(1..LEAST_PEERS).contains(&pods.len()) {
+            break;
         }
+        pods.entry(node.name()).or_default();
     }
     let peer = |(name, pods): (&str, _)| {
         let node = caches.get::<Node>("", name)?;
@@ -206,11 +208,6 @@ fn choose_peers(caches: &Caches, own: &str) -> BTreeMap<String, Peer> {
         Some((name.to_owned(), Peer { agent: SocketAddr::new(ip, AGENT_PORT), gateway, pods }))
     };
     pods.into_iter().filter_map(peer).collect()
-}
-
-fn is_node_ready(node: &Node) -> bool {
-    let mut conditions = node.status.iter().flat_map(|status| status.conditions.iter().flatten());
-    conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True")
 }
 
 /// Checks a node. Its pods are probed only if it `is_proven`, so that those behind a firewall are left alone.
