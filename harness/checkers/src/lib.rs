@@ -157,6 +157,11 @@ impl<'a> History<'a> {
     }
 }
 
+/// Returns what a strike did, if the schedule has its fault.
+fn action<'a>(record: &'a Record, strike: &record::Strike) -> Option<&'a faults::FaultAction> {
+    record.schedule.faults.iter().find(|fault| fault.id == strike.fault).map(|fault| &fault.what)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

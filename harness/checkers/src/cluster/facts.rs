@@ -305,7 +305,7 @@ pub(crate) fn contains(cidr: &str, ip: &str) -> bool {
 impl World<'_> {
     /// Returns what a strike did, if the schedule has its fault.
     pub(crate) fn action(&self, strike: &Strike) -> Option<&FaultAction> {
-        self.record.schedule.faults.iter().find(|fault| fault.id == strike.fault).map(|fault| &fault.what)
+        crate::action(self.record, strike)
     }
 
     /// Returns the strikes on a node that overlap this interval.
@@ -367,8 +367,7 @@ fn skew_among(record: &Record, at_ns: Ns, counts: impl Fn(&Strike) -> bool) -> N
     let wrong = |strike: &Strike| -> Ns {
         let lasted = strike.until_ns.min(at_ns).saturating_sub(strike.from_ns);
         let active = strike.from_ns <= at_ns && at_ns <= strike.until_ns.saturating_add(SECOND_NS);
-        let fault = record.schedule.faults.iter().find(|fault| fault.id == strike.fault);
-        match fault.map(|fault| &fault.what) {
+        match crate::action(record, strike) {
             Some(FaultAction::ClockOffset { offset_ns, .. }) => {
                 if active {
                     offset_ns.unsigned_abs()

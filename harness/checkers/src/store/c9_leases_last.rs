@@ -118,8 +118,7 @@ fn too_fast(record: &Record) -> Vec<(Ns, Ns)> {
 
 /// Returns the clock rate of a drift. If the schedule no longer has the fault, assumes one that is too fast.
 fn rate_permille(record: &Record, strike: &Strike) -> u64 {
-    let fault = record.schedule.faults.iter().find(|fault| fault.id == strike.fault);
-    match fault.map(|fault| &fault.what) {
+    match crate::action(record, strike) {
         Some(FaultAction::ClockDrift { permille, .. }) => u64::from(*permille),
         Some(_) | None => FASTEST_PERMILLE + 1,
     }
