@@ -4,7 +4,6 @@ use crate::error::{FULL, unavailable};
 use crate::keyspace::{Keyspace, SILENCE};
 use crate::records::{self, Identity};
 use crate::{Config, Error, MemberStatus, ServerConfig};
-use apiserver::Store;
 use rt::task::BoxFuture;
 use rt::time::timeout;
 use std::collections::BTreeMap;
@@ -12,7 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use store::mvcc::Tree;
 use store::roster::{Roster, random_id};
-use store::{ClientError, Format, RefusedKind, RequestOp, TxnRequest, TxnResponse};
+use store::{ClientError, Format, RefusedKind, RequestOp, Store, TxnRequest, TxnResponse};
 use tokio::sync::{Notify, oneshot};
 
 /// Time for which a request waits for a session. A change to another member takes less.

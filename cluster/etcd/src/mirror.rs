@@ -2,7 +2,6 @@
 
 use crate::records::{self, Identity, MARKER};
 use crate::{Dialer, Error, EtcdStore, registration, session};
-use apiserver::Store;
 use bytes::Bytes;
 use rt::task::{AbortOnDrop, BoxFuture, supervise};
 use rt::time::{sleep, timeout};
@@ -10,7 +9,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use store::roster::MemberAddress;
-use store::{ClientError, RefusedKind};
+use store::{ClientError, RefusedKind, Store};
 
 /// Age of etcd's history from which the log warns that nobody compacts it.
 const WARN_AFTER: Duration = Duration::from_secs(6 * 3600);

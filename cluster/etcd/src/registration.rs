@@ -3,12 +3,11 @@
 use crate::error::unavailable;
 use crate::records::{self, Identity, Servers};
 use crate::{Error, EtcdStore, session};
-use apiserver::Store;
 use rt::time::sleep;
 use std::sync::Arc;
 use std::time::Duration;
-use store::ClientError;
 use store::server::MembershipError;
+use store::{ClientError, Store};
 
 /// A heartbeat outlives one that is missed.
 const HEARTBEAT_EVERY: Duration = Duration::from_secs(5);

@@ -6,7 +6,6 @@ use crate::handle::State;
 use crate::keyspace::{Keyspace, SILENCE, failure_at};
 use crate::records::{self, ALL, MARKER, Marker, SERVERS, Servers};
 use crate::{Error, EtcdStore, version};
-use apiserver::Store;
 use bytes::Bytes;
 use rt::time::{Instant, sleep, timeout};
 use std::collections::BTreeMap;
@@ -15,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use store::mvcc::{Span, Tree};
 use store::roster::{Roster, random_id};
-use store::{ClientError, KeyValue, RefusedKind};
+use store::{ClientError, KeyValue, RefusedKind, Store};
 
 /// Interval between checks of an idle member and its watch.
 const PROBE_EVERY: Duration = Duration::from_secs(1);

@@ -10,13 +10,12 @@ use crate::error::unavailable;
 use crate::keyspace::{Keyspace, failure_at};
 use crate::records::{self, ALL, MARKER, META, Marker, SERVERS, Servers};
 use crate::{Config, Error, EtcdStore};
-use apiserver::Store;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use store::mvcc::{Span, Tree};
 use store::roster::Roster;
 use store::state::StateMachine;
-use store::{Format, KeyValue, MAX_TXN_OPS, MIN_LEASE_TTL_S, PutRequest, RequestOp};
+use store::{Format, KeyValue, MAX_TXN_OPS, MIN_LEASE_TTL_S, PutRequest, RequestOp, Store};
 
 /// Size of a transaction of a restore, unless one value is larger: a third of etcd's default limit.
 const BATCH_BYTES: usize = 512 << 10;

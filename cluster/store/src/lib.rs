@@ -14,6 +14,7 @@ pub mod command;
 pub mod data_dir;
 mod divergence;
 pub mod format;
+mod interface;
 pub mod lease;
 pub mod mvcc;
 pub mod protocol;
@@ -32,4 +33,5 @@ pub mod watch;
 
 pub use client::{Client, ClientConfig, ResumingWatch, Watcher};
 pub use format::Format;
+pub use interface::Store;
 pub use types::*;

@@ -1,6 +1,5 @@
 //! An etcd with a fresh prefix, and servers on it.
 
-use apiserver::Store;
 use bytes::Bytes;
 use etcd::{Config, Connection, Dialer, Identity, Mirror, Remote, ServerConfig};
 use rt::Live;
@@ -11,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use store::roster::{MemberAddress, random_id};
 use store::server::{Member, MemberConfig};
-use store::{ClientError, DeleteRangeRequest, KeyValue, PutRequest, RangeRequest, RequestOp, TxnRequest};
+use store::{ClientError, DeleteRangeRequest, KeyValue, PutRequest, RangeRequest, RequestOp, Store, TxnRequest};
 
 pub struct Etcd {
     pub config: Config,

@@ -1,14 +1,13 @@
 //! Servers on an etcd that has other users.
 
 use crate::fixture::{delete, join, put, put_until, run, run_on, server, until};
-use apiserver::Store;
 use bytes::Bytes;
 use etcd::{Config, Error, Identity, Mirror, ServerConfig};
 use std::sync::Arc;
 use std::time::Duration;
 use store::roster::Roster;
 use store::state::StateMachine;
-use store::{ClientError, Compare, CompareResult, CompareTarget, KeyValue, TxnRequest};
+use store::{ClientError, Compare, CompareResult, CompareTarget, KeyValue, Store, TxnRequest};
 
 #[test]
 fn reads_are_linearizable_beside_other_users() {
