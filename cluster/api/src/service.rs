@@ -1,7 +1,7 @@
 //! What Services and their endpoints say of themselves, read without options.
 
 use crate::core::v1::{LoadBalancerIngress, Service};
-use crate::discovery::v1::Endpoint;
+use crate::discovery::v1::{Endpoint, EndpointSlice};
 use std::collections::BTreeSet;
 use std::fmt;
 use std::net::IpAddr;
@@ -97,6 +97,16 @@ pub fn without_avoided<T>(mut items: Vec<T>, endpoint: impl Fn(&T) -> &Endpoint,
 /// Returns whether an endpoint takes new connections. One without the condition does.
 pub fn is_ready(endpoint: &Endpoint) -> bool {
     endpoint.conditions.as_ref().and_then(|conditions| conditions.ready).unwrap_or(true)
+}
+
+/// Returns the endpoints of a slice that are ready. For a Service with `publishNotReadyAddresses`, all are.
+pub fn ready_endpoints(slice: &EndpointSlice) -> impl Iterator<Item = &Endpoint> {
+    slice.endpoints.iter().filter(|endpoint| is_ready(endpoint))
+}
+
+/// Returns the addresses of an endpoint that are IP addresses.
+pub fn endpoint_ips(endpoint: &Endpoint) -> impl Iterator<Item = IpAddr> {
+    endpoint.addresses.iter().filter_map(|address| address.parse().ok())
 }
 
 /// Returns whether an endpoint that terminates still answers.

@@ -10,8 +10,6 @@
 //! that over a restart: until Services were listed, names of the cluster are answered with SERVFAIL, so that clients ask
 //! again.
 //!
-//! [`names`] gives the same addresses to resolvers that take a table.
-//!
 //! Limits: no transfers of the zone, no signatures for names of the cluster, no options of EDNS; names of pods for any
 //! address, whether or not a pod has it; SRV records of headless Services have the endpoints' ports. Servers that need
 //! TCP for an answer have to offer it. Link-local IPv6 servers in resolv.conf are not asked.
@@ -27,15 +25,12 @@ mod query;
 mod resolv_conf;
 mod server;
 mod service;
-mod slices;
 #[cfg(test)]
 mod testing;
 mod view;
 mod zone;
 
 pub use name::{BadName, Name};
-pub use service::{names, pods_domain};
-pub use slices::{ServiceKey, Slices};
 pub use view::{DnsStatus, DnsView};
 
 use client::Client;

@@ -3,49 +3,11 @@
 //! As in CoreDNS, every name with an address also has SRV records, and the endpoints of any Service have names.
 
 use crate::name::Name;
-use api::ObjectExt;
 use api::core::v1::Service;
-use api::discovery::v1::{Endpoint, EndpointSlice};
-use api::service::{cluster_ips, is_headless, is_ready};
+use api::discovery::v1::EndpointSlice;
+use api::service::{cluster_ips, endpoint_ips, is_headless, ready_endpoints};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
-use std::sync::Arc;
-
-/// Returns the domain in which every pod has a name: `10-1-2-3.namespace.pod.cluster.local`.
-pub fn pods_domain(domain: &str) -> String {
-    format!("pod.{domain}")
-}
-
-/// Returns the names that stand for a Service, with their addresses, as a resolver with a search list knows them.
-///
-/// A headless Service's name stands for its ready endpoints. Each ready endpoint with a hostname also has a name of its
-/// own below it.
-pub fn names<'a>(
-    service: &Service,
-    slices: impl Iterator<Item = &'a EndpointSlice> + Clone,
-    domain: &str,
-) -> BTreeMap<String, Arc<[IpAddr]>> {
-    let (name, namespace) = (service.name(), service.namespace());
-    let full = format!("{name}.{namespace}.svc.{domain}");
-    let (mut names, mut named) = (BTreeMap::new(), BTreeMap::<String, Vec<IpAddr>>::new());
-    let addresses: Arc<[IpAddr]> = if is_headless(service) {
-        let all: BTreeSet<IpAddr> = ready(slices.clone()).flat_map(ips).collect();
-        all.into_iter().collect()
-    } else {
-        cluster_ips(service).into()
-    };
-    if !addresses.is_empty() {
-        for searched in [full.clone(), format!("{name}.{namespace}.svc"), format!("{name}.{namespace}")] {
-            names.insert(searched, addresses.clone());
-        }
-    }
-    for endpoint in ready(slices).filter(|_| is_headless(service)) {
-        let Some(hostname) = &endpoint.hostname else { continue };
-        named.entry(format!("{hostname}.{full}")).or_default().extend(ips(endpoint));
-    }
-    names.extend(named.into_iter().map(|(name, addresses)| (name, addresses.into())));
-    names
-}
 
 /// What a name of a Service stands for.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -95,8 +57,8 @@ impl ServiceRecords {
     }
 
     fn add_endpoints(&mut self, slice: &EndpointSlice, is_headless: bool) {
-        for endpoint in ready([slice].into_iter()) {
-            for ip in ips(endpoint) {
+        for endpoint in ready_endpoints(slice) {
+            for ip in endpoint_ips(endpoint) {
                 // An endpoint without a hostname needs a name all the same, for SRV records to lead to.
                 let host = endpoint.hostname.clone().unwrap_or_else(|| dashed(ip)).to_ascii_lowercase();
                 self.add(&host, Data::Address(ip));
@@ -139,55 +101,4 @@ impl ServiceRecords {
 /// Returns an address as a label: `10-1-2-3`.
 fn dashed(ip: IpAddr) -> String {
     ip.to_string().replace(['.', ':'], "-")
-}
-
-/// Returns the endpoints that are ready. The slices of a Service with `publishNotReadyAddresses` say so of all.
-fn ready<'a>(slices: impl Iterator<Item = &'a EndpointSlice>) -> impl Iterator<Item = &'a Endpoint> {
-    slices.flat_map(|slice| slice.endpoints.iter()).filter(|endpoint| is_ready(endpoint))
-}
-
-fn ips(endpoint: &Endpoint) -> impl Iterator<Item = IpAddr> {
-    endpoint.addresses.iter().filter_map(|address| address.parse().ok())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::testing::{service_of, slice_of};
-    use expect_test::{Expect, expect};
-
-    fn check(service: &str, endpoints: &str, expected: Expect) {
-        let (_, service) = service_of(service);
-        let slice = slice_of(&service, endpoints);
-        let mut text = String::new();
-        for (name, addresses) in names(&service, [&slice].into_iter(), "cluster.local") {
-            text += &format!("{name} = {addresses:?}\n");
-        }
-        expected.assert_eq(&text);
-    }
-
-    #[test]
-    fn a_resolver_knows_the_names_that_a_search_list_completes() {
-        check(
-            "web 10.96.0.1 http:80",
-            "10.1.0.2",
-            expect![[r#"
-                web.default = [10.96.0.1]
-                web.default.svc = [10.96.0.1]
-                web.default.svc.cluster.local = [10.96.0.1]
-            "#]],
-        );
-        check(
-            "db None",
-            "10.1.0.3=db-0 10.1.0.2 10.1.0.4=db-1!",
-            expect![[r#"
-                db-0.db.default.svc.cluster.local = [10.1.0.3]
-                db.default = [10.1.0.2, 10.1.0.3]
-                db.default.svc = [10.1.0.2, 10.1.0.3]
-                db.default.svc.cluster.local = [10.1.0.2, 10.1.0.3]
-            "#]],
-        );
-        check("out =www.example.com", "", expect![[""]]);
-        check("db None", "10.1.0.4=db-1!", expect![[""]]);
-    }
 }

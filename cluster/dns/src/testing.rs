@@ -1,9 +1,9 @@
 //! Services and their slices in a tiny notation, for the tests of this crate.
 
-use crate::slices::ServiceKey;
 use api::core::v1::{Service, ServicePort, ServiceSpec};
 use api::discovery::v1::{Endpoint, EndpointConditions, EndpointPort, EndpointSlice};
 use api::{ObjectExt, ObjectMeta};
+use client::ServiceKey;
 
 /// Parses a Service in the notation `[namespace/]name address port:number[/protocol]...`. The address is that of the
 /// cluster, several joined by commas, `None`, or `=name` for an external name.

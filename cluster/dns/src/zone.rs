@@ -10,9 +10,9 @@
 use crate::message::{Code, Kind, Question, Record, Response};
 use crate::name::{BadName, Name};
 use crate::service::{Data, ServiceRecords};
-use crate::slices::ServiceKey;
 use api::core::v1::Service;
 use api::discovery::v1::EndpointSlice;
+use client::ServiceKey;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 

@@ -1,7 +1,7 @@
 //! Answers to load balancers that ask a node for its endpoints of a Service (`healthCheckNodePort`).
 
 use crate::tables::Tables;
-use dns::ServiceKey;
+use client::ServiceKey;
 use http_body_util::Full;
 use hyper::body::Bytes;
 use hyper::header::{CONTENT_TYPE, HeaderName, HeaderValue, X_CONTENT_TYPE_OPTIONS};

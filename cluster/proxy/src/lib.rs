@@ -24,6 +24,7 @@
 mod health;
 mod host;
 mod machine;
+mod names;
 mod nftables;
 mod reachability;
 mod reserved;
@@ -35,7 +36,6 @@ mod tables;
 #[path = "../tests/common/services.rs"]
 mod testing;
 
-pub use dns::ServiceKey;
 pub use host::{HostNetwork, Simulated};
 pub use machine::Machine;
 pub use nftables::{Nftables, remove};
@@ -45,8 +45,7 @@ use api::ObjectExt;
 use api::core::v1::{Node, Pod, Service};
 use api::discovery::v1::EndpointSlice;
 use api::networking::v1::{Ingress, IngressClass};
-use client::{Client, Informers, Note, Recorder};
-use dns::Slices;
+use client::{Client, Informers, Note, Recorder, Slices};
 use machine::Observed;
 use reachability::Prober;
 use reserved::Reserved;

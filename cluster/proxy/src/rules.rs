@@ -24,7 +24,7 @@
 
 use crate::service::{Exposure, Port};
 use crate::tables::{Contribution, Tables};
-use dns::ServiceKey;
+use client::ServiceKey;
 use imbl::ordmap::DiffItem;
 use rt::net::{Protocol, Range};
 use std::collections::{BTreeMap, BTreeSet};

@@ -3,13 +3,14 @@
 //! The maps are persistent: versions share what did not change, which matters when a thousand nodes run in one process.
 //! For the same reason, the names of pods' addresses are a rule of the resolver and not entries.
 
+use crate::names::{names, pods_domain};
 use crate::reserved::Reserved;
 use crate::rules::{self, Element};
 use crate::service;
 use crate::service::{Exposure, Location};
 use api::core::v1::Service;
 use api::discovery::v1::EndpointSlice;
-use dns::ServiceKey;
+use client::ServiceKey;
 use imbl::OrdMap;
 use rt::net::{Backends, Names, Range, Redirects};
 use std::collections::{BTreeMap, BTreeSet};
@@ -84,7 +85,7 @@ impl Tables {
             pods: Vec::new(),
             services: OrdMap::new(),
             redirects: Redirects::default(),
-            names: Names { table: OrdMap::new(), dashed_under: Some(dns::pods_domain(domain).into()) },
+            names: Names { table: OrdMap::new(), dashed_under: Some(pods_domain(domain).into()) },
             elements: OrdMap::new(),
         }
     }
@@ -127,7 +128,7 @@ impl Tables {
             self.reserved.restrict(service, &mut exposure);
             Contribution {
                 redirects: exposure.redirects(),
-                names: dns::names(service, slices, &self.domain),
+                names: names(service, slices, &self.domain),
                 elements: rules::elements(key, &exposure),
                 exposure,
             }
@@ -432,6 +433,7 @@ mod tests {
             db.default.svc.cluster.local = [10.1.0.2]
         "#]],
         );
+        check("db None", "10.1.0.3@n2:s=db-1", expect![[""]]);
     }
 
     #[test]

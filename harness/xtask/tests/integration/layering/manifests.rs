@@ -39,7 +39,7 @@ pub const LAYERS: &[Layer] = &[
         may_use: &["mark", "rt", "linux", "api", "client", "cloud", "controllers", "kubelet", "scheduler"],
     },
     Layer { folder: "cluster/dns", may_use: &["mark", "rt", "api", "client"] },
-    Layer { folder: "cluster/proxy", may_use: &["mark", "rt", "telemetry", "linux", "api", "client", "dns"] },
+    Layer { folder: "cluster/proxy", may_use: &["mark", "rt", "telemetry", "linux", "api", "client"] },
     Layer { folder: "cluster/networkpolicy", may_use: &["mark", "rt", "linux", "api", "client"] },
     Layer { folder: "cluster/podnet", may_use: &["mark", "rt", "linux", "api", "client"] },
     Layer { folder: "cluster/ingress", may_use: &["mark", "rt", "api", "client"] },
@@ -48,7 +48,7 @@ pub const LAYERS: &[Layer] = &[
         may_use: &["mark", "rt", "telemetry", "linux", "streams", "api", "client", "grpc"],
     },
     Layer { folder: "cluster/grpc", may_use: &["rt"] },
-    Layer { folder: "cluster/etcd", may_use: &["mark", "rt", "store", "apiserver", "grpc"] },
+    Layer { folder: "cluster/etcd", may_use: &["mark", "rt", "store", "grpc"] },
     Layer {
         folder: "cluster/cri",
         may_use: &["mark", "rt", "telemetry", "linux", "streams", "api", "grpc", "kubelet"],

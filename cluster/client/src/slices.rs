@@ -1,9 +1,9 @@
 //! An index of EndpointSlices by Service, so that a change of one slice does not need a search through all.
 
+use crate::changes::Change;
 use api::ObjectExt;
 use api::core::v1::Service;
 use api::discovery::v1::EndpointSlice;
-use client::Change;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +14,8 @@ pub type ServiceKey = (String, String);
 /// Label of a slice with the name of its Service.
 const SERVICE_NAME: &str = "kubernetes.io/service-name";
 
-/// Batch period for each endpoint. Updating a Service takes microseconds for each of its endpoints, however few have changed.
+/// Batch period for each endpoint. Updating a Service takes microseconds for each of its endpoints, however few have
+/// changed.
 const PERIOD_PER_ENDPOINT: Duration = Duration::from_micros(100);
 /// Number of endpoints at which the period is longest: one second, as kube-proxy's `minSyncPeriod`.
 const MOST_ENDPOINTS: u32 = 10_000;
@@ -60,8 +61,8 @@ impl Slices {
         concerned
     }
 
-    /// Returns the time for which to collect changes after an update of these Services, so that the rollout of a large one
-    /// takes only a few percent of a core.
+    /// Returns the time for which to collect changes after an update of these Services, so that the rollout of a large
+    /// one takes only a few percent of a core.
     pub fn batch_period(&self, updated: &BTreeSet<ServiceKey>) -> Duration {
         let endpoints: usize = updated.iter().flat_map(|key| self.of(key)).map(|slice| slice.endpoints.len()).sum();
         PERIOD_PER_ENDPOINT * u32::try_from(endpoints).unwrap_or(u32::MAX).min(MOST_ENDPOINTS)
@@ -80,16 +81,26 @@ fn service_of_slice(slice: &EndpointSlice) -> Option<ServiceKey> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{service_of, slice_of};
+    use api::ObjectMeta;
+
+    /// Returns the key of a Service, and a slice of it with this many endpoints.
+    fn slice_of(service: &str, endpoints: usize) -> (ServiceKey, Arc<EndpointSlice>) {
+        let metadata = ObjectMeta {
+            namespace: Some("default".to_owned()),
+            labels: Some([(SERVICE_NAME.to_owned(), service.to_owned())].into()),
+            ..ObjectMeta::default()
+        };
+        let slice = EndpointSlice { metadata, endpoints: vec![<_>::default(); endpoints], ..EndpointSlice::default() };
+        (("default".to_owned(), service.to_owned()), Arc::new(slice))
+    }
 
     #[test]
     fn the_batch_period_grows_with_the_endpoints_up_to_a_second() {
-        let (key, service) = service_of("a None");
         let periods = [10, 3_000, 20_000].map(|count| {
-            let slice = EndpointSlice { endpoints: vec![<_>::default(); count], ..slice_of(&service, "") };
+            let (key, slice) = slice_of("a", count);
             let mut slices = Slices::default();
-            assert_eq!(slices.change(&"s".into(), None, Some(Arc::new(slice))).count(), 1);
-            slices.batch_period(&[key.clone()].into()).as_millis()
+            assert_eq!(slices.change(&"s".into(), None, Some(slice)).count(), 1);
+            slices.batch_period(&[key].into()).as_millis()
         });
         assert_eq!(periods, [1, 300, 1_000]);
     }
@@ -97,13 +108,13 @@ mod tests {
     #[test]
     fn a_slice_may_move_and_go() {
         let name: Arc<str> = "s".into();
-        let (a, b) = (service_of("a None"), service_of("b None"));
-        let (first, moved) = (Arc::new(slice_of(&a.1, "")), Arc::new(slice_of(&b.1, "")));
+        let (a, first) = slice_of("a", 0);
+        let (b, moved) = slice_of("b", 0);
         let mut slices = Slices::default();
-        assert!(slices.change(&name, None, Some(first.clone())).eq([a.0.clone()]));
-        assert!(slices.change(&name, Some(first), Some(moved.clone())).eq([a.0.clone(), b.0.clone()]));
-        assert_eq!((slices.of(&a.0).count(), slices.of(&b.0).count()), (0, 1));
-        assert!(slices.change(&name, Some(moved), None).eq([b.0]));
+        assert!(slices.change(&name, None, Some(first.clone())).eq([a.clone()]));
+        assert!(slices.change(&name, Some(first), Some(moved.clone())).eq([a.clone(), b.clone()]));
+        assert_eq!((slices.of(&a).count(), slices.of(&b).count()), (0, 1));
+        assert!(slices.change(&name, Some(moved), None).eq([b]));
         assert!(slices.0.is_empty());
     }
 }
