@@ -1,0 +1,159 @@
+//! The typed API client, which sends each request to one of several API servers that works.
+//!
+//! ```text
+//! get, list, create, perform ──▶ attempt at the current endpoint ──▶ answer
+//!                                   ▲                     │ refused connection, silence, 503
+//!                                   └── wait, next one ◀──┘ (a write: only if it certainly had no effect)
+//! ```
+//!
+//! `verbs` has the typed requests, `send` their attempts, and `retry` the rules for repeating one.
+
+mod config;
+mod retry;
+mod send;
+mod verbs;
+
+pub use config::{ClientConfig, Token};
+pub use send::FENCE_HEADER;
+pub use verbs::Written;
+
+use crate::endpoints::Endpoints;
+use crate::fence::{Belief, Fence};
+use crate::refusals::Refusals;
+use crate::request::JSON;
+use crate::servers::Servers;
+use http::header::HeaderValue;
+use rt::random::Random;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use telemetry::Registry;
+
+/// Managed fields are half of an object, and no component reads them. An update without them keeps the stored ones.
+const WITHOUT_MANAGED_FIELDS: &str = "application/json;drop=metadata.managedFields";
+
+/// An API server that does not know the parameter `view` sends whole pods.
+const NETWORK_VIEW: &str = "application/json;drop=metadata.managedFields;view=network";
+
+/// A client of the API. Clones share connections and the choice of endpoint.
+#[derive(Clone)]
+pub struct Client {
+    shared: Arc<Connections>,
+    request_timeout: Duration,
+    max_attempts: u32,
+    fence: Option<Fenced>,
+    accept: &'static str,
+    metrics: Registry,
+    pub(crate) records_normal_events: bool,
+}
+
+struct Connections {
+    authorization: Option<HeaderValue>,
+    impersonate: Option<HeaderValue>,
+    user_agent: HeaderValue,
+    servers: Servers,
+    endpoints: Mutex<Endpoints>,
+    random: Mutex<Random>,
+    refusals: Refusals,
+}
+
+/// The epoch that a leader's writes carry.
+#[derive(Clone)]
+struct Fenced {
+    header: HeaderValue,
+    /// Belief to lead. Once it has expired, nothing is written any more.
+    belief: Option<Arc<Belief>>,
+}
+
+impl Client {
+    /// Creates a client, which connects at its first request.
+    pub fn new(config: ClientConfig) -> Self {
+        let servers = Servers::new(config.endpoints.clone());
+        Self::build(config, &servers, false)
+    }
+
+    /// Creates a client that uses `servers` instead of the endpoints in its configuration. If there are several, it
+    /// leaves one whose heartbeats stop within 3 s.
+    pub fn with_servers(config: ClientConfig, servers: &Servers) -> Self {
+        Self::build(config, servers, true)
+    }
+
+    pub(crate) fn build(config: ClientConfig, servers: &Servers, monitors: bool) -> Self {
+        let ClientConfig { endpoints: _, user_agent, tls, token, impersonate, request_timeout, max_attempts } = config;
+        // A token that is not valid in a header is left out, and the server then refuses the request.
+        let authorization = token.and_then(|Token(token)| HeaderValue::from_str(&format!("Bearer {token}")).ok());
+        let shared = Connections {
+            authorization,
+            impersonate: impersonate.and_then(|user| HeaderValue::from_str(&user).ok()),
+            user_agent: HeaderValue::from_str(&user_agent).unwrap_or(HeaderValue::from_static("seaworthy")),
+            endpoints: Mutex::new(Endpoints::new(tls, monitors)),
+            servers: servers.clone(),
+            random: Mutex::new(rt::random::stream("client")),
+            refusals: Refusals::default(),
+        };
+        Self {
+            shared: Arc::new(shared),
+            request_timeout,
+            max_attempts: max_attempts.max(1),
+            fence: None,
+            accept: WITHOUT_MANAGED_FIELDS,
+            metrics: Registry::default(),
+            records_normal_events: true,
+        }
+    }
+
+    /// Returns a clone that records its requests in `metrics`.
+    pub fn with_metrics(&self, metrics: &Registry) -> Self {
+        Self { metrics: metrics.clone(), ..self.clone() }
+    }
+
+    /// Returns the metrics of the component that uses this client. They are disabled by default.
+    pub fn metrics(&self) -> &Registry {
+        &self.metrics
+    }
+
+    /// Returns a clone whose answers contain `metadata.managedFields`.
+    pub fn with_managed_fields(&self) -> Self {
+        Self { accept: JSON, ..self.clone() }
+    }
+
+    /// Returns a clone that asks only for those fields of pods that NetworkPolicies depend on: identity, labels, node,
+    /// ports, phase and addresses.
+    pub fn with_network_view(&self) -> Self {
+        Self { accept: NETWORK_VIEW, ..self.clone() }
+    }
+
+    /// Returns a clone whose [`Recorder`](crate::Recorder)s send only warnings.
+    pub fn without_normal_events(&self) -> Self {
+        Self { records_normal_events: false, ..self.clone() }
+    }
+
+    /// Returns the name of this client in the API server's logs.
+    pub(crate) fn user_agent(&self) -> &str {
+        self.shared.user_agent.to_str().unwrap_or_default()
+    }
+
+    pub(crate) fn servers(&self) -> &Servers {
+        &self.shared.servers
+    }
+
+    /// Returns a clone whose writes are refused once a newer epoch has written.
+    pub fn with_fence(&self, fence: Fence) -> Self {
+        self.fenced(&fence, None)
+    }
+
+    /// Returns a clone that can write only while this process believes that it leads.
+    pub(crate) fn with_belief(&self, fence: &Fence, belief: Arc<Belief>) -> Self {
+        self.fenced(fence, Some(belief))
+    }
+
+    fn fenced(&self, fence: &Fence, belief: Option<Arc<Belief>>) -> Self {
+        // Names of objects have no characters that are invalid in a header.
+        let fence = HeaderValue::from_str(&fence.to_string()).ok().map(|header| Fenced { header, belief });
+        Self { fence, ..self.clone() }
+    }
+
+    /// Returns a clone with other limits.
+    pub fn with_limits(&self, request_timeout: Duration, max_attempts: u32) -> Self {
+        Self { request_timeout, max_attempts: max_attempts.max(1), ..self.clone() }
+    }
+}
