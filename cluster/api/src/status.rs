@@ -19,6 +19,9 @@ pub struct Status {
     pub message: String,
     /// Group (omitted for the core group), kind or resource, name, causes, and seconds to wait before a retry.
     pub details: Box<StatusDetails>,
+    /// True if the request was refused only because a quota has not been counted yet, so that the server may wait and
+    /// decide again. Clients do not get it.
+    pub awaits_quota: bool,
 }
 
 impl Display for Status {
@@ -100,7 +103,7 @@ impl Display for FieldError {
 impl Status {
     /// Creates any error, without details.
     pub fn new(code: u16, reason: &'static str, message: impl Into<String>) -> Self {
-        Self { code, reason, message: message.into(), details: Box::default() }
+        Self { code, reason, message: message.into(), details: Box::default(), awaits_quota: false }
     }
     /// Creates a 400: the request is malformed.
     pub fn bad_request(message: impl Into<String>) -> Self {

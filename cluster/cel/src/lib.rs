@@ -43,7 +43,7 @@ mod value;
 pub use access::{AccessCheck, AccessTarget, Authorize, Decision, ResourceCheck};
 pub use bindings::Bindings;
 pub use program::{CompileError, Environment, EvalError, Evaluation, Output, Program};
-pub use regex::Regex;
+pub use regex::{Regex, RegexError};
 pub use shape::{Field, ListType, Object, REQUEST_MAX_BYTES, Shape, escape};
 pub use types::{Opaque, Type};
 

@@ -39,7 +39,8 @@ impl Preparation {
             Op::Call(call) if matches!(&*call.name, "matches" | "find" | "findAll") => {
                 if let Some(pattern) = expr.args[1].constant_text().filter(|_| self.pattern_bytes < PATTERNS_MAX_BYTES)
                 {
-                    self.pattern_bytes += call.regex.insert(Regex::new(pattern)?).memory_bytes();
+                    let regex = Regex::new(pattern).map_err(|error| error.to_string())?;
+                    self.pattern_bytes += call.regex.insert(regex).memory_bytes();
                 }
                 false
             }

@@ -151,8 +151,9 @@ pub enum Output {
 pub enum EvalError {
     /// `operation cancelled: actual cost limit exceeded`
     CostLimit,
-    /// Any other error, such as `no such key: x`. Values of the wrong type give one that begins with `no such
-    /// overload`.
+    /// A function or operator got values of the wrong type: `no such overload`, for most with their types.
+    NoOverload(Box<str>),
+    /// Any other error, such as `no such key: x`.
     Failed(String),
 }
 
@@ -160,6 +161,7 @@ impl fmt::Display for EvalError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::CostLimit => "operation cancelled: actual cost limit exceeded",
+            Self::NoOverload(message) => message,
             Self::Failed(message) => message,
         })
     }

@@ -4,6 +4,7 @@
 //! ASCII, `\Q..\E` quotes, classes neither nest nor have operators, and a brace that is no repetition stands for
 //! itself.
 
+use std::fmt;
 use std::ops::Range;
 
 use regex_automata::Input;
@@ -28,21 +29,32 @@ pub struct Regex {
     positions: u64,
 }
 
+/// The reason why a pattern does not compile, with Go's message: ``error parsing regexp: missing closing ): `(a` ``.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RegexError {
+    Invalid(String),
+    /// The pattern or its automaton exceeds a limit. Finding that out can take long.
+    TooLarge(String),
+}
+
+impl fmt::Display for RegexError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (Self::Invalid(message) | Self::TooLarge(message)) = self;
+        f.write_str(message)
+    }
+}
+
 impl Regex {
     /// Compiles `pattern`.
     ///
     /// # Errors
-    /// Returns Go's message, such as ``error parsing regexp: missing closing ): `(a` ``, if the pattern is invalid or
-    /// too large.
-    pub fn new(pattern: &str) -> Result<Self, String> {
+    /// The pattern is invalid or too large.
+    pub fn new(pattern: &str) -> Result<Self, RegexError> {
         let hir = parse(pattern)?;
         let config = Config::new().nfa_size_limit(Some(COMPILED_MAX_BYTES)).which_captures(WhichCaptures::Implicit);
         let automaton = Compiler::new().configure(config).build_from_hir(&hir).ok();
         let machine = automaton.and_then(|automaton| PikeVM::new_from_nfa(automaton).ok());
-        Ok(Self {
-            machine: machine.ok_or_else(|| message("expression too large", pattern))?,
-            positions: positions(&hir),
-        })
+        Ok(Self { machine: machine.ok_or_else(|| too_large(pattern))?, positions: positions(&hir) })
     }
 
     /// Returns true if the pattern matches anywhere in `text`.
@@ -77,10 +89,18 @@ fn message(problem: &str, part: &str) -> String {
     format!("error parsing regexp: {problem}: `{part}`")
 }
 
-fn parse(pattern: &str) -> Result<Hir, String> {
+fn too_large(pattern: &str) -> RegexError {
+    RegexError::TooLarge(message("expression too large", pattern))
+}
+
+fn parse(pattern: &str) -> Result<Hir, RegexError> {
     if pattern.len() > PATTERN_MAX_BYTES {
-        return Err(message("expression too large", pattern));
+        return Err(too_large(pattern));
     }
+    parse_syntax(pattern).map_err(RegexError::Invalid)
+}
+
+fn parse_syntax(pattern: &str) -> Result<Hir, String> {
     let respelled = respell(pattern)?;
     let mut parser = regex_syntax::ParserBuilder::new().nest_limit(NESTING_MAX).octal(true).build();
     parser.parse(&respelled).map_err(|error| {

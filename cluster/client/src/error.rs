@@ -149,6 +149,7 @@ pub(crate) fn from_wire(code: u16, status: v1::Status) -> Status {
         reason: reason(code, status.reason.as_deref().unwrap_or_default()),
         message: status.message.unwrap_or_default(),
         details: Box::new(status.details.unwrap_or_default()),
+        awaits_quota: false,
     }
 }
 

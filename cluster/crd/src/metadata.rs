@@ -13,7 +13,7 @@ const OBJECT_META: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta";
 pub(crate) fn decode(metadata: Value) -> Result<Decoded, String> {
     let ty = schema::find(OBJECT_META).expect("the type table has ObjectMeta");
     let metadata = if metadata.is_null() { Value::Object(Map::new()) } else { metadata };
-    let mut decoded = schema::decode(ty, metadata).map_err(|error| error.0)?;
+    let mut decoded = schema::decode(ty, metadata).map_err(|error| error.message)?;
     if decoded.value["creationTimestamp"].is_null() {
         remove(&mut decoded.value, "creationTimestamp");
     }

@@ -2,6 +2,7 @@
 
 use crate::cni::PodNetwork;
 use crate::errors::Subject;
+use crate::health::Trouble;
 use crate::listing::Details;
 use crate::watch::Changes;
 use crate::{health, proto, watch};
@@ -74,7 +75,7 @@ pub(crate) struct CriState {
 #[derive(Default)]
 pub(crate) struct Known {
     pub(crate) version: String,
-    pub(crate) trouble: Option<String>,
+    pub(crate) trouble: Option<Trouble>,
     pub(crate) cgroup_driver: CgroupDriver,
     /// True until the node's own network is configured, before which the runtime cannot be ready.
     pub(crate) awaits_pod_cidr: bool,
@@ -124,7 +125,7 @@ impl Cri {
             if health::refresh(&shared).await.is_err() {
                 // Upstream's words. The next health check replaces them soon.
                 let trouble = "container runtime status check may not have completed yet";
-                shared.known().trouble = Some(trouble.to_owned());
+                shared.known().trouble = Some(Trouble::of_runtime(trouble.to_owned()));
             }
             let tasks = vec![
                 rt::task::spawn("cri-watch", watch::run(shared.clone())).abort_on_drop(),

@@ -15,6 +15,20 @@ const LIMIT: Duration = Duration::from_secs(10);
 /// Time without an answer before the runtime counts as down, as in upstream.
 const SILENCE: Duration = Duration::from_secs(30);
 
+/// The reason why the runtime is not ready.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Trouble {
+    /// True if only its network is not ready.
+    pub(crate) is_of_network: bool,
+    pub(crate) message: String,
+}
+
+impl Trouble {
+    pub(crate) fn of_runtime(message: String) -> Self {
+        Self { is_of_network: false, message }
+    }
+}
+
 /// Keeps the runtime's part of the node's Ready condition up to date.
 pub(crate) async fn run(shared: Arc<CriState>) {
     let mut answered = Instant::now();
@@ -24,16 +38,16 @@ pub(crate) async fn run(shared: Arc<CriState>) {
         match refresh(&shared).await {
             Ok(()) => answered = Instant::now(),
             Err(error) if answered.elapsed() >= SILENCE => {
-                shared.known().trouble = Some(format!("container runtime is down: {error}"));
+                shared.known().trouble = Some(Trouble::of_runtime(format!("container runtime is down: {error}")));
             }
             Err(error) => tracing::debug!(%error, "cannot read the container runtime's status"),
         }
         let trouble = shared.known().trouble.clone();
         if trouble != told {
             shared.changes.trouble_changed();
-            let is_expected = |trouble: &str| trouble.contains("NetworkReady") && shared.known().awaits_pod_cidr;
+            let is_expected = |trouble: &Trouble| trouble.is_of_network && shared.known().awaits_pod_cidr;
             if let Some(trouble) = trouble.as_ref().filter(|it| !is_expected(it)) {
-                tracing::warn!("{trouble}");
+                tracing::warn!("{}", trouble.message);
             }
         }
         told = trouble;
@@ -49,17 +63,19 @@ pub(crate) async fn refresh(shared: &CriState) -> Result<(), RuntimeError> {
 }
 
 /// Returns the problem that a status reports, in upstream's words.
-fn trouble(answer: &StatusResponse) -> Option<String> {
+fn trouble(answer: &StatusResponse) -> Option<Trouble> {
     let conditions = answer.status.as_ref().map(|status| status.conditions.as_slice()).unwrap_or_default();
-    [("RuntimeReady", "container runtime not ready"), ("NetworkReady", "container runtime network not ready")]
-        .into_iter()
-        .find_map(|(name, complaint)| {
-            let Some(it) = conditions.iter().find(|it| it.r#type == name) else {
-                return Some(format!("{complaint}: the runtime does not report {name}"));
-            };
-            let said = format!("{complaint}: {name}=false reason:{} message:{}", it.reason, it.message);
-            (!it.status).then_some(said)
-        })
+    let unmet = |name: &str, complaint: &str| {
+        let Some(it) = conditions.iter().find(|it| it.r#type == name) else {
+            return Some(format!("{complaint}: the runtime does not report {name}"));
+        };
+        let said = format!("{complaint}: {name}=false reason:{} message:{}", it.reason, it.message);
+        (!it.status).then_some(said)
+    };
+    if let Some(message) = unmet("RuntimeReady", "container runtime not ready") {
+        return Some(Trouble::of_runtime(message));
+    }
+    unmet("NetworkReady", "container runtime network not ready").map(|message| Trouble { is_of_network: true, message })
 }
 
 #[cfg(test)]
@@ -81,10 +97,11 @@ mod tests {
         };
         assert_eq!(told(true), None);
         assert_eq!(
-            told(false).unwrap(),
+            told(false).unwrap().message,
             "container runtime network not ready: NetworkReady=false reason:NetworkPluginNotReady message:cni plugin \
              not initialized"
         );
-        assert!(trouble(&StatusResponse::default()).is_some());
+        assert!(told(false).unwrap().is_of_network);
+        assert!(!trouble(&StatusResponse::default()).unwrap().is_of_network);
     }
 }

@@ -25,7 +25,7 @@ impl ContainerRuntime for Cri {
     }
 
     fn trouble(&self) -> Option<String> {
-        self.shared.known().trouble.clone()
+        self.shared.known().trouble.as_ref().map(|trouble| trouble.message.clone())
     }
 
     fn has_filesystem(&self) -> bool {
@@ -284,7 +284,9 @@ impl CriState {
             let trouble = self.known().trouble.clone();
             match trouble {
                 None => return Ok(()),
-                Some(trouble) if began.elapsed() >= NETWORK_LIMIT => return Err(RuntimeError::Network(trouble)),
+                Some(trouble) if began.elapsed() >= NETWORK_LIMIT => {
+                    return Err(RuntimeError::Network(trouble.message));
+                }
                 Some(_) => sleep(NETWORK_LOOK).await,
             }
         }

@@ -112,7 +112,7 @@ impl Nftables {
         if error.kind() == ErrorKind::NotFound {
             return error;
         }
-        if error.to_string().contains("Operation not permitted") {
+        if error.kind() == ErrorKind::PermissionDenied {
             let message = "the kernel lets only root change its packet filters: run this program as root";
             return io::Error::new(ErrorKind::PermissionDenied, message);
         }

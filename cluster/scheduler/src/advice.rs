@@ -6,7 +6,6 @@
 use crate::amounts::Resource;
 use crate::cache::{Cache, NodeId};
 use crate::filter::Rejection;
-use crate::filter::basic::INSUFFICIENT;
 use crate::node::NodeFacts;
 use crate::plugin::Plugin;
 use crate::pod::PodInfo;
@@ -84,7 +83,7 @@ fn remedy(pod: &PodInfo, facts: &NodeFacts, why: &Rejection) -> String {
 
 fn for_resources(pod: &PodInfo, facts: &NodeFacts, why: &Rejection) -> String {
     let node = facts.name();
-    let lacking: Vec<&str> = why.reasons.iter().filter_map(|reason| reason.strip_prefix(INSUFFICIENT)).collect();
+    let lacking: Vec<&str> = why.reasons.iter().filter_map(|reason| reason.lacking.as_deref()).collect();
     for name in &lacking {
         let resource = Resource::named(name);
         match facts.allocatable.get(&resource) {

@@ -1,8 +1,6 @@
 //! The JSON Patch of a mutating webhook.
 
-use api::Status;
-use api::patch::{self, PatchKind};
-use api::schema;
+use api::patch::{self, JsonPatchError};
 use serde_json::Value;
 
 /// Limit on a patched object, and on what a patch may copy. It is upstream's limit on the body of a request.
@@ -19,9 +17,8 @@ pub fn operations(patch: Value) -> Result<Vec<Value>, String> {
 
 /// Returns the patched object, which has the same version and kind.
 pub fn apply(object: &Value, operations: &[Value]) -> Result<Value, String> {
-    let patched =
-        patch::apply(PatchKind::Json, schema::find_or_custom(""), object.clone(), operations.into(), MAX_OBJECT_BYTES)
-            .map_err(|status| explain(status, operations))?;
+    let patched = patch::apply_json(object.clone(), operations.into(), MAX_OBJECT_BYTES)
+        .map_err(|error| explain(error, operations))?;
     if let Some(field) = ["apiVersion", "kind"].into_iter().find(|field| patched[field] != object[field]) {
         return Err(format!("the patch changes the {field} of the object"));
     }
@@ -33,9 +30,9 @@ pub fn apply(object: &Value, operations: &[Value]) -> Result<Value, String> {
 }
 
 /// Returns the reason why a patch does not apply; for a path that does not exist, in upstream's words.
-fn explain(status: Status, operations: &[Value]) -> String {
+fn explain(JsonPatchError { status, missing_path }: JsonPatchError, operations: &[Value]) -> String {
     let why = status.details.causes.into_iter().flatten().find_map(|cause| cause.message).unwrap_or(status.message);
-    let path = why.split_once("at path '").and_then(|(_, rest)| rest.strip_suffix("': path is invalid"));
+    let path = missing_path.as_deref();
     let op = path.and_then(|path| operations.iter().find(|it| it["path"] == path)?["op"].as_str());
     match (op, path) {
         (Some(op @ ("add" | "remove")), Some(path)) => {

@@ -275,7 +275,8 @@ impl Denial {
         let code = u16::try_from(self.code).ok().filter(|code| (400..=999).contains(code)).unwrap_or(400);
         let reason = REASONS.into_iter().find(|known| *known == self.reason).unwrap_or_default();
         let fits = serde_json::to_vec(&self.details).is_ok_and(|json| json.len() <= MAX_MESSAGE_BYTES);
-        Status { code, reason, message, details: if fits { Box::new(self.details) } else { Box::default() } }
+        let details = if fits { Box::new(self.details) } else { Box::default() };
+        Status { details, ..Status::new(code, reason, message) }
     }
 }
 

@@ -2,7 +2,7 @@
 
 use crate::schema::{MAX_DEPTH, depth, too_large};
 use crate::status::Status;
-use json_patch::{Patch, PatchOperation};
+use json_patch::{Patch, PatchErrorKind, PatchOperation};
 use mark::sometimes;
 use serde_json::Value;
 
@@ -13,17 +13,37 @@ pub const MAX_OPERATIONS: usize = 10_000;
 /// upper bound grows with the most that each operation can add. Only patches that nest on purpose need more than a few.
 const MAX_MEASUREMENTS: usize = 100;
 
-pub(super) fn apply(mut object: Value, patch: Value, max_bytes: usize) -> Result<Value, Status> {
+/// The reason why a JSON Patch does not apply.
+#[derive(Clone, Debug, PartialEq)]
+pub struct JsonPatchError {
+    /// The response for the client.
+    pub status: Status,
+    /// The `path` of the operation that failed because the object has no such place.
+    pub missing_path: Option<String>,
+}
+
+impl From<Status> for JsonPatchError {
+    fn from(status: Status) -> Self {
+        Self { status, missing_path: None }
+    }
+}
+
+/// Applies a JSON Patch, which may copy up to `max_bytes`.
+///
+/// # Errors
+/// The patch is invalid or does not fit the object.
+pub fn apply(mut object: Value, patch: Value, max_bytes: usize) -> Result<Value, JsonPatchError> {
     let operations = match patch {
         Value::Array(operations) if operations.iter().all(Value::is_object) => operations,
-        Value::Array(_) => return Err(undecodable("a value other than an object", "")),
-        other => return Err(undecodable(if other.is_object() { "object" } else { "a value other than a list" }, "[]")),
+        Value::Array(_) => return Err(undecodable("a value other than an object", "").into()),
+        Value::Object(_) => return Err(undecodable("object", "[]").into()),
+        _ => return Err(undecodable("a value other than a list", "[]").into()),
     };
     let length = operations.len();
     if length > MAX_OPERATIONS {
         sometimes!("a JSON patch has too many operations");
         let why = format!("The allowed maximum operations in a JSON patch is {MAX_OPERATIONS}, got {length}");
-        return Err(too_large(why));
+        return Err(too_large(why).into());
     }
     let operations = serde_json::from_value(operations.into_iter().map(lenient).collect());
     let Patch(operations) = operations.map_err(|error| unprocessable(&error.to_string()))?;
@@ -35,7 +55,10 @@ pub(super) fn apply(mut object: Value, patch: Value, max_bytes: usize) -> Result
         bounds.before(&object, &operation, max_bytes)?;
         // A failed operation discards the object, so there is nothing to undo.
         let one = std::slice::from_ref(&operation);
-        json_patch::patch_unsafe(&mut object, one).map_err(|error| unprocessable(&error.to_string()))?;
+        json_patch::patch_unsafe(&mut object, one).map_err(|error| JsonPatchError {
+            status: unprocessable(&error.to_string()),
+            missing_path: matches!(error.kind, PatchErrorKind::InvalidPointer).then(|| error.path.to_string()),
+        })?;
         bounds.after(&object)?;
     }
     Ok(object)

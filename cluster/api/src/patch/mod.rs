@@ -10,7 +10,7 @@
 mod json_patch;
 mod strategic;
 
-pub use json_patch::MAX_OPERATIONS;
+pub use json_patch::{JsonPatchError, MAX_OPERATIONS, apply as apply_json};
 pub use strategic::StrategicError;
 
 use crate::schema::Type;
@@ -54,7 +54,7 @@ impl PatchKind {
 /// The patch is invalid or does not fit the object: a `Status` for the client.
 pub fn apply(kind: PatchKind, ty: &Type, object: Value, patch: Value, max_bytes: usize) -> Result<Value, Status> {
     match kind {
-        PatchKind::Json => json_patch::apply(object, patch, max_bytes),
+        PatchKind::Json => apply_json(object, patch, max_bytes).map_err(|error| error.status),
         PatchKind::Merge if patch.is_object() => {
             let mut object = object;
             merge(&mut object, patch);

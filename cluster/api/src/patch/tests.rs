@@ -290,7 +290,7 @@ fn a_json_patch_finds_absent_what_is_tested_for_null() {
     let add = r#"{"op": "add", "path": "/metadata/finalizers", "value": ["a"]}"#;
     let patched = |object: Value, path: &str| {
         let patch = format!(r#"[{{"op": "test", "path": "{path}", "value": null}}, {add}]"#);
-        super::json_patch::apply(object, serde_json::from_str(&patch).unwrap(), 1_000)
+        super::json_patch::apply(object, serde_json::from_str(&patch).unwrap(), 1_000).map_err(|error| error.status)
     };
     let expected = json!({"metadata": {"finalizers": ["a"]}});
     assert_eq!(patched(json!({"metadata": {}}), "/metadata/finalizers"), Ok(expected.clone()));

@@ -5,15 +5,31 @@
 use super::json::MAX_STRICT_ERRORS;
 use super::{Emit, Field, Kind, Type};
 use crate::Timestamp;
-use crate::quantity::Quantity;
+use crate::quantity::{Quantity, QuantityError};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value};
 
 /// A value does not fit its type. The message is upstream's.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct DecodeError(pub String);
+#[error("{message}")]
+pub struct DecodeError {
+    pub message: String,
+    pub mistake: Mistake,
+}
+
+/// The way in which a value does not fit its type.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Mistake {
+    /// It has another type, or is a number out of range. Both texts are in Go's words.
+    Type {
+        expected: String,
+        found: String,
+    },
+    Quantity(QuantityError),
+    Base64,
+    Time,
+}
 
 /// A value that fits its type.
 #[derive(Clone, Debug, PartialEq)]
@@ -153,17 +169,21 @@ impl Decoder {
     fn wrong(&self, kind: &Kind, form: &str) -> DecodeError {
         let go_type = go_type(kind);
         match self.structs.last() {
-            Some(name) => DecodeError(format!(
-                "json: cannot unmarshal {form} into Go struct field {name}.{} of type {go_type}",
-                self.fields.join(".")
-            )),
+            Some(name) => wrong_type(form, &format!("struct field {name}.{}", self.fields.join(".")), &go_type),
             None => plain(form, &go_type),
         }
     }
 }
 
 fn plain(form: &str, go_type: &str) -> DecodeError {
-    DecodeError(format!("json: cannot unmarshal {form} into Go value of type {go_type}"))
+    wrong_type(form, "value", go_type)
+}
+
+fn wrong_type(form: &str, place: &str, go_type: &str) -> DecodeError {
+    DecodeError {
+        message: format!("json: cannot unmarshal {form} into Go {place} of type {go_type}"),
+        mistake: Mistake::Type { expected: go_type.to_owned(), found: form.to_owned() },
+    }
 }
 
 fn form(value: &Value) -> &'static str {
@@ -244,7 +264,7 @@ pub(super) fn base64_again(text: &str) -> Result<Value, DecodeError> {
             base64::DecodeError::InvalidByte(place, _) | base64::DecodeError::InvalidLastSymbol(place, _) => place,
             base64::DecodeError::InvalidLength(_) | base64::DecodeError::InvalidPadding => text.len(),
         };
-        DecodeError(format!("illegal base64 data at input byte {place}"))
+        DecodeError { message: format!("illegal base64 data at input byte {place}"), mistake: Mistake::Base64 }
     })?;
     Ok(Value::String(STANDARD.encode(bytes)))
 }
@@ -256,7 +276,7 @@ pub(super) fn quantity_again(value: &Value) -> Result<Value, DecodeError> {
     };
     match Quantity::parse(&text) {
         Ok(quantity) => Ok(Value::String(quantity.to_string())),
-        Err(error) => Err(DecodeError(error.to_string())),
+        Err(error) => Err(DecodeError { message: error.to_string(), mistake: Mistake::Quantity(error) }),
     }
 }
 
@@ -289,7 +309,8 @@ const LAYOUT: [(&str, &str); 11] = [
 pub(super) fn time_again(text: &str, micro: bool) -> Result<Value, DecodeError> {
     let layout = if micro { "2006-01-02T15:04:05.000000Z07:00" } else { "2006-01-02T15:04:05Z07:00" };
     let wrong = |rest: &str, part: &str| {
-        DecodeError(format!("parsing time {text:?} as {layout:?}: cannot parse {rest:?} as {part:?}"))
+        let message = format!("parsing time {text:?} as {layout:?}: cannot parse {rest:?} as {part:?}");
+        DecodeError { message, mistake: Mistake::Time }
     };
     let mut rest = text;
     for (part, form) in LAYOUT {
@@ -309,7 +330,10 @@ pub(super) fn time_again(text: &str, micro: bool) -> Result<Value, DecodeError> 
     if text == "0001-01-01T00:00:00Z" {
         return Ok(Value::Null);
     }
-    let time: Timestamp = text.parse().map_err(|_| DecodeError(format!("parsing time {text:?}: day out of range")))?;
+    let time: Timestamp = text.parse().map_err(|_| DecodeError {
+        message: format!("parsing time {text:?}: day out of range"),
+        mistake: Mistake::Time,
+    })?;
     Ok(Value::String(write_time(time, micro)))
 }
 

@@ -24,6 +24,9 @@ pub enum ParseError {
     /// The body is not JSON: 400.
     #[error("{0}")]
     Syntax(String),
+    /// The body ends in the middle of a value: 400.
+    #[error("{0}")]
+    Truncated(String),
     /// Objects or lists are nested too deeply: 400.
     #[error("exceeded max depth")]
     TooDeep,
@@ -41,7 +44,7 @@ pub enum ParseError {
 impl From<ParseError> for Status {
     fn from(error: ParseError) -> Status {
         match error {
-            ParseError::Syntax(_) | ParseError::TooDeep => {
+            ParseError::Syntax(_) | ParseError::Truncated(_) | ParseError::TooDeep => {
                 Status::bad_request(format!("couldn't get version/kind; json parse error: {error}"))
             }
             ParseError::TooMany | ParseError::TooLarge { .. } => too_large(&error),
@@ -70,6 +73,7 @@ pub fn strict_parse(bytes: &[u8], max_bytes: usize) -> Result<(Value, Vec<String
         Ok(value) => Ok((value, seen.duplicates)),
         Err(_) if seen.too_deep => Err(ParseError::TooDeep),
         Err(_) if seen.values > MAX_VALUES => Err(ParseError::TooMany),
+        Err(error) if error.is_eof() => Err(ParseError::Truncated(error.to_string())),
         Err(error) => Err(ParseError::Syntax(error.to_string())),
     }
 }

@@ -13,7 +13,7 @@ mod json;
 mod plain;
 
 pub(crate) use decode::write_time;
-pub use decode::{DecodeError, Decoded, decode, unknown_fields};
+pub use decode::{DecodeError, Decoded, Mistake, decode, unknown_fields};
 pub use facts::{find, find_or_custom};
 pub(crate) use json::too_large;
 pub use json::{MAX_DEPTH, MAX_VALUES, ParseError, depth, in_order_of_body, strict_parse};

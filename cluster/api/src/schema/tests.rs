@@ -199,7 +199,7 @@ fn decoding_again_changes_nothing_and_typed_objects_read_it() {
 #[test]
 fn what_is_no_json_or_too_much_of_it_is_refused() {
     let error = |text: &str| strict_parse(text.as_bytes(), 10_000).expect_err(text);
-    assert!(matches!(error("{"), ParseError::Syntax(_)));
+    assert!(matches!(error("{"), ParseError::Truncated(_)));
     assert!(matches!(error("{} x"), ParseError::Syntax(_)));
     assert!(matches!(error("\"\\ud800\""), ParseError::Syntax(_)));
     assert_eq!(error(&"[".repeat(5_000)), ParseError::TooDeep);

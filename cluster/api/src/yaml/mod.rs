@@ -20,7 +20,7 @@ mod read;
 mod scalar;
 mod write;
 
-pub use read::{YamlError, parse, parse_within, text};
+pub use read::{DuplicateKey, YamlError, parse, parse_within, text};
 pub use write::write;
 
 #[cfg(test)]

@@ -21,8 +21,11 @@ const MAX_DUPLICATES: usize = 100;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum YamlError {
     /// The body is not YAML, or has a value that JSON lacks: 400.
+    #[error("error converting YAML to JSON: yaml: line {line}: {why}")]
+    Syntax { line: usize, why: String },
+    /// The body as a whole has a wrong encoding, or is nested too deeply: 400.
     #[error("error converting YAML to JSON: {0}")]
-    Syntax(String),
+    Unreadable(String),
     /// There are more bytes or values than any object has, with aliases counted in full: 413.
     #[error("Request entity too large: limit is {limit} {of}")]
     TooLarge {
@@ -36,10 +39,17 @@ pub enum YamlError {
 impl From<YamlError> for Status {
     fn from(error: YamlError) -> Status {
         match error {
-            YamlError::Syntax(_) => Status::bad_request(error.to_string()),
+            YamlError::Syntax { .. } | YamlError::Unreadable(_) => Status::bad_request(error.to_string()),
             YamlError::TooLarge { .. } => Status::new(413, "RequestEntityTooLarge", error.to_string()),
         }
     }
+}
+
+/// A key that a mapping has already.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DuplicateKey {
+    pub line: usize,
+    pub key: String,
 }
 
 /// Parses the first document. Also returns upstream's message for duplicate keys, of which the last one counts.
@@ -47,14 +57,22 @@ impl From<YamlError> for Status {
 /// # Errors
 /// The body is not YAML or exceeds a limit, which is the sender's mistake.
 pub fn parse(bytes: &[u8], max_bytes: usize) -> Result<(Value, Option<String>), YamlError> {
-    parse_within(bytes, max_bytes, MAX_VALUES)
+    let (value, duplicates) = parse_within(bytes, max_bytes, MAX_VALUES)?;
+    let describe = |DuplicateKey { line, key }: &DuplicateKey| format!("line {line}: key {key:?} already set in map");
+    let lines: Vec<String> = duplicates.iter().map(describe).collect();
+    Ok((value, (!lines.is_empty()).then(|| format!("yaml: unmarshal errors:\n  {}", lines.join("\n  ")))))
 }
 
-/// Does the same as [`parse`] with another limit on the number of values, for lists of many objects.
+/// Does the same as [`parse`] with another limit on the number of values, for lists of many objects. Returns
+/// the duplicate keys themselves.
 ///
 /// # Errors
 /// The same as those of [`parse`].
-pub fn parse_within(bytes: &[u8], max_bytes: usize, max_values: usize) -> Result<(Value, Option<String>), YamlError> {
+pub fn parse_within(
+    bytes: &[u8],
+    max_bytes: usize,
+    max_values: usize,
+) -> Result<(Value, Vec<DuplicateKey>), YamlError> {
     if bytes.len() > max_bytes {
         return Err(YamlError::TooLarge { limit: max_bytes, of: "bytes" });
     }
@@ -101,7 +119,7 @@ impl From<YamlError> for Failure {
     }
 }
 
-fn read(text: &str, max_bytes: usize, max_values: usize) -> Result<(Value, Option<String>), Failure> {
+fn read(text: &str, max_bytes: usize, max_values: usize) -> Result<(Value, Vec<DuplicateKey>), Failure> {
     let mut reader = Reader { max_bytes, max_values, ..Reader::default() };
     for event in Parser::new_from_str(text) {
         let (event, span) = event.map_err(|error| Failure::of(&error, text))?;
@@ -124,9 +142,7 @@ fn read(text: &str, max_bytes: usize, max_values: usize) -> Result<(Value, Optio
             Event::Nothing | Event::StreamStart | Event::StreamEnd | Event::DocumentStart(_) => {}
         }
     }
-    let told = (!reader.duplicates.is_empty())
-        .then(|| format!("yaml: unmarshal errors:\n  {}", reader.duplicates.join("\n  ")));
-    Ok((reader.whole.unwrap_or_default(), told))
+    Ok((reader.whole.unwrap_or_default(), reader.duplicates))
 }
 
 /// Decodes UTF-8, or UTF-16 with a byte order mark.
@@ -144,7 +160,7 @@ pub fn text(bytes: &[u8]) -> Result<Cow<'_, str>, YamlError> {
         [0xfe, 0xff, ..] => (units(u16::from_be_bytes), "UTF-16"),
         _ => (std::str::from_utf8(bytes).ok().map(Cow::Borrowed), "UTF-8"),
     };
-    text.ok_or_else(|| YamlError::Syntax(format!("yaml: invalid {encoding}")))
+    text.ok_or_else(|| YamlError::Unreadable(format!("yaml: invalid {encoding}")))
 }
 
 /// A value, and whether it was written without quotes.
@@ -164,7 +180,7 @@ struct Reader {
     bytes: usize,
     open: Vec<Open>,
     anchors: BTreeMap<usize, Value>,
-    duplicates: Vec<String>,
+    duplicates: Vec<DuplicateKey>,
     whole: Option<Value>,
 }
 
@@ -286,7 +302,7 @@ impl Reader {
                 Some(None) => mapping.merged.push(value),
                 Some(Some(key)) => {
                     if mapping.map.contains_key(&key) && self.duplicates.len() < MAX_DUPLICATES {
-                        self.duplicates.push(format!("line {line}: key {key:?} already set in map"));
+                        self.duplicates.push(DuplicateKey { line, key: key.clone() });
                     }
                     mapping.map.insert(key, value);
                 }
@@ -329,9 +345,9 @@ fn key(value: Value, line: usize) -> Result<String, YamlError> {
 }
 
 fn at(line: usize, what: &str) -> YamlError {
-    YamlError::Syntax(format!("yaml: line {line}: {what}"))
+    YamlError::Syntax { line, why: what.to_owned() }
 }
 
 fn too_deep() -> YamlError {
-    YamlError::Syntax("yaml: exceeded max depth".to_owned())
+    YamlError::Unreadable("yaml: exceeded max depth".to_owned())
 }

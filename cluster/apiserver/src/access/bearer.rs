@@ -10,7 +10,7 @@ use crate::core::Core;
 use crate::identity::auth::{ConnectionInfo, User};
 use crate::identity::before_roles::group_of_older;
 use crate::identity::credentials::bearer;
-use crate::identity::token::{self, Claims, TokenError, UNKNOWN, claimed_issuer};
+use crate::identity::token::{self, Claims, TokenError, claimed_issuer};
 use crate::identity::{bootstrap_token, machines, secret_token};
 use crate::storage::store::{status, still_joining};
 use api::Status;
@@ -64,15 +64,14 @@ impl Core {
         if path.starts_with("/api") {
             self.catch_up().await?;
         }
-        match self.user_of_token(token, &self.config.tokens.accepted_audiences()).await {
-            Ok((user, _)) => Ok(user),
-            Err(TokenError::Unconfirmed(status)) => Err(status),
-            Err(TokenError::Refused(why)) => {
-                let why = if why == UNKNOWN { "no key or Secret of this cluster stands for it" } else { &*why };
-                tracing::info!(why, "refused a token");
-                Err(Status::unauthorized())
-            }
-        }
+        let why = match self.user_of_token(token, &self.config.tokens.accepted_audiences()).await {
+            Ok((user, _)) => return Ok(user),
+            Err(TokenError::Unconfirmed(status)) => return Err(status),
+            Err(TokenError::Unknown) => "no key or Secret of this cluster stands for it".to_owned(),
+            Err(TokenError::Refused(why)) => why,
+        };
+        tracing::info!(why, "refused a token");
+        Err(Status::unauthorized())
     }
 
     /// Returns the user that a token belongs to, unless it is one that the authenticator knows, and the audiences that the
@@ -97,7 +96,7 @@ impl Core {
                     Some(provider) => provider.user(token, self.now()).await?,
                     None => {
                         let now = self.now();
-                        let (id, key) = bootstrap_token::parts(token).ok_or(UNKNOWN)?;
+                        let (id, key) = bootstrap_token::parts(token).ok_or(TokenError::Unknown)?;
                         self.look_up(|tree| bootstrap_token::user(tree, &self.config.encryption, id, key, now)).await?
                     }
                 };
@@ -146,7 +145,7 @@ impl Core {
     /// # Errors
     /// The reason why it belongs to none, in upstream's words.
     async fn account_of_secret(&self, token: &str) -> Result<User, TokenError> {
-        let claims: secret_token::Claims = self.config.tokens.signed(token).ok_or(UNKNOWN)?;
+        let claims: secret_token::Claims = self.config.tokens.signed(token).ok_or(TokenError::Unknown)?;
         self.look_up(|tree| secret_token::user(&claims, token, tree, &self.config.encryption)).await
     }
 }

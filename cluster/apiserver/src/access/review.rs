@@ -130,7 +130,7 @@ async fn token(core: &Core, asked: &TokenReviewSpec) -> Result<TokenReviewStatus
     let (user, mut audiences) = match found {
         Ok(found) => found,
         Err(TokenError::Unconfirmed(status)) => return Err(status),
-        Err(TokenError::Refused(why)) if why == UNKNOWN => return Ok(refused(why)),
+        Err(TokenError::Unknown) => return Ok(refused(UNKNOWN.to_owned())),
         Err(TokenError::Refused(why)) => return Ok(refused(format!("[{UNKNOWN}, {why}]"))),
     };
     audiences.retain(|audience| wanted.contains(audience));

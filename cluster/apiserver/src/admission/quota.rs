@@ -42,12 +42,14 @@ pub fn check(request: &AdmissionRequest<'_>, change: Change<'_>, txn: &mut Pendi
         ledger.expect_nothing_newer(txn);
         return Ok(());
     };
+    let forbidden = |why: &str| {
+        mark::sometimes!("write refused by a quota");
+        Status::forbidden(&target.resource, &target.name, why)
+    };
     let charges = ledger.charge(&usage).map_err(|refusal| match refusal {
         Refusal::Unreadable(status) => status,
-        Refusal::NotAllowed(why) => {
-            mark::sometimes!("write refused by a quota");
-            Status::forbidden(&target.resource, &target.name, &why)
-        }
+        Refusal::NotAllowed(why) => forbidden(&why),
+        Refusal::Uncounted(why) => Status { awaits_quota: true, ..forbidden(&why) },
     })?;
     if ledger.is_charged() {
         txn.set_bill(Bill { namespace: target.namespace.clone(), usage, charges });

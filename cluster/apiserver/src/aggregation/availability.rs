@@ -5,6 +5,7 @@
 use super::{ApiService, name_user};
 use crate::admission::caller::Caller;
 use crate::backend::no_body;
+use crate::backend::service::EndpointError;
 use crate::core::Core;
 use crate::identity::auth::User;
 use crate::request::route::{Target, find};
@@ -84,13 +85,17 @@ async fn keep_checking(core: Arc<Core>, service: Arc<ApiService>) {
 /// Returns the resources that the server lists.
 async fn check(core: &Core, service: &ApiService) -> Result<Vec<Value>, Finding> {
     let (namespace, name, port) = service.service();
-    let backend = service.backend(core).await.map_err(|status| match status.code {
-        404 => ("ServiceNotFound", format!("service/{name} in {namespace:?} is not present")),
-        503 if status.message.starts_with("no service port") => {
+    let backend = service.backend(core).await.map_err(|error| match error {
+        EndpointError::NoPort(_) => {
             ("ServicePortError", format!("service/{name} in {namespace:?} is not listening on port {port}"))
         }
-        503 => ("MissingEndpoints", format!("endpointslices for service/{name} in {namespace:?} have no addresses")),
-        _ => ("FailedDiscoveryCheck", status.message),
+        EndpointError::Other(Status { code: 404, .. }) => {
+            ("ServiceNotFound", format!("service/{name} in {namespace:?} is not present"))
+        }
+        EndpointError::Other(Status { code: 503, .. }) => {
+            ("MissingEndpoints", format!("endpointslices for service/{name} in {namespace:?} have no addresses"))
+        }
+        EndpointError::Other(status) => ("FailedDiscoveryCheck", status.message),
     })?;
     let path = format!("/apis/{}/{}", service.group, service.version);
     let read = async {

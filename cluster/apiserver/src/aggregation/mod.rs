@@ -8,6 +8,7 @@
 pub mod availability;
 pub mod front_proxy;
 
+use crate::backend::service::EndpointError;
 use crate::backend::{Backend, Security, service, webhook};
 use crate::catalog::api_service::ApiService;
 use crate::connect::{self, Connected, ForwardedRequest};
@@ -28,7 +29,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl ApiService {
     /// Returns an endpoint of its Service.
-    async fn backend(&self, core: &Core) -> Result<Backend, Status> {
+    async fn backend(&self, core: &Core) -> Result<Backend, EndpointError> {
         let (namespace, name, port) = self.service();
         let backend = service::endpoint_of(core, namespace, name, port)?;
         let security = Security::Named { tls: self.tls(core).await?, host: format!("{name}.{namespace}.svc:{port}") };
@@ -63,7 +64,7 @@ impl ApiService {
             mark::sometimes!("aggregated API server not reached");
             Status::unavailable(format!("the server of the APIService {} is unavailable: {why}", self.name))
         };
-        let backend = self.backend(core).await.map_err(|status| unavailable(status.message))?;
+        let backend = self.backend(core).await.map_err(|error| unavailable(Status::from(error).message))?;
         let ForwardedRequest { head, body, client, .. } = asked;
         let target = head.uri.path_and_query().map_or("/", |target| target.as_str());
         let mut request =

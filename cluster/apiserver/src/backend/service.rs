@@ -14,6 +14,28 @@ use store::mvcc::Tree;
 
 const SERVICE_NAME: &str = "kubernetes.io/service-name";
 
+/// The reason why a service leads nowhere.
+#[derive(Debug)]
+pub enum EndpointError {
+    /// The service has no port of this number.
+    NoPort(Status),
+    Other(Status),
+}
+
+impl From<Status> for EndpointError {
+    fn from(status: Status) -> Self {
+        Self::Other(status)
+    }
+}
+
+impl From<EndpointError> for Status {
+    fn from(error: EndpointError) -> Self {
+        match error {
+            EndpointError::NoPort(status) | EndpointError::Other(status) => status,
+        }
+    }
+}
+
 /// Returns a ready pod behind a service, chosen at random. Anybody who may use a proxy can ask for this, so endpoints that
 /// are written by hand do not count: they must not lead this server elsewhere.
 ///
@@ -21,14 +43,14 @@ const SERVICE_NAME: &str = "kubernetes.io/service-name";
 /// 404 without the service, 503 without such a pod.
 pub fn pod_behind(core: &Core, tree: &Tree, namespace: &str, named: Named<'_>) -> Result<Backend, Status> {
     let service = lookup::typed(tree, namespace, named.name)?;
-    choose(core, tree, &service, named.port, false)
+    choose(core, tree, &service, named.port, false).map_err(Status::from)
 }
 
 /// Returns any ready endpoint or the external name of a service that an administrator has named, in a webhook or APIService.
 ///
 /// # Errors
 /// 404 without the service, 503 without an endpoint.
-pub fn endpoint_of(core: &Core, namespace: &str, name: &str, port: u16) -> Result<Backend, Status> {
+pub fn endpoint_of(core: &Core, namespace: &str, name: &str, port: u16) -> Result<Backend, EndpointError> {
     let tree = core.store.latest();
     let missing = |_| Status::new(404, "NotFound", format!("service {name:?} not found"));
     let service: Service = lookup::typed(&tree, namespace, name).map_err(missing)?;
@@ -39,14 +61,20 @@ pub fn endpoint_of(core: &Core, namespace: &str, name: &str, port: u16) -> Resul
     }
 }
 
-fn choose(core: &Core, tree: &Tree, service: &Service, port: &str, without_pod: bool) -> Result<Backend, Status> {
+fn choose(
+    core: &Core,
+    tree: &Tree,
+    service: &Service,
+    port: &str,
+    without_pod: bool,
+) -> Result<Backend, EndpointError> {
     let (namespace, name) = (service.namespace(), service.name());
     let mut port = port.to_owned();
     if let Ok(number) = port.parse::<i32>() {
         let ports = service.spec.as_ref().and_then(|spec| spec.ports.as_deref()).unwrap_or_default();
         let found = ports.iter().find(|port| port.port == number);
-        let found =
-            found.ok_or_else(|| Status::unavailable(format!("no service port {number} found for service {name:?}")))?;
+        let missing = || Status::unavailable(format!("no service port {number} found for service {name:?}"));
+        let found = found.ok_or_else(|| EndpointError::NoPort(missing()))?;
         port = found.name.clone().unwrap_or_default();
     }
     let mut addresses = Vec::new();
@@ -64,7 +92,7 @@ fn choose(core: &Core, tree: &Tree, service: &Service, port: &str, without_pod: 
         }));
     }
     if addresses.is_empty() {
-        return Err(Status::unavailable(format!("no endpoints available for service {name:?}")));
+        return Err(Status::unavailable(format!("no endpoints available for service {name:?}")).into());
     }
     let place = core.random().below(addresses.len() as u64);
     let (pod, address) = addresses.swap_remove(usize::try_from(place).unwrap_or_default());

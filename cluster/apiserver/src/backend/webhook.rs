@@ -6,6 +6,7 @@ use super::{Backend, Security, service};
 use crate::core::Core;
 use crate::core::connections::Conversation;
 use admission::{Client, Endpoint, MAX_RESPONSE_BYTES};
+use api::Status;
 use api::go::url::{Url, escape_literal_path, resolve, split_port, unescape};
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, Response, header};
@@ -103,7 +104,7 @@ async fn exchange(
     let mut backend = match &client.endpoint {
         Endpoint::Url(_) => Backend::new(host),
         Endpoint::Service { namespace, name, port, .. } => {
-            service::endpoint_of(core, namespace, name, *port).map_err(|status| status.message)?
+            service::endpoint_of(core, namespace, name, *port).map_err(|error| Status::from(error).message)?
         }
     };
     backend.security = Security::Named { tls: ClientTls::default(), host: host.to_owned() };

@@ -31,7 +31,6 @@ use crate::txn::batches::Batches;
 use crate::txn::expiry::EventLease;
 use crate::txn::fence::Fence;
 use crate::txn::pending::PendingTxn;
-use crate::txn::quota;
 use crate::usage::Usage;
 use crate::view::{ApiServerView, Counters};
 use api::{Resource, Status, Timestamp};
@@ -285,7 +284,7 @@ impl Core {
                 }
                 Ok(Decision::Keep(given)) if current => return Ok(Some((given, tree.revision()))),
                 Err(refused) if current => {
-                    let Some(pause) = pauses.next().filter(|_| quota::awaits_count(&refused)) else {
+                    let Some(pause) = pauses.next().filter(|_| refused.awaits_quota) else {
                         return Err(refused);
                     };
                     mark::sometimes!("write waits for the first count of a quota");

@@ -3,7 +3,7 @@
 
 use crate::identity::auth::User;
 use crate::identity::credentials::{AUTHENTICATED, is_same_secret};
-use crate::identity::token::{TokenError, UNKNOWN};
+use crate::identity::token::TokenError;
 use crate::storage::encryption::Encryption;
 use api::core::v1::Secret;
 use api::{ObjectExt, Timestamp, resource};
@@ -28,12 +28,12 @@ pub fn user(tree: &Tree, encryption: &Encryption, id: &str, key: &str, now: Time
     let stored = encryption
         .object(tree, resource::of::<Secret>(), "kube-system", &name)
         .map_err(TokenError::undecryptable)?
-        .ok_or(UNKNOWN)?;
+        .ok_or(TokenError::Unknown)?;
     let secret: Secret = stored.parse().map_err(|status| status.message)?;
     check(&secret, id, key, now).map_err(|why| {
         // Clients do not learn more than that the token is invalid.
         tracing::info!(secret = name, why, "refused a bootstrap token");
-        UNKNOWN.into()
+        TokenError::Unknown
     })
 }
 

@@ -85,8 +85,10 @@ impl Default for TokenConfig {
 }
 
 /// The reason why a server accepts no token.
-#[derive(Debug)]
+#[derive(Debug, PartialEq)]
 pub enum TokenError {
+    /// No key or Secret of this cluster stands for the token. Clients are told [`UNKNOWN`].
+    Unknown,
     /// The token belongs to nobody. The text is in upstream's words.
     Refused(String),
     /// This server cannot find out at present.
@@ -228,19 +230,20 @@ impl TokenConfig {
     ///
     /// # Errors
     /// The reason why it is refused, in upstream's words.
-    pub fn verify(&self, token: &str, audiences: &[String], now: Timestamp) -> Result<Claims, String> {
-        let claims: Claims = self.signed(token).filter(|claims: &Claims| self.is_issuer(&claims.iss)).ok_or(UNKNOWN)?;
+    pub fn verify(&self, token: &str, audiences: &[String], now: Timestamp) -> Result<Claims, TokenError> {
+        let signed = self.signed(token).filter(|claims: &Claims| self.is_issuer(&claims.iss));
+        let claims: Claims = signed.ok_or(TokenError::Unknown)?;
         if !claims.aud.iter().any(|audience| audiences.contains(audience)) {
             let Claims { aud, .. } = claims;
-            return Err(format!("token audiences {aud:?} is invalid for the target audiences {audiences:?}"));
+            return Err(format!("token audiences {aud:?} is invalid for the target audiences {audiences:?}").into());
         }
         let now = now.as_second();
         if now - self.leeway_seconds > claims.exp {
             mark::sometimes!("token has expired");
-            return Err("service account token has expired".to_owned());
+            return Err("service account token has expired".into());
         }
         if now + self.leeway_seconds < claims.nbf {
-            return Err("service account token is not valid yet".to_owned());
+            return Err("service account token is not valid yet".into());
         }
         Ok(claims)
     }
@@ -366,11 +369,11 @@ mod tests {
         };
         assert_eq!(ask("me", 1_500), Ok("j".to_owned()));
         assert!(ask("me", 2_060).is_ok() && ask("me", 940).is_ok(), "clocks may differ by a minute");
-        assert_eq!(ask("me", 2_061).unwrap_err(), "service account token has expired");
-        assert_eq!(ask("me", 939).unwrap_err(), "service account token is not valid yet");
+        assert_eq!(ask("me", 2_061).unwrap_err(), TokenError::from("service account token has expired"));
+        assert_eq!(ask("me", 939).unwrap_err(), TokenError::from("service account token is not valid yet"));
         assert_eq!(
             ask("you", 1_500).unwrap_err(),
-            "token audiences [\"me\"] is invalid for the target audiences [\"you\"]"
+            TokenError::from("token audiences [\"me\"] is invalid for the target audiences [\"you\"]")
         );
     }
 
@@ -390,7 +393,7 @@ mod tests {
             ours.sign(&claims("https://elsewhere")).unwrap(),
             String::new(),
         ] {
-            assert_eq!(ask(&forged).unwrap_err(), UNKNOWN, "{forged}");
+            assert_eq!(ask(&forged).unwrap_err(), TokenError::Unknown, "{forged}");
         }
         assert_eq!((claimed_issuer(&token), claimed_issuer("0123456789abcdef")), (Some(ours.issuer), None));
     }

@@ -85,7 +85,8 @@ impl<'a> Expected<'a> {
             let decoded = custom.decode(&mut value).map_err(|why| self.cannot_be_handled(&why))?;
             return Ok((value, decoded.unknown));
         }
-        let mut decoded = schema::decode(self.facts(), value).map_err(|error| self.cannot_be_handled(&error.0))?;
+        let mut decoded =
+            schema::decode(self.facts(), value).map_err(|error| self.cannot_be_handled(&error.message))?;
         if self.resource.is::<CustomResourceDefinition>() {
             crd::strategy::decode_nested_schemas(&mut decoded.value).map_err(|why| self.cannot_be_handled(&why))?;
         }
@@ -214,7 +215,8 @@ pub fn decode_delete_options(form: BodyForm, body: &[u8]) -> Result<Value, Statu
     if !matches!(kind, "" | "DeleteOptions") {
         return Err(Status::bad_request(format!("a {kind} cannot be handled as a DeleteOptions")));
     }
-    let decoded = schema::decode(expected.facts(), value).map_err(|error| expected.cannot_be_handled(&error.0))?;
+    let decoded =
+        schema::decode(expected.facts(), value).map_err(|error| expected.cannot_be_handled(&error.message))?;
     Ok(decoded.value)
 }
 
@@ -224,7 +226,7 @@ pub fn decode_delete_options(form: BodyForm, body: &[u8]) -> Result<Value, Statu
 /// 400 if the patch is not JSON.
 pub fn decode_patch(body: &[u8], validation: FieldValidation) -> Result<(Value, Vec<String>), Status> {
     let (patch, duplicates) = schema::strict_parse(body, MAX_BODY_BYTES).map_err(|error| match error {
-        ParseError::Syntax(why) if why.starts_with("EOF") => undecodable_patch("unexpected end of JSON input"),
+        ParseError::Truncated(_) => undecodable_patch("unexpected end of JSON input"),
         ParseError::Syntax(why) => undecodable_patch(&why),
         other => other.into(),
     })?;

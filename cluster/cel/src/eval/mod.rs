@@ -217,9 +217,9 @@ impl Verdict {
         let is_decisive = term == Ok(self.decisive);
         match term {
             Err(EvalError::CostLimit) => return Err(EvalError::CostLimit),
-            Err(EvalError::Failed(_)) if self.result.is_ok() => self.result = term,
+            Err(EvalError::NoOverload(_) | EvalError::Failed(_)) if self.result.is_ok() => self.result = term,
             Ok(_) if is_decisive => self.result = term,
-            Ok(_) | Err(EvalError::Failed(_)) => {}
+            Ok(_) | Err(EvalError::NoOverload(_) | EvalError::Failed(_)) => {}
         }
         Ok(is_decisive)
     }
@@ -258,8 +258,8 @@ fn mismatch(call: &Call, values: &[Value<'_>]) -> EvalError {
         return no_overload();
     }
     if call.name == "size" {
-        return "no such overload: size".into();
+        return EvalError::NoOverload("no such overload: size".into());
     }
     let types: Vec<String> = values.iter().map(Value::type_name).collect();
-    format!("no such overload: {}({})", call.name, types.join(", ")).into()
+    EvalError::NoOverload(format!("no such overload: {}({})", call.name, types.join(", ")).into())
 }

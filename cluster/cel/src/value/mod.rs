@@ -188,7 +188,7 @@ impl Foreign {
 }
 
 pub(crate) fn no_overload() -> EvalError {
-    EvalError::Failed("no such overload".into())
+    EvalError::NoOverload("no such overload".into())
 }
 
 impl From<bool> for Value<'_> {

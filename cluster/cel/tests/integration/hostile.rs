@@ -112,8 +112,10 @@ fn work_that_upstream_leaves_free_reaches_the_limit() {
 fn patterns_are_bounded_in_size_and_depth() {
     on_half_a_stack(|| {
         assert!(Regex::new(&nest("(", "a", ")*", 31)).unwrap().is_match("aa"));
-        assert!(Regex::new(&nest("(", "a", ")", 5000)).unwrap_err().contains("expression nests too deeply"));
-        assert!(Regex::new("((a{1000}){1000}){1000}").unwrap_err().contains("expression too large"));
+        let nested = Regex::new(&nest("(", "a", ")", 5000));
+        assert!(matches!(nested, Err(cel::RegexError::Invalid(why)) if why.contains("expression nests too deeply")));
+        let large = Regex::new("((a{1000}){1000}){1000}");
+        assert!(matches!(large, Err(cel::RegexError::TooLarge(why)) if why.contains("expression too large")));
         assert!(Regex::new(r"^\p{L}{1,253}$").unwrap().is_match("Ünïcödé"));
         assert!(!Regex::new("^(a+)+$").unwrap().is_match(&format!("{}b", "a".repeat(1000))));
     });

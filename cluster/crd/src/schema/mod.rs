@@ -20,7 +20,7 @@ pub(crate) mod values;
 
 use crate::json::{flag, list, optional_text, text, texts};
 use api::field::Path;
-use cel::{Regex, Shape};
+use cel::{Regex, RegexError, Shape};
 use programs::{Compiled, Rule};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -80,7 +80,7 @@ pub(crate) struct Schema {
     /// The properties that have a default.
     pub defaulted: Vec<String>,
     pub contains: Contains,
-    regex: OnceLock<Result<Regex, String>>,
+    regex: OnceLock<Result<Regex, RegexError>>,
     shape: OnceLock<Option<Shape>>,
     compiled: OnceLock<Vec<Compiled>>,
 }
@@ -257,7 +257,7 @@ impl Schema {
     }
 
     /// Returns the compiled `pattern`, or Go's message if it is invalid.
-    pub(crate) fn regex(&self) -> &Result<Regex, String> {
+    pub(crate) fn regex(&self) -> &Result<Regex, RegexError> {
         self.regex.get_or_init(|| Regex::new(&self.pattern))
     }
 }

@@ -151,7 +151,7 @@ impl<'a> Evaluator<'a> {
                 report(format_args!("'{error}': {why}: {name}"));
                 return None;
             }
-            Some(Err(EvalError::Failed(error))) if error.starts_with("no such overload") => {
+            Some(Err(EvalError::NoOverload(error))) => {
                 let why = "call arguments did not match a supported operator, function or macro signature for rule";
                 report(format_args!("'{error}': {why}: {name}"));
             }
@@ -227,7 +227,7 @@ impl<'a> Evaluator<'a> {
                 let usable = (1..=MAX_MESSAGE_BYTES).contains(&message.len()) && !message.contains('\n');
                 Ok(usable.then(|| message.to_owned()))
             }
-            Some(Ok(_) | Err(EvalError::Failed(_))) => Ok(None),
+            Some(Ok(_) | Err(EvalError::NoOverload(_) | EvalError::Failed(_))) => Ok(None),
         }
     }
 }

@@ -4,6 +4,7 @@ use super::{Additional, Schema};
 use crate::steps::Steps;
 use api::field::{Errors, Path, ROOT};
 use api::status::FieldError;
+use cel::RegexError;
 
 /// Keywords that a structural schema cannot have, with their names in upstream's message.
 const UNSUPPORTED: [(&str, &str); 7] = [
@@ -80,7 +81,7 @@ pub(crate) fn check_patterns(schema: &Schema, path: &Path<'_>, steps: &mut Steps
                 steps.take((regex.steps("") as usize).saturating_mul(STEPS_PER_STATE));
             }
             Err(error) => {
-                steps.take(if error.contains("too large") { STEPS_OF_OVERSIZED } else { 0 });
+                steps.take(if matches!(error, RegexError::TooLarge(_)) { STEPS_OF_OVERSIZED } else { 0 });
                 let why = format!("must be a valid regular expression, but isn't: {error}");
                 errors.invalid_text(&path.child("pattern"), &schema.pattern, why);
             }

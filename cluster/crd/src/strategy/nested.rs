@@ -18,7 +18,7 @@ pub fn decode_nested_schemas(crd: &mut Value) -> Result<(), String> {
 
 fn decode(schema: &mut Value) -> Result<(), String> {
     let ty = api::schema::find(SCHEMA_TYPE).expect("the type table has JSONSchemaProps");
-    *schema = api::schema::decode(ty, schema.take()).map_err(|error| error.0)?.value;
+    *schema = api::schema::decode(ty, schema.take()).map_err(|error| error.message)?.value;
     decode_below(schema)
 }
 

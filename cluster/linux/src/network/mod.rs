@@ -76,7 +76,7 @@ pub trait Network: Send + Sync {
     ///
     /// # Errors
     /// The error output of nft, after which nothing has changed; `NotFound`, naming the package to install, without
-    /// nft.
+    /// nft; `PermissionDenied` without the rights of root.
     fn set_table<'a>(&'a self, name: &'a str, rules: &'a str) -> BoxFuture<'a, io::Result<()>>;
 
     /// Applies a script of nft(8) in one transaction. It changes only the table `name` of family inet, which exists.

@@ -131,7 +131,12 @@ fn without(name: &str) -> io::Result<String> {
 
 /// Runs a script of nft, which applies all of it or nothing.
 async fn transact(script: &str) -> io::Result<()> {
-    nft(&["-f", "-"], script).await?.success("nft").map(drop)
+    let output = nft(&["-f", "-"], script).await?;
+    let is_denied = String::from_utf8_lossy(&output.errors).contains("Operation not permitted");
+    match output.success("nft") {
+        Err(error) if is_denied => Err(io::Error::new(io::ErrorKind::PermissionDenied, error)),
+        result => result.map(drop),
+    }
 }
 
 async fn nft(arguments: &[&str], input: &str) -> io::Result<Output> {

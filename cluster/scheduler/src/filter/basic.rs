@@ -1,14 +1,11 @@
 //! Filters that depend only on the pod and the node.
 
-use super::Rejection;
+use super::{Reason, Rejection};
 use crate::amounts::Amounts;
 use crate::node::{NodeFacts, NodeInfo};
 use crate::plugin::Plugin;
 use crate::pod::PodInfo;
 use api::core::v1::Taint;
-
-/// Beginning of the reason for a resource that a node lacks. The resource's name follows.
-pub const INSUFFICIENT: &str = "Insufficient ";
 
 /// Returns whether a node is not cordoned, or the pod tolerates it.
 pub fn schedulable(pod: &PodInfo, node: &NodeFacts) -> bool {
@@ -70,7 +67,7 @@ pub fn fits_empty(pod: &PodInfo, node: &NodeFacts) -> bool {
 fn shortage(pod: &PodInfo, facts: &NodeFacts, taken: &Amounts, pods: usize) -> Option<Rejection> {
     let mut reasons = Vec::new();
     if pods + 1 > facts.allowed_pods {
-        reasons.push("Too many pods".into());
+        reasons.push(Reason::new("Too many pods"));
     }
     let mut unresolvable = false;
     let mut lacks = |asked: i128, allocatable: i128, taken: i128| {
@@ -80,18 +77,18 @@ fn shortage(pod: &PodInfo, facts: &NodeFacts, taken: &Amounts, pods: usize) -> O
     };
     let (asked, all) = (&pod.requests, &facts.allocatable);
     if lacks(asked.cpu_milli, all.cpu_milli, taken.cpu_milli) {
-        reasons.push("Insufficient cpu".into());
+        reasons.push(Reason::lack_of("cpu", "Insufficient cpu"));
     }
     if lacks(asked.memory, all.memory, taken.memory) {
-        reasons.push("Insufficient memory".into());
+        reasons.push(Reason::lack_of("memory", "Insufficient memory"));
     }
     if lacks(asked.ephemeral, all.ephemeral, taken.ephemeral) {
-        reasons.push("Insufficient ephemeral-storage".into());
+        reasons.push(Reason::lack_of("ephemeral-storage", "Insufficient ephemeral-storage"));
     }
     for (name, amount) in asked.scalars.iter().filter(|(name, _)| !pod.profile.ignores(name)) {
         let of = |amounts: &Amounts| amounts.scalars.get(name).copied().unwrap_or(0);
         if lacks(*amount, of(all), of(taken)) {
-            reasons.push(format!("{INSUFFICIENT}{name}").into());
+            reasons.push(Reason::lack_of(name.clone(), format!("Insufficient {name}")));
         }
     }
     (!reasons.is_empty()).then_some(Rejection { plugin: Plugin::NodeResourcesFit, reasons, unresolvable })
@@ -118,7 +115,10 @@ pub(super) mod tests {
             let facts = info.facts.as_ref().expect("ghosts are not listed");
             let verdict = match state.check(info, facts) {
                 Ok(()) => "yes".to_owned(),
-                Err(no) => format!("{}{}", no.reasons.join("; "), if no.unresolvable { " (for good)" } else { "" }),
+                Err(no) => {
+                    let reasons: Vec<&str> = no.reasons.iter().map(|reason| &*reason.text).collect();
+                    format!("{}{}", reasons.join("; "), if no.unresolvable { " (for good)" } else { "" })
+                }
             };
             text += &format!("{}: {verdict}\n", info.name);
         }

@@ -27,8 +27,8 @@ use std::borrow::Cow;
 pub struct Rejection {
     /// The rule that rejected the node.
     pub plugin: Plugin,
-    /// The reasons in upstream's words; usually one.
-    pub reasons: Vec<Cow<'static, str>>,
+    /// Usually one.
+    pub reasons: Vec<Reason>,
     /// Removing other pods cannot help.
     pub unresolvable: bool,
 }
@@ -36,12 +36,37 @@ pub struct Rejection {
 impl Rejection {
     /// Creates a rejection that may disappear when other pods are removed.
     pub fn new(plugin: Plugin, reason: impl Into<Cow<'static, str>>) -> Self {
-        Self { plugin, reasons: vec![reason.into()], unresolvable: false }
+        Self { plugin, reasons: vec![Reason::new(reason)], unresolvable: false }
     }
 
     /// Creates a rejection that does not depend on other pods.
     pub fn unresolvable(plugin: Plugin, reason: impl Into<Cow<'static, str>>) -> Self {
-        Self { plugin, reasons: vec![reason.into()], unresolvable: true }
+        Self { plugin, reasons: vec![Reason::new(reason)], unresolvable: true }
+    }
+}
+
+/// One reason of a [`Rejection`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Reason {
+    /// Upstream's words.
+    pub text: Cow<'static, str>,
+    /// The resource that the node has too little of, if that is the reason.
+    pub lacking: Option<Cow<'static, str>>,
+}
+
+impl Reason {
+    fn new(text: impl Into<Cow<'static, str>>) -> Self {
+        Self { text: text.into(), lacking: None }
+    }
+
+    fn lack_of(resource: impl Into<Cow<'static, str>>, text: impl Into<Cow<'static, str>>) -> Self {
+        Self { text: text.into(), lacking: Some(resource.into()) }
+    }
+}
+
+impl AsRef<str> for Reason {
+    fn as_ref(&self) -> &str {
+        &self.text
     }
 }
 

@@ -3,7 +3,7 @@
 use super::{InputError, MAX_BYTES, SNAPSHOT_KIND, SNAPSHOT_VERSION, Snapshot, Source, text};
 use crate::application::{Manifest, Origin, Placed};
 use api::codec::Encode;
-use api::yaml::{self, YamlError};
+use api::yaml::{self, DuplicateKey, YamlError};
 use saphyr_parser::{Event, Parser};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -108,19 +108,20 @@ impl Part {
         if let Ok(value) = serde_json::from_str(&self.text) {
             return Ok(value);
         }
+        let invalid = |line: usize, why: &str| {
+            let hint = if self.text.contains("{{") { "; if this is a template, render it first" } else { "" };
+            self.error(line, &format!("invalid YAML: {why}{hint}"))
+        };
         let (value, duplicates) = match yaml::parse_within(self.text.as_bytes(), MAX_BYTES, MAX_VALUES) {
             Ok(parsed) => parsed,
             Err(YamlError::TooLarge { limit, of }) => {
                 return Err(self.error(1, &format!("the document has more than {limit} {of}, with aliases expanded")));
             }
-            Err(YamlError::Syntax(message)) => {
-                let (line, why) = with_line(&message).unwrap_or((1, &message));
-                let hint = if self.text.contains("{{") { "; if this is a template, render it first" } else { "" };
-                return Err(self.error(line, &format!("invalid YAML: {why}{hint}")));
-            }
+            Err(YamlError::Syntax { line, why }) => return Err(invalid(line, &why)),
+            Err(YamlError::Unreadable(why)) => return Err(invalid(1, &why)),
         };
-        for (line, why) in duplicates.iter().flat_map(|all| all.lines()).filter_map(with_line) {
-            if why.starts_with("key \"kind\"") {
+        for DuplicateKey { line, key } in duplicates {
+            if key == "kind" {
                 return Err(self.error(line, "kind is set twice; separate objects with a line of ---"));
             }
             assumptions.push(format!("The key at {} is set twice, and its last value counts.", self.origin(line)));
@@ -164,12 +165,6 @@ impl Part {
         }
         lines
     }
-}
-
-/// Splits a message of the YAML reader into its line and the rest.
-fn with_line(message: &str) -> Option<(usize, &str)> {
-    let (line, why) = message.split_once("line ")?.1.split_once(": ")?;
-    Some((line.parse().ok()?, why))
 }
 
 /// Adds a part's object, or the objects of its lists.

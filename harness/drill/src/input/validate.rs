@@ -2,7 +2,9 @@
 
 use super::documents::Document;
 use super::{InputError, SUPPORTING, WORKLOADS, text};
+use api::quantity::QuantityError;
 use api::resource::{Kinds, Source};
+use api::schema::Mistake;
 use api::{Resource, kinds, schema};
 use serde_json::{Value, json};
 
@@ -42,11 +44,12 @@ pub(super) fn decode(document: &mut Document, resource: &Resource) -> Result<Vec
     let decode = |object| schema::decode(schema::find_or_custom(&resource.type_name), object);
     let decoded = decode(document.manifest.object.clone()).map_err(|error| {
         let field = culprit(&document.manifest.object, &|part| decode(part).is_err_and(|other| other == error));
-        let mismatch = error.0.strip_prefix("json: cannot unmarshal ").and_then(|rest| {
-            Some(format!("expected {}, found {}", rest.rsplit_once(" of type ")?.1, rest.split_once(" into ")?.0))
-        });
-        let quantity = error.0.starts_with("quantities ").then_some("expected a quantity such as 2, 500m or 16Gi");
-        document.error(field.trim_start_matches('.'), mismatch.as_deref().or(quantity).unwrap_or(&error.0))
+        let why = match &error.mistake {
+            Mistake::Type { expected, found } => format!("expected {expected}, found {found}"),
+            Mistake::Quantity(QuantityError::Format) => "expected a quantity such as 2, 500m or 16Gi".to_owned(),
+            Mistake::Quantity(QuantityError::Suffix) | Mistake::Base64 | Mistake::Time => error.message.clone(),
+        };
+        document.error(field.trim_start_matches('.'), &why)
     })?;
     document.manifest.object = decoded.value;
     Ok(decoded.unknown.iter().map(|it| it.trim_start_matches("unknown field ").trim_matches('"').to_owned()).collect())

@@ -1,6 +1,7 @@
 //! The decision on a charge: a pure function over quotas and what a write uses. Order and words of the refusals are
 //! upstream's.
 
+use super::Refusal;
 use api::core::v1::{Pod, ResourceQuotaSpec, ScopeSelector};
 use api::quota::{self, Footprint, pods};
 use api::{Quantity, Resource};
@@ -8,9 +9,6 @@ use serde::{Deserialize, Deserializer, Serialize};
 use std::borrow::{Borrow, Cow};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-
-/// Upstream's words for a quota that limits a resource whose usage has not been counted.
-pub(super) const UNCOUNTED: &str = "status unknown for quota";
 
 /// The parts of a ResourceQuota on which a charge depends. Each write in a namespace reads all of its quotas, so texts are
 /// borrowed, and only the quantities that the write changes are parsed.
@@ -95,12 +93,12 @@ struct Request<'a> {
 ///
 /// # Errors
 /// The reason why a quota does not allow the write.
-pub(super) fn charge<'a>(quotas: Vec<Quota<'a>>, usage: &Usage) -> Result<Vec<Charge<'a>>, String> {
+pub(super) fn charge<'a>(quotas: Vec<Quota<'a>>, usage: &Usage) -> Result<Vec<Charge<'a>>, Refusal> {
     let limiting: Vec<bool> = quotas.iter().map(|quota| limits(quota, usage)).collect::<Result<_, _>>()?;
     let negative: Vec<&str> =
         usage.new.usage.iter().filter(|(_, amount)| amount.is_negative()).map(|(name, _)| &**name).collect();
     if !negative.is_empty() {
-        return Err(format!("quota usage is negative for resource(s): {}", negative.join(",")));
+        return Err(Refusal::NotAllowed(format!("quota usage is negative for resource(s): {}", negative.join(","))));
     }
     let mut charges = Vec::new();
     for (index, quota) in quotas.into_iter().enumerate().filter(|(index, _)| limiting[*index]) {
@@ -114,12 +112,12 @@ pub(super) fn charge<'a>(quotas: Vec<Quota<'a>>, usage: &Usage) -> Result<Vec<Ch
             let show = |amount: fn(&Request<'_>) -> Quantity| {
                 exceeded.iter().map(|it| format!("{}={}", it.name, amount(it))).collect::<Vec<_>>().join(",")
             };
-            return Err(format!(
+            return Err(Refusal::NotAllowed(format!(
                 "exceeded quota: {name}, requested: {}, used: {}, limited: {}",
                 show(|it| it.requested),
                 show(|it| it.used),
                 show(|it| it.limited)
-            ));
+            )));
         }
         for request in &requests {
             if let Some(Text(amount)) = used.get_mut(request.name) {
@@ -135,19 +133,19 @@ pub(super) fn charge<'a>(quotas: Vec<Quota<'a>>, usage: &Usage) -> Result<Vec<Ch
 ///
 /// # Errors
 /// The object does not specify what the quota limits, or the quota's usage is not known yet.
-fn limits(quota: &Quota<'_>, usage: &Usage) -> Result<bool, String> {
+fn limits(quota: &Quota<'_>, usage: &Usage) -> Result<bool, Refusal> {
     let Quota { metadata: Named { name: Text(name) }, spec, status } = quota;
     let limited = || status.hard.keys().map(|name| &*name.0).filter(|name| quota::tracks(&usage.resource, name));
     if limited().next().is_none() || !usage.new.is_selected(spec) {
         return Ok(false);
     }
     if let Some(why) = usage.pod.as_deref().and_then(|pod| pods::unspecified(pod, limited())) {
-        return Err(format!("failed quota: {name}: {why}"));
+        return Err(Refusal::NotAllowed(format!("failed quota: {name}: {why}")));
     }
     if limited().any(|name| !status.used.contains_key(name)) {
         mark::sometimes!("write refused because the usage of a quota is unknown");
         let limited: Vec<&str> = limited().collect();
-        return Err(format!("{UNCOUNTED}: {name}, resources: {}", limited.join(",")));
+        return Err(Refusal::Uncounted(format!("status unknown for quota: {name}, resources: {}", limited.join(","))));
     }
     Ok(true)
 }
@@ -209,7 +207,11 @@ mod tests {
             format!("q{index} {}", used.join(" "))
         };
         let shown = charge(quotas, &usage).map(|all| all.iter().map(shown).collect::<Vec<_>>().join("; "));
-        expected.assert_eq(&shown.unwrap_or_else(|why| why));
+        expected.assert_eq(&shown.unwrap_or_else(|refusal| match refusal {
+            Refusal::NotAllowed(why) => why,
+            Refusal::Uncounted(why) => format!("for now: {why}"),
+            Refusal::Unreadable(status) => status.message,
+        }));
     }
 
     #[test]
@@ -239,7 +241,11 @@ mod tests {
     #[test]
     fn what_is_limited_must_be_specified_and_its_usage_known() {
         check(&["cpu=1 / cpu=0"], "memory=1", expect!["failed quota: q0: must specify cpu for: c"]);
-        check(&["cpu=1 pods=1 / pods=0"], "cpu=1", expect!["status unknown for quota: q0, resources: cpu,pods"]);
+        check(
+            &["cpu=1 pods=1 / pods=0"],
+            "cpu=1",
+            expect!["for now: status unknown for quota: q0, resources: cpu,pods"],
+        );
         check(&["/"], "cpu=1", expect![""]);
         check(&["cpu=9 / cpu=0"], "cpu=-1", expect!["quota usage is negative for resource(s): cpu,requests.cpu"]);
     }

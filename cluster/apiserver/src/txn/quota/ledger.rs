@@ -34,6 +34,8 @@ struct Entry {
 #[derive(Debug)]
 pub enum Refusal {
     NotAllowed(String),
+    /// The controller has not counted a new quota yet.
+    Uncounted(String),
     Unreadable(Status),
 }
 
@@ -66,7 +68,7 @@ impl Ledger {
     /// A quota does not allow the write or cannot be read. The ledger is unchanged.
     pub fn charge(&mut self, usage: &Usage) -> Result<PendingTxn, Refusal> {
         let read = self.entries.iter().map(|entry| entry.quota.read()).collect::<Result<_, _>>();
-        let charges = charge(read.map_err(Refusal::Unreadable)?, usage).map_err(Refusal::NotAllowed)?;
+        let charges = charge(read.map_err(Refusal::Unreadable)?, usage)?;
         let encode = |Charge { index, used }| Ok((index, with_usage(&self.entries[index].quota, &used)?));
         let values: Vec<_> = charges.into_iter().map(encode).collect::<Result<_, _>>().map_err(Refusal::Unreadable)?;
         let mut txn = PendingTxn::new();

@@ -9,7 +9,6 @@ pub use charge::Usage;
 pub use ledger::{Ledger, Refusal};
 
 use crate::txn::pending::PendingTxn;
-use api::Status;
 
 /// The charges of a write to the quotas of its namespace.
 #[derive(Debug)]
@@ -35,9 +34,4 @@ impl Bill {
         let charges = Ledger::of(tree, namespace).charge(&usage).unwrap();
         Self { namespace: namespace.to_owned(), usage, charges }
     }
-}
-
-/// Returns whether a write was refused only because the controller has not counted a new quota yet.
-pub fn awaits_count(refusal: &Status) -> bool {
-    refusal.code == 403 && refusal.message.contains(charge::UNCOUNTED)
 }

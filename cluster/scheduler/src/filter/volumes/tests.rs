@@ -59,7 +59,9 @@ impl World {
             State::new(&pod, &self.cache, &self.caches).map_err(|it| format!("{}; {}", it.reason, it.remedy))?;
         let check = |name| {
             let (_, node) = self.cache.node(name).unwrap();
-            state.check(node, node.facts.as_ref().unwrap()).map_err(|why| why.reasons.concat())
+            state
+                .check(node, node.facts.as_ref().unwrap())
+                .map_err(|why| why.reasons.iter().map(|reason| &*reason.text).collect::<String>())
         };
         Ok(["a", "b", "c"].map(check).into())
     }
