@@ -149,11 +149,6 @@ impl HollowFaults {
         self.lock().pulls.insert(beginning.to_owned());
     }
 
-    /// Ends [`HollowFaults::fail_pulls`].
-    pub fn allow_pulls(&self, beginning: &str) {
-        self.lock().pulls.remove(beginning);
-    }
-
     /// Makes pulls fail of images that the node does not have, until [`HollowFaults::clear_all`].
     pub fn take_registry(&self) {
         self.lock().registry_is_gone = true;

@@ -242,11 +242,6 @@ impl Term {
         self.selector.matches(labels) && self.covers(namespace, caches)
     }
 
-    /// Returns whether the result depends on the labels of namespaces.
-    pub fn depends_on_namespaces(&self) -> bool {
-        self.namespace_selector != Selector::Nothing
-    }
-
     fn covers(&self, namespace: &str, caches: &Caches) -> bool {
         if self.namespaces.contains(namespace) || self.namespace_selector.is_everything() {
             return true;

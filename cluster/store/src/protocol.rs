@@ -20,9 +20,9 @@ use std::io;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
 /// Version of the wire format. Each side refuses every other version.
-pub const WIRE_VERSION: u8 = 1;
+const WIRE_VERSION: u8 = 1;
 /// First bytes of a connection between client and member, in both directions.
-pub const PREAMBLE: [u8; 5] = *b"SWKV\x01";
+pub const PREAMBLE: [u8; 5] = [b'S', b'W', b'K', b'V', WIRE_VERSION];
 /// Size limit of a frame to a member, in bytes: a request, and room for its envelope.
 pub const MAX_REQUEST_FRAME: usize = MAX_REQUEST_BYTES + 64 * 1024;
 /// Size limit of a frame to a client, in bytes. A read of all keys is one frame, and so are all events of one revision.

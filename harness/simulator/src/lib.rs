@@ -78,7 +78,7 @@ pub(crate) use task_faults::TaskFaults;
 pub use timers::ClockState;
 pub use world::{HostId, Stats, Withheld, World};
 
-pub use crate::disk::{DiskConfig, DiskFaults, DiskStats, Lies as DiskLies};
+pub use crate::disk::{DiskConfig, DiskFaults, Lies as DiskLies};
 pub use crate::net::{KernelSettings, Lies, LinkConfig, NetworkStats, ResolverConfig, TcpConfig};
 
 /// Large enough that deep recursion in a simulated program does not end the whole trial. Only touched pages use memory.

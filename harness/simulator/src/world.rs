@@ -12,7 +12,7 @@ use madsim::runtime::Handle;
 use madsim::time::TimeHandle;
 
 use crate::context::{InContext, NodeContext};
-use crate::disk::{DiskConfig, DiskFaults, DiskStats};
+use crate::disk::{DiskConfig, DiskFaults};
 use crate::net::{LinkConfig, Network, NetworkStats};
 use crate::process::TaskHandle;
 use rt::task::JoinHandle;
@@ -290,12 +290,6 @@ impl World {
     /// Returns how many times data was withheld so far on connections accepted on `host`.
     pub fn withheld(&self, host: HostId) -> u64 {
         self.network(|network| network.withheld(host.0))
-    }
-
-    /// Returns the counters of the disk of `host`.
-    pub fn disk_stats(&self, host: HostId) -> DiskStats {
-        let disk = self.host(host).disk.clone();
-        disk.stats()
     }
 
     /// Returns the content of a file of `host`, if there is one. This takes no time, and no fault affects it.

@@ -55,7 +55,6 @@ pub use fields::{check_field, field, selectable_fields, selectable_paths};
 pub use meta::merge_equal_owners;
 pub use pod::{bind, fill_amounts, same_template, write_amounts_alike};
 pub use rules::stamp_phase;
-pub use service::{NODE_PORTS, node_port_out_of_range};
 pub use warnings::{dropped_fields, on_any_request, on_write, stored_only};
 
 use crate::codec::{Decode, Document};

@@ -101,11 +101,6 @@ pub struct Envelope<'a> {
     pub raw: &'a [u8],
 }
 
-/// Returns whether a body is in protobuf.
-pub fn is_protobuf(bytes: &[u8]) -> bool {
-    bytes.starts_with(MAGIC)
-}
-
 /// Parses the envelope.
 ///
 /// # Errors

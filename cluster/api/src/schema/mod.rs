@@ -185,10 +185,5 @@ pub fn cannot_be_handled(resource: &Resource, why: &str) -> Status {
     Status::bad_request(format!("{kind} in version {version:?} cannot be handled as a {kind}: {why}"))
 }
 
-/// Returns upstream's status for unknown or duplicate fields if `fieldValidation` is `Strict`.
-pub fn strict_decoding_error(resource: &Resource, errors: &[String]) -> Status {
-    cannot_be_handled(resource, &format!("strict decoding error: {}", errors.join(", ")))
-}
-
 #[cfg(test)]
 mod tests;

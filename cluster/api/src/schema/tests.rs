@@ -211,12 +211,6 @@ fn what_is_no_json_or_too_much_of_it_is_refused() {
     assert_eq!(strict_parse(many.as_bytes(), 1 << 20), Err(ParseError::TooMany));
     let deep = format!("{}1{}", "[".repeat(MAX_DEPTH), "]".repeat(MAX_DEPTH));
     assert_eq!(depth(&strict_parse(deep.as_bytes(), 10_000).expect("just deep enough").0), MAX_DEPTH);
-    let status = strict_decoding_error(
-        crate::resource::find("", "Pod").expect("served"),
-        &["unknown field \"a\"".to_owned(), "duplicate field \"b\"".to_owned()],
-    );
-    expect![[r#"Pod in version "v1" cannot be handled as a Pod: strict decoding error: unknown field "a", duplicate field "b""#]]
-        .assert_eq(&status.message);
 }
 
 #[test]

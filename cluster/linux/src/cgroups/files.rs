@@ -70,20 +70,6 @@ pub fn weight_of_shares(shares: u64) -> u64 {
     (10_f64.powf(exponent).ceil() as u64).clamp(WEIGHTS.0, WEIGHTS.1)
 }
 
-/// Returns the highest number of shares that converts to this weight or a lower one.
-pub fn shares_of_weight(weight: u64) -> u64 {
-    let (mut low, mut high) = SHARES;
-    while low < high {
-        let middle = (low + high).div_ceil(2);
-        if weight_of_shares(middle) <= weight {
-            low = middle;
-        } else {
-            high = middle - 1;
-        }
-    }
-    low
-}
-
 /// Calculates a group's usage. `read` returns the content of a controller's file, or an empty string if there is none:
 /// the root group has fewer files.
 pub(super) fn usage(layout: &Layout, read: impl Fn(&str, &str) -> String) -> Usage {
@@ -143,8 +129,6 @@ mod tests {
         let weights =
             [0, 2, 3, 10, 102, 256, 512, 1024, 2048, 10_240, 262_143, 262_144, u64::MAX].map(weight_of_shares);
         assert_eq!(weights, [1, 1, 2, 4, 17, 35, 59, 100, 174, 639, 10_000, 10_000, 10_000]);
-        assert_eq!([1, 100, 10_000].map(shares_of_weight), [2, 1024, 262_144]);
-        assert!((1..=10_000).all(|weight| weight_of_shares(shares_of_weight(weight)) <= weight));
     }
 
     #[test]

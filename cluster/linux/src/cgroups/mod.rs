@@ -9,7 +9,7 @@ mod layout;
 mod real;
 mod statistics;
 
-pub use files::{shares_of_weight, weight_of_shares};
+pub use files::weight_of_shares;
 pub use layout::{Layout, Version};
 pub use real::Real;
 pub use statistics::{DiskIo, Interface, Statistics, Throttling, Traffic};

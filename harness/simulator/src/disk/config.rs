@@ -43,18 +43,6 @@ pub struct DiskFaults {
     pub full: bool,
 }
 
-/// Counters of a disk since it was created.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct DiskStats {
-    pub reads: u64,
-    pub writes: u64,
-    pub bytes_written: u64,
-    /// Syncs of files and directories.
-    pub syncs: u64,
-    /// Operations that failed because of a fault.
-    pub failed: u64,
-}
-
 lies! {
     /// Switches that each break one statement of the disk's model, to show that a check notices.
     pub struct Lies {

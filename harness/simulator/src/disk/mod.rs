@@ -26,7 +26,7 @@ mod names;
 mod paths;
 mod session;
 
-pub use config::{DiskConfig, DiskFaults, DiskStats, Lies};
+pub use config::{DiskConfig, DiskFaults, Lies};
 
 use crate::fs::Files;
 use image::FileImage;
@@ -62,7 +62,6 @@ struct State {
     config: DiskConfig,
     faults: DiskFaults,
     random: Random,
-    stats: DiskStats,
     /// Number of processes that have used this disk: operations of earlier ones have no effect.
     process: u64,
     powered: bool,
@@ -92,7 +91,6 @@ impl SimDisk {
                 config,
                 faults: DiskFaults::default(),
                 random,
-                stats: DiskStats::default(),
                 process: 0,
                 powered: true,
                 dirs: BTreeMap::from([(String::new(), Names::default())]),
@@ -153,11 +151,6 @@ impl SimDisk {
         if !faults.stalled && !state.config.lies.stall_never_ends {
             self.0.healed.notify_waiters();
         }
-    }
-
-    /// Returns the counters of this disk.
-    pub fn stats(&self) -> DiskStats {
-        self.state().stats
     }
 
     pub(super) async fn open_dir(&self, path: &str) -> io::Result<Dir> {
@@ -228,7 +221,6 @@ impl State {
     /// Fails with EIO with a probability of `permille` in 1000.
     fn fail(&mut self, permille: u32) -> io::Result<()> {
         if permille > 0 && self.random.chance(permille) && !self.config.lies.errors_are_swallowed {
-            self.stats.failed += 1;
             return Err(io::Error::from_raw_os_error(EIO));
         }
         Ok(())
@@ -240,7 +232,6 @@ impl State {
         if (fits && !self.faults.full) || self.config.lies.full_accepts {
             return Ok(());
         }
-        self.stats.failed += 1;
         Err(io::Error::from_raw_os_error(ENOSPC))
     }
 

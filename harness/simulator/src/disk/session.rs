@@ -170,7 +170,6 @@ impl backend::Dir for Dir {
         if !state.config.lies.synced_names_are_lost {
             state.names(&self.path)?.synced(point);
         }
-        state.stats.syncs += 1;
         Ok(())
     }
 
@@ -216,7 +215,6 @@ impl backend::File for File {
         let mut state = self.session.state();
         let permille = state.faults.read_error_permille;
         state.fail(permille)?;
-        state.stats.reads += 1;
         let mut data = self.image().read(offset, len);
         if state.config.lies.reads_are_wrong
             && let Some(first) = data.first_mut()
@@ -243,8 +241,6 @@ impl backend::File for File {
             Err(_) => some_sectors(offset, data, &mut state.random),
         };
         if !data.is_empty() {
-            state.stats.writes += 1;
-            state.stats.bytes_written += data.len() as u64;
             image.write(offset, data);
             state.resized(&image, before);
         }
@@ -271,7 +267,6 @@ impl backend::File for File {
             Ok(()) => self.image().synced(point, &state.config.lies),
             Err(_) => self.image().sync_failed(point, &state.config.lies),
         }
-        state.stats.syncs += u64::from(failed.is_ok());
         failed
     }
 }

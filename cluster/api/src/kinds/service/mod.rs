@@ -14,30 +14,16 @@ use crate::core::v1::{
     ClientIPConfig, LoadBalancerStatus, Service, ServicePort, ServiceSpec, ServiceStatus, SessionAffinityConfig,
 };
 use crate::field::{Errors, STATUS, list, text};
-use crate::status::FieldError;
 use crate::table::Column;
 use crate::{IntOrString, ObjectExt, Timestamp, names};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
-use std::ops::RangeInclusive;
 
-/// Ports that nodes open for Services. Upstream's default range.
-pub const NODE_PORTS: RangeInclusive<i32> = 30_000..=32_767;
 /// Default time for which a client stays with its endpoint, in seconds: three hours.
 const AFFINITY_SECONDS: i32 = 10_800;
 /// Value of `clusterIP` for a headless Service.
 const NONE: &str = "None";
-
-/// Creates the error for a node port outside of the range.
-pub fn node_port_out_of_range(index: usize, port: i32) -> FieldError {
-    let why = format!(
-        "provided port is not in the valid range. The range of valid ports is {}-{}",
-        NODE_PORTS.start(),
-        NODE_PORTS.end()
-    );
-    FieldError::invalid(format!("spec.ports[{index}].nodePort"), port, &why)
-}
 
 impl Kind for Service {
     const NAME: NameCheck = names::dns1035_label;
