@@ -9,10 +9,13 @@ use std::net::IpAddr;
 /// Type of the condition that marks the addresses in a Service's status as those of the built-in load balancer.
 pub const NODE_ADDRESSES: &str = "seaworthy.dev/NodeAddresses";
 
+/// The port on which a node's agent listens, the same as that of Kubernetes' kubelet.
+pub const AGENT_PORT: u16 = 10_250;
+
 /// Ports that every node needs, with their users. No Service gets them at a node's address.
 pub const SYSTEM_PORTS: [(Port<'static>, &str); 3] = [
     (Port::tcp(22), "SSH"),
-    (Port::tcp(10_250), "the kubelet"),
+    (Port::tcp(AGENT_PORT as i32), "the kubelet"),
     (Port { number: 8472, protocol: "UDP" }, "the pod network"),
 ];
 

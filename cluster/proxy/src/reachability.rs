@@ -18,7 +18,7 @@ use api::ObjectExt;
 use api::core::v1::Node;
 use api::discovery::v1::EndpointSlice;
 use api::object::is_node_ready;
-use api::service::is_ready;
+use api::service::{AGENT_PORT, is_ready};
 use client::plan::reference;
 use client::{Caches, Following, Note, Recorder};
 use rt::Live;
@@ -33,7 +33,6 @@ use std::time::Duration;
 use telemetry::{Metric, Registry};
 use tokio::sync::mpsc;
 
-const AGENT_PORT: u16 = 10_250;
 /// The ports that are tried in turn at a node's address in the pod network. A firewall may admit only that of Ingresses. At the
 /// node's own address, a load balancer's rules on this machine could answer for that port.
 const GATEWAY_PORTS: [u16; 2] = [AGENT_PORT, 80];

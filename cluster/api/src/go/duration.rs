@@ -1,5 +1,7 @@
 //! Durations in Go's notation.
 
+use std::time::Duration;
+
 /// Parses a duration such as `-1h30.5m` as nanoseconds, as `time.ParseDuration` does.
 pub fn parse_duration(text: &str) -> Option<i64> {
     let is_numeric = |c: char| c.is_ascii_digit() || c == '.';
@@ -17,6 +19,11 @@ pub fn parse_duration(text: &str) -> Option<i64> {
         }
         rest = tail;
     }
+}
+
+/// Does the same as [`parse_duration`] for settings, which cannot be negative.
+pub fn parse_unsigned_duration(text: &str) -> Option<Duration> {
+    u64::try_from(parse_duration(text)?).ok().map(Duration::from_nanos)
 }
 
 fn nanoseconds(number: &str, unit: &str) -> Option<i128> {
@@ -69,5 +76,12 @@ mod tests {
         ] {
             assert_eq!(parse_duration(text), expected, "{text}");
         }
+    }
+
+    #[test]
+    fn a_setting_cannot_be_negative() {
+        assert_eq!(parse_unsigned_duration("1m30s"), Some(Duration::from_secs(90)));
+        assert_eq!(parse_unsigned_duration("-0s"), Some(Duration::ZERO));
+        assert_eq!(parse_unsigned_duration("-1ns"), None);
     }
 }

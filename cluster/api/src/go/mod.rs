@@ -3,7 +3,7 @@
 mod duration;
 pub mod url;
 
-pub use duration::parse_duration;
+pub use duration::{parse_duration, parse_unsigned_duration};
 
 use serde_json::Value;
 use std::fmt::{self, Display, Write};

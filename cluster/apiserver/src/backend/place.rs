@@ -4,12 +4,10 @@
 use crate::request::query::{Query, invalid_options};
 use api::core::v1::{Node, Pod};
 use api::go::url;
+use api::service::AGENT_PORT;
 use api::status::FieldError;
 use api::{ObjectExt, Status};
 use std::net::{IpAddr, SocketAddr};
-
-/// Port of agents whose node does not name one.
-const AGENT_PORT: u16 = 10_250;
 
 /// Returns the container that the request names, or else the only one.
 pub fn container<'a>(pod: &'a Pod, asked: &str) -> Result<&'a str, Status> {

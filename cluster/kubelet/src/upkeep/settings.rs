@@ -135,8 +135,7 @@ fn percent(text: &str) -> Result<u8, String> {
 
 /// Parses a duration in Go's format that is not negative: `1h30m`, `90s`.
 fn duration(text: &str) -> Result<Duration, String> {
-    let ns = api::go::parse_duration(text).and_then(|ns| u64::try_from(ns).ok());
-    ns.map(Duration::from_nanos).ok_or_else(|| "expected a duration such as 90s or 5m".to_owned())
+    api::go::parse_unsigned_duration(text).ok_or_else(|| "expected a duration such as 90s or 5m".to_owned())
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ use super::{CheckConfig, Finding};
 use crate::claims::is_single;
 use crate::plan::interface_of;
 use crate::{PROTOCOL, PodNetwork, TUNNEL};
+use api::service::AGENT_PORT;
 use linux::network::Range;
 use linux::network::links::{Entry, Links};
 use std::net::IpAddr;
@@ -14,8 +15,6 @@ const EARLIEST: i64 = 1_767_225_600;
 /// Seconds by which a machine's clock may differ from that of the servers. Certificates and leases allow for more, but
 /// a clock that is wrong by a minute is not being corrected.
 const CLOCK_DIFFERENCE: i64 = 60;
-/// The kubelet's port, which the servers connect to.
-const KUBELET: u16 = 10250;
 
 /// Returns everything that is worth saying.
 pub(super) fn findings(config: &CheckConfig, facts: &Facts) -> Vec<Finding> {
@@ -143,7 +142,7 @@ fn firewall(config: &CheckConfig, facts: &Facts) -> Vec<Finding> {
         let how = if facts.has_firewalld { " with `firewall-cmd --permanent --add-port`" } else { "" };
         findings.push(Finding::remark(format!(
             "this machine's firewall drops packets that no rule accepts: let other nodes reach TCP port \
-             {KUBELET}{tunnel}{how}"
+             {AGENT_PORT}{tunnel}{how}"
         )));
     }
     if drops("forward", "FORWARD") && config.network == PodNetwork::None {

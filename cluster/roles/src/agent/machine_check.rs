@@ -55,7 +55,7 @@ pub fn check_machine(runtime: &RuntimeConfig, ip: Option<IpAddr>) -> BoxFuture<'
             pods: network.pods,
             services: network.services,
             ports: vec![
-                port(ip, crate::agent::KUBELET_PORT, false, "the node's agent"),
+                port(ip, api::service::AGENT_PORT, false, "the node's agent"),
                 port(everywhere, crate::agent::gateway::HTTP_PORT, false, "Ingresses"),
                 port(everywhere, crate::agent::gateway::HTTPS_PORT, false, "Ingresses"),
             ],

@@ -36,9 +36,6 @@ use telemetry::Registry;
 /// Port of the Service `kubernetes`, through which pods reach the API servers.
 const API_PORT: u16 = 443;
 
-/// Port on which agents listen, the same as in Kubernetes.
-pub(crate) const KUBELET_PORT: u16 = 10_250;
-
 /// Minimum time between two reports of a node's status. Kubernetes waits 10 s, but the status rarely changes, and people
 /// should see a change at once.
 const STATUS_INTERVAL: Duration = Duration::from_millis(100);
@@ -217,7 +214,7 @@ impl Base {
         kubelet.credential_providers.clone_from(&config.credential_providers);
         kubelet.credential_plugins = config.runtime.load_plugins().await?;
         if let Some(tls) = config.server_tls.clone() {
-            kubelet.listen = Some(SocketAddr::new(config.ip, KUBELET_PORT));
+            kubelet.listen = Some(SocketAddr::new(config.ip, api::service::AGENT_PORT));
             kubelet.tls = tls;
         }
         let unusable = |error| RuntimeError::Io { file: config.data_dir.clone(), error };

@@ -127,7 +127,7 @@ impl Failover {
 }
 
 fn duration(text: &str) -> Result<Duration, &'static str> {
-    let parsed = api::go::parse_duration(text).and_then(|ns| u64::try_from(ns).ok()).map(Duration::from_nanos);
+    let parsed = api::go::parse_unsigned_duration(text);
     parsed.filter(|duration| DURATIONS.contains(duration)).ok_or("a duration from 100ms to 24h, such as 5s")
 }
 

@@ -18,6 +18,9 @@ const EFFECTS: &[&str] = &["NoSchedule", "PreferNoSchedule", "NoExecute"];
 
 /// Restores the tolerations that admission gave to the pod, unless the update has others for the same taints. A merge
 /// patch replaces the whole list, and would lose them.
+///
+/// The API server's admission adds defaults to an update too, but before webhooks, and also to a pod that never had
+/// them. This restores what is stored, after the last webhook and for callers without admission.
 pub(super) fn keep_default_tolerations(new: &mut PodSpec, old: &PodSpec) {
     for taint in DEFAULT_TOLERATIONS {
         let tolerates = |toleration: &&Toleration| {

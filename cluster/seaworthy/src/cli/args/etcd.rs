@@ -108,7 +108,7 @@ fn prefix(text: &str) -> Result<String, String> {
 }
 
 fn interval(text: &str) -> Result<Option<Duration>, String> {
-    match api::go::parse_duration(text).and_then(|ns| u64::try_from(ns).ok()).map(Duration::from_nanos) {
+    match api::go::parse_unsigned_duration(text) {
         Some(Duration::ZERO) => Ok(None),
         Some(interval) if interval.as_secs() >= 1 => Ok(Some(interval)),
         _ => Err(format!("{text} is not a valid compaction interval; use 0, or 1s or more, such as 5m")),

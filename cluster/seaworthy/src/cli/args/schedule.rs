@@ -46,7 +46,7 @@ impl ScheduleArgs {
 }
 
 fn interval(text: &str) -> Result<Duration, String> {
-    let parsed = api::go::parse_duration(text).and_then(|ns| u64::try_from(ns).ok()).map(Duration::from_nanos);
+    let parsed = api::go::parse_unsigned_duration(text);
     let valid = parsed.filter(|interval| interval.as_secs() >= 1);
     valid.ok_or_else(|| format!("{text} is not a valid snapshot interval; use 1s or more, such as 30m or 24h"))
 }
