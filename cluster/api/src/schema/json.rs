@@ -87,17 +87,15 @@ pub fn in_order_of_body(bytes: &[u8], told: &mut [String]) {
     if told.len() < 2 || bytes.len() > MAX_ORDERED_BYTES {
         return;
     }
-    // For each error: how many more fields with its path come before its place, and that place as a number of fields.
-    let occurrences = |text: &str| if text.starts_with("duplicate") { 2 } else { 1 };
-    let mut order: BTreeMap<String, (u32, usize)> =
-        told.iter().map(|text| (text.clone(), (occurrences(text), usize::MAX))).collect();
+    // For each error: how many fields with its path were met, and its place as a number of fields.
+    let mut order: BTreeMap<String, (u32, usize)> = told.iter().map(|text| (text.clone(), (0, usize::MAX))).collect();
     let mut fields = 0;
     let mut note = |path: &str| {
         fields += 1;
-        for what in ["unknown", "duplicate"] {
-            if let Some((left, at)) = order.get_mut(&format!("{what} field {path:?}")) {
-                *left = left.saturating_sub(1);
-                *at = if *left == 0 { fields.min(*at) } else { *at };
+        for (what, occurrence) in [("unknown", 1), ("duplicate", 2)] {
+            if let Some((met, at)) = order.get_mut(&format!("{what} field {path:?}")) {
+                *met += 1;
+                *at = if *met >= occurrence { fields.min(*at) } else { *at };
             }
         }
     };
