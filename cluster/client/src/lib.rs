@@ -66,7 +66,7 @@ pub use refusals::INVALID_WRITE;
 pub use request::{JSON, MERGE_PATCH};
 pub use servers::{Learned, Servers};
 pub use slices::{ServiceKey, Slices};
-pub use transport::{Answer as Response, is_outside_validity};
+pub use transport::Answer as Response;
 pub use watch::{Lines, WatchStream};
 pub use wire::List;
 pub use wire::WatchEvent;

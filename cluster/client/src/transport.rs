@@ -15,9 +15,8 @@ use hyper::client::conn::http1::{self, SendRequest};
 use rt::net::TcpStream;
 use rt::task::AbortOnDrop;
 use rt::time::{Instant, sleep, timeout};
-use rt::tls::ClientTls;
+use rt::tls::{ClientTls, is_outside_validity};
 use rt::watch;
-use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 use tokio::sync::Semaphore;
@@ -292,12 +291,6 @@ async fn trim(idle: Arc<Mutex<Vec<Connection>>>) {
             idle.remove(0);
         }
     }
-}
-
-/// Returns whether a handshake failed because the server's certificate is not yet or no longer valid by this machine's clock.
-pub fn is_outside_validity(error: &io::Error) -> bool {
-    let text = error.to_string();
-    text.contains("certificate not valid yet") || text.contains("certificate expired")
 }
 
 /// Returns the value of a header that is a number.

@@ -207,14 +207,14 @@ async fn dial(address: &str) -> Result<TcpStream, String> {
 /// Secures a connection to an agent. Whoever writes a Node's status chooses `address`, and servers have certificates of the
 /// same authority, so the peer has to prove that it is a node before it gets a request under this server's identity.
 async fn secure_to_agent(tls: &ClientTls, address: &str, stream: TcpStream) -> Result<TcpStream, String> {
-    let mut secured = stream.secure_to(address, tls).await.map_err(|error| format!("tls: {error}"));
+    let mut secured = stream.secure_to(address, tls).await;
     // The certificate of a node that shares a server's address has an alias instead.
     if let (Err(error), Ok(socket)) = (&secured, address.parse::<SocketAddr>())
-        && error.contains("not valid for name")
+        && rt::tls::is_for_other_names(error)
     {
         secured = dial(address).await?.secure_to(&node_alias(socket.ip()), tls).await.or(secured);
     }
-    let stream = secured?;
+    let stream = secured.map_err(|error| format!("tls: {error}"))?;
     let is_node = stream.peer_subject().is_some_and(|peer| peer.organizations.iter().any(|it| it == "system:nodes"));
     if !is_node && !tls.is_plain() {
         return Err(format!("tls: the certificate of {address} is not that of a node; correct the Node's addresses"));

@@ -42,12 +42,14 @@ mod no_verification;
 mod optional_client_cert;
 mod pinned;
 pub(crate) mod provider;
+mod refused;
 mod request;
 mod session;
 mod token_key;
 mod x509;
 
 pub use foreign_key::ForeignKey;
+pub use refused::{is_for_other_names, is_outside_validity};
 pub use request::{AlternativeName, IssueTerms, SigningRequest};
 pub(crate) use session::{Negotiated, accept, connect};
 pub use token_key::{PublicKey, TokenKey};

@@ -480,7 +480,7 @@ impl Caller {
         for server in self.servers.addresses() {
             let handshake = timeout(HANDSHAKE, TcpStream::connect_secured(&server, &self.tls)).await;
             let Ok(Err(error)) = handshake else { continue };
-            if client::is_outside_validity(&error) {
+            if rt::tls::is_outside_validity(&error) {
                 return Some(JoinError::Clock { server, error: error.to_string() });
             }
             if error.kind() == ErrorKind::InvalidData {

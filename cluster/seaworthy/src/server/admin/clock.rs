@@ -26,7 +26,7 @@ pub(crate) enum Unverified {
 /// Returns why the server at `address` cannot be verified. Returns `None` if it can, or if it does not answer.
 pub(crate) async fn unverified(address: &str, tls: &ClientTls) -> Option<Unverified> {
     let error = timeout(TIMEOUT, TcpStream::connect_secured(address, tls)).await.ok()?.err()?;
-    if client::is_outside_validity(&error) {
+    if rt::tls::is_outside_validity(&error) {
         return Some(Unverified::Validity);
     }
     (error.kind() == ErrorKind::InvalidData).then(|| Unverified::Identity(error.to_string()))

@@ -190,7 +190,7 @@ pub(super) async fn each<T: Send + 'static, F: Future<Output = T> + Send + 'stat
 pub(super) async fn probe(address: String, tls: ClientTls) -> Probed {
     match timeout(TIMEOUT, TcpStream::connect_secured(&address, &tls)).await {
         Ok(Ok(_)) => {}
-        Ok(Err(error)) if client::is_outside_validity(&error) => return Probed::WrongClock(error.to_string()),
+        Ok(Err(error)) if rt::tls::is_outside_validity(&error) => return Probed::WrongClock(error.to_string()),
         Ok(Err(error)) if error.kind() == ErrorKind::InvalidData => {
             return match readiness(&address).await {
                 Some(is_ready) => Probed::Closed { why: error.to_string(), is_ready },

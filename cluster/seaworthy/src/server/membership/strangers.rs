@@ -72,7 +72,7 @@ async fn probe(server: Named, trusted: Option<ClientTls>) -> Option<Stranger> {
         let connected = timeout(TIMEOUT, TcpStream::connect_secured(&server.api, &tls)).await.ok()?;
         connected
             .err()
-            .filter(|error| error.kind() == ErrorKind::InvalidData && !client::is_outside_validity(error))?;
+            .filter(|error| error.kind() == ErrorKind::InvalidData && !rt::tls::is_outside_validity(error))?;
     }
     let description = format!("{} at {}", server.name, server.api);
     let tls = ClientTls::without_verification().ok()?;

@@ -1,0 +1,21 @@
+//! Tells from the error of a handshake what is wrong with the server's certificate.
+
+use rustls::CertificateError;
+use std::io;
+
+/// Returns whether the server's certificate is not yet or no longer valid by this machine's clock.
+pub fn is_outside_validity(error: &io::Error) -> bool {
+    matches!(cause(error), Some(CertificateError::ExpiredContext { .. } | CertificateError::NotValidYetContext { .. }))
+}
+
+/// Returns whether the server's certificate lacks the name under which it was called.
+pub fn is_for_other_names(error: &io::Error) -> bool {
+    matches!(cause(error), Some(CertificateError::NotValidForNameContext { .. }))
+}
+
+fn cause(error: &io::Error) -> Option<&CertificateError> {
+    let rustls::Error::InvalidCertificate(cause) = error.get_ref()?.downcast_ref::<rustls::Error>()? else {
+        return None;
+    };
+    Some(cause)
+}
