@@ -1,8 +1,8 @@
 //! The kinds of faults, one row each, and what faults do.
 //!
 //! A new kind is a row in the table below and a method of `Draw` that draws it. A new [`FaultAction`] also needs its
-//! effect on the simulated world, in `harness/sim/src/effects/fault_effects.rs`, and, if its row says that it can strike
-//! real processes, on those, in `harness/real/src/actions.rs`. Reports and checkers ask the row.
+//! effect on the simulated world, in `harness/suites/storms/src/effects/fault_effects.rs`, and, if its row says that it can strike
+//! real processes, on those, in `harness/suites/real/src/actions.rs`. Reports and checkers ask the row.
 //!
 //! **Invariant:** a kind's number, name and place in the table never change, because ids of faults, random streams and
 //! the order of draws depend on them (`no_two_kinds_share_a_stream_and_none_depends_on_build_or_machine`).

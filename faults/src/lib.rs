@@ -5,7 +5,7 @@
 //! values; this crate depends on neither.
 //!
 //! ```text
-//! seed -> draw(swarm, seed) -> Schedule { faults } -> sim applies each at its time -> record: the faults that took
+//! seed -> draw(swarm, seed) -> Schedule { faults } -> a storm applies each at its time -> record: the faults that took
 //! effect
 //! ```
 //!

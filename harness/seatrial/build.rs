@@ -25,7 +25,7 @@ fn main() -> io::Result<()> {
 }
 
 /// Folders whose sources have marks: the product, and what clients and machines do during a trial.
-const MARKED: [&str; 3] = ["cluster/", "workloads/src/", "harness/sim/src/"];
+const MARKED: [&str; 3] = ["cluster/", "workloads/src/", "harness/suites/storms/src/"];
 
 /// Returns a table of (text, place) as Rust code, in order of text.
 fn marks(root: &Path, files: &[String]) -> io::Result<String> {

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! listings ─▶ a controller's plan ─▶ Change ─▶ dyn Cloud ─┬─ aws::Aws: signed requests over rt
-//!                                                         └─ harness/simcloud, in trials
+//!                                                         └─ harness/simulation/simcloud, in trials
 //! ```
 //!
 //! The types follow AWS, and each [`Change`] is one request, so that trials can interrupt a controller between any two.

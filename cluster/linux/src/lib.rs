@@ -11,7 +11,7 @@
 //! Nothing here decides what a pod needs. Whatever does not need the kernel is a pure function with its tests: parsing
 //! `/proc`, naming the files of a limit in either version of cgroups, choosing the firewall rules to change.
 //!
-//! **Invariant:** the simulated kernel refuses what the real one refuses (harness/simulator/tests/integration/kernel.rs,
+//! **Invariant:** the simulated kernel refuses what the real one refuses (harness/simulation/simulator/tests/integration/kernel.rs,
 //! the tests beside each parser, and `tests/integration/kernel.rs`, which needs root).
 
 pub mod cgroups;

@@ -16,7 +16,7 @@
 //! - Buffers are owned, so an operation whose caller was dropped never refers to freed memory.
 //!
 //! **Invariant:** the simulated disk guarantees exactly these statements and nothing more
-//! (harness/simulator/tests/integration/disk.rs has one check for each, which fails when the disk breaks it on purpose).
+//! (harness/simulation/simulator/tests/integration/disk.rs has one check for each, which fails when the disk breaks it on purpose).
 //!
 //! The task determines the backend: a task of a simulated host uses that host's disk, anything else the real file
 //! system.

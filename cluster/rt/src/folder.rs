@@ -17,7 +17,7 @@
 //! (`a_process_that_swaps_files_leads_no_call_out_of_its_folder`).
 //!
 //! **Invariant:** both backends return the same for the same calls (`simulated_folders_answer_as_real_ones` in
-//! harness/simulator).
+//! harness/simulation/simulator).
 
 use crate::backend::{self, Change};
 use crate::fs::{Entry, Kind, Metadata, Usage, file_system};

@@ -10,7 +10,7 @@
 //!   others act on the link itself. Reads follow links.
 //!
 //! **Invariant:** both backends return the same for the same calls (`the_simulated_side_answers_as_the_real_one`
-//! in harness/simulator).
+//! in harness/simulation/simulator).
 
 use crate::backend::{self, FileSystem};
 use crate::time::Timestamp;

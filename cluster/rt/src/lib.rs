@@ -5,7 +5,7 @@
 //!
 //! ```text
 //! product ─▶ task, time, random, net, tls, disk, fs, process ─▶ dyn Backend ─┬─ real: tokio and the operating system
-//!                                                                            └─ harness/simulator, in the testbed only
+//!                                                                            └─ harness/simulation/simulator, in the testbed only
 //! ```
 //!
 //! The backend is selected for a thread and not for the whole program, so that one test program can have real and

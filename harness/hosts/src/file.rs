@@ -166,7 +166,7 @@ mod tests {
 
     #[test]
     fn the_output_of_the_aws_module_is_valid() {
-        let file = HostsFile::parse(Path::new("hosts.toml"), include_str!("../../aws/hosts.toml")).unwrap();
+        let file = HostsFile::parse(Path::new("hosts.toml"), include_str!("../../tools/aws/hosts.toml")).unwrap();
         assert_eq!(file.hosts.iter().filter(|host| host.disposable).count(), 6);
         assert_eq!(file.ssh_arguments(&file.hosts[0]), ["--", "admin@10.0.0.11"]);
     }

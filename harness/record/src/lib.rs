@@ -2,7 +2,7 @@
 //! verdicts.
 //!
 //! ```text
-//! config + seed -> sim (or real processes) -> Record { schedule, strikes, operations, watches, observations }
+//! config + seed -> storms (or real processes) -> Record { schedule, strikes, operations, watches, observations }
 //!                                                  -> checkers -> verdicts -> reports
 //! ```
 //!

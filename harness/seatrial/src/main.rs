@@ -1,8 +1,8 @@
 //! The testbed's command line: `cargo trial`.
 //!
 //! ```text
-//! run -> pool of workers -> sim, checkers -> reports
-//! shrink -> pool of workers -> sim, checkers -> a smaller trial        replay, determinism, bench: one trial at a time
+//! run -> pool of workers -> storms, checkers -> reports
+//! shrink -> pool of workers -> storms, checkers -> a smaller trial        replay, determinism, bench: one trial at a time
 //! why -> pool of workers: the same trial, another way from an instant on -> a bar per instant
 //! nightly -> canary, pool of workers -> reports of `run`              diff -> two logs, the first line that differs
 //! merge -> the shards of `run`, `scripts` or `nightly` -> one report

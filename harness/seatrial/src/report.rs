@@ -119,7 +119,7 @@ mod tests {
     fn a_failed_trial_is_drawn_with_what_shrinking_left_of_it_unless_another_build_wrote_it() {
         let out = std::env::temp_dir().join(format!("seatrial-report-{}", std::process::id()));
         fs::create_dir_all(&out).unwrap();
-        let mut record = sim::run(sim::trial(sim::scenario("calm").unwrap(), 5)).record;
+        let mut record = storms::run(storms::trial(storms::scenario("calm").unwrap(), 5)).record;
         record.panics.push(Panic { at_ns: 7, host: "s1".into(), message: "gone".into() });
         let (config, executor_seed) = (record.config.clone(), record.executor_seed);
         let (fails, twin, faults) = (trial::CRASH.to_owned(), false, vec![]);

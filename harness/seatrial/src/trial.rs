@@ -25,7 +25,7 @@ pub struct JudgedTrial {
     /// The whole event log, if it was kept.
     pub log: Option<String>,
     /// The cost of the simulation.
-    pub cost: sim::Cost,
+    pub cost: storms::Cost,
     /// CPU time of the checkers.
     pub checkers_ns: u64,
 }
@@ -68,8 +68,8 @@ fn backend(asked: setting::Backend, config: &Config) -> Result<Backend, String> 
         setting::Backend::Madsim => Ok(Backend::Madsim),
         setting::Backend::Turmoil if config.is_store() => Ok(Backend::Turmoil),
         setting::Backend::Turmoil => {
-            let stores = sim::SCENARIOS.iter().map(|(name, _)| *name);
-            let stores = stores.filter(|name| sim::scenario(name).is_some_and(|config| config.is_store()));
+            let stores = storms::SCENARIOS.iter().map(|(name, _)| *name);
+            let stores = stores.filter(|name| storms::scenario(name).is_some_and(|config| config.is_store()));
             Err(format!(
                 "--backend turmoil supports only the store, not {:?}; use one of the scenarios {}, or a file based on one",
                 config.scenario,
@@ -85,8 +85,8 @@ fn scenario(name: &str) -> Result<Config, String> {
     if is_file(name) {
         return record::read_scenario(Path::new(name), &bases()).map_err(|error| error.to_string());
     }
-    sim::scenario(name).ok_or_else(|| {
-        let names: Vec<&str> = sim::SCENARIOS.iter().map(|(name, _)| *name).collect();
+    storms::scenario(name).ok_or_else(|| {
+        let names: Vec<&str> = storms::SCENARIOS.iter().map(|(name, _)| *name).collect();
         format!(
             "no scenario matches {name:?}; scenarios are: {}; to use a file, pass a path that ends in .toml",
             names.join(", ")
@@ -97,7 +97,7 @@ fn scenario(name: &str) -> Result<Config, String> {
 /// Returns the rules for the faults in this configuration's trials: the kinds from which they are drawn, and the
 /// strikes that every trial has in addition. Without faults, both are empty.
 pub fn rules(config: &Config) -> FaultRules {
-    let swarm = sim::swarm(config);
+    let swarm = storms::swarm(config);
     if !config.faults {
         return FaultRules { swarm: Swarm { kinds: vec![], ..swarm }, strikes: vec![] };
     }
@@ -120,15 +120,15 @@ pub fn is_file(scenario: &str) -> bool {
 
 /// Returns the scenarios on which a user's own can be based. One with faults of its own is a file, which users copy instead.
 fn bases() -> Vec<Base> {
-    let all = sim::SCENARIOS.iter().filter_map(|(name, _)| sim::scenario(name));
+    let all = storms::SCENARIOS.iter().filter_map(|(name, _)| storms::scenario(name));
     all.filter(|config| config.rules.is_none() && config.steps.is_none())
-        .map(|config| (config.clone(), sim::swarm(&config)))
+        .map(|config| (config.clone(), storms::swarm(&config)))
         .collect()
 }
 
 /// Runs the trial on a thread of its own, and judges it on this thread.
-pub fn judged(trial: sim::Trial) -> JudgedTrial {
-    let sim::Outcome { mut record, log, cost } = sim::run(trial);
+pub fn judged(trial: storms::Trial) -> JudgedTrial {
+    let storms::Outcome { mut record, log, cost } = storms::run(trial);
     BUILD.clone_into(&mut record.build);
     machine::give_back_memory();
     let begun_ns = machine::cpu_ns();
@@ -138,9 +138,9 @@ pub fn judged(trial: sim::Trial) -> JudgedTrial {
 }
 
 /// Returns the trial that a case describes.
-pub fn of_case(case: &Case) -> sim::Trial {
-    let trial = sim::trial(case.config.clone(), case.seed);
-    sim::Trial { executor_seed: case.executor_seed, schedule: case.schedule(), ..trial }
+pub fn of_case(case: &Case) -> storms::Trial {
+    let trial = storms::trial(case.config.clone(), case.seed);
+    storms::Trial { executor_seed: case.executor_seed, schedule: case.schedule(), ..trial }
 }
 
 /// Returns the gravest failure of a judged trial, and of equals the first, as [`failed`] names it.
@@ -228,10 +228,10 @@ mod tests {
 
     #[test]
     fn the_board_of_mutants_knows_every_scenario() {
-        let (clusters, stores): (Vec<&str>, Vec<&str>) = sim::SCENARIOS
+        let (clusters, stores): (Vec<&str>, Vec<&str>) = storms::SCENARIOS
             .iter()
             .map(|(name, _)| *name)
-            .partition(|name| sim::scenario(name).is_some_and(|it| it.cluster.is_some() || it.steps.is_some()));
+            .partition(|name| storms::scenario(name).is_some_and(|it| it.cluster.is_some() || it.steps.is_some()));
         assert_eq!((stores, clusters), (mutants::STORES.to_vec(), mutants::CLUSTERS.to_vec()));
     }
 
@@ -254,7 +254,7 @@ mod tests {
                 bases().iter().all(|(base, _)| Config { scenario: name.clone(), ..base.clone() } != config),
                 "{name}"
             );
-            let schedule = sim::trial(config, 1).schedule;
+            let schedule = storms::trial(config, 1).schedule;
             assert!(!schedule.faults.is_empty(), "{name}: nothing strikes");
             count += 1;
         }
@@ -272,14 +272,14 @@ mod tests {
             assert!(!repeat(&swarm, 3).contains("--policy"));
             let (mut evenly, mut swarming) = (0, 0);
             for seed in 0..40 {
-                let trial = sim::trial(uniform.clone(), seed);
+                let trial = storms::trial(uniform.clone(), seed);
                 // A minority that is never healed is drawn separately, whatever the policy.
                 let drawn = trial.schedule.faults.into_iter().filter(|fault| !fault.kind.outlasts());
                 let faults: Vec<_> = drawn.collect();
                 let on: BTreeSet<_> = faults.iter().map(|fault| fault.kind).collect();
                 assert_eq!(on.len(), kinds, "seed {seed} of {name}");
                 evenly += faults.len();
-                swarming += sim::trial(swarm.clone(), seed).schedule.faults.len();
+                swarming += storms::trial(swarm.clone(), seed).schedule.faults.len();
             }
             let share = evenly * 100 / swarming;
             assert!((70..200).contains(&share), "{name}: {share} % of a swarm's faults");

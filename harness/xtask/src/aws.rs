@@ -1,6 +1,6 @@
 //! Tests the OpenTofu module and the real program against a mock of AWS: `cargo run -p xtask -- aws`.
 //!
-//! The test itself is harness/aws/check.py, because moto and botocore are Python libraries. It runs in namespaces of its own,
+//! The test itself is harness/tools/aws/check.py, because moto and botocore are Python libraries. It runs in namespaces of its own,
 //! so it reaches no network and leaves no process behind.
 
 use crate::machine::{self, Program};
@@ -13,7 +13,7 @@ use std::process::Command;
 const PROGRAMS: [Program; 5] =
     [("git", "git"), ("unshare", "util-linux"), ("ip", "iproute2"), ("node", "nodejs"), ("kubectl", "kubectl")];
 const PYTHON: &str = "venv/bin/python";
-/// Files that harness/aws/install.sh creates.
+/// Files that harness/tools/aws/install.sh creates.
 const TOOLS: [&str; 3] = ["conda/bin/tofu", PYTHON, "node_modules/@cloud-copilot/iam-simulate"];
 /// Each emulated machine; one runs at a time.
 const SIZE: guest::Size = guest::Size { processors: 1, memory_mib: 1024, limit_s: 1800 };
@@ -29,7 +29,7 @@ pub struct Options {
     /// Use this archive of a release instead of packing one
     #[arg(long, value_name = "FILE", conflicts_with = "program")]
     archive: Option<PathBuf>,
-    /// Folder into which harness/aws/install.sh has installed the tools [default: target/aws-tools]
+    /// Folder into which harness/tools/aws/install.sh has installed the tools [default: target/aws-tools]
     #[arg(long, value_name = "DIR")]
     tools: Option<PathBuf>,
 }
@@ -43,7 +43,7 @@ pub fn test(root: &Path, options: Options) -> anyhow::Result<bool> {
     if TOOLS.iter().any(|tool| !tools.join(tool).exists()) {
         bail!(
             "this needs OpenTofu and its AWS provider from conda-forge, moto[server] from PyPI and an IAM simulator from npm; \
-             install them with: harness/aws/install.sh {}",
+             install them with: harness/tools/aws/install.sh {}",
             tools.display()
         );
     }
@@ -59,7 +59,7 @@ pub fn test(root: &Path, options: Options) -> anyhow::Result<bool> {
     let work = root.join("target/aws");
     let mut command = Command::new("unshare");
     command.args(["--net", "--mount-proc", "--pid", "--kill-child"]).arg(tools.join(PYTHON));
-    command.env("PYTHONPYCACHEPREFIX", tools.join("pycache")).arg(root.join("harness/aws/check.py"));
+    command.env("PYTHONPYCACHEPREFIX", tools.join("pycache")).arg(root.join("harness/tools/aws/check.py"));
     command.arg("--tools").arg(&tools).arg("--work").arg(&work).arg("--archive").arg(&archive);
     if options.machines {
         let folder = guest::prepare(root, Some(archive), true)?.folder;

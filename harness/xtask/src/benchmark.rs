@@ -1,5 +1,5 @@
 //! Measures Seaworthy beside real Kubernetes: `cargo benchmark`. This module checks the arguments and builds the programs. The Go
-//! program in harness/bench does the rest, in a network namespace of its own.
+//! program in harness/upstream/bench does the rest, in a network namespace of its own.
 
 use crate::compare::{find_kubernetes, is_program};
 use crate::machine::{self, Program};
@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf, absolute};
 use std::process::{Command, ExitCode};
 
 pub const HELP: &str = "\
-Needs root and Go. `harness/compare/kubernetes.sh install` installs Kubernetes.
+Needs root and Go. `harness/upstream/compare/kubernetes.sh install` installs Kubernetes.
 
 Exit codes:
   0  every step ran, whether or not it met its aims
@@ -100,7 +100,7 @@ fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
     let chosen = &arguments.steps;
     let is_chosen = |step: &&Step| if chosen.is_empty() { **step != Step::Nodes } else { chosen.contains(step) };
     let steps: Vec<&Step> = Step::value_variants().iter().filter(is_chosen).collect();
-    let scripts = root.join("harness/compare");
+    let scripts = root.join("harness/upstream/compare");
     let mut command = Command::new(scripts.join("isolated.sh"));
     if steps.iter().any(|step| !matches!(step, Step::Growth | Step::Nodes)) {
         command.env("KUBERNETES_PROGRAMS", find_kubernetes(arguments.kubernetes.clone(), [])?);
@@ -121,9 +121,15 @@ fn build_go(root: &Path, name: &str, package: &str) -> anyhow::Result<PathBuf> {
     eprintln!("building {name}");
     let program = root.join("target/bench/bin").join(name);
     let mut go = Command::new("go");
-    go.current_dir(root.join("harness/bench")).args(["build", "-buildvcs=false", "-o"]).arg(&program).arg(package);
+    go.current_dir(root.join("harness/upstream/bench"))
+        .args(["build", "-buildvcs=false", "-o"])
+        .arg(&program)
+        .arg(package);
     let status = go.status().context("cannot run go")?;
-    ensure!(status.success(), "cannot build {name}; harness/bench/go.mod names the version of Go that it needs");
+    ensure!(
+        status.success(),
+        "cannot build {name}; harness/upstream/bench/go.mod names the version of Go that it needs"
+    );
     Ok(program)
 }
 

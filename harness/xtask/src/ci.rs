@@ -497,7 +497,7 @@ mod tests {
             let is_shared =
                 |it: &&String| of_programs.iter().any(|other| other.split(' ').take(2).eq(it.split(' ').take(2)));
             let again: Vec<_> = alone.difference(&of_tests).filter(is_shared).collect();
-            assert!(again.is_empty(), "{name} alone has fewer features; add them in harness/features: {again:?}");
+            assert!(again.is_empty(), "{name} alone has fewer features; add them in harness/tools/features: {again:?}");
         }
     }
 

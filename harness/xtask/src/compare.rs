@@ -1,5 +1,5 @@
 //! Compares Seaworthy with real Kubernetes: `cargo compare`. This module checks the arguments and builds the programs. The scripts
-//! in harness/compare do the rest, each part in a network namespace of its own.
+//! in harness/upstream/compare do the rest, each part in a network namespace of its own.
 
 use crate::machine::{self, Program};
 use crate::{cargo, ci, root};
@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf, absolute};
 use std::process::{Command, ExitCode};
 
 pub const HELP: &str = "\
-Needs root, and Python 3.11 with PyYAML. `harness/compare/kubernetes.sh install` installs Kubernetes.
+Needs root, and Python 3.11 with PyYAML. `harness/upstream/compare/kubernetes.sh install` installs Kubernetes.
 
 Exit codes:
   0  no unexpected difference
@@ -107,7 +107,7 @@ fn compare(arguments: &Arguments) -> anyhow::Result<Outcome> {
     let kubernetes =
         find_kubernetes(arguments.kubernetes.clone(), parts.iter().flat_map(|part| part.describe().1).copied())?;
     check_machine()?;
-    let scripts = root.join("harness/compare");
+    let scripts = root.join("harness/upstream/compare");
     let out = arguments.out.clone().unwrap_or_else(|| root.join("target/compare"));
     let (mut worst, mut summary) = (Outcome::Same, Vec::new());
     for part in parts {
@@ -155,7 +155,7 @@ pub fn find_kubernetes(
     for name in control_plane.into_iter().chain(others) {
         ensure!(
             is_program(&bin.join(name)),
-            "{} has no program {name}; run `harness/compare/kubernetes.sh install`, or name another directory with --kubernetes",
+            "{} has no program {name}; run `harness/upstream/compare/kubernetes.sh install`, or name another directory with --kubernetes",
             bin.display()
         );
     }

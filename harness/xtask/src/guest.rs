@@ -19,7 +19,7 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
 /// Folder of the scripts that create the disk and run on the machine.
-const SOURCES: &str = "harness/guest";
+const SOURCES: &str = "harness/tools/guest";
 /// Script that creates the disk. A copy is saved next to the disk at the end; if the script differs from it, the disk
 /// is created again.
 const RECIPE: &str = "disk.sh";

@@ -62,7 +62,7 @@ fn write_files(root: &Path, folder: &Path) -> anyhow::Result<()> {
         fs::remove_dir_all(folder)?;
     }
     let (files, known) = (folder.join("files"), folder.join("known_hosts"));
-    dist::copy(&root.join("harness/guest/sshd.sh"), &files.join(guest::TEST))?;
+    dist::copy(&root.join("harness/tools/guest/sshd.sh"), &files.join(guest::TEST))?;
     dist::run(Command::new("ssh-keygen").args(["-q", "-t", "ed25519", "-N", "", "-f"]).arg(files.join("key")))?;
     guest::format(&files, &folder.join("disk"))?;
     fs::write(&known, format!("* {}", fs::read_to_string(files.join("key.pub"))?))?;

@@ -93,7 +93,7 @@ enum Task {
     },
     /// Test the OpenTofu module and the program against a mock of AWS, in a network namespace without a way out
     #[command(
-        after_help = "Needs root.\n\nExample:\n  harness/aws/install.sh target/aws-tools\n  cargo run -p xtask -- aws --machines"
+        after_help = "Needs root.\n\nExample:\n  harness/tools/aws/install.sh target/aws-tools\n  cargo run -p xtask -- aws --machines"
     )]
     Aws(aws::Options),
 }

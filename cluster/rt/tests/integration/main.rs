@@ -1,4 +1,4 @@
-//! The real backend. The tests of `fs` compare both backends, and are in harness/simulator.
+//! The real backend. The tests of `fs` compare both backends, and are in harness/simulation/simulator.
 #![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
 
 mod disk;

@@ -1,4 +1,4 @@
-//! Servers on an external etcd. The ignored tests start the program that `ETCD` names; `harness/simetcd/real.sh` runs them.
+//! Servers on an external etcd. The ignored tests start the program that `ETCD` names; `harness/simulation/simetcd/real.sh` runs them.
 
 use crate::fixture::{Cluster, until};
 use etcd::{Connection, Dialer, Remote};
@@ -67,7 +67,7 @@ fn unready(cluster: &Cluster, name: &str, message: &str) {
 }
 
 #[test]
-#[ignore = "nightly: needs etcd; harness/simetcd/real.sh runs it"]
+#[ignore = "nightly: needs etcd; harness/simulation/simetcd/real.sh runs it"]
 fn servers_join_rotate_keys_and_are_removed() {
     let mut cluster = Cluster::new("etcd-servers");
     let etcd = start(&mut cluster, "ETCD", "e9", "");
@@ -106,7 +106,7 @@ fn servers_join_rotate_keys_and_are_removed() {
 }
 
 #[test]
-#[ignore = "nightly: needs etcd; harness/simetcd/real.sh runs it"]
+#[ignore = "nightly: needs etcd; harness/simulation/simetcd/real.sh runs it"]
 fn a_cluster_moves_to_etcd_and_back_without_restarting_a_pod() {
     let mut cluster = Cluster::new("etcd-move");
     let etcd = start(&mut cluster, "ETCD", "e9", "");
@@ -148,7 +148,7 @@ fn a_cluster_moves_to_etcd_and_back_without_restarting_a_pod() {
 }
 
 #[test]
-#[ignore = "nightly: needs etcd; harness/simetcd/real.sh runs it"]
+#[ignore = "nightly: needs etcd; harness/simulation/simetcd/real.sh runs it"]
 fn a_server_is_not_ready_while_etcd_is_unreachable_or_full() {
     let mut cluster = Cluster::new("etcd-unready");
     cluster.up("s1", &format!("--etcd-endpoints http://{}", cluster.api("e9")));
@@ -167,7 +167,7 @@ fn a_server_is_not_ready_while_etcd_is_unreachable_or_full() {
 }
 
 #[test]
-#[ignore = "nightly: needs etcd; harness/simetcd/real.sh runs it"]
+#[ignore = "nightly: needs etcd; harness/simulation/simetcd/real.sh runs it"]
 fn a_missing_permission_is_named_with_its_remedy() {
     let mut cluster = Cluster::new("etcd-permissions");
     let (plain, secure) = (cluster.api("e9"), cluster.api("e8"));
@@ -213,7 +213,7 @@ fn a_missing_permission_is_named_with_its_remedy() {
 }
 
 #[test]
-#[ignore = "nightly: needs etcd; harness/simetcd/real.sh runs it"]
+#[ignore = "nightly: needs etcd; harness/simulation/simetcd/real.sh runs it"]
 fn an_unsuitable_etcd_is_refused() {
     let mut cluster = Cluster::new("etcd-refused");
     for (variable, name, flags, code, message) in [
@@ -230,7 +230,7 @@ fn an_unsuitable_etcd_is_refused() {
 }
 
 #[test]
-#[ignore = "nightly: needs etcd; harness/simetcd/real.sh runs it"]
+#[ignore = "nightly: needs etcd; harness/simulation/simetcd/real.sh runs it"]
 fn servers_stop_if_etcd_goes_back_in_time() {
     for (is_overtaken, is_compacted) in [(false, false), (true, false), (true, true)] {
         let mut cluster = Cluster::new("etcd-back");

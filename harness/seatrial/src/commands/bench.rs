@@ -201,7 +201,7 @@ fn rates(arguments: &Bench) -> Vec<Option<u32>> {
     if !arguments.rate.is_empty() {
         return arguments.rate.iter().copied().map(Some).collect();
     }
-    let orchestrates = sim::scenario(&arguments.scenario).is_some_and(|config| config.cluster.is_some());
+    let orchestrates = storms::scenario(&arguments.scenario).is_some_and(|config| config.cluster.is_some());
     if orchestrates || trial::is_file(&arguments.scenario) { vec![None] } else { STORE_RATES.map(Some).to_vec() }
 }
 
@@ -309,8 +309,8 @@ pub fn worker() -> anyhow::Result<()> {
 fn once(job: &Job) -> TrialCost {
     machine::forget_peak();
     let begun_ns = machine::cpu_ns();
-    let trial = sim::trial(job.config.clone(), job.seed);
-    let judged = trial::judged(sim::Trial { profile: job.profile, ..trial });
+    let trial = storms::trial(job.config.clone(), job.seed);
+    let judged = trial::judged(storms::Trial { profile: job.profile, ..trial });
     let cpu_ns = machine::cpu_ns() - begun_ns;
     let record = &judged.record;
     let profile = judged.cost.profile.iter();
@@ -461,7 +461,7 @@ mod tests {
 
     #[test]
     fn a_shorter_trial_keeps_its_proportions() {
-        let config = sim::scenario(trial::STORE).expect("a scenario of its own");
+        let config = storms::scenario(trial::STORE).expect("a scenario of its own");
         let (faults_ns, calm_ns) = (config.faults_ns, config.calm_ns);
         let shorter = of_length(config, Some(30));
         assert_eq!(shorter.faults_ns + shorter.calm_ns, 30_000_000_000);

@@ -15,7 +15,7 @@ const EXAMPLE: &str = "workloads/replicated/Cargo.toml";
 #[derive(Debug, Args)]
 #[command(
     long_about = "Test an operator built with kube-rs against a simulated cluster.\n\nBuilds the operator's crate for the \
-                  simulator. Its program must use the library in harness/operator, whose documentation has an example. \
+                  simulator. Its program must use the library in harness/suites/operator, whose documentation has an example. \
                   Each trial injects a few faults: it crashes the operator before or after a write, or delays or drops \
                   events of its watches. At the end, the cluster must be in the same state as after a run without \
                   faults. Failing trials are reduced to the fewest faults that still cause the failure.",

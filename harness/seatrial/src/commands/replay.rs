@@ -52,7 +52,7 @@ pub fn replay(arguments: &Replay) -> anyhow::Result<Exit> {
         }
     };
     let (config, seed) = (trial.config.clone(), trial.seed);
-    let JudgedTrial { record, log, .. } = trial::judged(sim::Trial { keep_log: true, ..trial });
+    let JudgedTrial { record, log, .. } = trial::judged(storms::Trial { keep_log: true, ..trial });
     let path = arguments.log.clone().unwrap_or_else(|| PathBuf::from(format!("target/trials/{seed}.log")));
     write_log(&path, &log.unwrap_or_default())?;
     let repeat = match &arguments.record {
@@ -89,28 +89,28 @@ pub fn replay(arguments: &Replay) -> anyhow::Result<Exit> {
 ///
 /// # Errors
 /// Fails if the simulator panicked.
-pub fn log_of(trial: sim::Trial) -> anyhow::Result<String> {
-    let outcome = sim::run(sim::Trial { keep_log: true, ..trial });
+pub fn log_of(trial: storms::Trial) -> anyhow::Result<String> {
+    let outcome = storms::run(storms::Trial { keep_log: true, ..trial });
     let panics: Vec<&str> = outcome.record.panics.iter().map(|panic| panic.message.as_str()).collect();
     outcome.log.with_context(|| format!("the simulator panicked: {}", panics.join("; ")))
 }
 
 /// Returns the requested trial, and its record if one was given. The error is one sentence.
-fn asked(arguments: &Replay) -> Result<(sim::Trial, Option<Record>), String> {
+fn asked(arguments: &Replay) -> Result<(storms::Trial, Option<Record>), String> {
     let Some(path) = &arguments.record else {
         let seed = arguments.seed.ok_or("no trial given; pass a record or --seed")?;
-        return Ok((sim::trial(trial::config(&arguments.setting)?, seed), None));
+        return Ok((storms::trial(trial::config(&arguments.setting)?, seed), None));
     };
     given(path)
 }
 
 /// Reads the trial in a file, and its record if the file is one. The error is one sentence.
-pub fn given(path: &Path) -> Result<(sim::Trial, Option<Record>), String> {
+pub fn given(path: &Path) -> Result<(storms::Trial, Option<Record>), String> {
     if is_case(path) {
         return Ok((trial::of_case(&Case::read(path).map_err(|error| error.to_string())?), None));
     }
     let recorded = record::read(path, BUILD).map_err(|error| error.to_string())?;
-    let mut trial = sim::trial(recorded.config.clone(), recorded.seed);
+    let mut trial = storms::trial(recorded.config.clone(), recorded.seed);
     trial.executor_seed = recorded.executor_seed;
     trial.schedule = recorded.schedule.clone();
     Ok((trial, Some(recorded)))

@@ -24,11 +24,11 @@ use clap::Args;
 use faults::Ns;
 use record::{Backend, Case, SAMPLE_NS, Strike};
 use serde::{Deserialize, Serialize};
-use sim::Swerve;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::path::PathBuf;
 use std::sync::atomic::AtomicBool;
+use storms::Swerve;
 
 /// Width of a full bar.
 const BAR: usize = 30;
@@ -176,7 +176,7 @@ fn explore(arguments: &Why, case: &Case, points: &[Ns]) -> anyhow::Result<BTreeM
 /// Fails if a line is not a trial.
 pub fn worker() -> anyhow::Result<()> {
     pool::work(|branch: &BranchRun| {
-        let trial = sim::Trial { swerve: Some(branch.swerve), ..trial::of_case(&branch.case) };
+        let trial = storms::Trial { swerve: Some(branch.swerve), ..trial::of_case(&branch.case) };
         Ok(trial::failed(&trial::judged(trial).record))
     })
 }
@@ -270,8 +270,12 @@ mod tests {
 
     #[test]
     fn what_failed_first_is_where_it_is_looked_for() {
-        let mut record = sim::run(sim::trial(
-            record::Config { faults_ns: SECOND_NS, calm_ns: SECOND_NS, ..sim::scenario("calm").expect("there is one") },
+        let mut record = storms::run(storms::trial(
+            record::Config {
+                faults_ns: SECOND_NS,
+                calm_ns: SECOND_NS,
+                ..storms::scenario("calm").expect("there is one")
+            },
             1,
         ))
         .record;

@@ -51,7 +51,7 @@ impl From<&Output> for Ended {
 /// Writes the record of a quiet trial as this build would.
 fn written(folder: &Folder, change: impl FnOnce(&mut Record)) -> PathBuf {
     let build = folder.run(&["build-hash"]).out.trim().to_owned();
-    let mut record = sim::run(sim::trial(sim::scenario("calm").unwrap(), 5)).record;
+    let mut record = storms::run(storms::trial(storms::scenario("calm").unwrap(), 5)).record;
     record.build = build;
     change(&mut record);
     let path = folder.0.join("5.json");
@@ -312,7 +312,7 @@ fn a_replay_draws_its_timeline_if_asked_to() {
 
 /// Writes a quiet trial to a file.
 fn case(folder: &Folder, fails: &str) -> PathBuf {
-    let trial = sim::trial(sim::scenario("calm").unwrap(), 5);
+    let trial = storms::trial(storms::scenario("calm").unwrap(), 5);
     let case = Case {
         format: CASE_FORMAT,
         fails: fails.to_owned(),
@@ -392,7 +392,7 @@ fn a_scenario_of_a_users_own_is_tried_and_its_record_needs_no_file() {
 
     let drawn = folder.run(&["log", "--seed", "5", "--scenario", "own.toml", "--out", "drawn.log"]);
     assert_eq!(drawn.code, Some(0), "{drawn:?}");
-    let bases = [(sim::scenario("store").unwrap(), sim::swarm(&sim::scenario("store").unwrap()))];
+    let bases = [(storms::scenario("store").unwrap(), storms::swarm(&storms::scenario("store").unwrap()))];
     let config = record::read_scenario(&folder.0.join("own.toml"), &bases).unwrap();
     let path = written(&folder, |record| *record = Record { build: record.build.clone(), ..recorded(config) });
     fs::remove_file(folder.0.join("own.toml")).unwrap();
@@ -423,7 +423,7 @@ fn both_simulators_try_the_same_seeds_and_what_turmoil_lacks_is_said() {
 }
 
 fn recorded(config: record::Config) -> Record {
-    sim::run(sim::trial(config, 5)).record
+    storms::run(storms::trial(config, 5)).record
 }
 
 #[test]

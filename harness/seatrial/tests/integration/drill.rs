@@ -8,7 +8,7 @@ use std::process::Command;
 
 /// Creates a folder with a rendered chart, whose database has a single replica, and the same from a cluster.
 fn folder(name: &str) -> Folder {
-    let (folder, inputs) = (Folder::new(name), Path::new("../drill/tests/integration/inputs"));
+    let (folder, inputs) = (Folder::new(name), Path::new("../suites/drill/tests/integration/inputs"));
     fs::create_dir_all(folder.0.join("Ann's shop/base")).unwrap();
     fs::copy(inputs.join("helm.yaml"), folder.0.join("Ann's shop/base/all.yaml")).unwrap();
     fs::copy(inputs.join("cluster.json"), folder.0.join("cluster.json")).unwrap();

@@ -36,10 +36,10 @@ const EMULATOR: &str = "debootstrap openssh-client qemu-system-x86";
 const GO: &str = "go-nocgo=1.26";
 const KUBECTL: &str = "kubernetes-client=1.34";
 
-const INSTALL_KUBERNETES: &str = "harness/compare/kubernetes.sh install";
+const INSTALL_KUBERNETES: &str = "harness/upstream/compare/kubernetes.sh install";
 /// conda-forge has only etcd 3.4.
 const BUILD_ETCD: &str =
-    r#"go build -C harness/bench -buildvcs=false -o "$PWD/target/bench/bin/etcd" go.etcd.io/etcd/server/v3"#;
+    r#"go build -C harness/upstream/bench -buildvcs=false -o "$PWD/target/bench/bin/etcd" go.etcd.io/etcd/server/v3"#;
 const BUILD_PROGRAMS: &str = "cargo build --bin seaworthy --bin seatrial";
 
 pub const JOBS: &[Job] = &[
@@ -171,7 +171,7 @@ pub const JOBS: &[Job] = &[
         conda: &[GO, KUBECTL, "etcd=3.4"],
         prepare: &[BUILD_ETCD],
         steps: &[
-            r#"harness/simetcd/real.sh target/bench/bin/etcd "$(command -v etcd)" "$OUT""#,
+            r#"harness/simulation/simetcd/real.sh target/bench/bin/etcd "$(command -v etcd)" "$OUT""#,
             r#"cargo trial real --minutes {{10|1}} --seed "$SEED" --etcd target/bench/bin/etcd --out "$OUT""#,
         ],
     },
@@ -183,7 +183,7 @@ pub const JOBS: &[Job] = &[
         conda: &[GO],
         prepare: &[INSTALL_KUBERNETES, "cargo build --profile {{release|dev}} --bin seaworthy"],
         steps: &[
-            "cd harness/bench && gofmt -l . | diff /dev/null - && go vet -buildvcs=false . && go test -buildvcs=false .",
+            "cd harness/upstream/bench && gofmt -l . | diff /dev/null - && go vet -buildvcs=false . && go test -buildvcs=false .",
             r#"cargo benchmark --size {{short|smoke}} --program target/{{release|debug}}/seaworthy --out "$OUT" | tee -a "$SUMMARY""#,
             r#"cargo benchmark nodes --nodes 300 --size {{short|smoke}} --program target/{{release|debug}}/seaworthy --out "$OUT" |
       tee -a "$SUMMARY""#,
@@ -197,7 +197,7 @@ pub const JOBS: &[Job] = &[
         conda: &[GO],
         prepare: &[
             BUILD_ETCD,
-            r#"programs=$(harness/compare/kubernetes.sh install) && mkdir -p "$JOBS/tools/kubernetes"
+            r#"programs=$(harness/upstream/compare/kubernetes.sh install) && mkdir -p "$JOBS/tools/kubernetes"
     ln -sf "$programs"/kube* "$PWD/target/bench/bin/etcd" "$JOBS/tools/kubernetes""#,
         ],
         // The five seeds whose alarms docs/judging-kubernetes.md explains take turns. Kubernetes has races that violate
@@ -262,7 +262,7 @@ pub const JOBS: &[Job] = &[
         debian: &[HOSTS, EMULATOR, "python3-venv"],
         conda: &[KUBECTL, "nodejs=20"],
         prepare: &[
-            "harness/aws/install.sh target/aws-tools",
+            "harness/tools/aws/install.sh target/aws-tools",
             BUILD_PROGRAMS,
             "cargo xtask dist{{| --program target/debug/seaworthy}}",
         ],

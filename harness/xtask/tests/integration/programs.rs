@@ -10,7 +10,7 @@ const SEPARATE: &[&str] = &[
     "cluster/seaworthy/tests/containers/main.rs",
     "cluster/seaworthy/tests/kubectl/main.rs",
     "cluster/seaworthy/tests/network/main.rs",
-    "harness/simulator/tests/memory.rs",
+    "harness/simulation/simulator/tests/memory.rs",
 ];
 
 /// Returns the main files of the test programs that cargo finds in a crate.

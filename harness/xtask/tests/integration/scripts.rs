@@ -14,7 +14,7 @@ fn the_parent_of_the_output_folder_need_not_exist() {
     let apt = folder.join("apt-get");
     fs::write(&apt, "#!/bin/sh\necho reached apt-get >&2\nexit 1\n").unwrap();
     fs::set_permissions(&apt, Permissions::from_mode(0o755)).unwrap();
-    let errors = ["harness/guest/disk.sh", "workloads/examples/images.sh"].map(|script| {
+    let errors = ["harness/tools/guest/disk.sh", "workloads/examples/images.sh"].map(|script| {
         let mut command = Command::new(crate::root().join(script));
         command.arg(folder.join(script)).env_clear().env("PATH", format!("{}:/usr/bin:/bin", folder.display()));
         String::from_utf8(command.output().unwrap().stderr).unwrap()

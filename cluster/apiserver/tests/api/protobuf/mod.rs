@@ -1,4 +1,4 @@
-//! Responses in protobuf. `harness/compare/record_protobuf.py` records the expected ones from Kubernetes.
+//! Responses in protobuf. `harness/upstream/compare/record_protobuf.py` records the expected ones from Kubernetes.
 
 use crate::common::{Api, pod};
 use crate::custom::{BOATS, DEFINITION, boat, definition, establish};

@@ -30,7 +30,7 @@ const SECOND_NS: Ns = 1_000_000_000;
 
 /// Returns the trial: a store whose members all lose power once while they work, without any other fault.
 fn config() -> anyhow::Result<Config> {
-    let store = sim::scenario(crate::trial::STORE).context("the built-in scenario of the store is missing")?;
+    let store = storms::scenario(crate::trial::STORE).context("the built-in scenario of the store is missing")?;
     let what = FaultAction::PowerLoss { target: Target::Members((0..store.members).collect()) };
     let outage = Fault { id: 1, kind: Kind::PowerLoss, when: Trigger::At(10 * SECOND_NS), for_ns: SECOND_NS / 5, what };
     let swarm = Swarm { kinds: vec![], ..Swarm::default() };
@@ -116,12 +116,12 @@ mod tests {
     #[test]
     fn a_disk_that_lies_is_told_of_and_an_honest_one_is_not() {
         let failed = |seed, disk_lies| {
-            let trial = sim::trial(config().expect("there is one"), seed);
-            trial::failed(&trial::judged(sim::Trial { disk_lies, ..trial }).record)
+            let trial = storms::trial(config().expect("there is one"), seed);
+            trial::failed(&trial::judged(storms::Trial { disk_lies, ..trial }).record)
         };
         for seed in SEEDS {
             assert!(failed(seed, run::CANARY_LIES).iter().any(|name| is_safety(name)), "seed {seed}");
-            assert_eq!(failed(seed, sim::DiskLies::NONE), BTreeSet::new(), "the trial itself is harmless");
+            assert_eq!(failed(seed, storms::DiskLies::NONE), BTreeSet::new(), "the trial itself is harmless");
         }
     }
 

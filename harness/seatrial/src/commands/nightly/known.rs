@@ -70,7 +70,7 @@ mod tests {
         assert!(!all.is_empty());
         for Known { scenario, seed, reason } in all {
             assert!(
-                scenario == crate::commands::scripts::NAME || sim::scenario(&scenario).is_some(),
+                scenario == crate::commands::scripts::NAME || storms::scenario(&scenario).is_some(),
                 "seed {seed}: {scenario}"
             );
             assert!(reason.trim().len() > 20, "seed {seed} of {scenario} is here for no reason");

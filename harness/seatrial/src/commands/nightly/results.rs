@@ -179,7 +179,7 @@ mod tests {
     fn equal_failures_of_shards_are_grouped_and_kept_for_the_next_night() {
         let shard = |seed| {
             let run = reports::Run { scenario: "store".into(), ..reports::Run::default() };
-            let (config, mut alarms) = (sim::scenario("store").unwrap(), Alarms::default());
+            let (config, mut alarms) = (storms::scenario("store").unwrap(), Alarms::default());
             let died = run::died(&run::Job::of_seed(&config, seed, Path::new("")), "killed");
             Retried::default().add_trial(&mut alarms, &config, seed, &died, Some("killed".into()));
             let trials = Trials { run, summary: died.summary, sample: None };

@@ -127,7 +127,7 @@ fn kubernetes(arguments: &Real) -> anyhow::Result<System> {
     Ok(System::Kubernetes { programs: kubernetes_programs(arguments.programs.as_deref())? })
 }
 
-/// Returns the absolute path of the given directory, or else of the one that `harness/compare/kubernetes.sh` installs.
+/// Returns the absolute path of the given directory, or else of the one that `harness/upstream/compare/kubernetes.sh` installs.
 ///
 /// # Errors
 /// Fails if neither is known.
@@ -234,10 +234,10 @@ fn not_judged(record: &Record) -> &'static [(&'static [Guarantee], &'static str)
 /// Runs the same trial in the simulator, with the same users, cluster and faults, and with clients of the store in
 /// addition.
 fn simulated(real: &Record) -> anyhow::Result<JudgedTrial> {
-    let like = sim::scenario(LIKE).with_context(|| format!("the built-in scenario {LIKE} is missing"))?;
+    let like = storms::scenario(LIKE).with_context(|| format!("the built-in scenario {LIKE} is missing"))?;
     let config = Config { rate: like.rate, keys: like.keys, ..real.config.clone() };
-    let trial = sim::trial(Config { faults: false, ..config.clone() }, real.seed);
-    Ok(trial::judged(sim::Trial { config, schedule: real.schedule.clone(), ..trial }))
+    let trial = storms::trial(Config { faults: false, ..config.clone() }, real.seed);
+    Ok(trial::judged(storms::Trial { config, schedule: real.schedule.clone(), ..trial }))
 }
 
 /// Describes whether the simulator agrees on each guarantee that both runs have put to the test.

@@ -26,12 +26,12 @@ use mutants::RunSummary;
 use record::{Config, Record};
 use reports::{Seeds, Summary, Timeline};
 use serde::{Deserialize, Serialize};
-use sim::DiskLies;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+use storms::DiskLies;
 
 /// Number of trials without `--seeds` and `--seed`: a minute's work on two cores.
 pub const DEFAULT_SEEDS: u64 = 4;
@@ -132,9 +132,13 @@ impl Job {
         }
     }
 
-    fn trial(&self) -> sim::Trial {
+    fn trial(&self) -> storms::Trial {
         let disk_lies = if self.canary { CANARY_LIES } else { DiskLies::NONE };
-        sim::Trial { disk_lies, keep_log: self.for_board || self.again, ..sim::trial(self.config.clone(), self.seed) }
+        storms::Trial {
+            disk_lies,
+            keep_log: self.for_board || self.again,
+            ..storms::trial(self.config.clone(), self.seed)
+        }
     }
 }
 
@@ -351,7 +355,7 @@ mod tests {
 
     fn job(name: &str, seed: u64) -> Job {
         let out = std::env::temp_dir().join(format!("seatrial-run-{name}-{}", std::process::id()));
-        Job::of_seed(&sim::scenario(trial::STORE).expect("there is one"), seed, &out)
+        Job::of_seed(&storms::scenario(trial::STORE).expect("there is one"), seed, &out)
     }
 
     fn never(job: &Job) -> anyhow::Result<TrialResult> {

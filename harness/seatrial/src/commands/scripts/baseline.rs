@@ -8,12 +8,12 @@ use crate::machine;
 use anyhow::{Context, bail, ensure};
 use scripts::Script;
 use serde::{Deserialize, Serialize};
-use sim::small::changes::Trace;
 use std::ffi::OsStr;
 use std::io::Write;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
+use storms::small::changes::Trace;
 
 /// Seeds to try for a disturbance. Another build may order the calls of one seed differently, and disturb another call.
 const DISTURBANCE_SEEDS: u64 = 4;

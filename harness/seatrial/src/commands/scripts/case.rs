@@ -9,12 +9,12 @@ use scripts::{Packed, Recording, Script, Target};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, to_value};
-use sim::disturb::{self, Disturbance, Finding};
-use sim::small;
-use sim::small::changes::{self, Build};
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
+use storms::disturb::{self, Disturbance, Finding};
+use storms::small;
+use storms::small::changes::{self, Build};
 
 /// The cause of a failure in which code panicked, or a worker died or hung.
 pub const PANIC: &str = "panic";

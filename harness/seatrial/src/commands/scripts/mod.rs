@@ -78,7 +78,7 @@ pub struct Scripts {
     #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
     oracle: Vec<Oracle>,
     /// Maximum number of disturbances for each script
-    #[arg(long, value_name = "N", default_value_t = sim::disturb::DEFAULT_LIMIT)]
+    #[arg(long, value_name = "N", default_value_t = storms::disturb::DEFAULT_LIMIT)]
     disturbances: usize,
     /// Play the scripts of this file instead of generated ones
     #[arg(long, value_name = "FILE")]
@@ -155,7 +155,7 @@ pub fn command(arguments: &Scripts) -> anyhow::Result<Exit> {
                 break;
             }
             Form::Trace => {
-                println!("{}", serde_json::to_string(&sim::small::changes::trace(&script, case.seed))?);
+                println!("{}", serde_json::to_string(&storms::small::changes::trace(&script, case.seed))?);
                 break;
             }
         }

@@ -85,7 +85,7 @@ impl NightScripts<'_> {
     fn arguments(&self) -> Scripts {
         Scripts {
             shard: self.shard,
-            disturbances: sim::disturb::DEFAULT_LIMIT,
+            disturbances: storms::disturb::DEFAULT_LIMIT,
             recordings: self.recordings.cloned(),
             baseline: self.baseline_program.cloned(),
             jobs: self.jobs,

@@ -11,9 +11,9 @@ use mutants::RunSummary;
 use reports::junit::{self, Suite, Verdict};
 use reports::{Standing, counted, titled};
 use serde::{Deserialize, Serialize};
-use sim::small::changes::CHANGE;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+use storms::small::changes::CHANGE;
 
 /// Number of further cases that the verdict names for a cause. The JSON has all.
 const NAMED: usize = 5;

@@ -273,7 +273,7 @@ mod tests {
                     extensions_permille: 0,
                     fast_failover: false,
                 }),
-                ..sim::scenario("store").expect("there is one")
+                ..storms::scenario("store").expect("there is one")
             },
             faults: (0..24).map(|id| fault(id, kinds[id as usize % 3])).collect(),
         }
@@ -322,7 +322,7 @@ mod tests {
         let end_ns = whole.faults_ns + 3 * SECOND_NS;
         let (_, faults_s, calm_s, _) = begun(end_ns - 5, 1, |_| true);
         assert_eq!((faults_s, calm_s), (whole.faults_ns / SECOND_NS, 4), "in the calm");
-        let in_full = |case: &Case| case.config.calm_ns == sim::scenario("store").expect("there is one").calm_ns;
+        let in_full = |case: &Case| case.config.calm_ns == storms::scenario("store").expect("there is one").calm_ns;
         assert_eq!(begun(9 * SECOND_NS, 2, in_full).0, 10, "only later faults can go");
     }
 

@@ -112,11 +112,11 @@ pub const LAYERS: &[Layer] = &[
             "linux",
         ],
     },
-    Layer { folder: "harness/simulator", may_use: &["rt", "linux"] },
-    Layer { folder: "harness/simcloud", may_use: &["rt", "cloud"] },
-    Layer { folder: "harness/simetcd", may_use: &["rt", "store", "etcd"] },
+    Layer { folder: "harness/simulation/simulator", may_use: &["rt", "linux"] },
+    Layer { folder: "harness/simulation/simcloud", may_use: &["rt", "cloud"] },
+    Layer { folder: "harness/simulation/simetcd", may_use: &["rt", "store", "etcd"] },
     Layer {
-        folder: "harness/drill",
+        folder: "harness/suites/drill",
         may_use: &[
             "rt",
             "simulator",
@@ -137,7 +137,7 @@ pub const LAYERS: &[Layer] = &[
     Layer { folder: "workloads/scripts", may_use: &["rt", "api", "client"] },
     Layer { folder: "workloads/conformance", may_use: &["rt", "client", "streams"] },
     Layer {
-        folder: "harness/sim",
+        folder: "harness/suites/storms",
         may_use: &[
             "mark",
             "remedy",
@@ -174,7 +174,7 @@ pub const LAYERS: &[Layer] = &[
         ],
     },
     Layer {
-        folder: "harness/real",
+        folder: "harness/suites/real",
         may_use: &[
             "rt",
             "api",
@@ -190,9 +190,9 @@ pub const LAYERS: &[Layer] = &[
     },
     Layer { folder: "harness/hosts", may_use: &[] },
     Layer { folder: "reports", may_use: &["faults", "record"] },
-    Layer { folder: "harness/recovery", may_use: &["faults"] },
-    Layer { folder: "harness/mockapi", may_use: &["rt", "client"] },
-    Layer { folder: "harness/fuzz", may_use: &["rt", "streams", "api", "cel", "dns", "apiserver"] },
+    Layer { folder: "harness/suites/recovery", may_use: &["faults"] },
+    Layer { folder: "harness/tools/mockapi", may_use: &["rt", "client"] },
+    Layer { folder: "harness/tools/fuzz", may_use: &["rt", "streams", "api", "cel", "dns", "apiserver"] },
     Layer { folder: "harness/mutants", may_use: &["record"] },
     Layer {
         folder: "harness/seatrial",
@@ -208,7 +208,7 @@ pub const LAYERS: &[Layer] = &[
             "record",
             "checkers",
             "workloads",
-            "sim",
+            "storms",
             "hosts",
             "real",
             "recovery",
@@ -217,10 +217,10 @@ pub const LAYERS: &[Layer] = &[
             "scripts",
         ],
     },
-    Layer { folder: "harness/operator", may_use: &["rt", "simulator", "store", "api", "roles", "record"] },
+    Layer { folder: "harness/suites/operator", may_use: &["rt", "simulator", "store", "api", "roles", "record"] },
     Layer { folder: "workloads/replicated", may_use: &["api", "operator"] },
-    Layer { folder: "harness/features", may_use: &[] },
-    Layer { folder: "harness/needs", may_use: &[] },
+    Layer { folder: "harness/tools/features", may_use: &[] },
+    Layer { folder: "harness/tools/needs", may_use: &[] },
     Layer { folder: "harness/xtask", may_use: &[] },
 ];
 
@@ -374,7 +374,7 @@ fn read(path: &Path) -> toml::Value {
 const SMALL: &[Layer] = &[
     Layer { folder: "cluster/rt", may_use: &[] },
     Layer { folder: "cluster/store", may_use: &["rt"] },
-    Layer { folder: "harness/sim", may_use: &["rt", "store"] },
+    Layer { folder: "harness/suites/storms", may_use: &["rt", "store"] },
 ];
 
 fn small(change: impl FnOnce(&mut Vec<Crate>)) -> Vec<String> {
@@ -412,7 +412,7 @@ fn a_crate_that_the_table_lacks_is_noticed() {
 
 #[test]
 fn a_row_without_a_crate_is_noticed() {
-    assert_eq!(small(|crates| crates.truncate(2)), ["harness/sim is in the table but not in the workspace"]);
+    assert_eq!(small(|crates| crates.truncate(2)), ["harness/suites/storms is in the table but not in the workspace"]);
 }
 
 #[test]
@@ -436,9 +436,9 @@ fn randomness_outside_rt_is_noticed_and_in_rt_is_not() {
 #[test]
 fn a_test_of_the_cluster_that_needs_the_harness_is_noticed() {
     let wrong = small(|crates| {
-        crates[1].tested_with.insert("sim".into());
+        crates[1].tested_with.insert("storms".into());
     });
-    assert_eq!(wrong, ["the tests of store may not depend on sim: it is not under cluster/"]);
+    assert_eq!(wrong, ["the tests of store may not depend on storms: it is not under cluster/"]);
 }
 
 #[test]

@@ -53,7 +53,7 @@ fn seeded_keys_exist_only_in_the_harness() {
     assert_eq!(with(&product, "impl Cryptography for"), ["cluster/rt/src/real/mod.rs"]);
     // These are the only generators of ring that do not ask the kernel.
     assert_eq!(with(&product, "ring::test"), [""; 0]);
-    assert!(with(&all, "ring::test").contains(&"harness/simulator/src/cryptography.rs".to_owned()));
+    assert!(with(&all, "ring::test").contains(&"harness/simulation/simulator/src/cryptography.rs".to_owned()));
 }
 
 #[test]

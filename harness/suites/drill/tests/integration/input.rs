@@ -1,0 +1,307 @@
+//! Tests the reading of input. The files are one application as printed by `helm template`, by `kubectl kustomize`, and
+//! by `kubectl get` from Kubernetes 1.34. Each of its confidential values is "hunter2".
+
+use drill::application::Application;
+use drill::input::{self, InputError, Options, Snapshot, Source};
+use expect_test::expect;
+use serde_json::Value;
+
+const HELM: &str = include_str!("inputs/helm.yaml");
+const KUSTOMIZE: &str = include_str!("inputs/kustomize.yaml");
+const CLUSTER: &str = include_str!("inputs/cluster.json");
+
+const WEB: &str = "\
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: web
+spec:
+  replicas: 2
+  selector: {matchLabels: {app: web}}
+  template:
+    metadata: {labels: {app: web}}
+    spec:
+      containers:
+      - {name: proxy, image: proxy}
+      - name: web
+        image: web
+        resources:
+          requests: {cpu: 1}
+";
+
+fn read(bytes: impl Into<Vec<u8>>) -> Result<Snapshot, InputError> {
+    Snapshot::read(&[Source { name: "app.yaml".into(), bytes: bytes.into() }], &Options::default())
+}
+
+/// Returns the application without its origins.
+fn application(snapshot: Result<Snapshot, InputError>) -> Application {
+    let (mut application, _) = snapshot.unwrap().complete(&Options::default()).unwrap();
+    application.objects.iter_mut().for_each(|it| it.origin = None);
+    application
+}
+
+fn with_settings(text: &str) -> Options {
+    Options { settings: Some(Source { name: "drill.toml".into(), bytes: text.into() }), ..Options::default() }
+}
+
+/// Takes a snapshot of the namespace `shop`, as a user who may or may not read anything outside it.
+fn take(is_admin: bool) -> Result<Snapshot, InputError> {
+    let cluster: Value = serde_json::from_str(CLUSTER).unwrap();
+    Snapshot::take(|arguments| {
+        let is_listed = |object: &&Value| {
+            let kind = object["kind"].as_str().unwrap().to_lowercase();
+            let plural = format!("{kind}{}", if kind.ends_with('s') { "es" } else { "s" });
+            arguments[0].split([',', '.']).any(|it| it == plural)
+                && arguments.contains(&"--all-namespaces") == (object["metadata"]["namespace"] == "default")
+        };
+        let listed: Vec<Value> = cluster["items"].as_array().unwrap().iter().filter(is_listed).cloned().collect();
+        let is_allowed = is_admin || listed.iter().all(|it| it["metadata"]["namespace"] == "shop");
+        if is_allowed { Ok(listed) } else { Err("Error from server (Forbidden): cannot list".to_owned()) }
+    })
+}
+
+fn describe(Application { objects, nodes, placement, assumptions }: &Application) -> String {
+    let objects = objects.iter().map(|it| format!("{} {}\n", it.kind(), it.name()));
+    let nodes =
+        nodes.iter().map(|it| format!("{} in {}: {} CPUs\n", it.name, it.zone().unwrap(), it.allocatable["cpu"]));
+    let placement = placement.iter().map(|it| format!("{} {} on {}\n", it.kind, it.workload, it.node));
+    objects.chain(nodes.take(3)).chain(placement).chain(assumptions.iter().map(|it| format!("{it}\n"))).collect()
+}
+
+#[test]
+fn a_chart_gets_stand_ins_and_loses_what_cannot_run() {
+    expect![[r#"
+        PriorityClass high
+        RuntimeClass sandbox
+        StorageClass fast
+        ServiceAccount web
+        Service db
+        Service web
+        PodDisruptionBudget web
+        StatefulSet db
+        Deployment web
+        node-1 in a: 4 CPUs
+        node-2 in b: 4 CPUs
+        node-3 in c: 4 CPUs
+        The application's code does not run, and neither do operators and webhooks.
+        Containers start in 5 s and shut down in 1 s.
+        Each node has 4 CPUs and 16Gi of memory for this application alone.
+        Autoscaled workloads keep their size (raise minReplicas for more): web at 2.
+        Custom resources and other unknown kinds are left out, with any pods that they stand for: Backup.
+        Jobs and Helm's hooks and tests are left out: Job migrate-00001, Pod test-connection.
+        Kinds without an effect on drills are left out: APIService, CustomResourceDefinition, ValidatingWebhookConfiguration.
+        Missing configuration is assumed to exist: ConfigMap flags, Secret tls, key colour of ConfigMap web.
+        Missing objects have stand-ins: PriorityClass high, RuntimeClass sandbox, ServiceAccount web, StorageClass fast.
+    "#]].assert_eq(&describe(&application(read(HELM))));
+}
+
+#[test]
+fn a_snapshot_has_the_placement_and_the_load_of_other_namespaces() {
+    expect![[r#"
+        Namespace shop
+        PriorityClass high
+        RuntimeClass sandbox
+        StorageClass fast
+        ServiceAccount web
+        PersistentVolume disk-1
+        PersistentVolumeClaim data-db-0
+        Service db
+        Service web
+        PodDisruptionBudget web
+        StatefulSet db
+        Deployment web
+        worker-a.example.com in eu-a: 1250m CPUs
+        worker-b.example.com in eu-b: 2 CPUs
+        worker-c.example.com in eu-c: 2 CPUs
+        StatefulSet db on worker-b.example.com
+        Deployment web on worker-a.example.com
+        Deployment web on worker-c.example.com
+        The application's code does not run, and neither do operators and webhooks.
+        Containers start in 5 s and shut down in 1 s.
+        Other pods (1) take room on their nodes, but are neither moved nor preempted.
+        Autoscaled workloads keep their size (raise minReplicas for more): web at 2.
+        Missing objects have stand-ins: Namespace shop, ServiceAccount web.
+    "#]]
+    .assert_eq(&describe(&application(take(true))));
+}
+
+#[test]
+fn a_snapshot_needs_rights_only_in_its_namespace() {
+    expect![[r#"
+        Namespace shop
+        PriorityClass high
+        RuntimeClass sandbox
+        StorageClass fast
+        ServiceAccount web
+        PersistentVolumeClaim data-db-0
+        Service db
+        Service web
+        PodDisruptionBudget web
+        StatefulSet db
+        Deployment web
+        node-1 in a: 4 CPUs
+        node-2 in b: 4 CPUs
+        node-3 in c: 4 CPUs
+        The application's code does not run, and neither do operators and webhooks.
+        Containers start in 5 s and shut down in 1 s.
+        Each node has 4 CPUs and 16Gi of memory for this application alone.
+        The nodes are not those of the cluster, so its pods are placed anew.
+        The snapshot lacks what its user may not list: nodes, persistentvolumes, pods of other namespaces, priorityclasses, runtimeclasses, storageclasses.
+        Autoscaled workloads keep their size (raise minReplicas for more): web at 2.
+        Missing objects have stand-ins: Namespace shop, PriorityClass high, RuntimeClass sandbox, ServiceAccount web, StorageClass fast, the volumes of PersistentVolumeClaim data-db-0.
+    "#]].assert_eq(&describe(&application(take(false))));
+}
+
+#[test]
+fn a_snapshot_fails_if_the_connection_does() {
+    let pod = || Ok(vec![serde_json::json!({"metadata": {"namespace": "shop"}})]);
+    let taken = Snapshot::take(|arguments| if arguments == ["nodes"] { Err("timeout".to_owned()) } else { pod() });
+    assert_eq!(taken.unwrap_err().0, "cannot read the cluster: timeout");
+}
+
+#[test]
+fn other_nodes_replace_the_placement_and_the_volumes() {
+    let (application, _) = take(true).unwrap().complete(&Options { nodes: Some(4), ..Options::default() }).unwrap();
+    assert_eq!((application.nodes.len(), application.placement.len()), (4, 0));
+    assert!(!format!("{:?}", application.objects).contains("disk-1"));
+}
+
+#[test]
+fn a_snapshot_leaks_nothing() {
+    for snapshot in [take(true), read(CLUSTER), read(HELM), read(KUSTOMIZE)] {
+        let saved = snapshot.unwrap().to_json();
+        assert!(!saved.contains("hunter2") && !saved.contains("managedFields"), "{saved}");
+    }
+}
+
+#[test]
+fn a_saved_snapshot_gives_the_same_application() {
+    for snapshot in [take(true), take(false), read(CLUSTER), read(HELM), read(KUSTOMIZE)] {
+        assert_eq!(application(read(snapshot.as_ref().unwrap().to_json())), application(snapshot));
+    }
+}
+
+#[test]
+fn the_form_of_the_input_changes_nothing() {
+    let documents: Vec<&str> = KUSTOMIZE.split("\n---\n").collect();
+    let values: Vec<Value> = documents.iter().map(|it| api::yaml::parse(it.as_bytes(), 1 << 20).unwrap().0).collect();
+    let list = serde_json::json!({"apiVersion": "v1", "kind": "List", "items": values});
+    let expected = application(read(KUSTOMIZE));
+    for form in [
+        format!("\u{feff}{}", KUSTOMIZE.replace('\n', "\r\n")),
+        format!("%YAML 1.1\n---\n{}", documents.join("\n...\n--- # empty\n\n---\nnull\n---\n\u{feff}# comment\n")),
+        format!("{KUSTOMIZE}---\n{KUSTOMIZE}"),
+        documents.iter().rev().map(|it| format!("{it}\n---\n")).collect(),
+        values.iter().map(|it| format!("{it:#}\n").replace("  ", "\t")).collect(),
+        list["items"].to_string(),
+        api::yaml::write(&list),
+    ] {
+        assert_eq!(application(read(form.as_str())), expected, "{form}");
+    }
+    let utf16: Vec<u8> = format!("\u{feff}{KUSTOMIZE}").encode_utf16().flat_map(u16::to_le_bytes).collect();
+    assert_eq!(application(read(utf16)), expected);
+}
+
+#[test]
+fn the_last_definition_counts() {
+    let application = application(read(format!("{WEB}---\n{}", WEB.replace("replicas: 2", "replicas: 3"))));
+    assert_eq!(application.objects[0].object["spec"]["replicas"], 3);
+    assert!(application.assumptions.concat().contains("several definitions"));
+}
+
+#[test]
+fn a_pass_without_services_comes_with_a_warning() {
+    assert!(application(read(WEB)).assumptions.concat().contains("no outage fails a drill"));
+}
+
+#[test]
+fn errors_name_file_line_and_field() {
+    let nameless = WEB.replace("image: web", "image: ''");
+    let aliases: String = (1..9).map(|n| format!("a{n}: &a{n} [{}]\n", format!("*a{},", n - 1).repeat(9))).collect();
+    let errors = [
+        WEB.replace("replicas: 2", "replicas: two"),
+        WEB.replace("replicas: 2", "replica: 2"),
+        WEB.replace("replicas: 2", "replicas: {{ .Values.replicas }}"),
+        WEB.replace("replicas: 2", "replicas: 2000000000"),
+        WEB.replace("cpu: 1", "cpu: much"),
+        WEB.replace("cpu: 1", "cpu: -1"),
+        WEB.replace("apps/v1", "extensions/v1beta1"),
+        WEB.replace("Deployment", "Deploymnt"),
+        WEB.replace("  name: web\n", ""),
+        format!("{WEB}---\n{nameless}"),
+        format!("kind: List\nitems:\n- {}", nameless.replace('\n', "\n  ")),
+        WEB.repeat(2),
+        format!("a0: &a0 {}\n{aliases}", "x".repeat(input::MAX_BYTES >> 12)),
+        "replicaCount: 1".to_owned(),
+        "\n\nnot found".to_owned(),
+        "# nothing".to_owned(),
+        "\0".to_owned(),
+    ]
+    .map(|text| read(text).and_then(|it| it.complete(&Options::default())).unwrap_err().0 + "\n");
+    expect![[r#"
+        app.yaml:6: Deployment web: spec.replicas: expected int32, found string
+        app.yaml:6: Deployment web: spec.replica: unknown field; correct it, or pass --ignore-unknown-fields
+        app.yaml:6: invalid YAML: invalid map key: {".Values.replicas":null}; if this is a template, render it first
+        app.yaml:1: Deployment web: with it there are 2000000000 pods, and the limit is 5000; drill fewer replicas
+        app.yaml:16: Deployment web: spec.template.spec.containers[1].resources.requests.cpu: expected a quantity such as 2, 500m or 16Gi
+        app.yaml:16: Deployment web: spec.template.spec.containers[1].resources.requests[cpu]: Invalid value: "-1": must be greater than or equal to 0
+        app.yaml:1: Deployment web: apiVersion: extensions/v1beta1 is not served; use apps/v1
+        app.yaml:2: Deploymnt web: kind: apps/v1 has no such kind
+        app.yaml:3: Deployment: metadata.name: Required value: name or generateName is required
+        app.yaml:31: Deployment web: spec.template.spec.containers[1].image: Required value
+        app.yaml:16: Deployment web: spec.template.spec.containers[1].image: Required value
+        app.yaml:18: kind is set twice; separate objects with a line of ---
+        app.yaml:1: the document has more than 33554432 bytes, with aliases expanded
+        app.yaml:1: kind: Required value; pass only Kubernetes manifests
+        app.yaml:3: expected a Kubernetes object with apiVersion, kind and metadata
+        nothing to drill: found no Deployment, StatefulSet, DaemonSet, ReplicaSet or Pod
+        app.yaml: not a text in UTF-8; unpack it, or save it as UTF-8
+    "#]].assert_eq(&errors.concat());
+}
+
+#[test]
+fn the_documented_settings_take_effect() {
+    let page = include_str!("../../../../../docs/drills.md");
+    let example = page.split("```").find_map(|block| block.strip_prefix("toml")).unwrap();
+    let (application, settings) = read(HELM).unwrap().complete(&with_settings(example)).unwrap();
+    let zones: String = application.nodes.iter().filter_map(|it| it.zone()).collect();
+    let last = application.nodes.last().unwrap();
+    assert_eq!(
+        [&zones, &last.labels["pool"], &last.taints[0].key, &last.allocatable["cpu"]],
+        ["abcabcab", "db", "pool", "8"]
+    );
+    assert_eq!(settings.timing_of("StatefulSet", "default", "db").start_seconds, 60);
+    assert_eq!(settings.timing_of("Deployment", "default", "web").start_seconds, 10);
+    assert_eq!(settings.limits("drain", "StatefulSet", "default", "db").min_ready, Some(2));
+    assert_eq!(settings.limits("zone-loss", "Service", "default", "web").max_outage_seconds, Some(400));
+    assert_eq!(settings.limits("drain", "Service", "default", "web").max_outage_seconds, None);
+}
+
+#[test]
+fn errors_in_settings_name_the_line() {
+    let errors = [
+        "start = 5",
+        "\nstart_seconds = 100000",
+        "[[nodes]]\ncount = 0",
+        "[[nodes]]\n[[nodes]]\ncount = 4000000000",
+        "[[nodes]]\nmemory = '16GB'",
+        "[[nodes]]\ntaints = ['gpu']",
+        "\n[[expect]]\nworkload = 'wbe'\nmin_ready = 1",
+        "[[expect]]\nworkload = 'web'",
+        "[[expect]]\nworkload = 'web'\nmax_outage_seconds = 1",
+        "[[expect]]\nignore = true\ndrills = ['fire']",
+    ]
+    .map(|text| read(WEB).unwrap().complete(&with_settings(text)).unwrap_err().0 + "\n");
+    expect![[r#"
+        drill.toml:1: invalid TOML settings: unknown field `start`, expected one of `start_seconds`, `shutdown_seconds`, `nodes`, `timing`, `expect`
+        drill.toml:2: invalid TOML settings: must be at most 3600 seconds
+        drill.toml:2: invalid TOML settings: invalid value: integer `0`, expected a nonzero u32
+        drill.toml:2: 4000000006 nodes exceed the limit of 500; choose fewer with count or --nodes
+        drill.toml:1: Node node-1: status.allocatable.memory: expected a quantity such as 2, 500m or 16Gi
+        drill.toml:1: Node node-1: metadata.taints[0].effect: Required value
+        drill.toml:2: nothing matches "wbe"; the input has Deployment/web in default
+        drill.toml:1: nothing is expected; set max_outage_seconds, min_ready, max_heal_seconds or ignore
+        drill.toml:1: max_outage_seconds applies to a service, not to a workload
+        drill.toml:1: no drill is named "fire"; drills are: node-loss, zone-loss, drain, rollout, bad-rollout, control-plane-loss, storm
+    "#]].assert_eq(&errors.concat());
+}
