@@ -1,4 +1,4 @@
-# Fresh seeds every night, as many as there is time for. Each job is a command of `cargo nightly`: see docs/nightly-jobs.md.
+# Fresh seeds every night, as many as there is time for. Each job is a command of `cargo nightly`: see docs/contributing/nightly-jobs.md.
 name: nightly
 
 on:

@@ -1,4 +1,4 @@
-//! The time to heal, for each family of faults. docs/trials.md defines it, and the checkers measure it.
+//! The time to heal, for each family of faults. docs/testbed/trials.md defines it, and the checkers measure it.
 
 use faults::Scope;
 use record::{Ns, Outage, Record, Recovery};

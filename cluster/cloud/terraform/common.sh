@@ -23,7 +23,7 @@ wait_until() {
   shift
   echo "waiting until $goal" >&2
   until output=$("$@" 2>&1); do
-    [ $SECONDS -lt $deadline ] || fail "gave up waiting until $goal; see Troubleshooting in docs/aws.md. $output"
+    [ $SECONDS -lt $deadline ] || fail "gave up waiting until $goal; see Troubleshooting in docs/guides/aws.md. $output"
     sleep 5
   done
 }

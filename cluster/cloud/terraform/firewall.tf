@@ -1,4 +1,4 @@
-# Security groups, for the ports that docs/network.md lists.
+# Security groups, for the ports that docs/cluster/network.md lists.
 
 locals {
   security_groups = {

@@ -1,4 +1,4 @@
-# A Seaworthy cluster on AWS; docs/aws.md is the guide. This module creates everything that is static. The cluster itself
+# A Seaworthy cluster on AWS; docs/guides/aws.md is the guide. This module creates everything that is static. The cluster itself
 # creates the volumes of claims and the load balancers of Services, and sets the sizes of the node groups.
 
 terraform {

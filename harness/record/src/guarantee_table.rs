@@ -1,5 +1,5 @@
 //! The table of guarantees. The type [`Guarantee`](crate::Guarantee), the list of checkers and the tables of
-//! `docs/guarantees.md` all come from it.
+//! `docs/testbed/guarantees.md` all come from it.
 
 /// Calls a macro with the rows of all guarantees.
 ///

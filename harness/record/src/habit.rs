@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Calls a macro with the rows of all habits. [`Habit`], the tasks of a trial and the table of `docs/trials.md` come from them.
+/// Calls a macro with the rows of all habits. [`Habit`], the tasks of a trial and the table of `docs/testbed/trials.md` come from them.
 ///
 /// A row has the description, the variant, the name in scenarios with its aliases, the [`Odds`], and the function in
 /// `workloads::cluster` that starts the habit's tasks. A habit without one changes what other users do.

@@ -20,7 +20,7 @@ pub struct Step {
     pub fault: Option<StepFault>,
 }
 
-/// A procedure of the runbook, docs/operations.md.
+/// A procedure of the runbook, docs/cluster/runbook.md.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Task {

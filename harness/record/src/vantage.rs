@@ -31,7 +31,7 @@ pub enum Exemption {
     Weaker(&'static str),
 }
 
-/// All exemptions. `docs/judging-kubernetes.md` has the sources for those of Kubernetes.
+/// All exemptions. `docs/results/judging-kubernetes.md` has the sources for those of Kubernetes.
 const EXEMPTIONS: &[(&[Guarantee], Exemption)] = {
     use Exemption::*;
     &[

@@ -31,7 +31,7 @@ fn the_docs_list_every_guarantee() {
         *tables.entry(row.subject.name()).or_insert_with(|| "| id | name | guarantee |\n|---|---|---|\n".to_owned()) +=
             &line;
     }
-    check("docs/guarantees.md", &tables);
+    check("docs/testbed/guarantees.md", &tables);
 }
 
 #[test]
@@ -45,5 +45,5 @@ fn the_docs_list_every_habit() {
         };
         lines.push(format!("| `{}` | {} | {share} |\n", [&[row.name], row.aliases].concat().join("`, `"), row.text));
     }
-    check("docs/trials.md", &[("habits", lines.concat())].into());
+    check("docs/testbed/trials.md", &[("habits", lines.concat())].into());
 }

@@ -9,7 +9,7 @@ pub const DEFAULT_SCENARIO: &str = "deployments";
 /// The settings of a trial, without its seed.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Setting {
-    /// Scenario to run: the name of a built-in one, or a TOML file as described in docs/scenarios.md
+    /// Scenario to run: the name of a built-in one, or a TOML file as described in docs/testbed/scenarios.md
     #[arg(long, value_name = "NAME|FILE.toml", default_value = DEFAULT_SCENARIO)]
     pub scenario: String,
     /// Simulator to use

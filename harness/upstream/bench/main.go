@@ -1,5 +1,5 @@
 // Command bench measures Seaworthy beside Kubernetes. `cargo benchmark` checks the arguments, builds the programs and runs this one
-// in a network namespace. docs/performance.md describes the steps.
+// in a network namespace. docs/results/performance.md describes the steps.
 package main
 
 import (

@@ -34,7 +34,7 @@ FAULTS = ["B accepts what A refuses", "B refuses what A accepts", "other object"
 ACCEPTS, REFUSES, OBJECT, CODE, CAUSES, WARNINGS, WORDING = FAULTS
 # Nothing in Seaworthy acts on these kinds.
 STORED_ONLY = re.compile(r"^(resource|flowcontrol)\.| (VolumeAttributesClass|ServiceCIDR)$")
-# Of 4,000 edits of other kinds, so many may get another verdict or object. docs/compatibility.md lists the known ones.
+# Of 4,000 edits of other kinds, so many may get another verdict or object. docs/cluster/compatibility.md lists the known ones.
 TOLERATED = 20
 SAMPLES: dict[str, list[Json]] = {
     "boolean": [True, False], "integer": [1, 0, -1], "number": [1.5], "string": ["word", "Two Words", ""], "byte": ["cmVk"],

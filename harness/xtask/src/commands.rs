@@ -10,8 +10,16 @@ pub fn pages() -> Vec<PathBuf> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let mut pages = vec![root.join("README.md"), root.join("CONTRIBUTING.md"), root.join("ARCHITECTURE.md")];
     pages.push(root.join(".github/SECURITY.md"));
-    let docs = fs::read_dir(root.join("docs")).expect("there is documentation");
-    pages.extend(docs.flatten().map(|entry| entry.path()).filter(|path| path.extension().is_some_and(|it| it == "md")));
+    let mut directories = vec![root.join("docs")];
+    while let Some(directory) = directories.pop() {
+        for path in fs::read_dir(directory).expect("there is documentation").flatten().map(|entry| entry.path()) {
+            if path.is_dir() {
+                directories.push(path);
+            } else if path.extension().is_some_and(|it| it == "md") {
+                pages.push(path);
+            }
+        }
+    }
     pages.sort();
     pages
 }

@@ -124,7 +124,11 @@ mod tests {
         assert!(recordings.iter().map(|it| it.bytes.len()).sum::<usize>() < 2_000_000);
         for story in crate::stories() {
             let recorded = recordings.iter().find(|it| it.name == story.name).map(|it| it.unpack().unwrap().script);
-            assert_eq!(recorded, Some(story), "run `cargo compare stories`; see docs/compare.md");
+            assert_eq!(
+                recorded,
+                Some(story),
+                "run `cargo compare stories`; see docs/contributing/comparing-with-kubernetes.md"
+            );
         }
     }
 }

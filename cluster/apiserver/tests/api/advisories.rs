@@ -1,4 +1,4 @@
-//! Flaws that Kubernetes' API server once had. docs/advisories.md says which test stands for which advisory.
+//! Flaws that Kubernetes' API server once had. docs/cluster/advisories.md says which test stands for which advisory.
 
 use crate::common::{Answer, Api, brief};
 use crate::custom::{BOATS, DEFINITIONS, boat, definition, establish};

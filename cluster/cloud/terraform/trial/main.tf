@@ -1,4 +1,4 @@
-# Machines for `seatrial real --hosts`; docs/aws-reference.md is the guide. A trial starts a cluster of its own, and reboots its hosts. So they
+# Machines for `seatrial real --hosts`; docs/cluster/aws-reference.md is the guide. A trial starts a cluster of its own, and reboots its hosts. So they
 # have a VPC of their own and no IAM role, and share nothing with a cluster of the parent module.
 
 terraform {

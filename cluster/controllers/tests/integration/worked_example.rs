@@ -1,4 +1,4 @@
-//! The controller from the worked example in docs/extending.md, with the same code.
+//! The controller from the worked example in docs/contributing/extending.md, with the same code.
 
 use api::ObjectExt;
 use api::coordination::v1::{Lease, LeaseSpec};

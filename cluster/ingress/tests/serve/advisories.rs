@@ -1,4 +1,4 @@
-//! Flaws that ingress-nginx once had. docs/advisories.md has their advisories.
+//! Flaws that ingress-nginx once had. docs/cluster/advisories.md has their advisories.
 
 use crate::world::{LOOPBACK, Pod, Wire, World, create_ingress, create_service};
 use ingress::IngressConfig;

@@ -1,4 +1,4 @@
-//! Flaws that Kubernetes once had, and that show only in whole processes. docs/advisories.md has their advisories.
+//! Flaws that Kubernetes once had, and that show only in whole processes. docs/cluster/advisories.md has their advisories.
 
 use crate::fixture::{Cluster, until};
 use client::{Client, ClientConfig, JSON, Method, Token};

@@ -1,9 +1,9 @@
-//! Runs the commands of docs/operations.md in order, and obeys its comments that say to stop or wait for a process.
+//! Runs the commands of docs/cluster/runbook.md in order, and obeys its comments that say to stop or wait for a process.
 
 use crate::fixture::{Cluster, until};
 use std::process::Command;
 
-const RUNBOOK: &str = include_str!("../../../../docs/operations.md");
+const RUNBOOK: &str = include_str!("../../../../docs/cluster/runbook.md");
 
 #[test]
 #[ignore = "needs kubectl"]

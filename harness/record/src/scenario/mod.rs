@@ -4,7 +4,7 @@
 //! FILE.toml + the built-in scenarios -> Config, with every setting of the file applied
 //! ```
 //!
-//! A trial's record contains that [`Config`], so that the trial repeats without the file. `docs/scenarios.md` lists every field.
+//! A trial's record contains that [`Config`], so that the trial repeats without the file. `docs/testbed/scenarios.md` lists every field.
 //!
 //! **Invariant:** a file with a setting that is unknown or could have no effect is refused, in one sentence with the
 //! line number (`what_is_wrong_is_said_with_line_field_and_what_is_allowed`).

@@ -1,4 +1,4 @@
-# A campaign of trials with one pod for each shard: see docs/campaigns.md.
+# A campaign of trials with one pod for each shard: see docs/testbed/campaigns.md.
 apiVersion: batch/v1
 kind: Job
 metadata:

@@ -58,7 +58,7 @@ pub struct Bench {
     /// for the standard trial
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..=1000))]
     pub seeds: u64,
-    /// Scenario to run: the name of a built-in one, or a TOML file as described in docs/scenarios.md
+    /// Scenario to run: the name of a built-in one, or a TOML file as described in docs/testbed/scenarios.md
     #[arg(long, value_name = "NAME|FILE.toml", default_value = DEFAULT_SCENARIO)]
     pub scenario: String,
     /// Print JSON instead of the table

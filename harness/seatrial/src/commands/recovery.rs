@@ -20,7 +20,7 @@ use std::{fs, thread};
   cargo trial recovery --rounds 8 --jobs 4 --program target/release/seaworthy
   cargo trial recovery --from seaworthy-1.json kubernetes-1.json
 
-Use an idle machine with two cores for each job. See docs/comparison.md.")]
+Use an idle machine with two cores for each job. See docs/results/recovery.md.")]
 pub struct Options {
     /// Number of rounds; each takes ten minutes and has one fault of each family
     #[arg(long, value_name = "N", default_value_t = 2, value_parser = value_parser!(u32).range(1..=100))]

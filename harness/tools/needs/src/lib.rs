@@ -19,7 +19,11 @@ pub fn root() {
 #[track_caller]
 pub fn programs(names: &[&str]) {
     let missing: Vec<&str> = names.iter().copied().filter(|name| find(name).is_none()).collect();
-    assert!(missing.is_empty(), "this test needs {}; see docs/builds.md, \"Ignored tests\"", missing.join(", "));
+    assert!(
+        missing.is_empty(),
+        "this test needs {}; see docs/contributing/builds.md, \"Ignored tests\"",
+        missing.join(", ")
+    );
 }
 
 /// Returns the path of a program, and panics if there is none.

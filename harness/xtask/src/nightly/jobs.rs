@@ -1,4 +1,4 @@
-//! The table of jobs. docs/nightly-jobs.md describes them for users.
+//! The table of jobs. docs/contributing/nightly-jobs.md describes them for users.
 //!
 //! Commands run in bash, in the root of the workspace. `{{FULL|SMALL}}` stands for one of its sides, chosen by `--small`.
 //!
@@ -200,12 +200,12 @@ pub const JOBS: &[Job] = &[
             r#"programs=$(harness/upstream/compare/kubernetes.sh install) && mkdir -p "$JOBS/tools/kubernetes"
     ln -sf "$programs"/kube* "$PWD/target/bench/bin/etcd" "$JOBS/tools/kubernetes""#,
         ],
-        // The five seeds whose alarms docs/judging-kubernetes.md explains take turns. Kubernetes has races that violate
+        // The five seeds whose alarms docs/results/judging-kubernetes.md explains take turns. Kubernetes has races that violate
         // safety (exit code 10), which are reported without failing the job.
         steps: &[
             r#"cargo trial real --system kubernetes --minutes {{3|1}} --seed $((SEED % 5 + 1)) --out "$OUT/kubernetes" \
       --programs "$JOBS/tools/kubernetes" && exit || [ $? = 10 ]
-    echo "Kubernetes violated a guarantee; compare these alarms with docs/judging-kubernetes.md:" | tee -a "$SUMMARY"
+    echo "Kubernetes violated a guarantee; compare these alarms with docs/results/judging-kubernetes.md:" | tee -a "$SUMMARY"
     for record in "$OUT"/kubernetes/*/record.json; do
       { cargo trial real --judge "$record" || [ $? = 10 ]; } | sed 's/^/- /' | tee -a "$SUMMARY"
     done"#,

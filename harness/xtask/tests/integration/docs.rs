@@ -66,7 +66,7 @@ fn every_file_that_is_named_exists() {
 
 #[test]
 fn the_documented_differences_are_those_of_the_list() {
-    let path = crate::root().join("docs/compatibility.md");
+    let path = crate::root().join("docs/cluster/compatibility.md");
     let page = fs::read_to_string(&path).unwrap();
     let list = fs::read_to_string(crate::root().join("workloads/differences.txt")).unwrap();
     let is_section = |line: &&str| line.starts_with("### ");
@@ -78,7 +78,7 @@ fn the_documented_differences_are_those_of_the_list() {
     } else {
         assert!(
             page == expected,
-            "docs/compatibility.md differs from its source; edit workloads/differences.txt, and run: \
+            "docs/cluster/compatibility.md differs from its source; edit workloads/differences.txt, and run: \
              UPDATE_EXPECT=1 cargo test -p xtask differences"
         );
     }

@@ -15,7 +15,7 @@ fn every_test_that_an_invariant_names_exists() {
     for (file, text) in &files {
         missing.extend(missing_tests(text, &tests).iter().map(|name| format!("{file}: {name}")));
     }
-    for (page, heading) in [("ARCHITECTURE.md", "Invariants"), ("docs/advisories.md", "Entries")] {
+    for (page, heading) in [("ARCHITECTURE.md", "Invariants"), ("docs/cluster/advisories.md", "Entries")] {
         let text = std::fs::read_to_string(root().join(page)).unwrap();
         let table = text.split("\n## ").find(|section| section.starts_with(heading)).unwrap();
         let last_cells = table.lines().filter_map(|row| row.rsplit('|').nth(1));

@@ -54,7 +54,7 @@ pub struct Arguments {
     /// Leave out unknown fields of manifests instead of refusing them
     #[arg(long)]
     ignore_unknown_fields: bool,
-    /// Node sizes and labels, start and shutdown times, and expectations, as described in docs/drills.md
+    /// Node sizes and labels, start and shutdown times, and expectations, as described in docs/testbed/drills.md
     #[arg(long, value_name = "FILE.toml")]
     settings: Option<PathBuf>,
     /// Number of nodes [default: those of the input, or 6]

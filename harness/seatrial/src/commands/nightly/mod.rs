@@ -68,7 +68,7 @@ Begins with a canary: a trial on disks that lose synced data, which must fail. I
 runs, and the exit code is 1. After the canary come the seeds listed in harness/seatrial/regressions.toml, then new ones.
 
 The results are in DIR/index.html and DIR/summary.md. Failures set the exit code, as for `run`; leads and changes do not.
-docs/nightly.md describes them.")]
+docs/testbed/nightly.md describes them.")]
 pub struct Nightly {
     /// Wall-clock time in minutes, after which no new trials start; shrinking may add a tenth, or at least 3 minutes
     #[arg(long, value_name = "M", default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..=10_000))]

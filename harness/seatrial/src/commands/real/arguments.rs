@@ -20,7 +20,7 @@ Examples:
 
 With --minutes, a cluster runs under faults and then for two minutes without. Faults that the hosts do not support are listed as
 left out: partitions, loss, delay and full disks need root, and clock steps and reboots need --hosts. Each host heals its faults and
-removes its processes by itself, even if this program is killed. See docs/real-trials.md.")]
+removes its processes by itself, even if this program is killed. See docs/testbed/real-trials.md.")]
 #[command(group = clap::ArgGroup::new("uses_hosts").args(["minutes", "clean"]))]
 #[command(group = clap::ArgGroup::new("store").args(["kills", "rate", "seconds"]).multiple(true)
     .conflicts_with_all(["system", "hosts", "faults", "mutants", "dry_run", "clean", "keep"]))]

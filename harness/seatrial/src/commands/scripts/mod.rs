@@ -56,7 +56,7 @@ Examples:
   cargo trial scripts --file mine.yaml
   cargo trial scripts --oracle baseline --baseline old/seatrial --seconds 300
 
-docs/scripts.md describes scripts and oracles. The exit code is 10 if a script fails, and 12 after a panic.";
+docs/testbed/scripts.md describes scripts and oracles. The exit code is 10 if a script fails, and 12 after a panic.";
 
 /// Arguments of `scripts`.
 #[derive(Debug, Default, clap::Args)]

@@ -1,4 +1,4 @@
-//! The settings file, which docs/drills.md describes.
+//! The settings file, which docs/testbed/drills.md describes.
 
 use super::{InputError, Source, WORKLOADS, documents};
 use crate::Drill;

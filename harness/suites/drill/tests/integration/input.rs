@@ -261,7 +261,7 @@ fn errors_name_file_line_and_field() {
 
 #[test]
 fn the_documented_settings_take_effect() {
-    let page = include_str!("../../../../../docs/drills.md");
+    let page = include_str!("../../../../../docs/testbed/drills.md");
     let example = page.split("```").find_map(|block| block.strip_prefix("toml")).unwrap();
     let (application, settings) = read(HELM).unwrap().complete(&with_settings(example)).unwrap();
     let zones: String = application.nodes.iter().filter_map(|it| it.zone()).collect();

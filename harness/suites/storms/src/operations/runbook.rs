@@ -1,4 +1,4 @@
-//! The procedures of docs/operations.md, as a careful administrator follows them. Pure.
+//! The procedures of docs/cluster/runbook.md, as a careful administrator follows them. Pure.
 
 use super::site::{Action, Arguments, DATA, HOME, Host, Site, pick};
 use record::{Step, Task};
