@@ -85,8 +85,8 @@ fn manifests_in(root: &Path) -> Result<Vec<PathBuf>, InputError> {
     Ok(files)
 }
 
-/// Returns whether a printed command can name the path and read the same again. That excludes pipes.
-pub fn is_lasting(path: &Path) -> bool {
+/// Returns whether a printed command can name the path and read the same content again. That excludes pipes.
+pub fn is_rereadable(path: &Path) -> bool {
     let is_printable = path.to_str().is_some_and(|text| text != "-" && !text.contains(char::is_control));
     is_printable && (path.is_file() || path.is_dir()) && !path.starts_with("/dev") && !path.starts_with("/proc")
 }

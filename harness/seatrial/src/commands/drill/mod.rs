@@ -1,4 +1,4 @@
-//! The command `drill`: reads an application, has the crate `drill` run it, and writes the reports.
+//! The command `drill`: reads an application, runs it with the crate `drill`, and writes the reports.
 
 mod files;
 mod kubectl;
@@ -154,7 +154,7 @@ fn repeating_command(arguments: &Arguments, snapshot: &Snapshot, options: &input
         format!("{flag} {}{}", if path.starts_with('-') { "./" } else { "" }, quoted(&path))
     };
     let mut words = vec![format!("{} drill", invocation::command())];
-    if !arguments.filename.is_empty() && arguments.filename.iter().all(|path| files::is_lasting(path)) {
+    if !arguments.filename.is_empty() && arguments.filename.iter().all(|path| files::is_rereadable(path)) {
         words.extend(arguments.filename.iter().map(|path| with_path("-f", path)));
         words.extend(arguments.namespace.iter().map(|name| format!("-n {}", quoted(name))));
         words.extend(arguments.ignore_unknown_fields.then(|| "--ignore-unknown-fields".to_owned()));
@@ -162,12 +162,12 @@ fn repeating_command(arguments: &Arguments, snapshot: &Snapshot, options: &input
         words.push(with_path("-f", &save(snapshot.to_json().as_bytes(), "json")?));
     }
     if let (Some(path), Some(source)) = (&arguments.settings, &options.settings) {
-        let path = if files::is_lasting(path) { path.clone() } else { save(&source.bytes, "toml")? };
+        let path = if files::is_rereadable(path) { path.clone() } else { save(&source.bytes, "toml")? };
         words.push(with_path("--settings", &path));
     }
     words.extend(arguments.nodes.map(|nodes| format!("--nodes {nodes}")));
     words.extend(arguments.zones.map(|zones| format!("--zones {zones}")));
-    // The reader of a report should not lose it by repeating one of its findings.
+    // Repeating a finding must not overwrite the report that it came from.
     words.push(with_path("--out", &arguments.out.join("repeat")));
     Ok(words.join(" "))
 }

@@ -1,4 +1,4 @@
-//! Decides what a snapshot reads of a live cluster, and what it can do without.
+//! Lists the required and optional resources of a live cluster for a snapshot.
 
 use super::documents::Document;
 use super::{InputError, Options, Snapshot, listed, text};

@@ -15,7 +15,7 @@ const MAX_VALUES: usize = 3_000_000;
 /// An object of the input.
 pub(super) struct Document {
     pub manifest: Manifest,
-    /// The text that it was read from, and its path in there if that is a list.
+    /// The source text, and the object's path in it if the text is a list.
     place: Option<(Rc<Part>, String)>,
 }
 

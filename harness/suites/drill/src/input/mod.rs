@@ -9,7 +9,8 @@
 //! **Invariant:** a saved snapshot gives the same application as its input, so that findings repeat from it
 //! (`a_saved_snapshot_gives_the_same_application`).
 //!
-//! **Invariant:** a snapshot has no value of a Secret, a ConfigMap or an environment variable (`a_snapshot_leaks_nothing`).
+//! **Invariant:** a snapshot has no value of a Secret, a ConfigMap or an environment variable
+//! (`a_snapshot_leaks_nothing`).
 
 mod cluster;
 mod documents;
@@ -68,7 +69,7 @@ pub struct Source {
     pub bytes: Vec<u8>,
 }
 
-/// The user's choices besides the manifests.
+/// The options for reading and completing manifests.
 #[derive(Clone, Debug, Default)]
 pub struct Options {
     pub nodes: Option<u32>,
@@ -80,13 +81,13 @@ pub struct Options {
     pub ignore_unknown_fields: bool,
 }
 
-/// A mistake in the input. The message names its place and, where there is one, the remedy.
+/// An error in the input. The message names its location and, where there is one, the remedy.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct InputError(pub String);
 
 impl InputError {
-    /// Returns the error for a file with which the input exceeds [`MAX_BYTES`].
+    /// Returns the error for a file that makes the input exceed [`MAX_BYTES`].
     pub fn too_large(file: &str) -> Self {
         Self(format!("{file}: the input exceeds the limit of {} MiB; drill one application at a time", MAX_BYTES >> 20))
     }
@@ -185,7 +186,7 @@ fn check_size(application: &Application) -> Result<(), InputError> {
 }
 
 impl Manifest {
-    /// Returns an error about this object, with its place in the input.
+    /// Returns an error about this object, with its location in the input.
     pub fn error(&self, why: &str) -> InputError {
         let place = self.origin.as_ref().map(|origin| format!("{origin}: ")).unwrap_or_default();
         InputError(format!("{place}{}: {why}", self.title()))

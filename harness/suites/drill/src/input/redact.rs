@@ -1,6 +1,6 @@
 //! Reduces a decoded object to the fields that drills depend on.
 //!
-//! Credentials turn up in annotations, arguments, probes and the options of volumes. So the parts of an object that can
+//! Credentials can appear in annotations, arguments, probes and the options of volumes. So the parts of an object that can
 //! hold free text have a list of fields to keep, and all others are dropped.
 
 use super::{items, items_mut, remove, text};

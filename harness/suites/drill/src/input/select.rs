@@ -1,4 +1,4 @@
-//! Chooses the objects that a drill creates, and notes all that it leaves out.
+//! Chooses the objects that a drill creates, and lists those that it leaves out.
 
 use super::documents::Document;
 use super::redact::redact;
@@ -23,10 +23,10 @@ impl Notes {
     }
 }
 
-/// The part that an object has in a drill.
+/// The role of an object in a drill.
 enum Role {
     Created,
-    /// Its controller creates it again, or it has no bearing on the application.
+    /// Its controller creates it again, or it does not affect the application.
     Implied,
     /// Listed under this introduction and name.
     LeftOut(&'static str, String),
@@ -35,7 +35,7 @@ enum Role {
 type Documents = BTreeMap<Key, Document>;
 
 impl Snapshot {
-    /// Adds the objects of the input. `neighbours` are pods that only take room on the nodes.
+    /// Adds the objects of the input. `neighbours` are pods that only use capacity of the nodes.
     pub(super) fn select(
         mut self,
         documents: Vec<Document>,

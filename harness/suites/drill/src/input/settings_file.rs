@@ -11,7 +11,7 @@ use std::num::NonZeroU32;
 use std::ops::Range;
 use toml::Spanned;
 
-/// Limit on the start and shutdown times, since every drill waits for them many times over.
+/// Limit on the start and shutdown times, since every drill waits for them many times.
 const MAX_TIMING_SECONDS: u32 = 3_600;
 
 /// A parsed file, with its text for the lines of errors.
@@ -32,7 +32,7 @@ struct Content {
     expect: Vec<Spanned<Expect>>,
 }
 
-/// A number of equal nodes. Quantities are numbers or strings.
+/// A pool of identical nodes. Quantities are numbers or strings.
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct Pool {

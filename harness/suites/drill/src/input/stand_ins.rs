@@ -32,7 +32,7 @@ pub(super) fn add(application: &mut Application) {
     application.assumptions.extend(listed("Missing objects have stand-ins", names));
 }
 
-/// Has volumes provisioned for claims whose own are missing, or on none of the nodes. Returns their descriptions.
+/// Switches claims to dynamic provisioning if their volumes are missing or unreachable. Returns their descriptions.
 fn replace_volumes(Application { objects, nodes, .. }: &mut Application) -> BTreeSet<String> {
     objects.retain(|it| {
         let is_reachable = |volume: PersistentVolume| {
@@ -136,7 +136,7 @@ fn stand_in([kind, namespace, name]: &Key) -> Value {
     object
 }
 
-/// Returns the Secrets, ConfigMaps and keys that a part of a pod spec requires and `find` lacks. They need no objects as
+/// Returns the Secrets, ConfigMaps and keys that a part of a pod spec requires and `find` lacks. They need no
 /// stand-ins, because redaction removes the references.
 pub(super) fn missing_configuration<'a>(
     part: &Value,

@@ -43,7 +43,7 @@ pub(super) fn matters(kind: &str) -> bool {
 pub(super) fn decode(document: &mut Document, resource: &Resource) -> Result<Vec<String>, InputError> {
     let decode = |object| schema::decode(schema::find_or_custom(&resource.type_name), object);
     let decoded = decode(document.manifest.object.clone()).map_err(|error| {
-        let field = culprit(&document.manifest.object, &|part| decode(part).is_err_and(|other| other == error));
+        let field = failing_field(&document.manifest.object, &|part| decode(part).is_err_and(|other| other == error));
         let why = match &error.mistake {
             Mistake::Type { expected, found } => format!("expected {expected}, found {found}"),
             Mistake::Quantity(QuantityError::Format) => "expected a quantity such as 2, 500m or 16Gi".to_owned(),
@@ -55,10 +55,11 @@ pub(super) fn decode(document: &mut Document, resource: &Resource) -> Result<Vec
     Ok(decoded.unknown.iter().map(|it| it.trim_start_matches("unknown field ").trim_matches('"').to_owned()).collect())
 }
 
-/// Returns the path of the innermost field that fails on its own. Upstream's messages name no index, and often no field.
-fn culprit(value: &Value, fails: &dyn Fn(Value) -> bool) -> String {
+/// Returns the path of the innermost field that fails on its own. Kubernetes' messages name no index, and often no
+/// field.
+fn failing_field(value: &Value, fails: &dyn Fn(Value) -> bool) -> String {
     let within = |step: String, child: &Value, wrap: &dyn Fn(Value) -> Value| {
-        fails(wrap(child.clone())).then(|| step + &culprit(child, &|part| fails(wrap(part))))
+        fails(wrap(child.clone())).then(|| step + &failing_field(child, &|part| fails(wrap(part))))
     };
     let path = match value {
         Value::Object(map) if !fails(json!({})) => {

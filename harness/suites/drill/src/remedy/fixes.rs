@@ -28,7 +28,7 @@ enum Fix {
     /// A rollout stops an old pod before it starts a new one.
     NoSurge,
     ReadinessProbe,
-    PatientProbe,
+    SlowerProbe,
     Toleration,
     Nodes,
 }
@@ -44,7 +44,7 @@ pub(super) struct Fixes {
 }
 
 impl Fixes {
-    /// Adds the fixes for failures, and returns the cases that called for a new one.
+    /// Adds the fixes for failures, and returns the cases that needed a new one.
     pub(crate) fn extend<'a>(&mut self, model: &Model, failures: impl Iterator<Item = &'a Failure<'a>>) -> Vec<Case> {
         let (mut cases, more_nodes) = (BTreeSet::new(), (self.spare_nodes + 1).min(MAX_SPARE_NODES));
         for failure in failures.filter(|it| !self.withdrawn.contains(&it.cause.workload)) {
@@ -66,7 +66,7 @@ impl Fixes {
         cases.into_iter().collect()
     }
 
-    /// Drops the fixes of workloads for good. Returns whether there were any.
+    /// Drops the fixes of workloads permanently. Returns whether there were any.
     pub(crate) fn withdraw(&mut self, workloads: impl Iterator<Item = usize>) -> bool {
         let before = self.by_workload.len();
         self.withdrawn.extend(workloads);
@@ -102,7 +102,7 @@ impl Fixes {
         Some(Remedy { summary: format!("For {}, {steps}.", model.subject(workload)), changes, runs })
     }
 
-    /// Returns the words and the changes for a workload's fixes, with one patch for each object.
+    /// Returns the descriptions and the changes for a workload's fixes, with one patch for each object.
     fn patches(&self, model: &Model, workload: usize) -> (Vec<String>, Vec<Change>) {
         let fixes = &self.by_workload[&workload];
         let most = fixes.iter().rfind(|fix| matches!(fix, Fix::Replicas(_)));
@@ -148,7 +148,7 @@ fn propose(model: &Model, failure: &Failure<'_>) -> Vec<Fix> {
         Weakness::LooseBudget | Weakness::TightBudget => vec![Fix::Budget],
         Weakness::Capacity | Weakness::Exclusion | Weakness::Admission if can_shrink => vec![Fix::NoSurge],
         Weakness::Capacity | Weakness::Exclusion => vec![Fix::Nodes],
-        Weakness::ImpatientProbe => vec![Fix::PatientProbe],
+        Weakness::ImpatientProbe => vec![Fix::SlowerProbe],
         Weakness::Toleration => vec![Fix::Toleration],
         Weakness::Admission | Weakness::Volume | Weakness::Other => Vec::new(),
     }
@@ -167,7 +167,7 @@ fn domains(model: &Model, workload: &Workload) -> (&'static str, u32) {
     }
 }
 
-/// Returns a fix in words and as a change, or `None` if it does not suit the workload.
+/// Returns the description and the change of a fix, or `None` if it does not suit the workload.
 fn describe(model: &Model, index: usize, fix: Fix) -> Option<(String, Change)> {
     let workload = &model.workloads[index];
     let scales = matches!(workload.kind, Kind::Deployment | Kind::StatefulSet) && !shares_disk(model, workload);
@@ -212,7 +212,7 @@ fn describe(model: &Model, index: usize, fix: Fix) -> Option<(String, Change)> {
         Fix::ReadinessProbe => {
             ("add a readiness probe".to_owned(), in_pod(json!({"containers": [readiness(model, workload)?]})))
         }
-        Fix::PatientProbe => {
+        Fix::SlowerProbe => {
             let containers: Vec<_> = workload.pod.containers.iter().filter_map(|it| startup(workload, it)).collect();
             ("let the probes wait for the start".to_owned(), in_pod(json!({"containers": containers})))
         }
@@ -312,7 +312,7 @@ fn apply(application: &mut Application, change: Change) -> Option<()> {
     match change {
         Change::Create { object } => application.objects.push(Manifest { object, origin: None }),
         Change::Patch { subject, patch } => {
-            // A new template replaces the pods, so the scheduler places them anew.
+            // A new template replaces the pods, so the scheduler places them again.
             if patch.pointer("/spec/template").is_some() {
                 let patched = (&subject.kind, &subject.namespace, &subject.name);
                 application.placement.retain(|it| (&it.kind, &it.namespace, &it.workload) != patched);

@@ -36,15 +36,15 @@ pub(crate) fn search(
     let mut probes = fixes.extend(model, groups.iter().flatten());
     for _ in 0..MAX_ATTEMPTS {
         for _ in 0..MAX_PROBES {
-            let Some((mended, tried)) = attempt(runner, model, &fixes, &probes)? else { break };
-            probes = fixes.extend(model, judge::failures(&mended, &tried).iter());
+            let Some((patched, tried)) = attempt(runner, model, &fixes, &probes)? else { break };
+            probes = fixes.extend(model, judge::failures(&patched, &tried).iter());
         }
         let cases: Vec<Case> = runs.iter().map(|run| run.case.clone()).collect();
-        let Some((mended, tried)) = attempt(runner, model, &fixes, &cases)? else { break };
-        let (left, mut worse) = (judge::failures(&mended, &tried), flaws(&mended, &tried));
+        let Some((patched, tried)) = attempt(runner, model, &fixes, &cases)? else { break };
+        let (left, mut worse) = (judge::failures(&patched, &tried), flaws(&patched, &tried));
         worse.retain(|flaw| !known.contains(&key(flaw)) && may_follow_from(&fixes, flaw));
         if worse.is_empty() {
-            let remedy = |group: &Vec<_>| fixes.remedy(model, cured_workload(group, &left)?, cases.len());
+            let remedy = |group: &Vec<_>| fixes.remedy(model, fixed_workload(group, &left)?, cases.len());
             remedies = groups.iter().map(remedy).collect();
         }
         probes = fixes.extend(model, left.iter().chain(&worse));
@@ -59,9 +59,9 @@ type Attempt = (Arc<Model>, Vec<Run>);
 
 /// Runs cases with the fixes. Returns `None` if there is nothing to try, or if the API server refuses a fix.
 fn attempt(runner: &Runner<'_>, model: &Model, fixes: &Fixes, cases: &[Case]) -> Result<Option<Attempt>, RunError> {
-    let Some(mended) = fixes.apply(model).filter(|_| !cases.is_empty()).map(Arc::new) else { return Ok(None) };
-    match runner.run_all("remedies", &mended, cases) {
-        Ok(runs) => Ok(Some((mended, runs))),
+    let Some(patched) = fixes.apply(model).filter(|_| !cases.is_empty()).map(Arc::new) else { return Ok(None) };
+    match runner.run_all("remedies", &patched, cases) {
+        Ok(runs) => Ok(Some((patched, runs))),
         Err(RunError::Refused { .. } | RunError::Input(_)) => Ok(None),
         Err(error @ RunError::Simulation(_)) => Err(error),
     }
@@ -82,7 +82,7 @@ fn flaws<'a>(model: &Model, runs: &'a [Run]) -> Vec<Failure<'a>> {
     flaws
 }
 
-/// Returns the identity of a flaw. A storm strikes other nodes once pods differ, so it counts as the loss of a node.
+/// Returns the identity of a flaw. A storm hits other nodes once pods differ, so it counts as the loss of a node.
 fn key(flaw: &Failure<'_>) -> (usize, Violation, Option<Drill>) {
     let drill = flaw.run.case.drill.map(|drill| if drill == Drill::Storm { Drill::NodeLoss } else { drill });
     (flaw.subject, flaw.violation, drill)
@@ -100,7 +100,7 @@ fn may_follow_from(fixes: &Fixes, flaw: &Failure<'_>) -> bool {
 }
 
 /// Returns the workload of a group of failures, if none of them is left.
-fn cured_workload(group: &[Failure<'_>], left: &[Failure<'_>]) -> Option<usize> {
+fn fixed_workload(group: &[Failure<'_>], left: &[Failure<'_>]) -> Option<usize> {
     let keys: BTreeSet<_> = group.iter().map(key).collect();
     left.iter().all(|failure| !keys.contains(&key(failure))).then_some(group[0].cause.workload)
 }

@@ -103,7 +103,7 @@ impl Report<'_> {
 fn chart(Finding { timeline, case, .. }: &Finding) -> Markup {
     let Timeline { duration_ms, replicas, ready, events } = timeline;
     let most = ready.iter().map(|(_, count)| *count).fold((*replicas).max(1), u32::max);
-    // Most faults strike at once, so the state before them needs room of its own.
+    // Most faults start at time 0, so the state before them gets extra space.
     let before = if case.drill.is_some() { 5.0 } else { 0.0 };
     let x = |ms: u64| before + (100.0 - before) * ms as f64 / (*duration_ms).max(1) as f64;
     let ends = ready.iter().skip(1).map(|(ms, _)| *ms).chain([*duration_ms]);
