@@ -75,7 +75,9 @@ impl<'a> Simulation<'a> {
         let state = State::new(pod, &self.cache, self.caches).map_err(|obstacle| obstacle.reason)?;
         let found = self.cache.node(name).and_then(|(_, node)| Some((node, node.facts.as_ref()?)));
         let (node, facts) = found.expect("the node has just been added");
-        state.check(node, facts).map_err(|rejection| rejection.reasons.join(", "))?;
+        state
+            .check(node, facts)
+            .map_err(|rejection| rejection.reasons.iter().map(|it| &*it.text).collect::<Vec<_>>().join(", "))?;
         self.cache.assume(Arc::clone(pod), name);
         Ok(())
     }

@@ -2,6 +2,7 @@
 
 use api::ObjectExt;
 use api::core::v1::{Service, ServiceSpec};
+use api::service::AGENT_PORT;
 use cloud::{HealthCheck, NewTargetGroup, Protocol, Rule, Tags, Traffic, tags};
 use rt::net::Range;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,8 +15,6 @@ const SOURCE_RANGES: &str = "service.beta.kubernetes.io/load-balancer-source-ran
 const CROSS_ZONE: &str = "load_balancing.cross_zone.enabled";
 const CLIENT_IP: &str = "preserve_client_ip.enabled";
 const ANYWHERE: &str = "0.0.0.0/0";
-/// The agent's port. A check of the node port would fail for UDP.
-const AGENT_PORT: u16 = 10_250;
 
 /// A load balancer with its parts. Each name is a hash of the settings that cannot be changed in place.
 pub(super) struct Spec {
@@ -59,6 +58,7 @@ impl Spec {
         let owner = [(tags::SERVICE, client::Key::of(service).to_string()), (tags::UID, service.uid().to_owned())];
         let tags: Tags = owner.map(|(key, value)| (key.to_owned(), value)).into();
         let local_port = port_number(spec.health_check_node_port);
+        // A check of the node port would fail for UDP.
         let check =
             HealthCheck { port: local_port.unwrap_or(AGENT_PORT), path: local_port.map(|_| "/healthz".to_owned()) };
         let (sources, mut rules, mut target_groups) = (sources(service, &spec)?, BTreeSet::new(), BTreeMap::new());

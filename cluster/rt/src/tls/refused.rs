@@ -1,11 +1,12 @@
-//! Tells from the error of a handshake what is wrong with the server's certificate.
+//! Classifies handshake errors that are caused by the server's certificate.
 
 use rustls::CertificateError;
 use std::io;
 
 /// Returns whether the server's certificate is not yet or no longer valid by this machine's clock.
 pub fn is_outside_validity(error: &io::Error) -> bool {
-    matches!(cause(error), Some(CertificateError::ExpiredContext { .. } | CertificateError::NotValidYetContext { .. }))
+    use CertificateError::{Expired, ExpiredContext, NotValidYet, NotValidYetContext};
+    matches!(cause(error), Some(Expired | ExpiredContext { .. } | NotValidYet | NotValidYetContext { .. }))
 }
 
 /// Returns whether the server's certificate lacks the name under which it was called.
