@@ -329,7 +329,7 @@ impl HollowState {
             return Err(pull_error(image));
         }
         self.lock().images.insert(image.to_owned());
-        Ok(hollow_image(image))
+        Ok(Image { uid: self.programs.user(), ..hollow_image(image) })
     }
 
     /// Returns the address for a new sandbox: the node's, or the next free one after the one that was assigned last.

@@ -10,6 +10,11 @@ pub trait Programs: Send + Sync + 'static {
 
     /// Returns whether this image exists.
     fn exists(&self, image: &str) -> bool;
+
+    /// Returns the user ID that all images specify. Without one they run as root, which `runAsNonRoot` refuses.
+    fn user(&self) -> Option<i64> {
+        None
+    }
 }
 
 /// The behaviour of a container.

@@ -55,7 +55,7 @@ impl ContainerRuntime for Hollow {
     fn image<'a>(&'a self, image: &'a str) -> BoxFuture<'a, Result<Option<Image>, RuntimeError>> {
         Box::pin(async move {
             let is_there = self.0.lock().images.contains(image) && !self.0.faults.refuses_pull(image);
-            Ok(is_there.then(|| hollow_image(image)))
+            Ok(is_there.then(|| Image { uid: self.0.programs.user(), ..hollow_image(image) }))
         })
     }
 

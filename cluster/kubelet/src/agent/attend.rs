@@ -255,6 +255,7 @@ impl Core {
                 before: entry.restored.contains(&id),
                 id: id.clone(),
                 totals: entry.probed.clone(),
+                assume_healthy: !self.config.runs_probes,
             };
             let random = rt::random::stream("kubelet-probe");
             let task = probe::watch(subject, kind, self.tools.runtime.clone(), self.sender.clone(), random);

@@ -58,6 +58,8 @@ pub struct AgentConfig {
     /// Settings for the upkeep of a node with real containers.
     pub upkeep: Upkeep,
     pub containers: ContainerSettings,
+    /// If false, every probe succeeds at once, without contacting its container.
+    pub runs_probes: bool,
     /// Protects the network of pods before they start.
     pub guard: Option<Arc<dyn PodGuard>>,
     /// The list in which CSI drivers register; `None` for a node that can have none.
@@ -87,6 +89,7 @@ impl AgentConfig {
             machine: None,
             upkeep: Upkeep::default(),
             containers: ContainerSettings::default(),
+            runs_probes: true,
             guard: None,
             drivers: None,
             device_plugins: None,

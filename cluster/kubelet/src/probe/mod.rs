@@ -168,6 +168,8 @@ pub struct Subject {
     pub before: bool,
     /// Totals that the results are added to.
     pub totals: Arc<Totals>,
+    /// True if every check succeeds without contacting the container.
+    pub assume_healthy: bool,
 }
 
 /// Probes a container repeatedly and reports changes, until dropped. Returns `None` if the container has no such probe.
@@ -186,7 +188,11 @@ pub fn watch<M: From<Report> + Send + 'static>(
     let limit = seconds(probe.timeout_seconds, 1).max(Duration::from_secs(1));
     let first = seconds(probe.initial_delay_seconds, 0).saturating_sub(subject.age);
     let first = if subject.before { first + random.jitter(period) } else { first };
-    let check = Check::of(probe, named.container, subject.ip);
+    let (check, first, period) = if subject.assume_healthy {
+        (Check::Sleep(Duration::ZERO), Duration::ZERO, Duration::from_secs(1))
+    } else {
+        (Check::of(probe, named.container, subject.ip), first, period)
+    };
     let count = Arc::new(Mutex::new(Count::new(kind, probe, subject.verdict)));
     let next = Instant::now() + first;
     let pod_uid = subject.pod.metadata.uid.clone().unwrap_or_default();

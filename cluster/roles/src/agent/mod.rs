@@ -70,6 +70,8 @@ pub struct AgentConfig {
     pub runtime: RuntimeConfig,
     /// The programs that hollow containers run.
     pub programs: Arc<dyn Programs>,
+    /// If false, every probe succeeds without being run. For hollow containers that listen on no port.
+    pub runs_probes: bool,
     /// Faults of hollow containers, for trials.
     pub faults: HollowFaults,
     /// CSI drivers of a hollow node, for trials. A node with real containers finds its drivers by their sockets.
@@ -109,6 +111,7 @@ impl AgentConfig {
             domain: "cluster.local".to_owned(),
             runtime: RuntimeConfig::default(),
             programs: Arc::new(StandardPrograms),
+            runs_probes: true,
             faults: HollowFaults::new(),
             drivers: None,
             kernel: None,
@@ -207,6 +210,7 @@ impl Base {
     async fn open(config: AgentConfig) -> Result<Self, AgentError> {
         let mut kubelet = kubelet::AgentConfig::new(&config.node, config.ip, &config.data_dir);
         kubelet.status_interval = STATUS_INTERVAL;
+        kubelet.runs_probes = config.runs_probes;
         kubelet.upkeep = config.runtime.upkeep.clone();
         kubelet.capacity.pods = kubelet.upkeep.max_pods;
         kubelet.containers.unsafe_sysctls.clone_from(&kubelet.upkeep.unsafe_sysctls);
