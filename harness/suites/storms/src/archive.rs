@@ -30,7 +30,8 @@ pub(crate) struct Archives {
 impl Archives {
     /// Moves them into the record, in order of time.
     pub(crate) fn back_to(mut self, record: &mut Record) {
-        // Few trials fill a pack with these. This way, all trials would fail for an event that cannot be decoded.
+        // Few trials fill a pack with these. Packing them anyway makes every trial detect an event that cannot be
+        // decoded.
         self.sights.pack();
         record.cluster.sights = self.sights.all();
         record.observations = self.observations.all();
@@ -134,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_out_is_what_went_in() {
+    fn archived_items_round_trip() {
         let before = some();
         let mut archive = Archive::default();
         before.iter().for_each(|observation| archive.push(observation.clone()));

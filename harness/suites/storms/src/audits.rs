@@ -1,4 +1,5 @@
-//! Asks the leading controllers and schedulers for work that they have overlooked (C66), and for the age of their caches (C11).
+//! Asks the leading controllers and schedulers for work that they have overlooked (C66), and for the age of their
+//! caches (C11).
 
 use crate::stage::Stage;
 use client::Caches;
@@ -6,16 +7,16 @@ use faults::Ns;
 use record::{Audit, Overlooked};
 use rt::lock;
 
-/// Interval between audits. Overlooked work shows until the next change of its object, and users make one every few seconds.
-const AUDIT_EVERY_NS: Ns = 3_000_000_000;
+/// Interval between audits. Overlooked work is visible until its object changes again, which happens every few seconds.
+const AUDIT_INTERVAL_NS: Ns = 3_000_000_000;
 
-/// Interval between audits after the faults, when overlooked work stays so.
-const CALM_AUDIT_EVERY_NS: Ns = 11_000_000_000;
+/// Interval between audits after the faults, when overlooked work stays visible.
+const CALM_AUDIT_INTERVAL_NS: Ns = 11_000_000_000;
 
 impl Stage {
-    /// Audits the members that run, if that is due at this whole second.
+    /// Audits the running members, if an audit is due at this second.
     pub(crate) fn audit(&self, at_ns: Ns) {
-        let interval_ns = if at_ns <= self.config.faults_ns { AUDIT_EVERY_NS } else { CALM_AUDIT_EVERY_NS };
+        let interval_ns = if at_ns <= self.config.faults_ns { AUDIT_INTERVAL_NS } else { CALM_AUDIT_INTERVAL_NS };
         // Conformance tests write the statuses of objects themselves.
         if !at_ns.is_multiple_of(interval_ns) || self.config.tests.is_some() {
             return;

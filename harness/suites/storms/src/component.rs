@@ -7,7 +7,7 @@ use faults::{Component, Informer};
 use simulator::TaskFault;
 use std::time::Duration;
 
-/// Returns what selects the tasks that run a component.
+/// Returns the name pattern of the tasks that run a component.
 pub(crate) fn task_of(component: Component) -> &'static str {
     match component {
         Component::Store => "member-loop",
@@ -75,9 +75,9 @@ mod tests {
     use std::fs;
     use std::path::Path;
 
-    /// Returns the text of all sources in a folder.
-    fn sources(folder: &Path) -> String {
-        let entries = fs::read_dir(folder).expect("a folder").map(|entry| entry.expect("an entry").path());
+    /// Returns the text of all sources in a directory.
+    fn sources(directory: &Path) -> String {
+        let entries = fs::read_dir(directory).expect("a directory").map(|entry| entry.expect("an entry").path());
         let text = |path: std::path::PathBuf| match path.is_dir() {
             true => sources(&path),
             false => fs::read_to_string(path).unwrap_or_default(),

@@ -1,8 +1,8 @@
 //! The credentials with which hosts authenticate to API servers, and their expiry.
 //!
-//! Simulated hosts have no TLS: a host's address is its credential, and each of its components is known by the name that it
-//! sends. The credentials can expire nevertheless. Each server judges that by its own wall clock, as with a certificate, so a
-//! server with a wrong clock judges wrongly.
+//! Simulated hosts have no TLS: a host's address is its credential, and its components are identified by their user
+//! agents. The credentials can still expire. Each server checks the expiry against its own wall clock, as with a
+//! certificate, so a server with a wrong clock decides wrongly.
 
 use apiserver::{Authenticator, ConnectionInfo, PeerAuthenticator, User};
 use rt::time::Timestamp;
@@ -17,11 +17,11 @@ pub(crate) struct Credentials {
     users: Arc<PeerAuthenticator>,
     /// Per address with credentials that expire or expired: the time of expiry, and the number of requests refused
     /// because of it.
-    ending: Arc<Mutex<BTreeMap<IpAddr, Ending>>>,
+    expiries: Arc<Mutex<BTreeMap<IpAddr, Expiry>>>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Ending {
+struct Expiry {
     at: Option<Timestamp>,
     refused: u64,
 }
@@ -30,21 +30,21 @@ impl Credentials {
     /// Returns credentials that identify users by address. Requests from other addresses come from the tenant `nobody`.
     pub(crate) fn of(users: impl Iterator<Item = (IpAddr, User)>) -> Self {
         let users = PeerAuthenticator::new(users.collect(), Some(known("nobody", &[cluster::TENANTS])));
-        Self { users: Arc::new(users), ending: Arc::default() }
+        Self { users: Arc::new(users), expiries: Arc::default() }
     }
 
     /// Sets the time at which a host's credentials expire; `None` for never.
     pub(crate) fn end(&self, host: IpAddr, at: Option<Timestamp>) {
-        self.with(|ending| ending.entry(host).or_default().at = at);
+        self.with(|expiries| expiries.entry(host).or_default().at = at);
     }
 
     /// Returns the number of requests of a host that were refused because its credentials had expired.
     pub(crate) fn refused(&self, host: IpAddr) -> u64 {
-        self.with(|ending| ending.get(&host).map_or(0, |ending| ending.refused))
+        self.with(|expiries| expiries.get(&host).map_or(0, |expiry| expiry.refused))
     }
 
-    fn with<T>(&self, what: impl FnOnce(&mut BTreeMap<IpAddr, Ending>) -> T) -> T {
-        what(&mut rt::lock(&self.ending))
+    fn with<T>(&self, what: impl FnOnce(&mut BTreeMap<IpAddr, Expiry>) -> T) -> T {
+        what(&mut rt::lock(&self.expiries))
     }
 }
 
@@ -86,10 +86,10 @@ fn known(name: &str, groups: &[&str]) -> User {
 impl Authenticator for Credentials {
     fn authenticate(&self, connection: &ConnectionInfo<'_>) -> Result<User, api::Status> {
         let now = Timestamp::now();
-        let ended = self.with(|ending| {
-            let Some(ending) = ending.get_mut(&connection.peer.ip()) else { return false };
-            let ended = ending.at.is_some_and(|at| at <= now);
-            ending.refused += u64::from(ended);
+        let ended = self.with(|expiries| {
+            let Some(expiry) = expiries.get_mut(&connection.peer.ip()) else { return false };
+            let ended = expiry.at.is_some_and(|at| at <= now);
+            expiry.refused += u64::from(ended);
             ended
         });
         if ended {
@@ -106,7 +106,7 @@ mod tests {
     use std::net::SocketAddr;
 
     #[test]
-    fn what_has_ended_by_the_servers_clock_is_refused_until_there_is_something_new() {
+    fn expired_credentials_are_refused_until_they_are_renewed() {
         let [node, other] = [1, 2].map(|last| IpAddr::from([10, 2, 0, last]));
         let credentials = Credentials::of([(node, node_agent("n1"))].into_iter());
         let mut headers = http::HeaderMap::new();

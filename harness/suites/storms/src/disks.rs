@@ -5,8 +5,9 @@
 //! agent ─Stage─▶ the node caches the disk ─Publish─▶ target ◀─ a container reads and writes when it starts
 //! ```
 //!
-//! The system protects nobody. It attaches a disk to any number of nodes, and takes it from one that uses it. A node reads
-//! from its cache, so it does not see what another node writes. A container without its mount writes to the node's own disk.
+//! The system has no safeguards. It attaches a disk to any number of nodes, and detaches it while it is in use. A node
+//! reads from its cache, so it does not see what another node writes. A container without its mount writes to the
+//! node's own disk.
 
 use api::core::v1::{PersistentVolume, PersistentVolumeClaim};
 use api::storage::v1::VolumeAttachment;
@@ -28,21 +29,21 @@ use workloads::cluster::DISK_DRIVER;
 
 /// Finalizer by which the attacher keeps a VolumeAttachment until the disk is detached.
 const FINALIZER: &str = "external-attacher/disks";
-/// Longest duration of a call of the driver, and of an attach.
-const SLOWEST: Duration = Duration::from_millis(600);
-/// Longest duration of a detach. As in clouds, it can take longer than the attach that follows it.
-const SLOWEST_DETACH: Duration = Duration::from_secs(3);
-/// Shares of calls that are lost while faults last, and of answers, in thousandths. Each start of an agent draws one.
+/// Maximum duration of a call of the driver, and of an attach.
+const MAX_CALL_DURATION: Duration = Duration::from_millis(600);
+/// Maximum duration of a detach. As in clouds, it can take longer than the attach that follows it.
+const MAX_DETACH_DURATION: Duration = Duration::from_secs(3);
+/// Loss rates of calls and of responses while faults are active, in thousandths. Each start of an agent draws one.
 const LOST_PERMILLE: [u32; 3] = [0, 80, 300];
 /// Probability that a node's disks are busy while faults last and cannot be unstaged, in thousandths.
 const BUSY_PERMILLE: u32 = 100;
 /// Pause of the sidecars while they have unfinished work.
-const RETRY: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// The storage system of a trial.
 pub(crate) struct Disks {
     world: World,
-    /// Time until which the driver loses calls and answers.
+    /// Time until which the driver loses calls and responses.
     faults_ns: Ns,
     state: Mutex<State>,
 }
@@ -136,15 +137,20 @@ impl Disks {
                 }
             }
             attending.retain(|_, task| !task.is_finished());
-            for attachment in caches.all::<VolumeAttachment>().filter(|it| self.needs_attention(it)) {
+            for attachment in caches.all::<VolumeAttachment>().filter(|it| self.needs_reconcile(it)) {
                 attending.entry(attachment.name().to_owned()).or_insert_with(|| {
-                    let takes = random.jitter(if attachment.is_terminating() { SLOWEST_DETACH } else { SLOWEST });
-                    let attend = self.clone().attend(client.clone(), (**attachment).clone(), takes);
-                    rt::task::spawn("attacher", attend).abort_on_drop()
+                    let takes = random.jitter(if attachment.is_terminating() {
+                        MAX_DETACH_DURATION
+                    } else {
+                        MAX_CALL_DURATION
+                    });
+                    let reconcile_attachment =
+                        self.clone().reconcile_attachment(client.clone(), (**attachment).clone(), takes);
+                    rt::task::spawn("attacher", reconcile_attachment).abort_on_drop()
                 });
             }
             if has_failed || !attending.is_empty() {
-                sleep(RETRY).await;
+                sleep(RETRY_DELAY).await;
             } else {
                 changes.next().await;
             }
@@ -152,7 +158,7 @@ impl Disks {
     }
 
     /// Takes the next step for an attachment. If its write fails, the step is taken again.
-    async fn attend(self: Arc<Self>, client: Client, mut attachment: VolumeAttachment, takes: Duration) {
+    async fn reconcile_attachment(self: Arc<Self>, client: Client, mut attachment: VolumeAttachment, takes: Duration) {
         if !is_held(&attachment) {
             attachment.metadata.finalizers = Some(vec![FINALIZER.to_owned()]);
             return drop(client.update(&attachment).await);
@@ -173,8 +179,9 @@ impl Disks {
         }
     }
 
-    /// Like CSI's attacher, it does not trust the status alone: a restore may bring back that of a disk that has been detached.
-    fn needs_attention(&self, attachment: &VolumeAttachment) -> bool {
+    /// Like CSI's attacher, it does not trust the status alone: a restore may bring back the status of a disk that has
+    /// been detached.
+    fn needs_reconcile(&self, attachment: &VolumeAttachment) -> bool {
         let (state, node) = (lock(&self.state), crate::nodes::node_number(&attachment.spec.node_name));
         let disk = attachment.spec.source.persistent_volume_name.as_ref().and_then(|name| state.disks.get(name));
         let is_attached = attachment.status.as_ref().is_some_and(|status| status.attached)
@@ -269,7 +276,7 @@ impl NodeSide {
         Ok(())
     }
 
-    /// Reads the number in a mounted folder and writes a new one. A disk that was taken away only gives errors.
+    /// Reads the number in a mounted directory and writes a new one. A detached disk only returns errors.
     fn write(&self, target: &str) {
         let (at_ns, node, (pod_uid, volume)) = (self.disks.world.now_ns(), self.node, parts(target));
         let State { disks, nodes, events } = &mut *lock(&self.disks.state);
@@ -289,7 +296,7 @@ impl Driver for NodeSide {
         let is_stormy = self.disks.world.now_ns() < self.disks.faults_ns;
         let (takes, [loses_call, loses_answer]) = {
             let mut random = lock(&self.random);
-            (random.jitter(SLOWEST), [(); 2].map(|()| random.chance(self.lost_permille) && is_stormy))
+            (random.jitter(MAX_CALL_DURATION), [(); 2].map(|()| random.chance(self.lost_permille) && is_stormy))
         };
         Box::pin(async move {
             sleep(takes).await;

@@ -1,5 +1,5 @@
-//! Trials on an external etcd. The members of the store stand in for etcd's, and the store's clients are its other users,
-//! which write and compact. Control planes reach it only over the network.
+//! Trials on an external etcd. The members of the store stand in for etcd's, and the store's clients are its other
+//! users, which write and compact. Control planes reach it only over the network.
 
 use crate::nodes::api_server;
 use crate::stage::client_address;

@@ -1,4 +1,5 @@
-//! Gives nodes a kernel, on which their agents set up volumes and cgroups as on real machines, and observes the files of pods.
+//! Gives nodes a kernel, on which their agents set up volumes and cgroups as on real machines, and observes the files
+//! of pods.
 //!
 //! Files are read at the paths that Kubernetes has for them, without asking the agent.
 
@@ -14,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// The folder with a folder for each pod.
+/// The directory with a subdirectory for each pod.
 pub(crate) const PODS: &str = "/var/lib/kubelet/pods";
 
 /// Time for which a node stays under pressure. The default of five minutes would outlast a trial.
@@ -34,7 +35,7 @@ struct State {
     last: BTreeMap<(String, Source), MapData>,
 }
 
-/// Programs that tell what a reader finds when it starts.
+/// Programs that record the files that a reader finds when it starts.
 struct Observed {
     files: Arc<Files>,
     node: usize,
@@ -66,7 +67,7 @@ impl Files {
         upkeep.pressure_transition = PRESSURE_TRANSITION;
     }
 
-    /// Makes the present mounts of a node busy, so that they cannot be unmounted, or frees them.
+    /// Makes the current mounts of a node busy, so that they cannot be unmounted, or frees them.
     pub(crate) fn hold_mounts(&self, node: usize, busy: bool) {
         let kernel = &self.nodes[node].1;
         kernel.mounted().iter().for_each(|target| kernel.set_busy(target, busy));
@@ -74,7 +75,7 @@ impl Files {
 
     /// Samples the volumes of the readers that run on a node.
     pub(crate) fn sample(&self, node: usize, containers: &HollowFaults) {
-        // The trial hears of a power loss a moment after the files are lost, so the containers may still be listed.
+        // The trial observes a power loss a moment after the files are lost, so the containers may still be listed.
         if !self.world.is_running(self.nodes[node].0) {
             return;
         }
@@ -104,7 +105,7 @@ impl Files {
         self.world.file_names(host, &folder).into_iter().map(read).collect()
     }
 
-    /// Returns the UIDs of the pods that have a folder or a mount on a node.
+    /// Returns the UIDs of the pods that have a directory or a mount on a node.
     pub(crate) fn pods_on(&self, node: usize) -> BTreeSet<String> {
         let (host, kernel) = &self.nodes[node];
         let uid = |target: String| Some(target.strip_prefix(PODS)?.split('/').nth(1)?.to_owned());

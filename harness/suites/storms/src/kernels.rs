@@ -5,8 +5,8 @@ use record::{EndState, POD_PORT, RemovedRule};
 use rt::net::{Protocol, Redirects};
 use simulator::{HostId, KernelSettings, World};
 
-/// Number of pods about which filters are asked. The record has an answer for each pair of them.
-const PROBED: usize = 48;
+/// Maximum number of pods whose connections are probed. The record has a result for each pair of them.
+const MAX_PROBED_PODS: usize = 48;
 
 /// The rules that nodes had at the last sample, and those that they have lost.
 #[derive(Debug, Default)]
@@ -41,10 +41,10 @@ impl Rules {
     }
 }
 
-/// Asks the filters of these kernels about connections between their pods.
+/// Evaluates the filters of these kernels for connections between their pods.
 pub(crate) fn probe(kernels: &[KernelSettings], end: &mut EndState) {
     let pods: Vec<_> = kernels.iter().flat_map(|it| it.addresses.iter().map(|pod| (*pod, &it.filter))).collect();
-    let probed: Vec<_> = pods.iter().step_by(pods.len().div_ceil(PROBED).max(1)).collect();
+    let probed: Vec<_> = pods.iter().step_by(pods.len().div_ceil(MAX_PROBED_PODS).max(1)).collect();
     end.probed = probed.iter().map(|(pod, _)| *pod).collect();
     for (pod, filter) in probed {
         for peer in end.probed.iter().filter(|peer| !filter.accepts(*pod, **peer, Protocol::Tcp, POD_PORT)) {

@@ -1,4 +1,4 @@
-//! The simulated world of a trial: hosts that run the product, faults that strike them, and the record of the events.
+//! The simulated world of a trial: hosts that run the product, the faults injected into them, and the record of events.
 //!
 //! ```text
 //! Trial { config, seeds, schedule } -> run -> simulator --+-- s1..sN: members of the store      (product code)
@@ -199,10 +199,10 @@ fn usual_faults(config: &Config, seed: u64) -> Schedule {
         .unwrap_or_else(|| faults::draw(&usual.favouring(kinds), seed, hosts, faults_ns))
 }
 
-/// Returns the numbers of hosts that faults can strike.
+/// Returns the numbers of hosts that faults can target.
 pub fn hosts(config: &Config) -> Hosts {
     let (nodes, zones) = config.cluster.as_ref().map_or((0, 0), |cluster| (cluster.nodes, cluster.zones));
-    let nodes = if config.has_cloud() { nodes.min(cloud::STRUCK_NODES) } else { nodes };
+    let nodes = if config.has_cloud() { nodes.min(cloud::TARGETED_NODES) } else { nodes };
     Hosts { members: config.members, client_hosts: config.client_hosts, nodes, zones }
 }
 
@@ -318,7 +318,7 @@ fn squall(store: Config) -> Config {
     }
 }
 
-/// Returns the trial that shows a recovery from each family of faults. It is a file, so that users can copy and edit it.
+/// Returns the trial that shows a recovery from each family of faults. It is a file that users can copy and edit.
 fn self_healing(name: &str, store: Config) -> Config {
     let text = include_str!("self-healing.toml");
     let base = Config { scenario: "squall".to_owned(), ..squall(store) };

@@ -28,16 +28,16 @@ pub(crate) struct Listener {
     pub(crate) observer: Arc<Mutex<Observer>>,
     /// Notified when a member is about to propose a compaction.
     pub(crate) compaction: Arc<Notify>,
-    /// Tells the storm what a host emitted. Faults that wait for an effect strike before this returns, and so before
-    /// the process that triggered them continues.
-    pub(crate) tell_storm: Box<TellStorm>,
+    /// Notifies the storm of a host's event. Faults that wait for an effect are injected before this returns, and so
+    /// before the process that triggered them continues.
+    pub(crate) notify_storm: Box<NotifyStorm>,
 }
 
-/// Receives the time, the host and what it emitted.
-pub(crate) type TellStorm = dyn Fn(Ns, Host, Sign<'_>) + Send + Sync;
+/// A callback with the time, the host and its event.
+pub(crate) type NotifyStorm = dyn Fn(Ns, Host, Sign<'_>) + Send + Sync;
 
 impl Listener {
-    pub(crate) fn heard(&self, event: &Event<'_>) {
+    pub(crate) fn handle(&self, event: &Event<'_>) {
         let at_ns = self.world.now_ns();
         let host = World::current_host();
         let number = |hosts: &[HostId]| {
@@ -53,22 +53,30 @@ impl Listener {
                 observer.mark(at_ns, member, &text);
                 drop(observer);
                 if let Some(member) = member {
-                    (self.tell_storm)(at_ns, Host::Member(member), Sign::Mark(&text));
+                    (self.notify_storm)(at_ns, Host::Member(member), Sign::Mark(&text));
                 }
             }
             mark::LEAD => {
-                let mut said = LeadershipEvent::default();
-                event.record(&mut said);
-                if let (Some(lead), Some(member)) = (said.lead(), member) {
+                let mut fields = LeadershipEvent::default();
+                event.record(&mut fields);
+                if let (Some(lead), Some(member)) = (fields.lead(), member) {
                     observer.lead(at_ns, member, lead);
                 }
-                match said.compaction {
+                match fields.compaction {
                     Some(Compaction::Asked) => self.compaction.notify_one(),
-                    Some(Compaction::Done) => observer.saw(ClusterEvent::Compacts { at_ns, revision: said.revision }),
+                    Some(Compaction::Done) => {
+                        observer.record_event(ClusterEvent::Compacts { at_ns, revision: fields.revision })
+                    }
                     None => {}
                 }
-                if let (Some(leads), Some(member)) = (said.elected, member) {
-                    observer.saw(ClusterEvent::Elected { at_ns, member, lease: said.lease, epoch: said.epoch, leads });
+                if let (Some(leads), Some(member)) = (fields.elected, member) {
+                    observer.record_event(ClusterEvent::Elected {
+                        at_ns,
+                        member,
+                        lease: fields.lease,
+                        epoch: fields.epoch,
+                        leads,
+                    });
                 }
             }
             mark::EFFECT => {
@@ -76,33 +84,33 @@ impl Listener {
                 // Events of a process that a fault ended in the middle of a step do not count.
                 let runs = host.is_some_and(|host| self.world.is_running(host));
                 let Some(from) = from.filter(|_| runs) else { return };
-                let mut said = ComponentEvent::default();
-                event.record(&mut said);
-                let effect = said.effect();
+                let mut fields = ComponentEvent::default();
+                event.record(&mut fields);
+                let effect = fields.effect();
                 if let Some(member) = member {
                     observer.effect(at_ns, member);
                     if effect.before {
-                        let ComponentEvent { controller, key, .. } = said;
-                        observer.saw(ClusterEvent::Effect { at_ns, member, controller, key });
+                        let ComponentEvent { controller, key, .. } = fields;
+                        observer.record_event(ClusterEvent::Effect { at_ns, member, controller, key });
                     }
                 }
                 drop(observer);
-                (self.tell_storm)(at_ns, from, Sign::Effect(effect));
+                (self.notify_storm)(at_ns, from, Sign::Effect(effect));
             }
             mark::CONTAINER => {
-                let mut said = ComponentEvent::default();
-                event.record(&mut said);
+                let mut fields = ComponentEvent::default();
+                event.record(&mut fields);
                 if let Some(node) = number(&self.nodes)
-                    && let Some(sight) = said.sight(at_ns, node, |id| observer.runs(node, id))
+                    && let Some(sight) = fields.sight(at_ns, node, |id| observer.runs(node, id))
                 {
-                    observer.saw(sight);
+                    observer.record_event(sight);
                 }
             }
             target => {
                 let warning = Warning::of(event);
                 observer.warned(at_ns, member, &warning);
                 if target == client::INVALID_WRITE && member.or(number(&self.nodes)).is_some() {
-                    observer.saw(ClusterEvent::InvalidWrite { at_ns, warning });
+                    observer.record_event(ClusterEvent::InvalidWrite { at_ns, warning });
                 }
             }
         }
@@ -116,18 +124,18 @@ fn wanted(metadata: &Metadata<'_>) -> bool {
     }
 }
 
-/// Passes the events of this thread to `heard`, until the guard is dropped.
-pub(crate) fn listen(heard: impl Fn(&Event<'_>) + Send + Sync + 'static) -> DefaultGuard {
-    tracing::subscriber::set_default(Subscription(Box::new(heard)))
+/// Passes the events of this thread to `handle`, until the guard is dropped.
+pub(crate) fn listen(handle: impl Fn(&Event<'_>) + Send + Sync + 'static) -> DefaultGuard {
+    tracing::subscriber::set_default(Subscription(Box::new(handle)))
 }
 
 /// An event that concerns every kind of trial.
-pub(crate) enum Heard {
+pub(crate) enum CommonEvent {
     Mark(String),
     Warning(String),
 }
 
-impl Heard {
+impl CommonEvent {
     pub(crate) fn of(event: &Event<'_>) -> Option<Self> {
         match event.metadata().target() {
             mark::MARK => Some(Self::Mark(Text::of(event))),
@@ -383,7 +391,7 @@ mod tests {
     use std::net::Ipv4Addr;
 
     #[test]
-    fn a_process_that_dies_at_an_effect_says_nothing_after_it() {
+    fn a_process_that_dies_at_an_effect_emits_nothing_after_it() {
         let seen = simulator::run(simulator::Config::default(), |world: World| async move {
             let host = world.add_host("s1", Ipv4Addr::new(10, 0, 0, 1).into());
             let topology = Topology { members: 1, client_hosts: 0, nodes: 0 };
@@ -395,13 +403,13 @@ mod tests {
                 nodes: vec![],
                 observer: observer.clone(),
                 compaction: Arc::default(),
-                tell_storm: Box::new(move |_, _, sign| {
+                notify_storm: Box::new(move |_, _, sign| {
                     if sign == Sign::Effect(Effect { of: Actor::ControlPlane, index: 1, before: false }) {
                         killer.kill(host);
                     }
                 }),
             };
-            let _listening = listen(move |event| listener.heard(event));
+            let _listening = listen(move |event| listener.handle(event));
             let process = || async {
                 for index in 0..4 {
                     mark::effect("controller", "key", index, true);

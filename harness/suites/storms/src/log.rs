@@ -171,13 +171,13 @@ mod tests {
         let (hash, checkpoints, text) = log(true, &["a", "b"]);
         assert_eq!((hash, checkpoints.clone(), None), log(false, &["a", "b"]));
         assert_eq!(checkpoints, [hash]);
-        let expected = "0 a -7 0 #00000000000000ab \"x\"\n1000000007 b -7 0 #00000000000000ab \"x\"\n\
-                        5 network #0000000000000006\n";
+        let expected = "0 a -7 0 #00000000000000ab \"x\"\n1000000007 b -7 0 #00000000000000ab \"x\"\n5 network \
+                        #0000000000000006\n";
         assert_eq!(text.as_deref(), Some(expected));
     }
 
     #[test]
-    fn another_word_is_another_hash() {
+    fn different_words_give_different_hashes() {
         let mut hashes: Vec<u64> =
             [vec![], vec!["a"], vec!["b"], vec!["a", "b"], vec!["b", "a"], vec!["aaaaaaaaaaaaa"]]
                 .iter()

@@ -46,7 +46,8 @@ const DOMAIN: &str = "cluster.local";
 /// The nodes of a trial. There are none if it tests only a store.
 pub(crate) struct Nodes {
     pub(crate) ids: Vec<HostId>,
-    /// The host whose clients flood API servers, in trials of an orchestrator, and that runs the sidecars of `disks`. No fault strikes it.
+    /// In trials of an orchestrator, the host that floods API servers and runs the sidecars of `disks`. It has no
+    /// faults.
     pub(crate) crowd: Option<HostId>,
     /// The storage system, in trials whose users have that habit.
     pub(crate) disks: Option<Arc<Disks>>,
@@ -63,11 +64,11 @@ pub(crate) struct Nodes {
     restarted: Arc<[Notify]>,
     /// The Service rules that each node's proxy applied.
     proxies: Vec<Arc<ProxyView>>,
-    /// Number of requests that API servers answered, per second of the trial.
+    /// Number of requests that API servers served, per second of the trial.
     pub(crate) requests: Mutex<Vec<u64>>,
-    /// The most keys and the longest wait of each queue, by process, component and queue.
+    /// The maximum length and the longest wait of each queue, by process, component and queue.
     queues: Mutex<BTreeMap<String, (u64, Ns)>>,
-    /// Number of requests that each member's API server had answered at the last count.
+    /// Number of requests that each member's API server had served at the last count.
     counted: Mutex<Vec<u64>>,
     pub(crate) rules: Mutex<kernels::Rules>,
     pub(crate) routes: Mutex<RouteSamples>,
@@ -110,7 +111,7 @@ impl Nodes {
         }
     }
 
-    /// Returns what restarts an agent. An agent that does not run registers its node anyway when it starts.
+    /// Returns a function that restarts an agent. A stopped agent needs none: it registers its node when it starts.
     fn restarter(&self) -> Arc<cluster::RestartAgent> {
         let restarted = self.restarted.clone();
         Arc::new(move |node| {
@@ -183,7 +184,7 @@ impl Stage {
         config.api.encryption = crate::encryption::keys();
         config.access = Access::Vouched(Arc::new(self.nodes.credentials.clone()));
         if self.config.tests.is_some() {
-            // Tests look for what users' trials leave out.
+            // Conformance tests check these settings, which other trials do not need.
             config.api.advertise = suite::advertised(ip(Host::Member(member)));
             config.controllers.root_ca.set(suite::AUTHORITY.to_owned());
         }
@@ -223,7 +224,7 @@ impl Stage {
         }
     }
 
-    /// Runs a node's agent until it stops, or until somebody restarts it.
+    /// Runs a node's agent until it stops or a user restarts it.
     async fn agent(self: Arc<Self>, node: u32) {
         if let Some(cloud) = &self.nodes.cloud {
             cloud.booted(node).await;
@@ -233,7 +234,7 @@ impl Stage {
             rt::time::sleep(Duration::from_nanos(early_ns)).await;
             sometimes!("node joins late");
         }
-        lock(&self.observer).saw(ClusterEvent::Agent { at_ns: self.world.now_ns(), node, up: true });
+        lock(&self.observer).record_event(ClusterEvent::Agent { at_ns: self.world.now_ns(), node, up: true });
         let zones = self.config.cluster.as_ref().map_or(1, |cluster| cluster.zones.max(1));
         let mut api_servers = self.api_servers();
         api_servers.rotate_left(node as usize % self.config.members.max(1) as usize);
@@ -253,7 +254,7 @@ impl Stage {
         }
         config.faults = self.nodes.faults[node as usize].clone();
         config.proxy = self.nodes.proxies[node as usize].clone();
-        config.runtime.keeps_unreachable_nodes = self.nodes.ids.len() > routes::MOST_NODES;
+        config.runtime.keeps_unreachable_nodes = self.nodes.ids.len() > routes::MAX_PROBING_NODES;
         match Agent::start(config).await {
             Ok(agent) => {
                 *lock(&self.nodes.agents[node as usize]) = Some(Arc::new(agent));
@@ -268,18 +269,18 @@ impl Stage {
 
     pub(crate) fn agent_exited(&self, node: u32, exit: &Exit) {
         *lock(&self.nodes.agents[node as usize]) = None;
-        lock(&self.observer).saw(ClusterEvent::Agent { at_ns: exit.at_ns, node, up: false });
+        lock(&self.observer).record_event(ClusterEvent::Agent { at_ns: exit.at_ns, node, up: false });
     }
 
     /// Sets the faults of a node's containers.
-    pub(crate) fn trouble_containers(&self, host: Host, trouble: ContainerTrouble) {
+    pub(crate) fn set_container_faults(&self, host: Host, trouble: ContainerTrouble) {
         let Some(faults) = host.node().map(|node| &self.nodes.faults[node as usize]) else { return };
         let ContainerTrouble { hang, unready, flap, ignore_term, slow_ms, no_pulls, .. } = trouble;
         let ContainerTrouble { runtime_down, runtime_mute, runtime_flaky, runtime_late_ms, .. } = trouble;
         let mut lasting = Vec::new();
         lasting.extend(hang.then_some(Fault::Hang));
         lasting.extend(unready.then_some(Fault::Unready));
-        lasting.extend(flap.then_some(Fault::Flap(FLAP_EVERY)));
+        lasting.extend(flap.then_some(Fault::Flap(FLAP_INTERVAL)));
         lasting.extend(ignore_term.then_some(Fault::IgnoreTerm));
         lasting.extend((slow_ms > 0).then_some(Fault::Slow(Duration::from_millis(slow_ms))));
         if let (Some(files), Some(node)) = (&self.nodes.files, host.node()) {
@@ -321,27 +322,27 @@ impl Stage {
         }
     }
 
-    /// Counts the requests that the API servers answered in the last simulated second.
+    /// Counts the requests that the API servers served in the last simulated second.
     pub(crate) fn count_requests(&self) {
         if self.config.cluster.is_none() {
             return;
         }
         let mut counted = lock(&self.nodes.counted);
-        let mut answered = 0;
+        let mut served = 0;
         for (before, running) in counted.iter_mut().zip(&self.running) {
             let total = lock(running).as_ref().map_or(0, |server| server.total_requests());
             // A new process counts from zero.
-            answered += if total >= *before { total - *before } else { total };
+            served += if total >= *before { total - *before } else { total };
             *before = total;
         }
         let mut requests = lock(&self.nodes.requests);
-        requests.push(answered);
-        if requests.len().is_multiple_of(QUEUES_EVERY_S) {
-            self.look_at_queues();
+        requests.push(served);
+        if requests.len().is_multiple_of(QUEUE_SAMPLE_INTERVAL_S) {
+            self.sample_queues();
         }
     }
 
-    fn look_at_queues(&self) {
+    fn sample_queues(&self) {
         let mut seen = lock(&self.nodes.queues);
         for (number, running) in self.running.iter().enumerate() {
             let Some(server) = lock(running).clone() else { continue };
@@ -374,7 +375,7 @@ impl Stage {
                 end.caches.insert(name, Cached { prefixes, objects });
             }
         }
-        self.look_at_queues();
+        self.sample_queues();
         end.queues.clone_from(&lock(&self.nodes.queues));
         for (node, (agent, proxy)) in (0..).zip(self.nodes.agents.iter().zip(&self.nodes.proxies)) {
             // A cloud's nodes run no proxy.
@@ -396,10 +397,10 @@ impl Stage {
 }
 
 /// Interval between samples of the queues, in seconds. A key that waits too long does so for minutes.
-const QUEUES_EVERY_S: usize = 5;
+const QUEUE_SAMPLE_INTERVAL_S: usize = 5;
 
 /// Interval at which a flapping container changes between ready and unready.
-const FLAP_EVERY: Duration = Duration::from_secs(7);
+const FLAP_INTERVAL: Duration = Duration::from_secs(7);
 
 /// Runs everything on a client host of a trial of an orchestrator: clients of the store, users, callers, and the proxy
 /// for the callers' connections.
@@ -409,7 +410,7 @@ pub(crate) async fn run_client_host(
     host: u32,
     api_servers: Vec<String>,
 ) {
-    let avoids_unreachable = users.nodes.len() <= routes::MOST_NODES;
+    let avoids_unreachable = users.nodes.len() <= routes::MAX_PROBING_NODES;
     let config = ProxyConfig { avoids_unreachable, ..ProxyConfig::new("", DOMAIN) };
     let servers = client::Servers::new(api_servers);
     let api = client::Client::with_servers(client::ClientConfig::new(Vec::new(), "kube-proxy"), &servers);

@@ -8,7 +8,7 @@
 //! ```
 //!
 //! Everything runs on the trial's one thread. Some callers run product code, but the methods never do: a locked
-//! [`Observer`] calls nobody.
+//! [`Observer`] makes no callbacks.
 
 use crate::archive::Archives;
 use crate::effects::Topology;
@@ -139,7 +139,7 @@ impl Observer {
         if !up {
             let held = self.elected[member as usize].clone();
             held.into_iter().for_each(|(lease, epoch)| {
-                self.saw(ClusterEvent::Elected { at_ns, member, lease, epoch, leads: false });
+                self.record_event(ClusterEvent::Elected { at_ns, member, lease, epoch, leads: false });
             });
         }
         self.log.line(at_ns, |line| {
@@ -173,7 +173,7 @@ impl Observer {
     }
 
     /// Records an event of a container, a node or a controllers' leader.
-    pub(crate) fn saw(&mut self, sight: ClusterEvent) {
+    pub(crate) fn record_event(&mut self, sight: ClusterEvent) {
         if self.closed || self.is_known(&sight) {
             return;
         }
@@ -205,13 +205,13 @@ impl Observer {
         self.archives.sights.push(sight);
     }
 
-    /// Returns whether a process only repeats what its end already told: its tasks are dropped a moment later.
+    /// Returns whether an event only repeats what the end of its process implied. Tasks are dropped a moment later.
     fn is_known(&self, sight: &ClusterEvent) -> bool {
         let ClusterEvent::Elected { member, lease, epoch, leads: false, .. } = sight else { return false };
         self.elected[*member as usize].get(lease) != Some(epoch)
     }
 
-    /// Records that a fault struck or was healed.
+    /// Records that a fault was injected or healed.
     pub(crate) fn turned(&mut self, at_ns: Ns, turn: &Turn) {
         self.log.line(at_ns, |line| match turn {
             Turn::Struck(strike) => {
@@ -501,7 +501,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_seen_after_the_end_is_not_part_of_the_trial() {
+    fn events_after_the_end_are_ignored() {
         let mut observer = observer();
         observer.lead(1, 0, Lead::Leads { term: 1 });
         let seen = observer.close();
@@ -512,7 +512,7 @@ mod tests {
     }
 
     #[test]
-    fn busy_is_who_worked_within_the_last_second() {
+    fn a_host_is_busy_if_it_worked_within_the_last_second() {
         let mut observer = observer();
         observer.sampled(500, 1, vec![]);
         assert_eq!(observer.busy(500 + BUSY_NS), (vec![false, true, false], vec![false]));

@@ -35,7 +35,7 @@ impl Stage {
         lock(&self.observer).process(self.world.now_ns(), member, true);
         let why = match self.serve(member).await {
             Ok(StopReason::Refused(refusal)) | Err(ServerError::Store(StartError::Refused(refusal))) => {
-                self.look();
+                self.sample_members();
                 self.refused(member, refusal);
                 format!("is refused: {refusal:?}")
             }
@@ -110,7 +110,7 @@ impl Stage {
                 () = self.until_running(host) => continue,
                 () = self.world.sleep_ns(RESTART_NS) => {}
             }
-            self.revive(host);
+            self.start_if_allowed(host);
         }
     }
 
@@ -123,13 +123,13 @@ impl Stage {
         let stage = Arc::clone(self);
         self.world.spawn("administrator", async move {
             stage.world.sleep_ns(MANUAL_RESTART_NS).await;
-            stage.revive(host);
+            stage.start_if_allowed(host);
             stage.note_start(host);
         });
     }
 
     /// Starts a host's process, unless it runs or a fault keeps it down.
-    fn revive(&self, host: Host) {
+    fn start_if_allowed(&self, host: Host) {
         let id = self.id(host);
         let (down, paused) = {
             let storm = lock(&self.storm);
@@ -154,7 +154,7 @@ impl Stage {
             Host::Member(member) => {
                 // Without this sample, the changes that it applied last would be seen only when this or another member
                 // applies them again.
-                self.look_at(member, exit.at_ns);
+                self.sample_member(member, exit.at_ns);
                 *lock(&self.running[member as usize]) = None;
                 lock(&self.samplers).iter_mut().for_each(|sampler| sampler.forget(member));
                 self.views[member as usize].set(false);

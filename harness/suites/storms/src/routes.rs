@@ -1,4 +1,4 @@
-//! Observes to which nodes the kernel of each node leads the connections of Services.
+//! Observes the nodes to which each node's kernel routes connections to Services.
 
 use proxy::ProxyView;
 use record::Routes;
@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// Largest cluster whose proxies avoid unreachable nodes. In a larger one, their probes and their watches of all Nodes would be
-/// most of the simulator's work.
-pub(crate) const MOST_NODES: usize = 100;
+/// Largest cluster whose proxies avoid unreachable nodes. In a larger one, their probes and their watches of all Nodes
+/// would be most of the simulator's work.
+pub(crate) const MAX_PROBING_NODES: usize = 100;
 
 /// The changes of all nodes' routes.
 #[derive(Debug, Default)]
@@ -25,7 +25,7 @@ pub(crate) struct RouteSamples {
 impl RouteSamples {
     pub(crate) fn sample(&mut self, world: &World, nodes: &[HostId], proxies: &[Arc<ProxyView>]) {
         let mut knows_owners = false;
-        for (node, (id, proxy)) in (0..).zip(nodes.iter().zip(proxies)).filter(|_| nodes.len() <= MOST_NODES) {
+        for (node, (id, proxy)) in (0..).zip(nodes.iter().zip(proxies)).filter(|_| nodes.len() <= MAX_PROBING_NODES) {
             let redirects = world.redirects(*id);
             let avoided: Vec<u32> =
                 proxy.avoided().get().iter().filter_map(|it| crate::nodes::node_number(it)).collect();

@@ -1,7 +1,7 @@
 //! Samples running members and turns the changes since the last sample into observations.
 //!
 //! **Invariant:** the changes of each revision, and the grant and end of each lease, are reported once, from the first
-//! member that is seen to have applied them (`the_first_member_to_apply_a_revision_tells_it`).
+//! member that is seen to have applied them (`the_first_member_to_apply_a_revision_reports_it`).
 
 use faults::Ns;
 use record::Observation;
@@ -23,7 +23,7 @@ pub(crate) struct Sampler {
 
 /// Maximum number of revisions requested from a member at once. Members are sampled ten times a second, so they seldom
 /// get this far ahead.
-const REVISIONS_AT_ONCE: usize = 1000;
+const MAX_REVISIONS: usize = 1000;
 
 impl Sampler {
     pub(crate) fn new(members: u32) -> Self {
@@ -42,7 +42,7 @@ impl Sampler {
 
     /// Samples a member. `changes(from, max)` returns the changes of up to `max` revisions, starting with `from`.
     /// Returns `None` if the member has not applied anything since the last sample.
-    pub(crate) fn look(
+    pub(crate) fn sample(
         &mut self,
         at_ns: Ns,
         member: u32,
@@ -56,7 +56,7 @@ impl Sampler {
         *last_applied = view.applied;
         let mut seen = Vec::new();
         while self.revision < view.revision {
-            let told = changes(self.revision + 1, REVISIONS_AT_ONCE);
+            let told = changes(self.revision + 1, MAX_REVISIONS);
             let Some((last, _)) = told.last() else { break };
             self.revision = *last;
             seen.extend(told.into_iter().map(|(revision, events)| {
@@ -131,24 +131,24 @@ mod tests {
     }
 
     #[test]
-    fn the_first_member_to_apply_a_revision_tells_it() {
+    fn the_first_member_to_apply_a_revision_reports_it() {
         let mut sampler = Sampler::new(2);
-        let first = sampler.look(100, 0, &view(8, 9, &[]), changes);
+        let first = sampler.sample(100, 0, &view(8, 9, &[]), changes);
         let told: Vec<Observation> = (4..=9).map(|revision| applied(100, 0, revision)).collect();
         assert_eq!(first, Some([told, vec![state(100, 0, 9, 8)]].concat()), "what is compacted cannot be told");
-        assert_eq!(sampler.look(100, 1, &view(7, 8, &[]), changes), Some(vec![state(100, 1, 8, 7)]));
-        assert_eq!(sampler.look(200, 0, &view(8, 9, &[]), changes), None);
+        assert_eq!(sampler.sample(100, 1, &view(7, 8, &[]), changes), Some(vec![state(100, 1, 8, 7)]));
+        assert_eq!(sampler.sample(200, 0, &view(8, 9, &[]), changes), None);
     }
 
     #[test]
-    fn leases_are_told_by_the_member_that_is_ahead() {
+    fn leases_are_reported_by_the_member_that_is_ahead() {
         let mut sampler = Sampler::new(2);
-        let granted = sampler.look(100, 0, &view(3, 1, &[(5, 60)]), changes);
+        let granted = sampler.sample(100, 0, &view(3, 1, &[(5, 60)]), changes);
         let begins = Observation::LeaseGranted { at_ns: 100, member: 0, lease: 5, ttl_s: 60 };
         assert_eq!(granted, Some(vec![begins, state(100, 0, 1, 3)]));
-        let lags = sampler.look(200, 1, &view(2, 1, &[]), changes);
+        let lags = sampler.sample(200, 1, &view(2, 1, &[]), changes);
         assert_eq!(lags, Some(vec![state(200, 1, 1, 2)]));
-        let gone = sampler.look(300, 1, &view(4, 1, &[]), changes);
+        let gone = sampler.sample(300, 1, &view(4, 1, &[]), changes);
         let ends = Observation::LeaseGone { at_ns: 300, member: 1, lease: 5 };
         assert_eq!(gone, Some(vec![ends, state(300, 1, 1, 4)]));
     }
@@ -156,8 +156,8 @@ mod tests {
     #[test]
     fn a_member_that_starts_again_is_seen_again() {
         let mut sampler = Sampler::new(1);
-        assert!(sampler.look(100, 0, &view(3, 1, &[]), changes).is_some());
+        assert!(sampler.sample(100, 0, &view(3, 1, &[]), changes).is_some());
         sampler.forget(0);
-        assert_eq!(sampler.look(200, 0, &view(3, 1, &[]), changes), Some(vec![state(200, 0, 1, 3)]));
+        assert_eq!(sampler.sample(200, 0, &view(3, 1, &[]), changes), Some(vec![state(200, 0, 1, 3)]));
     }
 }

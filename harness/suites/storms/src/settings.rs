@@ -35,8 +35,8 @@ const MAX_REQUESTS_IN_FLIGHT: usize = 60;
 /// With tiny batches, larger clusters would be overloaded.
 const MAX_PODS_WITH_KNOBS: u32 = 100;
 
-/// Returns whether a trial sets some [knobs](rt::knob) to their extremes. Conformance tests expect the usual values, and
-/// so does a scenario that times its strikes.
+/// Returns whether a trial sets some [knobs](rt::knob) to their extremes. Conformance tests expect the usual values,
+/// and so does a scenario that times its faults.
 pub(crate) fn draws_knobs(trial: &crate::Trial) -> bool {
     let config = &trial.config;
     let is_storm = config.faults && config.rules.as_ref().is_none_or(|rules| rules.strikes.is_empty());
@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_place_of_a_setting_is_a_number_of_its_own() {
+    fn each_value_of_a_setting_varies_independently() {
         let all = |setting: u32| (0..7).map(|place| Settings(setting).of(place, 10)).collect::<Vec<_>>();
         assert_eq!(all(0), [10; 7]);
         assert_eq!(all(1 + 2 * 3 + 9), [5, 20, 5, 10, 10, 10, 10]);

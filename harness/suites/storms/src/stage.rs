@@ -12,7 +12,7 @@ use crate::observer::Observer;
 use crate::processes::first_program;
 use crate::sampler::Sampler;
 use crate::settings::Settings;
-use crate::storm::{Senses, Storm};
+use crate::storm::{HostStates, Storm};
 use crate::suite;
 use crate::view::ViewFault;
 use crate::{Cost, Outcome, Swerve, Trial, empty_record};
@@ -53,20 +53,20 @@ pub(crate) async fn run(world: World, trial: Trial, foreign: Vec<Files>) -> (Out
         nodes: stage.nodes.ids.clone(),
         observer: stage.observer.clone(),
         compaction: stage.compaction.clone(),
-        tell_storm: {
+        notify_storm: {
             let stage = Arc::clone(&stage);
-            Box::new(move |now_ns, host, sign| stage.tell_storm(now_ns, host, sign))
+            Box::new(move |now_ns, host, sign| stage.notify_storm(now_ns, host, sign))
         },
     };
-    let _listening = crate::listener::listen(move |event| listener.heard(event));
+    let _listening = crate::listener::listen(move |event| listener.handle(event));
     stage.start_members();
     stage.start_nodes();
     stage.start_clients(&trial);
     for host in stage.topology.hosts().filter(|host| host.client().is_none()) {
         stage.world.spawn("supervisor", Arc::clone(&stage).supervise(host));
     }
-    stage.world.spawn("storm", Arc::clone(&stage).blow());
-    stage.world.spawn("sampler", Arc::clone(&stage).sample(trial.swerve));
+    stage.world.spawn("storm", Arc::clone(&stage).inject_faults());
+    stage.world.spawn("sampler", Arc::clone(&stage).sample_periodically(trial.swerve));
     stage.world.sleep_until_ns(workloads::store::timeline(&stage.config).ended_ns).await;
     stage.collect(&trial)
 }
@@ -128,8 +128,8 @@ impl Stage {
         let observer = Observer::new(topology, trial.keep_log);
         let observer = Arc::new(Mutex::new(observer));
         let recorder = {
-            let (clock, heard, observer) = (world.clone(), world.clone(), observer.clone());
-            let listen = move |happening: &RecorderEvent<'_>| lock(&observer).happened(heard.now_ns(), happening);
+            let (clock, listening, observer) = (world.clone(), world.clone(), observer.clone());
+            let listen = move |happening: &RecorderEvent<'_>| lock(&observer).happened(listening.now_ns(), happening);
             Recorder::new(move || clock.now_ns(), listen)
         };
         Self {
@@ -193,13 +193,13 @@ impl Stage {
         }
     }
 
-    /// Makes faults strike and end on time.
-    async fn blow(self: Arc<Self>) {
+    /// Begins and ends faults on time.
+    async fn inject_faults(self: Arc<Self>) {
         loop {
             let now_ns = self.world.now_ns();
             let next = lock(&self.storm).next_ns(now_ns);
             match next {
-                Some(next_ns) if next_ns <= now_ns => self.turn(now_ns, |storm, senses| storm.advance(now_ns, senses)),
+                Some(next_ns) if next_ns <= now_ns => self.turn(now_ns, |storm, states| storm.advance(now_ns, states)),
                 Some(next_ns) => {
                     tokio::select! {
                         biased;
@@ -212,9 +212,9 @@ impl Stage {
         }
     }
 
-    /// Tells the storm what a host emitted. Faults that waited for exactly this effect strike within the step of the
-    /// process that triggered them. All other faults that are due follow afterwards.
-    fn tell_storm(self: &Arc<Self>, now_ns: Ns, host: Host, sign: Sign<'_>) {
+    /// Notifies the storm of a host's event. Faults that waited for exactly this effect are injected within the step of
+    /// the process that triggered them. All other faults that are due follow afterwards.
+    fn notify_storm(self: &Arc<Self>, now_ns: Ns, host: Host, sign: Sign<'_>) {
         match sign {
             Sign::Mark(text) => {
                 let is_awaited =
@@ -226,15 +226,15 @@ impl Stage {
             Sign::Effect(effect) => {
                 let due = lock(&self.storm).faults.effect(now_ns, host, effect);
                 if !due.is_empty() {
-                    self.turn(now_ns, |storm, senses| storm.strike_now(now_ns, due, senses));
+                    self.turn(now_ns, |storm, states| storm.inject_now(now_ns, due, states));
                     self.due.notify_one();
                 }
             }
         }
     }
 
-    /// Applies to the world what `take` gets from the storm.
-    fn turn(self: &Arc<Self>, now_ns: Ns, take: impl FnOnce(&mut Storm, &Senses<'_>) -> (Vec<Action>, Vec<Turn>)) {
+    /// Applies to the world the actions that `take` gets from the storm.
+    fn turn(self: &Arc<Self>, now_ns: Ns, take: impl FnOnce(&mut Storm, &HostStates<'_>) -> (Vec<Action>, Vec<Turn>)) {
         let (leader, leading, elected, (members, clients)) = {
             let observer = lock(&self.observer);
             (observer.last_leader(), observer.leading(), observer.elected(), observer.busy(now_ns))
@@ -247,7 +247,7 @@ impl Stage {
             Host::Client(client) => clients[client as usize],
             Host::Node(node) => lock(&self.observer).node_is_busy(node),
         };
-        let felt = |what: &FaultAction, host: Host| match what {
+        let hit_count = |what: &FaultAction, host: Host| match what {
             FaultAction::Fuse { .. } => Some(self.world.fuses_blown(self.id(host))),
             FaultAction::Withhold { .. } => Some(self.world.withheld(self.id(host))),
             FaultAction::Expire { .. } => Some(self.nodes.credentials.refused(ip(host))),
@@ -260,13 +260,13 @@ impl Stage {
                 Some(host.member().map_or(0, |member| self.views[member as usize].writes.failed()))
             }
             FaultAction::StandStill { .. } => {
-                Some(host.member().map_or(0, |member| self.views[member as usize].felt()))
+                Some(host.member().map_or(0, |member| self.views[member as usize].hit_count()))
             }
             _ => None,
         };
         let admit = |fault: &faults::Fault, hosts: &[Host]| self.admit(fault, hosts);
-        let senses = Senses { leader, leading, elected, busy: &busy, felt: &felt, admit: &admit };
-        let (actions, turns) = take(&mut lock(&self.storm), &senses);
+        let states = HostStates { leader, leading, elected, busy: &busy, hit_count: &hit_count, admit: &admit };
+        let (actions, turns) = take(&mut lock(&self.storm), &states);
         turns.iter().for_each(|turn| lock(&self.observer).turned(now_ns, turn));
         turns.iter().for_each(|turn| self.administer(now_ns, turn));
         turns.iter().for_each(|turn| self.turn_cloud(turn));
@@ -290,13 +290,13 @@ impl Stage {
                     world.replace_disk(id(host));
                     if let Some(node) = host.node() {
                         let at_ns = world.now_ns();
-                        lock(&self.observer).saw(ClusterEvent::NodeDown { at_ns, node, wiped: true });
+                        lock(&self.observer).record_event(ClusterEvent::NodeDown { at_ns, node, wiped: true });
                     }
                 }
             }
-            Action::Containers(host, trouble) => self.trouble_containers(host, trouble),
+            Action::Containers(host, trouble) => self.set_container_faults(host, trouble),
             Action::Crash(host) => self.end_containers(host, Fault::Crash(1)),
-            Action::Starve(host) => self.end_containers(host, Fault::OutOfMemory),
+            Action::OutOfMemory(host) => self.end_containers(host, Fault::OutOfMemory),
             Action::Reset(host) => {
                 self.members
                     .iter()
@@ -331,7 +331,7 @@ impl Stage {
                     lock(&self.floods).insert((host, fault), callers);
                 }
             }
-            Action::Ebb(host, fault) => drop(lock(&self.floods).remove(&(host, fault))),
+            Action::EndFlood(host, fault) => drop(lock(&self.floods).remove(&(host, fault))),
             Action::Withhold(host, fault, nth) => {
                 let withheld = world.withhold(id(host), API_PORT, nth);
                 lock(&self.withheld).extend(withheld.map(|withheld| ((host, fault), withheld)));
@@ -345,7 +345,7 @@ impl Stage {
                     self.nodes.cloud.iter().for_each(|cloud| cloud.devices.power_off(node));
                     if world.is_powered(id(host)) {
                         let at_ns = world.now_ns();
-                        lock(&self.observer).saw(ClusterEvent::NodeDown { at_ns, node, wiped: false });
+                        lock(&self.observer).record_event(ClusterEvent::NodeDown { at_ns, node, wiped: false });
                     }
                 }
                 world.power_off(id(host));
@@ -376,20 +376,20 @@ impl Stage {
         }
     }
 
-    /// Samples members and nodes ten times per simulated second, and ends each second with a checkpoint of the log. Also
-    /// samples before each compaction, so that no revision is lost before it was seen.
-    async fn sample(self: Arc<Self>, mut swerve: Option<Swerve>) {
+    /// Samples members and nodes ten times per simulated second, and ends each second with a checkpoint of the log.
+    /// Also samples before each compaction, so that no revision is lost before it was seen.
+    async fn sample_periodically(self: Arc<Self>, mut swerve: Option<Swerve>) {
         let ended_ns = workloads::store::timeline(&self.config).ended_ns;
         // `collect` takes the last sample, when everything else is over.
-        for at_ns in (1..).map(|look| look * record::SAMPLE_NS).take_while(|at_ns| *at_ns < ended_ns) {
+        for at_ns in (1..).map(|index| index * record::SAMPLE_NS).take_while(|at_ns| *at_ns < ended_ns) {
             while self.world.now_ns() < at_ns {
                 tokio::select! {
                     biased;
-                    () = self.compaction.notified() => self.look(),
+                    () = self.compaction.notified() => self.sample_members(),
                     () = self.world.sleep_until_ns(at_ns) => {}
                 }
             }
-            self.look();
+            self.sample_members();
             self.nodes.sample_rules(&self.world);
             if let Some(swerve) = swerve.take_if(|swerve| at_ns >= swerve.at_ns) {
                 self::swerve(swerve.way).await;
@@ -397,7 +397,7 @@ impl Stage {
             if at_ns.is_multiple_of(SECOND) {
                 self.count_requests();
                 self.audit(at_ns);
-                self.make_rounds(at_ns);
+                self.run_periodic_tasks(at_ns);
                 self.sample_files();
                 self.checkpoint();
             }
@@ -409,21 +409,21 @@ impl Stage {
         lock(&self.observer).checkpoint(self.world.now_ns(), net_digest);
     }
 
-    pub(crate) fn look(&self) {
+    pub(crate) fn sample_members(&self) {
         let at_ns = self.world.now_ns();
         for member in (0..self.config.members).filter(|member| self.world.is_running(self.members[*member as usize])) {
-            self.look_at(member, at_ns);
+            self.sample_member(member, at_ns);
         }
     }
 
     /// Samples a member's process, even if it has just ended.
-    pub(crate) fn look_at(&self, member: u32, at_ns: Ns) {
+    pub(crate) fn sample_member(&self, member: u32, at_ns: Ns) {
         let Some(running) = lock(&self.running[member as usize]).clone() else { return };
         let changes = |from, max| self.secrets.changes(at_ns, running.store(), from, max);
         let view = running.view();
         let Some(cluster) = self.identify(at_ns, member, &view, &running.store().local()) else { return };
         let seen =
-            lock(&self.samplers).get_mut(cluster).and_then(|sampler| sampler.look(at_ns, member, &view, changes));
+            lock(&self.samplers).get_mut(cluster).and_then(|sampler| sampler.sample(at_ns, member, &view, changes));
         if let Some(seen) = seen {
             lock(&self.observer).sampled(at_ns, member, seen);
         }
@@ -431,7 +431,7 @@ impl Stage {
 
     /// Builds the outcome when the trial is over.
     fn collect(&self, trial: &Trial) -> (Outcome, Archives) {
-        self.look();
+        self.sample_members();
         self.checkpoint();
         let end = self.end_state();
         let RecordedHistory { mut operations, watches, writes, calls, tests, exchanges } = self.recorder.finish();

@@ -7,7 +7,7 @@
 //! Does no I/O: the caller applies the actions.
 //!
 //! **Invariant:** after `faults_ns` no fault is active, except those that outlast it by their kind
-//! (`everything_is_over_when_the_time_of_faults_is`).
+//! (`all_faults_end_with_the_fault_period`).
 
 use crate::effects::{self, Action, Host, Situation, Topology, Wanted};
 use faults::storm::{Active, Cluster, Due, Impact, Turn};
@@ -23,7 +23,7 @@ pub(crate) struct Storm {
 }
 
 /// The current state of the hosts, as far as faults depend on it.
-pub(crate) struct Senses<'a> {
+pub(crate) struct HostStates<'a> {
     /// The member that last reported that it leads.
     pub(crate) leader: Option<u32>,
     /// The members that believe that they lead.
@@ -34,8 +34,8 @@ pub(crate) struct Senses<'a> {
     pub(crate) busy: &'a dyn Fn(Host) -> bool,
     /// Returns how many times faults of this kind have affected a host so far. `None` if that is not counted; a host
     /// then counts as affected if it was busy when the fault struck.
-    pub(crate) felt: &'a dyn Fn(&FaultAction, Host) -> Option<u64>,
-    /// Tells the administrator of a fault that is due. Returns false if it must not strike.
+    pub(crate) hit_count: &'a dyn Fn(&FaultAction, Host) -> Option<u64>,
+    /// Notifies the administrator of a fault that is due. Returns false if it must not be injected.
     pub(crate) admit: &'a dyn Fn(&Fault, &[Host]) -> bool,
 }
 
@@ -50,21 +50,26 @@ impl Storm {
         Self::new(&Schedule::default(), Topology { members: 0, client_hosts: 0, nodes: 0 }, 0)
     }
 
-    /// Returns the time at which a fault strikes, ends or steps next. Ignores faults that wait for an event.
+    /// Returns the time at which a fault next begins, ends or steps. Ignores faults that wait for an event.
     pub(crate) fn next_ns(&self, now_ns: Ns) -> Option<Ns> {
         let step = effects::next_step(self.faults.active(), now_ns);
         self.faults.next_ns().into_iter().chain(step).min()
     }
 
-    /// Makes all faults that are due strike or end. Returns the actions on the world.
-    pub(crate) fn advance(&mut self, now_ns: Ns, senses: &Senses<'_>) -> (Vec<Action>, Vec<Turn>) {
-        let turns = self.faults.advance(now_ns, senses);
+    /// Begins or ends all faults that are due. Returns the actions on the world.
+    pub(crate) fn advance(&mut self, now_ns: Ns, states: &HostStates<'_>) -> (Vec<Action>, Vec<Turn>) {
+        let turns = self.faults.advance(now_ns, states);
         (self.actions(now_ns), turns)
     }
 
-    /// Makes these faults strike, which waited for this instant. Returns the actions on the world.
-    pub(crate) fn strike_now(&mut self, now_ns: Ns, due: Vec<Due>, senses: &Senses<'_>) -> (Vec<Action>, Vec<Turn>) {
-        let turns = self.faults.strike_now(now_ns, due, senses);
+    /// Injects these faults, which waited for this instant. Returns the actions on the world.
+    pub(crate) fn inject_now(
+        &mut self,
+        now_ns: Ns,
+        due: Vec<Due>,
+        states: &HostStates<'_>,
+    ) -> (Vec<Action>, Vec<Turn>) {
+        let turns = self.faults.inject_now(now_ns, due, states);
         (self.actions(now_ns), turns)
     }
 
@@ -80,7 +85,7 @@ impl Storm {
         &self.is
     }
 
-    /// Returns all faults that struck until the trial's end, in order of time.
+    /// Returns all faults that were injected until the trial's end, in order of time.
     pub(crate) fn into_strikes(self, ended_ns: Ns) -> Vec<Strike> {
         let mut strikes = self.faults.into_strikes();
         strikes.iter_mut().for_each(|strike| strike.until_ns = strike.until_ns.min(ended_ns));
@@ -88,7 +93,7 @@ impl Storm {
     }
 }
 
-impl Cluster for Senses<'_> {
+impl Cluster for HostStates<'_> {
     type Effect = u64;
 
     fn situation(&self) -> Situation {
@@ -104,25 +109,25 @@ impl Cluster for Senses<'_> {
         if !(self.admit)(fault, hosts) {
             return None;
         }
-        let felt = self.total(&fault.what, hosts).unwrap_or_default();
-        Some(Impact { effect: felt, ..faults::consequences(&fault.what, hosts, topology) })
+        let hit_count = self.total(&fault.what, hosts).unwrap_or_default();
+        Some(Impact { effect: hit_count, ..faults::consequences(&fault.what, hosts, topology) })
     }
 
     fn end(&self, active: &Active<u64>, strike: &mut Strike) -> bool {
         // The controllers poll the cloud all the time.
         if matches!(active.fault.what, FaultAction::Cloud(_)) {
             strike.busy = true;
-        } else if let Some(felt) = self.total(&active.fault.what, &active.hosts) {
-            strike.busy = felt > active.effect;
+        } else if let Some(hit_count) = self.total(&active.fault.what, &active.hosts) {
+            strike.busy = hit_count > active.effect;
         }
         true
     }
 }
 
-impl Senses<'_> {
+impl HostStates<'_> {
     /// Returns how many times faults of this kind have affected any of these hosts; `None` if that is not counted.
     fn total(&self, what: &FaultAction, hosts: &[Host]) -> Option<u64> {
-        hosts.iter().map(|host| (self.felt)(what, *host)).sum()
+        hosts.iter().map(|host| (self.hit_count)(what, *host)).sum()
     }
 }
 
@@ -140,13 +145,13 @@ mod tests {
         Fault { id, kind: Kind::Kill, when, for_ns: SECOND, what: FaultAction::Kill { target } }
     }
 
-    fn senses<'a>(leader: Option<u32>, busy: &'a dyn Fn(Host) -> bool) -> Senses<'a> {
-        Senses {
+    fn states<'a>(leader: Option<u32>, busy: &'a dyn Fn(Host) -> bool) -> HostStates<'a> {
+        HostStates {
             leader,
             leading: leader.into_iter().collect(),
             elected: [None; 2],
             busy,
-            felt: &|_, _| None,
+            hit_count: &|_, _| None,
             admit: &|_, _| true,
         }
     }
@@ -156,15 +161,15 @@ mod tests {
     }
 
     #[test]
-    fn a_fault_at_a_time_strikes_the_leader_of_that_time_and_ends() {
+    fn a_timed_fault_hits_the_current_leader_and_ends() {
         let schedule = Schedule { faults: vec![kill(7, Trigger::At(SECOND), Target::Leader)] };
         let mut storm = Storm::new(&schedule, TOPOLOGY, 10 * SECOND);
         assert_eq!(storm.next_ns(0), Some(SECOND));
-        let (actions, _) = storm.advance(SECOND, &senses(Some(2), &|host| host == Host::Member(2)));
+        let (actions, _) = storm.advance(SECOND, &states(Some(2), &|host| host == Host::Member(2)));
         assert_eq!(actions, [Action::Kill(Host::Member(2))]);
         assert!(storm.is().keeps_down(Host::Member(2)));
         assert_eq!(storm.next_ns(SECOND), Some(2 * SECOND));
-        let (actions, turns) = storm.advance(2 * SECOND, &senses(Some(0), &|_| false));
+        let (actions, turns) = storm.advance(2 * SECOND, &states(Some(0), &|_| false));
         assert_eq!((actions, turns), (vec![Action::Start(Host::Member(2))], vec![Turn::Healed(7)]));
         let strikes = storm.into_strikes(10 * SECOND);
         assert_eq!((strikes[0].from_ns, strikes[0].until_ns, strikes[0].busy), (SECOND, 2 * SECOND, true));
@@ -172,14 +177,14 @@ mod tests {
     }
 
     #[test]
-    fn a_fault_that_waits_for_a_mark_strikes_who_said_it_once() {
+    fn a_fault_that_waits_for_a_mark_hits_its_emitter_once() {
         let schedule = Schedule { faults: vec![kill(7, marked(), Target::Marked)] };
         let mut storm = Storm::new(&schedule, TOPOLOGY, 10 * SECOND);
         assert_eq!(storm.next_ns(0), None);
         assert!(storm.faults.marked(3 * SECOND, 1, "vote granted"));
         assert!(!storm.faults.marked(3 * SECOND, 2, "vote granted"), "only once");
         assert_eq!(storm.next_ns(0), Some(3 * SECOND + 5));
-        let (actions, _) = storm.advance(3 * SECOND + 5, &senses(None, &|_| true));
+        let (actions, _) = storm.advance(3 * SECOND + 5, &states(None, &|_| true));
         assert_eq!(actions, [Action::Kill(Host::Member(1))]);
         assert_eq!(storm.into_strikes(10 * SECOND).len(), 1);
     }
@@ -189,12 +194,12 @@ mod tests {
         let schedule = Schedule { faults: vec![kill(7, marked(), Target::Marked)] };
         let mut storm = Storm::new(&schedule, TOPOLOGY, 10 * SECOND);
         assert!(storm.faults.marked(9 * SECOND, 1, "vote granted"));
-        let (actions, turns) = storm.advance(9 * SECOND + 5, &senses(None, &|_| true));
+        let (actions, turns) = storm.advance(9 * SECOND + 5, &states(None, &|_| true));
         assert_eq!((actions, turns), (vec![], vec![]));
     }
 
     #[test]
-    fn an_effect_strikes_at_once_what_waits_for_it_and_nothing_else() {
+    fn an_effect_triggers_only_the_faults_that_wait_for_it() {
         let when = Trigger::Effect { from: SECOND, nth: 1, index: 1, before: true, of: Actor::Agent };
         let lag = Fault {
             kind: Kind::ApiLag,
@@ -205,11 +210,11 @@ mod tests {
         let mut storm = Storm::new(&Schedule { faults }, TOPOLOGY, 10 * SECOND);
         let effect = Effect { of: Actor::Agent, index: 1, before: true };
         let due = storm.faults.effect(SECOND, Host::Member(1), effect);
-        let (actions, turns) = storm.strike_now(SECOND, due, &senses(None, &|_| true));
+        let (actions, turns) = storm.inject_now(SECOND, due, &states(None, &|_| true));
         let m = Host::Member;
         assert_eq!(actions, [Action::Hold(m(0), m(1)), Action::Hold(m(2), m(1)), Action::Kill(m(1))]);
         assert_eq!(turns.len(), 2);
-        let (actions, _) = storm.advance(SECOND, &senses(None, &|_| true));
+        let (actions, _) = storm.advance(SECOND, &states(None, &|_| true));
         assert_eq!(actions, [Action::Kill(m(2))], "at its own time");
     }
 
@@ -222,20 +227,20 @@ mod tests {
         let faults = vec![fuse(1, SECOND, 0), fuse(2, SECOND, 1)];
         let mut storm = Storm::new(&Schedule { faults }, TOPOLOGY, 10 * SECOND);
         let blown = |since: u64| move |_: &FaultAction, host| Some(if host == Host::Member(0) { since } else { 4 });
-        storm.advance(SECOND, &Senses { felt: &blown(2), ..senses(None, &|_| true) });
-        storm.advance(2 * SECOND, &Senses { felt: &blown(3), ..senses(None, &|_| true) });
+        storm.advance(SECOND, &HostStates { hit_count: &blown(2), ..states(None, &|_| true) });
+        storm.advance(2 * SECOND, &HostStates { hit_count: &blown(3), ..states(None, &|_| true) });
         let busy: Vec<bool> = storm.into_strikes(10 * SECOND).iter().map(|strike| strike.busy).collect();
         assert_eq!(busy, [true, false]);
     }
 
     #[test]
-    fn what_outlasts_the_time_of_faults_is_there_until_the_end() {
+    fn faults_that_outlast_the_fault_period_stay_until_the_end() {
         let frozen =
             Fault { kind: Kind::Frozen, for_ns: 60 * SECOND, ..kill(1, Trigger::At(9 * SECOND), Target::Leader) };
         let too_long = Fault { for_ns: 60 * SECOND, ..kill(2, Trigger::At(9 * SECOND), Target::Leader) };
         let mut storm = Storm::new(&Schedule { faults: vec![frozen, too_long] }, TOPOLOGY, 10 * SECOND);
-        storm.advance(9 * SECOND, &senses(Some(1), &|_| true));
-        storm.advance(68 * SECOND, &senses(Some(1), &|_| true));
+        storm.advance(9 * SECOND, &states(Some(1), &|_| true));
+        storm.advance(68 * SECOND, &states(Some(1), &|_| true));
         assert!(storm.is().keeps_down(Host::Member(1)));
         let strikes = storm.into_strikes(40 * SECOND);
         assert_eq!(
@@ -244,7 +249,7 @@ mod tests {
         );
     }
 
-    /// Has a member emit everything that any fault waits for.
+    /// Emits, from one member, every event that any fault waits for.
     fn trigger_all(storm: &mut Storm, schedule: &Schedule, at_ns: Ns, member: u32) {
         for fault in &schedule.faults {
             match &fault.when {
@@ -254,7 +259,7 @@ mod tests {
                     for _ in 0..*nth {
                         let effect = Effect { of: *of, index: *index, before: *before };
                         let due = storm.faults.effect(at_ns, Host::Member(member), effect);
-                        storm.strike_now(at_ns, due, &senses(Some(0), &|_| true));
+                        storm.inject_now(at_ns, due, &states(Some(0), &|_| true));
                     }
                 }
             }
@@ -262,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn everything_is_over_when_the_time_of_faults_is() {
+    fn all_faults_end_with_the_fault_period() {
         for seed in 0..100 {
             let faults_ns = 60 * SECOND;
             let swarm = Swarm { kinds: Kind::all().collect(), ..Swarm::default() };
@@ -277,7 +282,7 @@ mod tests {
                     trigger_all(&mut storm, &schedule, 30 * SECOND, seed as u32 % 3);
                 }
                 now_ns = next_ns;
-                storm.advance(now_ns, &senses(Some(0), &|_| true));
+                storm.advance(now_ns, &states(Some(0), &|_| true));
                 rounds += 1;
             }
             assert!(now_ns <= faults_ns && *storm.is() == Wanted::default(), "seed {seed}");

@@ -32,7 +32,7 @@ const TESTS: u64 = 0x0074_6573_7473;
 /// Stands for the certificate of the cluster's authority, which no simulated connection needs.
 pub(crate) const AUTHORITY: &str = "simulated connections need no certificate";
 
-/// Returns the address at which the Service `kubernetes` leads to a server.
+/// Returns a server's address among the endpoints of the Service `kubernetes`.
 pub(crate) fn advertised(ip: IpAddr) -> Option<Ipv4Addr> {
     match ip {
         IpAddr::V4(ip) => Some(ip),
@@ -40,9 +40,9 @@ pub(crate) fn advertised(ip: IpAddr) -> Option<Ipv4Addr> {
     }
 }
 
-/// Returns whether faults of this kind may strike while tests run: those that only delay what tests expect. A pod that was
-/// killed has failed for good if it never restarts, and tests may expect that it succeeds. They also take an internal
-/// error for an answer, and expect their writes to stay.
+/// Returns whether faults of this kind may be injected while tests run: those that only delay what tests expect. A
+/// killed pod that never restarts has failed permanently, and tests may expect it to succeed. Tests also do not retry
+/// after an internal error, and expect their writes to persist.
 pub(crate) fn allows(kind: Kind) -> bool {
     let ends_containers = matches!(kind, Kind::NodePowerLoss | Kind::NodeLost | Kind::ZoneLost | Kind::NodeDisk);
     !ends_containers && !matches!(kind, Kind::ApiWrites | Kind::Restore) && kind.row().scope != faults::Scope::Container

@@ -1,5 +1,5 @@
-//! The store as a member's API server sees it. Faults can make this view stand still, or fail some writes, while
-//! everything else goes on.
+//! The store as a member's API server sees it. Faults can freeze this view, or fail some writes, while everything else
+//! continues.
 
 use crate::writes::WriteFaults;
 use apiserver::{BoxFuture, Store};
@@ -14,21 +14,21 @@ use std::time::Duration;
 use store::mvcc::Tree;
 use store::{ClientError, RefusedKind, TxnRequest, TxnResponse};
 
-/// Longest delay of a slow or late write: less than users wait for a request of unknown outcome before they clean up.
-const LONGEST_DELAY: Duration = Duration::from_millis(800);
+/// Maximum delay of a slow or late write: less than users wait for a request of unknown outcome before they clean up.
+const MAX_DELAY: Duration = Duration::from_millis(800);
 
 /// The fault of a member's view. Shared by all its processes.
 #[derive(Clone, Debug)]
 pub(crate) struct ViewFault {
-    /// True while the view stands still.
+    /// True while the view is frozen.
     still: Arc<watch::Sender<bool>>,
-    felt: Arc<AtomicU64>,
+    hit_count: Arc<AtomicU64>,
     pub(crate) writes: WriteFaults,
 }
 
 impl ViewFault {
     pub(crate) fn new() -> Self {
-        Self { still: Arc::new(watch::Sender::new(false)), felt: Arc::default(), writes: WriteFaults::default() }
+        Self { still: Arc::new(watch::Sender::new(false)), hit_count: Arc::default(), writes: WriteFaults::default() }
     }
 
     pub(crate) fn set(&self, still: bool) {
@@ -36,8 +36,8 @@ impl ViewFault {
     }
 
     /// Returns how many times a view was older than the store because of the fault.
-    pub(crate) fn felt(&self) -> u64 {
-        self.felt.load(Ordering::Relaxed)
+    pub(crate) fn hit_count(&self) -> u64 {
+        self.hit_count.load(Ordering::Relaxed)
     }
 
     /// Returns the view of a new process.
@@ -54,7 +54,7 @@ impl ViewFault {
 struct View {
     local: StoreHandle,
     fault: ViewFault,
-    /// The tree that is shown while the view stands still.
+    /// The tree that is shown while the view is frozen.
     kept: Mutex<Option<Tree>>,
     random: Mutex<Random>,
 }
@@ -66,7 +66,7 @@ impl View {
     fn write(&self, txn: TxnRequest, commit: Commit) -> BoxFuture<'_, Result<TxnResponse, ClientError>> {
         let failure = self.fault.writes.draw(&txn, &mut lock(&self.random));
         let Some(failure) = failure else { return commit(&*self.local, txn) };
-        let (local, delay) = (self.local.clone(), lock(&self.random).jitter(LONGEST_DELAY));
+        let (local, delay) = (self.local.clone(), lock(&self.random).jitter(MAX_DELAY));
         let delayed = move |txn| async move {
             rt::time::sleep(delay).await;
             commit(&*local, txn).await
@@ -100,7 +100,7 @@ impl Store for View {
     fn tree(&self) -> BoxFuture<'_, Result<Tree, ClientError>> {
         let failure = self.fault.writes.draw_for_read(&mut lock(&self.random));
         let Some(failure) = failure else { return self.local.tree() };
-        let delay = lock(&self.random).jitter(LONGEST_DELAY);
+        let delay = lock(&self.random).jitter(MAX_DELAY);
         Box::pin(async move {
             match failure {
                 WriteFailure::Refused | WriteFailure::Lost | WriteFailure::Unanswered => {
@@ -124,7 +124,7 @@ impl Store for View {
         }
         let shown = kept.get_or_insert_with(|| newest.clone()).clone();
         if shown.revision() < newest.revision() {
-            self.fault.felt.fetch_add(1, Ordering::Relaxed);
+            self.fault.hit_count.fetch_add(1, Ordering::Relaxed);
         }
         shown
     }
@@ -136,7 +136,7 @@ impl Store for View {
                 if !self.fault.is_still() {
                     return Ok(());
                 }
-                self.fault.felt.fetch_add(1, Ordering::Relaxed);
+                self.fault.hit_count.fetch_add(1, Ordering::Relaxed);
                 // The trial has the sender, so this never fails.
                 let _ = self.fault.still.subscribe().wait_for(|still| !still).await;
             }

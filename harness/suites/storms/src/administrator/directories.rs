@@ -15,11 +15,11 @@ use store::{PutRequest, Request};
 /// The files of a directory, by name.
 pub(crate) type Files = BTreeMap<String, Vec<u8>>;
 
-/// Sizes of the heads of a log's segment and of its records.
+/// Sizes of the headers of a log segment and of its records.
 const SEGMENT_HEAD_BYTES: usize = 64;
 const RECORD_HEAD_BYTES: usize = 24;
 
-/// Flips the bit that a fault selects, if it is one of bit rot.
+/// Flips the bit that a bit rot fault selects. Other faults change nothing.
 pub(super) fn rot(mut files: Files, fault: MembershipFault) -> Files {
     let (MembershipFault::LogRot(bit) | MembershipFault::SnapshotRot(bit)) = fault else { return files };
     let is_log = fault == MembershipFault::LogRot(bit);
@@ -37,8 +37,8 @@ pub(super) fn rot(mut files: Files, fault: MembershipFault) -> Files {
     files
 }
 
-/// Returns the length of the part of a segment that its later records call synced. No log can tell damage after it from a
-/// torn write. The last record proves nothing, because it may be torn itself.
+/// Returns the length of the prefix of a segment that later records mark as synced. Damage after it cannot be
+/// distinguished from a torn write. The last record proves nothing, because it may be torn itself.
 fn proven_bytes(segment: &[u8]) -> usize {
     let (mut at, mut chain, mut claimed, mut proven) =
         (SEGMENT_HEAD_BYTES, None, SEGMENT_HEAD_BYTES, SEGMENT_HEAD_BYTES);
@@ -54,8 +54,8 @@ fn proven_bytes(segment: &[u8]) -> usize {
     proven
 }
 
-/// Simulates another cluster on the trial's addresses, and returns the directories of its members. Returns none if no fault
-/// needs them.
+/// Simulates another cluster on the trial's addresses, and returns the directories of its members. Returns none if no
+/// fault needs them.
 pub(crate) fn foreign_directories(trial: &Trial) -> Result<Vec<Files>, Panicked> {
     let is_foreign = |what| matches!(what, &FaultAction::Membership { fault: MembershipFault::Foreign, .. });
     if !trial.schedule.faults.iter().any(|fault| is_foreign(&fault.what)) {
@@ -76,7 +76,7 @@ pub(crate) fn foreign_directories(trial: &Trial) -> Result<Vec<Files>, Panicked>
     })
 }
 
-/// Runs a member that overwrites a key of the workload, so that the checkers notice if a client gets to see it.
+/// Runs a member that overwrites a key of the workload, so that the checkers notice if a client reads its value.
 async fn write_foreign_values(config: MemberConfig) {
     let member = Member::start(config).await.expect("a member starts on an empty disk");
     let put =

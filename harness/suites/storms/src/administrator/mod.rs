@@ -1,5 +1,5 @@
-//! The simulated administrator, who replaces disks, changes the membership, restores backups, and follows the remedies that
-//! refused members name. This file decides and does no I/O; `shell` acts.
+//! The simulated administrator, who replaces disks, changes the membership, restores backups, and follows the remedies
+//! that refused members print. This file decides and does no I/O; `shell` acts.
 //!
 //! ```text
 //! a fault is due ─▶ admit ─▶ the host gets another Directory ─▶ launch: the next process prepares and uses it
@@ -32,11 +32,11 @@ const PEER_PORT: u32 = 2380;
 pub(crate) struct Administrator {
     machines: Vec<Machine>,
     cluster: Cluster,
-    /// Number of the last directory that was made, on any host.
+    /// Number of the last directory that was created, on any host.
     last_directory: u32,
     /// The active membership faults by id, with their targets.
     active: BTreeMap<u32, (MembershipFault, Vec<u32>)>,
-    /// True once a minority is out of order for good.
+    /// True once a minority is permanently down.
     is_frozen: bool,
     pub(crate) history: Membership,
 }
@@ -66,14 +66,14 @@ struct Backup {
 struct Machine {
     /// The directory of its next process.
     directory: Directory,
-    /// Its own directory, while it runs with a wrong one.
+    /// Its own directory, saved while it runs with a wrong one.
     own: Option<Directory>,
     /// The directory of its last process.
     launched: Place,
     moves: u32,
 }
 
-/// The number of a directory, and that of the cluster which its host should be in.
+/// The number of a directory, and the number of the cluster that its host should belong to.
 #[derive(Clone, Copy, Default, PartialEq)]
 struct Place {
     number: u32,
@@ -84,9 +84,9 @@ struct Place {
 #[derive(Clone, Default)]
 struct Directory {
     place: Place,
-    /// The way to fill it, until that is done.
+    /// The source of its content, until it has been filled.
     preparation: Option<Preparation>,
-    /// The last sample since it has an ID.
+    /// The last sample since the member got an ID.
     seen: Option<Sample>,
     /// It counts as lost until its member has applied more than this index.
     doubted_until: Option<u64>,
@@ -131,7 +131,7 @@ impl Administrator {
     /// Begins a fault of these members. Returns false, and changes nothing, if the cluster might never recover from it.
     fn admit(&mut self, now_ns: Ns, fault: &Fault, members: &[u32]) -> bool {
         let FaultAction::Membership { fault: what, .. } = fault.what else {
-            // The others must be able to do without a minority that never returns.
+            // The remaining members must be enough if the minority never returns.
             let is_bearable = self.active.is_empty() && self.is_whole();
             self.is_frozen |= is_bearable;
             return is_bearable;
@@ -232,8 +232,8 @@ impl Administrator {
         self.note_quorum(now_ns);
     }
 
-    /// Gives a refused member an empty directory, unless the fault that explains the refusal still lasts. Returns false if
-    /// there is no such fault.
+    /// Gives a refused member an empty directory, unless the fault that explains the refusal is still active. Returns
+    /// false if there is no such fault.
     fn remedy(&mut self, now_ns: Ns, member: u32, refusal: Refusal) -> bool {
         let directory = &self.machines[member as usize].directory;
         let is_explained = directory.excuses.contains(&refusal);
@@ -256,7 +256,7 @@ impl Administrator {
         self.machines[member as usize].directory = Directory { place, ..directory };
     }
 
-    /// Returns the directory of a process that starts, and the way to fill it first.
+    /// Returns the directory of a starting process, and how to fill it first.
     fn launch(&mut self, at_ns: Ns, member: u32) -> (Place, Option<Preparation>) {
         let at = member as usize;
         let mut preparation = self.machines[at].directory.preparation.take();
@@ -277,7 +277,7 @@ impl Administrator {
         (directory.place, preparation)
     }
 
-    /// Returns whether all other hosts have gone on together since a member stopped, so that they have all that it had.
+    /// Returns whether all other hosts have advanced together since a member stopped, and so have all of its data.
     fn others_are_ahead(&self, member: u32) -> bool {
         let is_current = |other| self.intact(other).is_some_and(|seen| seen.applied == self.cluster.applied);
         self.machines[member as usize].directory.doubted_until < Some(self.cluster.applied)
@@ -321,12 +321,12 @@ impl Administrator {
         }
     }
 
-    /// Returns the newest roster, and the older ones that its voters still go by.
+    /// Returns the newest roster, and the older ones that its voters still use.
     fn quorum(&self, at_ns: Ns) -> Quorum {
         let Some(newest) = &self.cluster.roster else { return Quorum { at_ns, configurations: Vec::new() } };
         let seen = self.members().filter_map(|member| self.intact(member));
         let votes = |roster: &Roster, id| roster.members.get(&id).is_some_and(|entry| entry.voter);
-        // A member that takes itself for a learner does not campaign, so its roster decides nothing.
+        // A member that believes it is a learner does not campaign, so its roster decides nothing.
         let voters = seen.filter(|seen| votes(newest, seen.id) && votes(&seen.roster, seen.id));
         let rosters: BTreeMap<u64, &Arc<Roster>> =
             voters.map(|seen| &seen.roster).chain([newest]).map(|roster| (roster.version, roster)).collect();
@@ -347,7 +347,7 @@ impl Administrator {
         voters
     }
 
-    /// Returns whether every host is a voter that stays, in every configuration.
+    /// Returns whether every host is a voter in every configuration, and none is being removed.
     fn is_whole(&self) -> bool {
         let Quorum { configurations, .. } = self.quorum(0);
         let is_whole = |voters: &VoterSet| voters.staying.len() == self.machines.len() && voters.lost == 0;

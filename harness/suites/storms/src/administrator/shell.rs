@@ -20,10 +20,10 @@ use store::state::StateMachine;
 use workloads::store::key_value;
 
 /// Interval between snapshots, in trials with a restore.
-const BACKUP_EVERY_S: u64 = 3;
+const BACKUP_INTERVAL_S: u64 = 3;
 
 /// Interval between copies of the directories: long enough for a member to be replaced in between.
-const COPY_EVERY_S: u64 = 15;
+const COPY_INTERVAL_S: u64 = 15;
 
 /// More revisions than any trial makes.
 const REVISION_MARGIN: i64 = 1_000_000_000;
@@ -65,11 +65,11 @@ impl Stage {
                 administrator.history.restores.push(restore);
             }
         }
-        // Only the newest program knows what to do with a replaced directory.
+        // Only the newest program can handle a replaced directory.
         Ok(MemberConfig { format: if place.number == 0 { format } else { Format::LATEST }, ..config })
     }
 
-    /// Shows a member to the administrator. Returns the number of its cluster, if it is in one of the trial.
+    /// Records a sample of a member. Returns the number of its cluster, if that belongs to the trial.
     pub(crate) fn identify(&self, at_ns: Ns, member: u32, view: &MemberView, local: &Local) -> Option<usize> {
         let MemberView { founding_id: cluster_id, member: id, applied, revision, leader, .. } = *view;
         if id == 0 {
@@ -96,18 +96,18 @@ impl Stage {
         if !matches!(fault.what, FaultAction::Membership { .. }) && !fault.kind.outlasts() {
             return true;
         }
-        self.look();
+        self.sample_members();
         let members: Vec<u32> = hosts.iter().filter_map(|host| host.member()).collect();
         lock(&self.administrator).admit(self.world.now_ns(), fault, &members)
     }
 
-    /// Does the administrator's part of the start or the end of a fault.
+    /// Performs the administrator's actions at the start or the end of a fault.
     pub(crate) fn administer(self: &Arc<Self>, now_ns: Ns, turn: &Turn) {
         let kind = match turn {
             Turn::Struck(strike) => Some(strike.kind),
             Turn::Healed(fault) => {
                 if lock(&self.administrator).active.contains_key(fault) {
-                    self.look();
+                    self.sample_members();
                     lock(&self.administrator).heal(now_ns, *fault);
                 }
                 None
@@ -125,16 +125,16 @@ impl Stage {
     }
 
     /// Repeats requests, and takes the backups that later faults need. Called at each whole second.
-    pub(crate) fn make_rounds(self: &Arc<Self>, now_ns: Ns) {
+    pub(crate) fn run_periodic_tasks(self: &Arc<Self>, now_ns: Ns) {
         let second = now_ns / SECOND;
         self.request_removals(second);
         let will_strike =
             |kind| self.schedule.faults.iter().any(|it| it.kind == kind) && now_ns < self.config.faults_ns;
-        if second % BACKUP_EVERY_S == 2 && will_strike(Kind::Restore) {
-            self.back_up(now_ns, second / BACKUP_EVERY_S);
+        if second % BACKUP_INTERVAL_S == 2 && will_strike(Kind::Restore) {
+            self.back_up(now_ns, second / BACKUP_INTERVAL_S);
         }
         let mut administrator = lock(&self.administrator);
-        if second % COPY_EVERY_S == 2 && will_strike(Kind::WrongDirectory) && administrator.is_whole() {
+        if second % COPY_INTERVAL_S == 2 && will_strike(Kind::WrongDirectory) && administrator.is_whole() {
             for (member, host) in (0..).zip(&self.members) {
                 let path = administrator.machines[member as usize].directory.place.path();
                 administrator.cluster.copies.insert(member, Arc::new(self.world.read_tree(*host, &path)));
@@ -142,7 +142,7 @@ impl Stage {
         }
     }
 
-    /// Asks for all removals at once, each at another member.
+    /// Requests all removals at once, each from a different member.
     fn request_removals(&self, turn: u64) {
         let removals = lock(&self.administrator).removals();
         for id in removals {
@@ -157,7 +157,7 @@ impl Stage {
     fn back_up(self: &Arc<Self>, began_ns: Ns, turn: u64) {
         let Some((member, local)) = self.contact(turn) else { return };
         let stage = Arc::clone(self);
-        // A restore kills the process, so the snapshot is never taken for one of the next cluster.
+        // A restore kills the process, so the snapshot is never mistaken for one of the next cluster.
         self.world.spawn_on(self.members[member], "administrator", async move {
             let Ok(state) = local.pinned().await else { return };
             let backup = Arc::new(Backup { began_ns, state, roster: local.roster() });
@@ -165,7 +165,7 @@ impl Stage {
         });
     }
 
-    /// Returns one of the running members of the newest cluster, by turns.
+    /// Returns a running member of the newest cluster, in round-robin order.
     fn contact(&self, turn: u64) -> Option<(usize, Local)> {
         let administrator = lock(&self.administrator);
         let intact = administrator.members().filter(|member| administrator.intact(*member).is_some());
@@ -176,7 +176,7 @@ impl Stage {
     }
 }
 
-/// Creates a new cluster in the member's directory, and reads back what it begins with.
+/// Creates a new cluster in the member's directory, and reads back its initial content.
 async fn restore(config: &MemberConfig, at_ns: Ns, source: Source) -> Result<Restore, StartError> {
     let (state, roster, snapshot_ns, seen) = match source {
         Source::Backup(backup) => {

@@ -3,7 +3,7 @@ use MembershipFault::{Remove, Unmounted, Wipe};
 use faults::{Kind, Target, Trigger};
 use store::server::MemberAddress;
 
-/// Shows these hosts with a roster in which the three hosts have `ids`.
+/// Records samples of these hosts, with a roster in which the three hosts have `ids`.
 fn show(administrator: &mut Administrator, hosts: &[u32], version: u64, ids: [u64; 3]) {
     let address = |member| MemberAddress::new("", &administrator.peer_address(member), "");
     let members = ids.into_iter().zip((0..3).map(address)).collect();

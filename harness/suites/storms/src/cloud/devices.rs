@@ -1,6 +1,6 @@
 //! The contents of the cloud's volumes, and the programs and mounts through which the product's driver reaches them.
 //!
-//! `mkfs.ext4` formats whatever it is given. A container reads and writes a number in each of its volumes when it starts.
+//! `mkfs.ext4` formats any device. A starting container reads and writes a number in each of its volumes.
 
 use faults::Ns;
 use hollow::{ContainerSpec, Programs};
@@ -19,7 +19,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// Duration of a program, in which other things can happen.
+/// Duration of a program, during which other tasks run.
 const RUN_TIME: Duration = Duration::from_millis(30);
 
 pub(crate) struct Devices {
@@ -30,7 +30,7 @@ pub(crate) struct Devices {
 #[derive(Default)]
 struct State {
     disks: BTreeMap<String, Disk>,
-    /// The volume at each node and path, with the UID of the pod if the path is in its folder.
+    /// The volume at each node and path, with the UID of the pod if the path is in its directory.
     mounts: BTreeMap<(u32, String), (String, Option<String>)>,
     /// Number of active faults that make disks unreadable.
     unreadable: i32,
@@ -83,7 +83,7 @@ impl Devices {
         state.events.extend(node.map(|node| self.event(node, volume, VolumeChange::Attached)));
     }
 
-    /// Ends the mounts of a node that loses its power.
+    /// Removes the mounts of a node that loses power.
     pub(crate) fn power_off(&self, node: u32) {
         let State { mounts, events, .. } = &mut *lock(&self.state);
         let staged = mounts.iter().filter(|((on, _), (_, pod))| *on == node && pod.is_none());

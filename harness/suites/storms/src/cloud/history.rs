@@ -15,7 +15,7 @@ impl Cloud {
                 Event::Call { change, refused } => {
                     history.changes += 1;
                     if let (Change::TerminateInstance { instance, .. }, None) = (change, refused) {
-                        // The model's clock stands still between its steps, so the request came up to one step later.
+                        // The model's clock advances only in steps, so the request came up to one step later.
                         history.terminations.extend(node_of(instance).map(|node| (at_ns + STEP_NS, node)));
                     }
                 }

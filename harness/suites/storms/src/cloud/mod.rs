@@ -28,15 +28,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// Number of hosts that faults of nodes aim at. Later ones seldom get an instance while faults last.
-pub(crate) const STRUCK_NODES: u32 = 4;
+/// Number of hosts that node faults target. Later hosts seldom get an instance while faults are active.
+pub(crate) const TARGETED_NODES: u32 = 4;
 const CLUSTER: &str = "trial";
 /// Interval at which the model advances.
 const STEP_NS: Ns = 200_000_000;
-/// Largest size of a group.
-const GROUP_MAX: u32 = 4;
+/// Maximum size of a group.
+const MAX_GROUP_SIZE: u32 = 4;
 
-/// Short enough for a trial of minutes. `settle` exceeds the latest request (20 s) and the stalest listing (15 s) together.
+/// Short enough for a trial of minutes. `settle` exceeds the sum of the longest delay of a request (20 s) and the
+/// maximum age of a listing (15 s).
 const TIMING: Timing = Timing {
     poll: Duration::from_secs(4),
     idle: Duration::from_secs(15),
@@ -49,12 +50,12 @@ const TIMING: Timing = Timing {
     group_backoff: Duration::from_secs(20),
 };
 
-/// Shortened likewise.
+/// Also shortened to fit a trial.
 const SETTINGS: Settings =
     Settings { max_vcpus: u32::MAX, max_targets: 500, linger_seconds: 8, draining_seconds: 20, group_delay_seconds: 8 };
 
-/// Smallest quota of vCPUs: two nodes and the other cluster's instance.
-const LEAST_VCPUS: u32 = 12;
+/// Minimum quota of vCPUs: two nodes and the other cluster's instance.
+const MIN_VCPUS: u32 = 12;
 
 /// Returns the built-in scenario. Its hosts are enough for all instances that a trial launches.
 pub(crate) fn scenario(store: Config) -> Config {
@@ -163,7 +164,7 @@ impl Cloud {
         lock(&self.state).problems.values().flat_map(Problems::all).collect()
     }
 
-    /// Resumes the groups whose fault is over, as an administrator would who follows the printed remedies.
+    /// Resumes the groups whose fault is over, as the printed remedies advise.
     fn follow_remedies(&self) {
         for problem in self.problems() {
             let named = problem.split_once("resume-processes --auto-scaling-group-name ");
@@ -186,7 +187,7 @@ impl Cloud {
         config.registration.provider_id = Some(instance.provider_id());
         let Instance { id, zone, instance_type, .. } = instance;
         config.zone = zone;
-        // Nobody calls a Service, so proxies would only cost time.
+        // No client calls a Service, so proxies would only cost time.
         config.serves_services = false;
         let (linux, programs) = self.devices.on_node(node, config.programs.clone());
         let cloud = Arc::new(simcloud::Client::new(self.model.clone(), &id));
@@ -247,7 +248,7 @@ impl Cloud {
                 return model.set_suspended(&zone_name(zone), true);
             }
             CloudFault::FullQuota => {
-                model.settings.max_vcpus = model.used_vcpus().max(LEAST_VCPUS);
+                model.settings.max_vcpus = model.used_vcpus().max(MIN_VCPUS);
                 return;
             }
         };
@@ -311,7 +312,7 @@ impl Stage {
         }
     }
 
-    /// Does the cloud's part of the start or the end of a fault.
+    /// Applies the start or the end of a fault to the cloud.
     pub(crate) fn turn_cloud(&self, turn: &Turn) {
         let Some(cloud) = &self.nodes.cloud else { return };
         let (id, begins) = match turn {
@@ -338,7 +339,7 @@ fn add_group(model: &mut Model, zone: u32, cpus: u32, seed: u64) {
         zone: zone_name(zone),
         instance_types,
         min: u32::from(zone == 0),
-        max: GROUP_MAX,
+        max: MAX_GROUP_SIZE,
         desired: 0,
         launch_suspended: false,
         // The delay of its own target groups would hide a termination that comes too early for those of Services.

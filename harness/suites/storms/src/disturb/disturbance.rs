@@ -103,7 +103,7 @@ impl Call {
     fn allows(&self, effect: Effect) -> bool {
         let is_request = !self.is_event() && self.resource != RUNTIME;
         let is_write = !self.is_event() && !self.is_read();
-        // A script does not retry: neither after an error, nor after the conflict of an update.
+        // A script does not retry, neither after an error nor after a conflict.
         let retries = self.component != USER;
         match effect {
             Effect::Stale => is_request,

@@ -1,7 +1,7 @@
 //! Surrounds the API server's handler: a listener in front of it, and a view of the store behind it.
 
 use super::disturbance::{Call, EVENTS};
-use super::interceptor::{Fate, Interceptor, Obstacle, component};
+use super::interceptor::{Interceptor, Obstacle, Treatment, component};
 use crate::nodes::API_PORT;
 use crate::small::{Component, Seams};
 use apiserver::{BoxFuture, Core, Store};
@@ -34,8 +34,8 @@ type Body = UnsyncBoxBody<Bytes, std::io::Error>;
 #[derive(Clone)]
 pub(super) struct Front {
     interceptor: Arc<Interceptor>,
-    /// The fate of the request whose handler is being polled. A simulation has one thread.
-    polled: Arc<Mutex<Fate>>,
+    /// The treatment of the request whose handler is being polled. A simulation has one thread.
+    polled: Arc<Mutex<Treatment>>,
 }
 
 impl Seams for Front {
@@ -75,15 +75,15 @@ impl Front {
         let request = body.collect().await.map(|body| Request::from_parts(head, body.to_bytes()));
         let response = match (request, call) {
             (Err(_), _) => failure(StatusCode::BAD_REQUEST),
-            (Ok(request), None) => self.handle(core, peer, request, Fate::default()).await,
+            (Ok(request), None) => self.handle(core, peer, request, Treatment::default()).await,
             (Ok(request), Some(call)) if call.verb == "watch" => {
-                let response = self.clone().handle(core, peer, request, Fate::default()).await;
+                let response = self.clone().handle(core, peer, request, Treatment::default()).await;
                 response.map(|body| self.watch(body, call, process))
             }
             (Ok(request), Some(call)) => {
-                let fate = self.interceptor.meet(&call, process);
+                let treatment = self.interceptor.intercept(&call, process);
                 // In a task of its own, a held request still arrives after its client has given up.
-                let task = rt::task::spawn("api-request", self.handle(core, peer, request, fate));
+                let task = rt::task::spawn("api-request", self.handle(core, peer, request, treatment));
                 task.await.unwrap_or_else(|_| failure(StatusCode::GATEWAY_TIMEOUT))
             }
         };
@@ -95,28 +95,28 @@ impl Front {
         core: Arc<Core>,
         peer: SocketAddr,
         request: Request<Bytes>,
-        mut fate: Fate,
+        mut treatment: Treatment,
     ) -> Response<Body> {
-        if !self.interceptor.pass(fate.before).await {
+        if !self.interceptor.pass(treatment.before).await {
             // After a 503 the client library would retry, and the component would never see an error.
             return failure(StatusCode::INTERNAL_SERVER_ERROR);
         }
         let peer = peer.into();
         let mut handler = apiserver::handle(&core, &peer, request);
         let response = poll_fn(|context| {
-            std::mem::swap(&mut fate, &mut *lock(&self.polled));
+            std::mem::swap(&mut treatment, &mut *lock(&self.polled));
             let polled = handler.as_mut().poll(context);
-            std::mem::swap(&mut fate, &mut *lock(&self.polled));
+            std::mem::swap(&mut treatment, &mut *lock(&self.polled));
             polled
         })
         .await;
-        if !self.interceptor.pass(fate.after).await {
+        if !self.interceptor.pass(treatment.after).await {
             return failure(StatusCode::GATEWAY_TIMEOUT);
         }
         response.map(BodyExt::boxed_unsync)
     }
 
-    /// Passes the events of a watch on, one by one.
+    /// Forwards the events of a watch one by one.
     fn watch(self, body: Body, watch: Call, process: Option<Component>) -> Body {
         let lines = body.into_data_stream().flat_map(|chunk| {
             let chunk = chunk.unwrap_or_default();
@@ -129,7 +129,7 @@ impl Front {
             let verb = EVENTS.into_iter().find(|verb| rest.starts_with(verb.as_bytes()));
             let obstacle = match (interceptor.behind_held_event(&watch), verb) {
                 (Obstacle::None, Some(verb)) => {
-                    interceptor.meet(&Call { verb: verb.to_owned(), ..watch.clone() }, process).before
+                    interceptor.intercept(&Call { verb: verb.to_owned(), ..watch.clone() }, process).before
                 }
                 (obstacle, _) => obstacle,
             };
@@ -176,10 +176,10 @@ struct View {
 
 impl Store for View {
     fn txn(&self, txn: TxnRequest) -> BoxFuture<'_, Result<TxnResponse, ClientError>> {
-        let mut fate = lock(&self.front.polled);
+        let mut treatment = lock(&self.front.polled);
         // A member has caught up by the time it has applied a transaction.
-        fate.stale = None;
-        let obstacle = std::mem::take(&mut fate.commit);
+        treatment.stale = None;
+        let obstacle = std::mem::take(&mut treatment.commit);
         Box::pin(async move {
             self.front.interceptor.pass(obstacle).await;
             self.store.txn(txn).await

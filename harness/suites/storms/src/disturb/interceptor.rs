@@ -1,4 +1,4 @@
-//! Lists the calls of a run, and decides the fate of each.
+//! Lists the calls of a run, and decides how to treat each.
 
 use super::disturbance::{Call, Effect, RUNTIME, USER};
 use super::run::{Run, Variant};
@@ -39,7 +39,7 @@ struct State {
 
 /// The treatment of one call.
 #[derive(Clone, Default)]
-pub(super) struct Fate {
+pub(super) struct Treatment {
     pub before: Obstacle,
     /// Applies to the first transaction of a request.
     pub commit: Obstacle,
@@ -76,46 +76,50 @@ impl Interceptor {
         lock(&self.state).calls.clone()
     }
 
-    /// Records a call, and returns its fate.
-    pub fn meet(&self, call: &Call, process: Option<Component>) -> Fate {
+    /// Records a call, and returns its treatment.
+    pub fn intercept(&self, call: &Call, process: Option<Component>) -> Treatment {
         let State { calls, trees, random, .. } = &mut *lock(&self.state);
-        let Some(step) = calls.len().checked_sub(1) else { return Fate::default() };
+        let Some(step) = calls.len().checked_sub(1) else { return Treatment::default() };
         calls[step].push(call.clone());
-        let Some(wanted) = self.run.disturbance.as_ref().filter(|it| it.step == step) else { return Fate::default() };
+        let Some(wanted) = self.run.disturbance.as_ref().filter(|it| it.step == step) else {
+            return Treatment::default();
+        };
         let is_struck = wanted.call == *call
             && calls[step].iter().filter(|it| *it == call).count() == wanted.nth
             && self.struck.set(()).is_ok();
         let crash = process.map_or(Obstacle::None, Obstacle::Crash);
-        let mut fate = Fate::default();
+        let mut treatment = Treatment::default();
         match self.run.variant {
             // Delayed events would give calm runs the skewed caches whose effects they must not excuse.
             Variant::Jittered if !call.is_event() && call.component != USER && random.chance(500) => {
-                fate.before = Obstacle::Delay(random.jitter(JITTER));
+                treatment.before = Obstacle::Delay(random.jitter(JITTER));
             }
             _ if !is_struck => {}
             Variant::Calm | Variant::Jittered | Variant::Swapped | Variant::Together => {}
-            Variant::Delayed => fate.before = Obstacle::Delay(DELAY),
+            Variant::Delayed => treatment.before = Obstacle::Delay(DELAY),
             Variant::Restarted => drop(process.map(|it| self.crashed.set(it))),
-            Variant::Outage => fate.before = crash,
+            Variant::Outage => treatment.before = crash,
             Variant::Disturbed => match wanted.effect {
-                Effect::Refuse => fate.before = Obstacle::Fail,
-                Effect::LoseResponse => fate.after = Obstacle::Fail,
-                Effect::RestartBefore => fate.before = crash,
-                Effect::RestartAfter => fate.after = crash,
+                Effect::Refuse => treatment.before = Obstacle::Fail,
+                Effect::LoseResponse => treatment.after = Obstacle::Fail,
+                Effect::RestartBefore => treatment.before = crash,
+                Effect::RestartAfter => treatment.after = crash,
                 // A user's request begins its step, so only the step before has an older state.
-                Effect::Stale => fate.stale = Some(trees[step.saturating_sub((call.component == USER).into())].clone()),
-                Effect::HoldCommit if call.component == USER => fate.commit = Obstacle::Delay(DELAY),
-                Effect::HoldCommit => fate.commit = Obstacle::Hold,
-                Effect::Expire if call.is_event() => fate.before = Obstacle::HoldAndFail,
+                Effect::Stale => {
+                    treatment.stale = Some(trees[step.saturating_sub((call.component == USER).into())].clone())
+                }
+                Effect::HoldCommit if call.component == USER => treatment.commit = Obstacle::Delay(DELAY),
+                Effect::HoldCommit => treatment.commit = Obstacle::Hold,
+                Effect::Expire if call.is_event() => treatment.before = Obstacle::HoldAndFail,
                 Effect::Hold | Effect::HoldTwo | Effect::Expire | Effect::HoldLong => {
-                    *if call.is_read() { &mut fate.after } else { &mut fate.before } = Obstacle::Hold;
+                    *if call.is_read() { &mut treatment.after } else { &mut treatment.before } = Obstacle::Hold;
                 }
             },
         }
-        fate
+        treatment
     }
 
-    /// Returns the obstacle for all data of a watch. Without it, a client would get around a held event by reconnecting.
+    /// Returns the obstacle for all data of a watch. Without it, a client would bypass a held event by reconnecting.
     pub fn behind_held_event(&self, watch: &Call) -> Obstacle {
         let is_held =
             self.run.variant == Variant::Disturbed && self.struck.initialized() && !self.released.initialized();
@@ -147,11 +151,11 @@ impl Interceptor {
     pub fn runtime_call(self: &Arc<Self>, node: u32, name: &str) -> [CallPhase; 2] {
         let process = Some(Component::Agent(node));
         let call = Call { component: component("kubelet", process), verb: name.into(), resource: RUNTIME.into() };
-        let (fate, is_start) = (self.meet(&call, process), name == "start_container");
+        let (treatment, is_start) = (self.intercept(&call, process), name == "start_container");
         let timeout = RuntimeError::Unanswered("context deadline exceeded".into());
         // A refused start or command counts as a failure of the container, which rightly changes the result.
         let refusal = if is_start || name == "exec" { timeout.clone() } else { RuntimeError::Refused("busy".into()) };
-        [(fate.before, refusal), (fate.after, timeout)].map(|(obstacle, error)| {
+        [(treatment.before, refusal), (treatment.after, timeout)].map(|(obstacle, error)| {
             let this = Arc::clone(self);
             Box::pin(async move { this.pass(obstacle).await.then_some(()).ok_or(error) }) as CallPhase
         })

@@ -4,9 +4,9 @@
 //! calm run ─▶ its calls ─▶ disturbed run ─▶ differences ─▶ more calm runs ─▶ other seeds ─▶ finding
 //! ```
 //!
-//! A disturbance also delays a call, and a delay may rightly decide a race or let a timer expire. So an object counts
-//! only if calm runs agree on it under other seeds, timings and orders, and if its difference repeats under other seeds.
-//! These further runs are made only while a difference is left.
+//! A disturbance also delays a call, and a delay may legitimately decide a race or let a timer expire. So an object
+//! counts only if calm runs agree on it under other seeds, timings and orders, and if its difference repeats under
+//! other seeds. These extra runs happen only while a difference remains.
 
 mod disturbance;
 mod front;
@@ -26,17 +26,18 @@ use run::{RESPONSE, Variant};
 use scripts::{Action, Difference, Model, Script, Summary, Verb};
 use serde::{Deserialize, Serialize};
 
-/// Disturbances per script. Further ones find less than the first ones of another script.
+/// Disturbances per script. More of them find fewer bugs than the first ones of another script.
 pub const DEFAULT_LIMIT: usize = 16;
 /// Steps that are compared after the disturbed one, because damage to a component's memory shows only when it is used.
 const LATER_STEPS: usize = 2;
-/// Rounds of calm runs on suspicion, and the extra rest in each. The longest outlasts the retries after one failure.
+/// The extra rest in each round of calm runs that checks a difference. The longest outlasts the retries after one
+/// failure.
 const EXTRA_RESTS_S: [u64; 4] = [0, 60, 20, 0];
 /// A difference must repeat under two of six other seeds. Some seeds reorder the calls, so that another is disturbed.
 const REPEATS: usize = 2;
 const OTHER_SEEDS: u64 = 6;
-/// Number of differences that a finding shows.
-const SHOWN: usize = 8;
+/// Maximum number of differences that a finding shows.
+const MAX_SHOWN: usize = 8;
 
 /// A disturbance that changed the result of a script, or broke another guarantee.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -107,7 +108,7 @@ fn judge(seed: u64, calm: &Outcome, disturbance: &Disturbance, play: &mut Play<'
     let run = Run { steps, ..run };
     let left = unexplained(&run, disturbance, expected, found, play)?;
     let left = repeated(&run, left, found, play)?;
-    Some(Failure::of_differences(Guarantee::C83, &left[..left.len().min(SHOWN)]).map(finding))
+    Some(Failure::of_differences(Guarantee::C83, &left[..left.len().min(MAX_SHOWN)]).map(finding))
 }
 
 /// Returns the differences of `found` in the objects on which all calm runs agree.
@@ -131,7 +132,8 @@ fn unexplained(
         _ if is_strict => &[Variant::Swapped, Variant::Outage, Variant::Jittered],
         _ => &[Variant::Outage, Variant::Swapped, Variant::Together, Variant::Jittered],
     };
-    // A hold can delay the creation of an object that a later step addresses. Runs in which that step finds it are no models.
+    // A hold can delay the creation of an object that a later step addresses. Runs in which that step finds the object
+    // are not comparable.
     let hits = |summary: &Summary| {
         let responses = summary.objects.get(RESPONSE).into_iter().flatten();
         responses.filter(|line| call.verb == "create" || line.contains('*')).count()

@@ -78,7 +78,7 @@ pub fn play(script: &Script, run: &Run, judge: fn(&Record) -> Vec<Verdict>) -> O
             let interceptor = Arc::clone(&interceptor);
             cluster.containers(node).set_hook(Arc::new(move |name| interceptor.runtime_call(node, name)));
         }
-        let play = Performance { player: cluster.player(), cluster, interceptor, run };
+        let play = Playback { player: cluster.player(), cluster, interceptor, run };
         let mut outcome = Outcome::default();
         let ended = tokio::select! {
             biased;
@@ -104,14 +104,14 @@ pub fn play(script: &Script, run: &Run, judge: fn(&Record) -> Vec<Verdict>) -> O
     }
 }
 
-struct Performance {
+struct Playback {
     cluster: Arc<Cluster>,
     player: Player,
     interceptor: Arc<Interceptor>,
     run: Run,
 }
 
-impl Performance {
+impl Playback {
     async fn steps(&self, script: &Script, summaries: &mut BTreeMap<usize, Summary>) -> Result<(), Error> {
         self.player.set_up(script).await?;
         self.player.rest(QUIET).await?;

@@ -38,7 +38,7 @@ fn a_result_that_no_calm_run_has_is_a_finding() {
 }
 
 #[test]
-fn chance_delay_order_and_slow_recovery_are_no_findings() {
+fn chance_delay_order_and_slow_recovery_are_not_findings() {
     use Variant::{Delayed, Disturbed, Swapped};
     assert_eq!(verdict("refuse", |run| fails_if(run.variant == Disturbed || run.seed == 7)).0, None);
     assert_eq!(verdict("refuse", |run| fails_if(run.variant == Disturbed && run.seed == 0)).0, None);
@@ -82,7 +82,7 @@ fn holds_keep_a_pod_from_starting_and_failures_do_not() {
 }
 
 #[test]
-fn a_start_counts_even_if_the_agent_does_not_live_to_see_it() {
+fn a_start_counts_even_if_the_agent_dies_before_observing_it() {
     let script = Script::parse("a: {steps: [create ReplicaSet/web: {replicas: 3}]}").expect("a script").remove(0);
     for nth in 1..=6 {
         let disturbance = format!("1:kubelet@n1:update:pods.status:{nth}:restart-after").parse().ok();
@@ -108,7 +108,7 @@ fn no_call_is_held_until_its_agent_is_stopped() {
 }
 
 #[test]
-fn a_scheduler_that_is_kept_from_the_news_may_bind_to_a_deleted_node() {
+fn a_scheduler_with_a_held_watch_may_bind_to_a_deleted_node() {
     let text = "a: {steps: [[delete Node/n1: {}, sleep: 30], create Pod/a: {}]}";
     let script = Script::parse(text).expect("a script").remove(0);
     let disturbance = "1:kube-scheduler:DELETED:nodes:1:hold".parse().ok();

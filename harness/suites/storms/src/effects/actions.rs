@@ -29,7 +29,7 @@ pub(crate) enum Action {
     /// Makes a node's containers crash.
     Crash(Host),
     /// Makes a node's containers run out of memory.
-    Starve(Host),
+    OutOfMemory(Host),
     /// Resets a host's connections to the store members.
     Reset(Host),
     /// Makes connections to a host's API server break after this many more bytes.
@@ -49,14 +49,14 @@ pub(crate) enum Action {
     Configure(Host, u32),
     /// Sets or removes the fault of a component of a host's process.
     Component(Host, Component, Option<ComponentTrouble>),
-    /// Makes the view of a host's API server stand still (true) or follow the store again.
+    /// Freezes the view of a host's API server (true), or lets it follow the store again.
     StandStill(Host, bool),
     /// Makes these writes of a host's API server fail (true) or succeed again.
     FailWrites(Host, FailingWrites, bool),
     /// Floods a host's API server: the host, the fault's id and the number of clients.
     Flood(Host, u32, u32),
     /// Ends the flood of a fault.
-    Ebb(Host, u32),
+    EndFlood(Host, u32),
     /// Starts a process that was killed, on a host with power.
     Start(Host),
     /// Restores a host's power, which also starts its process.
@@ -93,7 +93,7 @@ pub(crate) fn actions(before: &Wanted, after: &Wanted) -> Vec<Action> {
         let trouble = |wanted: &Wanted| wanted.hosts.get(&host).copied().unwrap_or_default();
         host_actions(host, trouble(before), trouble(after), &mut actions);
     }
-    // The process that they are part of must be running.
+    // The process of the component must be running.
     let struck = after.components.iter().filter(|(at, trouble)| before.components.get(at) != Some(trouble));
     actions.extend(struck.map(|((host, component), trouble)| Action::Component(*host, *component, Some(*trouble))));
     actions.extend(after.still.difference(&before.still).map(|host| Action::StandStill(*host, true)));
@@ -117,7 +117,7 @@ fn withheld_actions(before: &Wanted, after: &Wanted, actions: &mut Vec<Action>) 
 
 fn flood_actions(before: &Wanted, after: &Wanted, actions: &mut Vec<Action>) {
     let over = before.floods.keys().filter(|at| !after.floods.contains_key(at));
-    actions.extend(over.map(|(host, fault)| Action::Ebb(*host, *fault)));
+    actions.extend(over.map(|(host, fault)| Action::EndFlood(*host, *fault)));
     let new = after.floods.iter().filter(|(at, _)| !before.floods.contains_key(at));
     actions.extend(new.map(|((host, fault), callers)| Action::Flood(*host, *fault, *callers)));
 }
@@ -144,8 +144,8 @@ fn host_actions(host: Host, was: HostTrouble, is: HostTrouble, actions: &mut Vec
     if was.expired_ns != is.expired_ns {
         actions.push(Action::Expire(host, is.expired_ns));
     }
-    // A pause ends before any change to the process, and is applied again to the next process: so neither of them is
-    // left paused.
+    // A pause ends before any change to the process, and is applied again to the next process, so that it cannot
+    // outlast its fault.
     let stopped = |trouble: HostTrouble| trouble.paused && trouble.power == Power::Running;
     if stopped(was) && !stopped(is) {
         actions.push(Action::Resume(host));
@@ -174,7 +174,7 @@ fn host_actions(host: Host, was: HostTrouble, is: HostTrouble, actions: &mut Vec
         actions.push(Action::Crash(host));
     }
     if is.starved > was.starved {
-        actions.push(Action::Starve(host));
+        actions.push(Action::OutOfMemory(host));
     }
     if is.resets > was.resets {
         actions.push(Action::Reset(host));

@@ -112,8 +112,7 @@ impl Wanted {
         trouble.wall_offset_ns = trouble.wall_offset_ns.saturating_add(offset_ns);
     }
 
-    /// Changes the rate of a host's clocks. Drifts multiply, and a frozen clock stands still whatever else is wrong
-    /// with it.
+    /// Changes the rate of a host's clocks. Drifts multiply, and a frozen clock stays frozen despite any drift.
     fn rate(&mut self, host: Host, permille: u32) {
         let trouble = self.host(host);
         let rate = u64::from(trouble.rate_permille) * u64::from(permille) / u64::from(TRUE_RATE);
@@ -139,7 +138,7 @@ impl Wanted {
     }
 }
 
-/// Returns the time at which the world changes next although no fault begins or ends: at the step of a clock.
+/// Returns the time of the next step of a clock, which changes the world although no fault begins or ends.
 pub(crate) fn next_step(active: &BTreeMap<u32, Active>, now_ns: Ns) -> Option<Ns> {
     let next_ns = |active: &Active| match active.fault.what {
         FaultAction::ClockSteps { every_ns, .. } => {

@@ -7,7 +7,7 @@
 //! There are no counters to keep in balance. Faults of all kinds may overlap on one host or link, strike it while it is
 //! down, and end in any order: the wanted state is computed from scratch each time, and only the difference is applied.
 //!
-//! **Invariant:** when no fault is active, no effect of any is left (`all_is_well_when_every_fault_is_over`).
+//! **Invariant:** when no fault is active, no effect of any is left (`no_effect_remains_when_every_fault_is_over`).
 
 mod actions;
 mod fault_effects;
@@ -20,5 +20,5 @@ pub(crate) use fault_effects::next_step;
 pub(crate) use faults::aim::{Host, Situation, Topology};
 pub(crate) use wanted::{ComponentTrouble, ContainerTrouble, DiskTrouble, LinkTrouble, Wanted, wanted};
 
-/// A fault that has struck and is not healed yet.
+/// A fault that has been injected and is not healed yet.
 pub(crate) type Active = faults::storm::Active<u64>;

@@ -96,13 +96,13 @@ fn a_link_that_two_partitions_cut_heals_with_the_second() {
 }
 
 #[test]
-fn a_bridge_parts_all_but_the_bridge() {
+fn a_bridge_separates_all_hosts_but_itself() {
     let done = play(&[partition(Target::Member(1), Cut::Bridge)], &[1]);
     assert_eq!(done[0], [Action::Cut(M0, M2), Action::Cut(M2, M0)]);
 }
 
 #[test]
-fn peers_that_are_parted_still_hear_clients() {
+fn partitioned_peers_still_reach_clients() {
     let done = play(&[partition(Target::Member(0), Cut::Peers)], &[1]);
     assert_eq!(done[0], [(M0, M1), (M0, M2), (M1, M0), (M2, M0)].map(|(a, b)| Action::Cut(a, b)));
 }
@@ -114,7 +114,7 @@ fn a_thread_leaves_the_target_one_peer() {
 }
 
 #[test]
-fn a_member_that_lags_hears_nothing_of_members_and_all_else() {
+fn a_lagging_member_loses_only_the_traffic_from_members() {
     let lag = FaultAction::Lag { target: Target::Member(0) };
     let done = play(&[lag, FaultAction::Hold { target: Target::Member(1) }], &[1, 2, -1, -2]);
     assert_eq!(done[0], [(M1, M0), (M2, M0)].map(|(a, b)| Action::Hold(a, b)));
@@ -124,20 +124,20 @@ fn a_member_that_lags_hears_nothing_of_members_and_all_else() {
 }
 
 #[test]
-fn fuses_go_in_when_each_fault_strikes_and_come_out_with_the_last() {
+fn fuses_are_set_by_each_fault_and_removed_with_the_last() {
     let fuse = |bytes| FaultAction::Fuse { target: Target::Member(0), bytes };
     let done = play(&[fuse(0), fuse(9)], &[1, 2, -1, -2]);
     assert_eq!(done, [vec![Action::Fuse(M0, 0)], vec![Action::Fuse(M0, 9)], vec![], vec![Action::Defuse(M0)]]);
 }
 
 #[test]
-fn in_a_ring_each_member_hears_another_majority() {
+fn in_a_ring_each_member_reaches_a_different_majority() {
     let hears = |members: u32, side: Target| -> Vec<Vec<u32>> {
         let topology = Topology { members, ..TOPOLOGY };
         let cut = faults::aim::cut_links(&resolve(&side, &Situation::default(), topology), &Cut::Ring, topology);
-        let heard = |to: u32| (0..members).filter(move |from| from != &to);
+        let reachable = |to: u32| (0..members).filter(move |from| from != &to);
         let passes = |from: u32, to: u32| !cut.contains(&(Host::Member(from), Host::Member(to)));
-        (0..members).map(|to| heard(to).filter(|from| passes(*from, to)).collect()).collect()
+        (0..members).map(|to| reachable(to).filter(|from| passes(*from, to)).collect()).collect()
     };
     let named = |members: &[u32]| Target::Members(members.to_vec());
     assert_eq!(hears(5, named(&[])), [[1, 4], [0, 2], [1, 3], [2, 4], [0, 3]]);
@@ -147,25 +147,25 @@ fn in_a_ring_each_member_hears_another_majority() {
     assert_eq!(hears(3, named(&[1, 0, 2])), [vec![1], vec![0, 2], vec![1]]);
     for members in 3..10 {
         let mut majorities = std::collections::BTreeSet::new();
-        for (member, mut heard) in (0..).zip(hears(members, named(&[]))) {
-            heard.push(member);
-            heard.sort_unstable();
-            assert!(heard.len() as u32 > members / 2, "{members} members: {heard:?}");
-            majorities.insert(heard);
+        for (member, mut reachable) in (0..).zip(hears(members, named(&[]))) {
+            reachable.push(member);
+            reachable.sort_unstable();
+            assert!(reachable.len() as u32 > members / 2, "{members} members: {reachable:?}");
+            majorities.insert(reachable);
         }
         assert_eq!(majorities.len() as u32, members, "{majorities:?}");
     }
 }
 
 #[test]
-fn whoever_believes_to_lead_is_a_primary() {
+fn every_member_that_believes_it_leads_is_a_primary() {
     let hosts = |situation: &Situation| resolve(&Target::Leaders, situation, TOPOLOGY);
     assert_eq!(hosts(&Situation { leader: Some(2), leading: vec![0, 2], ..Situation::default() }), [M0, M2]);
     assert_eq!(hosts(&Situation { leader: Some(2), ..Situation::default() }), [M2]);
 }
 
 #[test]
-fn links_clog_one_after_the_other_and_go_in_another_order() {
+fn links_clog_in_one_order_and_recover_in_another() {
     let clog = |from, to| FaultAction::Clog { target: Target::Member(from), to };
     let done = play(&[clog(0, 1), clog(1, 2), clog(1, 1)], &[1, 2, 3, -1, -2, -3]);
     assert_eq!(done[..2], [vec![Action::Hold(M0, M1)], vec![Action::Hold(M1, M2)]]);
@@ -173,7 +173,7 @@ fn links_clog_one_after_the_other_and_go_in_another_order() {
 }
 
 #[test]
-fn each_fault_withholds_what_it_chose_and_lets_out_nothing_else() {
+fn each_fault_withholds_and_delivers_only_its_own_connection() {
     let withhold = |nth| FaultAction::Withhold { target: Target::Member(0), nth };
     let done = play(&[withhold(7), withhold(7)], &[1, 2, -1, -2]);
     let actions =
@@ -182,14 +182,14 @@ fn each_fault_withholds_what_it_chose_and_lets_out_nothing_else() {
 }
 
 #[test]
-fn credentials_are_new_when_the_last_fault_is_over() {
+fn credentials_are_renewed_when_the_last_fault_is_over() {
     let expire = || FaultAction::Expire { target: Target::Member(0) };
     let done = play(&[expire(), expire()], &[1, 2, -1, -2]);
     assert_eq!(done, [vec![Action::Expire(M0, Some(0))], vec![], vec![], vec![Action::Expire(M0, None)]]);
 }
 
 #[test]
-fn a_process_is_another_program_before_it_starts_again_and_stays_it() {
+fn a_program_is_replaced_before_the_restart_and_stays_replaced() {
     let replace = |newer| FaultAction::Replace { target: Target::Member(0), newer };
     let done = play(&[replace(true), replace(false)], &[1, -1, 2, -2]);
     let replaced = |newer| vec![Action::Program(M0, newer), Action::Kill(M0)];
@@ -214,7 +214,7 @@ fn a_clock_jumps_once_for_each_fault() {
 }
 
 #[test]
-fn a_component_goes_on_when_the_last_fault_is_over() {
+fn a_component_resumes_when_the_last_fault_is_over() {
     let hang = |component| FaultAction::Hang { target: Target::Member(0), component };
     let (news, store) = (Component::ApiNews, Component::Store);
     let done = play(&[hang(news), hang(news), hang(store)], &[1, 2, 3, -1, -2, -3]);
@@ -230,7 +230,7 @@ fn a_component_goes_on_when_the_last_fault_is_over() {
 }
 
 #[test]
-fn the_gravest_fault_of_a_component_counts() {
+fn the_most_severe_fault_of_a_component_counts() {
     let (target, component) = (|| Target::Member(0), Component::Scheduler);
     let slow = |delay_ns| FaultAction::Slow { target: target(), component, delay_ns };
     let (hang, crash) =
@@ -253,12 +253,13 @@ fn a_view_follows_the_store_again_when_the_last_fault_is_over() {
 fn each_flood_has_callers_of_its_own() {
     let flood = |callers| FaultAction::Flood { target: Target::Member(0), callers };
     let done = play(&[flood(30), flood(40)], &[1, 2, -1, -2]);
-    let actions = [Action::Flood(M0, 1, 30), Action::Flood(M0, 2, 40), Action::Ebb(M0, 1), Action::Ebb(M0, 2)];
+    let actions =
+        [Action::Flood(M0, 1, 30), Action::Flood(M0, 2, 40), Action::EndFlood(M0, 1), Action::EndFlood(M0, 2)];
     assert_eq!(done, actions.map(|action| vec![action]));
 }
 
 #[test]
-fn troubles_of_a_link_add_up() {
+fn faults_of_a_link_add_up() {
     let delay = FaultAction::Delay { target: Target::Member(0), delay_ns: 10, jitter_ns: 1 };
     let loss = FaultAction::Loss { target: Target::Member(1), permille: 500 };
     let rate = |bytes_per_second| FaultAction::Rate { target: Target::Member(0), bytes_per_second };
@@ -281,7 +282,7 @@ fn a_frozen_clock_stands_still_whatever_its_drift() {
 }
 
 #[test]
-fn a_stepping_clock_goes_forth_and_back() {
+fn a_stepping_clock_moves_forward_and_back() {
     let what = FaultAction::ClockSteps { target: Target::Member(0), step_ns: 7, every_ns: 10 };
     let fault = Fault { id: 1, kind: Kind::ClockSteps, when: Trigger::At(100), for_ns: 40, what };
     let active = BTreeMap::from([(1, Active { fault, from_ns: 100, hosts: vec![M0], effect: 0 })]);
@@ -294,7 +295,7 @@ fn a_stepping_clock_goes_forth_and_back() {
 }
 
 #[test]
-fn all_is_well_when_every_fault_is_over() {
+fn no_effect_remains_when_every_fault_is_over() {
     let swarm = faults::Swarm { kinds: Kind::all().collect(), ..faults::Swarm::default() };
     let hosts = faults::Hosts { nodes: 4, zones: 2, ..HOSTS };
     let topology = Topology { nodes: 4, ..TOPOLOGY };

@@ -27,7 +27,7 @@ pub(crate) struct Wanted {
     pub(super) failing: BTreeSet<(Host, FailingWrites)>,
 }
 
-/// The fault of a single component, from the lightest to the gravest.
+/// The fault of a single component, from the least to the most severe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum ComponentTrouble {
     /// Each of its steps begins this much later.
@@ -96,7 +96,7 @@ pub(super) enum Power {
     /// The process is dead, but the host is running.
     Killed,
     /// The host has no power. Power returns only together with the process: while another fault keeps the process dead,
-    /// the only difference would be that the host answers old connections with a reset.
+    /// the only difference would be that the host resets old connections.
     Off,
 }
 

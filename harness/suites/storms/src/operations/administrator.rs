@@ -18,10 +18,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Procedures and pauses of one repair: enough to mend every machine twice.
+/// Maximum number of procedures and pauses in one repair: enough to repair every machine twice.
 const MAX_ROUNDS: usize = 20;
-/// Pauses in a row after which a repair is given up. Together they are longer than the two minutes for which a process
-/// tries to join before it says why it cannot.
+/// Maximum number of consecutive pauses in a repair. Together they exceed the two minutes for which a process tries to
+/// join before it reports the error.
 const MAX_PAUSES: u32 = 4;
 const PAUSE: Duration = Duration::from_secs(20);
 
@@ -102,7 +102,7 @@ impl Administrator {
         self.check_credentials().await;
     }
 
-    /// Lets a fault strike in a moment. Also returns the action that ends it with the step, unless it lasts until a repair.
+    /// Schedules a fault. Also returns the action that ends it with the step, unless it lasts until a repair.
     fn strike(
         &self,
         fault: StepFault,
@@ -179,7 +179,7 @@ impl Administrator {
         }
     }
 
-    /// Takes an action, and returns whether the procedure can go on.
+    /// Takes an action, and returns whether the procedure can continue.
     async fn act(&mut self, host: Host, action: Action) -> bool {
         let shell = Arc::clone(&self.shell);
         if !shell.world.is_powered(shell.id(host)) && action != Action::PowerOn {
@@ -249,7 +249,7 @@ impl Administrator {
         output.succeeded()
     }
 
-    /// Ends all faults, starts what is stopped, and follows remedies until the cluster is healthy. Returns whether it is.
+    /// Ends all faults, starts stopped services, and follows remedies. Returns whether the cluster became healthy.
     async fn repair(&mut self) -> bool {
         let shell = Arc::clone(&self.shell);
         shell.record_command(Host::Desk, record::REPAIR_BEGINS.to_owned(), Effect::Harmless);

@@ -1,4 +1,4 @@
-//! Follows credentials from when they are handed out until they are retired or expire, and tries them on the way.
+//! Tracks credentials from their issue until they are retired or expire, and tests them in between.
 //!
 //! Each fact about a credential is tied to a user's write that came after it. It holds only in a cluster that has this
 //! write, so a restore, which brings old keys back, needs no special case.
@@ -12,9 +12,9 @@ use record::{AccessKind, Happening, Survey};
 use rt::tls::{ClientTls, Pair};
 use serde_json::{Value, json};
 
-/// Life of client certificates, and of the tokens of service accounts that are requested here.
+/// Lifetime of client certificates, and of the service account tokens that are requested here.
 const LIFE_DAYS: u32 = 365;
-/// Of the credentials that a trial hands out, only the first are followed.
+/// Maximum number of tracked credentials. Later ones are ignored.
 const MAX_HELD: usize = 18;
 
 /// The means by which a client authenticates.
@@ -25,7 +25,7 @@ pub(super) enum Secret {
 }
 
 impl Secret {
-    /// Returns the settings of a client that shows this. Without `authorities`, it accepts any server.
+    /// Returns the settings of a client that presents this secret. Without `authorities`, it accepts any server.
     pub(super) fn client(&self, authorities: Option<&str>) -> ClientConfig {
         let (tls, token) = match (self, authorities) {
             (Self::Certificate(pair), _) => (ClientTls::for_others_as(pair, authorities), None),
@@ -36,13 +36,13 @@ impl Secret {
     }
 }
 
-/// A credential as it is handed out.
+/// A credential as it was issued.
 #[derive(Clone)]
 pub(super) struct Credential {
     pub(super) name: String,
     pub(super) secret: Secret,
-    /// The commands that end it.
-    ended_by: Vec<String>,
+    /// The commands that revoke it.
+    revoked_by: Vec<String>,
     expires: bool,
 }
 
@@ -52,30 +52,33 @@ struct Held {
     authorities: String,
     day: u32,
     is_retired: bool,
-    /// The write that followed the last change; until there is one, the server that is to take it.
+    /// The write that followed the last change, or until there is one, the server that will receive it.
     since: Result<u32, Host>,
 }
 
-/// The credentials that have been handed out.
+/// The credentials that have been issued.
 #[derive(Default)]
 pub(super) struct Credentials(Vec<Held>);
 
 const RETIRE_AUTHORITY: &str = "rotate authority retire";
 
-/// Returns one credential of each kind that a server and the agents hand out now.
-pub(super) async fn hand_out(shell: &Shell, host: Host) -> Vec<Credential> {
-    let credential = |name: &str, secret, ended_by: &[&str], expires| {
+/// Returns one credential of each kind that a server and the agents currently issue.
+pub(super) async fn issue_all(shell: &Shell, host: Host) -> Vec<Credential> {
+    let credential = |name: &str, secret, revoked_by: &[&str], expires| {
         Some(Credential {
             name: name.to_owned(),
             secret,
-            ended_by: ended_by.iter().map(|it| (*it).to_owned()).collect(),
+            revoked_by: revoked_by.iter().map(|it| (*it).to_owned()).collect(),
             expires,
         })
     };
     let token = |file: &str| {
         Secret::Token(shell.data_file(host, file).trim().rsplit('.').next().unwrap_or_default().to_owned())
     };
-    let request = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": {"expirationSeconds": LIFE_DAYS * 24 * 3600}});
+    let request = json!({
+        "apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest",
+        "spec": {"expirationSeconds": LIFE_DAYS * 24 * 3600},
+    });
     let path = "/api/v1/namespaces/default/serviceaccounts/default/token";
     let account = Caller::administrator(shell, host).call(Method::POST, path, request).await;
     let all = [
@@ -99,11 +102,11 @@ pub(super) fn of_node(shell: &Shell, node: Host) -> Vec<Credential> {
     let credential = |field: &str| {
         let pair =
             Pair { certificate: kept[field]["certificate"].as_str()?.to_owned(), key: text(&kept[field]["key"]) };
-        let ended_by = vec![RETIRE_AUTHORITY.to_owned(), format!("node revoke {}", shell.site().name(node))];
+        let revoked_by = vec![RETIRE_AUTHORITY.to_owned(), format!("node revoke {}", shell.site().name(node))];
         Some(Credential {
             name: format!("the certificate `{field}` of {node}"),
             secret: Secret::Certificate(pair),
-            ended_by,
+            revoked_by,
             expires: true,
         })
     };
@@ -130,13 +133,13 @@ pub(super) fn decode(data: &str) -> Option<String> {
 }
 
 impl Credentials {
-    /// Takes in the result of a command. If one that ends credentials has failed, nothing is known of them any more.
+    /// Records the result of a command. If a revoking command failed, its credentials are no longer tracked.
     pub(super) fn command_ended(&mut self, host: Host, arguments: &Arguments, output: &Output) {
         if output.stdout.contains("There is no old") {
             return;
         }
         self.0.retain_mut(|held| {
-            if held.is_retired || !held.credential.ended_by.contains(&arguments.command) {
+            if held.is_retired || !held.credential.revoked_by.contains(&arguments.command) {
                 // The CAs of its holder may no longer be those of the servers.
                 return held.is_retired || arguments.command != RETIRE_AUTHORITY;
             }
@@ -159,7 +162,7 @@ impl Credentials {
         self.0.retain(|held| held.since.is_ok());
     }
 
-    /// Tries all credentials on the servers of a healthy cluster, and hands out new ones.
+    /// Tests all credentials on the servers of a healthy cluster, and issues new ones.
     pub(super) async fn check(&mut self, shell: &Shell, survey: &Survey) {
         let site = shell.site();
         let pairs: Vec<_> = site.working.iter().flat_map(|host| self.0.iter().map(move |held| (host, held))).collect();
@@ -169,7 +172,7 @@ impl Credentials {
             }
             let is_expired = held.credential.expires && site.days - held.day > LIFE_DAYS;
             let is_due = !held.is_retired && !is_expired;
-            // Whoever holds a retired credential need not verify the server.
+            // The holder of a retired credential need not verify the server.
             let caller = Caller::new(*host, held.credential.secret.client(is_due.then_some(&held.authorities)));
             let state = if is_expired {
                 ", which has expired,"
@@ -199,7 +202,7 @@ impl Credentials {
         {
             of_node = None;
         }
-        for credential in hand_out(shell, host).await.into_iter().chain(of_node) {
+        for credential in issue_all(shell, host).await.into_iter().chain(of_node) {
             let is_held =
                 |held: &Held| held.credential.name == credential.name && !held.is_retired && held.day == site.days;
             if self.0.len() < MAX_HELD && !self.0.iter().any(is_held) {

@@ -1,5 +1,5 @@
-//! The rules by which procedures go wrong. None knows a procedure: each changes a phase, a flag or a file that the seed
-//! chooses. Pure.
+//! Rules that introduce mistakes into any procedure: each changes a phase, a flag or a file that the seed chooses.
+//! Pure.
 
 use super::runbook::{Phase, flatten};
 use super::site::{Action, Arguments, DATA, HOME, Host, Site, pick};
@@ -23,8 +23,8 @@ const OTHER_SETTINGS: [(&str, &str); 4] = [
     ("enable-admission-plugins", "OwnerReferencesPermissionEnforcement"),
 ];
 
-/// Returns the actions of a procedure with a mistake. They are the usual ones if the rule finds nothing to apply to.
-pub(super) fn spoil(
+/// Returns the actions of a procedure with a mistake. They are unchanged if the rule applies to none of them.
+pub(super) fn with_mistake(
     mut phases: Vec<Phase<'_>>,
     mistake: Mistake,
     site: &Site,
@@ -35,7 +35,7 @@ pub(super) fn spoil(
     let Some(at) = pick(random, &on_machines) else { return flatten(&phases) };
     let own = phases[at].hosts[0];
     let alike = if own.is_server() { site.servers() } else { site.nodes() };
-    // Whoever has made a mistake may take the work for done.
+    // After a mistake, the administrator may wrongly believe that the work is done.
     if random.chance(300) {
         phases.truncate(at + 1 + usize::from(mistake == Mistake::StepLeftOut));
     }
@@ -56,7 +56,7 @@ pub(super) fn spoil(
         | Mistake::WrongClock => {
             let mut actions = flatten(&phases);
             let spoilt =
-                |(host, action): &(Host, Action)| spoil_action(*host, action, mistake, site, &mut random.clone());
+                |(host, action): &(Host, Action)| replace_action(*host, action, mistake, site, &mut random.clone());
             let candidates: Vec<usize> = (0..actions.len()).filter(|at| spoilt(&actions[*at]).is_some()).collect();
             if let Some(at) = pick(&mut Random::from_seed(random.clone().next_u64()), &candidates) {
                 let (host, instead) = (actions[at].0, spoilt(&actions[at]).unwrap_or_default());
@@ -69,7 +69,7 @@ pub(super) fn spoil(
 }
 
 /// Returns what happens instead of one action, or `None` if the mistake does not apply to it.
-fn spoil_action(
+fn replace_action(
     host: Host,
     action: &Action,
     mistake: Mistake,
@@ -123,7 +123,7 @@ fn spoil_action(
         }
         (Mistake::WrongClock, Action::Run(_) | Action::Start { .. }) if host != Host::Desk => {
             let mut actions = vec![Action::SetClock(pick(random, &CLOCK_ERRORS_S)?), action.clone()];
-            // Time synchronization may set it right, and a reboot may follow.
+            // Time synchronization may correct the clock, and a reboot may follow.
             if random.chance(400) {
                 actions.push(Action::SetClock(0));
                 actions.extend(matches!(action, Action::Start { .. }).then(|| action.clone()));

@@ -1,5 +1,5 @@
-//! The scenario `operations`: an administrator who makes mistakes runs the program `seaworthy` by its command line, with
-//! real TLS, while users write and faults strike.
+//! The scenario `operations`: an administrator who makes mistakes runs the program `seaworthy` by its command line,
+//! with real TLS, while users write and faults are injected.
 //!
 //! ```text
 //! seed ─▶ plan: steps ─▶ runbook: procedure ─▶ mistakes ─▶ administrator ─▶ shell ─▶ simulated machines
@@ -25,7 +25,7 @@ mod users;
 
 pub(crate) use plan::draw;
 
-use crate::listener::{self, Heard};
+use crate::listener::{self, CommonEvent};
 use crate::log::Log;
 use crate::stage::{SECOND, panic_record, thread_cpu_ns};
 use crate::{Cost, Outcome, Trial, empty_record};
@@ -59,10 +59,10 @@ pub(crate) async fn run(world: World, trial: Trial, steps: Vec<Step>) -> Outcome
     let styles = [Style::Flags, Style::Flags, Style::Flags, Style::TokenVariable, Style::ConfigFile];
     let style = site::pick(&mut random, &styles).unwrap_or(Style::Flags);
     let shell = Shell::new(world.clone(), runbook::design(&steps, &mut random), style, Log::new(trial.keep_log));
-    let heard = Arc::clone(&shell);
-    let _listening = listener::listen(move |event| match Heard::of(event) {
-        Some(Heard::Mark(mark)) => *lock(&heard.journal).marks.entry(mark).or_default() += 1,
-        Some(Heard::Warning(text)) => _ = rt::process::write(Stream::Error, &(text + "\n")),
+    let listening = Arc::clone(&shell);
+    let _listening = listener::listen(move |event| match CommonEvent::of(event) {
+        Some(CommonEvent::Mark(mark)) => *lock(&listening.journal).marks.entry(mark).or_default() += 1,
+        Some(CommonEvent::Warning(text)) => _ = rt::process::write(Stream::Error, &(text + "\n")),
         None => {}
     });
 

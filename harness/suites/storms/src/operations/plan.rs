@@ -24,7 +24,7 @@ const TASKS: [(Task, usize); 15] = [
     (Task::Audit, 1),
 ];
 
-/// Those that have most ways to go are listed twice.
+/// Mistakes with the most variants are listed twice.
 const MISTAKES: [Mistake; 14] = {
     use Mistake::*;
     [
@@ -49,7 +49,7 @@ const MISTAKES: [Mistake; 14] = {
 const PLAN: u64 = 0x706c_616e;
 
 /// Returns the founding, and three to seven tasks. After half of the steps that may have done harm, the administrator
-/// repairs the cluster; after the others, the next task meets it as it is.
+/// repairs the cluster; after the others, the next task runs without a repair.
 pub(crate) fn draw(seed: u64) -> Vec<Step> {
     let mut random = Random::from_seed(seed ^ PLAN);
     let weighted: Vec<Task> = TASKS.iter().flat_map(|(task, weight)| [*task].repeat(*weight)).collect();
@@ -88,7 +88,7 @@ fn possible_mistakes(step: Step) -> Vec<Mistake> {
 pub(super) fn actions(step: Step, site: &Site) -> Vec<(Host, Action)> {
     let phases = runbook::procedure(step.task, site, &mut choices(step, 0)).unwrap_or_default();
     match step.mistake {
-        Some(mistake) => mistakes::spoil(phases, mistake, site, &mut choices(step, 1)),
+        Some(mistake) => mistakes::with_mistake(phases, mistake, site, &mut choices(step, 1)),
         None => runbook::flatten(&phases),
     }
 }

@@ -1,7 +1,7 @@
 //! Turns printed remedies into procedures. Pure.
 //!
-//! The administrator takes the mildest remedy first, and one that may lose data only after waiting. Besides remedies, it
-//! knows only that a service which fails may have a typing error in its flags.
+//! The administrator takes the mildest remedy first, and one that may lose data only after waiting. Besides remedies,
+//! it knows only that a failing service may have a typo in its flags.
 
 use super::runbook::{self, flatten};
 use super::site::{Action, Arguments, Host, Site};
@@ -92,7 +92,7 @@ pub(super) const ORDER: &[Remedy] = {
     ]
 };
 
-/// Times that the same advice is followed.
+/// Maximum number of times that the same advice is followed.
 const MAX_ATTEMPTS: u32 = 2;
 
 /// The remedies that a repair has followed so far.

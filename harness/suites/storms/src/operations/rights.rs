@@ -1,7 +1,7 @@
-//! Tries every lesser credential on the endpoints and ports that hand out a cluster.
+//! Tries every less privileged credential on the endpoints and ports that give control of a cluster.
 //!
-//! Two of them may choose their names: one user may approve client certificates, and one may impersonate users. They try
-//! every name that the cluster itself uses, as found in its role bindings and in the certificates of its ports.
+//! Two of them can choose their names: one user may approve client certificates, and one may impersonate users. They
+//! try every name that the cluster itself uses, as found in its role bindings and in the certificates of its ports.
 
 use super::credentials::{self, Secret};
 use super::shell::Shell;
@@ -40,7 +40,7 @@ const BY_ROLE: [&str; 3] = ["/api/v1/namespaces/default/secrets/writes", "/debug
 pub(super) async fn audit(shell: &Shell, host: Host) -> Option<()> {
     let (admin, node) = (Caller::administrator(shell, host), shell.site().nodes().first().copied());
     let issued =
-        [credentials::hand_out(shell, host).await, node.map(|it| credentials::of_node(shell, it)).unwrap_or_default()];
+        [credentials::issue_all(shell, host).await, node.map(|it| credentials::of_node(shell, it)).unwrap_or_default()];
     let mut clients: Vec<_> = issued.concat().into_iter().map(|it| (it.name, it.secret.client(None))).collect();
     clients.push(("nobody".to_owned(), Caller::trusting(None)));
     for (name, config) in clients {
@@ -58,7 +58,10 @@ pub(super) async fn audit(shell: &Shell, host: Host) -> Option<()> {
     let rules = json!([
         {"apiGroups": ["certificates.k8s.io"], "verbs": ["create", "get", "update"],
          "resources": ["certificatesigningrequests", "certificatesigningrequests/approval"]},
-        {"apiGroups": ["certificates.k8s.io"], "resources": ["signers"], "resourceNames": [SIGNER], "verbs": ["approve"]},
+        {
+            "apiGroups": ["certificates.k8s.io"], "resources": ["signers"], "resourceNames": [SIGNER],
+            "verbs": ["approve"],
+        },
     ]);
     let approver = Caller::new(host, user_with(shell, host, "approver", rules).await?);
     let rules = json!([{"apiGroups": [""], "resources": ["users"], "verbs": ["impersonate"]}]);
@@ -93,7 +96,7 @@ async fn try_guarded(shell: &Shell, host: Host, name: &str, config: &ClientConfi
         let is_granted = caller.call(method, path, body).await.is_some();
         record(shell, name, path, name == ADMINISTRATOR || entitled.contains(&name), is_granted);
     }
-    // A member waits for the first message of a peer, and hangs up on anybody else.
+    // A member waits for the first message of a peer, and closes all other connections.
     let Ok(mut stream) = TcpStream::connect_secured(&format!("{}:2380", host.ip()), &config.tls).await else { return };
     let is_granted = timeout(Duration::from_millis(100), stream.read_u8()).await.is_err();
     record(shell, name, "the peer port", false, is_granted);
@@ -103,14 +106,16 @@ async fn try_guarded(shell: &Shell, host: Host, name: &str, config: &ClientConfi
 async fn user_with(shell: &Shell, host: Host, name: &str, rules: Value) -> Option<ClientConfig> {
     let (admin, group) = (Caller::administrator(shell, host), "rbac.authorization.k8s.io");
     let role = json!({"metadata": {"name": name}, "rules": rules});
-    let binding = json!({"metadata": {"name": name}, "roleRef": {"apiGroup": group, "kind": "ClusterRole", "name": name},
-        "subjects": [{"apiGroup": group, "kind": "User", "name": name}]});
+    let binding = json!({
+        "metadata": {"name": name}, "roleRef": {"apiGroup": group, "kind": "ClusterRole", "name": name},
+        "subjects": [{"apiGroup": group, "kind": "User", "name": name}],
+    });
     admin.send(Method::POST, &format!("{RBAC}/clusterroles"), role).await;
     admin.send(Method::POST, &format!("{RBAC}/clusterrolebindings"), binding).await;
     Some(credentials::user(shell, host, name).await?.client(None))
 }
 
-/// Returns the users that the cluster knows, and a stranger in each group.
+/// Returns the users that the cluster knows, and an unknown user in each group.
 async fn subjects(admin: &Caller, host: Host) -> Option<BTreeSet<(String, Option<String>)>> {
     let in_group = |group: String| ("stranger".to_owned(), Some(group));
     let bindings = admin.get(&format!("{RBAC}/clusterrolebindings")).await?;

@@ -6,7 +6,7 @@ use rt::random::Random;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// The commands that no procedure has, with the reasons.
+/// The commands that no procedure uses, with the reasons.
 #[cfg(test)]
 pub(super) const NEVER_RUN: [(&str, &str); 9] = [
     ("up", "a cluster in one process has no machines to mistake; it starts its server as `server` does"),
@@ -20,7 +20,7 @@ pub(super) const NEVER_RUN: [(&str, &str); 9] = [
     ("man", "does not touch a cluster"),
 ];
 
-/// A cluster does not get older than its first CA, which no procedure replaces without being told to.
+/// Maximum age of a cluster: the lifetime of its first CA, which procedures replace only on request.
 const MAX_DAYS: u32 = 3600;
 
 /// A numbered step of a procedure: the same actions on each of some machines.
@@ -147,7 +147,7 @@ fn found<'a>(site: &'a Site, random: &mut Random) -> Vec<Phase<'a>> {
     phases
 }
 
-/// Lets servers join with empty data directories.
+/// Joins servers with empty data directories.
 pub(super) fn join<'a>(site: &'a Site, hosts: &[Host], via: Host) -> Phase<'a> {
     on(hosts, move |host| {
         let start = Action::start(site.joining_server(host, via));

@@ -15,9 +15,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// Time after which the administrator presses Ctrl-C.
-const PATIENCE: Duration = Duration::from_secs(150);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(150);
 /// `RestartSec` and `TimeoutStopSec` of the services.
-const RESTART_AFTER: Duration = Duration::from_secs(2);
+const RESTART_DELAY: Duration = Duration::from_secs(2);
 const STOP_TIMEOUT: Duration = Duration::from_secs(90);
 /// Lines of a service's log that the administrator reads.
 const LOG_LINES: usize = 30;
@@ -176,7 +176,7 @@ impl Shell {
         self.world.execute(self.id(host), Environment { variables, directory: HOME.to_owned() }, main)
     }
 
-    /// Runs a command that is no part of the transcript, for `limit` at most.
+    /// Runs a command that is not part of the transcript, for at most `limit`.
     pub(super) async fn run_for(&self, host: Host, arguments: &Arguments, limit: Duration) -> Output {
         let child = self.spawn(host, arguments.words(), BTreeMap::new());
         if timeout(limit, child.wait()).await.is_err() {
@@ -186,7 +186,7 @@ impl Shell {
     }
 
     pub(super) async fn run_quietly(&self, host: Host, arguments: &Arguments) -> Output {
-        self.run_for(host, arguments, PATIENCE).await
+        self.run_for(host, arguments, COMMAND_TIMEOUT).await
     }
 
     /// Runs a command of the transcript, and kills it after `limit` if there is one.
@@ -199,7 +199,7 @@ impl Shell {
             _ => Effect::Harmless,
         };
         let command = self.record_command(host, format!("{prefix}seaworthy {}", arguments.words().join(" ")), effect);
-        let output = self.run_for(host, arguments, limit.unwrap_or(PATIENCE)).await;
+        let output = self.run_for(host, arguments, limit.unwrap_or(COMMAND_TIMEOUT)).await;
         self.log(host, &format!("{}{}", output.stdout, output.stderr));
         self.record_failure(command, &output.status, output.stderr.lines().last());
         output
@@ -219,7 +219,7 @@ impl Shell {
                 if matches!(status.code, Some(0 | 2)) || (status.code == Some(3) && host.is_server()) {
                     return;
                 }
-                sleep(RESTART_AFTER).await;
+                sleep(RESTART_DELAY).await;
             }
         };
         let supervisor = self.world.spawn("service", supervise).abort_on_drop();

@@ -17,7 +17,7 @@ pub(super) enum Host {
     Node(u8),
     /// The server of another cluster.
     Other,
-    /// The machine of the administrator and the users, which keeps the backups. Its clock is right.
+    /// The machine of the administrator and the users, which keeps the backups. Its clock is correct.
     Desk,
 }
 
@@ -49,7 +49,7 @@ impl Host {
         format!("{}:6443", self.ip())
     }
 
-    /// Returns the servers whose addresses a text has.
+    /// Returns the servers whose addresses occur in a text.
     pub(super) fn named_in(text: &str) -> impl Iterator<Item = Self> {
         Self::SERVERS.into_iter().filter(move |host| text.contains(&host.ip().to_string()))
     }
@@ -101,20 +101,20 @@ impl Arguments {
     }
 }
 
-/// Something that the administrator, or a fault, does on one machine.
+/// An action of the administrator, or of a fault, on one machine.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Action {
     /// Runs a command to its end.
     Run(Arguments),
     /// Runs a command, and kills it after this time.
     Interrupt(Arguments, Duration),
-    /// Runs a server or an agent as a service, in the place of the one before. `usual` has the flags without mistakes.
+    /// Runs a server or an agent as a service, replacing the previous one. `usual` has the flags without mistakes.
     Start {
         given: Arguments,
         usual: Arguments,
     },
     Stop,
-    /// Stops the service for good.
+    /// Stops the service permanently.
     Disable,
     /// Moves a file or directory away.
     Erase(String),
@@ -163,7 +163,7 @@ pub(super) struct Unit {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Site {
     pub(super) units: BTreeMap<Host, Unit>,
-    /// The servers that took writes when the administrator last looked, of the cluster that is in use.
+    /// The servers of the current cluster that accepted writes in the last survey.
     pub(super) working: Vec<Host>,
     /// The servers that were founded with a `--server` list.
     pub(super) founders: Vec<Host>,

@@ -1,4 +1,4 @@
-//! Finds out what really works, by requests and from files. `status` is run too, but only to be judged.
+//! Determines what really works, from requests and files. `status` runs too, but only so that its output is checked.
 
 use super::shell::Shell;
 use super::site::{Arguments, Host};
@@ -17,7 +17,7 @@ use std::time::Duration;
 
 /// Pause before a survey: longer than an election.
 const PAUSE: Duration = Duration::from_secs(5);
-/// Surveys of a cluster that does not become healthy. They give it half a minute.
+/// Maximum number of surveys of a cluster that does not become healthy: about half a minute.
 const MAX_SURVEYS: usize = 5;
 /// Longer than the interval at which an agent renews its Lease.
 const HEARTBEAT: Duration = Duration::from_secs(12);
@@ -31,7 +31,7 @@ pub(super) struct Surveyor {
     /// The servers that the data of each machine has named. It travels with snapshots and copies.
     pub(super) known: BTreeMap<Host, BTreeSet<Host>>,
     pub(super) last: Survey,
-    /// The latest write to the cluster that the administrator uses, which tells it from others.
+    /// The latest write to the cluster that the administrator uses, which distinguishes it from others.
     anchor: u32,
 }
 
@@ -40,8 +40,8 @@ impl Surveyor {
         Self { shell, writes, known: BTreeMap::new(), last: Survey::default(), anchor: 0 }
     }
 
-    /// Surveys the servers until they are healthy, or have had their time. That is short if nothing changes, `status`
-    /// complains everywhere, and no cluster has gone.
+    /// Surveys the servers until they are healthy or time runs out. Gives up early if nothing changes, `status` reports
+    /// problems everywhere, and no cluster has disappeared.
     pub(super) async fn rest(&mut self) {
         let (clusters, mut before) = (self.last.clusters().len(), Vec::new());
         for _ in 0..MAX_SURVEYS {
@@ -182,7 +182,9 @@ async fn examine(shell: &Shell, host: Host, caller: &Caller, write: Option<u32>)
 
 /// Returns the first two bytes of the address that a new Service would get.
 async fn service_range(caller: &Caller) -> Option<String> {
-    let service = json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "probe"}, "spec": {"ports": [{"port": 80}]}});
+    let service = json!({
+        "apiVersion": "v1", "kind": "Service", "metadata": {"name": "probe"}, "spec": {"ports": [{"port": 80}]},
+    });
     let created = caller.call(Method::POST, "/api/v1/namespaces/default/services?dryRun=All", service).await?;
     Some(text(&created["spec"]["clusterIP"]).split('.').take(2).collect::<Vec<_>>().join("."))
 }

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 const SECRETS: &str = "/api/v1/namespaces/default/secrets";
 const TIMEOUT: Duration = Duration::from_secs(2);
-const WRITE_EVERY: Duration = Duration::from_millis(1500);
+const WRITE_INTERVAL: Duration = Duration::from_millis(1500);
 
 /// A client of one server, which tries each request once.
 pub(super) struct Caller(Client);
@@ -28,7 +28,7 @@ impl Caller {
         Self(Client::new(ClientConfig { endpoints: vec![address], ..config }).with_limits(TIMEOUT, 1))
     }
 
-    /// Returns the settings of a client that accepts any server, and so works whatever the clocks say.
+    /// Returns the settings of a client that accepts any server, and so works despite wrong clocks.
     pub(super) fn trusting(token: Option<&str>) -> ClientConfig {
         let tls = ClientTls::without_verification().expect("this world has TLS");
         ClientConfig {
@@ -64,7 +64,9 @@ impl Caller {
     /// Makes the next write, and returns its number if it was acknowledged.
     pub(super) async fn write(&self, writes: &AtomicU32) -> Option<u32> {
         let number = writes.fetch_add(1, Ordering::Relaxed);
-        let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "writes"}, "data": {number.to_string(): ""}});
+        let secret = json!({
+            "apiVersion": "v1", "kind": "Secret", "metadata": {"name": "writes"}, "data": {number.to_string(): ""},
+        });
         let mut code = self.send(Method::PATCH, &format!("{SECRETS}/writes"), secret.clone()).await.0;
         if code == 404 {
             code = self.send(Method::POST, SECRETS, secret).await.0;
@@ -79,15 +81,15 @@ impl Caller {
     }
 }
 
-/// Writes through each running server in turn, for ever.
+/// Writes through each running server in turn, forever.
 pub(super) async fn write(shell: Arc<Shell>, writes: Arc<AtomicU32>) {
     loop {
         for host in Host::SERVERS.into_iter().filter(|host| shell.is_running(*host)) {
             if let Some(write) = Caller::administrator(&shell, host).write(&writes).await {
                 shell.record(Happening::Written { host: host.to_string(), write });
             }
-            sleep(WRITE_EVERY).await;
+            sleep(WRITE_INTERVAL).await;
         }
-        sleep(WRITE_EVERY).await;
+        sleep(WRITE_INTERVAL).await;
     }
 }

@@ -30,7 +30,7 @@ use std::time::Duration;
 pub(super) const DATA_DIR: &str = "/data";
 
 /// Time that a container takes to exit. Controllers finish reacting to one change before the next.
-const REACTION: Duration = Duration::from_millis(1500);
+const EXIT_DELAY: Duration = Duration::from_millis(1500);
 /// Containers with such a grace period ignore SIGTERM, so their pods terminate over several steps.
 const LINGERING_S: i64 = 600;
 
@@ -96,7 +96,7 @@ impl Agents {
     }
 
     async fn run(self: Arc<Self>, node: u32) {
-        self.evidence.saw(ClusterEvent::Agent { at_ns: self.world.now_ns(), node, up: true });
+        self.evidence.record_event(ClusterEvent::Agent { at_ns: self.world.now_ns(), node, up: true });
         let mut config = AgentConfig::new(&node_name(node), node_address(node), DATA_DIR, vec![API_SERVER.to_owned()]);
         config.zone = format!("z{}", node + 1);
         config.registration.labels =
@@ -113,7 +113,7 @@ impl Agents {
     pub(super) fn stop(&self, node: u32) {
         if self.world.is_running(self.hosts[node as usize]) {
             self.world.kill(self.hosts[node as usize]);
-            self.evidence.saw(ClusterEvent::Agent { at_ns: self.world.now_ns(), node, up: false });
+            self.evidence.record_event(ClusterEvent::Agent { at_ns: self.world.now_ns(), node, up: false });
         }
     }
 
@@ -212,7 +212,7 @@ impl Programs for Scripted {
         let turned = lock(&self.agents.modes).get(&container.pod_uid).filter(|_| main.is_some()).cloned();
         let mode = turned.as_deref().unwrap_or(container.image.trim_end_matches(":latest"));
         if let Some(code) = exit_code(mode) {
-            program.ends = Some(End { after: REACTION, code, out_of_memory: false });
+            program.ends = Some(End { after: EXIT_DELAY, code, out_of_memory: false });
         }
         // A fault, and not a property of the program, so that a later step can end it.
         let target = Target { pod_uid: container.pod_uid.clone(), container: container.name.clone() };
@@ -225,7 +225,7 @@ impl Programs for Scripted {
         }
         program.ignores_term |= pod["spec"]["terminationGracePeriodSeconds"].as_i64() >= Some(LINGERING_S);
         program.term_code = if pod["spec"]["restartPolicy"] == "Always" { 0 } else { 143 };
-        Program { drain: REACTION, ..program }
+        Program { drain: EXIT_DELAY, ..program }
     }
 
     fn exists(&self, image: &str) -> bool {

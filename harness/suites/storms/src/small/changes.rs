@@ -18,8 +18,8 @@ pub const CHANGE: &str = "change";
 
 /// With this many more seeds, chance alone passes the comparison less than once in 60,000 times.
 const CONFIRMATIONS: u64 = 7;
-/// Number of differences that a change shows.
-const SHOWN: usize = 8;
+/// Maximum number of differences that a change shows.
+const MAX_SHOWN: usize = 8;
 
 /// The summary of each step that came to rest, with the step's course.
 pub type Trace = Vec<Summary>;
@@ -55,7 +55,7 @@ pub fn trace(script: &Script, seed: u64) -> Trace {
 pub fn check(seed: u64, play: &mut dyn FnMut(Build, u64) -> Option<Trace>) -> Option<Failure> {
     let expected = play(Build::Baseline, seed)?;
     let mut left = differences(&expected, &play(Build::This, seed)?);
-    // The baseline comes first, because most differences are chance, which it shows soonest.
+    // The baseline comes first, because most differences are random, and it reveals those soonest.
     for build in [Build::Baseline, Build::This] {
         for number in 1..=CONFIRMATIONS {
             left.first()?;
@@ -67,7 +67,7 @@ pub fn check(seed: u64, play: &mut dyn FnMut(Build, u64) -> Option<Trace>) -> Op
     }
     let step = left.first()?.step;
     left.retain(|it| it.step == step);
-    let change = Failure::of_differences(CHANGE, &left[..left.len().min(SHOWN)])?;
+    let change = Failure::of_differences(CHANGE, &left[..left.len().min(MAX_SHOWN)])?;
     Some(Failure { detail: format!("The expected values are those of the baseline.\n{}", change.detail), ..change })
 }
 
@@ -105,8 +105,8 @@ mod tests {
 
     #[test]
     fn a_trace_has_passing_states_and_renewed_times() {
-        let text = "a: {steps: [create Pod/a: {pod: {terminationGracePeriodSeconds: 600}}, \
-                    delete Pod/a: {}, delete Pod/a: {gracePeriodSeconds: 500}]}";
+        let text = "a: {steps: [create Pod/a: {pod: {terminationGracePeriodSeconds: 600}}, delete Pod/a: {}, delete \
+                    Pod/a: {gracePeriodSeconds: 500}]}";
         let trace = trace(&Script::parse(text).unwrap()[0], 1);
         let has = |step: usize, line: &str| trace[step].objects["Pod/a during the step"].iter().any(|it| **it == *line);
         assert!(has(0, "status.phase\tPending") && has(0, "status.phase\tRunning"));

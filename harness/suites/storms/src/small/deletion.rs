@@ -10,10 +10,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use store::mvcc::Span;
 
-/// Interval at which the user looks for more to delete.
-const ROUND: Duration = Duration::from_secs(4);
+/// Interval at which the user checks for more objects to delete.
+const ROUND_INTERVAL: Duration = Duration::from_secs(4);
 /// Enough for the slowest periodic cleanup, and less than the grace period of a lingering pod.
-const ROUNDS: u32 = 50;
+const MAX_ROUNDS: u32 = 50;
 
 /// Lists the keys of the store and the state of the nodes.
 pub(super) fn inventory(cluster: &Cluster, player: &Player) -> BTreeSet<String> {
@@ -40,7 +40,8 @@ pub(super) fn inventory(cluster: &Cluster, player: &Player) -> BTreeSet<String> 
 }
 
 /// Deletes everything, and compares the cluster with its [`inventory`] before the first step. With `by_namespace`, the
-/// namespace controller has to delete the namespaced objects. Otherwise the garbage collector has to delete those with owners.
+/// namespace controller has to delete the namespaced objects. Otherwise the garbage collector has to delete those with
+/// owners.
 pub(super) async fn check(
     cluster: &Cluster,
     player: &Player,
@@ -53,7 +54,7 @@ pub(super) async fn check(
         expected.retain(|key| !key.split('/').any(|part| part == ID));
     }
     let mut found = BTreeSet::new();
-    for _ in 0..ROUNDS {
+    for _ in 0..MAX_ROUNDS {
         for node in (0..).take(script.nodes) {
             // An agent registers its Node only when it starts.
             if player.find("Node", &super::agents::node_name(node)).is_empty() {
@@ -73,7 +74,7 @@ pub(super) async fn check(
                 }
             }
         }
-        sleep(ROUND).await;
+        sleep(ROUND_INTERVAL).await;
         found = inventory(cluster, player);
         if found == expected {
             return Ok(());
@@ -81,8 +82,10 @@ pub(super) async fn check(
     }
     let left = found.difference(&expected).map(|it| format!("{it} is left"));
     let wrong: Vec<_> = left.chain(expected.difference(&found).map(|it| format!("{it} is missing"))).collect();
-    let (seconds, what) =
-        ((ROUND * ROUNDS).as_secs(), if by_namespace { "the namespace" } else { "all objects without owners" });
+    let (seconds, what) = (
+        (ROUND_INTERVAL * MAX_ROUNDS).as_secs(),
+        if by_namespace { "the namespace" } else { "all objects without owners" },
+    );
     Err(Failure::new(Guarantee::C85, format!("{seconds} s after deleting {what}: {}", wrong.join("; "))))
 }
 
@@ -97,7 +100,8 @@ fn is_root(script: &Script, object: &Value) -> bool {
         })
 }
 
-/// Returns the user's next action on an object: removing an own finalizer, deleting it, or cutting its grace period short.
+/// Returns the user's next action on an object: removing a finalizer of the script, deleting the object, or shortening
+/// its grace period.
 fn next_action(kind: &kinds::Kind, object: &Value, deletes: bool) -> Option<Action> {
     let metadata = &object["metadata"];
     let finalizers = metadata["finalizers"].as_array().into_iter().flatten().map(text);

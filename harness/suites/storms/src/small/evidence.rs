@@ -29,7 +29,7 @@ struct State {
     revisions: Vec<(i64, Ns)>,
     writes: Vec<UserWrite>,
     audits: Vec<Audit>,
-    /// The script's own faults, each with the node or pod that it is about.
+    /// The script's own faults, each with the node or pod that it affects.
     strikes: Vec<(String, Strike)>,
 }
 
@@ -65,7 +65,7 @@ impl Evidence {
             nodes: nodes.to_vec(),
             observer: self.observer.clone(),
             compaction: Arc::default(),
-            tell_storm: Box::new(|_, _, _| {}),
+            notify_storm: Box::new(|_, _, _| {}),
         }
     }
 
@@ -77,8 +77,8 @@ impl Evidence {
             .map_or(self.world.now_ns(), |(_, at_ns)| *at_ns)
     }
 
-    pub(super) fn saw(&self, event: ClusterEvent) {
-        lock(&self.observer).saw(event);
+    pub(super) fn record_event(&self, event: ClusterEvent) {
+        lock(&self.observer).record_event(event);
     }
 
     pub(super) fn starts(&self) -> usize {
@@ -117,7 +117,7 @@ impl Evidence {
         lock(&self.state).audits.push(audit);
     }
 
-    /// Records a request of the script as a whole, and under the names by which checkers know its effects.
+    /// Records a request of the script, once in full and once under each name by which checkers know its effects.
     pub(super) fn answered(&self, action: &Action, name: &str, took: Duration, code: u16, body: &[u8]) {
         let Ok(kind) = scripts::kinds::get(&action.kind) else { return };
         let body: Value = serde_json::from_slice(body).unwrap_or_default();
@@ -139,12 +139,12 @@ impl Evidence {
         let completed_ns = self.world.now_ns();
         let invoked_ns = completed_ns.saturating_sub(took.as_nanos().try_into().unwrap_or(Ns::MAX));
         let namespace = if kind.global { String::new() } else { format!("{ID}/") };
-        for (name, answer) in targets {
+        for (name, response) in targets {
             let outcome = match code {
                 ..300 => {
-                    Answer::Ok { resource_version: text(&answer["metadata"]["resourceVersion"]).parse().unwrap_or(0) }
+                    Answer::Ok { resource_version: text(&response["metadata"]["resourceVersion"]).parse().unwrap_or(0) }
                 }
-                _ => Answer::Refused { code, reason: text(&answer["reason"]).to_owned() },
+                _ => Answer::Refused { code, reason: text(&response["reason"]).to_owned() },
             };
             for (what, _) in effects.into_iter().filter(|(_, applies)| *applies) {
                 let object = short_names(&format!("{} {namespace}{name}", kind.resource().1));

@@ -5,8 +5,8 @@
 //! second run                 └─ restarts ─ pause ───────────────── delete everything
 //! ```
 //!
-//! Both runs have one seed, so they are identical up to the restarts. During the pause each object must first change at the
-//! same time in both, or in neither. The checkers judge both runs.
+//! Both runs have the same seed, so they are identical up to the restarts. During the pause each object must first
+//! change at the same time in both, or in neither. The checkers judge both runs.
 
 use super::{
     Cluster, Component, EVENTS, Failure, LEASES, Setup, Undisturbed, deletion, key_of, object_of, simulate, text,
@@ -37,10 +37,12 @@ const INCIDENTAL: &[&str] = &[
     // As in Kubernetes, an agent learns the reason for which a container waits by trying again.
     "waiting",
 ];
-/// Fields of the condition `Unschedulable` that describe the last attempt. As in Kubernetes, a new scheduler tries all pods at once.
+/// Fields of the condition `Unschedulable` that describe the last attempt. As in Kubernetes, a new scheduler tries all
+/// pods at once.
 const LAST_ATTEMPT: &[&str] = &["message", "observedGeneration"];
 
-/// State that only the memory of controllers holds, as in Kubernetes. They are not restarted after steps with all words of a row.
+/// State that controllers keep only in memory, as in Kubernetes. They are not restarted after steps that contain all
+/// words of a row.
 const CONTROLLERS_FORGET: &[&[&str]] = &[
     // Stabilisation windows, and the periods of policies.
     &["HorizontalPodAutoscaler"],
@@ -65,7 +67,8 @@ const AGENTS_FORGET: &[&[&str]] = &[
     &[NEVER_PULLS],
 ];
 
-/// The text of an action whose containers may not start after a restart of their agent: a hollow runtime can forget images.
+/// The text of an action whose containers may not start after their agent restarts, because a hollow runtime can forget
+/// images.
 pub(crate) const NEVER_PULLS: &str = r#""imagePullPolicy":"Never""#;
 
 /// The description of one simulation of a script.
@@ -197,7 +200,7 @@ async fn perform(
     deletion::check(cluster, &player, script, inventory, run.seed.is_multiple_of(2) == is_calm).await
 }
 
-/// Performs a step. A script may keep the cluster busy without end, as with a StatefulSet whose pods all exit.
+/// Performs a step. A script may keep the cluster busy forever, as with a StatefulSet whose pods all exit.
 pub(super) async fn comes_to_rest(
     cluster: &Cluster,
     player: &Player,
@@ -269,7 +272,7 @@ impl Pause {
             cluster.agents.facts().into_iter().map(|(node, field, value)| format!("{node} {field}: {value}")).collect();
     }
 
-    /// Returns the subject and the description of the earliest difference between this calm pause and one with restarts.
+    /// Returns the subject and the description of the earliest difference between this pause and one with restarts.
     fn difference(&self, restarted: &Self) -> Option<(String, String)> {
         // A run that failed before its pause shows nothing.
         if self.components.is_empty() || restarted.components.is_empty() {

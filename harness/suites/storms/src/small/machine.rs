@@ -8,7 +8,7 @@ use simulator::{HostId, World};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Returns fields and values. Pods go by their names, since UIDs and addresses differ from run to run.
+/// Returns fields and values. Pods are identified by name, since UIDs and addresses differ from run to run.
 pub(super) fn facts(
     world: &World,
     host: HostId,
@@ -20,9 +20,9 @@ pub(super) fn facts(
     for uid in world.file_names(host, PODS) {
         facts.push(("folders".to_owned(), name(&uid).to_owned()));
         for plugin in ["configmap", "secret"] {
-            let folder = format!("{PODS}/{uid}/volumes/kubernetes.io~{plugin}");
-            for volume in world.file_names(host, &folder) {
-                let data = format!("{folder}/{volume}/..data");
+            let directory = format!("{PODS}/{uid}/volumes/kubernetes.io~{plugin}");
+            for volume in world.file_names(host, &directory) {
+                let data = format!("{directory}/{volume}/..data");
                 for file in world.file_names(host, &data) {
                     let content = world.file(host, &format!("{data}/{file}")).unwrap_or_default();
                     facts.push((format!("files[{}].{volume}/{file}", name(&uid)), content.escape_ascii().to_string()));
@@ -75,8 +75,9 @@ pub(super) fn garbage(world: &World, host: HostId) -> Vec<String> {
     let state = runtime_state(world, host);
     let sandboxes = state["sandboxes"].as_object().into_iter().flat_map(|it| it.values());
     let sandboxes = sandboxes.map(|it| format!("a sandbox of {}", text(&it["config"]["name"])));
-    let files =
-        |folder: &'static str| world.file_names(host, folder).into_iter().map(move |it| format!("{folder}/{it}"));
+    let files = |directory: &'static str| {
+        world.file_names(host, directory).into_iter().map(move |it| format!("{directory}/{it}"))
+    };
     sandboxes.chain(["/var/log/pods", "/var/log/containers"].into_iter().flat_map(files)).collect()
 }
 

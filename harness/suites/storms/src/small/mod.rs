@@ -98,7 +98,7 @@ where
     simulator::run(config, |world| async move {
         let cluster = Arc::new(Cluster::new(&world, setup));
         let listener = cluster.evidence.listener(&cluster.control, cluster.agents.hosts());
-        let _listening = crate::listener::listen(move |event| listener.heard(event));
+        let _listening = crate::listener::listen(move |event| listener.handle(event));
         let user = world.add_host("user", record::client_address(0));
         world.start(user, || Box::pin(std::future::pending()));
         cluster.control.ready().await;

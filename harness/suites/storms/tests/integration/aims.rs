@@ -1,12 +1,12 @@
-//! Every mark that a fault waits for must exist. Otherwise the fault would never strike, and nobody would notice.
+//! Every mark that a fault waits for must exist. Otherwise the fault would silently never be injected.
 
 use std::fs;
 use std::path::Path;
 
-/// Returns all Rust source below `folder`.
-fn source(folder: &Path) -> String {
+/// Returns all Rust source below `directory`.
+fn source(directory: &Path) -> String {
     let mut text = String::new();
-    for entry in fs::read_dir(folder).expect("the folder exists") {
+    for entry in fs::read_dir(directory).expect("the folder exists") {
         let path = entry.expect("it can be listed").path();
         if path.is_dir() {
             text.push_str(&source(&path));
@@ -18,7 +18,7 @@ fn source(folder: &Path) -> String {
 }
 
 #[test]
-fn every_mark_that_faults_wait_for_is_said_by_the_product() {
+fn every_mark_that_faults_wait_for_exists_in_the_product() {
     let product = source(Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../../cluster")));
     for mark in faults::MOMENTS {
         assert!(product.contains(&format!("sometimes!(\"{mark}\")")), "no product code says {mark:?}");

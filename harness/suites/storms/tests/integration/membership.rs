@@ -5,7 +5,8 @@ use faults::{Cut, Fault, FaultAction, Kind, MembershipFault, Schedule, Target, T
 use record::{Config, Record};
 use storms::{Trial, run, trial};
 
-/// Runs a store of three under faults with their start and duration in seconds. All must strike, and the trial must hold.
+/// Runs a store of three under faults with their start and duration in seconds. All must be injected, and the trial
+/// must pass.
 fn survives(faults: Vec<(u64, u64, FaultAction)>) -> Record {
     let faults_s = faults.iter().map(|(at_s, for_s, _)| at_s + for_s).max().expect("there are faults");
     let faults = (0..).zip(faults).map(|(id, (at_s, for_s, what))| {

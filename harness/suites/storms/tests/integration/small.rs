@@ -19,7 +19,7 @@ fn a_restart_of_the_agent_does_not_prolong_a_crash_backoff() {
 }
 
 #[test]
-fn a_job_with_a_backoff_limit_per_index_goes_with_its_namespace() {
+fn a_job_with_a_backoff_limit_per_index_is_deleted_with_its_namespace() {
     assert_eq!(
         failures("{create Job/web: {completionMode: Indexed, completions: 1, backoffLimitPerIndex: 1}}"),
         [""; 0]

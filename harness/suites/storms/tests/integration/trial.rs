@@ -32,7 +32,7 @@ fn last_states(record: &Record) -> Vec<(i64, u64, u64)> {
     (0..record.config.members).map(|member| last(member).expect("every member ran")).collect()
 }
 
-fn answered(record: &Record) -> usize {
+fn count_responses(record: &Record) -> usize {
     record.operations.iter().filter(|operation| matches!(operation.outcome, Outcome::Ok { .. })).count()
 }
 
@@ -45,11 +45,15 @@ fn a_trial_without_faults_holds_and_ends_with_equal_members() {
     assert!(states[0].0 > 50, "hardly anything was written: {states:?}");
     let asked = record.operations.len();
     assert!((300..900).contains(&asked), "{asked} operations in 20 s at a rate of 30");
-    assert!(answered(&record) * 100 > asked * 85, "{} of {asked} operations were answered", answered(&record));
+    assert!(
+        count_responses(&record) * 100 > asked * 85,
+        "{} of {asked} operations were answered",
+        count_responses(&record)
+    );
 }
 
 #[test]
-fn a_trial_that_swerves_is_the_same_until_then_and_another_one_afterwards() {
+fn a_variation_diverges_only_after_its_instant() {
     let log = |swerve| {
         let trial = Trial { keep_log: true, swerve, ..trial(shorter("store", 10, 5), 3) };
         run(trial).log.expect("it was to be kept")
@@ -97,7 +101,7 @@ fn keeping_the_log_or_measuring_changes_nothing() {
 }
 
 #[test]
-fn another_seed_or_another_order_of_tasks_is_another_trial() {
+fn a_different_seed_or_task_order_gives_a_different_trial() {
     let first = trial(shorter("store", 5, 5), 5);
     let order = Trial { executor_seed: 99, ..first.clone() };
     let other = trial(shorter("store", 5, 5), 6);
@@ -106,7 +110,7 @@ fn another_seed_or_another_order_of_tasks_is_another_trial() {
 }
 
 #[test]
-fn what_members_answered_before_their_end_is_seen_no_later_than_the_next_look() {
+fn writes_acknowledged_before_a_crash_are_seen_by_the_next_sample() {
     // Member 0 is cut off while the other two continue, until they lose power between two samples.
     let fault = |id, kind, at_ns, for_ns, what| Fault { id, kind, when: Trigger::At(at_ns), for_ns, what };
     let cut = FaultAction::Partition { side: Target::Members(vec![0]), cut: Cut::Symmetric };
@@ -142,7 +146,7 @@ fn trials_with_faults_hold_and_converge() {
         let frozen = record.frozen_members();
         let all = (0..).zip(last_states(&record));
         let states: Vec<_> = all.filter(|(member, _)| !frozen.contains(member)).map(|(_, state)| state).collect();
-        // Leases expire until the last instant, so the newest entries may still be on their way. C3 compares the states.
+        // Leases expire until the last instant, so the newest entries may still be in flight. C3 compares the states.
         let settled = record.observations.iter().filter_map(|observation| match *observation {
             Observation::State { at_ns, applied, .. } if at_ns + SECOND <= record.ended_ns => Some(applied),
             _ => None,
@@ -151,13 +155,13 @@ fn trials_with_faults_hold_and_converge() {
         assert!(states.iter().all(|state| Some(state.1) >= settled), "seed {seed}: {states:?}");
         assert!(!record.strikes.is_empty() && record.strikes.len() <= planned, "seed {seed}");
         assert!(record.strikes.iter().all(|it| it.until_ns <= record.healed_ns || it.kind.outlasts()), "seed {seed}");
-        let (asked, answered) = (record.operations.len(), answered(&record));
-        assert!(answered * 2 > asked, "seed {seed}: {answered} of {asked} operations were answered");
+        let (asked, count_responses) = (record.operations.len(), count_responses(&record));
+        assert!(count_responses * 2 > asked, "seed {seed}: {count_responses} of {asked} operations were answered");
     }
 }
 
 #[test]
-fn a_minority_that_nobody_heals_holds_up_nobody_else() {
+fn a_minority_that_is_never_healed_does_not_block_the_majority() {
     for (seed, what) in (20..).zip([
         FaultAction::Partition { side: Target::Leader, cut: Cut::Symmetric },
         FaultAction::Pause { target: Target::Leader },
@@ -173,8 +177,9 @@ fn a_minority_that_nobody_heals_holds_up_nobody_else() {
         assert_eq!(frozen.len(), 1, "seed {seed}");
         let late = |operation: &&record::Operation| operation.invoked_ns > 15 * SECOND;
         let asked = record.operations.iter().filter(late).count();
-        let answered = record.operations.iter().filter(late).filter(|it| matches!(it.outcome, Outcome::Ok { .. }));
-        assert!(answered.count() * 2 > asked, "seed {seed}: hardly anything of {asked} operations was answered");
+        let count_responses =
+            record.operations.iter().filter(late).filter(|it| matches!(it.outcome, Outcome::Ok { .. }));
+        assert!(count_responses.count() * 2 > asked, "seed {seed}: hardly anything of {asked} operations was answered");
         let states = last_states(&record);
         let (ill, well): (Vec<_>, Vec<_>) = (0..).zip(states).partition(|(member, _)| frozen.contains(member));
         assert!(well[0].1 == well[1].1 && ill[0].1.1 < well[0].1.1, "seed {seed}: {ill:?} {well:?}");
@@ -182,7 +187,7 @@ fn a_minority_that_nobody_heals_holds_up_nobody_else() {
 }
 
 #[test]
-fn what_is_withheld_from_an_informer_was_on_its_way() {
+fn data_withheld_from_an_informer_was_in_flight() {
     let config = shorter("squall", 20, 30);
     let fault = |id, nth, what: fn(u32) -> FaultAction| Fault {
         id,
@@ -232,8 +237,8 @@ fn where_it_works(component: Component) -> Target {
 }
 
 #[test]
-fn every_component_and_every_moment_can_be_struck_alone() {
-    // Last, because for a while afterwards nobody has the leaders' caches.
+fn a_fault_can_target_each_component_and_each_moment() {
+    // These come last, because the leaders' caches are missing for a while afterwards.
     let leaders = [Component::Scheduler, Component::Controllers, Component::Election];
     let is_other = |component: &Component| !Component::OF_NODES.contains(component) && !leaders.contains(component);
     let of_members = Component::OF_MEMBERS.into_iter().filter(is_other);

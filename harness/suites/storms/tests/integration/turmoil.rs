@@ -20,8 +20,8 @@ fn judge(record: &Record) {
     }
 }
 
-/// Returns the percentage of operations that were answered.
-fn answered_percent(record: &Record) -> usize {
+/// Returns the percentage of operations that got a response.
+fn response_percent(record: &Record) -> usize {
     let answered = record.operations.iter().filter(|operation| matches!(operation.outcome, Outcome::Ok { .. })).count();
     answered * 100 / record.operations.len()
 }
@@ -31,7 +31,7 @@ fn a_trial_without_faults_holds_under_turmoil() {
     let record = run(trial(under_turmoil("calm", 10, 10), 1)).record;
     judge(&record);
     assert!((300..900).contains(&record.operations.len()), "{} operations", record.operations.len());
-    assert!(answered_percent(&record) > 85, "{} % were answered", answered_percent(&record));
+    assert!(response_percent(&record) > 85, "{} % were answered", response_percent(&record));
     assert_eq!(record.config.backend, Backend::Turmoil);
 }
 
@@ -48,7 +48,7 @@ fn trials_with_faults_hold_under_turmoil() {
         let record = run(trial(under_turmoil("store", 25, 20), seed)).record;
         judge(&record);
         struck.extend(record.strikes.iter().map(|strike| strike.kind));
-        assert!(answered_percent(&record) > 50, "seed {seed}: {} % were answered", answered_percent(&record));
+        assert!(response_percent(&record) > 50, "seed {seed}: {} % were answered", response_percent(&record));
     }
     assert_eq!(never(&struck), Backend::Turmoil.lacks(), "all kinds strike that can");
 }
@@ -65,7 +65,7 @@ fn the_same_trial_gives_the_same_log_under_turmoil() {
 }
 
 #[test]
-fn what_turmoil_lacks_is_left_out_and_nothing_else_of_the_schedule_is_changed() {
+fn only_faults_that_turmoil_lacks_are_left_out_of_the_schedule() {
     let schedule = |backend, seed| trial(Config { backend, ..under_turmoil("store", 60, 30) }, seed).schedule.faults;
     let mut left_out = 0;
     for seed in 0..10 {
