@@ -69,7 +69,7 @@ impl Storm {
         due: Vec<Due>,
         states: &HostStates<'_>,
     ) -> (Vec<Action>, Vec<Turn>) {
-        let turns = self.faults.inject_now(now_ns, due, states);
+        let turns = self.faults.strike_now(now_ns, due, states);
         (self.actions(now_ns), turns)
     }
 

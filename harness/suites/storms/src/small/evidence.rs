@@ -88,8 +88,10 @@ impl Evidence {
     /// Returns true if a container on the node has received a signal and still runs.
     pub(super) fn is_stopping(&self, node: u32) -> bool {
         let observer = lock(&self.observer);
-        let runs = |it: &ClusterEvent| matches!(it, ClusterEvent::Signalled { container, .. } if observer.runs(node, &container.id));
-        observer.sights().iter().any(runs)
+        observer.sights().iter().any(|event| match event {
+            ClusterEvent::Signalled { container, .. } => observer.runs(node, &container.id),
+            _ => false,
+        })
     }
 
     /// Records a fault of a node, or else of the control plane, that lasts until `subject` is healed.

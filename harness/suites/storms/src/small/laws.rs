@@ -1,4 +1,4 @@
-//! The laws of rest: a restart changes nothing and moves no deadline (C84), and deleting everything leaves nothing (C85).
+//! The laws of rest: restarts change nothing and move no deadline (C84), and deleting everything leaves nothing (C85).
 //!
 //! ```text
 //! calm run       steps 1..k ─┬──────────── pause ── steps k+1.. ── delete everything
