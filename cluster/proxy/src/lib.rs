@@ -39,6 +39,7 @@ mod testing;
 pub use host::{HostNetwork, Simulated};
 pub use machine::Machine;
 pub use nftables::{Nftables, remove};
+pub use service::{Exposure, Health, Location, Port, expose};
 pub use tables::{Changed, Tables};
 
 use api::ObjectExt;
