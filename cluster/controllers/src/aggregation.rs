@@ -1,4 +1,4 @@
-//! ClusterRoles that gather the rules of others, such as `admin`, `edit` and `view`. Upstream's
+//! ClusterRoles that aggregate the rules of others, such as `admin`, `edit` and `view`. Upstream's
 //! `clusterrole-aggregation-controller`.
 
 use api::ObjectExt;
@@ -10,12 +10,12 @@ use client::{Caches, Key, Now, Plan, Row, Watch, Write};
 pub const ROW: Row = Row { name: "clusterrole-aggregation-controller", watches, reconcile };
 
 fn watches() -> Vec<Watch> {
-    // A role that no longer matches has to be taken out, too, so every role that gathers looks again.
-    let gathering = |caches: &Caches, _: &ClusterRole| {
+    // The rules of a role that no longer matches must be removed too, so every aggregating role is requeued.
+    let aggregating_keys = |caches: &Caches, _: &ClusterRole| {
         let roles = caches.all::<ClusterRole>().filter(|role| role.aggregation_rule.is_some());
         roles.map(|role| Key::of(&**role)).collect()
     };
-    vec![Watch::map::<ClusterRole>(gathering)]
+    vec![Watch::map::<ClusterRole>(aggregating_keys)]
 }
 
 fn reconcile(caches: &Caches, key: &Key, _: Now) -> Plan {
@@ -24,7 +24,7 @@ fn reconcile(caches: &Caches, key: &Key, _: Now) -> Plan {
     plan(role, all)
 }
 
-/// Plans the rules of a role that gathers those of others. `all` are all ClusterRoles in order of their names.
+/// Plans the rules of an aggregating role. `all` yields all ClusterRoles, sorted by name.
 fn plan<'a>(role: &ClusterRole, all: impl Iterator<Item = &'a ClusterRole>) -> Plan {
     let Some(aggregation) = role.aggregation_rule.as_ref().filter(|_| !role.is_terminating()) else {
         return Plan::nothing();
@@ -66,7 +66,7 @@ mod tests {
         }
     }
 
-    fn gathers(label: &str, role: ClusterRole) -> ClusterRole {
+    fn aggregating(label: &str, role: ClusterRole) -> ClusterRole {
         let labels = BTreeMap::from([(format!("to-{label}"), "true".to_owned())]);
         let selector = LabelSelector { match_labels: Some(labels), ..LabelSelector::default() };
         let aggregation_rule = Some(AggregationRule { cluster_role_selectors: Some(vec![selector]) });
@@ -74,10 +74,10 @@ mod tests {
     }
 
     #[test]
-    fn a_role_has_the_rules_of_those_that_it_gathers_each_once() {
+    fn aggregated_rules_are_deduplicated() {
         let parts = [role("a", "edit", "get list"), role("b", "edit", "list watch"), role("c", "view", "delete")];
         let rules = |present: &str| {
-            let edit = gathers("edit", role("edit", "edit", present));
+            let edit = aggregating("edit", role("edit", "edit", present));
             let all: Vec<&ClusterRole> = parts.iter().chain([&edit]).collect();
             let plan = plan(&edit, all.into_iter());
             plan.writes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")

@@ -1,8 +1,8 @@
-//! Bootstrap tokens, by which new nodes and the cluster recognize each other: Secrets `bootstrap-token-ID` in
+//! Bootstrap tokens, with which new nodes and the cluster authenticate each other: Secrets `bootstrap-token-ID` in
 //! `kube-system`. Upstream's `bootstrapsigner` and `tokencleaner`.
 //!
 //! ```text
-//! ConfigMap kube-public/cluster-info, read by anybody ── signed by each token ─▶ jws-kubeconfig-ID: who has it, believes it
+//! public ConfigMap kube-public/cluster-info ── signed by each token ─▶ jws-kubeconfig-ID: token holders verify it
 //! ```
 
 use api::core::v1::{ConfigMap, Secret};
@@ -56,20 +56,20 @@ fn is_token(secret: &Secret) -> bool {
     secret.type_.as_deref() == Some(TYPE) && secret.namespace() == NAMESPACE
 }
 
-/// Returns a value in a token's Secret, or an empty text.
+/// Returns a value in a token's Secret, or an empty string.
 fn value<'a>(secret: &'a Secret, key: &str) -> &'a str {
     let value = secret.data.as_ref().and_then(|data| data.get(key));
     value.and_then(|value| std::str::from_utf8(&value.0).ok()).unwrap_or_default()
 }
 
-/// Returns the seconds until a token expires, or `None` if it never does. A time that cannot be read has passed.
+/// Returns the seconds until a token expires, or `None` if it never does. An invalid time counts as expired.
 fn seconds_left(secret: &Secret, now: Timestamp) -> Option<i64> {
     let expiration = value(secret, "expiration");
     let until = |time: Timestamp| time.as_second() - now.as_second();
     (!expiration.is_empty()).then(|| expiration.parse().map_or(0, until))
 }
 
-/// Plans the signatures of `cluster-info` by the tokens that are good for this.
+/// Plans the signatures of `cluster-info` by the tokens that are valid for signing.
 fn sign(info: &ConfigMap, secrets: &[&Secret], now: Timestamp) -> Plan {
     let mut data = info.data.clone().unwrap_or_default();
     let Some(content) = data.get(INFO.2).cloned() else { return Plan::nothing() };
@@ -102,7 +102,7 @@ fn signature(content: &str, id: &str, key: &str) -> String {
     format!("{header}..{}", URL_SAFE_NO_PAD.encode(HMAC::mac(signed, key)))
 }
 
-/// Plans the end of a token.
+/// Plans the deletion of a token when it expires.
 fn clean(secret: &Secret, now: Timestamp) -> Plan {
     match seconds_left(secret, now).filter(|_| is_token(secret) && !secret.is_terminating()) {
         None => Plan::nothing(),
@@ -124,7 +124,7 @@ mod tests {
     use crate::fake::Fake;
     use api::{ByteString, ObjectMeta};
 
-    /// Creates the token `abcdef.0123456789abcdef` with these further values.
+    /// Creates the token `abcdef.0123456789abcdef` with these additional values.
     fn token(values: &[(&str, &str)]) -> Secret {
         let own = [("token-id", "abcdef"), ("token-secret", "0123456789abcdef"), ("usage-bootstrap-signing", "true")];
         let data =
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn cluster_info_has_the_signatures_of_the_tokens_that_there_are() {
+    fn cluster_info_is_signed_by_the_existing_tokens() {
         let mut fake = Fake::new();
         let metadata =
             ObjectMeta { name: Some(INFO.1.to_owned()), namespace: Some(INFO.0.to_owned()), ..ObjectMeta::default() };
@@ -161,14 +161,14 @@ mod tests {
     }
 
     #[test]
-    fn a_signature_is_that_of_upstreams_tests() {
+    fn a_signature_matches_upstreams_test_vector() {
         let content = "Hello from the other side. I must have called a thousand times.";
         let signature = signature(content, "joshua", "my voice is my passcode");
         assert_eq!(signature, "eyJhbGciOiJIUzI1NiIsImtpZCI6Impvc2h1YSJ9..VShe2taLd-YTrmWuRkcL_8QTNDHYxQIEBsAYYiIj1_8");
     }
 
     #[test]
-    fn a_token_goes_when_it_expires() {
+    fn an_expired_token_is_deleted() {
         let now = Timestamp::from_second(1_000).unwrap();
         let writes = |expiration: &str| clean(&token(&[("expiration", expiration)]), now).writes.len();
         assert_eq!(["1970-01-01T00:16:40Z", "soon"].map(writes), [1, 1]);

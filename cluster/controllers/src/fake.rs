@@ -30,7 +30,7 @@ macro_rules! advance_every {
 }
 
 /// Limit on plans that [`Fake::settle`] applies. Plans that are not empty by then never will be.
-const STEPS: usize = 100;
+const MAX_STEPS: usize = 100;
 
 impl Fake {
     pub(crate) fn new() -> Self {
@@ -54,7 +54,12 @@ impl Fake {
 
     /// Creates an object as a user would, with defaults and validation, in the namespace `d` if it has one.
     pub(crate) fn create<T: Object>(&mut self, name: &str, mut fields: Value) {
-        let metadata = json!({"name": name, "namespace": key::<T>(name).namespace, "uid": name, "creationTimestamp": Time(self.now)});
+        let metadata = json!({
+            "name": name,
+            "namespace": key::<T>(name).namespace,
+            "uid": name,
+            "creationTimestamp": Time(self.now),
+        });
         merge(&mut fields, &json!({"metadata": metadata}));
         let decoded = schema::decode(schema::find_or_custom(&T::resource().type_name), fields).unwrap().value;
         self.put(decode::<T>(&kinds::prepare_create(T::resource(), decoded).unwrap().to_string()).unwrap());
@@ -77,7 +82,7 @@ impl Fake {
         self.caches.all::<T>().map(|object| object.name().to_owned()).collect()
     }
 
-    /// Lets time pass.
+    /// Advances the clock.
     pub(crate) fn wait(&mut self, seconds: u64) {
         self.now += Duration::from_secs(seconds);
     }
@@ -87,14 +92,14 @@ impl Fake {
         controller.reconcile(&self.caches, &key::<T>(name), both_clocks(self.now))
     }
 
-    /// Applies the plans of a controller for an object until one is empty. Returns the creates and deletes of pods, as `+a -b`.
+    /// Applies a controller's plans for an object until one is empty. Returns the pod creates and deletes, as `+a -b`.
     pub(crate) fn run<T: Object>(&mut self, controller: &mut dyn Controller, name: &str) -> String {
         let log = self.settle(|caches, now| controller.reconcile(caches, &key::<T>(name), both_clocks(now)));
         let log = log.replace("create pods d/", "+").replace("delete pods d/", "-");
         log.lines().filter(|line| line.starts_with(['+', '-']) && *line != "--").collect::<Vec<_>>().join(" ")
     }
 
-    /// Does what nodes do: removes deleted pods, and makes others ready unless their image is `broken`.
+    /// Simulates the nodes: removes deleted pods, and makes others ready unless their image is `broken`.
     pub(crate) fn run_pods(&mut self) {
         for pod in self.caches.all::<Pod>().cloned().collect::<Vec<_>>() {
             let ready = json!({"type": "Ready", "status": "True", "lastTransitionTime": Time(self.now)});
@@ -118,7 +123,7 @@ impl Fake {
         self.put(object);
     }
 
-    /// Removes an object, whatever its finalizers.
+    /// Removes an object, ignoring its finalizers.
     pub(crate) fn remove<T: Object>(&mut self, namespace: &str, name: &str) {
         self.revision += 1;
         self.caches.store_mut::<T>().remove(namespace, name);
@@ -143,7 +148,7 @@ impl Fake {
     /// Applies plans until one is empty. Returns the writes, a line each, with `--` between plans.
     pub(crate) fn settle(&mut self, mut plan: impl FnMut(&Caches, Timestamp) -> Plan) -> String {
         let mut log = Vec::new();
-        for _ in 0..STEPS {
+        for _ in 0..MAX_STEPS {
             let next = plan(&self.caches, self.now);
             let again = plan(&self.caches, self.now);
             assert_eq!(next.writes, again.writes, "equal views give equal plans");

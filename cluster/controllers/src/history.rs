@@ -1,5 +1,5 @@
-//! The templates that a StatefulSet or DaemonSet has had, as ControllerRevisions. `kubectl rollout history` lists them, and
-//! `kubectl rollout undo` restores one.
+//! The templates that a StatefulSet or DaemonSet has had, as ControllerRevisions. `kubectl rollout history` lists them,
+//! and `kubectl rollout undo` restores one.
 
 use crate::fields::label;
 use crate::{lag, name, owner};
@@ -17,7 +17,7 @@ const HASH_LENGTH: usize = 10;
 /// Length limit of the owner's part in the name of a revision, as upstream.
 const PREFIX_LENGTH: usize = 223;
 /// Default of `revisionHistoryLimit`.
-const KEPT: usize = 10;
+const DEFAULT_HISTORY_LIMIT: usize = 10;
 
 /// The fields of an owner that its history depends on.
 pub(crate) struct Templated<'a> {
@@ -30,11 +30,11 @@ pub(crate) struct Templated<'a> {
 
 /// The revisions of an owner.
 pub(crate) struct History {
-    /// The revision of the present template.
+    /// The revision of the current template.
     pub latest: Arc<ControllerRevision>,
     /// All others, oldest first.
     pub older: Vec<Arc<ControllerRevision>>,
-    /// The number of names that other templates had taken, for the owner's status.
+    /// The number of name collisions, for the owner's status.
     pub collisions: i32,
     /// Writes that have to succeed before a pod refers to `latest`.
     pub writes: Vec<Write>,
@@ -66,7 +66,7 @@ impl History {
                         writes.push(Write::create(&new));
                         break Arc::new(new);
                     }
-                    // It belongs to a deleted namesake of the owner, and will be orphaned or collected.
+                    // It belongs to a deleted owner of the same name, and will be orphaned or collected.
                     Some(taken) if is_present(taken) && taken.controller().is_none_or(|it| it.kind == O::KIND) => {
                         break Arc::clone(taken);
                     }
@@ -80,7 +80,8 @@ impl History {
         Self { latest, older, collisions, writes }
     }
 
-    /// Returns a plan that waits if the writes come from a cache that is older than the owner. They could give out a number twice.
+    /// Returns a plan that waits if the writes are based on a cache that is older than the owner. They could assign a
+    /// revision number twice.
     pub(crate) fn await_cache<O: Object>(&self, caches: &Caches, owner: &O) -> Option<Plan> {
         lag::catch_up::<ControllerRevision>(caches, owner.metadata()).filter(|_| !self.writes.is_empty())
     }
@@ -89,7 +90,7 @@ impl History {
     pub(crate) fn truncate(&self, limit: Option<i32>, is_used: impl Fn(&ControllerRevision) -> bool) -> Vec<Write> {
         let unused = self.older.iter().rev().filter(|revision| !revision.is_terminating() && !is_used(revision));
         unused
-            .skip(limit.map_or(KEPT, |limit| usize::try_from(limit).unwrap_or(usize::MAX)))
+            .skip(limit.map_or(DEFAULT_HISTORY_LIMIT, |limit| usize::try_from(limit).unwrap_or(usize::MAX)))
             .map(|revision| Write::delete(&**revision))
             .collect()
     }

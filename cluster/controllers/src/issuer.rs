@@ -1,4 +1,4 @@
-//! What only servers have and controllers need to issue identities: keys, and the answer to who may ask.
+//! The keys and the authorization check that servers pass to controllers for issuing identities.
 //!
 //! Without an issuer in their configuration, as in trials, controllers sign and approve nothing.
 
@@ -8,18 +8,18 @@ use rt::tls::Pair;
 use std::fmt;
 use std::sync::Arc;
 
-/// Decides whether the sender of a request for a certificate may create this subresource of such requests.
+/// Decides whether the requester of a certificate may create this subresource of CertificateSigningRequests.
 pub type MayCreate = dyn Fn(&CertificateSigningRequestSpec, &str) -> bool + Send + Sync;
 
 /// Signs the token of a service account that is kept in a Secret, by the name of the Secret.
 pub type SignToken = dyn Fn(&ServiceAccount, &str) -> Result<String, String> + Send + Sync;
 
-/// Means to issue identities. The default has none, and then nothing is approved or signed.
+/// The credentials for issuing identities. The default has none, so nothing is approved or signed.
 #[derive(Clone, Default)]
 pub struct Issuer {
     /// The cluster's authority, which signs certificates.
     pub authority: rt::Live<Option<Pair>>,
-    /// Upstream asks by a SubjectAccessReview.
+    /// The authorization check, for which upstream uses a SubjectAccessReview.
     pub may_create: Option<Arc<MayCreate>>,
     /// Signs tokens of service accounts that are kept in Secrets.
     pub sign_token: Option<Arc<SignToken>>,

@@ -8,7 +8,7 @@ use std::time::Duration;
 /// Delay before the next try if a cache is behind: many times what a watch usually needs.
 pub(crate) const RETRY: Duration = Duration::from_secs(2);
 
-/// Delay before the next look for something rare that no watch of the controller reports. C66 allows no longer one.
+/// Polling interval for rare changes that none of a controller's watches reports. C66 allows no longer interval.
 pub(crate) const POLL: Duration = Duration::from_secs(15);
 
 /// Returns a plan that waits for the cache of `T`, or `None` if that has everything up to this version of `object`.

@@ -79,7 +79,7 @@ pub struct Config {
     pub root_ca: rt::Live<String>,
     /// Number of finished pods that are kept; `--terminated-pod-gc-threshold`.
     pub terminated_pod_threshold: usize,
-    /// Means to approve and sign what identities need.
+    /// Credentials for approving and signing certificates and tokens.
     pub issuer: Issuer,
 }
 

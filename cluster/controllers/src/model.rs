@@ -1,4 +1,4 @@
-//! A simulated cluster for tests: it performs writes as an API server would, and moves pods on as a kubelet would.
+//! A simulated cluster for tests: it performs writes as an API server would, and advances pods as a kubelet would.
 
 use api::apps::v1::{Deployment, ReplicaSet};
 use api::core::v1::{Pod, PodCondition, PodStatus, ReplicationController};
@@ -58,7 +58,7 @@ impl Model {
         store.seen(self.revision);
     }
 
-    /// Removes an object, whatever its finalizers.
+    /// Removes an object, ignoring its finalizers.
     pub fn remove<T: Object>(&mut self, namespace: &str, name: &str) {
         self.revision += 1;
         let store = self.caches.store_mut::<T>();
@@ -172,7 +172,7 @@ impl Model {
         Ok(())
     }
 
-    /// Moves a pod on as scheduler and kubelet would: binds and starts it, makes it ready, or removes it.
+    /// Advances a pod as scheduler and kubelet would: binds and starts it, makes it ready, or removes it.
     pub fn advance_pod(&mut self, name: &str) {
         let mut pod = Pod::clone(self.caches.get::<Pod>("default", name).unwrap());
         if pod.is_terminating() {

@@ -16,9 +16,9 @@
 //! - If a create fails with `AlreadyExists` and the existing object has the same owner, the driver assumes that an
 //!   earlier attempt succeeded. No other pod of the owner can be in the way: those that this leader created are in the
 //!   cache or gone, and those of former leaders were listed after their epoch ended. The exception is a pod that
-//!   somebody created by hand with this owner's reference. It is a replica all the same, and counting it is right.
-//! - If the existing object belongs to somebody else, the plan fails. The next one sees the object in the cache and
-//!   skips its name.
+//!   a user created by hand with this owner's reference. It is a replica nevertheless, and counting it is right.
+//! - If the existing object has another owner, the plan fails. The next one sees the object in the cache and skips its
+//!   name.
 
 use api::ObjectMeta;
 
@@ -87,7 +87,7 @@ impl<'a> Names<'a> {
             self.next += 1;
             let suffix = encode(hash(&[self.owner_uid, &self.revision, &index]), SUFFIX_LENGTH);
             let name = format!("{}-{suffix}", self.base);
-            // The loop ends: a cluster has far fewer pods than there are suffixes, and the hash goes through all of
+            // The loop terminates: a cluster has far fewer pods than there are suffixes, and the hash reaches all of
             // them.
             if !taken(&name) {
                 return name;
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn an_object_tells_what_its_name_was_made_of() {
+    fn a_named_object_gets_generate_name() {
         let mut metadata = ObjectMeta::default();
         Names::new("web", "uid-1", 7).assign(&mut metadata, |_| false);
         let names = (metadata.generate_name.as_deref(), metadata.name.as_deref());

@@ -5,7 +5,7 @@ use api::IntOrString;
 /// Returns `value`, or its percentage of `total`, as upstream's `GetScaledValueFromIntOrPercent` does.
 ///
 /// # Errors
-/// The value is a text but no percentage. The message is upstream's.
+/// The value is a string but not a percentage. The message is upstream's.
 pub fn scaled(value: &IntOrString, total: i32, round_up: bool) -> Result<i32, String> {
     let text = match value {
         IntOrString::Int(number) => return Ok(*number),
@@ -40,7 +40,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_that_is_no_percentage_is_refused() {
+    fn a_string_that_is_not_a_percentage_is_rejected() {
         assert!(scaled(&IntOrString::String("7".to_owned()), 1, true).is_err());
         assert!(scaled(&IntOrString::String("x%".to_owned()), 1, true).is_err());
     }

@@ -9,17 +9,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Limit on creates or deletes per plan, upstream's `burstReplicas`: a wrong number must not flood the cluster before
-/// somebody can correct it.
+/// it can be corrected.
 pub(crate) fn burst() -> usize {
     rt::knob("pods per plan", 500, 2)
 }
 
-/// Returns the node that a pod is bound to, or an empty text if there is none yet.
+/// Returns the node that a pod is bound to, or an empty string if there is none yet.
 pub fn node(pod: &Pod) -> &str {
     pod.spec.as_ref().and_then(|spec| spec.node_name.as_deref()).unwrap_or_default()
 }
 
-/// Returns whether a pod counts as a replica: neither ended nor being deleted.
+/// Returns whether a pod counts as a replica: neither terminated nor being deleted.
 pub fn is_active(pod: &Pod) -> bool {
     !is_terminal(pod) && !pod.is_terminating()
 }
@@ -58,7 +58,7 @@ pub fn available_in(pod: &Pod, min_ready_seconds: i32, now: Timestamp) -> Option
     Some(Duration::try_from(left).unwrap_or(Duration::ZERO).min(Duration::from_secs(min_ready)))
 }
 
-/// Makes `plan` come back when the next of these pods becomes available.
+/// Requeues `plan` for the time when the next of these pods becomes available.
 pub(crate) fn requeue_when_available(pods: &[Arc<Pod>], min_ready_seconds: i32, now: Timestamp, plan: &mut Plan) {
     let waits = pods.iter().filter_map(|pod| available_in(pod, min_ready_seconds, now));
     waits.filter(|wait| !wait.is_zero()).for_each(|wait| plan.requeue(wait));
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_is_behind_never_makes_it_wait_longer_than_asked_for() {
+    fn a_slow_clock_never_extends_the_wait_beyond_min_ready_seconds() {
         let pod = ready_at(100);
         assert_eq!(available_in(&pod, 10, at(104)), Some(Duration::from_secs(6)));
         assert_eq!(available_in(&pod, 10, at(0)), Some(Duration::from_secs(10)));

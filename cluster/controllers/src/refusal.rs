@@ -1,4 +1,4 @@
-//! Tells the owner of an object why the API server refused to create or delete it, for example because of a quota.
+//! Reports on an object's owner why the API server refused to create or delete it, for example because of a quota.
 
 use api::{Object, Status};
 use client::{Caches, Controller, Key, Now, Plan, Verb, Watch, Write};

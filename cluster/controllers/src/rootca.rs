@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn every_active_namespace_has_the_authority_of_today() {
+    fn every_active_namespace_has_the_current_authority() {
         check("Active", None, "create configmaps blue/kube-root-ca.crt");
         check("Active", Some("old"), "update configmaps blue/kube-root-ca.crt");
         check("Active", Some("new"), "");

@@ -12,8 +12,8 @@ use std::time::Duration;
 /// Name of the account that every namespace has.
 const DEFAULT: &str = "default";
 
-/// Delay before the next look at a namespace whose account may exist but is not in the cache yet.
-const CATCH_UP: Duration = Duration::from_secs(1);
+/// Requeue delay for a namespace whose account may exist but is not in the cache yet.
+const STALE_CACHE_DELAY: Duration = Duration::from_secs(1);
 
 /// Creates the controller. Its keys are namespaces.
 pub fn row() -> Row {
@@ -35,7 +35,7 @@ fn reconcile(caches: &Caches, key: &Key, _now: Now) -> Plan {
     let version = namespace.resource_version().parse().unwrap_or(0);
     if !plan.is_empty() && caches.revision(ServiceAccount::resource()) < version {
         plan = Plan::nothing();
-        plan.requeue(CATCH_UP);
+        plan.requeue(STALE_CACHE_DELAY);
     }
     plan
 }
@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn an_account_that_may_be_there_already_is_waited_for() {
+    fn waits_for_an_account_that_may_not_be_cached_yet() {
         let mut namespace = namespace("Active");
         namespace.metadata.resource_version = Some("7".to_owned());
         let mut caches = Caches::new().with(namespace);
@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn a_namespace_that_ends_gets_nothing() {
+    fn a_terminating_namespace_gets_no_account() {
         assert!(plan(&namespace("Terminating"), None).is_empty());
     }
 }

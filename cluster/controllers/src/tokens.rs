@@ -27,7 +27,7 @@ pub struct Tokens {
 }
 
 impl Tokens {
-    /// Creates the controller, which signs with the means in `config`.
+    /// Creates the controller, which signs with the issuer in `config`.
     pub fn new(config: &Config) -> Self {
         Self { root_ca: config.root_ca.clone(), sign: config.issuer.sign_token.clone() }
     }
@@ -69,7 +69,7 @@ fn account_of(secret: &Secret) -> &str {
     secret.annotations().get(ACCOUNT).map(String::as_str).unwrap_or_default()
 }
 
-/// Plans the content of a Secret, or its end if there is no such account any more.
+/// Plans the content of a Secret, or its deletion if the account no longer exists.
 fn plan(secret: &Secret, account: Option<&ServiceAccount>, root_ca: &str, sign: &SignToken) -> Plan {
     if !is_token(secret) || account_of(secret).is_empty() || secret.is_terminating() {
         return Plan::nothing();
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_is_filled_and_goes_with_its_account() {
+    fn a_secret_is_filled_and_deleted_with_its_account() {
         let mut fake = Fake::new();
         fake.put(ServiceAccount { metadata: named("robot"), ..ServiceAccount::default() });
         fake.put(secret(""));
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn an_account_that_may_be_there_already_is_waited_for() {
+    fn waits_for_an_account_that_may_not_be_cached_yet() {
         let mut caches = Caches::new();
         let mut secret = secret("");
         secret.metadata.resource_version = Some("7".to_owned());
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn the_predecessor_of_an_account_decides_nothing() {
+    fn a_former_account_of_the_same_name_is_ignored() {
         for uid in ["", "new"] {
             let (mut caches, mut secret) = (Caches::new(), secret(uid));
             secret.metadata.resource_version = Some("7".to_owned());

@@ -1,4 +1,4 @@
-//! The `behavior` of an autoscaler: stabilisation windows, limits of the rate, and tolerances.
+//! The `behavior` of an autoscaler: stabilisation windows, rate limits and tolerances.
 
 use super::Spec;
 use api::Quantity;
@@ -9,13 +9,13 @@ use std::time::Duration;
 
 /// Default window for scaling down, upstream's `--horizontal-pod-autoscaler-downscale-stabilization`.
 const DOWN_WINDOW_S: i32 = 300;
-/// Default deviation from a target that changes nothing, upstream's `--horizontal-pod-autoscaler-tolerance`.
+/// Default tolerated deviation from a target, upstream's `--horizontal-pod-autoscaler-tolerance`.
 const TOLERANCE: f64 = 0.1;
 /// The longest window that the API allows.
-const REMEMBERED_S: i32 = 3600;
+const MAX_WINDOW_S: i32 = 3600;
 
 /// Reason and message of a condition.
-type Why = (&'static str, &'static str);
+type Reason = (&'static str, &'static str);
 
 /// The proposals and changes of the last hour, each with its time.
 #[derive(Default)]
@@ -32,7 +32,7 @@ fn down(spec: &Spec) -> Option<&HPAScalingRules> {
     spec.behavior.as_ref()?.scale_down.as_ref()
 }
 
-/// Returns the ratios of a metric to its target that change nothing.
+/// Returns the range of metric-to-target ratios that cause no scaling.
 pub(super) fn tolerated(spec: &Spec) -> RangeInclusive<f64> {
     let tolerance = |rules: Option<&HPAScalingRules>| {
         let own = rules.and_then(|rules| Quantity::parse(&rules.tolerance.as_ref()?.0).ok());
@@ -50,7 +50,7 @@ fn within(entries: &[(Duration, i32)], seconds: i32, now: Duration) -> impl Iter
 }
 
 fn remember(entries: &mut Vec<(Duration, i32)>, number: i32, now: Duration) {
-    entries.retain(|(at, _)| is_within(*at, REMEMBERED_S, now));
+    entries.retain(|(at, _)| is_within(*at, MAX_WINDOW_S, now));
     entries.push((now, number));
 }
 
@@ -59,8 +59,8 @@ impl Recent {
         remember(&mut self.changes, to - from, now);
     }
 
-    /// Records a proposal, and returns the size nearest to `current` that all proposals of the windows agree to.
-    pub(super) fn stabilize(&mut self, spec: &Spec, current: i32, proposed: i32, now: Duration) -> (i32, Why) {
+    /// Records a proposal, and returns the size nearest to `current` within the proposals of the stabilisation windows.
+    pub(super) fn stabilize(&mut self, spec: &Spec, current: i32, proposed: i32, now: Duration) -> (i32, Reason) {
         if self.proposals.is_empty() {
             remember(&mut self.proposals, current, now);
         }
@@ -86,10 +86,11 @@ impl Recent {
     }
 
     /// Returns the size nearest to `wanted` that the bounds and the policies allow.
-    pub(super) fn limit(&self, spec: &Spec, current: i32, wanted: i32, now: Duration) -> (i32, Why) {
+    pub(super) fn limit(&self, spec: &Spec, current: i32, wanted: i32, now: Duration) -> (i32, Reason) {
         let (least, most) = (spec.min_replicas.unwrap_or(1), spec.max_replicas);
-        let ceiling = up(spec).map_or(current.saturating_mul(2).max(4), |rules| self.reach(rules, current, 1, now));
-        let floor = down(spec).map_or(0, |rules| self.reach(rules, current, -1, now));
+        let ceiling =
+            up(spec).map_or(current.saturating_mul(2).max(4), |rules| self.policy_limit(rules, current, 1, now));
+        let floor = down(spec).map_or(0, |rules| self.policy_limit(rules, current, -1, now));
         if wanted > ceiling && ceiling < most {
             (ceiling, ("ScaleUpLimit", "the desired replica count is increasing faster than the maximum scale rate"))
         } else if wanted > most {
@@ -103,8 +104,8 @@ impl Recent {
         }
     }
 
-    /// Returns the furthest size that policies allow now in a direction, which is 1 or -1.
-    fn reach(&self, rules: &HPAScalingRules, current: i32, direction: i64, now: Duration) -> i32 {
+    /// Returns the furthest size that the policies currently allow in a direction, which is 1 or -1.
+    fn policy_limit(&self, rules: &HPAScalingRules, current: i32, direction: i64, now: Duration) -> i32 {
         let left = |policy: &HPAScalingPolicy| {
             let changed: i64 = within(&self.changes, policy.period_seconds, now).map(i64::from).sum();
             let (at_start, value) = ((i64::from(current) - changed).clamp(0, i32::MAX.into()), i64::from(policy.value));

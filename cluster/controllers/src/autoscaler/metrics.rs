@@ -51,7 +51,7 @@ struct Named {
     usage: BTreeMap<String, QuantityText>,
 }
 
-/// Parses the answer for a path.
+/// Parses the response for a path.
 pub(super) fn parse<T: DeserializeOwned>(answers: &Answers, path: &str) -> Result<T, String> {
     let body = answers.get(path).ok_or("no answer")?.as_ref()?;
     serde_json::from_slice(body).map_err(|error| format!("malformed answer: {error}"))
@@ -115,7 +115,7 @@ impl<'a> Source<'a> {
         })
     }
 
-    /// Proposes a size by the answer for `path`.
+    /// Proposes a size from the response for `path`.
     pub(super) fn measure(&self, answers: &Answers, path: &str, workload: &Workload<'_>) -> Result<Proposal, String> {
         let api = match self {
             Self::Resource { .. } => "resource",

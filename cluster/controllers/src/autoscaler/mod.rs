@@ -5,10 +5,11 @@
 //!                                                        ─▶ stabilise, limit the rate ─▶ write scale and status
 //! ```
 //!
-//! Only this process knows the recent proposals. A new leader begins with the present size as one, so it scales down no
-//! earlier than a whole stabilisation window after its election.
+//! Recent proposals are kept only in memory. A new leader starts with the current size as a proposal, so it scales down
+//! no earlier than a whole stabilisation window after its election.
 //!
-//! **Invariant:** a written size is within the autoscaler's bounds, and does not undo a rise within the window (C54).
+//! **Invariant:** a written size is within the autoscaler's bounds, and does not undo a scale-up within the window
+//! (C54).
 
 mod behavior;
 mod metrics;
@@ -51,7 +52,7 @@ struct Memory {
     uid: String,
     /// Time of the next decision.
     due: Duration,
-    /// Everything that was read for the next decision so far.
+    /// The responses read so far for the next decision.
     answers: Answers,
     /// The reason why the last write of the scale was refused.
     refusal: Option<String>,
@@ -162,7 +163,7 @@ impl Round<'_> {
     fn desired(&mut self, scale: &Scale, current: i32, memory: &mut Memory) -> Option<(i32, String)> {
         let (least, most) = (self.spec.min_replicas.unwrap_or(1), self.spec.max_replicas);
         if current == 0 || !(least..=most).contains(&current) {
-            // No metrics are read, so the last ones would stay for good.
+            // No metrics are read, so the last ones would stay in the status forever.
             self.status.current_metrics = None;
         }
         if current == 0 {
@@ -207,9 +208,9 @@ impl Round<'_> {
             self.fail(ACTIVE, "InvalidSelector", NO_COUNT, "the HPA target's scale is missing a selector");
             return None;
         };
-        if let Some(rival) = self.rival() {
+        if let Some(conflicting_autoscaler) = self.conflicting_autoscaler() {
             let why = format!(
-                "pods by selector {text} are controlled by multiple HPAs: [{} {rival}]",
+                "pods by selector {text} are controlled by multiple HPAs: [{} {conflicting_autoscaler}]",
                 Key::of(self.autoscaler)
             );
             self.fail(ACTIVE, "AmbiguousSelector", NO_COUNT, &why);
@@ -242,12 +243,12 @@ impl Round<'_> {
             }
         }
         self.status.current_metrics = Some(statuses);
-        // The metric that is missing might ask for more.
+        // The missing metric might require more replicas.
         largest.filter(|(replicas, _)| is_whole || *replicas >= current)
     }
 
     /// Returns another autoscaler of the same target.
-    fn rival(&self) -> Option<Key> {
+    fn conflicting_autoscaler(&self) -> Option<Key> {
         let ours = &self.spec.scale_target_ref;
         let is_same = |spec: &Spec| spec.scale_target_ref.kind == ours.kind && spec.scale_target_ref.name == ours.name;
         let mut others =

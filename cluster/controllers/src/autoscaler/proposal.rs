@@ -1,5 +1,5 @@
-//! Turns the values of one metric into a number of replicas, by the algorithm in Kubernetes' documentation. Values are in
-//! thousandths.
+//! Turns the values of one metric into a number of replicas, by the algorithm in Kubernetes' documentation. Values are
+//! in thousandths.
 
 use crate::pod;
 use api::autoscaling::v2::{MetricTarget, MetricValueStatus};
@@ -8,12 +8,12 @@ use api::{ObjectExt, Quantity, QuantityText, SignedDuration, Timestamp};
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-/// Time after its start in which a pod's CPU usage may be that of starting up, as upstream.
+/// Period after a pod's start in which its CPU usage may be due to initialization, as upstream.
 const CPU_INITIALIZATION: SignedDuration = SignedDuration::from_secs(300);
 /// A pod whose readiness last changed this soon after its start has never been ready, as upstream.
 const INITIAL_READINESS: SignedDuration = SignedDuration::from_secs(30);
 
-/// A number of replicas, with the value that asks for it.
+/// A number of replicas, with the metric value that it is based on.
 pub(super) type Proposal = (i32, MetricValueStatus);
 
 /// The target of an autoscaler.
@@ -55,7 +55,7 @@ impl Sum {
 }
 
 impl Workload<'_> {
-    /// Proposes a size by a metric of each pod. Pods without a usable value count in the way that changes least.
+    /// Proposes a size from a per-pod metric. Pods without a usable value are counted so as to minimize the change.
     ///
     /// # Errors
     /// No pod has a usable value, or `request` fails.
@@ -104,7 +104,7 @@ impl Workload<'_> {
         ))
     }
 
-    /// Proposes a size by a single value for the whole workload.
+    /// Proposes a size from a single value for the whole workload.
     ///
     /// # Errors
     /// The target is a utilization.
@@ -126,7 +126,7 @@ impl Workload<'_> {
         if self.tolerated.contains(&(level / wanted)) { self.current } else { (level * pods / wanted).ceil() as i32 }
     }
 
-    /// Returns whether CPU usage that was measured from `since` on may be that of the pod's start.
+    /// Returns whether CPU usage measured from `since` on may include the pod's initialization.
     fn is_starting(&self, pod: &Pod, since: Timestamp) -> bool {
         let started = pod.status.as_ref().and_then(|status| status.start_time.as_ref());
         let changed = pod::condition(pod, "Ready").and_then(|ready| ready.last_transition_time.as_ref());

@@ -15,7 +15,10 @@ struct Scaled {
 
 impl Scaled {
     fn new(fields: &Value) -> Self {
-        let mut spec = json!({"maxReplicas": 10, "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}});
+        let mut spec = json!({
+            "maxReplicas": 10,
+            "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"},
+        });
         merge(&mut spec, fields);
         let mut fake = Fake::new();
         fake.create::<Autoscaler>("h", json!({"spec": spec}));
@@ -30,7 +33,7 @@ impl Scaled {
         Self { fake, controller: Autoscalers::default(), replicas: 4, paths: Vec::new(), events: Vec::new() }
     }
 
-    /// Decides after a while, with these values in thousandths for the first pods. Returns the size.
+    /// Reconciles after a delay, with these values in thousandths for the first pods. Returns the size.
     fn after(&mut self, seconds: u64, values: &[u32]) -> i64 {
         self.fake.wait(seconds);
         loop {
@@ -49,22 +52,31 @@ impl Scaled {
                 return self.replicas;
             }
             let answers =
-                plan.reads.iter().map(|path| (path.clone(), Ok(self.answer(path, values).to_string().into())));
+                plan.reads.iter().map(|path| (path.clone(), Ok(self.response(path, values).to_string().into())));
             self.controller.answered(&Key::new("d", "h"), answers.collect());
             self.paths = plan.reads;
         }
     }
 
-    fn answer(&self, path: &str, values: &[u32]) -> Value {
+    fn response(&self, path: &str, values: &[u32]) -> Value {
         if path == "/apis/apps/v1/namespaces/d/deployments/web/scale" {
-            return json!({"metadata": {"name": "web"}, "spec": {"replicas": self.replicas}, "status": {"selector": "a=b"}});
+            return json!({
+                "metadata": {"name": "web"},
+                "spec": {"replicas": self.replicas},
+                "status": {"selector": "a=b"},
+            });
         }
         let item = |(number, value): (usize, &u32)| {
             let (pod, value) = (json!({"name": format!("p{number}")}), format!("{value}m"));
             if !path.starts_with("/apis/metrics") {
                 return json!({"describedObject": pod, "value": value});
             }
-            json!({"metadata": pod, "timestamp": Time(self.fake.now), "window": "15s", "containers": [{"name": "c", "usage": {"cpu": value}}]})
+            json!({
+                "metadata": pod,
+                "timestamp": Time(self.fake.now),
+                "window": "15s",
+                "containers": [{"name": "c", "usage": {"cpu": value}}],
+            })
         };
         json!({"items": values.iter().enumerate().map(item).collect::<Vec<_>>()})
     }
@@ -74,20 +86,20 @@ impl Scaled {
     }
 }
 
-fn at_once(metrics: &Value) -> Scaled {
+fn without_stabilization(metrics: &Value) -> Scaled {
     Scaled::new(&json!({"behavior": {"scaleDown": {"stabilizationWindowSeconds": 0}}, "metrics": metrics}))
 }
 
 #[test]
 fn the_size_follows_usage_and_pods_without_metrics_dampen_it() {
-    let size = |values: &[u32]| at_once(&Value::Null).after(15, values);
+    let size = |values: &[u32]| without_stabilization(&Value::Null).after(15, values);
     assert_eq!([size(&[120; 4]), size(&[87; 4]), size(&[20; 4]), size(&[0; 4])], [6, 4, 1, 1]);
     assert_eq!([size(&[120; 2]), size(&[200; 2]), size(&[20; 2]), size(&[])], [4, 5, 3, 4]);
-    assert_eq!(at_once(&Value::Null).after(14, &[500; 4]), 4, "this is the usage of their start");
+    assert_eq!(without_stabilization(&Value::Null).after(14, &[500; 4]), 4, "this is the usage of their start");
 }
 
 #[test]
-fn a_rise_is_limited_and_lasts_for_the_window_also_under_a_new_leader() {
+fn a_scale_up_is_limited_and_lasts_for_the_window_across_leaders() {
     let mut scaled = Scaled::new(&json!({}));
     assert_eq!((scaled.after(15, &[900; 4]), scaled.reason(2)), (8, json!("ScaleUpLimit")));
     assert_eq!((scaled.after(15, &[900; 4]), scaled.reason(2)), (10, json!("TooManyReplicas")));
@@ -98,7 +110,10 @@ fn a_rise_is_limited_and_lasts_for_the_window_also_under_a_new_leader() {
 
 #[test]
 fn policies_limit_the_change_within_their_period() {
-    let policies = json!([{"type": "Pods", "value": 1, "periodSeconds": 60}, {"type": "Percent", "value": 50, "periodSeconds": 60}]);
+    let policies = json!([
+        {"type": "Pods", "value": 1, "periodSeconds": 60},
+        {"type": "Percent", "value": 50, "periodSeconds": 60},
+    ]);
     for (select, expected) in [("Max", [6, 6, 9]), ("Min", [5, 5, 6]), ("Disabled", [4; 3])] {
         let mut scaled = Scaled::new(&json!({"behavior": {"scaleUp": {"selectPolicy": select, "policies": policies}}}));
         assert_eq!([15, 45, 15].map(|seconds| scaled.after(seconds, &[900; 4])), expected);
@@ -109,7 +124,7 @@ fn policies_limit_the_change_within_their_period() {
 fn each_kind_of_metric_is_read_from_its_api() {
     let (metric, each) = (json!({"name": "load"}), json!({"type": "AverageValue", "averageValue": "100m"}));
     let check = |type_: &str, field: &str, source: Value, values: &[u32], path: &str| {
-        let mut scaled = at_once(&json!([{"type": type_, field: source}]));
+        let mut scaled = without_stabilization(&json!([{"type": type_, field: source}]));
         assert_eq!((scaled.after(15, values), &scaled.paths[0]), (6, &format!("/apis/{path}")));
     };
     let source = json!({"name": "cpu", "container": "c", "target": each});
@@ -136,8 +151,13 @@ fn each_kind_of_metric_is_read_from_its_api() {
 
 #[test]
 fn a_missing_metric_prevents_scaling_down_but_not_up() {
-    let of = |name: &str| json!({"type": "Resource", "resource": {"name": name, "target": {"type": "Utilization", "averageUtilization": 80}}});
-    let mut scaled = at_once(&json!([of("cpu"), of("memory")]));
+    let of = |name: &str| {
+        json!({
+            "type": "Resource",
+            "resource": {"name": name, "target": {"type": "Utilization", "averageUtilization": 80}},
+        })
+    };
+    let mut scaled = without_stabilization(&json!([of("cpu"), of("memory")]));
     assert_eq!((scaled.after(15, &[20; 4]), scaled.reason(1)), (4, json!("FailedGetResourceMetric")));
     assert_eq!(scaled.events, ["FailedGetResourceMetric", "FailedComputeMetricsReplicas"]);
     assert_eq!(scaled.after(15, &[120; 4]), 6);

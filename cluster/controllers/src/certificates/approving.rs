@@ -8,7 +8,7 @@ use client::{Caches, Controller, Key, Now, Plan, Watch, Write};
 use rt::tls::SigningRequest;
 use std::time::Duration;
 
-/// Shortest and longest delay before the sender's rights are looked at again.
+/// Minimum and maximum delay before the requester's permissions are checked again.
 const RETRY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(1000));
 
 /// The controller. Its keys are requests.
@@ -32,7 +32,7 @@ impl Controller for Approving {
     }
 }
 
-/// Plans the approval of a request, if a node asks and its sender `may` create one of the subresources that stand for this.
+/// Plans the approval of a node's request, if the requester `may` create one of the subresources that authorize it.
 pub(super) fn plan(request: &CertificateSigningRequest, may: &dyn Fn(&str) -> bool, now: Now) -> Plan {
     let mut plan = Plan::nothing();
     let is_decided = has(request, APPROVED) || has(request, DENIED) || certificate(request).is_some();
@@ -57,7 +57,7 @@ pub(super) fn plan(request: &CertificateSigningRequest, may: &dyn Fn(&str) -> bo
     } else {
         mark::sometimes!("certificate of a node waits for somebody to approve it");
         plan.wait("the sender may not have certificates of nodes approved automatically");
-        // Doubles from time to time: it waits for as long as it has been waiting.
+        // Exponential backoff: the delay equals the age of the request.
         let age = now.wall.as_second() - request.created().as_second();
         plan.requeue(Duration::from_secs(u64::try_from(age).unwrap_or(0)).clamp(RETRY.0, RETRY.1));
         return plan;

@@ -1,4 +1,4 @@
-//! Deletes requests that nobody needs any more. Upstream's `csrcleaner`, except that it does not wait for the next hour.
+//! Deletes requests that are no longer needed. Upstream's `csrcleaner`, except that it does not wait for the next hour.
 
 use super::{APPROVED, DENIED, FAILED, certificate, conditions};
 use api::certificates::v1::CertificateSigningRequest;
@@ -8,7 +8,7 @@ use std::time::Duration;
 
 /// Time for which a request is kept after it was issued, denied or has failed.
 const DONE_SECONDS: i64 = 3600;
-/// Time for which a request is kept that waits for an approval, or for a signer after it.
+/// Time for which a request is kept while it waits for approval or signing.
 const WAITING_SECONDS: i64 = 24 * 3600;
 
 /// Creates the controller. Its keys are requests.
@@ -22,7 +22,7 @@ fn reconcile(caches: &Caches, key: &Key, now: Now) -> Plan {
     request.map_or_else(Plan::nothing, |request| plan(request, now.wall))
 }
 
-/// Plans the deletion of a request that is old enough, or another look when it will be.
+/// Plans the deletion of a request that is old enough, or else a requeue for that time.
 pub(super) fn plan(request: &CertificateSigningRequest, now: Timestamp) -> Plan {
     let Some(deadline) = deadline(request) else { return Plan::nothing() };
     let left = deadline - now.as_second();
@@ -34,7 +34,7 @@ pub(super) fn plan(request: &CertificateSigningRequest, now: Timestamp) -> Plan 
     plan
 }
 
-/// Returns the last second of a request's time, if it has an end.
+/// Returns the last second in which a request is kept, if it expires.
 fn deadline(request: &CertificateSigningRequest) -> Option<i64> {
     let certificate = certificate(request);
     let decided = conditions(request).iter().filter_map(|condition| {

@@ -1,9 +1,9 @@
-//! CertificateSigningRequests: who approves, signs and removes them.
+//! Approves, signs and removes CertificateSigningRequests.
 //!
 //! ```text
-//! request ─▶ approving: is it a node that asks for itself, and may it? ─▶ Approved
+//! request ─▶ approving: an authorized node's request for itself ───────▶ Approved
 //!            kubectl certificate approve ──────────────────────────────▶ Approved ─▶ signing ─▶ certificate, or Failed
-//!                                                                                     cleaning: an hour later, gone
+//!                                                                                     cleaning: deleted after an hour
 //! ```
 
 mod approving;
@@ -59,13 +59,13 @@ fn with_condition(
     request
 }
 
-/// Checks that a request is one for a node as a client.
+/// Checks that a request is for a node's client certificate.
 ///
 /// # Errors
-/// The reason why it is not, in upstream's words.
-fn check_node_client(asked: &SigningRequest, usages: &[String]) -> Result<(), String> {
-    check_organization(asked)?;
-    if let Some(name) = asked.names.first() {
+/// The reason why it is not, with upstream's wording.
+fn check_node_client(parsed: &SigningRequest, usages: &[String]) -> Result<(), String> {
+    check_organization(parsed)?;
+    if let Some(name) = parsed.names.first() {
         let kind = match name {
             AlternativeName::Dns(_) => "DNS",
             AlternativeName::Email(_) => "Email",
@@ -74,37 +74,37 @@ fn check_node_client(asked: &SigningRequest, usages: &[String]) -> Result<(), St
         };
         return Err(format!("{kind} subjectAltNames are not allowed"));
     }
-    check_common_name(asked)?;
+    check_common_name(parsed)?;
     check_usages(usages, "client auth")
 }
 
-/// Checks that a request is one for the server of a node.
+/// Checks that a request is for a node's serving certificate.
 ///
 /// # Errors
-/// The reason why it is not, in upstream's words.
-fn check_node_server(asked: &SigningRequest, usages: &[String]) -> Result<(), String> {
-    check_organization(asked)?;
+/// The reason why it is not, with upstream's wording.
+fn check_node_server(parsed: &SigningRequest, usages: &[String]) -> Result<(), String> {
+    check_organization(parsed)?;
     let is_host = |name: &AlternativeName| matches!(name, AlternativeName::Dns(_) | AlternativeName::Ip(_));
-    if !asked.names.iter().any(is_host) {
+    if !parsed.names.iter().any(is_host) {
         return Err("DNS or IP subjectAltName is required".to_owned());
     }
-    if asked.names.iter().any(|name| matches!(name, AlternativeName::Email(_))) {
+    if parsed.names.iter().any(|name| matches!(name, AlternativeName::Email(_))) {
         return Err("Email subjectAltNames are not allowed".to_owned());
     }
-    if asked.names.iter().any(|name| matches!(name, AlternativeName::Uri(_))) {
+    if parsed.names.iter().any(|name| matches!(name, AlternativeName::Uri(_))) {
         return Err("URI subjectAltNames are not allowed".to_owned());
     }
     check_usages(usages, "server auth")?;
-    check_common_name(asked)
+    check_common_name(parsed)
 }
 
-fn check_organization(asked: &SigningRequest) -> Result<(), String> {
-    let is_node = asked.subject.organizations == ["system:nodes"];
+fn check_organization(parsed: &SigningRequest) -> Result<(), String> {
+    let is_node = parsed.subject.organizations == ["system:nodes"];
     if is_node { Ok(()) } else { Err("subject organization is not system:nodes".to_owned()) }
 }
 
-fn check_common_name(asked: &SigningRequest) -> Result<(), String> {
-    let is_node = asked.subject.common_name.starts_with("system:node:");
+fn check_common_name(parsed: &SigningRequest) -> Result<(), String> {
+    let is_node = parsed.subject.common_name.starts_with("system:node:");
     if is_node { Ok(()) } else { Err("subject common name does not begin with system:node:".to_owned()) }
 }
 

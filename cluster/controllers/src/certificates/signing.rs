@@ -8,13 +8,13 @@ use api::{ByteString, Timestamp};
 use client::{Caches, Controller, Key, Now, Plan, Watch, Write};
 use rt::tls::{IssueTerms, Pair, SigningRequest, Subject, Validity};
 
-/// Longest lifetime of a certificate; upstream's default of `--cluster-signing-duration`.
+/// Maximum lifetime of a certificate; upstream's default of `--cluster-signing-duration`.
 const MAX_SECONDS: i64 = 365 * 24 * 3600;
-/// Shortest lifetime, twice the time by which certificates are backdated.
+/// Minimum lifetime, twice the time by which certificates are backdated.
 const MIN_SECONDS: i64 = 600;
 /// Certificates are valid from this long before they are issued, for machines whose clocks are behind.
 const BACKDATED_SECONDS: i64 = 300;
-/// Lifetime from which this time is taken off at the end.
+/// Lifetime from which the backdating is subtracted from the expiry time.
 const LONG_SECONDS: i64 = 8 * 3600;
 
 /// The controller. Its keys are requests.
@@ -55,7 +55,7 @@ pub(super) fn plan(request: &CertificateSigningRequest, authority: &Pair, now: T
         "kubernetes.io/kubelet-serving" => check_node_server(&asked, usages),
         "kubernetes.io/kube-apiserver-client" => check_client(usages),
         "kubernetes.io/legacy-unknown" => Ok(()),
-        // Others have signers of their own.
+        // Other signer names are handled externally.
         _ => return Plan::nothing(),
     };
     if let Err(why) = checked.and_then(|()| check_subject(&asked.subject)) {
@@ -81,7 +81,8 @@ fn waiting(why: impl ToString) -> Plan {
     plan
 }
 
-/// Refuses the identities that yield the cluster's keys. Admission does too, but an older server may have stored the request.
+/// Rejects identities that have access to the cluster's keys. Admission does too, but an older server may have stored
+/// the request.
 fn check_subject(subject: &Subject) -> Result<(), String> {
     let mut names = subject.organizations.iter().chain([&subject.common_name]);
     let masters = subject.organizations.iter().find(|group| *group == "system:masters");
@@ -99,7 +100,7 @@ fn check_client(usages: &[String]) -> Result<(), String> {
     }
 }
 
-/// Returns what the holder is granted: the usages, and a time that ends with the authority's at the latest.
+/// Returns the terms of the certificate: its usages, and a validity that does not outlast the authority's.
 fn terms(usages: &[String], seconds: Option<i32>, authority: &Pair, now: Timestamp) -> Result<IssueTerms, String> {
     let Usages { key_usage, purposes } = read_usages(usages)?;
     let limit = rt::tls::read(&authority.certificate).map_err(|error| error.to_string())?.validity.until;

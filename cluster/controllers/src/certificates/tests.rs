@@ -13,7 +13,7 @@ const SERVER: &str = include_str!("requests/server.pem");
 const ANN: &str = include_str!("requests/ann.pem");
 
 const HOUR: i64 = 3600;
-/// The present in all tests, in seconds.
+/// The current time in all tests, in seconds.
 const NOW: i64 = 1_700_000_000;
 
 fn at(second: i64) -> Timestamp {
@@ -50,7 +50,7 @@ fn request(pem: &str, signer: &str, usages: &str, age: i64, conditions: &[&str])
     request
 }
 
-/// Describes the writes of a plan, with what they say, or the reason for waiting.
+/// Describes the writes of a plan with their content, or the reason for waiting.
 fn show(plan: &Plan) -> String {
     let writes = plan.writes.iter().map(|write| {
         let Verb::Update { body, .. } = &write.verb else { return write.to_string() };
@@ -78,7 +78,7 @@ fn check_approval(pem: &str, usages: &str, rights: &str, expected: Expect) {
 }
 
 #[test]
-fn a_node_that_may_gets_its_approval() {
+fn an_authorized_node_is_approved() {
     let usages = "digital signature, client auth";
     check_approval(
         NODE,
@@ -115,7 +115,7 @@ fn check_signing(pem: &str, signer: &str, usages: &str, conditions: &[&str], exp
 }
 
 #[test]
-fn approved_requests_are_signed_if_they_keep_to_the_rules_of_their_signer() {
+fn approved_requests_are_signed_if_they_meet_their_signers_rules() {
     let (node, approved) = ("kube-apiserver-client-kubelet", &["Approved"][..]);
     let signed = || expect!["update certificatesigningrequests/status r: certificate"];
     check_signing(NODE, node, "digital signature, client auth", approved, signed());
@@ -165,7 +165,7 @@ fn approved_requests_are_signed_if_they_keep_to_the_rules_of_their_signer() {
 }
 
 #[test]
-fn a_certificate_lasts_as_long_as_was_asked_for_but_never_longer_than_the_authority() {
+fn a_certificate_has_the_requested_lifetime_capped_by_the_authoritys() {
     let lifetime = |seconds: Option<i32>| {
         let mut request = request(ANN, "kube-apiserver-client", "client auth", 0, &["Approved"]);
         request.spec.expiration_seconds = seconds;
@@ -190,7 +190,7 @@ fn with_spec(body: &str) -> String {
 }
 
 #[test]
-fn requests_go_an_hour_after_their_end_and_a_day_after_nobody_cared() {
+fn finished_requests_expire_after_an_hour_and_pending_ones_after_a_day() {
     let clean = |age: i64, conditions: &[&str], certificate: &str| {
         let mut request = request(ANN, "kube-apiserver-client", "client auth", age, conditions);
         let certificate = (!certificate.is_empty()).then(|| ByteString(certificate.as_bytes().to_vec()));
@@ -215,7 +215,7 @@ fn until(second: i64) -> Validity {
 }
 
 #[test]
-fn usages_have_their_place_in_certificates() {
+fn usages_are_encoded_in_certificates() {
     let read = |names: &[&str]| usages::read_usages(&names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>());
     let both = read(&["s/mime", "email protection", "decipher only", "signing"]).unwrap();
     assert_eq!((both.key_usage, both.purposes.len()), (0x8080, 1));
@@ -223,7 +223,7 @@ fn usages_have_their_place_in_certificates() {
 }
 
 #[test]
-fn no_signer_issues_a_name_that_yields_keys() {
+fn no_signer_issues_an_identity_with_access_to_keys() {
     for (user, group) in [("seaworthy:join:server", "dev"), ("ann", "seaworthy:members"), ("ann", "system:masters")] {
         let wanted = rt::tls::CertificateRequest {
             common_name: user.to_owned(),

@@ -1,6 +1,6 @@
-//! The names that Kubernetes has for the uses of a key, and their form in certificates.
+//! Kubernetes' names for key usages, and their encoding in certificates.
 
-/// The uses of a key in the form that certificates have.
+/// Key usages as they are encoded in certificates.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Usages {
     pub(super) key_usage: u16,

@@ -1,8 +1,8 @@
 //! CronJob: creates a Job at each tick of a schedule. Of ticks that were missed, only the latest counts.
 //!
-//! **Invariant:** a tick starts at most one Job (`a_crash_before_the_status_starts_no_second_job`, C23). The Job's name is made of
-//! the tick, and this controller deletes it only after the tick is in the status. As upstream, a Job that a user deletes before
-//! that is created again.
+//! **Invariant:** a tick starts at most one Job (`a_crash_before_the_status_starts_no_second_job`, C23). The Job's name
+//! is derived from the tick, and this controller deletes it only after the tick is in the status. As upstream, a Job
+//! that a user deletes before that is created again.
 //!
 //! A schedule without a time zone is in UTC. Upstream uses the zone of the process, which differs between servers.
 
@@ -20,21 +20,21 @@ use client::plan::reference;
 use client::{Caches, Controller, Key, Now, Plan, Propagation, Watch, Write};
 use std::collections::BTreeMap;
 
-/// The controller. It remembers when schedules were edited. As upstream, a new leader takes an earlier tick of an edited schedule
-/// for a missed one.
+/// The controller. It remembers when schedules were edited. As upstream, a new leader treats an earlier tick of an
+/// edited schedule as missed.
 #[derive(Default)]
 pub struct CronJobs {
-    followed: BTreeMap<Key, Followed>,
+    followed: BTreeMap<Key, ScheduleState>,
 }
 
 /// The schedule of a CronJob that is not suspended, as of its last reconcile.
-struct Followed {
+struct ScheduleState {
     uid: String,
     /// The schedule and its time zone.
     times: (String, Option<String>),
     /// Time of the last edit. Earlier ticks were never due.
     since: Timestamp,
-    /// The tick that is to start next.
+    /// The next tick to start.
     awaited: Timestamp,
 }
 
@@ -58,7 +58,7 @@ impl Controller for CronJobs {
             Some(before) => before.since.min(now.wall),
             None => Timestamp::MIN,
         };
-        let mut followed = Followed { uid: cron.uid().to_owned(), times, since, awaited: Timestamp::MAX };
+        let mut followed = ScheduleState { uid: cron.uid().to_owned(), times, since, awaited: Timestamp::MAX };
         let plan = plan(caches, cron, spec, &mut followed, now);
         if spec.suspend != Some(true) {
             self.followed.insert(key.clone(), followed);
@@ -74,7 +74,7 @@ impl Controller for CronJobs {
 /// Annotation with the tick of a Job.
 const TICK: &str = "batch.kubernetes.io/cronjob-scheduled-timestamp";
 /// Number of missed ticks beyond which the user is warned, as upstream.
-const MANY_MISSED: usize = 100;
+const MISSED_WARNING_THRESHOLD: usize = 100;
 
 /// A CronJob with everything that its plan depends on.
 struct View<'a> {
@@ -86,7 +86,7 @@ struct View<'a> {
     now: Timestamp,
 }
 
-fn plan(caches: &Caches, cron: &CronJob, spec: &CronJobSpec, followed: &mut Followed, now: Now) -> Plan {
+fn plan(caches: &Caches, cron: &CronJob, spec: &CronJobSpec, followed: &mut ScheduleState, now: Now) -> Plan {
     let mut plan = Plan::nothing();
     let jobs = caches.controlled::<Job>(cron.uid()).filter(|job| job.namespace() == cron.namespace());
     let mut jobs: Vec<&Job> = jobs.map(|job| &**job).collect();
@@ -159,14 +159,14 @@ impl View<'_> {
         }
     }
 
-    /// Starts the latest tick after `last`, if there is one, and comes back for the next.
+    /// Starts the latest tick after `last`, if there is one, and requeues for the next.
     ///
     /// # Errors
     /// Reason and message of a warning that says why no Job starts.
     fn follow_schedule(
         &self,
         last: Timestamp,
-        followed: &mut Followed,
+        followed: &mut ScheduleState,
         plan: &mut Plan,
     ) -> Result<(), (&'static str, String)> {
         let (text, zone) = (&self.spec.schedule, self.spec.time_zone.as_deref().unwrap_or("UTC"));
@@ -190,7 +190,7 @@ impl View<'_> {
                 let time = tick.to_zoned(zone).strftime("%a, %d %b %Y %H:%M:%S %z").to_string();
                 return Err(("MissSchedule", format!("Missed scheduled time to start a job: {time}")));
             }
-            None if missed().nth(MANY_MISSED).is_some() => {
+            None if missed().nth(MISSED_WARNING_THRESHOLD).is_some() => {
                 let message =
                     "too many missed start times. Set or decrease .spec.startingDeadlineSeconds or check clock skew";
                 plan.warn(self.cron, "TooManyMissedTimes", message);

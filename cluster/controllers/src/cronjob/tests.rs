@@ -23,7 +23,7 @@ fn complete(fake: &mut Fake, job: &str) {
 }
 
 #[test]
-fn the_policy_decides_about_a_tick_beside_a_running_job() {
+fn the_concurrency_policy_applies_while_a_job_runs() {
     for (policy, expected) in [("Allow", "c-1 c-2"), ("Forbid", "c-1"), ("Replace", "c-2")] {
         let mut fake = created(&json!({"concurrencyPolicy": policy}));
         assert_eq!([59, 1, 60].map(|seconds| jobs_after(&mut fake, seconds)), ["", "c-1", expected]);
@@ -74,7 +74,7 @@ fn an_edited_schedule_starts_with_its_next_tick() {
 }
 
 #[test]
-fn only_a_job_that_somebody_else_deleted_is_missing() {
+fn only_an_externally_deleted_job_is_missing() {
     let plan = |fake: &Fake| fake.plan::<CronJob>(&mut CronJobs::default(), "c");
     let mut fake = created(&json!({"concurrencyPolicy": "Replace"}));
     jobs_after(&mut fake, 60);

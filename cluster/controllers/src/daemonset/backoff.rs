@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Shortest and longest time between two replacements on a node, as upstream.
-const FIRST: Duration = Duration::from_secs(1);
-const LONGEST: Duration = Duration::from_secs(15 * 60);
+/// Minimum and maximum time between two replacements on a node, as upstream.
+const MIN_DELAY: Duration = Duration::from_secs(1);
+const MAX_DELAY: Duration = Duration::from_secs(15 * 60);
 
 /// The recent failures of one generation of a set, by node.
 #[derive(Default)]
@@ -21,19 +21,19 @@ struct Replaced {
 }
 
 impl Backoff {
-    /// Forgets old failures, and all of another generation.
+    /// Forgets old failures, and all failures of another generation.
     pub(super) fn expire(&mut self, generation: i64, now: Duration) {
-        self.nodes.retain(|_, last| generation == self.generation && now < last.at + 2 * LONGEST);
+        self.nodes.retain(|_, last| generation == self.generation && now < last.at + 2 * MAX_DELAY);
         self.generation = generation;
     }
 
     /// Returns the time until a failed pod may be replaced. If that is zero, the next one waits twice as long.
     pub(super) fn wait(&mut self, node: &str, pod_uid: &str, now: Duration) -> Duration {
         let pause = match self.nodes.get(node) {
-            None => FIRST,
+            None => MIN_DELAY,
             Some(last) if last.pod_uid == pod_uid => return Duration::ZERO,
             Some(last) if now < last.at + last.pause => return last.at + last.pause - now,
-            Some(last) => (2 * last.pause).min(LONGEST),
+            Some(last) => (2 * last.pause).min(MAX_DELAY),
         };
         self.nodes.insert(node.to_owned(), Replaced { pod_uid: pod_uid.to_owned(), at: now, pause });
         Duration::ZERO

@@ -1,12 +1,12 @@
 //! DaemonSet: one pod on each node that its template allows.
 //!
 //! ```text
-//! revisions ─▶ pods by node ─▶ status ─▶ each node: create, or delete what is surplus ─▶ if nothing is left to do: update
+//! revisions ─▶ pods by node ─▶ status ─▶ each node: create, or delete surplus pods ─▶ if nothing is left to do: update
 //! ```
 //!
 //! The scheduler binds the pods: each has an affinity to its node alone.
 //!
-//! **Invariant:** a node has at most one active pod of a set, and one of the old template beside it during a surge (C24).
+//! **Invariant:** a node has at most one active pod of a set, plus one of the old template during a surge (C24).
 
 mod backoff;
 mod nodes;
@@ -137,7 +137,7 @@ impl View<'_> {
     }
 
     fn status(&self, mut status: DaemonSetStatus) -> DaemonSetStatus {
-        // During a surge the older pod stands for its node.
+        // During a surge the older pod represents its node.
         let number = |is: &dyn Fn(&Pod) -> bool| {
             self.wanted().filter(|place| place.pods.first().is_some_and(|pod| is(pod))).count()
         };
@@ -157,7 +157,7 @@ impl View<'_> {
         status
     }
 
-    /// Deletes pods that have ended, so that their nodes get new ones.
+    /// Deletes terminated pods, so that their nodes get new ones.
     fn clear_failed(&self, backoff: &mut Backoff, now: Now, plan: &mut Plan) {
         backoff.expire(self.set.generation(), now.monotonic);
         for place in &self.places {

@@ -39,7 +39,7 @@ pub(super) enum Fit {
     Missing,
 }
 
-/// Returns a place for each node that exists or has pods of the set.
+/// Returns an entry for each node that exists or has pods of the set.
 pub(super) fn places<'a>(caches: &'a Caches, template: &PodTemplateSpec, pods: &'a [Arc<Pod>]) -> Vec<Place<'a>> {
     let Some(spec) = &template.spec else { return Vec::new() };
     let (required, tolerations) = (NodeRequirement::of_pod(spec), tolerations(spec));
@@ -70,19 +70,19 @@ pub(super) fn places<'a>(caches: &'a Caches, template: &PodTemplateSpec, pods: &
     places.into_values().collect()
 }
 
-/// Returns whether an update of a node can change its [`Fit`]. Those of its status cannot.
+/// Returns whether an update of a node can change its [`Fit`]. Status updates cannot.
 pub(super) fn fits_differently(old: &Node, new: &Node) -> bool {
     old.labels() != new.labels() || taints::of(old) != taints::of(new)
 }
 
-/// Ties a new pod to a node.
+/// Pins a new pod to a node.
 pub(super) fn pin(spec: &mut PodSpec, node: &str) {
     spec.tolerations = Some(tolerations(spec));
     let affinity = spec.affinity.get_or_insert_default().node_affinity.get_or_insert_default();
     affinity.required_during_scheduling_ignored_during_execution = Some(only_node(node));
 }
 
-/// Returns the node that a pod is bound or tied to.
+/// Returns the node that a pod is bound or pinned to.
 fn target(pod: &Pod) -> Option<&str> {
     let spec = pod.spec.as_ref()?;
     spec.node_name.as_deref().or_else(|| {

@@ -13,7 +13,7 @@ pub(super) enum Step<'a> {
     CreateOn(&'a str),
 }
 
-/// The way in which outdated pods are replaced, with the number of nodes at a time.
+/// The update strategy, with the number of nodes to update at a time.
 #[derive(Clone, Copy)]
 enum Strategy {
     OnDelete,
@@ -91,7 +91,7 @@ fn surge<'a>(view: &'a View<'a>, limit: usize) -> Vec<Step<'a>> {
         view.wanted().filter(|it| matches!(it.pods[..], [pod] if pod::is_active(pod) && !view.is_updated(pod)));
     let (serving, broken): (Vec<_>, Vec<_>) = outdated.partition(|place| view.is_available(place.pods[0]));
     let next = broken.into_iter().chain(serving.into_iter().take(limit.saturating_sub(surging)));
-    // A pod that gets no successor goes once enough others serve.
+    // A pod that gets no replacement is deleted once enough others are available.
     let served = view.wanted().chain(view.tolerated()).filter(|it| it.pods.iter().any(|pod| view.is_available(pod)));
     let mut steps = retire(view, view.tolerated(), served.count().saturating_sub(view.wanted().count()));
     steps.extend(next.map(|place| Step::CreateOn(place.node)));

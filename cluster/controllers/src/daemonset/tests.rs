@@ -13,7 +13,7 @@ impl Cluster {
         cluster
     }
 
-    /// Lets controller and nodes take turns. Returns a sign for each create and delete, with a blank between turns.
+    /// Runs controller and nodes in turns. Returns a sign for each create and delete, with a space between turns.
     fn rounds(&mut self) -> String {
         let round = || {
             self.0.run_pods();
@@ -31,7 +31,7 @@ impl Cluster {
 }
 
 #[test]
-fn an_update_keeps_to_max_unavailable_or_max_surge() {
+fn an_update_respects_max_unavailable_or_max_surge() {
     for (surge, update, breaking, rollback) in [(0, "-- ++ - +", "-- ++", "-- ++"), (2, "++ -- + -", "++", "--")] {
         let mut cluster = Cluster::new(
             &json!({"updateStrategy": {"rollingUpdate": {"maxSurge": surge, "maxUnavailable": 2 - surge}}}),
@@ -56,7 +56,7 @@ fn taints_keep_pods_away_unless_daemons_tolerate_them() {
 }
 
 #[test]
-fn failed_pods_are_replaced_ever_more_slowly() {
+fn failed_pods_are_replaced_with_backoff() {
     let mut cluster = Cluster::new(&json!({}));
     cluster.after::<DaemonSet>("logs", &json!({"spec": {"template": {"spec": {"nodeName": "a"}}}}));
     for pause_s in [0, 1, 2, 4] {

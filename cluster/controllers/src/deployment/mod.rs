@@ -43,9 +43,9 @@ pub fn deployments() -> impl Controller {
 }
 
 struct Deployments {
-    /// The reason why the API server last refused to create the new ReplicaSet, until the key is reconciled: it goes
-    /// into a condition and an Event. If it is lost, they wait for the next refusal. Bounded by the number of
-    /// Deployments, since the reconcile of a key takes its entry out.
+    /// The API server's last error for the create of the new ReplicaSet, kept until the key is reconciled and it is
+    /// reported in a condition and an Event. If it is lost, they wait for the next error. Bounded by the number of
+    /// Deployments, since reconciling a key removes its entry.
     refusals: BTreeMap<Key, String>,
 }
 
@@ -80,8 +80,8 @@ fn of_set(caches: &Caches, set: &ReplicaSet) -> Vec<Key> {
     })
 }
 
-/// Returns the key of a pod's Deployment if its strategy is Recreate, which waits for the last old pod to be gone. The
-/// others learn all that they need from the status of their ReplicaSets.
+/// Returns the key of a pod's Deployment if its strategy is Recreate, which waits for the last old pod to be gone.
+/// Other Deployments need only the status of their ReplicaSets.
 fn of_pod(caches: &Caches, pod: &Pod) -> Vec<Key> {
     let set = owner::of::<ReplicaSet, Pod>(caches, pod);
     let deployment = set.and_then(|set| owner::of::<Deployment, ReplicaSet>(caches, set));
@@ -136,13 +136,13 @@ fn selecting_all(deployment: &Deployment) -> Plan {
     plan
 }
 
-/// Everything that a plan needs to know besides the Deployment.
+/// The inputs of a plan besides the Deployment.
 pub struct DeploymentView<'a> {
     /// Its ReplicaSets.
     pub sets: &'a [Arc<ReplicaSet>],
     /// Looks up any ReplicaSet in its namespace by name.
     pub named: &'a dyn Fn(&str) -> Option<Arc<ReplicaSet>>,
-    /// Returns whether pods run of any of its ReplicaSets but the one with this UID.
+    /// Returns whether any of its ReplicaSets, except the one with this UID, has running pods.
     pub old_pods_run: &'a dyn Fn(Option<&str>) -> bool,
     /// The reason why the API server last refused to create the new ReplicaSet.
     pub refusal: Option<String>,
@@ -184,7 +184,7 @@ pub fn plan(deployment: &Deployment, view: &DeploymentView<'_>, now: Timestamp) 
     rollout.finish()
 }
 
-/// State of a plan while it is made.
+/// A plan under construction.
 struct Rollout<'a> {
     deployment: &'a Deployment,
     view: &'a DeploymentView<'a>,
@@ -223,8 +223,7 @@ impl<'a> Rollout<'a> {
     }
 
     /// Creates the ReplicaSet of the template if it does not exist. If its name is taken by a ReplicaSet of another
-    /// template or owner, the next plan tries another name, and nothing more can be done now. Returns whether there is
-    /// one now.
+    /// template or owner, the next plan tries another name. Returns whether the ReplicaSet now exists or is planned.
     fn ensure_new(&mut self) -> bool {
         if self.new.is_some() {
             return true;
@@ -266,9 +265,9 @@ impl<'a> Rollout<'a> {
         self.plan
     }
 
-    /// Copies the revision of the new ReplicaSet to the Deployment. The patch names no version, since the status is
-    /// written before it; nobody else writes the annotation. It goes through the status subresource because a change of
-    /// annotations elsewhere counts as a new generation.
+    /// Copies the revision of the new ReplicaSet to the Deployment. The patch has no version precondition, since the
+    /// status is written before it and the annotation has no other writer. It uses the status subresource because any
+    /// other change of annotations counts as a new generation.
     fn revision_write(&self) -> Option<Write> {
         let revision = self.new.as_ref()?.set.annotations().get(sets::REVISION)?;
         if self.deployment.is_terminating() || self.deployment.annotations().get(sets::REVISION) == Some(revision) {

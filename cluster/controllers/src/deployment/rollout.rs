@@ -1,7 +1,7 @@
 //! Replaces the pods of old templates by those of a new one. Upstream's `rolling.go` and `recreate.go`.
 //!
 //! **Invariant:** a rolling update never removes a pod that has to stay available, and never creates more pods than the
-//! surge allows (`rollouts_keep_their_promises`).
+//! surge allows (`rollouts_respect_their_limits`).
 
 use super::Rollout;
 use super::sets::{self, Set};
@@ -73,21 +73,21 @@ impl Rollout<'_> {
         }
         let new_unavailable: i32 = self.new.iter().map(|new| new.replicas - new.available()).sum();
         let total: i32 = self.all().map(|set| set.replicas).sum();
-        let most = total - self.wanted.min_available() - new_unavailable;
-        if most <= 0 {
+        let max_count = total - self.wanted.min_available() - new_unavailable;
+        if max_count <= 0 {
             self.plan.wait("the maximum number of pods is already unavailable");
             return false;
         }
-        let unhealthy = self.drop_unhealthy(most);
+        let unhealthy = self.drop_unhealthy(max_count);
         let healthy = self.drop_healthy();
         unhealthy + healthy > 0
     }
 
-    /// Removes old pods that are not available. They go first because they give no capacity and block the rollout.
-    fn drop_unhealthy(&mut self, most: i32) -> i32 {
+    /// Removes unavailable old pods. They are removed first because they provide no capacity and block the rollout.
+    fn drop_unhealthy(&mut self, max_count: i32) -> i32 {
         let mut dropped = 0;
         for old in self.old.iter_mut().filter(|old| old.is_active()) {
-            let count = (old.replicas - old.available()).min(most - dropped);
+            let count = (old.replicas - old.available()).min(max_count - dropped);
             if count > 0 {
                 old.scale(old.replicas - count);
                 dropped += count;
@@ -98,10 +98,10 @@ impl Rollout<'_> {
 
     fn drop_healthy(&mut self) -> i32 {
         let available: i32 = self.all().map(Set::available).sum();
-        let most = available - self.wanted.min_available();
+        let max_count = available - self.wanted.min_available();
         let mut dropped = 0;
         for old in self.old.iter_mut().filter(|old| old.is_active()) {
-            let count = old.replicas.min(most - dropped);
+            let count = old.replicas.min(max_count - dropped);
             if count > 0 {
                 old.scale(old.replicas - count);
                 dropped += count;

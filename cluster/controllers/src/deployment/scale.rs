@@ -11,11 +11,11 @@ impl Rollout<'_> {
         active.any(|set| set.desired().is_some_and(|desired| desired != self.wanted.replicas))
     }
 
-    /// Scales the ReplicaSets to the Deployment's size without moving the rollout on.
+    /// Scales the ReplicaSets to the Deployment's size without advancing the rollout.
     ///
     /// Every active ReplicaSet is scaled, even if its size is right already, so that its annotations match the new
     /// size. Upstream returns early instead. A stale annotation then keeps a Deployment on this path, and its rollout
-    /// stuck, for ever (kubernetes#138036).
+    /// stuck, forever (kubernetes#138036).
     pub(super) fn scale(&mut self) {
         let replicas = self.wanted.replicas;
         let active = self.all().filter(|set| set.is_active()).count();
@@ -77,7 +77,7 @@ impl Rollout<'_> {
     }
 }
 
-/// Returns the part of `to_add` that falls to a ReplicaSet when others have got `added` already.
+/// Returns a ReplicaSet's share of `to_add`, given that `added` has already been assigned to others.
 fn proportion(set: &Set, wanted: &Wanted, before: i32, to_add: i32, added: i32) -> i32 {
     if set.replicas == 0 || to_add == added {
         return 0;

@@ -34,10 +34,10 @@ const OWN_ANNOTATIONS: &[&str] = &[
 ];
 
 /// Length limit of the revision history. Upstream's number, far below the size limit of annotations.
-const HISTORY_LENGTH: usize = 2000;
+const MAX_HISTORY_LENGTH: usize = 2000;
 
 /// Length limit of a name, which is a DNS subdomain.
-const NAME_LENGTH: usize = 253;
+const MAX_NAME_LENGTH: usize = 253;
 
 /// Length of the hash in a ReplicaSet's name: the longest that upstream's can get.
 const HASH_LENGTH: usize = 10;
@@ -47,7 +47,7 @@ const HASH_LENGTH: usize = 10;
 pub struct Set {
     /// The ReplicaSet as it was read.
     pub set: Arc<ReplicaSet>,
-    /// The number of pods that it is to have after this plan.
+    /// Its number of replicas after this plan.
     pub replicas: i32,
     /// True if this plan has decided on its size, so that its annotations need an update, too.
     pub decided: bool,
@@ -59,18 +59,19 @@ impl Set {
         Self { replicas: set.replicas(), set, decided: false }
     }
 
-    /// Sets a new size, or confirms the present one.
+    /// Sets a new size, or confirms the current one.
     pub fn scale(&mut self, replicas: i32) {
         self.replicas = replicas.max(0);
         self.decided = true;
     }
 
-    /// Returns whether the ReplicaSet is to have pods.
+    /// Returns whether the planned size is above zero.
     pub fn is_active(&self) -> bool {
         self.replicas > 0
     }
 
-    /// Returns whether the status reflects the spec. Until then the ReplicaSet may create pods, or have some that no cache shows.
+    /// Returns whether the status reflects the spec. Until then the ReplicaSet may create pods, or have some that are
+    /// not cached yet.
     pub fn is_observed(&self) -> bool {
         self.set.counts().observed_generation >= self.set.generation()
     }
@@ -198,7 +199,7 @@ pub fn make(deployment: &Deployment, wanted: &Wanted, hash: &str, old: &[Set]) -
 /// Returns the name of the ReplicaSet with this hash. A Deployment's name that is too long is cut, as upstream does.
 pub fn set_name(deployment: &Deployment, hash: &str) -> String {
     let name = deployment.name();
-    let end = name.floor_char_boundary(NAME_LENGTH - 1 - hash.len());
+    let end = name.floor_char_boundary(MAX_NAME_LENGTH - 1 - hash.len());
     format!("{}-{hash}", &name[..end])
 }
 
@@ -233,7 +234,7 @@ fn annotate(set: &mut ReplicaSet, deployment: &Deployment, least: i64) -> bool {
     }
     let before = annotations.get(REVISION).cloned().unwrap_or_default();
     let number = if before.is_empty() { Ok(0) } else { before.parse::<i64>() };
-    // A revision that somebody made unreadable stays as it is, as upstream does.
+    // An unparsable revision is left unchanged, as upstream.
     let Ok(number) = number else { return changed };
     if number >= least {
         return changed;
@@ -242,18 +243,18 @@ fn annotate(set: &mut ReplicaSet, deployment: &Deployment, least: i64) -> bool {
     if !before.is_empty() {
         mark::sometimes!("an old template of a deployment comes back");
         let history = annotations.entry(REVISION_HISTORY.to_owned()).or_default();
-        *history = lengthened(history, &before);
+        *history = append_revision(history, &before);
     }
     true
 }
 
 /// Appends a revision to `history` and drops the oldest ones if it gets too long.
-fn lengthened(history: &str, revision: &str) -> String {
+fn append_revision(history: &str, revision: &str) -> String {
     let mut revisions: Vec<&str> = history.split(',').filter(|text| !text.is_empty()).collect();
     revisions.push(revision);
     let mut length = revisions.iter().map(|text| text.len() + 1).sum::<usize>() - 1;
     let mut start = 0;
-    while length > HISTORY_LENGTH && start + 1 < revisions.len() {
+    while length > MAX_HISTORY_LENGTH && start + 1 < revisions.len() {
         length -= revisions[start].len() + 1;
         start += 1;
     }
@@ -309,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn an_amount_written_in_another_way_is_no_new_template() {
+    fn an_equivalent_quantity_is_not_a_new_template() {
         let set = ReplicaSet {
             spec: Some(ReplicaSetSpec { template: Some(template("1Gi")), ..ReplicaSetSpec::default() }),
             ..ReplicaSet::default()
@@ -319,9 +320,9 @@ mod tests {
     }
 
     #[test]
-    fn sets_of_a_long_name_have_a_valid_one() {
+    fn a_long_deployment_name_gives_valid_set_names() {
         let metadata = ObjectMeta { name: Some("d".repeat(250)), ..ObjectMeta::default() };
         let name = set_name(&Deployment { metadata, ..Deployment::default() }, "abcdefghij");
-        assert!(name.len() == NAME_LENGTH && name.ends_with("d-abcdefghij"), "{name}");
+        assert!(name.len() == MAX_NAME_LENGTH && name.ends_with("d-abcdefghij"), "{name}");
     }
 }

@@ -120,14 +120,14 @@ mod tests {
     }
 
     #[test]
-    fn one_pod_may_be_unavailable_if_nothing_else_could_move() {
+    fn one_pod_may_be_unavailable_if_both_limits_are_zero() {
         assert_eq!(rolling("0", "25%", 3), (0, 1));
         assert_eq!(rolling("0", "0", 10), (0, 1));
         assert_eq!(rolling("0", "25%", 0), (0, 0));
     }
 
     #[test]
-    fn no_more_can_be_unavailable_than_are_wanted() {
+    fn max_unavailable_is_capped_at_replicas() {
         assert_eq!(rolling("0", "9", 4), (0, 4));
     }
 }

@@ -48,8 +48,9 @@ impl Rollout<'_> {
         }
     }
 
-    /// Records that the new ReplicaSet already existed, if the condition Progressing is missing or reports the end of an
-    /// earlier rollout. That is so after a rollback, and if the status could not be written when the ReplicaSet was created.
+    /// Records that the new ReplicaSet already existed, if the condition Progressing is missing or reports the end of
+    /// an earlier rollout. This happens after a rollback, and if the status could not be written when the ReplicaSet
+    /// was created.
     pub(super) fn note_found(&mut self) {
         let Some(new) = &self.new else { return };
         // The Deployment gets the revision of a rollout only after its first status.
@@ -88,18 +89,18 @@ impl Rollout<'_> {
             && status.observed_generation.unwrap_or(0) >= self.deployment.generation()
     }
 
-    /// Updates the counts without judging the rollout.
+    /// Updates the counts without evaluating the rollout's progress.
     pub(super) fn report(&mut self) {
         self.status = self.counted();
     }
 
-    /// Updates the counts and judges the rollout: complete, progressing, or without progress for too long.
+    /// Updates the counts and evaluates the rollout: complete, progressing, or timed out.
     pub(super) fn report_progress(&mut self) {
         let mut status = self.counted();
         let before = find(&self.status, PROGRESSING).cloned();
         match self.wanted.deadline_s {
             None => remove(&mut status, PROGRESSING),
-            Some(deadline_s) => self.judge(&mut status, before.as_ref(), deadline_s),
+            Some(deadline_s) => self.evaluate_progress(&mut status, before.as_ref(), deadline_s),
         }
         match self.failure() {
             Some(failure) => set(&mut status, failure),
@@ -109,7 +110,7 @@ impl Rollout<'_> {
         self.status = status;
     }
 
-    fn judge(&self, status: &mut DeploymentStatus, before: Option<&DeploymentCondition>, deadline_s: i32) {
+    fn evaluate_progress(&self, status: &mut DeploymentStatus, before: Option<&DeploymentCondition>, deadline_s: i32) {
         let reason = before.and_then(|before| before.reason.as_deref());
         // The rollout was complete and there are no old pods. Pods that come and go later do not count as progress.
         if reason == Some(SET_AVAILABLE) && status.replicas == status.updated_replicas {
@@ -126,7 +127,7 @@ impl Rollout<'_> {
             set(status, make("True", SET_AVAILABLE, "has successfully progressed."));
         } else if self.has_progressed(status) {
             let mut progressing = make("True", SET_UPDATED, "is progressing.");
-            // Each step renews the time of the last update, but only the first one renews that of the transition.
+            // Each step renews `lastUpdateTime`, but only the first one renews `lastTransitionTime`.
             if let Some(before) = before.filter(|before| before.status == "True") {
                 progressing.last_transition_time = before.last_transition_time.clone();
             }
@@ -188,7 +189,7 @@ impl Rollout<'_> {
         status
     }
 
-    /// Returns the condition that explains why a ReplicaSet cannot create pods. That of the new one comes first.
+    /// Returns the condition that explains why a ReplicaSet cannot create pods. The new ReplicaSet takes precedence.
     fn failure(&self) -> Option<DeploymentCondition> {
         let failure =
             |set: &Set| set.set.counts().conditions.into_iter().find(|condition| condition.type_ == REPLICA_FAILURE);

@@ -114,7 +114,7 @@ impl World {
         self.model.caches.all::<Pod>().map(|pod| pod.name().to_owned()).collect()
     }
 
-    /// Lets all controllers and kubelets act in turn until nothing changes.
+    /// Runs all controllers and kubelets in turn until nothing changes.
     fn settle(&mut self) {
         for _ in 0..200 {
             self.model.now_s += 1;
@@ -156,7 +156,7 @@ impl World {
         expected.assert_eq(&self.show());
     }
 
-    fn assert_promises(&self, about: &str) {
+    fn assert_invariants(&self, about: &str) {
         let wanted = Wanted::of(&self.deployment());
         let min_ready = wanted.min_ready_seconds.unwrap_or(0);
         let is_available =
@@ -253,20 +253,20 @@ fn old_sets_shrink_oldest_first_as_far_as_availability_allows() {
 }
 
 #[test]
-fn unhealthy_old_pods_go_before_healthy_ones() {
+fn unhealthy_old_pods_are_removed_first() {
     assert_eq!(step(10, "3", "2", "3/0 5/5 5/1"), "3 5 3");
     assert_eq!(step(10, "0", "2", "0/0 10/3"), "0 8");
 }
 
 #[test]
-fn a_surplus_that_is_about_to_go_is_not_counted_on() {
-    // The old ReplicaSet has been told to shrink. Available pods beyond its new size do not count.
+fn surplus_pods_do_not_count_as_available() {
+    // The old ReplicaSet has been scaled down. Available pods beyond its new size do not count.
     assert_eq!(step(10, "1", "2", "3/1 8/10"), "3 7");
     assert_eq!(step(10, "3", "0", "3/0 10/13"), "3 10");
 }
 
 #[test]
-fn rollouts_keep_their_promises() {
+fn rollouts_respect_their_limits() {
     let combinations = [("1", "0"), ("0", "1"), ("25%", "25%"), ("100%", "0"), ("0", "100%"), ("2", "3"), ("0", "0")];
     for (seed, (surge, unavailable)) in combinations.into_iter().enumerate() {
         for replicas in [1, 3, 7, 10] {
@@ -308,7 +308,7 @@ impl World {
     }
 }
 
-/// Lets everybody act in random order and checks the invariant after each step. Returns the number of steps.
+/// Runs all components in random order and checks the invariant after each step. Returns the number of steps.
 fn roll(world: &mut World, draws: &mut Draws, about: &str) -> usize {
     for step in 0..3000 {
         let pods = world.pods();
@@ -320,7 +320,7 @@ fn roll(world: &mut World, draws: &mut Draws, about: &str) -> usize {
             _ if !pods.is_empty() => world.step_pod(&pods[draws.below(pods.len())]),
             _ => {}
         }
-        world.assert_promises(about);
+        world.assert_invariants(about);
         if world.is_done() {
             return step;
         }
@@ -329,7 +329,7 @@ fn roll(world: &mut World, draws: &mut Draws, about: &str) -> usize {
 }
 
 #[test]
-fn scaling_during_a_rollout_shares_by_size_and_the_rollout_goes_on() {
+fn scaling_during_a_rollout_is_proportional_and_the_rollout_continues() {
     let mut world = World::new(deployment(10, "3", "2"));
     world.settle();
     world.edit(|spec| spec.template = template("broken"));
@@ -471,7 +471,7 @@ fn recreate_waits_until_the_old_set_has_observed_that_it_is_scaled_down() {
 }
 
 #[test]
-fn only_as_many_old_sets_stay_as_the_history_has_room_for() {
+fn old_sets_beyond_the_history_limit_are_deleted() {
     let mut world = World::new(deployment(1, "1", "0"));
     world.edit(|spec| spec.revision_history_limit = Some(2));
     for version in 1..=6 {
@@ -484,7 +484,7 @@ fn only_as_many_old_sets_stay_as_the_history_has_room_for() {
 }
 
 #[test]
-fn a_name_that_somebody_else_has_is_a_collision_and_another_one_is_tried() {
+fn a_name_collision_is_retried_with_another_name() {
     let mut world = World::new(deployment(1, "1", "0"));
     let wanted = Wanted::of(&world.deployment());
     let name = sets::set_name(&world.deployment(), &sets::hash(&wanted.template, None));
@@ -504,7 +504,7 @@ fn a_name_that_somebody_else_has_is_a_collision_and_another_one_is_tried() {
 }
 
 #[test]
-fn an_orphan_that_matches_is_adopted_and_one_that_matches_no_more_released() {
+fn matching_orphans_are_adopted_and_mismatching_sets_released() {
     let mut world = World::new(deployment(2, "1", "0"));
     world.settle();
     let name = world.model.caches.all::<ReplicaSet>().next().unwrap().name().to_owned();
@@ -533,7 +533,7 @@ fn a_deployment_that_is_being_deleted_changes_nothing_but_its_status() {
 }
 
 #[test]
-fn a_deployment_that_selects_everything_is_told_so() {
+fn a_deployment_that_selects_everything_gets_a_warning() {
     let mut all = deployment(2, "1", "0");
     all.spec.as_mut().unwrap().selector = LabelSelector::default();
     let mut world = World::new(all);

@@ -78,7 +78,7 @@ pub fn scale_path(caches: &Caches, pod: &Pod) -> Option<String> {
     (has_scale(kind) && !is_cached).then(|| kind.path(pod.namespace(), &owner.name) + "/scale")
 }
 
-/// Returns the size of a pod's controller. `scales` has the answers for [`scale_path`].
+/// Returns the size of a pod's controller. `scales` has the responses for [`scale_path`].
 pub fn size_of(caches: &Caches, scales: &Answers, pod: &Pod) -> Size {
     let size = match scale_path(caches, pod).and_then(|path| scales.get(&path)) {
         Some(answer) => {

@@ -35,8 +35,8 @@ const DELETION_TIMEOUT: Duration = Duration::from_secs(120);
 /// Type of the condition that says whether pods may be evicted.
 const DISRUPTION_ALLOWED: &str = "DisruptionAllowed";
 
-/// Delay before the next look at a budget if the cache of pods is older than the budget.
-const CATCH_UP: Duration = Duration::from_secs(1);
+/// Requeue delay for a budget that is newer than the pod cache.
+const STALE_CACHE_DELAY: Duration = Duration::from_secs(1);
 
 /// The controller. Its keys are budgets.
 #[derive(Default)]
@@ -107,8 +107,8 @@ fn owners<T: Object>() -> Watch {
     })
 }
 
-/// Returns the keys of the budgets that select pods of an owner. So a change of its size takes effect at once; upstream
-/// notices it only when one of its pods changes. The template would not tell: pods can have other labels.
+/// Returns the keys of the budgets that select pods of an owner, so that a change of its size takes effect at once;
+/// upstream notices it only when one of its pods changes. The template is not enough: pods can have other labels.
 fn of_owner<T: Object>(caches: &Caches, owner: &T) -> Vec<Key> {
     if caches.list::<PodDisruptionBudget>(owner.namespace()).next().is_none() {
         return Vec::new();
@@ -129,7 +129,7 @@ fn selects(budget: &PodDisruptionBudget, labels: &BTreeMap<String, String>) -> b
     selector.is_some_and(|selector| selector::matches(selector, labels))
 }
 
-/// Everything that a plan needs to know besides the budget.
+/// The inputs of a plan besides the budget.
 pub struct BudgetView<'a> {
     /// The selected pods.
     pub pods: &'a [Arc<Pod>],
@@ -190,10 +190,11 @@ fn disrupted(
         let pod = view.pods.iter().find(|pod| pod.name() == name);
         let left = timeout - now.duration_since(since.0);
         match pod {
-            // An old cache may lack the pod, or have an earlier one of its name. The time proves nothing: clocks differ.
+            // A stale cache may lack the pod, or have an earlier one of that name. Clocks differ, so the time proves
+            // nothing.
             _ if !view.knows_all => {
                 mark::sometimes!("a budget knows an evicted pod before the pod is seen");
-                plan.requeue(CATCH_UP);
+                plan.requeue(STALE_CACHE_DELAY);
                 kept.insert(name.clone(), since.clone());
             }
             None => {}

@@ -142,7 +142,7 @@ fn the_size_is_that_of_the_deployment_above_the_set() {
 }
 
 #[test]
-fn a_size_that_nobody_states_is_a_failure_and_allows_nothing() {
+fn an_unknown_size_is_a_failure_and_allows_nothing() {
     let mut stranger = pod("r1");
     stranger.metadata.owner_references.as_mut().unwrap()[0].kind = "Job".to_owned();
     let caches = caches(budget("max 1"), "", 1).with(stranger);
@@ -156,7 +156,7 @@ fn a_size_that_nobody_states_is_a_failure_and_allows_nothing() {
 }
 
 #[test]
-fn a_budget_of_an_unreadable_number_is_a_failure() {
+fn a_budget_with_an_invalid_number_is_a_failure() {
     let caches = caches(budget("min many"), "r1", 1);
     let plan = reconcile(&caches, &Key::new("default", "budget"), now(0));
     assert!(show(&written(&plan).unwrap()).contains("SyncFailed"));
@@ -195,11 +195,11 @@ fn an_evicted_pod_that_is_not_known_yet_stays_evicted() {
     let plan = reconcile(&caches, &Key::new("default", "budget"), now(20));
     expect![[r#"healthy 1/1 of 1, allowed 0, InsufficientPods "", disrupted ["r1"]"#]]
         .assert_eq(&show(&written(&plan).unwrap()));
-    assert_eq!(plan.requeue_after, Some(CATCH_UP));
+    assert_eq!(plan.requeue_after, Some(STALE_CACHE_DELAY));
 }
 
 #[test]
-fn an_old_cache_ends_no_eviction_whatever_it_shows_and_the_clock_says() {
+fn a_stale_cache_never_expires_an_eviction() {
     let mut namesake = pod("r1");
     namesake.metadata.deletion_timestamp = Some(Time(at(0)));
     for (mut cached, second) in [(pod("r1"), 3_600), (namesake, 20)] {
@@ -220,7 +220,7 @@ fn a_status_is_an_update_of_the_version_that_was_read() {
 }
 
 #[test]
-fn an_owner_queues_the_budgets_of_its_pods_whatever_its_template_says() {
+fn an_owner_queues_the_budgets_of_its_pods_regardless_of_its_template() {
     let mut caches = Caches::new();
     caches.store_mut::<PodDisruptionBudget>().put(Arc::new(budget("max 1")));
     caches.store_mut::<ReplicaSet>().put(Arc::new(set(1, true)));

@@ -11,7 +11,7 @@ pub(super) const HEADLESS: &str = "service.kubernetes.io/headless";
 /// Annotation with the time of the event that caused the last change.
 pub(super) const TRIGGER_TIME: &str = "endpoints.kubernetes.io/last-change-trigger-time";
 
-/// Returns whether this controller makes endpoints for a Service: it selects pods and is no ExternalName.
+/// Returns whether this controller manages endpoints for a Service: it has a selector and is not an ExternalName.
 pub(super) fn is_served(service: &Service) -> bool {
     let is_name = service.spec.as_ref().is_some_and(|spec| spec.type_.as_deref() == Some("ExternalName"));
     has_selector(service) && !is_name
@@ -61,7 +61,7 @@ pub(super) fn addresses(pod: &Pod, family: &str) -> Vec<String> {
     ips.into_iter().filter(|ip| ip.contains(':') == is_v6).map(str::to_owned).collect()
 }
 
-/// Returns whether a pod has endpoints at all: its containers have not ended, and it has an address.
+/// Returns whether a pod can have endpoints: its containers have not terminated, and it has an address.
 pub(super) fn has_endpoints(pod: &Pod, include_terminating: bool) -> bool {
     // Any family will do.
     let has_ip = || {

@@ -37,7 +37,7 @@ impl Controller for EndpointsController {
         let (plan, earlier) = (reconcile(caches, key, now), self.missing.remove(key));
         let creates = !plan.writes.is_empty() && caches.get::<Endpoints>(&key.namespace, &key.name).is_none();
         let revision = earlier.unwrap_or_else(|| caches.revision(Endpoints::resource()));
-        // The API server deletes Endpoints together with their Service, and either cache may hear of it first.
+        // The API server deletes Endpoints together with their Service, and either cache may see that first.
         if creates && caches.revision(Service::resource()) < revision {
             self.missing.insert(key.clone(), revision);
             return lag::wait_for([Service::resource().clone()], revision);
@@ -76,7 +76,7 @@ pub(super) fn reconcile(caches: &Caches, key: &Key, _now: Now) -> Plan {
     plan(service, &pods, current, super::is_namespace_closing(caches, service))
 }
 
-/// Deletes the Endpoints of a deleted Service if they were made here. `known` is the revision of the Service cache.
+/// Deletes the Endpoints of a deleted Service if they are managed here. `known` is the revision of the Service cache.
 fn without_service(left: &Endpoints, known: i64) -> Plan {
     let ours = left.labels().get(MANAGED_BY).is_some_and(|manager| manager == MANAGER);
     if !ours || left.is_terminating() {
@@ -118,7 +118,7 @@ pub(super) fn plan(service: &Service, pods: &[&Pod], current: Option<&Endpoints>
     } else {
         annotations.remove(OVER_CAPACITY);
     }
-    // A new trigger time alone is no reason to write.
+    // A new trigger time alone does not cause a write.
     let same = |current: &Endpoints| {
         current.subsets.as_deref().unwrap_or_default() == wanted.subsets.as_deref().unwrap_or_default()
             && *current.labels() == *wanted.labels()
@@ -219,7 +219,8 @@ fn address(service: &Service, pod: &Pod, ip: String) -> EndpointAddress {
     }
 }
 
-/// Cuts the addresses to the limit, unready ones first, in proportion across subsets. Returns whether any were cut.
+/// Truncates the addresses to the limit, unready ones first, proportionally across subsets. Returns whether any were
+/// dropped.
 fn truncate(subsets: &mut [EndpointSubset]) -> bool {
     let count = |list: &Option<Vec<EndpointAddress>>| list.as_ref().map_or(0, Vec::len);
     let ready: usize = subsets.iter().map(|subset| count(&subset.addresses)).sum();

@@ -1,4 +1,4 @@
-//! Hints tell proxies for which zones or nodes an endpoint is meant, so that traffic stays near.
+//! Topology hints: the zones or nodes that an endpoint should serve, so that traffic stays local.
 //!
 //! A Service can ask for them in two ways. With `trafficDistribution`, each endpoint is meant for its own zone or node.
 //! With the annotation `service.kubernetes.io/topology-mode: Auto`, each zone gets endpoints in proportion to the CPUs
@@ -15,10 +15,10 @@ pub(super) const ZONE: &str = "topology.kubernetes.io/zone";
 const MODES: [&str; 2] = ["service.kubernetes.io/topology-mode", "service.kubernetes.io/topology-aware-hints"];
 /// Labels of nodes that run no endpoints.
 const CONTROL_PLANE: [&str; 2] = ["node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/master"];
-/// Part by which an endpoint may be loaded above the average.
-const MOST_OVERLOAD: f64 = 0.2;
+/// Maximum load of an endpoint above the average, as a fraction.
+const MAX_OVERLOAD: f64 = 0.2;
 
-/// Each zone's part of the cluster's CPUs. The parts add up to 1.
+/// Each zone's fraction of the cluster's CPUs. The fractions add up to 1.
 pub(super) type Zones = BTreeMap<String, f64>;
 
 /// Returns the zone of a node, if it has one.
@@ -54,10 +54,10 @@ pub(super) fn by_distribution(
     (hints != EndpointHints::default()).then_some(hints)
 }
 
-/// Computes each zone's part of the CPUs.
+/// Computes each zone's fraction of the CPUs.
 ///
 /// # Errors
-/// Says, for an Event, why the zones cannot be used.
+/// An Event message that explains why the zones cannot be used.
 pub(super) fn zones<'a>(nodes: impl Iterator<Item = &'a Node>) -> Result<Zones, String> {
     let mut zones = Zones::new();
     let is_worker = |node: &&Node| !CONTROL_PLANE.iter().any(|label| node.labels().contains_key(*label));
@@ -92,15 +92,15 @@ struct Share {
 fn shares(zones: &Zones, endpoints: usize) -> Result<BTreeMap<&str, Share>, String> {
     let share = |part: f64| {
         let wanted = part * endpoints as f64;
-        let least = (wanted / (1.0 + MOST_OVERLOAD)).ceil();
+        let least = (wanted / (1.0 + MAX_OVERLOAD)).ceil();
         Share { least: least as usize, most: 0, wanted: wanted.max(least) }
     };
     let mut shares: BTreeMap<&str, Share> = zones.iter().map(|(zone, part)| (zone.as_str(), share(*part))).collect();
     let least: usize = shares.values().map(|share| share.least).sum();
     let Some(spare) = endpoints.checked_sub(least).filter(|_| zones.len() <= endpoints) else {
         return Err(format!(
-            "Unable to allocate minimum required endpoints to each zone without exceeding overload \
-             threshold ({endpoints} endpoints, {} zones)",
+            "Unable to allocate minimum required endpoints to each zone without exceeding overload threshold \
+             ({endpoints} endpoints, {} zones)",
             zones.len()
         ));
     };
@@ -108,11 +108,11 @@ fn shares(zones: &Zones, endpoints: usize) -> Result<BTreeMap<&str, Share>, Stri
     Ok(shares)
 }
 
-/// Distributes the ready ones of `endpoints` over the zones. `known` returns the zone of an endpoint's present hint.
-/// The present hints stay as long as every zone has a fair number of endpoints.
+/// Distributes the ready `endpoints` over the zones. `known` returns the zone of an endpoint's current hint. The
+/// current hints are kept as long as every zone has a fair number of endpoints.
 ///
 /// # Errors
-/// Says, for an Event, why there are no hints.
+/// An Event message that explains why there are no hints.
 pub(super) fn distribute(
     endpoints: &mut [&mut Endpoint],
     zones: &Zones,
@@ -188,7 +188,7 @@ mod tests {
         check(&even, "aaaa", "", Ok("bbaa"));
         // Upstream lets an endpoint stay if that overloads none by more than a fifth.
         check(&even, "aaaaaabbbbb", "", Ok("aaaaaabbbbb"));
-        // Present hints stay while they are fair, even if the endpoints' own zones would be fair, too.
+        // Current hints stay while they are fair, even if the endpoints' own zones would be fair, too.
         check(&even, "aabb", "bbaa", Ok("bbaa"));
         check(&even, "aabb", "bbba", Ok("aabb"));
         check(&even, "aabb", "zzzz", Ok("aabb"));
@@ -202,15 +202,15 @@ mod tests {
             &three,
             "ab",
             "",
-            Err("Unable to allocate minimum required endpoints to each zone without exceeding overload \
-                 threshold (2 endpoints, 3 zones)"),
+            Err("Unable to allocate minimum required endpoints to each zone without exceeding overload threshold (2 \
+                 endpoints, 3 zones)"),
         );
         check(
             &[("a", 0.9), ("b", 0.1)],
             "aab",
             "",
-            Err("Unable to allocate minimum required endpoints to each zone without exceeding overload \
-                 threshold (3 endpoints, 2 zones)"),
+            Err("Unable to allocate minimum required endpoints to each zone without exceeding overload threshold (3 \
+                 endpoints, 2 zones)"),
         );
     }
 }

@@ -53,14 +53,14 @@ fn watch_slices() -> Vec<Watch> {
     ]
 }
 
-/// Watches pods. One without an address is no endpoint, so its creation and its binding affect no Service.
+/// Watches pods. A pod without an address is not an endpoint, so its creation and binding affect no Service.
 fn watch_pods() -> Watch {
     Watch::map::<Pod>(
         |caches, pod| if endpoint::has_endpoints(pod, true) { services_of(caches, pod) } else { Vec::new() },
     )
 }
 
-/// Watches the namespaces of Services. A Service in a namespace that was created anew can reach the caches before its namespace does.
+/// Watches the namespaces of Services. A Service in a recreated namespace can reach the caches before its namespace.
 fn watch_namespaces() -> Watch {
     Watch::map::<Namespace>(services_in).if_changed::<Namespace>(|_, _| false)
 }
@@ -90,7 +90,8 @@ fn pods_of<'a>(caches: &'a Caches, service: &Service) -> Vec<&'a Pod> {
     caches.pods_with(service.namespace(), selector).map(|pod| &**pod).collect()
 }
 
-/// Returns the keys of the Services that have endpoints on a node. An endpoint names its node's zone, and goes with its node.
+/// Returns the keys of the Services that have endpoints on a node. An endpoint names its node's zone, and is removed
+/// with its node.
 fn services_on(caches: &Caches, node: &Node) -> Vec<Key> {
     caches.pods_on(node.name()).flat_map(|pod| services_of(caches, pod)).collect()
 }

@@ -39,8 +39,8 @@ pub(super) struct Packed {
     pub delete: Vec<Arc<EndpointSlice>>,
 }
 
-/// A slice while its endpoints are chosen.
-struct Filling {
+/// A slice whose endpoints are being chosen.
+struct SliceDraft {
     slice: Arc<EndpointSlice>,
     endpoints: Vec<Endpoint>,
     changed: bool,
@@ -82,8 +82,8 @@ pub(super) fn pack(
     packed
 }
 
-/// Keeps the endpoints of a slice that are still desired, and takes them out of `desired`. `None` if none remain.
-fn keep(slice: &Arc<EndpointSlice>, desired: &mut BTreeMap<EndpointKey, Endpoint>, stale: bool) -> Option<Filling> {
+/// Keeps the endpoints of a slice that are still desired, and removes them from `desired`. `None` if none remain.
+fn keep(slice: &Arc<EndpointSlice>, desired: &mut BTreeMap<EndpointKey, Endpoint>, stale: bool) -> Option<SliceDraft> {
     let mut endpoints = Vec::new();
     let mut changed = stale;
     for endpoint in &slice.endpoints {
@@ -96,12 +96,12 @@ fn keep(slice: &Arc<EndpointSlice>, desired: &mut BTreeMap<EndpointKey, Endpoint
         }
     }
     // An empty slice is the placeholder of a Service without pods, and only the caller knows whether one is needed.
-    (!endpoints.is_empty()).then(|| Filling { slice: slice.clone(), endpoints, changed })
+    (!endpoints.is_empty()).then(|| SliceDraft { slice: slice.clone(), endpoints, changed })
 }
 
 /// Fills the slices that change anyway, the fullest first.
-fn fill_changed(slices: &mut [Filling], desired: &mut BTreeMap<EndpointKey, Endpoint>, max: usize) {
-    let mut changed: Vec<&mut Filling> = slices.iter_mut().filter(|filling| filling.changed).collect();
+fn fill_changed(slices: &mut [SliceDraft], desired: &mut BTreeMap<EndpointKey, Endpoint>, max: usize) {
+    let mut changed: Vec<&mut SliceDraft> = slices.iter_mut().filter(|filling| filling.changed).collect();
     changed.sort_by(|a, b| b.endpoints.len().cmp(&a.endpoints.len()).then_with(|| a.slice.name().cmp(b.slice.name())));
     for filling in changed {
         take(desired, &mut filling.endpoints, max);
@@ -109,12 +109,12 @@ fn fill_changed(slices: &mut [Filling], desired: &mut BTreeMap<EndpointKey, Endp
 }
 
 /// Returns the fullest unchanged slice that has room for `count` more endpoints.
-fn unchanged_with_room(slices: &mut [Filling], count: usize, max: usize) -> Option<&mut Filling> {
+fn unchanged_with_room(slices: &mut [SliceDraft], count: usize, max: usize) -> Option<&mut SliceDraft> {
     if count >= max {
         return None;
     }
-    let fits = |filling: &&mut Filling| !filling.changed && filling.endpoints.len() + count <= max;
-    let rank = |a: &&mut Filling, b: &&mut Filling| {
+    let fits = |filling: &&mut SliceDraft| !filling.changed && filling.endpoints.len() + count <= max;
+    let rank = |a: &&mut SliceDraft, b: &&mut SliceDraft| {
         a.endpoints.len().cmp(&b.endpoints.len()).then_with(|| b.slice.name().cmp(a.slice.name()))
     };
     slices.iter_mut().filter(fits).max_by(|a, b| rank(a, b))

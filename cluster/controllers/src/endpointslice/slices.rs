@@ -19,7 +19,7 @@ pub(crate) const SERVICE_NAME: &str = "kubernetes.io/service-name";
 pub(super) const MANAGED_BY: &str = "endpointslice.kubernetes.io/managed-by";
 const MANAGER: &str = "endpointslice-controller.k8s.io";
 
-/// Everything that a plan needs to know.
+/// The inputs of a plan.
 pub(super) struct ServiceView<'a> {
     /// A Service that selects pods.
     pub service: &'a Service,
@@ -113,7 +113,8 @@ fn desired(view: &ServiceView<'_>, family: &str, plan: &mut Plan) -> BTreeMap<Po
     for pod in view.pods.iter().filter(|pod| endpoint::has_endpoints(pod, true)) {
         let node = (view.node)(pod::node(pod));
         if node.is_none() && !endpoint::publishes_unready(view.service) {
-            // Without the node, the zone is unknown. Either the node is not cached yet, or the pod will soon go, too.
+            // Without the node, the zone is unknown. Either the node is not cached yet, or the pod will be deleted
+            // soon.
             mark::sometimes!("a pod's node is unknown to the slice controller");
             plan.wait(format!("node {} of pod {} is not in the cache yet", pod::node(pod), pod.name()));
             plan.requeue(lag::RETRY);

@@ -205,7 +205,7 @@ fn a_change_of_one_pod_changes_one_slice() {
 }
 
 #[test]
-fn the_last_pod_gone_leaves_the_placeholder_in_place_of_its_slice() {
+fn deleting_the_last_pod_turns_its_slice_into_the_placeholder() {
     let mut fake = world(service(|_| ()), "r");
     let created = settle(&mut fake);
     fake.remove::<Pod>("default", "p000");
@@ -229,7 +229,7 @@ fn slices_of_a_former_service_of_the_same_name_are_replaced() {
 }
 
 #[test]
-fn slices_go_with_their_service_but_not_on_old_knowledge() {
+fn slices_are_deleted_with_their_service_unless_the_cache_is_stale() {
     let mut fake = world(service(|_| ()), "r");
     settle(&mut fake);
     fake.remove::<Service>("default", "web");
@@ -338,7 +338,7 @@ fn endpoints_are_cut_at_a_thousand_addresses_unready_ones_first() {
 }
 
 #[test]
-fn endpoints_go_with_their_service_and_foreign_ones_stay() {
+fn only_managed_endpoints_are_deleted_with_their_service() {
     let mut fake = world(service(|_| ()), "r");
     let key = Key::new("default", "web");
     fake.settle(|caches, _| endpoints::reconcile(caches, &key, now()));
@@ -350,7 +350,7 @@ fn endpoints_go_with_their_service_and_foreign_ones_stay() {
 }
 
 #[test]
-fn endpoints_do_not_come_back_while_the_deletion_of_their_service_is_on_its_way() {
+fn endpoints_are_not_recreated_before_their_services_deletion_is_cached() {
     let (mut fake, mut controller) = (world(service(|_| ()), "r"), endpoints::EndpointsController::default());
     let mut plan =
         |caches: &Caches| client::Controller::reconcile(&mut controller, caches, &Key::new("default", "web"), now());
@@ -363,7 +363,7 @@ fn endpoints_do_not_come_back_while_the_deletion_of_their_service_is_on_its_way(
     ahead_of_services(&mut fake, |fake| fake.remove::<Endpoints>("default", "web"));
     let waiting = plan(&fake.caches);
     assert!(waiting.writes.is_empty());
-    // The revision to wait for stays, or busy Endpoints of other Services would postpone the creation for ever.
+    // The awaited revision is fixed, or busy Endpoints of other Services would postpone the creation forever.
     ahead_of_services(&mut fake, |fake| {
         drop(fake.put(Endpoints { metadata: metadata("default", "b"), subsets: None }))
     });
@@ -421,14 +421,14 @@ fn endpoints_written_by_hand_are_mirrored_and_follow_them() {
         [:80] 2=r
         [:80] fd00::1=r"#]]
     .assert_eq(&show(&fake));
-    // If the Service gets a selector, the slices are up to their own controller, and the mirrors go.
+    // If the Service gets a selector, the slice controller takes over and the mirrors are deleted.
     fake.change::<Service>("default", "web", |it| it.spec.as_mut().unwrap().selector = Some(map("app", "web")));
     settle_mirrors(&mut fake);
     expect![""].assert_eq(&show(&fake));
 }
 
 #[test]
-fn endpoints_that_ask_for_no_mirror_have_none_and_mirrors_go_with_them() {
+fn skip_mirror_is_respected_and_mirrors_are_deleted_with_their_endpoints() {
     let mut fake = world(service(|spec| spec.selector = None), "");
     fake.put(by_hand("80 10.9.0.1"));
     settle_mirrors(&mut fake);
@@ -476,7 +476,7 @@ fn a_service_may_have_its_endpoints_divided_among_zones() {
 }
 
 #[test]
-fn a_removed_node_wakes_the_services_of_its_pods_which_drop_them() {
+fn a_removed_node_requeues_services_which_drop_its_pods() {
     let mut fake = world(service(|_| ()), "r");
     settle(&mut fake);
     fake.remove::<Node>("", "n");
@@ -487,7 +487,7 @@ fn a_removed_node_wakes_the_services_of_its_pods_which_drop_them() {
 }
 
 #[test]
-fn a_namespace_that_is_created_anew_wakes_its_services() {
+fn a_recreated_namespace_requeues_its_services() {
     let mut fake = world(service(|_| ()), "r");
     let namespace = || Namespace { metadata: metadata("", "default"), ..Namespace::default() };
     let mut old = namespace();

@@ -71,8 +71,8 @@ pub(super) enum Owner {
     Unsure,
     /// The owner's kind is not served here or has not been listed yet, so nothing is known about it.
     Foreign,
-    /// The owner is in a place from which it cannot own the dependent: in another namespace, or in one while the
-    /// dependent is cluster-scoped.
+    /// The owner cannot own the dependent: it is in another namespace, or namespaced while the dependent is
+    /// cluster-scoped.
     Misplaced,
 }
 
@@ -83,7 +83,7 @@ pub(super) enum Owner {
 /// arrived yet.
 pub(super) fn owner(caches: &Caches, item: Item<'_>, reference: &OwnerReference) -> Owner {
     let Some(resource) = resource_of(caches, reference) else {
-        // A definition is gone right after its objects, long before all of their dependents are.
+        // A CRD is deleted right after its objects, long before all of their dependents are.
         let deleted_in = caches.deleted_owner_namespace(&reference.uid);
         if deleted_in.is_some_and(|namespace| namespace.is_empty() || namespace == item.namespace()) {
             mark::sometimes!("a deleted owner's kind is no longer served");
@@ -108,7 +108,7 @@ pub(super) fn owner(caches: &Caches, item: Item<'_>, reference: &OwnerReference)
     }
 }
 
-/// Returns the kind that a reference names, if it is followed.
+/// Returns the kind that a reference names, if it is watched.
 pub(super) fn resource_of<'a>(caches: &'a Caches, reference: &OwnerReference) -> Option<&'a Arc<Resource>> {
     let group = reference.api_version.split_once('/').map_or("", |(group, _)| group);
     caches.resource(group, &reference.kind)

@@ -1,7 +1,7 @@
 //! Garbage collection: deletes objects whose owners are gone, in the order that the deletion of the owner asked for.
 //!
 //! ```text
-//! any object changes ─▶ objects that may have to go, or that wait for it ─▶ a key each, "group/Kind/name"
+//! any object changes ─▶ candidates for deletion, and owners that wait for it ─▶ a key each, "group/Kind/name"
 //!   terminating, finalizer orphan             ─▶ remove it from its dependents' owners, then drop the finalizer
 //!   terminating, finalizer foregroundDeletion ─▶ wait until no dependent blocks, then drop the finalizer
 //!   no owner left alive                       ─▶ delete, at the UID and version seen
@@ -10,9 +10,9 @@
 //!
 //! The caches index objects by their owners' UIDs, so the cost of a change does not grow with the cluster.
 //!
-//! **Invariant:** an object with a living owner is never deleted. An owner counts as absent only in a cache that is at
-//! least as new as the dependent (`graph::owner`), and the delete only succeeds for the version that was judged
-//! (`nothing_is_deleted_on_old_knowledge`).
+//! **Invariant:** an object with a live owner is never deleted. An owner counts as absent only in a cache that is at
+//! least as new as the dependent (`graph::owner`), and the delete only succeeds for the version that was checked
+//! (`a_stale_cache_causes_no_deletion`).
 
 mod graph;
 
@@ -28,10 +28,10 @@ use std::sync::Arc;
 pub const ROW: Row = Row { name: "garbage-collector-controller", watches, reconcile };
 
 /// Limit on dependents that a plan orphans: a plan is a list in memory, and the next one follows at once.
-const ORPHANS_PER_PLAN: usize = 100;
+const MAX_ORPHANS_PER_PLAN: usize = 100;
 
 fn watches() -> Vec<Watch> {
-    vec![Watch::every(may_own, |caches, resource, metadata| concerned(caches, Item { resource, metadata }))]
+    vec![Watch::every(may_own, |caches, resource, metadata| affected_keys(caches, Item { resource, metadata }))]
 }
 
 /// Skips Events, as upstream does: they have no owners, and there are many.
@@ -40,21 +40,21 @@ fn may_own(resource: &Resource) -> bool {
 }
 
 /// Returns the keys to reconcile after a change of `item`, which is given in its state before or after the change.
-fn concerned(caches: &Caches, item: Item<'_>) -> Vec<Key> {
+fn affected_keys(caches: &Caches, item: Item<'_>) -> Vec<Key> {
     let mut keys = Vec::new();
     let now = caches.metadata_of(item.resource, item.namespace(), item.name());
     let now = now.map(|metadata| Item { resource: item.resource, metadata }).filter(|now| now.uid() == item.uid());
-    if now.is_some_and(|now| needs_care(caches, now)) {
+    if now.is_some_and(|now| needs_reconcile(caches, now)) {
         keys.push(key_of(item));
     }
     let leaving = now.is_none_or(Item::is_terminating);
     if leaving {
-        // Those in other namespaces too, which are spared only while their owner exists.
+        // This includes dependents in other namespaces, which are kept only while their owner exists.
         let dependents = caches.owned(item.uid()).map(|(resource, metadata)| Item { resource, metadata });
         // The plan of a terminating object does not depend on its owners.
         keys.extend(dependents.filter(|dependent| !dependent.is_terminating()).map(key_of));
     }
-    // An owner that waits for its dependents or orphans them needs to know what happens to them.
+    // An owner that waits for its dependents or orphans them is requeued when they change.
     for reference in item.owners() {
         let Some(resource) = graph::resource_of(caches, reference) else { continue };
         let namespace = if resource.namespaced { item.namespace() } else { "" };
@@ -65,8 +65,8 @@ fn concerned(caches: &Caches, item: Item<'_>) -> Vec<Key> {
     keys
 }
 
-/// Returns whether there can be something to do about an object. If all of its owners exist, there is not.
-fn needs_care(caches: &Caches, item: Item<'_>) -> bool {
+/// Returns whether an object may need reconciling. It does not if all of its owners exist.
+fn needs_reconcile(caches: &Caches, item: Item<'_>) -> bool {
     if item.is_terminating() {
         return item.has_finalizer(FOREGROUND) || item.has_finalizer(ORPHAN);
     }
@@ -101,13 +101,13 @@ fn plan(caches: &Caches, item: Item<'_>) -> Plan {
         }
         return Plan::nothing();
     }
-    judge(caches, item)
+    check_owners(caches, item)
 }
 
 /// Removes an object from the owners of its dependents.
 fn orphan(caches: &Caches, item: Item<'_>) -> Plan {
     let mut plan = Plan::nothing();
-    for dependent in graph::dependents(caches, item).take(rt::knob("orphans per plan", ORPHANS_PER_PLAN, 1)) {
+    for dependent in graph::dependents(caches, item).take(rt::knob("orphans per plan", MAX_ORPHANS_PER_PLAN, 1)) {
         let rest = dependent.owners().iter().filter(|reference| reference.uid != item.uid());
         plan.writes.push(set_owners(dependent, rest.cloned().collect()).independent());
     }
@@ -144,14 +144,14 @@ fn release(caches: &Caches, item: Item<'_>, finalizer: &str) -> Plan {
 }
 
 /// Deletes an object if all of its owners are gone. If only some are, removes the references to them.
-fn judge(caches: &Caches, item: Item<'_>) -> Plan {
+fn check_owners(caches: &Caches, item: Item<'_>) -> Plan {
     let mut plan = Plan::nothing();
     let owners: Vec<(&OwnerReference, Owner)> =
         item.owners().iter().map(|reference| (reference, graph::owner(caches, item, reference))).collect();
     let any = |wanted: &[Owner]| owners.iter().any(|(_, owner)| wanted.contains(owner));
     if any(&[Owner::Misplaced]) {
-        // The author of the reference made a mistake, which is no reason to delete anything. Upstream does delete if
-        // the owner lives in another namespace.
+        // The reference is invalid, which is no reason to delete anything. Upstream does delete if the owner is in
+        // another namespace.
         mark::sometimes!("an owner is in the wrong namespace");
         for (owner, _) in owners.iter().filter(|(_, owner)| *owner == Owner::Misplaced) {
             plan.notes.push(client::Note {
@@ -188,7 +188,8 @@ fn judge(caches: &Caches, item: Item<'_>) -> Plan {
     let has_dependents = graph::dependents(caches, item).next().is_some();
     if any(&[Owner::Waiting]) && has_dependents {
         if graph::dependents(caches, item).any(Item::waits_for_dependents) {
-            // Objects that wait for each other in a cycle would never go, so this one stops blocking its owners.
+            // Objects that wait for each other in a cycle would never be deleted, so this one stops blocking its
+            // owners.
             mark::sometimes!("a circle of owners was cut");
             let unblocked = |reference: &OwnerReference| OwnerReference {
                 block_owner_deletion: reference.block_owner_deletion.map(|_| false),
@@ -203,7 +204,7 @@ fn judge(caches: &Caches, item: Item<'_>) -> Plan {
         plan.writes.push(delete(item, Propagation::Foreground));
         return plan;
     }
-    // A finalizer that the object has already says how its own dependents are to be treated.
+    // An existing finalizer determines how the object's own dependents are treated.
     let policy = if item.has_finalizer(ORPHAN) {
         Propagation::Orphan
     } else if item.has_finalizer(FOREGROUND) {
@@ -215,7 +216,7 @@ fn judge(caches: &Caches, item: Item<'_>) -> Plan {
     plan
 }
 
-/// Deletes the object if it still has the version that was judged. An owner added since would have changed the version.
+/// Deletes the object if it still has the version that was checked. Adding an owner would have changed the version.
 fn delete(item: Item<'_>, policy: Propagation) -> Write {
     Write::delete_metadata(item.resource, item.metadata).with_version(item.version()).with_propagation(policy)
 }

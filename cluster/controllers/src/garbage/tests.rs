@@ -123,7 +123,7 @@ fn check(lines: &str, expect: Expect) -> Fake {
 }
 
 #[test]
-fn what_lost_all_its_owners_goes_from_the_top() {
+fn objects_without_live_owners_are_deleted_top_down() {
     check(
         "
         r1 < d1!
@@ -139,7 +139,7 @@ fn what_lost_all_its_owners_goes_from_the_top() {
 }
 
 #[test]
-fn what_has_a_living_owner_stays() {
+fn an_object_with_a_live_owner_is_kept() {
     check("d1\nr1 < d1!\np1 < r1!\nn1\nc1 < n1", expect![""]);
 }
 
@@ -149,14 +149,14 @@ fn an_owner_of_the_same_name_but_another_uid_is_no_owner() {
 }
 
 #[test]
-fn dead_owners_are_taken_out_while_others_live() {
+fn references_to_deleted_owners_are_removed_while_others_exist() {
     let fake = check("d1\nc1 < d1 d2", expect!["patch configmaps default/c1"]);
     let config = fake.caches.get::<ConfigMap>("default", "c1").unwrap();
     assert_eq!(config.owners().iter().map(|owner| owner.name.as_str()).collect::<Vec<_>>(), ["d1"]);
 }
 
 #[test]
-fn in_the_foreground_dependents_that_block_go_first() {
+fn foreground_deletion_deletes_blocking_dependents_first() {
     check(
         "
         d1 [foregroundDeletion]
@@ -174,7 +174,7 @@ fn in_the_foreground_dependents_that_block_go_first() {
 }
 
 #[test]
-fn a_dependent_with_another_living_owner_does_not_hold_the_foreground_up() {
+fn a_dependent_with_another_owner_does_not_block_foreground_deletion() {
     check(
         "d1 [foregroundDeletion]\nd2\nr1 < d1! d2",
         expect![[r#"
@@ -184,7 +184,7 @@ fn a_dependent_with_another_living_owner_does_not_hold_the_foreground_up() {
 }
 
 #[test]
-fn a_circle_in_the_foreground_ends() {
+fn foreground_deletion_of_a_cycle_terminates() {
     check(
         "
         c1 [foregroundDeletion] < c2!
@@ -211,7 +211,7 @@ fn orphans_lose_the_owner_and_stay() {
 }
 
 #[test]
-fn owners_in_the_wrong_namespace_delete_nothing_and_are_said() {
+fn owners_in_the_wrong_namespace_delete_nothing_and_are_reported() {
     let fake = check("other/r1\np1 < r1\nn1 < r1", expect![""]);
     let notes = everything(&fake.caches).notes;
     let said: Vec<String> = notes.iter().map(|note| format!("{}: {}", note.reason, note.message)).collect();
@@ -222,17 +222,17 @@ fn owners_in_the_wrong_namespace_delete_nothing_and_are_said() {
 }
 
 #[test]
-fn the_end_of_an_owner_in_the_wrong_namespace_queues_its_dependents() {
+fn deleting_an_owner_in_the_wrong_namespace_queues_its_dependents() {
     let before = world("other/r1\np1 < r1").caches;
     let resource = before.resource("apps", "ReplicaSet").unwrap();
     let metadata = before.metadata_of(resource, "other", "r1").unwrap();
     let mut after = before.clone();
     after.store_mut::<ReplicaSet>().remove("other", "r1");
-    assert_eq!(concerned(&after, Item { resource, metadata }), [Key::new("default", "/Pod/p1")]);
+    assert_eq!(affected_keys(&after, Item { resource, metadata }), [Key::new("default", "/Pod/p1")]);
 }
 
 #[test]
-fn owners_of_kinds_that_are_not_served_are_believed() {
+fn owners_of_unserved_kinds_are_assumed_to_exist() {
     check("p1 < x1\np2 < x1 r1", expect!["patch pods default/p2"]);
 }
 
@@ -247,14 +247,14 @@ fn dependents_of_a_deleted_owner_are_collected_after_its_kind_is_gone() {
 }
 
 #[test]
-fn an_owner_of_an_unlisted_kind_is_looked_for_again() {
+fn an_owner_of_an_unlisted_kind_is_checked_again() {
     let fake = world("d1\np1 < x1\np2 < d1");
     let delay = |name| reconcile(&fake.caches, &Key::new("default", &format!("/Pod/{name}")), now()).requeue_after;
     assert_eq!([delay("p1"), delay("p2")], [Some(lag::POLL), None]);
 }
 
 #[test]
-fn nothing_is_deleted_on_old_knowledge() {
+fn a_stale_cache_causes_no_deletion() {
     // The cache of ReplicaSets is older than the pod, so the pod's owner may just not have arrived.
     let fake = world("p1 < r1");
     let mut stale = Caches::new();
@@ -268,8 +268,10 @@ fn nothing_is_deleted_on_old_knowledge() {
     assert!(plan.is_empty() && plan.requeue_after.is_some());
     stale.store_mut::<ReplicaSet>().seen(version);
     let plan = reconcile(&stale, &key, now());
-    expect!["[delete pods default/p1 Delete { uid: Some(\"p1-uid\"), resource_version: Some(\"2\"), grace_s: None, propagation: Some(Background) }]"]
-        .assert_eq(&format!("{:?}", plan.writes));
+    expect![
+        "[delete pods default/p1 Delete { uid: Some(\"p1-uid\"), resource_version: Some(\"2\"), grace_s: None, propagation: Some(Background) }]"
+    ]
+    .assert_eq(&format!("{:?}", plan.writes));
     // Another owner was added since, so the delete, which names the old version, has to fail.
     let mut fake = world("p1 < r1");
     put(&mut fake, "r2");
@@ -292,16 +294,16 @@ fn finalizers_wait_until_all_dependents_are_known() {
 }
 
 #[test]
-fn a_change_concerns_those_that_may_have_to_go_or_wait() {
+fn a_change_queues_deletion_candidates_and_waiting_owners() {
     let fake = world("d1\nr1 < d1!\np1 < r1!\nd2 [orphan]\nr2 < d2");
     let keys = |caches: &Caches, name: &str| {
         let (_, kind) = kind_of(name);
         let resource = caches.resources().find(|resource| resource.kind == kind).unwrap();
         let metadata = fake.caches.metadata_of(resource, "default", name).unwrap();
-        let keys = concerned(caches, Item { resource, metadata });
+        let keys = affected_keys(caches, Item { resource, metadata });
         keys.iter().map(|key| key.name.clone()).collect::<Vec<_>>().join(" ")
     };
-    // Everything is in order.
+    // All owners exist.
     assert_eq!(keys(&fake.caches, "d1"), "");
     assert_eq!(keys(&fake.caches, "p1"), "");
     // `d2` orphans its dependents, so it needs to know when one changes.
@@ -320,7 +322,7 @@ fn draw(state: &mut u64, limit: u64) -> u64 {
 }
 
 #[test]
-fn exactly_what_has_owners_and_none_alive_goes_whatever_the_graph() {
+fn exactly_the_objects_whose_owners_are_all_gone_are_deleted_in_any_graph() {
     for seed in 0..60 {
         let mut state = seed;
         let mut lines = String::new();

@@ -1,4 +1,4 @@
-//! The meaning of a failed pod: the Job's pod failure policy, the failures of an index, and the delay before a replacement.
+//! Handles failed pods: the Job's pod failure policy, the failures of an index, and the delay before a replacement.
 
 use super::{View, is_tracked};
 use crate::fields::annotate;
@@ -13,8 +13,8 @@ use std::time::Duration;
 const COUNTED: &str = "batch.kubernetes.io/job-index-failure-count";
 const IGNORED: &str = "batch.kubernetes.io/job-index-ignored-failure-count";
 /// Delay after the first failure, and the limit up to which it doubles, as upstream.
-const FIRST_DELAY: Duration = Duration::from_secs(10);
-const LONGEST_DELAY: Duration = Duration::from_secs(600);
+const INITIAL_DELAY: Duration = Duration::from_secs(10);
+const MAX_DELAY: Duration = Duration::from_secs(600);
 
 /// The action of a pod failure policy.
 #[derive(Debug, PartialEq, Eq)]
@@ -38,7 +38,7 @@ pub(super) fn action(view: &View<'_>, pod: &Pod) -> Action {
     }
 }
 
-/// Returns the fact about a pod that a rule matches.
+/// Returns the exit code or condition of a pod that matches a rule.
 fn cause(rule: &PodFailurePolicyRule, pod: &Pod) -> Option<String> {
     let key = Key::of(pod);
     if let Some(codes) = &rule.on_exit_codes {
@@ -55,7 +55,7 @@ fn cause(rule: &PodFailurePolicyRule, pod: &Pod) -> Option<String> {
     Some(format!("Pod {key} has condition {}", pattern.type_))
 }
 
-/// The failures of one index. Each pod hands them on to its replacement.
+/// The failure counts of one index. Each pod passes them on to its replacement.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Failures {
     pub counted: u32,
@@ -93,20 +93,20 @@ impl Failures {
 pub(super) fn delay_of_job(view: &View<'_>) -> Duration {
     let ended = |pod: &Pod| ended_at(pod, view.now);
     let last_success = view.pods.iter().filter(|pod| pod::phase(pod) == "Succeeded").map(|pod| ended(pod)).max();
-    // Pods that the controller itself deleted are no failures.
+    // Pods that the controller itself deleted do not count as failures.
     let is_failure = |pod: &&&Pod| pod::phase(pod) == "Failed" && (!pod.is_terminating() || is_tracked(pod));
     let failed = || view.pods.iter().filter(is_failure).filter(|pod| Some(ended(pod)) > last_success);
     let number = u32::try_from(failed().count()).unwrap_or(u32::MAX);
     failed().max_by_key(|pod| ended(pod)).map_or(Duration::ZERO, |last| delay(last, number, view.now))
 }
 
-/// Returns the time until a pod may be replaced, which was the last of `failures` in a row.
+/// Returns the time until `last`, the last of `failures` consecutive failed pods, may be replaced.
 pub(super) fn delay(last: &Pod, failures: u32, now: Timestamp) -> Duration {
-    let whole = FIRST_DELAY.saturating_mul(2_u32.saturating_pow(failures.saturating_sub(1))).min(LONGEST_DELAY);
+    let whole = INITIAL_DELAY.saturating_mul(2_u32.saturating_pow(failures.saturating_sub(1))).min(MAX_DELAY);
     whole.saturating_sub(now.duration_since(ended_at(last, now)).unsigned_abs())
 }
 
-/// Returns the time at which a pod ended. If its node does not say so, or names the future, its creation counts.
+/// Returns the time at which a pod terminated, or its creation time if that is missing or in the future.
 fn ended_at(pod: &Pod, now: Timestamp) -> Timestamp {
     let ends =
         pod::container_statuses(pod).filter_map(|it| it.state.as_ref()?.terminated.as_ref()?.finished_at.as_ref());

@@ -5,9 +5,9 @@
 //!                                                   └─ decided: delete active pods, finish when all have ended
 //! ```
 //!
-//! **Invariant:** each pod is counted once, whenever the controller crashes (`a_crash_after_any_write_counts_each_pod_once`,
-//! C22). A finalizer keeps a pod until its UID is in the Job's status, and the UID becomes a count only when the cache
-//! shows the pod without the finalizer.
+//! **Invariant:** each pod is counted once, whenever the controller crashes
+//! (`a_crash_after_any_write_counts_each_pod_once`, C22). A finalizer keeps a pod until its UID is in the Job's status,
+//! and the UID becomes a count only when the cache shows the pod without the finalizer.
 
 pub mod cleanup;
 mod failure;
@@ -89,7 +89,7 @@ fn reconcile(caches: &Caches, key: &Key, now: Now) -> Plan {
     if job.is_terminating() { plan_deleted(&view) } else { plan(&view) }
 }
 
-/// Keeps the numbers of running pods true while a finalizer holds a deleted Job.
+/// Keeps the counts of running pods up to date while a finalizer holds a deleted Job.
 fn plan_deleted(view: &View<'_>) -> Plan {
     let mut job = view.job.clone();
     view.count_pods(job.status.get_or_insert_default());
@@ -120,7 +120,7 @@ fn plan(view: &View<'_>) -> Plan {
         outcome::time_left(view, &status).into_iter().for_each(|left| plan.requeue(left));
     }
     if status != old {
-        // First, because no finalizer may go before its pod is recorded.
+        // The status is written first, because no finalizer may be removed before its pod is recorded.
         plan.writes.insert(0, Write::update_status(&Job { status: Some(status), ..view.job.clone() }));
     }
     plan
@@ -150,7 +150,7 @@ impl<'a> View<'a> {
         self.spec.suspend == Some(true)
     }
 
-    /// Returns whether a deleted pod is replaced only after it has ended.
+    /// Returns whether a deleted pod is replaced only after it has terminated.
     fn waits_for_terminating(&self) -> bool {
         self.spec.pod_replacement_policy.as_deref() == Some("Failed")
     }

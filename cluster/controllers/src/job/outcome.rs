@@ -1,7 +1,7 @@
 //! Decides whether a Job succeeds or fails, with upstream's reasons in upstream's order.
 //!
-//! The outcome is first recorded as `SuccessCriteriaMet` or `FailureTarget`, and never changes afterwards. `Complete` or
-//! `Failed` follows when all pods have ended.
+//! The outcome is first recorded as `SuccessCriteriaMet` or `FailureTarget`, and never changes afterwards. `Complete`
+//! or `Failed` follows when all pods have terminated.
 
 use super::failure::{self, Action};
 use super::indexes::Indexes;

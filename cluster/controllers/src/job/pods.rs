@@ -1,4 +1,4 @@
-//! Keeps the right number of pods active while a Job's outcome is open.
+//! Keeps the right number of pods active while a Job's outcome is undecided.
 
 use super::failure::{self, Failures};
 use super::tally::Tally;
@@ -59,13 +59,13 @@ fn wanted(view: &View<'_>, tally: &Tally<'_>) -> usize {
     match view.spec.completions {
         _ if view.is_suspended() => 0,
         Some(completions) => parallelism.min(size(completions).saturating_sub(tally.succeeded(view))),
-        // The first success of a work queue says that it is empty.
+        // In a work queue, the first success means that the queue is empty.
         None if tally.succeeded(view) > 0 => view.active().count(),
         None => parallelism,
     }
 }
 
-/// Splits the active pods into those that stay and the surplus. Those that have come furthest stay.
+/// Splits the active pods into those to keep and the surplus. The most advanced pods are kept.
 fn split_active<'a>(view: &View<'a>, tally: &Tally<'_>, wanted: usize) -> (Vec<&'a Pod>, Vec<&'a Pod>) {
     let mut active: Vec<&Pod> = view.active().collect();
     let progress = |pod: &Pod| (!pod::node(pod).is_empty(), pod::phase(pod) == "Running", pod::is_ready(pod));
@@ -79,7 +79,7 @@ fn split_active<'a>(view: &View<'a>, tally: &Tally<'_>, wanted: usize) -> (Vec<&
     (kept, surplus)
 }
 
-/// Returns whether a delay is over, and makes the plan come back after it otherwise.
+/// Returns whether a delay is over, and otherwise requeues for its end.
 fn has_passed(delay: Duration, plan: &mut Plan) -> bool {
     if !delay.is_zero() {
         mark::sometimes!("a Job backs off after a failure");

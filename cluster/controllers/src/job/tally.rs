@@ -1,4 +1,4 @@
-//! Counts the pods of a Job that have ended.
+//! Counts the terminated pods of a Job.
 
 use super::failure::{self, Action, Failures};
 use super::indexes::Indexes;
@@ -17,11 +17,11 @@ pub(super) struct Tally<'a> {
     failures: Counter,
     pub completed_indexes: Indexes,
     pub failed_indexes: Indexes,
-    /// Pods whose finalizer can go once the status is written.
+    /// Pods whose finalizer can be removed once the status is written.
     pub recorded: Vec<&'a Pod>,
     /// The last failed pod of each index that waits for a replacement. Its finalizer keeps the failures of the index.
     pub to_replace: BTreeMap<i32, &'a Pod>,
-    /// True if more pods have ended than one plan records.
+    /// True if more pods have terminated than one plan records.
     pub is_partial: bool,
 }
 
@@ -50,7 +50,7 @@ impl Counter {
 }
 
 impl<'a> Tally<'a> {
-    /// Adds the pods that have ended to those of a status. With an `outcome`, all pods are about to end.
+    /// Adds the terminated pods to the counts of a status. With an `outcome`, all pods are about to terminate.
     pub(super) fn new(view: &View<'a>, status: &JobStatus, outcome: Option<&Outcome>) -> Self {
         let tracked: Vec<&Pod> = view.pods.iter().copied().filter(|pod| is_tracked(pod)).collect();
         let uids = tracked.iter().map(|pod| pod.uid()).collect();
@@ -140,7 +140,7 @@ impl<'a> Tally<'a> {
         self.failures.total() + self.to_replace.values().filter(counts).count()
     }
 
-    /// Returns whether the counts include every pod that has ended.
+    /// Returns whether the counts include every pod that has terminated.
     pub(super) fn is_settled(&self) -> bool {
         self.recorded.is_empty() && self.to_replace.is_empty()
     }

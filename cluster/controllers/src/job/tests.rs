@@ -22,7 +22,7 @@ fn state(fake: &mut Fake) -> String {
     format!("{active}/{succeeded}/{failed}{}", condition.unwrap_or_default())
 }
 
-/// Ends the first pod that has not ended.
+/// Terminates the first pod that is still active.
 fn exit(fake: &mut Fake, code: i32) -> &mut Fake {
     let name = fake.caches.all::<Pod>().find(|pod| !pod::is_terminal(pod)).unwrap().name().to_owned();
     let container = json!({"name": "c", "state": {"terminated": {"exitCode": code, "finishedAt": Time(fake.now)}}});
@@ -93,7 +93,7 @@ fn a_deleted_pod_is_replaced_as_the_policy_says() {
 }
 
 #[test]
-fn each_index_has_its_own_failures_and_rules_judge_exit_codes() {
+fn each_index_has_its_own_failures_and_rules_match_exit_codes() {
     let rule = |action: &str, code: i32| json!({"action": action, "onExitCodes": {"operator": "In", "values": [code]}});
     let policy = json!({"rules": [rule("Ignore", 2), rule("FailIndex", 3), rule("FailJob", 4)]});
     let fields =

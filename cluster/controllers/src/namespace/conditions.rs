@@ -1,4 +1,4 @@
-//! The conditions with which a terminating namespace says what is left in it. Their texts are upstream's.
+//! The conditions that report the remaining content of a terminating namespace. The messages are upstream's.
 
 use api::core::v1::{Namespace, NamespaceCondition};
 use api::resource::Resource;
@@ -50,8 +50,8 @@ const CONDITIONS: [(&str, &str, &str); 5] = [
     ("NamespaceFinalizersRemaining", "ContentHasNoFinalizers", "All content-preserving finalizers finished"),
 ];
 
-/// Returns the namespace with updated conditions, or `None` if they are up to date. A change of a number in a message
-/// alone is no reason to write: numbers change with every object that goes.
+/// Returns the namespace with updated conditions, or `None` if they are up to date. A changed number in a message does
+/// not cause a write by itself: numbers change with every deleted object.
 pub(super) fn update(namespace: &Namespace, remaining: &Remaining, now: Timestamp) -> Option<Namespace> {
     let mut updated = namespace.clone();
     let conditions = updated.status.get_or_insert_default().conditions.get_or_insert_default();

@@ -9,7 +9,7 @@
 //! Services, policies).
 //!
 //! **Invariant:** a namespace is finalized only if the caches of all kinds are at least as new as the namespace and
-//! hold none of its objects (`it_is_finalized_only_on_new_knowledge`). Nothing can be created in it once it is being
+//! hold none of its objects (`finalization_waits_for_fresh_caches`). Nothing can be created in it once it is being
 //! deleted.
 
 mod conditions;
@@ -29,9 +29,9 @@ pub const ROW: Row = Row { name: "namespace-controller", watches, reconcile };
 /// This controller's finalizer in the spec of a namespace.
 const FINALIZER: &str = "kubernetes";
 /// Limit on deletes per plan: a plan is a list in memory, and the next one follows at once.
-const DELETES_PER_PLAN: usize = 500;
-/// Delay before the next look at objects that others' finalizers hold. Upstream's estimate.
-const FINALIZERS: Duration = Duration::from_secs(15);
+const MAX_DELETES_PER_PLAN: usize = 500;
+/// Requeue delay for objects that other finalizers hold. Upstream's estimate.
+const FINALIZER_POLL_INTERVAL: Duration = Duration::from_secs(15);
 
 fn watches() -> Vec<Watch> {
     let contents = Watch::every(
@@ -77,7 +77,7 @@ pub fn plan(caches: &Caches, namespace: &Namespace, now: Timestamp) -> Plan {
     }
     if !remaining.is_empty() {
         plan.wait(remaining.text());
-        plan.requeue(FINALIZERS);
+        plan.requeue(FINALIZER_POLL_INTERVAL);
     }
     if !plan.is_empty() {
         return plan;
@@ -107,7 +107,7 @@ fn empty(
         any = true;
         if metadata.deletion_timestamp.is_some() {
             remaining.note(resource, metadata);
-        } else if plan.writes.len() < rt::knob("deletes per plan", DELETES_PER_PLAN, 1) {
+        } else if plan.writes.len() < rt::knob("deletes per plan", MAX_DELETES_PER_PLAN, 1) {
             plan.writes.push(Write::delete_metadata(resource, metadata).independent());
         }
     }
@@ -122,7 +122,7 @@ fn grace_left(caches: &Caches, namespace: &str, now: Timestamp) -> Duration {
         Duration::try_from(end.duration_since(now)).unwrap_or_default()
     };
     let longest = caches.metadata_in(Pod::resource(), namespace).map(left).max().unwrap_or_default();
-    longest.min(FINALIZERS) + lag::RETRY
+    longest.min(FINALIZER_POLL_INTERVAL) + lag::RETRY
 }
 
 /// Finalizes the namespace if it is known to be empty.

@@ -47,7 +47,7 @@ fn conditions(fake: &Fake) -> String {
 }
 
 #[test]
-fn pods_go_first_then_the_rest_then_the_finalizer() {
+fn pods_are_deleted_first_then_the_rest_then_the_finalizer() {
     let mut fake = world();
     expect![[r#"
         update namespaces/status shop
@@ -72,7 +72,7 @@ fn pods_go_first_then_the_rest_then_the_finalizer() {
 }
 
 #[test]
-fn a_finalizer_of_others_holds_the_namespace_and_is_said() {
+fn a_foreign_finalizer_holds_the_namespace_and_is_reported() {
     let mut fake = world();
     fake.remove::<Pod>("shop", "p");
     fake.put(ConfigMap { metadata: metadata("shop", "held", &["example.org/keep"]), ..ConfigMap::default() });
@@ -88,7 +88,7 @@ fn a_finalizer_of_others_holds_the_namespace_and_is_said() {
 }
 
 #[test]
-fn it_is_finalized_only_on_new_knowledge() {
+fn finalization_waits_for_fresh_caches() {
     let mut fake = world();
     for name in ["c", "s", "w", "p"] {
         fake.remove::<ConfigMap>("shop", name);
@@ -110,14 +110,14 @@ fn it_is_finalized_only_on_new_knowledge() {
 }
 
 #[test]
-fn a_namespace_that_lives_is_left_alone() {
+fn an_active_namespace_is_left_alone() {
     let mut fake = world();
     fake.change::<Namespace>("", "shop", |namespace| namespace.metadata.deletion_timestamp = None);
     assert_eq!(settle(&mut fake), "");
 }
 
 #[test]
-fn many_objects_go_in_several_plans() {
+fn many_objects_are_deleted_in_several_plans() {
     let mut fake = world();
     fake.remove::<Pod>("shop", "p");
     for index in 0..1050 {
@@ -128,7 +128,7 @@ fn many_objects_go_in_several_plans() {
 }
 
 #[test]
-fn nothing_goes_before_a_pod_that_the_cache_lacks_yet() {
+fn nothing_is_deleted_before_a_pod_that_is_not_cached_yet() {
     let mut fake = world();
     settle(&mut fake);
     fake.lag::<Pod>();

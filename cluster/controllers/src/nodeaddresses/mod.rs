@@ -1,11 +1,11 @@
-//! Addresses of Services of type LoadBalancer in a cluster without a load balancer: those of its nodes, each of which
-//! leads to the Service. Many charts wait for such an address. The Ingresses that nodes serve have the same ones,
-//! or else the name of their load balancer.
+//! Publishes node addresses for Services of type LoadBalancer in a cluster without a load balancer. Each node forwards
+//! to the Service, and many charts wait for such an address. Ingresses that nodes serve get the same addresses, or else
+//! the name of their load balancer.
 //!
-//! Another provider may serve the same Services. So only an empty status is filled in, and one that has the condition
-//! [`NODE_ADDRESSES`], which this controller sets with the addresses. Services with a `loadBalancerClass` belong to others.
+//! Another provider may serve the same Services. So a status is written only if it is empty or has the condition
+//! [`NODE_ADDRESSES`], which this controller sets with the addresses. Services with a `loadBalancerClass` are ignored.
 //!
-//! With `externalTrafficPolicy: Local`, only nodes with a ready endpoint are listed, because the others drop the traffic.
+//! With `externalTrafficPolicy: Local`, only nodes with a ready endpoint are listed, because the others drop traffic.
 //!
 //! **Invariant:** a port of the nodes has one owner, which keeps it (`a_port_has_one_owner_until_it_is_released`).
 
@@ -35,7 +35,7 @@ const CONFLICT: &str = "seaworthy.dev/PortConflict";
 const EXCLUDED: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
 
 /// Maximum number of addresses of a Service. More would only enlarge the object: clients try a few.
-const MOST: usize = 16;
+const MAX_ADDRESSES: usize = 16;
 
 /// The controller of Services.
 pub struct Services(pub Config);
@@ -174,7 +174,7 @@ fn has_other_provider(service: &Service) -> bool {
     !balancer_addresses(service).is_empty() && granted_ports(service).is_none()
 }
 
-/// Returns whether a Service wants a load balancer and does not name the one that it wants.
+/// Returns whether a Service is of type LoadBalancer and has no `loadBalancerClass`.
 fn is_balanced(service: &Service) -> bool {
     let spec = service.spec.as_ref();
     spec.is_some_and(|spec| spec.type_.as_deref() == Some("LoadBalancer") && spec.load_balancer_class.is_none())
@@ -206,7 +206,7 @@ fn address(node: &Node) -> Option<String> {
     Some(of_type("ExternalIP").or_else(|| of_type("InternalIP"))?.address.clone())
 }
 
-/// Plans the status of a Service. `conditions` are the types and messages of this controller's.
+/// Plans the status of a Service. `conditions` are the types and messages of this controller's conditions.
 fn plan(service: &Service, wanted: &[LoadBalancerIngress], conditions: &[(&str, &str)], now: Timestamp) -> Plan {
     let present = service.status.iter().flat_map(|status| status.conditions.iter().flatten());
     let (ours, others): (Vec<_>, Vec<_>) = present.partition(|it| [NODE_ADDRESSES, CONFLICT].contains(&&*it.type_));

@@ -1,9 +1,10 @@
 //! The owner of each port of the nodes.
 //!
 //! The cluster's own ports come first, then those that a status already lists. Free ports go to the oldest Ingress, or
-//! Service that can have all of its ports. Ingresses share theirs. Host ports and external IPs take a port on single nodes.
+//! Service that can have all of its ports. Ingresses share theirs. Host ports and external IPs take a port on single
+//! nodes.
 
-use super::{MOST, has_other_provider, is_balanced, is_built_in, is_ingress_disabled, published};
+use super::{MAX_ADDRESSES, has_other_provider, is_balanced, is_built_in, is_ingress_disabled, published};
 use crate::Config;
 use api::core::v1::{Pod, Service};
 use api::networking::v1::Ingress;
@@ -22,7 +23,7 @@ pub(super) struct Owners<'a> {
 pub(super) struct Grant<'a> {
     pub(super) addresses: BTreeSet<String>,
     pub(super) ports: Vec<Port<'a>>,
-    /// The first reason why it gets less than it wants.
+    /// The first conflict that denies it a port or an address.
     pub(super) conflict: Option<String>,
 }
 
@@ -55,7 +56,7 @@ impl<'a> Owners<'a> {
         let ingresses = caches.all::<Ingress>().filter(|it| is_enabled && is_built_in(caches, it));
         let mut claims: Vec<_> =
             services.map(|it| Claim::of_service(it)).chain(ingresses.map(|it| Claim::of_ingress(it))).collect();
-        // Several hold a port after an upgrade or a race. This order keeps the one to which proxies send the traffic.
+        // A port can have several holders after an upgrade or a race. This order keeps the one that proxies route to.
         for claim in &claims {
             for port in &claim.held {
                 ports.entry(*port).or_insert(claim.owner);
@@ -73,7 +74,7 @@ impl<'a> Owners<'a> {
         Self { caches, ports }
     }
 
-    /// Decides for a Service. `nodes` are the eligible addresses, by the name of the node.
+    /// Returns the grant of a Service. `nodes` are the eligible addresses, by node name.
     pub(super) fn of_service(&self, service: &'a Service, nodes: BTreeMap<&str, String>) -> Grant<'a> {
         let selector = service.spec.as_ref().and_then(|spec| spec.selector.as_ref());
         let is_backend = |pod: &Pod| {
@@ -86,7 +87,7 @@ impl<'a> Owners<'a> {
         })
     }
 
-    /// Decides for an Ingress. No pod has its ports as host ports, because the controller listens on them.
+    /// Returns the grant of an Ingress. No pod has its ports as host ports, because the controller listens on them.
     pub(super) fn of_ingress(&self, ingress: &'a Ingress, nodes: BTreeMap<&str, String>) -> Grant<'a> {
         self.grant(&Claim::of_ingress(ingress), nodes, |_, _| None)
     }
@@ -119,7 +120,7 @@ impl<'a> Owners<'a> {
             is_free
         };
         // In order of name, so that the selection stays the same while nodes join.
-        let addresses = nodes.into_iter().filter(is_free).map(|(_, address)| address).take(MOST).collect();
+        let addresses = nodes.into_iter().filter(is_free).map(|(_, address)| address).take(MAX_ADDRESSES).collect();
         Grant { addresses, ports, conflict }
     }
 }

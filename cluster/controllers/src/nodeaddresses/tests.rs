@@ -89,7 +89,7 @@ impl Cluster {
 }
 
 #[test]
-fn addresses_follow_the_nodes_and_go_with_the_type() {
+fn addresses_follow_the_nodes_and_are_removed_when_the_type_changes() {
     let mut cluster = Cluster::new();
     cluster.node(2, "True", json!({}));
     cluster.node(3, "False", json!({}));
@@ -127,7 +127,13 @@ fn the_name_of_a_balancer_replaces_the_addresses_of_an_ingress_and_holds_its_por
 
 /// Returns a Service on port 80 with an address and a condition.
 fn served(ip: &str, condition: &str) -> Value {
-    let condition = json!({"type": condition, "status": "True", "reason": "R", "message": "", "lastTransitionTime": "2020-01-01T00:00:00Z"});
+    let condition = json!({
+        "type": condition,
+        "status": "True",
+        "reason": "R",
+        "message": "",
+        "lastTransitionTime": "2020-01-01T00:00:00Z",
+    });
     let status = json!({"loadBalancer": {"ingress": [{"ip": ip}]}, "conditions": [condition]});
     json!({"spec": {"type": "LoadBalancer", "ports": [{"port": 80}]}, "status": status})
 }

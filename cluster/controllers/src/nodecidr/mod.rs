@@ -4,14 +4,14 @@
 //! Node without podCIDR ─▶ lowest free block ─▶ patch, only for the version that was read
 //! ```
 //!
-//! A node holds the block in its spec. It also holds a block that this process has just given it, as long as a node of
-//! that name exists. After that its pods hold the block while any of them exists in the store, because the machine may
-//! still answer for their addresses. A new leader reads the blocks of nodes and pods from the caches. Only
-//! blocks whose writes are not in the caches yet are kept in memory, for several new nodes in a row.
+//! A node holds the block in its spec. It also holds a block that this process has just assigned to it, as long as a
+//! node of that name exists. After that its pods hold the block while any of them exists in the store, because the
+//! machine may still use their addresses. A new leader reads the blocks of nodes and pods from the caches. Only blocks
+//! whose writes are not in the caches yet are kept in memory, for several new nodes in a row.
 //!
-//! A new leader cannot know the block of a deleted node whose pods have not reported an address yet. While there are such pods, it
-//! takes the highest free block, which is the least likely to have been used. It does not wait for them, because any user can bind a
-//! pod to a node that does not exist.
+//! A new leader cannot know the block of a deleted node whose pods have not reported an address yet. While there are
+//! such pods, it takes the highest free block, which is the least likely to have been used. It does not wait for them,
+//! because any user can bind a pod to a node that does not exist.
 //!
 //! **Invariant:** no two nodes hold the same block (`blocks_are_unique_across_deletions_and_new_leaders`).
 
@@ -37,12 +37,13 @@ struct Block(u32);
 /// Reason why a range cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RangeError {
-    /// The text is no IPv4 range.
+    /// The string is not an IPv4 range.
     #[error("{0:?} is not an IPv4 CIDR range such as 10.244.0.0/16")]
     NotARange(String),
     /// Blocks of this size do not fit into the range, or there would be too many.
     #[error(
-        "blocks of /{1} do not fit into {0}: choose a prefix that is 1 to 16 bits longer than the range's, and at most /30"
+        "blocks of /{1} do not fit into {0}: choose a prefix that is 1 to 16 bits longer than the range's, and at \
+         most /30"
     )]
     Blocks(String, u8),
 }
@@ -51,7 +52,7 @@ impl Range {
     /// Parses a range in CIDR notation. `block_bits` is the prefix length of a block.
     ///
     /// # Errors
-    /// The text is no range, or cannot be divided into such blocks.
+    /// The string is not a range, or the range cannot be divided into such blocks.
     pub fn parse(text: &str, block_bits: u8) -> Result<Self, RangeError> {
         let network = ipv4_network(text).ok_or_else(|| RangeError::NotARange(text.to_owned()))?;
         let bits = network.prefix_len();
@@ -161,7 +162,7 @@ impl Controller for NodeCidr {
             return plan;
         };
         self.held.insert(key.name.clone(), BTreeSet::from([block]));
-        Plan::write(give(node, range.show(block)))
+        Plan::write(assign_block(node, range.show(block)))
     }
 }
 
@@ -171,7 +172,8 @@ impl NodeCidr {
         self.held.retain(|name, _| caches.get::<Node>("", name).is_some() || caches.pods_on(name).next().is_some());
     }
 
-    /// Returns whether a pod may yet report an address from the block of a node that was deleted before this process saw it.
+    /// Returns whether a pod may still report an address from the block of a node that was deleted before this process
+    /// saw it.
     fn has_unknown_block(&self, caches: &Caches) -> bool {
         let waiting = caches.all::<Pod>().filter(|pod| pod.status.as_ref().is_none_or(|it| it.pod_ip.is_none()));
         let mut nodes = waiting.map(|it| pod::node(it));
@@ -179,7 +181,7 @@ impl NodeCidr {
     }
 }
 
-/// Returns the blocks that anybody but the node of this name holds.
+/// Returns the blocks that are in use, except by the node with this name.
 fn taken(range: Range, caches: &Caches, name: &str, held: &BTreeMap<String, BTreeSet<Block>>) -> BTreeSet<Block> {
     let others = held.iter().filter(|(other, _)| *other != name);
     let mut taken: BTreeSet<Block> = others.flat_map(|(_, blocks)| blocks.iter().copied()).collect();
@@ -206,7 +208,7 @@ fn cidrs(node: &Node) -> BTreeSet<&str> {
 }
 
 /// Creates the write that gives a node its block, if the node has not changed since it was read without one.
-fn give(node: &Node, cidr: Ipv4Net) -> Write {
+fn assign_block(node: &Node, cidr: Ipv4Net) -> Write {
     let cidr = cidr.to_string();
     let patch = Node {
         metadata: ObjectMeta {
@@ -377,7 +379,7 @@ mod tests {
     }
 
     #[test]
-    fn ranges_that_are_none_are_refused() {
+    fn invalid_ranges_are_rejected() {
         assert!(Range::parse("10.244.0.0", 24).is_err());
         assert!(Range::parse("fd00::/64", 24).is_err());
         assert!(Range::parse("10.244.0.0/16", 12).is_err());

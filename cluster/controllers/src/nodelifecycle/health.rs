@@ -1,9 +1,9 @@
-//! The time at which each node was last heard of, by this process's monotonic clock.
+//! The time of each node's last heartbeat, by this process's monotonic clock.
 //!
-//! Leases and conditions have times of the node's own clock, so only a change of them counts as a sign of life. And
-//! nodes only age while this process sees Leases. Its own leader renews one every two seconds, so if none arrives at
-//! all, the watch is stalled. Then no node looks dead, neither during the stall nor when the delayed events arrive bit
-//! by bit.
+//! The times in Leases and conditions come from the node's own clock, so only a change of them counts as a heartbeat.
+//! Nodes age only while this process receives Lease updates. The leader renews its own Lease every two seconds, so if
+//! no update arrives at all, the watch is stalled. No node then appears dead, either during the stall or while the
+//! delayed events arrive.
 
 use super::Config;
 use super::taint::condition;
@@ -15,9 +15,9 @@ use api::{ObjectExt, Time, Timestamp};
 use client::Write;
 use std::time::Duration;
 
-/// Longest time between two changes of Leases that counts as normal: five times the interval at which a leader renews
-/// its own. Anything beyond it was a stall of the watch.
-const BLIND_AFTER: Duration = Duration::from_secs(10);
+/// Maximum normal gap between two Lease updates: five times the interval at which a leader renews its own Lease. A
+/// longer gap means that the watch stalled.
+const WATCH_STALL_THRESHOLD: Duration = Duration::from_secs(10);
 
 /// A clock that runs only while changes of Leases arrive.
 #[derive(Clone, Copy, Debug, Default)]
@@ -33,11 +33,11 @@ impl SeenClock {
         let moved_at = *self.moved_at.get_or_insert(now);
         if revision > self.revision {
             let passed = now.saturating_sub(moved_at);
-            if passed > BLIND_AFTER {
+            if passed > WATCH_STALL_THRESHOLD {
                 mark::sometimes!("the view of node leases stalled");
             }
             // A stall must not use up a short grace period.
-            self.seen += passed.min(BLIND_AFTER).min(config.node_monitor_grace_period / 4);
+            self.seen += passed.min(WATCH_STALL_THRESHOLD).min(config.node_monitor_grace_period / 4);
             self.moved_at = Some(now);
             self.revision = revision;
         }
@@ -54,28 +54,28 @@ impl SeenClock {
 pub(super) struct Health {
     pub uid: String,
     pub zone: String,
-    /// Time of the last sign of life, by the [`SeenClock`].
-    pub heard_at: Duration,
+    /// Time of the last heartbeat, by the [`SeenClock`].
+    pub last_heartbeat: Duration,
     /// Status of its condition Ready when it was last observed.
     pub ready: Option<String>,
     /// True if its pods have been marked as not ready since it stopped being ready.
     pub pods_marked: bool,
-    /// True if its turn to be tainted for eviction has come.
+    /// True if the zone's rate limit has allowed tainting it for eviction.
     pub granted: bool,
     heartbeat: Option<Time>,
     renewed: Option<MicroTime>,
-    /// Interval at which the node says that it renews its Lease.
+    /// Interval at which the node reports that it renews its Lease.
     interval: Duration,
 }
 
 impl Health {
-    /// Creates the state of a node that is seen for the first time. It counts as heard of now.
+    /// Creates the state of a node that is seen for the first time, which counts as a heartbeat.
     pub(super) fn new(node: &Node, lease: Option<&Lease>, zone: String, seen: Duration) -> Self {
         let ready = condition(node, "Ready");
         Self {
             uid: node.uid().to_owned(),
             zone,
-            heard_at: seen,
+            last_heartbeat: seen,
             ready: ready.map(|ready| ready.status.clone()),
             // The former leader marked the pods when the node stopped being ready.
             pods_marked: ready.is_some_and(|ready| ready.status == "False"),
@@ -92,11 +92,11 @@ impl Health {
         let heartbeat = ready.and_then(|ready| ready.last_heartbeat_time.clone());
         let first = ready.is_some() != self.ready.is_some();
         if first || heartbeat != self.heartbeat {
-            self.heard_at = seen;
+            self.last_heartbeat = seen;
         }
         let renewed = renewed(lease);
         if renewed.is_some() && renewed != self.renewed {
-            self.heard_at = seen;
+            self.last_heartbeat = seen;
             self.renewed = renewed;
         }
         (self.heartbeat, self.interval) = (heartbeat, node_lease::declared_interval(lease));
@@ -113,8 +113,8 @@ impl Health {
         ceased
     }
 
-    /// Returns the time that the node may be silent. One that does not renew as often as it is asked to, such as one of an
-    /// older release, may still miss a renewal.
+    /// Returns the node's grace period. A node that renews less often than requested, such as one of an older release,
+    /// may still miss a renewal.
     pub(super) fn grace(&self, config: &Config) -> Duration {
         let grace =
             if self.ready.is_some() { config.node_monitor_grace_period } else { config.node_startup_grace_period };
@@ -128,12 +128,12 @@ impl Health {
 
     /// Returns the time for which the node may stay silent from now on.
     pub(super) fn due_in(&self, seen: Duration, config: &Config) -> Duration {
-        (self.heard_at + self.grace(config)).saturating_sub(seen)
+        (self.last_heartbeat + self.grace(config)).saturating_sub(seen)
     }
 }
 
-/// Returns the write that asks a node to renew its Lease five times in a grace period, unless it has been asked.
-pub(super) fn ask_for_renewals(lease: &Lease, config: &Config) -> Option<Write> {
+/// Returns the write that requests five Lease renewals per grace period from a node, unless that is already set.
+pub(super) fn request_renewals(lease: &Lease, config: &Config) -> Option<Write> {
     let wanted = (config.node_monitor_grace_period / 5).as_secs().clamp(1, node_lease::USUAL_INTERVAL.as_secs());
     let value = (wanted < node_lease::USUAL_INTERVAL.as_secs()).then(|| wanted.to_string());
     (lease.annotations().get(node_lease::ASKED_INTERVAL) != value.as_ref()).then(|| {

@@ -1,17 +1,17 @@
 //! Node lifecycle: marks silent nodes as unknown, taints nodes that are not ready, and marks their pods as not ready.
 //!
 //! ```text
-//! Lease, Node.status ─▶ health (last sign of life) ─▶ silent too long: conditions Unknown
+//! Lease, Node.status ─▶ health (last heartbeat) ─▶ silent too long: conditions Unknown
 //! conditions ─▶ taint: NoSchedule at once ─▶ zone: NoExecute in turn ─▶ tainteviction deletes pods
 //!            └▶ pods on it: Ready=False
 //! ```
 //!
-//! A new leader starts without the state in memory (when a node was last heard of, which nodes wait for eviction).
-//! Every node then counts as heard of now, which only causes a delay.
+//! A new leader starts without the state in memory (each node's last heartbeat, and which nodes wait for eviction). It
+//! assumes a fresh heartbeat from every node, which only causes a delay.
 //!
 //! **Invariant:** a node whose Lease is renewed within the grace period is never marked
 //! (`a_node_that_renews_is_left_alone`). Time in which this process sees no Leases does not count as silence
-//! (`blindness_is_not_silence`).
+//! (`a_stalled_watch_marks_no_node`).
 
 mod health;
 mod taint;
@@ -35,7 +35,7 @@ const LEASES: &str = "kube-node-lease";
 /// Label of a node that does not count for the state of its zone.
 const EXCLUDED: &str = "node.kubernetes.io/exclude-disruption";
 /// Minimum time between counts of the nodes per zone. A count visits all nodes, and evictions can wait a second.
-const COUNT_EVERY: Duration = Duration::from_secs(1);
+const COUNT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The timeouts and rates of the controller. The defaults are those of Kubernetes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,7 +47,7 @@ pub struct Config {
     /// Interval between checks of a node; upstream's `--node-monitor-period`.
     pub node_monitor_period: Duration,
     /// Time between two nodes that are tainted for eviction in a healthy zone; the inverse of `--node-eviction-rate`.
-    /// `None` if none is.
+    /// `None` disables these evictions.
     pub node_eviction_interval: Option<Duration>,
     /// The same in a large zone that is partly down; the inverse of `--secondary-node-eviction-rate`.
     pub secondary_node_eviction_interval: Option<Duration>,
@@ -83,7 +83,7 @@ pub struct NodeLifecycle {
 }
 
 impl NodeLifecycle {
-    /// Creates the controller, which has heard of no node yet.
+    /// Creates the controller, which has not observed any node yet.
     pub fn new(settings: Live<Config>) -> Self {
         let config = settings.get();
         Self {
@@ -136,7 +136,7 @@ impl NodeLifecycle {
     /// Updates the remembered state of a node.
     fn observe(&mut self, caches: &Caches, node: &Node, now: Now, plan: &mut Plan) {
         let lease = caches.get::<Lease>(LEASES, node.name()).map(|lease| &**lease);
-        plan.writes.extend(lease.and_then(|lease| health::ask_for_renewals(lease, &self.config)));
+        plan.writes.extend(lease.and_then(|lease| health::request_renewals(lease, &self.config)));
         let zone = zone_of(node);
         let known = self.nodes.get_mut(node.name()).filter(|health| health.uid == node.uid());
         let Some(health) = known else {
@@ -166,7 +166,7 @@ impl NodeLifecycle {
 
     /// Counts the nodes of all zones, unless it did so just now.
     fn count(&mut self, caches: &Caches, now: Duration) {
-        if self.counted_at.is_some_and(|at| now.saturating_sub(at) < COUNT_EVERY) {
+        if self.counted_at.is_some_and(|at| now.saturating_sub(at) < COUNT_INTERVAL) {
             return;
         }
         self.counted_at = Some(now);
@@ -191,7 +191,7 @@ impl NodeLifecycle {
             mark::sometimes!("some zone is back after all were down");
             // Nodes were not checked while everything was down, so each gets its full grace period again.
             let seen = self.clock.now();
-            self.nodes.values_mut().for_each(|health| health.heard_at = seen);
+            self.nodes.values_mut().for_each(|health| health.last_heartbeat = seen);
         }
     }
 
@@ -274,7 +274,7 @@ impl NodeLifecycle {
             plan.writes.push(Write::update_status(&unready_pod(pod, now)).independent());
             plan.warn(&**pod, "NodeNotReady", "Node is not ready");
         }
-        // Once is enough if the kubelet runs: otherwise the two would overwrite each other for ever.
+        // Once is enough if the kubelet is running: otherwise the two would overwrite each other forever.
         health.pods_marked = plan.writes.len() == before || health.ready.as_deref() == Some("False");
     }
 }

@@ -42,10 +42,10 @@ pub(super) fn evicting(node: &Node) -> Option<&'static str> {
 /// Returns the taints that the node should have, or `None` if it has them already.
 pub(super) fn change(node: &Node, no_execute: NoExecute, now: Timestamp) -> Option<Vec<Taint>> {
     let wanted = no_schedule(node);
-    let said = condition(node, "Ready").is_some();
+    let has_ready_condition = condition(node, "Ready").is_some();
     let keep = |taint: &Taint| match (taint.effect.as_str(), taint.key.as_str()) {
         // A node without the condition Ready keeps the taint with which it was created.
-        (NO_SCHEDULE, NOT_READY | UNREACHABLE) if !said => true,
+        (NO_SCHEDULE, NOT_READY | UNREACHABLE) if !has_ready_condition => true,
         (NO_SCHEDULE, key) if is_ours(key) => wanted.contains(&key),
         (NO_EXECUTE, key @ (NOT_READY | UNREACHABLE)) => match no_execute {
             NoExecute::Keep => true,

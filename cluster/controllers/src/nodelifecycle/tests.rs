@@ -101,11 +101,11 @@ impl World {
         self.log.clear();
     }
 
-    fn dies(&mut self, name: &str) {
+    fn stop_renewing(&mut self, name: &str) {
         self.alive.retain(|alive| alive != name);
     }
 
-    fn says(&mut self, name: &str, status: &str) {
+    fn report_ready(&mut self, name: &str, status: &str) {
         let heartbeat = Some(api::Time(self.now().wall));
         self.fake.change::<Node>("", name, |node| {
             let conditions = node.status.get_or_insert_default().conditions.get_or_insert_default();
@@ -132,14 +132,14 @@ fn a_node_that_renews_is_left_alone() {
 }
 
 #[test]
-fn a_short_grace_period_spares_a_node_that_renews_as_seldom_as_ever() {
+fn a_short_grace_period_spares_a_node_that_renews_at_the_default_interval() {
     let mut world = World::new(&[("z", "abc")]);
     let config = Config { node_monitor_grace_period: Duration::from_secs(6), ..Config::default() };
     world.controller = NodeLifecycle::new(Live::new(config));
     world.run(60);
     assert!(world.log.lines().all(|line| line.contains("patch leases")), "{}", world.log);
     assert!(!world.log.is_empty());
-    world.dies("a");
+    world.stop_renewing("a");
     world.run(30);
     assert!(world.taints("a").contains("unreachable:NoExecute"));
 }
@@ -148,7 +148,7 @@ fn a_short_grace_period_spares_a_node_that_renews_as_seldom_as_ever() {
 fn a_silent_node_becomes_unknown_tainted_and_its_pods_unready() {
     let mut world = World::new(&[("z", "abcd")]);
     world.run(20);
-    world.dies("b");
+    world.stop_renewing("b");
     world.run(100);
     world.check(expect![[r#"
         70 update nodes/status b
@@ -159,13 +159,16 @@ fn a_silent_node_becomes_unknown_tainted_and_its_pods_unready() {
     "#]]);
     expect!["unreachable:NoSchedule unreachable:NoExecute"].assert_eq(&world.taints("b"));
     let node = world.fake.caches.get::<Node>("", "b").unwrap();
-    let said = node.status.as_ref().unwrap().conditions.as_ref().unwrap().iter();
-    let said: Vec<_> =
-        said.map(|condition| format!("{}={}", condition.type_, condition.reason.as_deref().unwrap())).collect();
-    expect!["Ready=NodeStatusUnknown MemoryPressure=NodeStatusNeverUpdated DiskPressure=NodeStatusNeverUpdated PIDPressure=NodeStatusNeverUpdated"].assert_eq(&said.join(" "));
+    let reported = node.status.as_ref().unwrap().conditions.as_ref().unwrap().iter();
+    let reported: Vec<_> =
+        reported.map(|condition| format!("{}={}", condition.type_, condition.reason.as_deref().unwrap())).collect();
+    expect![
+        "Ready=NodeStatusUnknown MemoryPressure=NodeStatusNeverUpdated DiskPressure=NodeStatusNeverUpdated PIDPressure=NodeStatusNeverUpdated"
+    ]
+    .assert_eq(&reported.join(" "));
     // The node comes back.
     world.alive.push("b".to_owned());
-    world.says("b", "True");
+    world.report_ready("b", "True");
     world.run(60);
     world.check(expect![[r#"
         121 patch nodes b
@@ -174,7 +177,7 @@ fn a_silent_node_becomes_unknown_tainted_and_its_pods_unready() {
 }
 
 #[test]
-fn blindness_is_not_silence() {
+fn a_stalled_watch_marks_no_node() {
     let mut world = World::new(&[("z", "abc")]);
     world.run(20);
     world.sees = false;
@@ -186,7 +189,7 @@ fn blindness_is_not_silence() {
 }
 
 #[test]
-fn the_loss_of_every_node_taints_nobody_for_eviction() {
+fn the_loss_of_every_node_taints_none_for_eviction() {
     let mut world = World::new(&[("y", "ab"), ("z", "cd")]);
     world.run(20);
     world.alive.clear();
@@ -196,7 +199,7 @@ fn the_loss_of_every_node_taints_nobody_for_eviction() {
     }
     // One node comes back. The others get their full grace period before they are evicted one by one.
     world.log.clear();
-    world.says("d", "True");
+    world.report_ready("d", "True");
     world.alive.push("d".to_owned());
     world.run(60);
     let tainted: Vec<&str> = world.log.lines().filter(|line| line.contains("patch nodes")).collect();
@@ -212,7 +215,7 @@ fn the_loss_of_every_node_taints_nobody_for_eviction() {
 fn a_lost_zone_is_tainted_one_node_per_ten_seconds() {
     let mut world = World::new(&[("y", "ab"), ("z", "cde")]);
     world.run(20);
-    ["c", "d", "e"].iter().for_each(|name| world.dies(name));
+    ["c", "d", "e"].iter().for_each(|name| world.stop_renewing(name));
     world.run(90);
     let evicting = |name: &&str| world.taints(name).contains("NoExecute");
     assert!(["c", "d", "e"].iter().all(evicting));
@@ -227,10 +230,10 @@ fn a_lost_zone_is_tainted_one_node_per_ten_seconds() {
 }
 
 #[test]
-fn a_node_that_says_it_is_not_ready_is_not_ready_rather_than_unreachable() {
+fn a_node_that_reports_not_ready_is_not_tainted_as_unreachable() {
     let mut world = World::new(&[("z", "abc")]);
     world.run(20);
-    world.says("a", "False");
+    world.report_ready("a", "False");
     world.run(5);
     expect!["not-ready:NoSchedule not-ready:NoExecute"].assert_eq(&world.taints("a"));
     // The kubelet marks its pod as ready again, and the controller leaves it so.
@@ -242,13 +245,13 @@ fn a_node_that_says_it_is_not_ready_is_not_ready_rather_than_unreachable() {
     world.run(20);
     world.check(expect![""]);
     // The node falls silent, and the key of its taint changes at once.
-    world.dies("a");
+    world.stop_renewing("a");
     world.run(60);
     expect!["unreachable:NoSchedule unreachable:NoExecute"].assert_eq(&world.taints("a"));
 }
 
 #[test]
-fn pressure_and_closure_are_taints() {
+fn pressure_and_cordoning_become_taints() {
     let mut world = World::new(&[("z", "a")]);
     world.fake.change::<Node>("", "a", |node| {
         node.spec.as_mut().unwrap().unschedulable = Some(true);
@@ -266,7 +269,7 @@ fn pressure_and_closure_are_taints() {
 fn a_new_leader_forgets_what_it_did_not_see_and_taints_no_faster() {
     let mut world = World::new(&[("y", "ab"), ("z", "cde")]);
     world.run(20);
-    ["c", "d", "e"].iter().for_each(|name| world.dies(name));
+    ["c", "d", "e"].iter().for_each(|name| world.stop_renewing(name));
     world.run(52);
     let (second, fake) = (world.second, std::mem::replace(&mut world.fake, Fake::new()));
     let mut next = World { controller: NodeLifecycle::new(Live::default()), fake, log: String::new(), ..world };

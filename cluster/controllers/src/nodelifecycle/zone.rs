@@ -81,14 +81,14 @@ struct Zone {
     line: VecDeque<String>,
 }
 
-/// Answer to a node that asks to be tainted for eviction.
+/// The rate limiter's decision about tainting a node for eviction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Turn {
     /// The node may be tainted now.
     Now,
-    /// The node should ask again after this time.
+    /// The node should be retried after this time.
     After(Duration),
-    /// The zone allows no evictions in its present state.
+    /// The zone allows no evictions in its current state.
     Never,
 }
 
@@ -147,8 +147,8 @@ impl Zones {
         }
     }
 
-    /// Queues a node for its taint, and grants it if the node is first and the interval has passed. If the first one
-    /// does not ask within `grace` after its time, others may overtake it.
+    /// Queues a node for its taint, and grants it if the node is first and the interval has passed. If the first node
+    /// is not retried within `grace` after its time, others may overtake it.
     pub(super) fn ask(&mut self, zone: &str, node: &str, now: Duration, grace: Duration) -> Turn {
         let Some(zone) = self.zones.get_mut(zone).filter(|_| !self.all_down) else { return Turn::Never };
         let place = zone.line.iter().position(|name| name == node).unwrap_or_else(|| {
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn the_way_out_of_a_loss_of_everything_begins_with_an_empty_bucket() {
+    fn recovery_from_a_full_outage_starts_with_an_empty_bucket() {
         check(
             &[(0, &[(0, 3)]), (100, &[(2, 1)])],
             &Config::default(),
@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn a_first_in_line_that_does_not_come_is_overtaken() {
+    fn a_stalled_head_of_the_queue_is_overtaken() {
         let (config, grace) = (Config::default(), Duration::from_secs(5));
         let mut zones = Zones::default();
         let count = Count { ready: 9, unready: 2, tainted: 1 };

@@ -5,11 +5,11 @@
 //! | bound to a node that does not exist, for 40 s | marked Failed and DisruptionTarget, deleted without grace |
 //! | terminating, bound to no node | the same without the condition |
 //! | terminating, on an unready node that is marked out of service | the same without the condition |
-//! | ended, beyond the number that is kept | deleted, evicted ones first, then the oldest |
+//! | terminated, beyond the threshold | deleted, evicted ones first, then the oldest |
 //!
 //! Only this process knows for how long a node has been missing, so a new leader waits again.
 //!
-//! **Invariant:** every delete names the UID that was judged (`a_pod_of_the_same_name_is_not_taken_for_the_old_one`).
+//! **Invariant:** every delete names the UID that was checked (`a_new_pod_of_the_same_name_is_not_deleted`).
 
 use crate::taints::{self, NO_EXECUTE, NO_SCHEDULE, OUT_OF_SERVICE};
 use crate::{Config, disruption_target, lag, pod};
@@ -22,12 +22,12 @@ use std::time::Duration;
 
 /// Time for which a node must be missing. If its object was deleted by mistake, the kubelet registers the node again.
 const QUARANTINE: Duration = Duration::from_secs(40);
-/// Limit on deletes of ended pods per plan: a plan is a list in memory, and the next one follows at once.
-const DELETES_PER_PLAN: usize = 100;
+/// Limit on deletes of terminated pods per plan: a plan is a list in memory, and the next one follows at once.
+const MAX_DELETES_PER_PLAN: usize = 100;
 
-/// The controller. Its keys are pods, and one for all ended pods.
+/// The controller. Its keys are pods, plus one key for all terminated pods.
 pub struct PodGc {
-    /// Number of ended pods that are kept; 0 for any number.
+    /// Number of terminated pods that are kept; 0 for no limit.
     threshold: usize,
     /// Nodes that have pods but do not exist, with the time since which they are missing.
     missing: BTreeMap<String, Duration>,
@@ -54,9 +54,9 @@ impl Controller for PodGc {
     }
 
     fn reconcile(&mut self, caches: &Caches, key: &Key, now: Now) -> Plan {
-        if *key == everything() {
+        if *key == terminated_pods_key() {
             let pods: Vec<&Arc<Pod>> = caches.all::<Pod>().collect();
-            return plan_ended(&pods, self.threshold);
+            return plan_terminated(&pods, self.threshold);
         }
         let Some(pod) = caches.get::<Pod>(&key.namespace, &key.name) else { return Plan::nothing() };
         let node = caches.get::<Node>("", pod::node(pod)).map(|node| &**node);
@@ -65,13 +65,13 @@ impl Controller for PodGc {
     }
 }
 
-/// Returns the key for the ended pods of the whole cluster.
-fn everything() -> Key {
+/// Returns the key for the terminated pods of the whole cluster.
+fn terminated_pods_key() -> Key {
     Key::new("", "")
 }
 
-/// Returns the keys to reconcile after a change of a pod: its own if the pod may have to be removed, and that of all
-/// ended pods if it has ended.
+/// Returns the keys to reconcile after a change of a pod: its own if the pod may have to be removed, and the key for
+/// all terminated pods if it has terminated.
 fn keys_of_pod(caches: &Caches, pod: &Pod) -> Vec<Key> {
     let mut keys = Vec::new();
     let node = pod::node(pod);
@@ -79,7 +79,7 @@ fn keys_of_pod(caches: &Caches, pod: &Pod) -> Vec<Key> {
         keys.push(Key::of(pod));
     }
     if pod::is_terminal(pod) {
-        keys.push(everything());
+        keys.push(terminated_pods_key());
     }
     keys
 }
@@ -117,7 +117,7 @@ impl PodGc {
 /// Plans what to do about a pod whose node has been `missing` for this time. `known` is the revision of the node cache.
 fn plan(pod: &Pod, node: Option<&Node>, missing: Option<Duration>, known: i64, now: Now) -> Plan {
     let mut plan = Plan::nothing();
-    // The pod is already being deleted without grace, so only finalizers hold it. That of a Job waits for its end.
+    // The pod is already being force-deleted, so only finalizers hold it. A Job's finalizer waits for it to terminate.
     let forced = pod.is_terminating() && pod.metadata.deletion_grace_period_seconds == Some(0);
     if forced && pod::is_terminal(pod) {
         return plan;
@@ -143,7 +143,7 @@ fn plan(pod: &Pod, node: Option<&Node>, missing: Option<Duration>, known: i64, n
     plan
 }
 
-/// Marks a pod as failed, unless it has ended, and deletes it without grace.
+/// Marks a pod as failed, unless it has terminated, and deletes it without a grace period.
 fn force(pod: &Pod, disrupted: Option<&str>, now: Now) -> Vec<Write> {
     let mut writes = Vec::new();
     if !pod::is_terminal(pod) {
@@ -160,8 +160,8 @@ fn force(pod: &Pod, disrupted: Option<&str>, now: Now) -> Vec<Write> {
     writes
 }
 
-/// Deletes ended pods beyond the `threshold`.
-fn plan_ended(pods: &[&Arc<Pod>], threshold: usize) -> Plan {
+/// Deletes terminated pods beyond the `threshold`.
+fn plan_terminated(pods: &[&Arc<Pod>], threshold: usize) -> Plan {
     let mut ended: Vec<&Pod> = pods.iter().map(|pod| &***pod).filter(|pod| pod::is_terminal(pod)).collect();
     if threshold == 0 || ended.len() <= threshold {
         return Plan::nothing();
@@ -170,7 +170,7 @@ fn plan_ended(pods: &[&Arc<Pod>], threshold: usize) -> Plan {
     let too_many = ended.len() - threshold;
     let evicted = |pod: &Pod| pod.status.as_ref().is_some_and(|status| status.reason.as_deref() == Some("Evicted"));
     ended.sort_by_key(|pod| (!evicted(pod), pod.created(), pod.namespace().to_owned(), pod.name().to_owned()));
-    let oldest = ended.iter().take(too_many).filter(|pod| !pod.is_terminating()).take(DELETES_PER_PLAN);
+    let oldest = ended.iter().take(too_many).filter(|pod| !pod.is_terminating()).take(MAX_DELETES_PER_PLAN);
     Plan { writes: oldest.map(|pod| Write::delete(*pod).with_grace(0).independent()).collect(), ..Plan::nothing() }
 }
 
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn pods_of_a_missing_node_go_after_quarantine() {
+    fn pods_of_a_missing_node_are_deleted_after_quarantine() {
         check(
             "p@n",
             None,
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn terminating_pods_without_a_node_or_on_one_out_of_service_go_at_once() {
+    fn terminating_pods_without_a_node_or_on_one_out_of_service_are_deleted_at_once() {
         check(
             "p T",
             None,
@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_of_the_same_name_is_not_taken_for_the_old_one() {
+    fn a_new_pod_of_the_same_name_is_not_deleted() {
         let mut fake = Fake::new();
         fake.put(a_pod("p T"));
         let plan = PodGc::new(&Config::default()).reconcile(&fake.caches, &Key::new("default", "p"), now(0));
@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn ended_pods_above_the_threshold_go_evicted_first_then_the_oldest() {
+    fn terminated_pods_above_the_threshold_are_deleted_evicted_first_then_oldest() {
         let mut fake = Fake::new();
         for (index, flags) in ["F", "F", "FE", "", "F"].iter().enumerate() {
             let mut pod = a_pod(&format!("p{index}@n {flags}"));
@@ -310,7 +310,7 @@ mod tests {
         expect![[r#"
             delete pods default/p2
             delete pods default/p4"#]]
-        .assert_eq(&show(plan_ended(&pods, 2)));
-        expect![""].assert_eq(&show(plan_ended(&pods, 4)));
+        .assert_eq(&show(plan_terminated(&pods, 2)));
+        expect![""].assert_eq(&show(plan_terminated(&pods, 4)));
     }
 }

@@ -52,9 +52,9 @@ pub fn replication_controllers() -> impl Controller {
 
 struct Sets<S> {
     name: &'static str,
-    /// The creates and deletes that the API server refused, until the key is reconciled: they go into a condition and
-    /// an Event. If an entry is lost, they wait for the next refusal. Bounded by the number of sets, since the
-    /// reconcile of a key takes its entry out.
+    /// The creates and deletes that the API server refused, kept until the key is reconciled and they are reported in a
+    /// condition and an Event. If an entry is lost, those wait for the next refusal. Bounded by the number of sets,
+    /// since reconciling a key removes its entry.
     failures: BTreeMap<Key, Failure>,
     on_node: fn(&Caches, &S) -> OnNode,
     kind: PhantomData<fn() -> S>,
@@ -111,7 +111,7 @@ fn reconcile<S: Replicated>(
     Plan { writes, ..rest }
 }
 
-/// Everything that a plan needs to know besides the set.
+/// The inputs of a plan besides the set.
 pub struct ReplicaSetView<'a> {
     /// Its active pods.
     pub active: Vec<Arc<Pod>>,

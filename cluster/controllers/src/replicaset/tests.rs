@@ -103,7 +103,7 @@ fn first(pods: &str, count: usize) -> String {
 }
 
 #[test]
-fn creates_what_lacks_and_counts_neither_the_ended_nor_the_terminating() {
+fn creates_missing_pods_and_ignores_terminated_and_terminating_ones() {
     check(
         3,
         "r t f",
@@ -116,7 +116,7 @@ fn creates_what_lacks_and_counts_neither_the_ended_nor_the_terminating() {
 }
 
 #[test]
-fn deletes_what_is_too_much() {
+fn deletes_the_surplus_pods() {
     check(
         1,
         "r u p",
@@ -143,7 +143,7 @@ fn ranks_unassigned_then_pending_then_unready_then_doubled_up_then_young() {
 }
 
 #[test]
-fn a_cheap_deletion_comes_before_a_dear_one_of_the_same_readiness() {
+fn lower_deletion_cost_ranks_first_at_equal_readiness() {
     let dear = |name: &str, cost: &str| {
         let mut pod = pod(name);
         let cost = ("controller.kubernetes.io/pod-deletion-cost".to_owned(), cost.to_owned());
@@ -162,7 +162,7 @@ fn a_plan_is_bounded() {
 }
 
 #[test]
-fn adopts_orphans_after_making_sure_of_itself_and_releases_strangers() {
+fn adopts_orphans_after_a_version_check_and_releases_mismatching_pods() {
     let mut orphan = pod("r1");
     orphan.metadata.owner_references = None;
     let mut stranger = pod("r2");
@@ -231,7 +231,7 @@ fn a_refused_pod_becomes_a_condition_and_an_event_and_then_goes_away() {
 }
 
 #[test]
-fn names_of_deleted_pods_do_not_come_back() {
+fn names_of_deleted_pods_are_not_reused() {
     let mut model = Model::new();
     model.put(set(1));
     let mut seen = std::collections::BTreeSet::new();
@@ -240,7 +240,7 @@ fn names_of_deleted_pods_do_not_come_back() {
         let create = plan.writes.iter().find(|write| write.resource == *Pod::resource()).unwrap();
         assert!(seen.insert(create.name.clone()), "{} came back", create.name);
         model.apply(&Plan::write(create.clone())).unwrap();
-        // The pod goes before the set's status was ever written, so only the revision differs between the two plans.
+        // The pod is deleted before the set's status is written, so only the revision differs between the two plans.
         model.remove::<Pod>("default", &create.name);
     }
 }

@@ -1,4 +1,4 @@
-//! The status of ResourceQuotas: what the objects of a namespace really use. Upstream's `resourcequota-controller`.
+//! The status of ResourceQuotas: the actual usage of a namespace. Upstream's `resourcequota-controller`.
 //!
 //! ```text
 //! created ──────▶ charged by admission, in the object's own transaction
@@ -9,13 +9,13 @@
 //! five minutes ────────────────┘
 //! ```
 //!
-//! **Invariant:** a recount never loses a charge. It counts objects from caches that are at least as new as the quota, so
-//! that they hold everything that the quota had been charged for, and it is written only if the quota has not been
-//! charged since (`a_recount_waits_for_what_is_charged_already`). A resource is counted only after its limit is in the status,
+//! **Invariant:** a recount never loses a charge. It counts objects from caches that are at least as new as the quota,
+//! so that they hold everything that the quota had been charged for, and it is written only if the quota has not been
+//! charged since (`a_recount_waits_for_charged_objects`). A resource is counted only after its limit is in the status,
 //! because until then admission lets objects pass without a charge (`a_new_resource_is_limited_before_it_is_counted`).
 //!
-//! **Invariant:** every change of a quota is followed by a recount. The cached quota may lack charges, so a recount that finds
-//! it right proves nothing about its next version (the mutant `charge-leads-to-no-recount`).
+//! **Invariant:** every change of a quota is followed by a recount. The cached quota may lack charges, so a recount
+//! that confirms it proves nothing about its next version (the mutant `charge-leads-to-no-recount`).
 
 #[cfg(test)]
 mod tests;
@@ -34,15 +34,16 @@ use std::time::Duration;
 pub const ROW: Row = Row { name: "resourcequota-controller", watches, reconcile };
 
 /// Time between full recounts; upstream's `--resource-quota-sync-period`.
-const RECOUNT: Duration = Duration::from_secs(300);
+const RECOUNT_INTERVAL: Duration = Duration::from_secs(300);
 
-/// Time between a charge and its recount. If each charge had its own, a burst of new objects would cost the square of its size.
-const AFTER_CHARGE: Duration = Duration::from_secs(2);
+/// Delay between a charge and its recount. With a recount for each charge, a burst of new objects would take quadratic
+/// time.
+const RECOUNT_DELAY: Duration = Duration::from_secs(2);
 
 fn watches() -> Vec<Watch> {
     vec![
         Watch::own::<ResourceQuota>().if_changed::<ResourceQuota>(|_, quota| !is_enforced(quota)),
-        Watch::own::<ResourceQuota>().after(AFTER_CHARGE),
+        Watch::own::<ResourceQuota>().after(RECOUNT_DELAY),
         Watch::map::<Pod>(freed_by_pod),
         on_any_change::<Service>(),
         on_any_change::<PersistentVolumeClaim>(),
@@ -55,7 +56,7 @@ fn on_any_change<T: Object>() -> Watch {
     Watch::map::<T>(|caches, object| limiting(caches, T::resource(), object.namespace()))
 }
 
-/// Returns whether objects of a kind use nothing but their number.
+/// Returns whether quotas limit only the number of objects of a kind.
 fn is_only_counted(resource: &Resource) -> bool {
     let is_measured = matches!(
         resource.names(),
@@ -92,7 +93,7 @@ fn limited(quota: &ResourceQuota) -> impl Iterator<Item = &String> {
     quota.spec.iter().flat_map(|spec| spec.hard.iter().flatten()).map(|(name, _)| name)
 }
 
-/// Returns the quotas to which a pod may have given something back: it is gone, has ended or will, is being resized, or may
+/// Returns the quotas whose usage a pod may have reduced: it is gone, has terminated or will, is being resized, or may
 /// have moved from one scope to another.
 fn freed_by_pod(caches: &Caches, pod: &Pod) -> Vec<Key> {
     let quotas = limiting(caches, Pod::resource(), pod.namespace());
@@ -142,20 +143,20 @@ fn reconcile(caches: &Caches, key: &Key, now: Now) -> Plan {
         return lag::wait_for(behind.into_iter().cloned(), version);
     }
     let mut plan = plan(quota, &count(caches, quota, &kinds, now.wall));
-    plan.requeue(RECOUNT);
+    plan.requeue(RECOUNT_INTERVAL);
     if limited(quota).any(|name| name.starts_with("count/") && !kinds.iter().any(|kind| quota::tracks(kind, name))) {
         plan.requeue(lag::POLL);
     }
     if let Some(end) =
         caches.list::<Pod>(&key.namespace).filter_map(|pod| pods::ends(pod)).filter(|end| *end >= now.wall).min()
     {
-        // A second more, because an end in this very moment is not over yet.
+        // One more second, because a deadline at this very moment has not passed yet.
         plan.requeue(Duration::try_from(end.duration_since(now.wall)).unwrap_or_default() + Duration::from_secs(1));
     }
     plan
 }
 
-/// Returns what the objects of some kinds use of a quota's resources.
+/// Returns the usage of a quota's resources by the objects of some kinds.
 fn count(caches: &Caches, quota: &ResourceQuota, kinds: &[&Arc<Resource>], now: Timestamp) -> Amounts {
     let spec = quota.spec.clone().unwrap_or_default();
     let namespace = quota.namespace();

@@ -22,13 +22,13 @@ fn pod(name: &str) -> Pod {
     object(name, json!({"spec": {"containers": [container]}}))
 }
 
-fn look(caches: &Caches, wall: Timestamp) -> Plan {
+fn plan_at(caches: &Caches, wall: Timestamp) -> Plan {
     reconcile(caches, &Key::new("a", "q"), Now { wall, monotonic: Duration::ZERO })
 }
 
 /// Applies plans until one is empty, and checks the usage that the quota shows then.
 fn check(fake: &mut Fake, expected: Expect) {
-    fake.settle(look);
+    fake.settle(plan_at);
     let quota = fake.caches.get::<ResourceQuota>("a", "q").unwrap();
     let used = amounts::parse(quota.status.as_ref().and_then(|status| status.used.as_ref()));
     let used: Vec<String> = used.iter().map(|(name, amount)| format!("{name}={amount}")).collect();
@@ -37,7 +37,7 @@ fn check(fake: &mut Fake, expected: Expect) {
 }
 
 #[test]
-fn a_quota_shows_what_exists() {
+fn a_quota_shows_the_actual_usage() {
     let mut fake = Fake::new();
     fake.put(quota(&[("pods", "9"), ("requests.cpu", "2"), ("configmaps", "3"), ("count/widgets.example.com", "1")]));
     check(&mut fake, expect!["configmaps=0 pods=0 requests.cpu=0"]);
@@ -61,7 +61,7 @@ fn a_quota_shows_what_exists() {
 fn a_new_resource_is_limited_before_it_is_counted() {
     let mut fake = Fake::new();
     let next_status = |fake: &mut Fake| {
-        fake.perform(&look(&fake.caches, fake.now)).unwrap();
+        fake.perform(&plan_at(&fake.caches, fake.now)).unwrap();
         fake.caches.get::<ResourceQuota>("a", "q").unwrap().status.clone()
     };
     fake.put(quota(&[("pods", "2")]));
@@ -70,16 +70,16 @@ fn a_new_resource_is_limited_before_it_is_counted() {
     let status = next_status(&mut fake);
     assert_eq!(json!(status), json!({"hard": {"pods": "2"}, "used": {"pods": "1"}}));
     fake.put(ResourceQuota { status, ..quota(&[("pods", "3"), ("cpu", "1")]) });
-    assert_eq!(look(&fake.caches, fake.now).requeue_after, Some(Duration::ZERO), "writes wait for the count");
+    assert_eq!(plan_at(&fake.caches, fake.now).requeue_after, Some(Duration::ZERO), "writes wait for the count");
     assert_eq!(json!(next_status(&mut fake)), json!({"hard": {"cpu": "1", "pods": "3"}, "used": {"pods": "1"}}));
     check(&mut fake, expect!["cpu=500m pods=1"]);
 }
 
 #[test]
-fn a_recount_waits_for_what_is_charged_already() {
+fn a_recount_waits_for_charged_objects() {
     let mut fake = Fake::new();
     fake.put(quota(&[("pods", "9")]));
-    fake.settle(look);
+    fake.settle(plan_at);
     // The quota is charged for a pod that the cache of pods lacks.
     fake.revision += 1;
     let revision = fake.revision;
@@ -88,13 +88,13 @@ fn a_recount_waits_for_what_is_charged_already() {
     charged.status.get_or_insert_default().used =
         Some(amounts::texts(&[("pods".to_owned(), api::Quantity::of(1))].into()));
     fake.caches.store_mut::<ResourceQuota>().put(Arc::new(charged));
-    let plan = look(&fake.caches, fake.now);
+    let plan = plan_at(&fake.caches, fake.now);
     assert!(plan.is_empty());
     assert_eq!(plan.needs, [(Arc::clone(Pod::resource()), revision)]);
 }
 
 #[test]
-fn a_pod_whose_node_is_lost_counts_until_its_time_is_over() {
+fn a_pod_on_a_lost_node_counts_until_its_grace_period_ends() {
     let mut fake = Fake::new();
     fake.put(quota(&[("pods", "9")]));
     fake.put(pod("x"));
@@ -104,15 +104,15 @@ fn a_pod_whose_node_is_lost_counts_until_its_time_is_over() {
         pod.metadata.deletion_grace_period_seconds = Some(30);
     });
     check(&mut fake, expect!["pods=1"]);
-    let wait = look(&fake.caches, fake.now).requeue_after.unwrap();
+    let wait = plan_at(&fake.caches, fake.now).requeue_after.unwrap();
     assert_eq!(wait, Duration::from_secs(31));
     fake.now = now.checked_add(wait).unwrap();
     check(&mut fake, expect!["pods=0"]);
-    assert_eq!(look(&fake.caches, fake.now).requeue_after, Some(RECOUNT));
+    assert_eq!(plan_at(&fake.caches, fake.now).requeue_after, Some(RECOUNT_INTERVAL));
 }
 
 #[test]
-fn only_what_can_free_something_leads_to_a_recount() {
+fn only_changes_that_can_reduce_usage_cause_a_recount() {
     let mut fake = Fake::new();
     fake.put(quota(&[("pods", "9"), ("configmaps", "9")]));
     let (running, map) = (fake.put(pod("x")), fake.put(object::<ConfigMap>("m", json!({}))));
@@ -135,6 +135,6 @@ fn a_quota_with_nothing_to_count_is_not_written_again() {
     for fields in [json!({}), json!({"spec": unknown, "status": unknown})] {
         let mut fake = Fake::new();
         fake.put(object::<ResourceQuota>("q", fields));
-        assert!(look(&fake.caches, fake.now).writes.is_empty());
+        assert!(plan_at(&fake.caches, fake.now).writes.is_empty());
     }
 }

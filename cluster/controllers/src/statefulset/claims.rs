@@ -1,5 +1,5 @@
-//! The claims of a StatefulSet's pods. The retention policy decides who owns them, and the garbage collector deletes them
-//! with that owner.
+//! The claims of a StatefulSet's pods. The retention policy determines their owner, and the garbage collector deletes
+//! them with that owner.
 
 use super::{View, split_name};
 use crate::fields::{label, patch_metadata};
@@ -26,7 +26,7 @@ pub(super) fn add_volumes(view: &View<'_>, ordinal: i64, pod: &mut PodSpec) {
     }
 }
 
-/// Returns a claim of an ordinal without a pod that is being deleted, or is about to follow its former pod or set.
+/// For an ordinal without a pod, returns a claim that is being deleted or will be collected with its former pod or set.
 pub(super) fn leaving(view: &View<'_>, ordinal: i64) -> Option<String> {
     let is_former = |owner: &OwnerReference| {
         let is_namesake = owner.kind == "StatefulSet" && owner.name == view.set.name() && owner.uid != view.set.uid();

@@ -6,11 +6,13 @@
 //!
 //! With the policy `OrderedReady`, the first pod that is not available ends the plan.
 //!
-//! **Invariant:** an identity has at most one pod, because the pod's name is the identity and no delete here is forced (C13).
+//! **Invariant:** an identity has at most one pod, because the pod's name is the identity and no delete here is forced
+//! (C13).
 //!
-//! **Invariant:** a template that fails replaces no further pod (`a_bad_update_spares_the_pods_that_it_has_not_reached`).
+//! **Invariant:** a template that fails replaces no further pod
+//! (`a_bad_update_spares_the_pods_that_it_has_not_reached`).
 //!
-//! Unlike upstream, a pod that cannot start is replaced when the template changes, so a rollback needs no manual delete.
+//! Unlike upstream, a pod that cannot start is replaced when the template changes, so rollbacks need no manual delete.
 
 mod claims;
 mod steps;
@@ -124,7 +126,7 @@ impl View<'_> {
         start..start + i64::from(self.spec.replicas.unwrap_or(1))
     }
 
-    /// Returns the lowest ordinal that gets the present template.
+    /// Returns the lowest ordinal that gets the latest template.
     fn partition(&self) -> i64 {
         let rolling = self.spec.update_strategy.as_ref().and_then(|strategy| strategy.rolling_update.as_ref());
         self.ordinals().start + i64::from(rolling.and_then(|rolling| rolling.partition).unwrap_or(0))
@@ -141,7 +143,8 @@ impl View<'_> {
         self.update.name() != self.current.name() && self.above(ordinal, self.update).any(|pod| !self.is_available(pod))
     }
 
-    /// Returns whether the pods above an ordinal speak for the old template: the new one fails, or only the old one has worked.
+    /// Returns whether the pods above an ordinal favor the old template: the new one fails, or only the old one has
+    /// worked.
     fn prefers_current(&self, ordinal: i64) -> bool {
         let works = |revision| self.above(ordinal, revision).any(pod::is_ready);
         self.is_update_failing(ordinal) || (works(self.current) && !works(self.update))

@@ -82,7 +82,7 @@ fn restore_identity(view: &View<'_>, ordinal: i64, pod: &Pod, plan: &mut Plan) {
 
 /// Deletes the highest surplus pod. As upstream, one that is unavailable waits for the lower ones to be available.
 fn remove_in_order(view: &View<'_>, last: &Pod, lower: &[&Pod], plan: &mut Plan) {
-    // Nothing replaces a surplus pod that has ended, or whose broken template has been replaced.
+    // Nothing replaces a surplus pod that has terminated, or whose broken template has been replaced.
     let is_lost = |pod: &Pod| pod::is_terminal(pod) || (revision_of(pod) != view.update.name() && is_stuck(view, pod));
     let may_recover = |pod: &Pod| !is_lost(pod) && !view.is_available(pod);
     if last.is_terminating() || (may_recover(last) && lower.iter().any(|pod| may_recover(pod))) {
@@ -92,8 +92,8 @@ fn remove_in_order(view: &View<'_>, last: &Pod, lower: &[&Pod], plan: &mut Plan)
     }
 }
 
-/// Deletes outdated pods from the highest ordinal down, as far as `maxUnavailable` allows. Without that field, as upstream, one pod
-/// is replaced at a time whatever the state of the lower ones.
+/// Deletes outdated pods from the highest ordinal down, as far as `maxUnavailable` allows. Without that field, as
+/// upstream, one pod is replaced at a time regardless of the state of the lower ones.
 fn roll(view: &View<'_>, plan: &mut Plan) {
     let replicas = view.spec.replicas.unwrap_or(1);
     let rolling = view.spec.update_strategy.as_ref().and_then(|strategy| strategy.rolling_update.as_ref());
@@ -125,14 +125,14 @@ fn is_outdated(view: &View<'_>, ordinal: i64, pod: &Pod) -> bool {
     strategy != Some("OnDelete") && ordinal >= view.partition() && revision_of(pod) != view.update.name()
 }
 
-/// Returns whether a pod that holds up an ordered set gets the new template before its turn.
+/// Returns whether a pod that blocks an ordered set gets the new template before its turn.
 fn is_replaced_early(view: &View<'_>, ordinal: i64, pod: &Pod) -> bool {
     let is_current = revision_of(pod) == view.current.name();
     let is_spared = || if is_current { view.prefers_current(ordinal) } else { view.is_update_failing(ordinal) };
     view.is_ordered() && is_outdated(view, ordinal, pod) && is_stuck(view, pod) && !is_spared()
 }
 
-/// Returns whether waiting for a pod may be in vain: it cannot start, or its template was never rolled out.
+/// Returns whether a pod may never become ready: it cannot start, or its template was never rolled out.
 fn is_stuck(view: &View<'_>, pod: &Pod) -> bool {
     let mut reasons =
         pod::container_statuses(pod).filter_map(|it| it.state.as_ref()?.waiting.as_ref()?.reason.as_ref());

@@ -2,7 +2,7 @@ use super::*;
 use crate::fake::{Fake, with_image, workload};
 use serde_json::{Value, json};
 
-/// Lets controller and nodes take turns. Returns the controller's creates and deletes, with `|` between its turns.
+/// Runs controller and nodes in turns. Returns the controller's creates and deletes, with `|` between its turns.
 fn rounds(fake: &mut Fake) -> String {
     let round = || {
         fake.run_pods();
@@ -77,7 +77,11 @@ fn min_ready_seconds_and_on_delete_make_it_wait() {
 
 #[test]
 fn the_retention_policy_decides_who_owns_a_claim() {
-    let policy = |scaled, deleted| json!({"persistentVolumeClaimRetentionPolicy": {"whenScaled": scaled, "whenDeleted": deleted}});
+    let policy = |scaled, deleted| {
+        json!({
+            "persistentVolumeClaimRetentionPolicy": {"whenScaled": scaled, "whenDeleted": deleted},
+        })
+    };
     let owners = |fake: &Fake| {
         let claims = fake.caches.all::<PersistentVolumeClaim>();
         claims.map(|claim| claim.controller().map_or("-", |owner| &owner.name)).collect::<Vec<_>>().join(" ")

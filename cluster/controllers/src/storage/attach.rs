@@ -1,13 +1,15 @@
-//! Attaches CSI volumes to the nodes of their pods and detaches them, through VolumeAttachments that a driver's attacher serves.
+//! Attaches CSI volumes to the nodes of their pods and detaches them, through VolumeAttachments that a driver's
+//! attacher serves.
 //!
 //! ```text
 //! pod bound ─▶ VolumeAttachment ─attacher─▶ attached ─▶ Node's volumesAttached ─▶ the agent mounts
 //! pod gone, not in the Node's volumesInUse ─▶ out of volumesAttached ─▶ VolumeAttachment deleted ─attacher─▶ gone
 //! ```
 //!
-//! A key is a volume: its namespace is the driver, and its name the handle. So one plan sees all nodes that compete for it.
+//! A key is a volume: its namespace is the driver, and its name the handle. So one plan sees all competing nodes.
 //!
-//! **Invariant:** an exclusive volume has at most one VolumeAttachment (`a_volume_moves_only_after_its_node_has_let_go`, C26).
+//! **Invariant:** an exclusive volume has at most one VolumeAttachment
+//! (`a_volume_moves_only_after_its_node_has_released_it`, C26).
 //!
 //! **Invariant:** an agent mounts only what one version of its Node shows both in use and attached, and a volume leaves
 //! `volumesAttached` only in a version that does not use it (`a_node_that_takes_a_volume_back_keeps_it`).
@@ -22,26 +24,26 @@ use client::{Caches, Controller, Key, Now, Plan, Watch, Write};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Time after which a volume that no pod wants is taken from a node that is not ready, as in Kubernetes.
-fn unmount_within() -> Duration {
+/// Time after which an unused volume is force-detached from a node that is not ready, as in Kubernetes.
+fn force_detach_timeout() -> Duration {
     Duration::from_secs(rt::knob("unmount timeout", 360, 20))
 }
 
 /// Interval between checks whether the node of a pod or an attachment has registered.
-const NODE_CHECK: Duration = Duration::from_secs(5);
+const NODE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The controller.
 #[derive(Default)]
 pub struct AttachDetach {
-    /// The time since when no pod wants a volume on a node. Losing it only delays a forced detach.
+    /// The time since which no pod has needed a volume on a node. Losing it only delays a forced detach.
     unwanted: BTreeMap<Key, BTreeMap<String, Duration>>,
 }
 
-/// Everything about one volume.
+/// The state of one volume.
 struct View<'a> {
     caches: &'a Caches,
     id: VolumeId,
-    /// The pods that want it, oldest first, each with the PersistentVolume through which it does.
+    /// The pods that need it, oldest first, each with the PersistentVolume that it uses.
     users: Vec<(&'a Pod, &'a PersistentVolume)>,
     attachments: Vec<&'a VolumeAttachment>,
 }
@@ -86,9 +88,9 @@ impl Controller for AttachDetach {
                 let since = before.get(node).copied().unwrap_or(now.monotonic);
                 self.unwanted.entry(key.clone()).or_default().insert(node.clone(), since);
                 view.detach(attachment, now.monotonic.saturating_sub(since), &mut plan);
-                // If the PersistentVolume goes meanwhile, no watch leads from the new Node to this key.
+                // If the PersistentVolume is deleted meanwhile, no watch maps the new Node to this key.
                 if caches.get::<Node>("", node).is_none() {
-                    plan.requeue(NODE_CHECK);
+                    plan.requeue(NODE_CHECK_INTERVAL);
                 }
             }
         }
@@ -143,7 +145,7 @@ impl<'a> View<'a> {
         Write::patch_status(node, &patch)
     }
 
-    /// Takes the volume from the status of nodes whose attachment somebody else has ended.
+    /// Removes the volume from the status of nodes whose attachment was removed externally.
     fn withdraw_lost(&self, plan: &mut Plan) {
         for node in self.caches.all::<Node>().filter(|node| self.is_listed(node)) {
             if !self.attachments.iter().any(|it| it.spec.node_name == node.name() && !it.is_terminating()) {
@@ -152,7 +154,7 @@ impl<'a> View<'a> {
         }
     }
 
-    /// Passes the attacher's answer on to the node and to the pods.
+    /// Propagates the attacher's result to the node and to the pods.
     fn report(&self, attachment: &VolumeAttachment, plan: &mut Plan) {
         let Some(node) = self.caches.get::<Node>("", &attachment.spec.node_name) else { return };
         let status = attachment.status.clone().unwrap_or_default();
@@ -173,7 +175,7 @@ impl<'a> View<'a> {
         }
     }
 
-    /// Takes the next step to end an attachment that no pod has wanted for the time `unwanted`.
+    /// Takes the next step to remove an attachment that no pod has needed for the time `unwanted`.
     fn detach(&self, attachment: &VolumeAttachment, unwanted: Duration, plan: &mut Plan) {
         let node = self.caches.get::<Node>("", &attachment.spec.node_name);
         // The machine of a deleted Node may still run.
@@ -181,11 +183,11 @@ impl<'a> View<'a> {
         let is_fenced = node.is_some_and(|node| taints::of(node).iter().any(|taint| taint.key == OUT_OF_SERVICE));
         if is_used && !is_fenced {
             let is_healthy = node.is_some_and(|node| is_node_ready(node));
-            if is_healthy || unwanted < unmount_within() {
+            if is_healthy || unwanted < force_detach_timeout() {
                 mark::sometimes!("a volume stays attached for a node that may use it");
                 plan.wait(format!("node {} may still use it", attachment.spec.node_name));
                 if !is_healthy {
-                    plan.requeue(unmount_within() - unwanted);
+                    plan.requeue(force_detach_timeout() - unwanted);
                 }
                 return;
             }
@@ -205,13 +207,13 @@ impl<'a> View<'a> {
                 continue;
             }
             if self.caches.get::<Node>("", node).is_none() {
-                plan.requeue(NODE_CHECK);
+                plan.requeue(NODE_CHECK_INTERVAL);
             } else if holders.is_empty() || !csi::is_exclusive(volume) {
                 holders.push(node);
                 plan.writes.push(Write::create(&self.new_attachment(volume, node)));
             } else {
                 mark::sometimes!("a volume is wanted on a second node");
-                let why = self.why_taken(pod, &holders);
+                let why = self.multi_attach_message(pod, &holders);
                 plan.warn(
                     *pod,
                     "FailedAttachVolume",
@@ -232,7 +234,7 @@ impl<'a> View<'a> {
     }
 
     /// Returns the reason why a pod has to wait. It names no pods of other namespaces.
-    fn why_taken(&self, waiting: &Pod, holders: &[&str]) -> String {
+    fn multi_attach_message(&self, waiting: &Pod, holders: &[&str]) -> String {
         let others = self.users.iter().map(|(pod, _)| *pod).filter(|pod| holders.contains(&pod::node(pod)));
         let (near, far): (Vec<&Pod>, Vec<&Pod>) = others.partition(|pod| pod.namespace() == waiting.namespace());
         let names = near.iter().map(|pod| pod.name()).collect::<Vec<_>>().join(", ");
@@ -245,7 +247,7 @@ impl<'a> View<'a> {
     }
 }
 
-/// Returns the pods that have a node, have not ended, and use the claim of a volume.
+/// Returns the pods that have a node, have not terminated, and use the claim of a volume.
 fn users_of<'a>(caches: &'a Caches, volume: &PersistentVolume) -> Vec<&'a Pod> {
     let claim = volume::claim_ref(volume).and_then(|it| caches.get::<Claim>(it.namespace.as_ref()?, it.name.as_ref()?));
     let is_bound =

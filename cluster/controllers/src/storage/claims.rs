@@ -82,21 +82,24 @@ fn follow_name(caches: &Caches, claim: &Claim, name: &str) -> Plan {
             Some(why) => warning(claim, "VolumeMismatch", format!("Cannot bind to requested volume {name:?}: {why}")),
             None => bind(claim, free),
         },
-        Some(_) if was_bound => lose(
+        Some(_) if was_bound => mark_lost(
             caches,
             claim,
             "ClaimMisbound",
             "Two claims are bound to the same volume, this one is bound incorrectly",
         ),
-        None if was_bound => {
-            lose(caches, claim, "ClaimLost", "Bound claim has lost its PersistentVolume. Data on the volume is lost!")
-        }
+        None if was_bound => mark_lost(
+            caches,
+            claim,
+            "ClaimLost",
+            "Bound claim has lost its PersistentVolume. Data on the volume is lost!",
+        ),
         Some(_) => warning(claim, "FailedBinding", format!("volume {name:?} already bound to a different claim.")),
         None => warning(claim, "FailedBinding", format!("volume {name:?} not found")),
     }
 }
 
-fn lose(caches: &Caches, claim: &Claim, reason: &'static str, message: &str) -> Plan {
+fn mark_lost(caches: &Caches, claim: &Claim, reason: &'static str, message: &str) -> Plan {
     let mut lost = claim.clone();
     lost.status.get_or_insert_default().phase = Some("Lost".to_owned());
     if lost == *claim {
@@ -134,14 +137,14 @@ fn bind(claim: &Claim, volume: &PersistentVolume) -> Plan {
         status.access_modes.clone_from(&spec.access_modes);
         status.capacity.clone_from(&spec.capacity);
         plan.writes.push(Write::update_status(&bound));
-    } else if api::csi::source(volume).is_some() && is_outgrown(claim, volume) {
+    } else if api::csi::source(volume).is_some() && needs_expansion(claim, volume) {
         plan.note(claim, "ExternalExpanding", "waiting for an external controller to expand this PVC");
     }
     plan
 }
 
 /// Returns whether a claim asks for more than its volume has.
-fn is_outgrown(claim: &Claim, volume: &PersistentVolume) -> bool {
+fn needs_expansion(claim: &Claim, volume: &PersistentVolume) -> bool {
     let requests = claim.spec.as_ref().and_then(|spec| spec.resources.as_ref()?.requests.as_ref());
     volume::storage(requests) > volume::storage(volume.spec.as_ref().and_then(|spec| spec.capacity.as_ref()))
 }
@@ -203,8 +206,8 @@ fn provision(claim: &Claim, class: &StorageClass, node: Option<&Node>) -> Plan {
             PROVISIONER.iter().for_each(|key| annotate(&mut handed.metadata, key, external));
             plan.writes.extend((handed != *claim).then(|| Write::update(&handed)));
             let message = format!(
-                "Waiting for a volume to be created either by the external provisioner '{external}' or manually by the \
-                 system administrator."
+                "Waiting for a volume to be created either by the external provisioner '{external}' or manually by \
+                 the system administrator."
             );
             plan.note(claim, "ExternalProvisioning", message);
         }

@@ -1,4 +1,5 @@
-//! The built-in provisioner. A volume is a directory that its node creates at the first mount; see [`api::volume::local_path`].
+//! The built-in provisioner. A volume is a directory that its node creates at the first mount; see
+//! [`api::volume::local_path`].
 //!
 //! A node deletes data only when an annotation of its Node asks for it, never because an object is missing.
 
@@ -19,7 +20,7 @@ use client::{Caches, Plan, Write};
 /// Returns the volume for a claim.
 ///
 /// # Errors
-/// The claim or its class asks for something that a directory cannot give.
+/// The claim or its class requests something that a directory cannot provide.
 pub(super) fn new_volume(
     claim: &PersistentVolumeClaim,
     class: &StorageClass,
@@ -64,7 +65,7 @@ pub(super) fn new_directory(
     Ok(PersistentVolume { metadata, spec: Some(spec), status: None })
 }
 
-/// Has the node delete the data of a released volume, and then deletes the volume.
+/// Asks the node to delete the data of a released volume, and then deletes the volume.
 pub(super) fn delete(caches: &Caches, volume: &PersistentVolume) -> Plan {
     let (nodes, key) = (nodes_of(volume), annotation(volume.name()));
     let Some(node) = caches.all::<Node>().find(|node| nodes.matches(node.name(), node.labels())) else {
@@ -92,12 +93,12 @@ pub(super) fn delete(caches: &Caches, volume: &PersistentVolume) -> Plan {
     }
 }
 
-/// Removes a node's answer about a volume that is gone.
+/// Removes a node's annotation about a deleted volume.
 pub(super) fn forget(caches: &Caches, volume: &str) -> Plan {
     let (local, nfs) = (annotation(volume), super::nfs::annotation(volume));
     // Any node can be asked about an NFS volume, and none should keep trying after the volume is gone.
-    let has_answered = |node: &Node| node.annotations().get(&local).is_some_and(|state| state == DELETED);
-    let marked = caches.all::<Node>().filter(|node| has_answered(node) || node.annotations().contains_key(&nfs));
+    let has_confirmed = |node: &Node| node.annotations().get(&local).is_some_and(|state| state == DELETED);
+    let marked = caches.all::<Node>().filter(|node| has_confirmed(node) || node.annotations().contains_key(&nfs));
     let without = marked.map(|node| {
         let mut node = Node::clone(node);
         node.metadata.annotations.get_or_insert_default().retain(|key, _| *key != local && *key != nfs);

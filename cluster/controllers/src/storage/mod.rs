@@ -5,8 +5,8 @@
 //! claim deleted, and no pod uses it ─▶ volume Released ─▶ retained, or deleted by its provisioner
 //! ```
 //!
-//! **Invariant:** bound claims and their volumes are pairs (`two_claims_never_share_a_volume`, C27). A claim names its volume
-//! only after an update that names the claim in the volume, and that update fails if another claim came first.
+//! **Invariant:** bound claims and their volumes are pairs (`two_claims_never_share_a_volume`, C27). A claim names its
+//! volume only after an update that names the claim in the volume, and that update fails if another claim came first.
 
 pub mod attach;
 pub mod claims;

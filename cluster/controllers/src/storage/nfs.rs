@@ -1,7 +1,7 @@
-//! The built-in provisioner for NFS. A volume is a folder of an export, which a node creates at the first mount.
+//! The built-in provisioner for NFS. A volume is a directory of an export, which a node creates at the first mount.
 //!
-//! To have one deleted, the controller sets the annotation `PROVISIONER/volume` of any ready Node to the volume's source as JSON,
-//! and the agent answers as it does for [`local_path`](api::volume::local_path).
+//! To delete one, the controller sets the annotation `PROVISIONER/volume` of any ready Node to the volume's source as
+//! JSON, and the agent responds as it does for [`local_path`](api::volume::local_path).
 
 use super::{local_path, volumes};
 use crate::fields::{annotate, patch_metadata};
@@ -17,7 +17,7 @@ use client::{Caches, Plan, Write};
 /// Returns the volume for a claim.
 ///
 /// # Errors
-/// The class names no export, or the claim asks for something that a folder cannot give.
+/// The class names no export, or the claim requests something that a directory cannot provide.
 pub(super) fn new_volume(
     claim: &PersistentVolumeClaim,
     class: &StorageClass,
@@ -39,7 +39,7 @@ pub(super) fn annotation(volume: &str) -> String {
     format!("{NFS_PROVISIONER}/{volume}")
 }
 
-/// Has a node delete the data of a released volume, and then deletes the volume.
+/// Asks a node to delete the data of a released volume, and then deletes the volume.
 pub(super) fn delete(caches: &Caches, volume: &PersistentVolume) -> Plan {
     let key = annotation(volume.name());
     if caches.all::<Node>().any(|node| node.annotations().get(&key).is_some_and(|state| state == DELETED)) {

@@ -95,7 +95,7 @@ fn a_volume_that_is_deleted_halfway_through_its_binding_stays() {
 }
 
 #[test]
-fn a_provisioned_volume_goes_after_its_node_has_deleted_the_data() {
+fn a_provisioned_volume_is_deleted_after_its_data() {
     let (mut fake, request) = (provisioned(&json!({})), local_path::annotation("pvc-a"));
     fake.patch::<Claim>("a", &deletion(&fake));
     assert_eq!(settle(&mut fake), "pvc-a:Released");
@@ -118,7 +118,7 @@ fn no_data_is_deleted_that_is_retained_or_whose_claim_may_exist() {
 }
 
 #[test]
-fn a_claim_that_nothing_can_serve_is_told_why() {
+fn an_unsatisfiable_claim_reports_the_reason() {
     let why = |fields: Value| provisioned(&fields).plan::<Claim>(&mut { claims::ROW }, "a").notes.remove(0).message;
     assert!(why(json!({"accessModes": ["ReadWriteMany"]})).contains("use the access mode ReadWriteOnce"));
     assert_eq!(why(json!({"storageClassName": "fast"})), r#"storageclass.storage.k8s.io "fast" not found"#);
@@ -126,7 +126,7 @@ fn a_claim_that_nothing_can_serve_is_told_why() {
 }
 
 #[test]
-fn a_folder_on_nfs_is_deleted_by_whichever_node_is_ready() {
+fn an_nfs_directory_is_deleted_by_any_ready_node() {
     let (mut fake, key) = (Fake::new(), "nfs.seaworthy.dev/pvc-a");
     let ready = |status: &str| json!({"status": {"conditions": [{"type": "Ready", "status": status}]}});
     ["n1", "n2"].iter().for_each(|node| fake.create::<Node>(node, ready("True")));

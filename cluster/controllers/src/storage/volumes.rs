@@ -41,7 +41,7 @@ fn reconcile(caches: &Caches, key: &Key, now: Now) -> Plan {
     let claim = caches.get::<Claim>(namespace, name).filter(|claim| claim.metadata.uid == reserved.uid);
     match claim.map(|claim| volume::named_volume(claim)) {
         None => lag::catch_up::<Claim>(caches, &volume.metadata).unwrap_or_else(|| reclaim(caches, volume, now.wall)),
-        // The binding is under way, or the cache does not show its end yet.
+        // The binding is in progress, or the cache does not show its completion yet.
         Some(None) => Plan::nothing(),
         Some(Some(name)) if name == volume.name() => enter(volume, "Bound", now.wall).unwrap_or_default(),
         Some(Some(_)) if volume.annotations().contains_key(PROVISIONED_BY) => reclaim(caches, volume, now.wall),
@@ -58,7 +58,7 @@ fn enter(volume: &PersistentVolume, phase: &str, now: Timestamp) -> Option<Plan>
     (before.as_deref() != Some(phase)).then(|| Plan::write(Write::update_status(&changed)))
 }
 
-/// Lets a volume go if it is being deleted.
+/// Removes the protection finalizer from a volume that is being deleted.
 pub(super) fn unprotect(volume: &PersistentVolume) -> Plan {
     let is_held = volume.is_terminating() && has_finalizer(volume, VOLUME_PROTECTION);
     Plan::writes(is_held.then(|| set_finalizer(volume, VOLUME_PROTECTION, false)).into_iter().collect())

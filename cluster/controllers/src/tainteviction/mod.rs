@@ -5,11 +5,11 @@
 //!        not reached ─▶ requeue for then        reached ─▶ condition DisruptionTarget, delete by UID
 //! ```
 //!
-//! The time of tolerating a taint starts with its `timeAdded`, so that a restart does not extend it; upstream starts
-//! when its own process saw the taint. For a pod that was bound later, the time starts with the binding. Otherwise a
-//! controller that creates pods with tolerations would see each of them evicted as soon as it is bound. Both times come from
-//! the clocks of others, which may be ahead, so the time starts at the latest when this controller sees the pod under the
-//! taint.
+//! The toleration period of a taint starts at its `timeAdded`, so that a restart does not extend it; upstream starts
+//! when its own process saw the taint. For a pod that was bound later, the period starts with the binding. Otherwise a
+//! controller that creates pods with tolerations would see each of them evicted as soon as it is bound. Both times come
+//! from other clocks, which may be ahead, so the period starts at the latest when this controller sees the pod under
+//! the taint.
 //!
 //! **Invariant:** a pod is deleted only if the taint exists in the caches used for the decision, and only with the UID
 //! seen (`the_delete_names_the_pod_that_was_seen`).
@@ -24,9 +24,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Interval between checks of a waiting pod, since the wall clock may jump before the deadline.
-const LOOK_AGAIN: Duration = Duration::from_secs(60);
+const RECHECK_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The controller. It remembers which pods wait, so that it can report a cancelled eviction, and since when. It may
+/// The controller. It remembers which pods wait, so that it can report a cancelled eviction, and since which. It may
 /// lose both.
 #[derive(Default)]
 pub struct TaintEviction {
@@ -42,7 +42,7 @@ struct Waiting {
 /// The time at which a pod is evicted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Deadline {
-    /// It stays.
+    /// It is not evicted.
     Never,
     /// It is evicted at this time.
     At(Timestamp),
@@ -145,15 +145,15 @@ pub fn plan(pod: &Pod, deadline: Deadline, now: Timestamp) -> Plan {
         Deadline::Never => return plan,
         Deadline::At(end) if now < end => {
             let left = Duration::try_from(end.duration_since(now)).unwrap_or_default();
-            plan.requeue(left.min(LOOK_AGAIN));
+            plan.requeue(left.min(RECHECK_INTERVAL));
             plan.wait(format!("a taint is tolerated until {end}"));
             return plan;
         }
         Deadline::At(_) => mark::sometimes!("a toleration ran out"),
         Deadline::Now => mark::sometimes!("a taint is not tolerated"),
     }
-    const WHY: &str = "Taint manager: deleting due to NoExecute taint";
-    plan.writes = disruption_target::evict(pod, "DeletionByTaintManager", WHY, now);
+    const MESSAGE: &str = "Taint manager: deleting due to NoExecute taint";
+    plan.writes = disruption_target::evict(pod, "DeletionByTaintManager", MESSAGE, now);
     let message = format!("Marking for deletion Pod {}/{}", pod.namespace(), pod.name());
     plan.note(pod, "TaintManagerEviction", message);
     plan
@@ -183,7 +183,7 @@ mod tests {
         Taint { key: key.to_owned(), effect: NO_EXECUTE.to_owned(), time_added, value: None }
     }
 
-    /// Parses a toleration: `key:seconds`, or `key` for ever. `*` tolerates every key.
+    /// Parses a toleration: `key:seconds`, or `key` for no limit. `*` tolerates every key.
     fn a_toleration(text: &str) -> Toleration {
         let (key, seconds) = text.split_once(':').map_or((text, None), |(key, seconds)| (key, Some(seconds)));
         Toleration {
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_toleration_to_end_decides_counted_from_when_its_taint_was_added() {
+    fn the_earliest_toleration_expiry_counts_from_when_its_taint_was_added() {
         check("a@100", "a:300", expect!["400"]);
         check("a@100 b@200", "a:300 b:10", expect!["210"]);
         check("a@100 b@200", "a b:10", expect!["210"]);
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn of_a_pod_that_came_later_the_time_counts_from_then() {
+    fn toleration_of_a_pod_bound_later_starts_at_its_binding() {
         let mut pod = a_pod("a:10");
         let bound = PodCondition {
             type_: "PodScheduled".to_owned(),
@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn an_eviction_is_called_off_when_the_taint_goes() {
+    fn an_eviction_is_cancelled_when_the_taint_is_removed() {
         let mut fake = Fake::new();
         fake.put(a_node("a@100"));
         fake.put(a_pod("a:300"));

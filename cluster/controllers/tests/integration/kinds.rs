@@ -68,7 +68,7 @@ fn a_kind_is_served_watched_collected_and_removed_while_everything_runs() {
         assert_eq!(send(&client, Method::POST, DEFINITIONS, &gadgets()).await.code, 201);
         until(&client, GADGETS, 200).await;
 
-        // Served: found by clients, stored whole, listed as a table, and garbage that names it goes with it.
+        // Served: discovered by clients, stored whole, listed as a table, and its dependents are deleted with it.
         let (_, found) = get(&client, "/apis/example.org/v1").await;
         assert_eq!(found["resources"][0]["shortNames"], json!(["gad"]));
         let map = json!({"metadata": {"name": "owner"}});
@@ -92,7 +92,7 @@ fn a_kind_is_served_watched_collected_and_removed_while_everything_runs() {
         until(&client, "/api/v1/namespaces/short", 404).await;
         assert_eq!(get(&client, &format!("{short}/c")).await.0, 404);
 
-        // Removed: its objects go first, its watches end, and a new definition begins with nothing.
+        // Removed: its objects are deleted first, its watches close, and a new definition starts empty.
         assert_eq!(send(&client, Method::POST, GADGETS, &gadget("d")).await.code, 201);
         let watch = "/apis/example.org/v1/gadgets?watch=true&timeoutSeconds=600";
         let definition = format!("{DEFINITIONS}/gadgets.example.org");

@@ -4,20 +4,25 @@ use serde_json::{Value, json};
 
 const NAME: &str = "kubernetes.io/csi/disks^h";
 
-struct Scene(Fake, AttachDetach);
+struct Fixture(Fake, AttachDetach);
 
-impl Scene {
+impl Fixture {
     /// Returns a cluster whose pod `a` on the node `n1` uses a volume with this access mode.
     fn new(mode: &str) -> Self {
         let mut fake = Fake::new();
         let size = json!({"storage": "1Gi"});
         let source = json!({"driver": "disks", "volumeHandle": "h"});
-        let spec = json!({"accessModes": [mode], "capacity": size, "csi": source, "claimRef": {"namespace": "d", "name": "c"}});
+        let spec = json!({
+            "accessModes": [mode],
+            "capacity": size,
+            "csi": source,
+            "claimRef": {"namespace": "d", "name": "c"},
+        });
         fake.create::<PersistentVolume>("v", json!({"spec": spec}));
         let spec = json!({"accessModes": [mode], "resources": {"requests": size}, "volumeName": "v"});
         fake.create::<Claim>("c", json!({"metadata": {"annotations": {volume::BIND_COMPLETED: "yes"}}, "spec": spec}));
         ["n1", "n2"].iter().for_each(|node| fake.create::<Node>(node, json!({})));
-        let mut scene = Scene(fake, AttachDetach::default());
+        let mut scene = Fixture(fake, AttachDetach::default());
         scene.add_pod("a", "n1");
         assert_eq!(scene.settle(), "n1");
         scene.report("True", json!([NAME]));
@@ -30,7 +35,7 @@ impl Scene {
         self.0.create::<Pod>(name, json!({"spec": spec}));
     }
 
-    /// Does what the agent of `n1` does.
+    /// Reports the status of `n1` as its agent would.
     fn report(&mut self, ready: &str, in_use: Value) {
         let status = json!({"conditions": [{"type": "Ready", "status": ready}], "volumesInUse": in_use});
         self.0.patch::<Node>("n1", &json!({"status": status}));
@@ -65,8 +70,8 @@ impl Scene {
 }
 
 #[test]
-fn a_volume_moves_only_after_its_node_has_let_go() {
-    let mut scene = Scene::new("ReadWriteOnce");
+fn a_volume_moves_only_after_its_node_has_released_it() {
+    let mut scene = Fixture::new("ReadWriteOnce");
     scene.add_pod("b", "n2");
     assert_eq!(
         scene.plan().notes[0].message,
@@ -86,14 +91,14 @@ fn a_volume_moves_only_after_its_node_has_let_go() {
 
 #[test]
 fn a_shared_volume_is_attached_to_every_node_that_wants_it() {
-    let mut scene = Scene::new("ReadWriteMany");
+    let mut scene = Fixture::new("ReadWriteMany");
     scene.add_pod("b", "n2");
     assert_eq!(scene.settle(), "n1 n2");
 }
 
 #[test]
 fn a_node_that_takes_a_volume_back_keeps_it() {
-    let mut scene = Scene::new("ReadWriteOnce").moved();
+    let mut scene = Fixture::new("ReadWriteOnce").moved();
     scene.report("True", json!([]));
     let stale = scene.plan();
     scene.report("True", json!([NAME]));
@@ -103,7 +108,7 @@ fn a_node_that_takes_a_volume_back_keeps_it() {
 
 #[test]
 fn a_lost_node_keeps_a_volume_for_six_minutes() {
-    let mut scene = Scene::new("ReadWriteOnce").moved();
+    let mut scene = Fixture::new("ReadWriteOnce").moved();
     scene.report("Unknown", json!([NAME]));
     scene.0.wait(359);
     assert_eq!(scene.plan().requeue_after, Some(Duration::from_secs(1)));
@@ -113,12 +118,12 @@ fn a_lost_node_keeps_a_volume_for_six_minutes() {
 }
 
 #[test]
-fn a_node_that_registers_again_lets_go_of_a_volume_that_was_deleted_meanwhile() {
-    let mut scene = Scene::new("ReadWriteOnce");
+fn a_node_that_registers_again_releases_a_volume_that_was_deleted_meanwhile() {
+    let mut scene = Fixture::new("ReadWriteOnce");
     scene.0.remove::<Node>("", "n1");
     scene.0.remove::<Pod>("d", "a");
     scene.0.remove::<PersistentVolume>("", "v");
-    assert_eq!(scene.plan().requeue_after, Some(NODE_CHECK));
+    assert_eq!(scene.plan().requeue_after, Some(NODE_CHECK_INTERVAL));
     scene.0.create::<Node>("n1", json!({}));
     scene.settle();
     assert!(scene.0.names::<VolumeAttachment>().is_empty());
@@ -126,14 +131,14 @@ fn a_node_that_registers_again_lets_go_of_a_volume_that_was_deleted_meanwhile() 
 
 #[test]
 fn a_node_that_is_out_of_service_loses_a_volume_at_once() {
-    let mut scene = Scene::new("ReadWriteOnce").moved();
+    let mut scene = Fixture::new("ReadWriteOnce").moved();
     scene.0.patch::<Node>("n1", &json!({"spec": {"taints": [{"key": OUT_OF_SERVICE, "effect": "NoExecute"}]}}));
     assert_eq!(scene.settle(), "n2");
 }
 
 #[test]
 fn a_driver_that_needs_no_attachment_gets_none() {
-    let mut scene = Scene::new("ReadWriteMany");
+    let mut scene = Fixture::new("ReadWriteMany");
     scene.0.create::<CSIDriver>("disks", json!({"spec": {"attachRequired": false}}));
     scene.add_pod("b", "n2");
     assert_eq!(scene.settle(), "n1");
