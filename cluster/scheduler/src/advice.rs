@@ -1,4 +1,4 @@
-//! The sentence at the end of the Event `FailedScheduling`, which says what would help.
+//! The sentence at the end of the Event `FailedScheduling`, which suggests a remedy.
 //!
 //! It is about the node that came closest: the one that passed the most filters. It has no amounts that change with
 //! every pod, so that repeated Events are counted as one.
@@ -11,7 +11,7 @@ use crate::plugin::Plugin;
 use crate::pod::PodInfo;
 use std::cmp::Reverse;
 
-/// Prefix of the taints for the conditions of nodes. Other taints are not named, because their keys may be confidential.
+/// Prefix of the taints for node conditions. Other taints are not named, because their keys may be confidential.
 const CONDITION_TAINTS: &str = "node.kubernetes.io/";
 
 /// The remedy in a cluster without nodes.
@@ -70,10 +70,9 @@ fn remedy(pod: &PodInfo, facts: &NodeFacts, why: &Rejection) -> String {
         Plugin::PodTopologySpread => {
             "make room in the domain with the fewest matching pods, or relax the pod's topologySpreadConstraints".into()
         }
-        Plugin::InterPodAffinity if why.unresolvable => {
-            "start a pod that the pod's podAffinity selects, on a node with its topologyKey, or relax that affinity"
-                .into()
-        }
+        Plugin::InterPodAffinity if why.unresolvable => "start a pod that the pod's podAffinity selects, on a node \
+                                                         with its topologyKey, or relax that affinity"
+            .into(),
         Plugin::InterPodAffinity => {
             format!("add a node in another domain, or move the pod whose presence rules out node {node}")
         }

@@ -188,30 +188,30 @@ mod tests {
     }
 
     #[test]
-    fn sidecars_add_to_all_that_starts_after_them() {
+    fn sidecars_add_to_all_later_containers() {
         check("cpu=1,memory=1 s:cpu=1,memory=1 i:cpu=2,memory=0", expect!["3000m 2B scored 3000m 2B"]);
         check("cpu=1,memory=1 i:cpu=2,memory=0 s:cpu=1,memory=1", expect!["2000m 2B scored 2000m 2B"]);
     }
 
     #[test]
-    fn the_pod_as_a_whole_overrides_and_overhead_comes_on_top() {
+    fn pod_level_requests_override_and_overhead_is_added() {
         check("cpu=1,memory=1 p:cpu=4 o:cpu=100m,memory=1", expect!["4100m 2B scored 4100m 2B"]);
     }
 
     #[test]
-    fn with_pod_level_requests_only_resources_that_nobody_requests_get_defaults() {
+    fn with_pod_level_requests_only_unrequested_resources_get_defaults() {
         check("memory=1 cpu=1 p:cpu=4", expect!["4000m 1B scored 4000m 1B"]);
         check("cpu=1 p:cpu=4", expect!["4000m 0B scored 4000m 209715200B"]);
     }
 
     #[test]
-    fn nothing_asked_scores_as_something_but_an_explicit_zero_does_not() {
+    fn a_missing_request_scores_as_the_default_but_an_explicit_zero_does_not() {
         check("cpu=0,memory=0", expect!["0m 0B scored 0m 0B"]);
         check("x=1", expect!["0m 0B scored 100m 209715200B"]);
     }
 
     #[test]
-    fn a_resized_container_holds_the_most_that_it_has_or_may_get() {
+    fn a_resized_container_counts_with_its_largest_size() {
         let held = |wanted: &str, has: &str, reason: &str| {
             let requests = |cpu: &str| serde_json::json!({"requests": {"cpu": cpu}});
             let spec = serde_json::json!({"containers": [{"name": "c", "resources": requests(wanted)}]});
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn absurd_amounts_come_back_to_where_they_were() {
+    fn adding_and_subtracting_huge_amounts_is_exact() {
         let huge = Amounts { cpu_milli: i64::MAX.into(), memory: i64::MAX.into(), ..Amounts::default() };
         let mut sum = Amounts { cpu_milli: 7, ..Amounts::default() };
         sum.add(&huge);

@@ -11,7 +11,7 @@
 //!
 //! **Invariant:** a removed node is never offered, even while it still has pods
 //! (`a_node_that_is_gone_is_not_offered_while_its_pods_are_left`).
-//! **Invariant:** removing everything leaves the cache empty (`what_is_put_and_removed_leaves_nothing`).
+//! **Invariant:** removing everything leaves the cache empty (`removing_everything_leaves_the_cache_empty`).
 
 use crate::domains::Domains;
 use crate::node::{NodeFacts, NodeInfo};
@@ -25,7 +25,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Limit of the topology keys whose domains are kept. Clusters use a few, but pods can name any.
+/// Maximum number of topology keys whose domains are cached. Clusters use a few, but pods can name any.
 const MAX_TOPOLOGY_KEYS: usize = 64;
 
 /// Index of a node in the cache. It is stable while the node exists or has pods.
@@ -129,7 +129,7 @@ impl Cache {
         if self.is_assumed(uid) { self.take(uid) } else { None }
     }
 
-    /// Removes a pod that is deleted or has ended.
+    /// Removes a pod that is deleted or has terminated.
     pub fn remove_pod(&mut self, uid: &str) -> Option<Arc<PodInfo>> {
         self.take(uid)
     }
@@ -274,11 +274,12 @@ impl Cache {
 
     /// Puts a pod on a node, and removes its previous version.
     fn replace(&mut self, pod: Arc<PodInfo>, id: NodeId, assumed: bool) -> Option<Arc<PodInfo>> {
-        let old = self.lift(&pod.uid);
+        let old = self.detach_pod(&pod.uid);
         self.count(&pod, id, true);
         self.pods.insert(pod.uid.clone(), Placed { node: id, assumed });
         self.info_mut(id).add(pod);
-        // Only now, because a ghost node is removed with its last pod, and the new version may be on the same ghost.
+        // This comes last, because a ghost node is removed with its last pod and the new version may be on the same
+        // one.
         old.map(|(old, from)| {
             self.drop_if_empty(from);
             old
@@ -286,12 +287,12 @@ impl Cache {
     }
 
     fn take(&mut self, uid: &str) -> Option<Arc<PodInfo>> {
-        let (pod, from) = self.lift(uid)?;
+        let (pod, from) = self.detach_pod(uid)?;
         self.drop_if_empty(from);
         Some(pod)
     }
 
-    fn lift(&mut self, uid: &str) -> Option<(Arc<PodInfo>, NodeId)> {
+    fn detach_pod(&mut self, uid: &str) -> Option<(Arc<PodInfo>, NodeId)> {
         let placed = self.pods.remove(uid)?;
         let pod = self.info_mut(placed.node).remove(uid)?;
         self.count(&pod, placed.node, false);
@@ -433,7 +434,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_bound_elsewhere_than_assumed_is_where_it_was_bound() {
+    fn a_binding_overrides_the_assumed_node() {
         let mut cache = Cache::default();
         cache.put_node(node("n1"));
         cache.put_node(node("n2"));
@@ -444,7 +445,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_put_and_removed_leaves_nothing() {
+    fn removing_everything_leaves_the_cache_empty() {
         let mut cache = Cache::default();
         cache.put_node(node("n1 image=app:1"));
         cache.put_pod(pod("a on=n1 cpu=1 port=80 claim=data label:x=y anti:host:x=y"));

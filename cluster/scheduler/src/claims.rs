@@ -1,4 +1,4 @@
-//! Gets the claims of a pod bound for its node before the pod is. Its place on the node is reserved meanwhile.
+//! Binds the claims of a pod for its node before the pod itself is bound. Its resources stay reserved meanwhile.
 
 use api::ObjectExt;
 use api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim as Claim, Pod};

@@ -1,6 +1,6 @@
 //! Reads profiles from a KubeSchedulerConfiguration, the file format of kube-scheduler.
 //!
-//! Nothing is ignored silently: a setting takes effect, or is refused with its place in the file.
+//! Nothing is ignored silently: a setting takes effect, or is rejected with its location in the file.
 
 mod args;
 mod plugins;
@@ -17,9 +17,9 @@ use std::time::Duration;
 
 const API_VERSION: &str = "kubescheduler.config.k8s.io/v1";
 const KIND: &str = "KubeSchedulerConfiguration";
-/// Limit of the size of a file. One with dozens of profiles has a hundredth of it.
+/// Maximum size of a file. One with dozens of profiles has a hundredth of it.
 const MAX_BYTES: usize = 1 << 20;
-/// Longest backoff that can be set, in seconds. A day is more than anybody wants, and far from any overflow.
+/// Maximum configurable backoff, in seconds. A day is more than needed in practice, and far from any overflow.
 const MAX_BACKOFF_SECONDS: u32 = 86_400;
 
 /// Upstream's settings that have no meaning here, with the reasons.
@@ -59,7 +59,7 @@ struct PluginConfig {
 }
 
 impl FromStr for Profiles {
-    /// The mistake and its place, in one sentence.
+    /// The error and its location, in one sentence.
     type Err = String;
 
     /// Parses a KubeSchedulerConfiguration in YAML or JSON.

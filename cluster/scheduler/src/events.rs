@@ -65,7 +65,7 @@ pub fn helps(event: &ClusterEvent, pod: &PodInfo, rejectors: Plugins, caches: &C
 }
 
 /// Returns whether a node changed in a way that affects a rule.
-pub fn concerns_rules(old: &NodeFacts, new: &NodeFacts) -> bool {
+pub fn affects_rules(old: &NodeFacts, new: &NodeFacts) -> bool {
     old.allocatable != new.allocatable
         || old.allowed_pods != new.allowed_pods
         || old.labels() != new.labels()
@@ -75,9 +75,9 @@ pub fn concerns_rules(old: &NodeFacts, new: &NodeFacts) -> bool {
 
 fn helps_rule(plugin: Plugin, event: &ClusterEvent, pod: &PodInfo, caches: &Caches) -> bool {
     match plugin {
-        Plugin::NodeUnschedulable => opens(event, |node| basic::schedulable(pod, node)),
-        Plugin::TaintToleration => opens(event, |node| pod.untolerated(node.taints()).is_none()),
-        Plugin::NodeAffinity => opens(event, |node| basic::node_affinity(pod, node).is_ok()),
+        Plugin::NodeUnschedulable => makes_node_feasible(event, |node| basic::schedulable(pod, node)),
+        Plugin::TaintToleration => makes_node_feasible(event, |node| pod.untolerated(node.taints()).is_none()),
+        Plugin::NodeAffinity => makes_node_feasible(event, |node| basic::node_affinity(pod, node).is_ok()),
         Plugin::NodePorts => {
             frees(event, |other| other.ports.iter().any(|theirs| pod.ports.iter().any(|it| it.conflicts(theirs))))
         }
@@ -97,7 +97,7 @@ fn helps_rule(plugin: Plugin, event: &ClusterEvent, pod: &PodInfo, caches: &Cach
 }
 
 /// Returns whether the event adds a node that `accepts` allows, or changes a node so that `accepts` now allows it.
-fn opens(event: &ClusterEvent, accepts: impl Fn(&NodeFacts) -> bool) -> bool {
+fn makes_node_feasible(event: &ClusterEvent, accepts: impl Fn(&NodeFacts) -> bool) -> bool {
     match event {
         ClusterEvent::NodeAdded(new) => accepts(new),
         ClusterEvent::NodeUpdated { old, new } => !accepts(old) && accepts(new),
@@ -112,11 +112,11 @@ fn opens(event: &ClusterEvent, accepts: impl Fn(&NodeFacts) -> bool) -> bool {
     }
 }
 
-/// Returns whether the event adds a node, or removes a pod that was in the way.
-fn frees(event: &ClusterEvent, was_in_the_way: impl Fn(&PodInfo) -> bool) -> bool {
+/// Returns whether the event adds a node, or removes a conflicting pod.
+fn frees(event: &ClusterEvent, conflicts: impl Fn(&PodInfo) -> bool) -> bool {
     match event {
         ClusterEvent::NodeAdded(_) => true,
-        ClusterEvent::PodRemoved(other) => was_in_the_way(other),
+        ClusterEvent::PodRemoved(other) => conflicts(other),
         ClusterEvent::NodeUpdated { .. }
         | ClusterEvent::NodeRemoved(_)
         | ClusterEvent::PodAdded(_)
@@ -142,7 +142,7 @@ fn frees_resources(event: &ClusterEvent, pod: &PodInfo) -> bool {
             grew && basic::fits_empty(pod, new)
         }
         ClusterEvent::PodRemoved(_) => true,
-        ClusterEvent::PodUpdated { old, new } => asks_less(old, new),
+        ClusterEvent::PodUpdated { old, new } => requests_less(old, new),
         ClusterEvent::NodeRemoved(_)
         | ClusterEvent::PodAdded(_)
         | ClusterEvent::Changed { .. }
@@ -153,7 +153,7 @@ fn frees_resources(event: &ClusterEvent, pod: &PodInfo) -> bool {
 }
 
 /// Returns whether a pod now requests less of any resource.
-pub fn asks_less(old: &PodInfo, new: &PodInfo) -> bool {
+pub fn requests_less(old: &PodInfo, new: &PodInfo) -> bool {
     let (old, new) = (&old.requests, &new.requests);
     new.cpu_milli < old.cpu_milli
         || new.memory < old.memory
@@ -171,7 +171,7 @@ fn changes_spread(event: &ClusterEvent, pod: &PodInfo) -> bool {
     let has_keys = |node: &NodeFacts| hard().all(|it| node.labels().contains_key(&it.topology_key));
     match event {
         ClusterEvent::PodAdded(other) => counted(other),
-        // A pod that is being deleted already does not count, but the update that said so may have been missed.
+        // A terminating pod already does not count, but the update that marked it may have been missed.
         ClusterEvent::PodRemoved(other) => {
             other.namespace() == pod.namespace() && hard().any(|it| it.selector.matches(other.labels()))
         }
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_wakes_those_that_it_may_take() {
+    fn a_node_wakes_the_pods_that_may_fit_on_it() {
         check(
             "a cpu=4 select:disk=ssd port=80",
             &[
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn storage_wakes_the_pods_that_it_concerns() {
+    fn a_storage_change_wakes_the_affected_pods() {
         let claim = |name: &str| ClusterEvent::StorageChanged { claim: Some(("default".into(), name.into())) };
         check(
             "a claim=data",
@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_wakes_those_that_it_was_in_the_way_of_or_that_want_it_near() {
+    fn a_pod_wakes_the_pods_that_it_blocked_or_that_have_affinity_to_it() {
         check(
             "a label:app=me port=80 near:host:app=db anti:host:app=web spread:host:1:hard:app=web",
             &[

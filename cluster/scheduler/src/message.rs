@@ -1,4 +1,4 @@
-//! Messages about pods that fit on no node. They use upstream's words, because people and tools read them.
+//! Messages about pods that fit on no node. They match upstream's, because users and tools read them.
 
 use std::collections::BTreeMap;
 
@@ -45,7 +45,7 @@ mod tests {
     }
 
     #[test]
-    fn long_texts_are_cut_between_letters() {
+    fn long_messages_are_truncated_at_a_character_boundary() {
         let text = with_advice(&"ä".repeat(1000), "Wait.");
         assert!(text.len() <= MAX_NOTE && text.ends_with("ä ... Wait."));
         assert_eq!([with_advice("short", "Wait."), with_advice("short.", "Wait.")], ["short. Wait."; 2]);

@@ -12,12 +12,12 @@ use mark::sometimes;
 use rt::random::Random;
 use std::time::Duration;
 
-/// Attempts to write about a pod if its version has changed in the meantime, each on the newest version. If a pod
-/// changes even faster, the write is given up; the pod's next failure reports the same again.
-const VERSIONS: usize = 3;
-/// First pause before a write of unknown outcome is repeated.
+/// Maximum number of attempts at a pod write that conflicts, each on the newest version. If a pod changes even faster,
+/// the write is abandoned; the pod's next failure reports the same again.
+const MAX_WRITE_ATTEMPTS: usize = 3;
+/// Initial delay before a write of unknown outcome is retried.
 const RETRY_BASE: Duration = Duration::from_millis(500);
-/// Longest such pause. It allows a few attempts per lease duration; after that, a leader without a connection is
+/// Maximum retry delay. It allows a few attempts per lease duration; after that, a leader without a connection is
 /// replaced anyway.
 const RETRY_LIMIT: Duration = Duration::from_secs(5);
 /// Name under which the scheduler's effects are recorded.
@@ -35,7 +35,7 @@ pub(crate) struct Performer {
 pub(crate) struct Deposed;
 
 /// Result of a write.
-enum Wrote {
+enum WriteResult {
     Done,
     Gone,
     Failed,
@@ -52,11 +52,11 @@ impl Performer {
             },
             Task::Fail(failure) => self.fail(&job.pod, failure).await,
             Task::ReportGated => {
-                let wrote = self.on_newest(&job.pod, 0, |pod| writes::gated(pod, wall())).await?;
+                let wrote = self.write_with_retry(&job.pod, 0, |pod| writes::gated(pod, wall())).await?;
                 Ok(match wrote {
-                    Wrote::Done => Outcome::Done,
-                    Wrote::Gone => Outcome::Gone,
-                    Wrote::Failed => Outcome::Failed,
+                    WriteResult::Done => Outcome::Done,
+                    WriteResult::Gone => Outcome::Gone,
+                    WriteResult::Failed => Outcome::Failed,
                 })
             }
         }
@@ -65,16 +65,16 @@ impl Performer {
     /// Binds a pod, and repeats this until it is certain whether the pod is bound.
     ///
     /// A request of unknown outcome may be applied at any later time. If another node were chosen meanwhile, the pod
-    /// could end up on a node where it is not counted. So the same binding is sent until there is a definite answer.
+    /// could end up on a node where it is not counted. So the same binding is sent until there is a definite response.
     async fn bind(&self, pod: &PodInfo, node: &str, mut random: Random) -> Result<Outcome, Deposed> {
         let write = writes::bind(&pod.pod, node);
         let mut backoff = Backoff::new(RETRY_BASE, RETRY_LIMIT);
-        let mut under_way = false;
+        let mut in_flight = false;
         loop {
-            let answer = self.effect(pod, 0, &write).await;
-            let mut step = after_answer(&answer, &mut under_way);
+            let response = self.effect(pod, 0, &write).await;
+            let mut step = after_response(&response, &mut in_flight);
             if let BindStep::Read { refused } = step {
-                step = after_read(&self.bound_to(pod).await, node, refused, &mut under_way);
+                step = after_read(&self.bound_to(pod).await, node, refused, &mut in_flight);
             }
             match step {
                 BindStep::Bound => {
@@ -83,11 +83,11 @@ impl Performer {
                 }
                 BindStep::Gone => return Ok(Outcome::Gone),
                 BindStep::Failed => {
-                    tracing::debug!(pod = pod.key(), node, ?answer, "a binding failed");
+                    tracing::debug!(pod = pod.key(), node, answer = ?response, "a binding failed");
                     return Ok(Outcome::Failed);
                 }
                 BindStep::Deposed => return Err(Deposed),
-                // After the pause, the next answer decides.
+                // After the delay, the next response decides.
                 BindStep::Read { .. } | BindStep::Again => {}
             }
             rt::time::sleep(backoff.next(&mut random)).await;
@@ -112,17 +112,17 @@ impl Performer {
     async fn fail(&self, pod: &PodInfo, failure: &Failure) -> Result<Outcome, Deposed> {
         self.record(pod, &writes::note_failed(pod, failure));
         let say = |pod: &Pod| writes::unschedulable(pod, &failure.message, &failure.nomination, wall());
-        let said = self.on_newest(pod, 0, say).await?;
+        let marked = self.write_with_retry(pod, 0, say).await?;
         let preemption = match &failure.nomination {
             Nomination::Keep | Nomination::Clear => None,
             Nomination::Preempt(preemption) => Some(preemption),
         };
-        match (said, preemption) {
-            (Wrote::Gone, _) => Ok(Outcome::Gone),
-            (Wrote::Done, None) => Ok(Outcome::Done),
+        match (marked, preemption) {
+            (WriteResult::Gone, _) => Ok(Outcome::Gone),
+            (WriteResult::Done, None) => Ok(Outcome::Done),
             // Autoscalers add nodes only for pods that have the condition.
-            (Wrote::Failed, _) => Ok(Outcome::Failed),
-            (Wrote::Done, Some(preemption)) => self.preempt_victims(pod, preemption).await,
+            (WriteResult::Failed, _) => Ok(Outcome::Failed),
+            (WriteResult::Done, Some(preemption)) => self.preempt_victims(pod, preemption).await,
         }
     }
 
@@ -131,19 +131,19 @@ impl Performer {
         let mut index = 1;
         for other in &preemption.no_longer_nominated {
             // Best effort: that pod's next decision writes it again.
-            self.on_newest(other, index, writes::no_longer_nominated).await?;
+            self.write_with_retry(other, index, writes::no_longer_nominated).await?;
             index += 1;
         }
         for victim in preemption.victims.iter().filter(|victim| !victim.pod.is_terminating()) {
             let say = |victim: &Pod| writes::preempted(victim, &pod.profile.name, wall());
-            let said = self.on_newest(victim, index, say).await?;
-            if matches!(said, Wrote::Gone) {
+            let marked = self.write_with_retry(victim, index, say).await?;
+            if matches!(marked, WriteResult::Gone) {
                 sometimes!("victim of preemption was gone already");
                 index += 2;
                 continue;
             }
             // Without the condition, a Job's failure policy would count the preemption as a failure of the pod.
-            if matches!(said, Wrote::Failed) {
+            if matches!(marked, WriteResult::Failed) {
                 return Ok(Outcome::Failed);
             }
             match self.effect(victim, index + 1, &Write::delete(&*victim.pod)).await {
@@ -161,39 +161,39 @@ impl Performer {
         Ok(outcome)
     }
 
-    /// Writes about a pod, and repeats this on its newest version after a conflict or an internal error. If `write`
-    /// returns `None`, there is nothing to write.
-    async fn on_newest(
+    /// Updates a pod, and retries on its newest version after a conflict or an internal error. If `write` returns
+    /// `None`, there is nothing to write.
+    async fn write_with_retry(
         &self,
         pod: &PodInfo,
         index: u64,
         write: impl Fn(&Pod) -> Option<Write>,
-    ) -> Result<Wrote, Deposed> {
+    ) -> Result<WriteResult, Deposed> {
         let mut newest = pod.pod.clone();
-        for _ in 0..VERSIONS {
-            let Some(write) = write(&newest) else { return Ok(Wrote::Done) };
+        for _ in 0..MAX_WRITE_ATTEMPTS {
+            let Some(write) = write(&newest) else { return Ok(WriteResult::Done) };
             match self.effect(pod, index, &write).await {
-                Ok(()) => return Ok(Wrote::Done),
+                Ok(()) => return Ok(WriteResult::Done),
                 Err(error) if error.is_stale_fence() => return Err(Deposed),
-                Err(error) if error.is_not_found() => return Ok(Wrote::Gone),
+                Err(error) if error.is_not_found() => return Ok(WriteResult::Gone),
                 Err(error) if error.is_conflict() || error.is_unknown() => {
                     sometimes!("status of a pod was written by others meanwhile");
                 }
                 Err(error) => {
                     tracing::debug!(pod = pod.key(), %error, "writing about a pod failed");
                     if error.code() != 500 {
-                        return Ok(Wrote::Failed);
+                        return Ok(WriteResult::Failed);
                     }
                 }
             }
             match self.client.get::<Pod>(pod.namespace(), pod.name()).await {
                 Ok(found) if found.uid() == &*pod.uid => newest = found.into(),
-                Ok(_) => return Ok(Wrote::Gone),
-                Err(error) if error.is_not_found() => return Ok(Wrote::Gone),
-                Err(_) => return Ok(Wrote::Failed),
+                Ok(_) => return Ok(WriteResult::Gone),
+                Err(error) if error.is_not_found() => return Ok(WriteResult::Gone),
+                Err(_) => return Ok(WriteResult::Failed),
             }
         }
-        Ok(Wrote::Failed)
+        Ok(WriteResult::Failed)
     }
 
     /// Records an Event in the name of the profile that schedules `pod`.
@@ -236,10 +236,10 @@ enum BindStep {
     Again,
 }
 
-/// Decides the next step after an answer. `under_way` is set while an earlier request may have been applied, or may be
+/// Decides the next step after a response. `in_flight` is set while an earlier request may have been applied, or may be
 /// applied later.
-fn after_answer(answer: &Result<(), Error>, under_way: &mut bool) -> BindStep {
-    let Err(error) = answer else { return BindStep::Bound };
+fn after_response(response: &Result<(), Error>, in_flight: &mut bool) -> BindStep {
+    let Err(error) = response else { return BindStep::Bound };
     if error.is_stale_fence() {
         return BindStep::Deposed;
     }
@@ -252,15 +252,15 @@ fn after_answer(answer: &Result<(), Error>, under_way: &mut bool) -> BindStep {
     }
     if error.is_unknown() || error.code() == 504 {
         sometimes!("outcome of a bind is unknown");
-        *under_way = true;
+        *in_flight = true;
         return BindStep::Read { refused: false };
     }
-    if error.is_refusal() || !*under_way { BindStep::Failed } else { BindStep::Again }
+    if error.is_refusal() || !*in_flight { BindStep::Failed } else { BindStep::Again }
 }
 
 /// Decides the next step after reading the pod. `refused` is set if the API server refused the binding; otherwise its
 /// outcome is unknown.
-fn after_read(read: &Read, node: &str, refused: bool, under_way: &mut bool) -> BindStep {
+fn after_read(read: &Read, node: &str, refused: bool, in_flight: &mut bool) -> BindStep {
     match read {
         Read::Node(bound) if bound == node => {
             sometimes!("bind that was not answered had been done");
@@ -268,11 +268,11 @@ fn after_read(read: &Read, node: &str, refused: bool, under_way: &mut bool) -> B
         }
         Read::Node(_) | Read::Gone => BindStep::Gone,
         // The binding was refused for another reason than an existing one, such as the pod's deletion.
-        Read::Unbound if refused && !*under_way => BindStep::Failed,
+        Read::Unbound if refused && !*in_flight => BindStep::Failed,
         // An earlier request may still be applied.
         Read::Unbound => BindStep::Again,
         Read::Unknown => {
-            *under_way = true;
+            *in_flight = true;
             BindStep::Again
         }
     }
@@ -288,12 +288,12 @@ mod tests {
         Err(Error::Status(Box::new(status)))
     }
 
-    /// Shows the step after each answer. Each answer comes with the result of a read at that time.
-    fn check(answers: &[(&str, Read)], expected: Expect) {
+    /// Shows the step after each response. Each response comes with the result of a read at that time.
+    fn check(responses: &[(&str, Read)], expected: Expect) {
         let pods = api::resource::of::<Pod>();
-        let (mut under_way, mut steps) = (false, Vec::new());
-        for (answer, read) in answers {
-            let answer = match *answer {
+        let (mut in_flight, mut steps) = (false, Vec::new());
+        for (response, read) in responses {
+            let response = match *response {
                 "ok" => Ok(()),
                 "conflict" => status(Status::conflict(pods, "a", "it changed")),
                 "stale" => status(Status::conflict(pods, "a", "old").cause(client::error::STALE_FENCE, "", "")),
@@ -305,9 +305,9 @@ mod tests {
                 "unreachable" => Err(Error::Unreachable("refused".into())),
                 other => Err(Error::Unknown(other.into())),
             };
-            let mut step = after_answer(&answer, &mut under_way);
+            let mut step = after_response(&response, &mut in_flight);
             if let BindStep::Read { refused } = step {
-                step = after_read(read, "n1", refused, &mut under_way);
+                step = after_read(read, "n1", refused, &mut in_flight);
             }
             steps.push(format!("{step:?}"));
         }
@@ -319,8 +319,8 @@ mod tests {
     }
 
     #[test]
-    fn a_definite_answer_is_taken_at_its_word() {
-        for (answer, expected) in [
+    fn a_definite_response_is_final() {
+        for (response, expected) in [
             ("ok", expect!["Bound"]),
             ("missing", expect!["Gone"]),
             ("invalid", expect!["Failed"]),
@@ -329,12 +329,12 @@ mod tests {
             ("unreachable", expect!["Failed"]),
             ("stale", expect!["Deposed"]),
         ] {
-            check(&[(answer, Read::Unknown)], expected);
+            check(&[(response, Read::Unknown)], expected);
         }
     }
 
     #[test]
-    fn after_a_conflict_the_pod_says_where_it_is() {
+    fn after_a_conflict_the_pod_is_read() {
         check(&[("conflict", on("n1"))], expect!["Bound"]);
         check(&[("conflict", on("n2"))], expect!["Gone"]);
         check(&[("conflict", Read::Gone)], expect!["Gone"]);
@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn a_binding_that_may_be_under_way_is_sent_until_it_is_certain() {
+    fn a_binding_of_unknown_outcome_is_retried_until_it_is_certain() {
         check(&[("lost", on("n1"))], expect!["Bound"]);
         check(&[("lost", Read::Unbound), ("ok", Read::Unknown)], expect!["Again, Bound"]);
         check(&[("timeout", Read::Unbound), ("unavailable", Read::Unknown)], expect!["Again, Again"]);
@@ -361,7 +361,7 @@ mod tests {
     #[test]
     fn expired_credentials_do_not_settle_a_binding_of_unknown_outcome() {
         let expired = Err(Error::Status(Box::new(api::Status::new(401, "Unauthorized", "expired"))));
-        assert_eq!(after_answer(&expired, &mut true), BindStep::Again);
-        assert_eq!(after_answer(&expired, &mut false), BindStep::Failed);
+        assert_eq!(after_response(&expired, &mut true), BindStep::Again);
+        assert_eq!(after_response(&expired, &mut false), BindStep::Failed);
     }
 }

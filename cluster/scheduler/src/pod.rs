@@ -177,7 +177,7 @@ impl PodInfo {
         self.pod.spec.as_ref().and_then(|spec| spec.scheduling_gates.as_ref()).is_some_and(|gates| !gates.is_empty())
     }
 
-    /// Returns whether the pod has ended, and so uses no resources of its node.
+    /// Returns whether the pod has terminated, and so uses no resources of its node.
     pub fn is_terminal(&self) -> bool {
         api::pod::is_terminal(&self.pod)
     }
@@ -313,8 +313,7 @@ fn all_containers(spec: &PodSpec) -> impl Iterator<Item = &Container> {
     spec.init_containers.iter().flatten().chain(&spec.containers)
 }
 
-/// Returns the host ports of containers and sidecars. Other init containers have ended before their ports could
-/// conflict.
+/// Returns the host ports of containers and sidecars. Other init containers exit before their ports could conflict.
 fn host_ports(spec: &PodSpec) -> Vec<HostPort> {
     let ports = api::pod::long_running_containers(spec).flat_map(|it| it.ports.iter().flatten());
     let text = |field: &Option<String>, default: &str| match field.as_deref() {

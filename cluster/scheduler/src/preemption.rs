@@ -64,7 +64,7 @@ pub fn preempt(
     (None, Nomination::Preempt(Preemption { node: best.node, victims: best.victims, no_longer_nominated: lower }))
 }
 
-/// Returns the reason why a pod that an obstacle keeps off all `nodes` evicts no other.
+/// Returns the message that preemption cannot help a pod that an obstacle keeps off all `nodes`.
 pub fn not_helpful(pod: &PodInfo, nodes: usize) -> String {
     if pod.may_preempt {
         message::unavailable(nodes, std::iter::repeat_n(NOT_HELPFUL, nodes))
@@ -154,13 +154,13 @@ impl DryRun<'_> {
         let mut violations = 0;
         let mut victims = Vec::new();
         for victim in violating {
-            if !self.spare(&victim) {
+            if !self.reprieve(&victim) {
                 violations += 1;
                 victims.push(victim);
             }
         }
         for victim in others {
-            if !self.spare(&victim) {
+            if !self.reprieve(&victim) {
                 victims.push(victim);
             }
         }
@@ -169,7 +169,7 @@ impl DryRun<'_> {
     }
 
     /// Puts a pod back if the other pod still fits. Returns whether it does.
-    fn spare(&mut self, victim: &Arc<PodInfo>) -> bool {
+    fn reprieve(&mut self, victim: &Arc<PodInfo>) -> bool {
         self.info.add(victim.clone());
         self.state.add(victim, &self.info);
         let fits = self.check().is_ok();

@@ -15,7 +15,7 @@ pub const DEFAULT_SCHEDULER: &str = "default-scheduler";
 /// The profiles of a scheduler, and the settings that they share.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Profiles {
-    /// **Invariant:** there is at least one, and their names differ (`mistakes_are_named_with_their_place`).
+    /// **Invariant:** there is at least one, and their names differ (`errors_include_their_location`).
     pub(crate) all: Vec<Arc<Profile>>,
     pub(crate) backoff: Backoff,
 }

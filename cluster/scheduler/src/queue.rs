@@ -29,8 +29,8 @@ use std::time::Duration;
 
 /// Time after which a parked pod is tried again without an event. Upstream has the same limit, in case a hint is wrong.
 pub const MAX_PARKED: Duration = Duration::from_mins(5);
-/// Limit of the events recorded while pods are in flight. It is only reached if writes hang. Then all pods that were in
-/// flight are tried again, which most of them would be anyway after so many events.
+/// Maximum number of events recorded while pods are in flight. It is only reached if writes hang. Then all pods that
+/// were in flight are tried again, which most of them would be anyway after so many events.
 const MAX_RECORDED: usize = 4096;
 
 /// The time for which a pod waits after a failure. It doubles with each further one.
@@ -53,7 +53,7 @@ impl Default for Backoff {
 pub struct Queue {
     delays: Backoff,
     entries: BTreeMap<Uid, Entry>,
-    active: BTreeSet<Turn>,
+    active: BTreeSet<SortKey>,
     backoff: BTreeSet<(Duration, Uid)>,
     unschedulable: BTreeSet<(Duration, Uid)>,
     in_flight: BTreeSet<(u64, Uid)>,
@@ -92,13 +92,13 @@ pub enum Place {
     Unschedulable(Duration),
     /// Blocked by its scheduling gates.
     Gated,
-    /// Being scheduled, bound or written about. The value is the number of the first event after the pod was popped.
+    /// Being scheduled, bound or updated. The value is the number of the first event after the pod was popped.
     InFlight(u64),
 }
 
 /// Sort key of active pods: highest priority, longest waiting time, name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Turn {
+struct SortKey {
     priority: Reverse<i32>,
     added: Duration,
     key: String,
@@ -112,7 +112,7 @@ pub struct Sizes {
     pub backoff: usize,
     pub unschedulable: usize,
     pub gated: usize,
-    /// Pods that are being scheduled, bound or written about.
+    /// Pods that are being scheduled, bound or updated.
     pub in_flight: usize,
     /// Events recorded for the pods in flight.
     pub recorded_events: usize,
@@ -190,7 +190,7 @@ impl Queue {
         self.update(uid, |entry| {
             entry.failures = entry.failures.saturating_add(1);
             (entry.failed_at, entry.rejectors) = (now, rejectors);
-            entry.rest_in(Place::Unschedulable(now));
+            entry.move_to(Place::Unschedulable(now));
         });
         if woken {
             sometimes!("event arrived while pod was in flight");
@@ -207,7 +207,7 @@ impl Queue {
         self.update(uid, |entry| {
             entry.failures = entry.failures.saturating_add(1);
             entry.failed_at = now;
-            entry.rest_in(Place::Backoff(entry.ready_at(delays)));
+            entry.move_to(Place::Backoff(entry.ready_at(delays)));
         });
     }
 
@@ -287,7 +287,7 @@ impl Queue {
         let delays = self.delays;
         self.update(uid, |entry| {
             let ready_at = entry.ready_at(delays);
-            entry.rest_in(if ready_at <= now { Place::Active(now) } else { Place::Backoff(ready_at) });
+            entry.move_to(if ready_at <= now { Place::Active(now) } else { Place::Backoff(ready_at) });
         });
     }
 
@@ -329,7 +329,7 @@ impl Queue {
     fn index(&mut self, entry: &Entry) {
         let uid = entry.pod.uid.clone();
         match entry.place {
-            Place::Active(_) => drop(self.active.insert(entry.turn())),
+            Place::Active(_) => drop(self.active.insert(entry.sort_key())),
             Place::Backoff(until) => drop(self.backoff.insert((until, uid))),
             Place::Unschedulable(since) => drop(self.unschedulable.insert((since, uid))),
             Place::Gated => {}
@@ -340,7 +340,7 @@ impl Queue {
     fn unindex(&mut self, entry: &Entry) {
         let uid = entry.pod.uid.clone();
         match entry.place {
-            Place::Active(_) => drop(self.active.remove(&entry.turn())),
+            Place::Active(_) => drop(self.active.remove(&entry.sort_key())),
             Place::Backoff(until) => drop(self.backoff.remove(&(until, uid))),
             Place::Unschedulable(since) => drop(self.unschedulable.remove(&(since, uid))),
             Place::Gated => {}
@@ -350,16 +350,16 @@ impl Queue {
 }
 
 impl Entry {
-    fn turn(&self) -> Turn {
+    fn sort_key(&self) -> SortKey {
         let added = match self.place {
             Place::Active(added) => added,
             Place::Backoff(_) | Place::Unschedulable(_) | Place::Gated | Place::InFlight(_) => Duration::ZERO,
         };
-        Turn { priority: Reverse(self.pod.priority), added, key: self.pod.key(), uid: self.pod.uid.clone() }
+        SortKey { priority: Reverse(self.pod.priority), added, key: self.pod.key(), uid: self.pod.uid.clone() }
     }
 
     /// Moves the pod to `place`, or to the gated pods if it has gates.
-    fn rest_in(&mut self, place: Place) {
+    fn move_to(&mut self, place: Place) {
         self.place = if self.pod.is_gated() { Place::Gated } else { place };
     }
 
@@ -462,7 +462,7 @@ mod tests {
         check(&["put a cpu=1", "pop a", "free", "park a"], expect![["a backoff until 1s\n"]]);
         check(&["put a cpu=1", "pop a", "node", "park a"], expect![["a unschedulable\n"]]);
         check(&["put a cpu=1", "free", "pop a", "park a"], expect![["a unschedulable\n"]]);
-        // b sees only events after it was popped, and the end of a does not drop events that b has yet to see.
+        // b sees only events after it was popped, and finishing a does not drop events that b has yet to see.
         let queue = check(
             &["put a cpu=1", "put b cpu=1", "pop a", "free", "pop b", "park a", "park b"],
             expect![[r#"
@@ -474,13 +474,13 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_that_changes_in_flight_is_tried_again_as_it_is_now() {
+    fn a_pod_that_changes_in_flight_is_retried_in_its_new_version() {
         check(&["put a cpu=9", "pop a", "put a cpu=1", "park a"], expect![["a backoff until 1s\n"]]);
         check(&["put a cpu=9", "pop a", "put a cpu=9 nominated=n", "park a"], expect![["a unschedulable\n"]]);
     }
 
     #[test]
-    fn when_too_much_happens_in_flight_the_pod_is_tried_again() {
+    fn a_pod_is_retried_if_its_in_flight_events_overflow() {
         let mut steps = vec!["put a cpu=1", "pop a"];
         steps.extend(std::iter::repeat_n("node", MAX_RECORDED + 1));
         steps.push("park a");
@@ -516,7 +516,7 @@ mod tests {
     }
 
     #[test]
-    fn a_removed_pod_does_not_come_back_by_a_late_verdict() {
+    fn a_late_result_does_not_requeue_a_removed_pod() {
         check(&["put a", "pop a", "remove a", "park a", "retry a"], expect![[""]]);
     }
 

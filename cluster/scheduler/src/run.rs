@@ -30,16 +30,16 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::mpsc;
 
-/// Limit of concurrent jobs. Upstream has no limit for bindings. This many keep an API server busy during a round trip,
-/// and leave capacity for other clients.
+/// Maximum number of concurrent jobs. Upstream has no limit for bindings. This many keep an API server busy during a
+/// round trip, and leave capacity for other clients.
 const MAX_JOBS: usize = 64;
-/// Number of cycles before other tasks can run.
+/// Number of cycles before yielding to other tasks.
 const BURST: usize = 16;
 
 /// Configuration of a scheduler.
 #[derive(Clone)]
 pub struct SchedulerConfig {
-    /// It schedules the pods that name one of these.
+    /// The scheduler handles the pods that name one of these profiles.
     pub profiles: Profiles,
     /// The Lease that elects the scheduling process.
     pub lease: LeaseConfig,
@@ -197,7 +197,7 @@ impl Loop {
                 if let Ok(outcome) = &outcome {
                     metrics::finished(performer.client.metrics(), &done, outcome, attempts, began.elapsed());
                 }
-                // If the scheduler is gone, nobody needs the result.
+                // If the scheduler is gone, the result is not needed.
                 let _ = sender.send(Finished { number, outcome }).await;
             };
             self.jobs.insert(number, (job, rt::task::spawn("scheduler-job", task).abort_on_drop()));
@@ -258,15 +258,15 @@ fn apply(core: &mut Scheduler, changes: &[Change], following: &Following, now: D
     }
 }
 
-/// Returns whether a change brings a volume or a class of a CSI driver. Until one does, the kinds of CSI are not
-/// followed, which saves most clusters four watches.
+/// Returns whether a change adds a volume or a class of a CSI driver. Until then, the CSI kinds are not watched, which
+/// saves most clusters four watches.
 fn needs_csi(change: &Change) -> bool {
     let built_in = [NO_PROVISIONER, NFS_PROVISIONER, local_path::DRIVER];
     change.new::<PersistentVolume>().is_some_and(|volume| api::csi::source(&volume).is_some())
         || change.new::<StorageClass>().is_some_and(|class| !built_in.contains(&class.provisioner.as_str()))
 }
 
-/// Starts to follow the kinds of CSI, and waits until they are listed.
+/// Starts watching the CSI kinds, and waits until they are listed.
 async fn follow_csi(following: &Following) {
     let needed = Kinds::built_in().stored().filter(|it| describes_drivers(it) || it.is::<VolumeAttachment>());
     needed.for_each(|resource| following.follow_kind(resource));

@@ -51,9 +51,9 @@ pub enum Decision {
 /// Reason why a pod fits on no node, and the consequences.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Failure {
-    /// The reason, for human readers.
+    /// The human-readable reason.
     pub message: String,
-    /// A sentence that says what would help.
+    /// A sentence that suggests a remedy.
     pub advice: String,
     /// The rules that rejected nodes. The result of one of them has to change before another attempt is useful.
     pub rejectors: Plugins,
@@ -83,7 +83,7 @@ pub struct Preemption {
 }
 
 /// Decides about `pod`. Also returns the number of nodes examined; the next cycle continues after them.
-pub fn schedule_one(view: View<'_>, pod: &PodInfo, chance: CycleInput) -> (Decision, usize) {
+pub fn schedule_one(view: View<'_>, pod: &PodInfo, input: CycleInput) -> (Decision, usize) {
     if view.cache.order().is_empty() {
         let rejectors = Plugins::only(Plugin::NoNodes);
         let (message, advice) = ("no nodes available to schedule pods".to_owned(), advice::sentence(advice::ADD_NODE));
@@ -100,14 +100,14 @@ pub fn schedule_one(view: View<'_>, pod: &PodInfo, chance: CycleInput) -> (Decis
     let found = match &pod.node_names {
         Some(names) => {
             let named: Vec<NodeId> = names.iter().filter_map(|name| Some(view.cache.node(name)?.0)).collect();
-            find(view, pod, &state, &named, chance.start)
+            find(view, pod, &state, &named, input.start)
         }
-        None => find(view, pod, &state, view.cache.order(), chance.start),
+        None => find(view, pod, &state, view.cache.order(), input.start),
     };
     if found.feasible.is_empty() {
-        return (Decision::Fail(fail(view, pod, &state, &found.rejected, chance.draw)), found.examined);
+        return (Decision::Fail(fail(view, pod, &state, &found.rejected, input.draw)), found.examined);
     }
-    let best = choose(view, pod, &found.feasible, chance.draw);
+    let best = choose(view, pod, &found.feasible, input.draw);
     (Decision::Bind(view.cache.info(best).name.clone()), found.examined)
 }
 
@@ -150,7 +150,7 @@ fn nominated_node(view: View<'_>, pod: &PodInfo, state: &State<'_>) -> Option<Ar
 /// Collects feasible ones among `nodes`, starting at position `start`, until there are enough.
 fn find(view: View<'_>, pod: &PodInfo, state: &State<'_>, nodes: &[NodeId], start: usize) -> Found {
     let is_scored = pod.profile.weights.iter().any(|weight| *weight > 0);
-    let enough = if is_scored { enough_of(nodes.len(), pod.profile.percentage_of_nodes) } else { 1 };
+    let enough = if is_scored { feasible_nodes_to_find(nodes.len(), pod.profile.percentage_of_nodes) } else { 1 };
     let mut found = Found { feasible: Vec::new(), rejected: Vec::new(), examined: 0 };
     let (before, after) = nodes.split_at(start % nodes.len().max(1));
     for id in after.iter().chain(before) {
@@ -170,7 +170,7 @@ fn find(view: View<'_>, pod: &PodInfo, state: &State<'_>, nodes: &[NodeId], star
 
 /// Returns the number of feasible nodes that is enough: all in a small cluster, and a percentage in larger ones. If
 /// `percent` is 0, the percentage decreases with the number of nodes.
-fn enough_of(nodes: usize, percent: usize) -> usize {
+fn feasible_nodes_to_find(nodes: usize, percent: usize) -> usize {
     if nodes < MIN_FEASIBLE {
         return nodes;
     }

@@ -37,11 +37,11 @@ pub struct Scheduler {
     caches: Caches,
     /// Position in the order of nodes at which the next cycle begins.
     start: usize,
-    /// Gated pods whose condition does not say so yet.
+    /// Gated pods whose condition does not report that yet.
     gated_unreported: BTreeMap<Uid, Arc<PodInfo>>,
 }
 
-/// A task about a pod that changes the cluster.
+/// A task for a pod that changes the cluster.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Job {
     /// The pod as it was when the task was decided.
@@ -49,7 +49,7 @@ pub struct Job {
     pub task: Task,
 }
 
-/// A task about a pod.
+/// A task for a pod.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Task {
     /// Bind the pod to this node. From now on it is assumed to be there.
@@ -76,7 +76,7 @@ pub enum Outcome {
 pub struct Summary {
     /// Number of pods in each place of the queue.
     pub queue: Sizes,
-    /// Longest time that a pod has been waiting.
+    /// Maximum time that a pod has been waiting.
     pub oldest: Option<Duration>,
     /// UIDs of the assumed pods that have not been observed on their node yet, and the names of these nodes.
     pub assumed: Vec<(String, String)>,
@@ -127,7 +127,7 @@ impl Scheduler {
     pub fn put_node(&mut self, node: Arc<Node>, now: Duration) {
         match self.cache.put_node(node) {
             (None, new) => self.observe(ClusterEvent::NodeAdded(new), now),
-            (Some(old), new) if events::concerns_rules(&old, &new) => {
+            (Some(old), new) if events::affects_rules(&old, &new) => {
                 self.observe(ClusterEvent::NodeUpdated { old, new }, now);
             }
             (Some(_), _) => {}
@@ -176,7 +176,7 @@ impl Scheduler {
         pods.into_iter().for_each(|pod| self.put_pod(pod, now));
     }
 
-    /// Decides about the next pod. Returns `None` if there is nothing to do. `draw` is a random number.
+    /// Schedules the next pod. Returns `None` if there is nothing to do. `draw` is a random number.
     pub fn next(&mut self, now: Duration, draw: u64) -> Option<Job> {
         if let Some((_, pod)) = self.gated_unreported.pop_first() {
             return Some(Job { pod, task: Task::ReportGated });
@@ -284,7 +284,7 @@ impl Scheduler {
     fn observe_update(&mut self, old: Arc<PodInfo>, new: Arc<PodInfo>, now: Duration) {
         let differs = old.labels() != new.labels()
             || old.pod.is_terminating() != new.pod.is_terminating()
-            || events::asks_less(&old, &new);
+            || events::requests_less(&old, &new);
         if differs {
             self.observe(ClusterEvent::PodUpdated { old, new }, now);
         }
@@ -312,7 +312,7 @@ impl Scheduler {
         self.queue.put(pod, &self.caches, now);
     }
 
-    /// Takes over the nomination in the pod's status. If the status names none and did not before, the scheduler's own
+    /// Adopts the nomination in the pod's status. If the status names none and did not before, the scheduler's own
     /// decision stays valid, because it is still being written.
     fn renominate(&mut self, pod: &Arc<PodInfo>, now: Duration) {
         let before = self.queue.get(&pod.uid).map(|old| old.nominated_node_name().to_owned()).unwrap_or_default();
@@ -328,7 +328,7 @@ impl Scheduler {
         }
     }
 
-    /// Removes a pod that no longer has to be scheduled. If it is being bound, it stays assumed until that has ended.
+    /// Removes a pod that no longer has to be scheduled. If it is being bound, it stays assumed until that finishes.
     fn leave(&mut self, uid: &str, now: Duration) {
         self.queue.remove(uid);
         self.gated_unreported.remove(uid);

@@ -95,10 +95,10 @@ fn apply(pod: &mut Pod, word: &str) {
             });
         }
         _ => match key {
-            "cpu" => ask(spec, "cpu", value),
-            "mem" => ask(spec, "memory", value),
-            "disk" => ask(spec, "ephemeral-storage", value),
-            "gpu" => ask(spec, "example.com/gpu", value),
+            "cpu" => add_request(spec, "cpu", value),
+            "mem" => add_request(spec, "memory", value),
+            "disk" => add_request(spec, "ephemeral-storage", value),
+            "gpu" => add_request(spec, "example.com/gpu", value),
             "ns" => pod.metadata.namespace = Some(value.into()),
             "uid" => pod.metadata.uid = Some(value.into()),
             "version" => pod.metadata.resource_version = Some(value.into()),
@@ -204,7 +204,7 @@ fn topology_key(short: &str) -> String {
     }
 }
 
-fn ask(spec: &mut PodSpec, name: &str, value: &str) {
+fn add_request(spec: &mut PodSpec, name: &str, value: &str) {
     let resources = spec.containers[0].resources.get_or_insert_default();
     resources.requests.get_or_insert_default().insert(name.into(), QuantityText(value.into()));
 }

@@ -1,4 +1,4 @@
-//! Writes about a pod, as values: bindings, conditions, nominations, Events.
+//! The scheduler's writes for a pod, as values: bindings, conditions, nominations, Events.
 
 use crate::message::with_advice;
 use crate::pod::PodInfo;
@@ -82,7 +82,7 @@ pub fn note_scheduled(pod: &PodInfo, node: &str) -> Note {
     Note { regarding: reference(&*pod.pod), warning: false, reason: "Scheduled", message }
 }
 
-/// Returns the Event for a pod that fits on no node. The pod's condition has only upstream's words, for tools.
+/// Returns the Event for a pod that fits on no node. The pod's condition has only upstream's message, for tools.
 pub fn note_failed(pod: &PodInfo, failure: &Failure) -> Note {
     let message = with_advice(&failure.message, &failure.advice);
     Note { regarding: reference(&*pod.pod), warning: true, reason: "FailedScheduling", message }
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn nominations_are_named_and_taken_back() {
+    fn nominations_are_set_and_cleared() {
         let preemption = Preemption { node: "n1".into(), victims: vec![], no_longer_nominated: vec![] };
         let nomination = Nomination::Preempt(preemption);
         check(
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn victims_and_gated_pods_say_why() {
+    fn victims_and_gated_pods_get_a_condition() {
         check(
             preempted(&pod_object("v"), "default-scheduler", at(5)),
             expect![[

@@ -31,8 +31,8 @@ fn pod(name: &str, cpu: &str) -> Value {
     json!({"metadata": {"name": name, "namespace": "default"}, "spec": {"containers": [container]}})
 }
 
-/// Does what the API server does when it accepts a binding.
-fn take_binding(api: &Api, pod: &str, node: &str) {
+/// Applies a binding as the API server would.
+fn accept_binding(api: &Api, pod: &str, node: &str) {
     api.write("PATCH", &format!("{PODS}/{pod}"), &json!({"spec": {"nodeName": node}}));
 }
 
@@ -48,7 +48,7 @@ fn event(api: &Api, reason: &str) -> Option<String> {
 }
 
 #[test]
-fn binds_what_fits_and_says_why_the_rest_does_not() {
+fn binds_pods_that_fit_and_reports_the_rest() {
     block_on(async {
         let api = Api::start().await;
         api.write("POST", NODES, &node("n1", "2"));
@@ -57,15 +57,15 @@ fn binds_what_fits_and_says_why_the_rest_does_not() {
         until("a binding", || api.count("pods/a/binding") == 1).await;
         until("the binding is done", || handle.view().summary.queue.in_flight == 0).await;
         assert_eq!(handle.view().summary.assumed.len(), 1);
-        take_binding(&api, "a", "n1");
+        accept_binding(&api, "a", "n1");
         until("it is seen", || handle.view().summary.assumed.is_empty()).await;
         until("an event", || event(&api, "Scheduled").is_some()).await;
         assert_eq!(event(&api, "Scheduled").as_deref(), Some("Successfully assigned default/a to n1"));
 
         api.write("POST", PODS, &pod("b", "2"));
         until("a condition", || condition(&api, "b") != Value::Null).await;
-        let why = "0/1 nodes are available: 1 Insufficient cpu. preemption: 0/1 nodes are available: \
-                   1 No preemption victims found for incoming pod.";
+        let why = "0/1 nodes are available: 1 Insufficient cpu. preemption: 0/1 nodes are available: 1 No preemption \
+                   victims found for incoming pod.";
         let said = condition(&api, "b");
         assert_eq!(
             (&said["type"], &said["status"], &said["reason"], &said["message"]),
@@ -90,7 +90,7 @@ fn a_refused_condition_is_written_again_and_before_a_victim_is_deleted() {
         let api = Api::start().await;
         api.write("POST", NODES, &node("n1", "2"));
         api.write("POST", PODS, &pod("victim", "2"));
-        take_binding(&api, "victim", "n1");
+        accept_binding(&api, "victim", "n1");
         api.fault("pods/large/status", Fault::Answer(403, -1));
         api.fault("pods/victim/status", Fault::Answer(403, -1));
         let mut urgent = pod("urgent", "2");
@@ -105,7 +105,7 @@ fn a_refused_condition_is_written_again_and_before_a_victim_is_deleted() {
 }
 
 #[test]
-fn the_limits_of_csi_drivers_are_followed_once_there_is_a_volume_of_one() {
+fn csi_limits_are_watched_once_a_csi_volume_exists() {
     block_on(async {
         let api = Api::start().await;
         let csi_nodes = "/apis/storage.k8s.io/v1/csinodes";
@@ -133,7 +133,7 @@ fn the_limits_of_csi_drivers_are_followed_once_there_is_a_volume_of_one() {
 }
 
 #[test]
-fn a_binding_whose_answer_is_lost_is_sent_again_to_the_same_node() {
+fn a_binding_whose_response_is_lost_is_retried_for_the_same_node() {
     block_on(async {
         let api = Api::start().await;
         api.write("POST", NODES, &node("n1", "2"));
@@ -148,7 +148,7 @@ fn a_binding_whose_answer_is_lost_is_sent_again_to_the_same_node() {
 }
 
 #[test]
-fn a_binding_that_was_done_without_an_answer_is_taken_for_done() {
+fn a_binding_that_succeeded_without_a_response_counts_as_done() {
     block_on(async {
         let api = Api::start().await;
         api.write("POST", NODES, &node("n1", "2"));
@@ -159,7 +159,7 @@ fn a_binding_that_was_done_without_an_answer_is_taken_for_done() {
         until("it was refused", || api.count("pods/a/binding") == 1).await;
         // Another client has bound the pod, and the watch does not show it yet.
         until("it is tried or found out", || {
-            take_binding(&api, "a", "n1");
+            accept_binding(&api, "a", "n1");
             let queue = handle.view().summary.queue;
             queue.in_flight == 0 && queue.backoff == 0 && handle.view().leading.is_some()
         })

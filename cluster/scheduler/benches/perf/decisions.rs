@@ -54,7 +54,7 @@ struct Cluster {
 }
 
 impl Cluster {
-    /// Decides about one pod and carries out the decision.
+    /// Schedules one pod and applies the decision.
     fn step(&mut self) -> Option<Job> {
         let now = self.began.elapsed();
         let job = self.scheduler.next(now, self.random.next_u64())?;

@@ -20,7 +20,7 @@ cargo bench -p scheduler --bench perf -- [--only decisions|end-to-end] [--divide
   --divide N  divides the numbers of nodes and pods by N, from 1 to 500; the ratios then mean little
   NAME        runs only the workloads whose names contain it";
 
-/// Ratio to upstream's threshold that the decisions alone are to reach.
+/// Target ratio to upstream's threshold for the decisions alone.
 const TARGET: f64 = 5.0;
 /// Largest divisor. With it, the smallest measured set still has four pods.
 const MAX_DIVISOR: usize = 500;

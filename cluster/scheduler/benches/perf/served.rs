@@ -17,23 +17,23 @@ use std::time::Duration;
 use store::server::{Member, MemberAddress, MemberConfig};
 
 /// Number of concurrent requests that create objects, as in scheduler_perf.
-const CREATORS: usize = 30;
-/// Interval between counts of the waiting pods: short against the seconds that a workload takes.
-const POLL: Duration = Duration::from_millis(50);
-/// Time without a binding after which the remaining pods are taken not to fit.
-const STALLED: Duration = Duration::from_secs(60);
+const CREATE_CONCURRENCY: usize = 30;
+/// Interval between counts of the waiting pods: short compared with the seconds that a workload takes.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// Time without a binding after which the remaining pods are considered unschedulable.
+const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns the time in which the measured pods are created and scheduled.
 pub fn measure(script: &Script) -> Duration {
     let dir = format!("{}/scheduler-perf-{}", env!("CARGO_TARGET_TMPDIR"), std::process::id());
-    // The runtime ends with the workload, so that none of its tasks slows the next.
+    // The runtime is dropped with the workload, so that none of its tasks slows the next.
     let time = rt::task::block_on(run(script, &dir));
     std::fs::remove_dir_all(dir).expect("the store's directory can be removed");
     time
 }
 
 async fn run(script: &Script, dir: &str) -> Duration {
-    // The only member listens nowhere, and never dials its own addresses.
+    // The only member has no listener, and never dials its own addresses.
     let address =
         MemberAddress { name: "s1".to_owned(), peer: "127.0.0.1:1".to_owned(), client: "127.0.0.1:2".to_owned() };
     let mut config = MemberConfig::new(1, BTreeMap::from([(1, address)]), dir);
@@ -53,7 +53,7 @@ async fn run(script: &Script, dir: &str) -> Duration {
     let following = loop {
         match handle.following() {
             Some(following) if handle.view().summary.nodes == script.nodes() => break following,
-            _ => sleep(POLL).await,
+            _ => sleep(POLL_INTERVAL).await,
         }
     };
     for pods in &script.initial {
@@ -83,8 +83,8 @@ async fn schedule(client: &Client, following: &Following, pods: &[Pod]) {
         if waiting < fewest {
             (fewest, since) = (waiting, Instant::now());
         }
-        assert!(since.elapsed() < STALLED, "{waiting} pods are not scheduled");
-        sleep(POLL).await;
+        assert!(since.elapsed() < STALL_TIMEOUT, "{waiting} pods are not scheduled");
+        sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -125,7 +125,7 @@ async fn create_all(client: &Client, items: Vec<Item>) -> i64 {
         })
     };
     let mut newest = 0;
-    for creator in (0..CREATORS).map(creator).collect::<Vec<_>>() {
+    for creator in (0..CREATE_CONCURRENCY).map(creator).collect::<Vec<_>>() {
         newest = newest.max(creator.await.expect("all objects are created"));
     }
     newest

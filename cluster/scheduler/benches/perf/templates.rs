@@ -101,7 +101,7 @@ pub fn service(namespace: &str) -> Item {
     Item::Service(object(Some(namespace), "service", json!({"spec": spec})))
 }
 
-/// Returns a node with what belongs to it.
+/// Returns a node with its related objects.
 pub fn node(template: NodeTemplate, number: usize) -> Vec<Item> {
     let is_named = matches!(template, NodeTemplate::Named);
     let name = if is_named { NAMED_NODE.to_owned() } else { format!("node-{number}") };
@@ -154,7 +154,7 @@ pub fn pod(template: PodTemplate, namespace: &str, name: &str) -> Box<Pod> {
     }
     let (labels, mut spec) = rules(template, name);
     spec["containers"] = json!([container]);
-    // No agent would end a deleted pod.
+    // No agent runs to terminate a deleted pod.
     spec["terminationGracePeriodSeconds"] = 0.into();
     spec["automountServiceAccountToken"] = false.into();
     object(Some(namespace), name, json!({"metadata": {"labels": labels}, "spec": spec}))
@@ -196,9 +196,12 @@ fn rules(template: PodTemplate, name: &str) -> (Value, Value) {
         }
         T::Terms(rule, scope) => terms(rule, scope),
         T::Spread(when) => spread(json!({"maxSkew": 5, "topologyKey": ZONE, "whenUnsatisfiable": when})),
-        T::SpreadOverNodes => spread(
-            json!({"maxSkew": 1, "topologyKey": HOSTNAME, "whenUnsatisfiable": "DoNotSchedule", "nodeTaintsPolicy": "Honor"}),
-        ),
+        T::SpreadOverNodes => spread(json!({
+            "maxSkew": 1,
+            "topologyKey": HOSTNAME,
+            "whenUnsatisfiable": "DoNotSchedule",
+            "nodeTaintsPolicy": "Honor",
+        })),
     }
 }
 

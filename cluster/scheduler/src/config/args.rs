@@ -150,7 +150,7 @@ struct NodeAffinityArgs {
 
 fn node_affinity(args: NodeAffinityArgs, profile: &mut Profile) -> Result<(), String> {
     let Some(value) = args.added_affinity else { return Ok(()) };
-    let affinity: NodeAffinity = exactly("addedAffinity", &value)?;
+    let affinity: NodeAffinity = parse_strict("addedAffinity", &value)?;
     let required = affinity.required_during_scheduling_ignored_during_execution.as_ref();
     required.iter().flat_map(|it| &it.node_selector_terms).try_for_each(check_term)?;
     for preferred in affinity.preferred_during_scheduling_ignored_during_execution.iter().flatten() {
@@ -175,7 +175,8 @@ fn check_term(term: &NodeSelectorTerm) -> Result<(), String> {
     };
     match [&term.match_expressions, &term.match_fields].into_iter().flatten().flatten().find(|it| !is_valid(it)) {
         Some(it) => Err(format!(
-            "the requirement on {} needs In or NotIn with values, Exists or DoesNotExist without, or Gt or Lt with a number",
+            "the requirement on {} needs In or NotIn with values, Exists or DoesNotExist without, or Gt or Lt with a \
+             number",
             it.key
         )),
         None => Ok(()),
@@ -213,7 +214,7 @@ enum Defaulting {
 
 fn spread(args: SpreadArgs, profile: &mut Profile) -> Result<(), String> {
     let constraint = |value: &Value| {
-        let it: TopologySpreadConstraint = exactly("a default constraint", value)?;
+        let it: TopologySpreadConstraint = parse_strict("a default constraint", value)?;
         within("maxSkew", it.max_skew, 1..=i32::MAX)?;
         if it.when_unsatisfiable != "ScheduleAnyway" {
             return Err("default constraints are supported only with whenUnsatisfiable: ScheduleAnyway".to_owned());
@@ -250,8 +251,8 @@ fn preemption(args: &PreemptionArgs, profile: &mut Profile) -> Result<(), String
     Ok(())
 }
 
-/// Parses a type of the API. These skip unknown fields and make up missing ones, which shows when they are written back.
-fn exactly<T: DeserializeOwned + Serialize>(name: &str, value: &Value) -> Result<T, String> {
+/// Parses an API type strictly. These types skip unknown fields and default missing ones, which a round trip reveals.
+fn parse_strict<T: DeserializeOwned + Serialize>(name: &str, value: &Value) -> Result<T, String> {
     let parsed: T = typed(value.clone())?;
     let understood = serde_json::to_value(&parsed).map_err(|error| error.to_string())?;
     if understood != *value {

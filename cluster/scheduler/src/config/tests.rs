@@ -1,4 +1,4 @@
-//! Tests of configuration files: their effect on profiles, and the messages for mistakes.
+//! Tests of configuration files: their effect on profiles, and their error messages.
 
 use super::*;
 use crate::testing::CONFIG_HEAD;
@@ -23,7 +23,7 @@ fn shared_settings_hold_for_profiles_without_their_own() {
 }
 
 #[test]
-fn an_extension_point_overrides_multi_point_and_that_the_defaults() {
+fn an_extension_point_overrides_multi_point_which_overrides_the_defaults() {
     let show = |plugins: &str| {
         let profile = &parse(&format!("profiles: [{{plugins: {{{plugins}}}}}]")).unwrap().all[0];
         format!("{:?} preempts={} without {:?}\n", profile.weights, profile.preempts, profile.disabled_filters)
@@ -48,7 +48,7 @@ fn an_extension_point_overrides_multi_point_and_that_the_defaults() {
 }
 
 #[test]
-fn mistakes_are_named_with_their_place() {
+fn errors_include_their_location() {
     let files = [
         "profile: []",
         "profiles: []\nprofiles: []",

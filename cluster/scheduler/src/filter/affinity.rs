@@ -28,7 +28,7 @@ impl State {
     pub fn new(pod: &PodInfo, cache: &Cache, caches: &Caches) -> Self {
         let mut state = Self::default();
         for (terms, per_node) in cache.groups() {
-            for term in terms.anti_affinity.iter().filter(|term| is_meant(term, pod, caches)) {
+            for term in terms.anti_affinity.iter().filter(|term| term_matches(term, pod, caches)) {
                 let counts = state.repelled.counts(&term.topology_key, |key| cache.domains(key));
                 per_node.iter().for_each(|(id, count)| counts.add(*id, i64::from(*count)));
             }
@@ -40,7 +40,7 @@ impl State {
         let zero = |term: &Term| Counts::new(cache.domains(&term.topology_key));
         state.near = terms.affinity.iter().map(zero).collect();
         state.away = terms.anti_affinity.iter().map(zero).collect();
-        state.attracts_itself = terms.affinity.iter().all(|term| is_meant(term, pod, caches));
+        state.attracts_itself = terms.affinity.iter().all(|term| term_matches(term, pod, caches));
         for (namespace, labels, class) in cache.classes() {
             let pods = class.live.iter().chain(&class.ending).map(|(id, count)| (*id, i64::from(*count)));
             state.count(pod, (namespace, labels), pods, caches);
@@ -51,7 +51,7 @@ impl State {
     /// Adds `by` times `other` on a node to the counts.
     pub fn change(&mut self, pod: &PodInfo, other: &PodInfo, node: NodeId, by: i64, cache: &Cache, caches: &Caches) {
         let theirs = other.terms.iter().flat_map(|terms| &terms.anti_affinity);
-        for term in theirs.filter(|term| is_meant(term, pod, caches)) {
+        for term in theirs.filter(|term| term_matches(term, pod, caches)) {
             self.repelled.counts(&term.topology_key, |key| cache.domains(key)).add(node, by);
         }
         self.count(pod, (other.namespace(), other.labels()), std::iter::once((node, by)), caches);
@@ -99,7 +99,7 @@ impl State {
     }
 }
 
-fn is_meant(term: &Term, pod: &PodInfo, caches: &Caches) -> bool {
+fn term_matches(term: &Term, pod: &PodInfo, caches: &Caches) -> bool {
     term.matches(pod.namespace(), pod.labels(), caches)
 }
 
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_of_its_kind_may_go_where_the_domain_is_known() {
+    fn the_first_pod_of_a_set_fits_any_node_with_the_topology_key() {
         check(
             "a label:app=web near:zone:app=web",
             &ZONES,
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn terms_mean_their_own_namespace_unless_they_select_others() {
+    fn terms_default_to_their_own_namespace() {
         let pods = ["p ns=other on=n1 label:app=db"];
         check("a anti:host:app=db", &ZONES[..1], &pods, expect!["n1: yes\n"]);
         check(

@@ -126,7 +126,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn cordoned_nodes_take_only_who_tolerates_it() {
+    fn cordoned_nodes_accept_only_tolerating_pods() {
         check(
             "a",
             &["n1", "n2 unschedulable"],
@@ -217,7 +217,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_host_port_is_had_once_per_node() {
+    fn a_host_port_is_exclusive_on_its_node() {
         check(
             "a port=80",
             &["n1", "n2"],
@@ -230,7 +230,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn resources_are_counted_each_and_named_in_order() {
+    fn each_resource_is_checked_and_reported_in_order() {
         let pods = ["p on=n1 cpu=6 mem=15Gi", "q on=n2"];
         check(
             "a cpu=3 mem=2Gi gpu=1",

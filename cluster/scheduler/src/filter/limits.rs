@@ -24,7 +24,7 @@ impl State {
         Self(volumes_of(pod, caches).collect())
     }
 
-    /// Checks that the pod's volumes take no driver beyond its limit on a node.
+    /// Checks that the pod's volumes exceed no driver's limit on a node.
     pub fn check(&self, node: &NodeInfo, cache: &Cache, caches: &Caches) -> Result<(), Rejection> {
         if self.0.is_empty() {
             return Ok(());

@@ -48,7 +48,7 @@ impl Rejection {
 /// One reason of a [`Rejection`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reason {
-    /// Upstream's words.
+    /// Upstream's message.
     pub text: Cow<'static, str>,
     /// The resource that the node has too little of, if that is the reason.
     pub lacking: Option<Cow<'static, str>>,
@@ -74,7 +74,7 @@ impl AsRef<str> for Reason {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Obstacle {
     pub plugin: Plugin,
-    /// The reason in upstream's words.
+    /// The reason, as upstream's message.
     pub reason: String,
     /// An action that would help, beginning with a verb.
     pub remedy: String,
@@ -96,7 +96,7 @@ impl<'a> State<'a> {
     /// Counts the pods in the cache.
     ///
     /// # Errors
-    /// The pod fits on no node, whichever pods are there.
+    /// The pod fits on no node, regardless of other pods.
     pub fn new(pod: &'a PodInfo, cache: &'a Cache, caches: &'a Caches) -> Result<Self, Obstacle> {
         if pod.node_names.as_ref().is_some_and(|names| names.is_empty()) {
             return Err(Obstacle {
@@ -147,7 +147,7 @@ impl<'a> State<'a> {
         unless_disabled(basic::node_affinity(pod, facts))?;
         unless_disabled(basic::ports(pod, node))?;
         unless_disabled(basic::resources(pod, node, facts))?;
-        unless_disabled(self.volumes.check_rivals())?;
+        unless_disabled(self.volumes.check_exclusive())?;
         unless_disabled(self.limits.check(node, self.cache, self.caches))?;
         self.volumes.check_binding(facts)?;
         unless_disabled(self.volumes.zones.check(facts))?;

@@ -1,4 +1,4 @@
-//! The nodes for which a StorageClass can make a new volume: `allowedTopologies` and CSIStorageCapacity.
+//! The nodes for which a StorageClass can provision a volume: `allowedTopologies` and CSIStorageCapacity.
 
 use crate::node::NodeFacts;
 use api::core::v1::{PersistentVolumeClaim as Claim, TopologySelectorTerm};
@@ -34,10 +34,10 @@ impl Provisioning {
         Self { class, room }
     }
 
-    /// Checks that a volume can be made for a node.
+    /// Checks that a volume can be provisioned for a node.
     ///
     /// # Errors
-    /// The reason why not, in upstream's words.
+    /// The reason why not, with upstream's wording.
     pub fn check(&self, node: &NodeFacts) -> Result<(), &'static str> {
         let holds = |term: &TopologySelectorTerm| {
             let wanted = term.match_label_expressions.as_deref().unwrap_or_default();

@@ -61,7 +61,7 @@ impl Spread {
         *self.histogram.entry(*count).or_default() += 1;
     }
 
-    fn emptiest(&self) -> i64 {
+    fn min_count(&self) -> i64 {
         self.histogram.first_key_value().filter(|_| !self.too_few).map_or(0, |(count, _)| *count)
     }
 }
@@ -106,7 +106,7 @@ impl State {
                 return Err(Rejection::unresolvable(Plugin::PodTopologySpread, reason));
             };
             let there = spread.counts[domain].unwrap_or(0) + i64::from(spread.counts_itself);
-            if there - spread.emptiest() > constraint.max_skew {
+            if there - spread.min_count() > constraint.max_skew {
                 let reason = "node(s) didn't match pod topology spread constraints";
                 return Err(Rejection::new(Plugin::PodTopologySpread, reason));
             }
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_that_are_out_of_reach_count_or_not_as_the_policies_say() {
+    fn inclusion_policies_decide_whether_infeasible_nodes_count() {
         let nodes = ["n1 zone=a", "n2 zone=b taint:x=y:NoSchedule", "n3 zone=c label:disk=hdd"];
         let pods = ["p on=n1 label:app=web"];
         // Domain b has the fewest pods, but the pod cannot run there.
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn revisions_are_spread_apart_and_ending_pods_do_not_count() {
+    fn revisions_are_spread_separately_and_terminating_pods_do_not_count() {
         let pods = ["p on=n1 label:app=web label:hash=1", "q on=n3 label:app=web label:hash=2 ending"];
         let next = "a label:app=web label:hash=2 spread:zone:1:hard:app=web:keyshash";
         check(

@@ -1,4 +1,4 @@
-//! The nodes on which a pod can have its claims: upstream's `VolumeBinding` and `VolumeRestrictions`.
+//! The nodes on which a pod can use its claims: upstream's `VolumeBinding` and `VolumeRestrictions`.
 
 use super::provisioning::Provisioning;
 use super::zones::Zones;
@@ -15,15 +15,15 @@ use api::volume::{self, SELECTED_NODE};
 use client::Caches;
 use std::sync::Arc;
 
-/// The needs of a pod's claims.
+/// The requirements of a pod's claims.
 #[derive(Clone, Debug, Default)]
 pub struct State {
     needs: Vec<Arc<Need>>,
     pub(super) zones: Zones,
     /// Names of its claims with the access mode `ReadWriteOncePod`.
     exclusive: Vec<String>,
-    /// Number of uses of those by other pods.
-    rivals: i64,
+    /// Number of uses of these claims by other pods.
+    other_users: i64,
 }
 
 #[derive(Debug)]
@@ -56,25 +56,26 @@ impl State {
             state.needs.push(Arc::new(need));
             let mut modes = claim.spec.iter().flat_map(|spec| spec.access_modes.iter().flatten());
             if modes.any(|mode| mode == "ReadWriteOncePod") && !state.exclusive.contains(&name) {
-                state.rivals += cache.users_of(pod.namespace(), &name);
+                state.other_users += cache.users_of(pod.namespace(), &name);
                 state.exclusive.push(name);
             }
         }
         Ok(state)
     }
 
-    /// Counts another pod in or out.
+    /// Adds another pod to the counts, or removes it.
     pub fn change(&mut self, pod: &PodInfo, other: &PodInfo, by: i64) {
         let shared = self.exclusive.iter().filter(|claim| other.uses(pod.namespace(), claim));
-        self.rivals += shared.map(|_| by).sum::<i64>();
+        self.other_users += shared.map(|_| by).sum::<i64>();
     }
 
     /// Checks that no other pod uses a claim that is for a single pod.
-    pub(super) fn check_rivals(&self) -> Result<(), Rejection> {
-        if self.rivals <= 0 {
+    pub(super) fn check_exclusive(&self) -> Result<(), Rejection> {
+        if self.other_users <= 0 {
             return Ok(());
         }
-        let why = "node(s) unavailable due to PersistentVolumeClaim with ReadWriteOncePod access mode already in-use by another pod";
+        let why = "node(s) unavailable due to PersistentVolumeClaim with ReadWriteOncePod access mode already in-use \
+                   by another pod";
         Err(Rejection::new(Plugin::VolumeRestrictions, why))
     }
 

@@ -24,7 +24,8 @@ impl Zones {
         }
     }
 
-    /// Checks that a node is where all volumes are. A node without any of the labels is, as in a cluster of one zone.
+    /// Checks that a node is in the zones of all volumes. A node without any of the labels passes, as in a single-zone
+    /// cluster.
     pub fn check(&self, node: &NodeFacts) -> Result<(), Rejection> {
         let labels = node.labels();
         let is_there = self.0.iter().all(|((key, newer), zones)| {

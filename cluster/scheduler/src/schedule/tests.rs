@@ -45,9 +45,9 @@ impl World {
         self
     }
 
-    fn decide(&self, candidate: &str, chance: CycleInput) -> (Decision, usize) {
+    fn decide(&self, candidate: &str, input: CycleInput) -> (Decision, usize) {
         let view = View { cache: &self.cache, caches: &self.caches, nominated: &self.nominated };
-        schedule_one(view, &pod(candidate), chance)
+        schedule_one(view, &pod(candidate), input)
     }
 
     fn decide_in(&self, profile: &str, candidate: &str) -> Decision {
@@ -77,15 +77,27 @@ fn show(decision: &Decision) -> String {
 }
 
 #[test]
-fn says_why_in_upstreams_words() {
+fn failure_messages_match_upstream() {
     World::new(&[], &[]).check("a", expect!["no nodes available to schedule pods"]);
     let nodes =
         ["n1 cpu=1", "n2 cpu=2", "n3 taint:x=y:NoSchedule", "n4 taint:x=y:NoSchedule", "n5 taint:x=y:NoSchedule"];
-    World::new(&nodes, &["p on=n2 cpu=2"]).check("a cpu=2", expect!["0/5 nodes are available: 2 Insufficient cpu, 3 node(s) had untolerated taint(s). preemption: 0/5 nodes are available: 1 No preemption victims found for incoming pod, 4 Preemption is not helpful for scheduling."]);
-    World::new(&nodes, &[]).check("a cpu=3 never", expect!["0/5 nodes are available: 2 Insufficient cpu, 3 node(s) had untolerated taint(s). preemption: not eligible due to preemptionPolicy=Never. (keep)"]);
+    World::new(&nodes, &["p on=n2 cpu=2"]).check(
+        "a cpu=2",
+        expect![
+            "0/5 nodes are available: 2 Insufficient cpu, 3 node(s) had untolerated taint(s). preemption: 0/5 nodes are available: 1 No preemption victims found for incoming pod, 4 Preemption is not helpful for scheduling."
+        ],
+    );
+    World::new(&nodes, &[]).check(
+        "a cpu=3 never",
+        expect![
+            "0/5 nodes are available: 2 Insufficient cpu, 3 node(s) had untolerated taint(s). preemption: not eligible due to preemptionPolicy=Never. (keep)"
+        ],
+    );
     World::new(&["n1 cpu=1 mem=1Gi pods=1", "n2"], &["p on=n1 prio=5", "q on=n2 port=80"]).check(
         "a cpu=2 mem=2Gi port=80",
-        expect!["0/2 nodes are available: 1 Insufficient cpu, 1 Insufficient memory, 1 Too many pods, 1 node(s) didn't have free ports for the requested pod ports. preemption: 0/2 nodes are available: 1 No preemption victims found for incoming pod, 1 Preemption is not helpful for scheduling."],
+        expect![
+            "0/2 nodes are available: 1 Insufficient cpu, 1 Insufficient memory, 1 Too many pods, 1 node(s) didn't have free ports for the requested pod ports. preemption: 0/2 nodes are available: 1 No preemption victims found for incoming pod, 1 Preemption is not helpful for scheduling."
+        ],
     );
 }
 
@@ -99,7 +111,12 @@ fn only_the_nodes_that_an_affinity_names_are_examined() {
     let world = World::new(&["n1", "n2 cpu=1", "n3"], &[]);
     assert_eq!(world.decide("a require:name=n3", CycleInput::default()), (Decision::Bind("n3".into()), 1));
     assert_eq!(world.decide("a require:name=n3 require:zone=a", CycleInput::default()).1, 3);
-    world.check("a cpu=2 require:name=n2", expect!["0/3 nodes are available: 1 Insufficient cpu, 2 node(s) didn't satisfy plugin(s) [NodeAffinity]. preemption: 0/3 nodes are available: 3 Preemption is not helpful for scheduling."]);
+    world.check(
+        "a cpu=2 require:name=n2",
+        expect![
+            "0/3 nodes are available: 1 Insufficient cpu, 2 node(s) didn't satisfy plugin(s) [NodeAffinity]. preemption: 0/3 nodes are available: 3 Preemption is not helpful for scheduling."
+        ],
+    );
     let (Decision::Fail(failure), _) = world.decide("a require:name=n4", CycleInput::default()) else {
         panic!("there is no such node")
     };
@@ -176,7 +193,7 @@ fn a_profile_changes_filters_and_preemption() {
 }
 
 #[test]
-fn remembers_which_rules_kept_it_off() {
+fn a_failure_records_the_rejecting_rules() {
     let world = World::new(&["n1 cpu=1", "n2 unschedulable"], &[]);
     let (Decision::Fail(failure), _) = world.decide("a cpu=2", CycleInput::default()) else {
         panic!("it fits nowhere")
@@ -185,23 +202,23 @@ fn remembers_which_rules_kept_it_off() {
 }
 
 #[test]
-fn of_equally_good_nodes_the_draw_picks_each_alike() {
+fn ties_are_broken_uniformly() {
     let world = World::new(&["n1", "n2", "n3", "n4 cpu=1m"], &[]);
     let mut picked: BTreeMap<String, usize> = BTreeMap::new();
     for i in 0..300_u64 {
-        let chance = CycleInput { start: 0, draw: (u64::MAX / 300) * i + 1000 };
-        *picked.entry(show(&world.decide("a cpu=1", chance).0)).or_default() += 1;
+        let input = CycleInput { start: 0, draw: (u64::MAX / 300) * i + 1000 };
+        *picked.entry(show(&world.decide("a cpu=1", input).0)).or_default() += 1;
     }
     expect![[r#"{"on n1": 100, "on n2": 100, "on n3": 100}"#]].assert_eq(&format!("{picked:?}"));
 }
 
 #[test]
-fn of_many_nodes_a_part_is_enough_and_the_next_cycle_goes_on_behind_it() {
+fn large_clusters_are_sampled_and_the_next_cycle_continues_after_the_sample() {
     assert_eq!(
-        [5, 99, 100, 250, 1000, 5000, 20_000].map(|nodes| enough_of(nodes, 0)),
+        [5, 99, 100, 250, 1000, 5000, 20_000].map(|nodes| feasible_nodes_to_find(nodes, 0)),
         [5, 99, 100, 120, 420, 500, 1000]
     );
-    assert_eq!([99, 500, 5000].map(|nodes| enough_of(nodes, 3)), [99, 100, 150]);
+    assert_eq!([99, 500, 5000].map(|nodes| feasible_nodes_to_find(nodes, 3)), [99, 100, 150]);
     let names: Vec<String> = (0..300).map(|i| format!("n{i:03}")).collect();
     let world = World::new(&names.iter().map(String::as_str).collect::<Vec<_>>(), &[]);
     let (_, first) = world.decide("a", CycleInput::default());
@@ -211,29 +228,54 @@ fn of_many_nodes_a_part_is_enough_and_the_next_cycle_goes_on_behind_it() {
 }
 
 #[test]
-fn a_place_that_is_held_is_not_given_to_the_less_important() {
+fn a_nomination_keeps_out_pods_of_lower_priority() {
     let nominated = ["big cpu=6 prio=5 nominated=n1"];
-    World::new(&["n1"], &nominated).check("a cpu=3 prio=4", expect!["0/1 nodes are available: 1 Insufficient cpu. preemption: 0/1 nodes are available: 1 No preemption victims found for incoming pod."]);
+    World::new(&["n1"], &nominated).check(
+        "a cpu=3 prio=4",
+        expect![
+            "0/1 nodes are available: 1 Insufficient cpu. preemption: 0/1 nodes are available: 1 No preemption victims found for incoming pod."
+        ],
+    );
     World::new(&["n1"], &nominated).check("a cpu=3 prio=6", expect!["on n1"]);
     World::new(&["n1"], &nominated).check("big cpu=6 prio=5 nominated=n1", expect!["on n1"]);
     // A nominated pod is not there yet, so it does not satisfy affinity.
-    World::new(&["n1"], &["big prio=5 label:app=db nominated=n1"]).check("a near:host:app=db", expect!["0/1 nodes are available: 1 node(s) didn't match pod affinity rules. preemption: 0/1 nodes are available: 1 Preemption is not helpful for scheduling."]);
+    World::new(&["n1"], &["big prio=5 label:app=db nominated=n1"]).check(
+        "a near:host:app=db",
+        expect![
+            "0/1 nodes are available: 1 node(s) didn't match pod affinity rules. preemption: 0/1 nodes are available: 1 Preemption is not helpful for scheduling."
+        ],
+    );
 }
 
 #[test]
-fn pushes_out_as_few_and_as_unimportant_as_possible() {
+fn preempts_the_fewest_and_least_important_pods() {
     let pods =
         ["low1 on=n1 cpu=3 prio=1", "low2 on=n1 cpu=3 prio=2", "mid on=n2 cpu=6 prio=3", "top on=n3 cpu=6 prio=9"];
     let world = World::new(&["n1", "n2", "n3"], &pods);
     world.check("a cpu=4 prio=5", expect!["0/3 nodes are available: 3 Insufficient cpu. On n1 without low1"]);
     world.check("a cpu=6 prio=5", expect!["0/3 nodes are available: 3 Insufficient cpu. On n1 without low2 low1"]);
-    world.check("a cpu=8 prio=2", expect!["0/3 nodes are available: 3 Insufficient cpu. preemption: 0/3 nodes are available: 1 Insufficient cpu, 2 No preemption victims found for incoming pod."]);
-    world.check("a cpu=4 prio=5 never", expect!["0/3 nodes are available: 3 Insufficient cpu. preemption: not eligible due to preemptionPolicy=Never. (keep)"]);
-    world.check("a cpu=9 prio=5", expect!["0/3 nodes are available: 3 Insufficient cpu. preemption: 0/3 nodes are available: 3 Preemption is not helpful for scheduling."]);
+    world.check(
+        "a cpu=8 prio=2",
+        expect![
+            "0/3 nodes are available: 3 Insufficient cpu. preemption: 0/3 nodes are available: 1 Insufficient cpu, 2 No preemption victims found for incoming pod."
+        ],
+    );
+    world.check(
+        "a cpu=4 prio=5 never",
+        expect![
+            "0/3 nodes are available: 3 Insufficient cpu. preemption: not eligible due to preemptionPolicy=Never. (keep)"
+        ],
+    );
+    world.check(
+        "a cpu=9 prio=5",
+        expect![
+            "0/3 nodes are available: 3 Insufficient cpu. preemption: 0/3 nodes are available: 3 Preemption is not helpful for scheduling."
+        ],
+    );
 }
 
 #[test]
-fn spares_those_whose_budget_is_used_up() {
+fn spares_pods_whose_budget_is_exhausted() {
     let pods = ["web on=n1 cpu=4 prio=1 label:app=web", "db on=n1 cpu=4 prio=2 label:app=db", "big on=n2 cpu=8 prio=4"];
     World::new(&["n1"], &pods)
         .check("a cpu=4 prio=5", expect!["0/1 nodes are available: 1 Insufficient cpu. On n1 without web"]);
@@ -262,9 +304,14 @@ fn prefers_fewer_victims_then_the_youngest() {
 }
 
 #[test]
-fn waits_for_victims_that_are_leaving() {
+fn waits_for_terminating_victims() {
     let pods = ["v on=n1 cpu=8 preempted ending", "w on=n2 cpu=8"];
-    World::new(&["n1", "n2"], &pods).check("a cpu=8 prio=5 nominated=n1", expect!["0/2 nodes are available: 2 Insufficient cpu. preemption: not eligible due to a terminating pod on the nominated node. (keep)"]);
+    World::new(&["n1", "n2"], &pods).check(
+        "a cpu=8 prio=5 nominated=n1",
+        expect![
+            "0/2 nodes are available: 2 Insufficient cpu. preemption: not eligible due to a terminating pod on the nominated node. (keep)"
+        ],
+    );
     World::new(&["n1 unschedulable", "n2"], &pods).check(
         "a cpu=8 prio=5 nominated=n1",
         expect!["0/2 nodes are available: 1 Insufficient cpu, 1 node(s) were unschedulable. On n2 without w"],
@@ -272,17 +319,27 @@ fn waits_for_victims_that_are_leaving() {
 }
 
 #[test]
-fn a_less_important_pod_loses_the_place_that_was_held_for_it() {
+fn a_pod_of_lower_priority_loses_its_nomination() {
     let pods = ["v on=n1 cpu=8", "mid cpu=8 prio=3 nominated=n1"];
     World::new(&["n1"], &pods)
         .check("a cpu=8 prio=5", expect!["0/1 nodes are available: 1 Insufficient cpu. On n1 without v, clear mid"]);
 }
 
 #[test]
-fn anti_affinity_is_resolved_by_pushing_out_and_affinity_is_not_broken_by_it() {
+fn preemption_resolves_anti_affinity_and_preserves_affinity() {
     let pods = ["v on=n1 label:app=web", "w on=n2 label:app=db prio=9 cpu=8"];
-    World::new(&["n1", "n2"], &pods).check("a prio=5 cpu=1 anti:host:app=web", expect!["0/2 nodes are available: 1 Insufficient cpu, 1 node(s) didn't match pod anti-affinity rules. On n1 without v"]);
-    World::new(&["n1"], &["v on=n1 cpu=8 label:app=web"]).check("a prio=5 cpu=1 near:host:app=web", expect!["0/1 nodes are available: 1 Insufficient cpu. preemption: 0/1 nodes are available: 1 node(s) didn't match pod affinity rules."]);
+    World::new(&["n1", "n2"], &pods).check(
+        "a prio=5 cpu=1 anti:host:app=web",
+        expect![
+            "0/2 nodes are available: 1 Insufficient cpu, 1 node(s) didn't match pod anti-affinity rules. On n1 without v"
+        ],
+    );
+    World::new(&["n1"], &["v on=n1 cpu=8 label:app=web"]).check(
+        "a prio=5 cpu=1 near:host:app=web",
+        expect![
+            "0/1 nodes are available: 1 Insufficient cpu. preemption: 0/1 nodes are available: 1 node(s) didn't match pod affinity rules."
+        ],
+    );
 }
 
 #[test]
@@ -290,13 +347,13 @@ fn the_same_view_gives_the_same_decision() {
     let pods = ["v on=n1 cpu=8", "w on=n2 cpu=8", "x on=n3 cpu=7"];
     let world = || World::new(&["n1", "n2", "n3"], &pods);
     for candidate in ["a cpu=8 prio=5", "a cpu=1", "a cpu=9"] {
-        let chance = CycleInput { start: 1, draw: 1 << 63 };
-        assert_eq!(world().decide(candidate, chance), world().decide(candidate, chance));
+        let input = CycleInput { start: 1, draw: 1 << 63 };
+        assert_eq!(world().decide(candidate, input), world().decide(candidate, input));
     }
 }
 
 #[test]
-fn a_pod_is_preempted_when_it_leaves_for_that_reason() {
+fn a_pod_counts_as_preempted_if_it_terminates_for_that_reason() {
     let mut victim: Pod = (*crate::testing::pod_object("v preempted")).clone();
     assert!(!preemption::is_preempted(&victim));
     victim.metadata.deletion_timestamp = Some(Time(api::Timestamp::UNIX_EPOCH));

@@ -9,8 +9,8 @@ use client::audit::Overlooked;
 use std::time::Duration;
 
 impl Scheduler {
-    /// Returns the parked pods that a new scheduler with the same caches would bind. Returns none while a decision is being
-    /// written, because the caches do not show it.
+    /// Returns the parked pods that a new scheduler with the same caches would bind. Returns none while a decision is
+    /// being written, because the caches do not show it.
     pub fn overlooked(&self) -> Vec<Overlooked> {
         let sizes = self.queue.sizes();
         if sizes.unschedulable + sizes.gated == 0 || sizes.in_flight > 0 || self.cache.assumed().next().is_some() {
@@ -35,7 +35,7 @@ impl Scheduler {
         found.collect()
     }
 
-    /// Returns a scheduler that knows the caches, and the nominations of waiting pods, which the caches may not have yet.
+    /// Builds a new scheduler from the caches and the nominations of waiting pods, which may not be cached yet.
     fn rebuilt(&self) -> Self {
         let (mut fresh, now) = (Self::new(self.profiles.clone()), Duration::ZERO);
         fresh.set_caches(self.caches.clone());

@@ -20,13 +20,13 @@ struct Cluster {
     cpus: BTreeMap<String, i128>,
     /// Description of each pod, and the node to which it is bound.
     pods: BTreeMap<String, (String, Option<String>)>,
-    lagging: VecDeque<Told>,
+    lagging: VecDeque<Update>,
     jobs: Vec<Job>,
     draws: u64,
 }
 
 #[derive(Clone)]
-enum Told {
+enum Update {
     Node(String),
     NodeGone(String),
     Pod(String),
@@ -42,12 +42,12 @@ impl Cluster {
         let facts = crate::node::NodeFacts::new(node(text));
         self.cpus.insert(facts.name().to_owned(), facts.allocatable.cpu_milli);
         self.nodes.insert(facts.name().to_owned(), text.to_owned());
-        self.lagging.push_back(Told::Node(text.to_owned()));
+        self.lagging.push_back(Update::Node(text.to_owned()));
     }
 
     fn remove_node(&mut self, name: &str) {
         if self.nodes.remove(name).is_some() {
-            self.lagging.push_back(Told::NodeGone(name.to_owned()));
+            self.lagging.push_back(Update::NodeGone(name.to_owned()));
         }
     }
 
@@ -57,24 +57,24 @@ impl Cluster {
             return;
         }
         self.pods.insert(name, (text.to_owned(), None));
-        self.lagging.push_back(Told::Pod(text.to_owned()));
+        self.lagging.push_back(Update::Pod(text.to_owned()));
     }
 
     fn delete(&mut self, name: &str) {
         if self.pods.remove(name).is_some() {
-            self.lagging.push_back(Told::PodGone(name.to_owned()));
+            self.lagging.push_back(Update::PodGone(name.to_owned()));
         }
     }
 
     /// Sends the scheduler the next update.
-    fn tell(&mut self) {
+    fn deliver_update(&mut self) {
         let (scheduler, now) = (&mut self.scheduler, self.now);
         match self.lagging.pop_front() {
             None => {}
-            Some(Told::Node(text)) => scheduler.put_node(node(&text), now),
-            Some(Told::NodeGone(name)) => scheduler.remove_node(&name, now),
-            Some(Told::Pod(text)) => scheduler.put_pod(pod_object(&text), now),
-            Some(Told::PodGone(uid)) => scheduler.remove_pod(&uid, now),
+            Some(Update::Node(text)) => scheduler.put_node(node(&text), now),
+            Some(Update::NodeGone(name)) => scheduler.remove_node(&name, now),
+            Some(Update::Pod(text)) => scheduler.put_pod(pod_object(&text), now),
+            Some(Update::PodGone(uid)) => scheduler.remove_pod(&uid, now),
         }
     }
 
@@ -112,7 +112,7 @@ impl Cluster {
     fn bind(&mut self, name: &str, node: &str) {
         let Some((text, bound)) = self.pods.get_mut(name) else { return };
         assert_eq!(bound.replace(node.to_owned()), None, "{name} is bound once");
-        self.lagging.push_back(Told::Pod(format!("{text} on={node}")));
+        self.lagging.push_back(Update::Pod(format!("{text} on={node}")));
     }
 
     fn check_capacity(&self) {
@@ -132,9 +132,9 @@ impl Cluster {
             .lagging
             .iter()
             .filter_map(|it| match it {
-                Told::Pod(text) => text.split_whitespace().next().map(str::to_owned),
-                Told::PodGone(name) => Some(name.clone()),
-                Told::Node(_) | Told::NodeGone(_) => None,
+                Update::Pod(text) => text.split_whitespace().next().map(str::to_owned),
+                Update::PodGone(name) => Some(name.clone()),
+                Update::Node(_) | Update::NodeGone(_) => None,
             })
             .collect();
         for name in self.pods.keys().filter(|name| !untold.contains(*name)) {
@@ -146,14 +146,14 @@ impl Cluster {
     /// Runs until nothing happens any more, for a shorter time than the queue's flush.
     fn settle(&mut self) {
         for _ in 0..40 {
-            // Pods that preempt each other come to an end far below this number of steps.
+            // Mutual preemption settles in far fewer steps than this.
             for _ in 0..200 {
                 let busy = !self.lagging.is_empty() || !self.jobs.is_empty() || self.scheduler.is_ready();
                 if !busy {
                     break;
                 }
                 while !self.lagging.is_empty() {
-                    self.tell();
+                    self.deliver_update();
                 }
                 self.decide();
                 self.perform(0, false);
@@ -178,7 +178,7 @@ impl Cluster {
 }
 
 #[test]
-fn places_pods_and_parks_what_does_not_fit_until_room_is_made() {
+fn places_pods_and_parks_the_rest_until_capacity_is_freed() {
     let mut cluster = Cluster::new();
     cluster.node("n1 cpu=2");
     cluster.create("a cpu=2");
@@ -193,7 +193,7 @@ fn places_pods_and_parks_what_does_not_fit_until_room_is_made() {
 }
 
 #[test]
-fn a_pod_that_is_bound_otherwise_than_assumed_wakes_the_pods_that_it_kept_out() {
+fn a_binding_that_differs_from_the_assumption_wakes_blocked_pods() {
     for (waiting, bound, parked) in [
         ("b anti:host:team=red", "a on=n1 cpu=2 label:team=red", 1),
         ("b anti:host:team=red", "a on=n1 cpu=2 label:team=green", 0),
@@ -253,11 +253,11 @@ fn a_pod_is_the_first_of_its_set_once_the_node_of_the_others_is_removed() {
 }
 
 #[test]
-fn a_failed_bind_gives_the_place_back() {
+fn a_failed_bind_releases_its_reservation() {
     let mut cluster = Cluster::new();
     cluster.node("n1 cpu=2");
     cluster.create("a cpu=2");
-    (0..2).for_each(|_| cluster.tell());
+    (0..2).for_each(|_| cluster.deliver_update());
     cluster.decide();
     assert_eq!(cluster.scheduler.summary(cluster.now).assumed, [("a".to_owned(), "n1".to_owned())]);
     cluster.perform(0, true);
@@ -272,7 +272,7 @@ fn a_bound_pod_keeps_its_place_until_it_is_seen_there() {
     let mut cluster = Cluster::new();
     cluster.node("n1 cpu=2");
     cluster.create("a cpu=2");
-    (0..2).for_each(|_| cluster.tell());
+    (0..2).for_each(|_| cluster.deliver_update());
     cluster.decide();
     cluster.perform(0, false);
     // An older version of the pod arrives late. It is not scheduled again.
@@ -289,16 +289,16 @@ fn a_bound_pod_keeps_its_place_until_it_is_seen_there() {
 }
 
 #[test]
-fn room_that_is_made_while_a_failure_is_written_is_not_missed() {
+fn capacity_freed_while_a_failure_is_written_is_not_missed() {
     let mut cluster = Cluster::new();
     cluster.node("n1 cpu=2");
     cluster.create("a cpu=2");
     cluster.settle();
     cluster.create("b cpu=2");
-    cluster.tell();
+    cluster.deliver_update();
     cluster.decide();
     cluster.delete("a");
-    cluster.tell();
+    cluster.deliver_update();
     cluster.perform(0, false);
     assert_eq!(cluster.scheduler.summary(cluster.now).queue.unschedulable, 0);
     cluster.settle();
@@ -306,7 +306,7 @@ fn room_that_is_made_while_a_failure_is_written_is_not_missed() {
 }
 
 #[test]
-fn a_preempting_pod_gets_the_place_that_it_made() {
+fn a_preempting_pod_gets_the_capacity_that_it_freed() {
     let mut cluster = Cluster::new();
     cluster.node("n1 cpu=2");
     cluster.create("low cpu=2");
@@ -321,7 +321,7 @@ fn a_preempting_pod_gets_the_place_that_it_made() {
 }
 
 #[test]
-fn gated_pods_are_said_to_be_so_once_and_wait() {
+fn gated_pods_are_reported_once_and_wait() {
     let mut cluster = Cluster::new();
     cluster.node("n1");
     cluster.create("a gate");
@@ -333,14 +333,14 @@ fn gated_pods_are_said_to_be_so_once_and_wait() {
 }
 
 #[test]
-fn pods_of_other_schedulers_and_pods_that_leave_are_let_be() {
+fn pods_of_other_schedulers_and_terminating_pods_are_ignored() {
     let mut cluster = Cluster::new();
     cluster.node("n1");
     cluster.create("other scheduler=mine");
     cluster.create("leaving ending");
     cluster.create("ended phase=Failed");
     while !cluster.lagging.is_empty() {
-        cluster.tell();
+        cluster.deliver_update();
     }
     cluster.decide();
     assert!(cluster.jobs.is_empty());
@@ -364,7 +364,7 @@ fn each_pod_is_placed_by_the_profile_that_it_names_and_all_share_the_nodes() {
 }
 
 #[test]
-fn priority_comes_from_the_class_when_nobody_filled_it_in() {
+fn priority_comes_from_the_class_if_the_spec_has_none() {
     use api::scheduling::v1::PriorityClass;
     let mut class = PriorityClass { value: 7, ..PriorityClass::default() };
     class.metadata.name = Some("gold".to_owned());
@@ -448,7 +448,7 @@ proptest! {
                     }
                 }
                 Step::RemoveNode(number) => cluster.remove_node(&format!("n{number}")),
-                Step::Tell(times) => (0..times).for_each(|_| cluster.tell()),
+                Step::Tell(times) => (0..times).for_each(|_| cluster.deliver_update()),
                 Step::Decide => cluster.decide(),
                 Step::Perform(job, fails) => cluster.perform(job, fails),
                 Step::Wait(s) => {

@@ -162,9 +162,10 @@ mod tests {
         rank(&pod_in(&profile, candidate), cache.order(), &cache, caches)
     }
 
-    /// With the pod `ASKING`, n1 uses 37.5 % of its CPU, 50 % of its memory and 75 % of its GPUs; n2 100, 75 and 50 %.
+    /// With the pod `INCOMING`, n1 uses 37.5 % of its CPU, 50 % of its memory and 75 % of its GPUs; n2 100, 75 and 50
+    /// %.
     const USED: [&str; 2] = ["p on=n1 cpu=1 mem=256Mi gpu=1", "q on=n2 cpu=6 mem=512Mi gpu=2"];
-    const ASKING: &str = "a cpu=2 mem=256Mi gpu=2";
+    const INCOMING: &str = "a cpu=2 mem=256Mi gpu=2";
 
     #[test]
     fn strategies_weigh_the_resources_that_they_name() {
@@ -173,24 +174,24 @@ mod tests {
             scores_with("NodeResourcesFit", &args, candidate, &USED, &Caches::new())
         };
         let weighted = "resources: [{name: example.com/gpu, weight: 5}, {name: memory}, {name: cpu, weight: 3}]";
-        assert_eq!(fit("type: LeastAllocated", ASKING), [(62 + 50) / 2, 25 / 2]);
-        assert_eq!(fit("type: MostAllocated", ASKING), [(37 + 50) / 2, (100 + 75) / 2]);
+        assert_eq!(fit("type: LeastAllocated", INCOMING), [(62 + 50) / 2, 25 / 2]);
+        assert_eq!(fit("type: MostAllocated", INCOMING), [(37 + 50) / 2, (100 + 75) / 2]);
         let most = format!("type: MostAllocated, {weighted}");
-        assert_eq!(fit(&most, ASKING), [(5 * 75 + 50 + 3 * 37) / 9, (5 * 50 + 75 + 3 * 100) / 9]);
+        assert_eq!(fit(&most, INCOMING), [(5 * 75 + 50 + 3 * 37) / 9, (5 * 50 + 75 + 3 * 100) / 9]);
         assert_eq!(fit(&most, "a cpu=2 mem=256Mi"), [(50 + 3 * 37) / 4, (75 + 3 * 100) / 4]);
         let ratio =
             |shape: &str| format!("type: RequestedToCapacityRatio, requestedToCapacityRatio: {{shape: [{shape}]}}");
         // The mean of 37 and 50 is rounded up.
-        assert_eq!(fit(&ratio("{utilization: 0, score: 0}, {utilization: 100, score: 10}"), ASKING), [44, 88]);
+        assert_eq!(fit(&ratio("{utilization: 0, score: 0}, {utilization: 100, score: 10}"), INCOMING), [44, 88]);
         // The CPU of n2 scores 0 and is left out.
-        assert_eq!(fit(&ratio("{utilization: 40, score: 10}, {utilization: 90, score: 0}"), ASKING), [90, 30]);
+        assert_eq!(fit(&ratio("{utilization: 40, score: 10}, {utilization: 90, score: 0}"), INCOMING), [90, 30]);
     }
 
     #[test]
     fn the_balance_of_three_resources_is_their_standard_deviation() {
         let args = "resources: [{name: cpu}, {name: memory}, {name: example.com/gpu}]";
         // The deviations are 15.6 and 20.4 %.
-        assert_eq!(scores_with("NodeResourcesBalancedAllocation", args, ASKING, &USED, &Caches::new()), [84, 79]);
+        assert_eq!(scores_with("NodeResourcesBalancedAllocation", args, INCOMING, &USED, &Caches::new()), [84, 79]);
     }
 
     #[test]
@@ -221,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn taints_to_be_avoided_cost() {
+    fn prefer_no_schedule_taints_lower_the_score() {
         let nodes = ["n1 taint:x=y:PreferNoSchedule", "n2", "n3 taint:x=y:PreferNoSchedule taint:z:PreferNoSchedule"];
         check(
             "a",
@@ -280,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn images_that_are_there_already_count_by_size_and_by_how_common_they_are() {
+    fn present_images_count_by_size_and_spread() {
         let nodes = ["n1 image=app:1@600000000", "n2 image=app:1@600000000", "n3 image=app:2@900000000", "n4"];
         check(
             "a image=app:1",
@@ -309,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn constraints_that_need_not_hold_are_preferences() {
+    fn soft_constraints_are_preferences() {
         let nodes = ["n1 zone=a", "n2 zone=a", "n3 zone=b", "n4"];
         let pods = ["p on=n1 label:app=web", "q on=n1 label:app=web", "r on=n3 label:app=web"];
         check(
@@ -341,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn pods_of_a_service_are_spread_without_being_told() {
+    fn pods_of_a_service_are_spread_by_default() {
         use api::core::v1::{Service, ServiceSpec};
         let mut service = Service::default();
         service.metadata.name = Some("web".into());
@@ -412,7 +413,7 @@ mod tests {
     }
 
     #[test]
-    fn normalising_keeps_to_the_bounds() {
+    fn normalised_scores_stay_within_bounds() {
         assert_eq!(normalise(vec![0, 1, 3], false), [0, 33, 100]);
         assert_eq!(normalise(vec![0, 1, 3], true), [100, 67, 0]);
         assert_eq!(normalise(vec![0, 0], true), [100, 100]);

@@ -7,7 +7,7 @@ use crate::pod::PodInfo;
 /// Factor by which used shares are scaled to integers.
 const MICRO: i128 = 1_000_000;
 
-/// The way in which the used share of a resource gives a score.
+/// The function that maps the utilization of a resource to a score.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Strategy {
     /// The emptier the better: spreads pods.
